@@ -59,6 +59,11 @@ async fn check(address: &str, channel: Channel) -> anyhow::Result<()> {
     }
 }
 
+/// Returns the reason that the node gives for programs, for example `NOT_LEADER`.
+pub fn reason(status: &Status) -> Option<String> {
+    status.get_details_error_info().map(|info| info.reason)
+}
+
 /// Returns the node's error message and its reason, without the text that tonic adds.
 #[expect(clippy::needless_pass_by_value, reason = "for map_err")]
 pub fn to_error(status: Status) -> anyhow::Error {

@@ -12,7 +12,6 @@ use tracing::error;
 use crate::{
     api::Broker,
     build,
-    cluster::ClusterMember,
     forward::JobStatus,
     health,
     partition::Partition,
@@ -53,15 +52,12 @@ pub async fn serve(listener: TcpListener, broker: Arc<Broker>, stopped: watch::R
 }
 
 /// Tells why a node does not serve clients yet.
-pub async fn report_start(listener: TcpListener, member: Arc<ClusterMember>) {
+pub async fn report_start(
+    listener: TcpListener,
+    why: impl Fn() -> String + Clone + Send + Sync + 'static,
+) {
     let readyz = async move || {
-        let waits_for = member.waits_for();
-        let why = if waits_for.is_empty() {
-            "the node is starting"
-        } else {
-            &waits_for
-        };
-        let report = json!({ "ready": false, "reasons": [why] });
+        let report = json!({ "ready": false, "reasons": [why()] });
         (StatusCode::SERVICE_UNAVAILABLE, Json(report))
     };
     let pages = Router::new()

@@ -216,7 +216,7 @@ impl Node {
     }
 }
 
-/// Binds the ports, opens the stored state, and listens for clients. In a cluster, connections are refused until then, so that clients turn to other nodes.
+/// Binds the ports, opens the stored state, and listens for clients. In a cluster, connections of Kafka clients are refused until then, so that clients turn to other nodes.
 async fn open_with_ports(
     live: &LiveConfig,
     data_dir: &Arc<DataDir>,
@@ -230,11 +230,11 @@ async fn open_with_ports(
         tokio::time::sleep(time_until_fired_are_due(&opened.registry)).await;
         return Ok((listeners, opened));
     };
-    let http = http.listen()?;
-    let report = cluster::report_start(member, &http)?;
+    let (http, grpc) = (http.listen()?, grpc.listen()?);
+    let report = cluster::report_start(member, &http, &grpc)?;
     let opened = open::open(live, data_dir, kafka_at, Some(member)).await?;
     drop(report);
-    Ok(([kafka.listen()?, http, grpc.listen()?], opened))
+    Ok(([kafka.listen()?, http, grpc], opened))
 }
 
 /// Starts to manage transactions and replay jobs.

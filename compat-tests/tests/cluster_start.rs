@@ -1,15 +1,37 @@
 //! Forms clusters from nodes with and without data, and starts nodes that do not fit.
 #![expect(clippy::panic, reason = "a test that cannot go on has failed")]
 
-use std::time::Duration;
+use std::{path::Path, process::Command, time::Duration};
 
-use compat_tests::{client, cluster::Broker, nodes::Nodes, tool};
+use compat_tests::{client, cluster::Broker, ctl, nodes::Nodes, tool};
 use serde_json::Value;
 
 const PATIENCE: Duration = Duration::from_secs(30);
 const HOLD_MS: i64 = 6_000;
 
-/// Waits until `/readyz` of a node names a reason that has this text.
+/// Waits until `chronosctl cluster health` names a problem that has this text.
+async fn is_reported(node: &Broker, text: &str) {
+    let reported = tool::eventually(PATIENCE, || {
+        let problems = ctl::refused(node, &["cluster", "health", "-o", "json"])?;
+        anyhow::ensure!(problems.contains(text), "{text:?} is not in {problems}");
+        Ok(())
+    });
+    reported
+        .await
+        .unwrap_or_else(|error| panic!("{error}\n{}", node.log()));
+}
+
+/// Starts a node of a cluster with more settings, and does not wait until it is ready.
+fn begin(cluster: &Nodes, id: usize, data: &Path, more: &[&str]) -> anyhow::Result<Broker> {
+    let settings = cluster.settings_of(id);
+    let settings = settings
+        .iter()
+        .map(String::as_str)
+        .chain(more.iter().copied());
+    Broker::begin_on(&cluster.address(id), data, &settings.collect::<Vec<_>>())
+}
+
+/// Waits until `/readyz` and `chronosctl cluster health` of a node name a reason that has this text.
 async fn waits_for(node: &Broker, text: &str) {
     let reason = tool::eventually(PATIENCE, || {
         let (_, page) = tool::http_get(&node.http, "/readyz")?;
@@ -24,6 +46,7 @@ async fn waits_for(node: &Broker, text: &str) {
     reason
         .await
         .unwrap_or_else(|error| panic!("{error}\n{}", node.log()));
+    is_reported(node, text).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -71,12 +94,7 @@ async fn a_node_with_data_grows_to_three() {
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_that_do_not_fit_wait_and_say_why() {
     let cluster = Nodes::new(&[]).unwrap();
-    let begin = |id: usize, more: &[&str]| {
-        let mut settings = cluster.settings_of(id);
-        settings.extend(more.iter().map(|s| (*s).to_owned()));
-        let settings: Vec<&str> = settings.iter().map(String::as_str).collect();
-        Broker::begin_on(&cluster.address(id), &cluster.data_dir(id), &settings).unwrap()
-    };
+    let begin = |id, more: &[&str]| begin(&cluster, id, &cluster.data_dir(id), more).unwrap();
     let first = begin(1, &["cluster.secret=one"]);
     waits_for(
         &first,
@@ -90,4 +108,44 @@ async fn nodes_that_do_not_fit_wait_and_say_why() {
     let third = begin(3, &["cluster.secret=one", "node.id=1"]);
     waits_for(&third, "has node.id 1, too").await;
     waits_for(&first, "has node.id 1, too").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_running_cluster_reports_why_a_node_stays_outside() {
+    let mut cluster = Nodes::start(&["cluster.secret=one"]).unwrap();
+    let (data, copy) = (cluster.data_dir(3), cluster.data_dir(4));
+    cluster.brokers[2].stop().unwrap();
+    let copied = Command::new("cp").arg("-a").args([&data, &copy]).status();
+    assert!(copied.unwrap().success());
+    cluster.brokers[2].restart().unwrap();
+    cluster.brokers[2].stop().unwrap();
+
+    let foreign = cluster.data_dir(5);
+    let mut alone = Broker::start_with_data(&foreign, &["node.id=3"]).unwrap();
+    client::create_topic(&alone.kafka, "t", &[]).await.unwrap();
+    alone.stop().unwrap();
+
+    let empty = cluster.data_dir(6);
+    for (data, settings, why) in [
+        (
+            &data,
+            &["cluster.secret=two"][..],
+            "different values of cluster.secret",
+        ),
+        (&foreign, &[], "belongs to cluster"),
+        (&empty, &["node.id=1"], "has node.id 1, too"),
+        (&copy, &[], "a copy of an earlier state"),
+    ] {
+        let _outsider = begin(&cluster, 3, data, settings).unwrap();
+        is_reported(&cluster.brokers[0], why).await;
+    }
+
+    cluster.brokers[2].restart().unwrap();
+    let health = || ctl::text(&cluster.brokers[0], &["cluster", "health"]).map(drop);
+    let is_back = || match health() {
+        Err(problems) if problems.to_string().contains("NODE_LOST") => Err(problems),
+        // The disk of the machine may be nearly full.
+        _ => Ok(()),
+    };
+    tool::eventually(PATIENCE, is_back).await.unwrap();
 }

@@ -22,6 +22,9 @@ pub(super) struct Status {
     /// The last start of each node that this one knows.
     #[serde(default)]
     pub(super) registered: BTreeMap<i32, RegisteredStart>,
+    /// Why the node does not take part in a cluster yet; empty if it does.
+    #[serde(default)]
+    pub(super) waits_for: String,
 }
 
 /// The next step of a node.
@@ -97,6 +100,7 @@ mod tests {
             process: u64::try_from(node_id).unwrap(),
             cluster: cluster.map(name),
             registered: BTreeMap::new(),
+            waits_for: String::new(),
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::{collections::HashMap, io, path::Path, sync::Arc, time::Duration};
 
-use anyhow::{Context, bail};
+use anyhow::Context;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use tracing::{info, warn};
@@ -11,7 +11,7 @@ use super::{
     founding::{Status, Step, next_step},
     member::{ClusterMember, QUIET},
     member_file::MemberFile,
-    registration::{is_a_copy, is_old_copy},
+    registration::is_old_copy,
 };
 use crate::{
     metadata::{Image, MemberOptions, Metadata, RaftNode},
@@ -85,7 +85,7 @@ pub(super) async fn open(
     let mut logged = String::new();
     let began = Instant::now();
     loop {
-        let seeds = ask_seeds(member).await;
+        let seeds = ask_seeds(member, "").await;
         let waits_for = match next_step(&member.status(), &seeds) {
             Step::Found => return found(member, dir).await,
             Step::Join(addresses) => match join(member, &addresses).await {
@@ -108,12 +108,17 @@ pub(super) async fn open(
     }
 }
 
-/// Asks all seeds for their state, at the same time.
-async fn ask_seeds(member: &ClusterMember) -> Vec<(String, Result<Status, CallError>)> {
+/// Asks all seeds for their state, at the same time. A node whose start is refused sends the `refusal`, so that they can report it.
+pub(super) async fn ask_seeds(
+    member: &ClusterMember,
+    refusal: &str,
+) -> Vec<(String, Result<Status, CallError>)> {
     let ask = |seed: &String| {
         let (seed, peer) = (seed.clone(), member.peers.get(seed, Purpose::Control));
         async move {
-            let answer = peer.call(Kind::Status, vec![], PATIENCE).await;
+            let answer = peer
+                .call(Kind::Status, refusal.as_bytes().to_vec(), PATIENCE)
+                .await;
             let status = answer.and_then(|json| {
                 let status = serde_json::from_slice(&json);
                 status.map_err(|error| CallError::Failed(error.to_string()))
@@ -177,10 +182,10 @@ async fn continue_membership(
     let content = &file.content;
     member.set_cluster(Some(content.cluster.clone()));
     // A node that votes with an old copy of its metadata could undo what the cluster has decided.
-    let statuses = ask_seeds(member).await.into_iter();
+    let statuses = ask_seeds(member, "").await.into_iter();
     let known = statuses.filter_map(|(_, status)| status.ok()?.registered.remove(&member.node_id));
     if is_old_copy(content, &known.collect::<Vec<_>>()) {
-        bail!(is_a_copy(member.node_id));
+        return Err(member.refuse_old_copy().await);
     }
     let metadata = Metadata::open_member(dir, options(member, content.raft_id)).await?;
     member.set_member(content.cluster.clone(), &metadata);

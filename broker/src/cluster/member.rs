@@ -34,6 +34,7 @@ use super::{
     log_reports,
     lost_nodes::LostNodes,
     member_file::MemberFile,
+    outsiders::RefusedStarts,
     registration::registered,
 };
 use crate::{
@@ -78,6 +79,7 @@ pub struct ClusterMember {
     pub(super) peers: Arc<Peers>,
     clock: Arc<ClusterClock>,
     lost_nodes: LostNodes,
+    pub(super) refused_starts: RefusedStarts,
     process: u64,
     /// The cluster that this node belongs to, or whose data it has.
     cluster: RwLock<Option<ClusterName>>,
@@ -147,6 +149,7 @@ impl ClusterMember {
             peers: Arc::new(Peers::new(Arc::clone(&identity))),
             clock,
             lost_nodes: LostNodes::default(),
+            refused_starts: RefusedStarts::default(),
             process: rand::random(),
             cluster: RwLock::default(),
             waits_for: RwLock::default(),
@@ -254,6 +257,7 @@ impl ClusterMember {
             node_id: self.node_id,
             process: self.process,
             cluster: self.cluster.read().clone(),
+            waits_for: self.waits_for(),
             registered: self
                 .state
                 .get()
@@ -537,7 +541,16 @@ impl Handler for ClusterMember {
             Kind::Status if !self.knows_data.load(Ordering::Acquire) => {
                 Err(format!("node {} is starting", self.node_id))
             }
-            Kind::Status => json(&self.status()),
+            Kind::Status => {
+                if let (true, false, Ok(metadata)) =
+                    (caller.is_member, payload.is_empty(), self.metadata())
+                {
+                    let why = String::from_utf8_lossy(&payload).into_owned();
+                    self.refused_starts
+                        .note(&metadata.image(), caller.node_id, why);
+                }
+                json(&self.status())
+            }
             Kind::Join => self.join(payload).await,
             _ if !caller.is_member => Err(format!(
                 "node {} does not belong to this cluster",

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use anyhow::{Context, bail};
+use anyhow::{Context, anyhow};
 use replication::registration::{Registration, RegistrationRefusal};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -10,7 +10,7 @@ use tracing::warn;
 
 use super::{
     control::{ControlRequest, ControlResponse, RegisterNode},
-    join::other_members,
+    join::{ask_seeds, other_members},
     member::{ClientAddress, ClusterMember, QUIET, RETRY_AFTER},
     member_file::Membership,
 };
@@ -57,14 +57,17 @@ pub(super) fn is_old_copy(folder: &Membership, known: &[RegisteredStart]) -> boo
     known.iter().any(is_later)
 }
 
-/// Returns the message for a data folder that is an old copy.
-pub(super) fn is_a_copy(node: i32) -> String {
-    format!(
-        "the data folder is a copy of an earlier state of node {node}, so that records would be lost; start the node with an empty data folder"
-    )
-}
-
 impl ClusterMember {
+    /// Returns the error for a data folder that is an old copy, and sends it to the other nodes.
+    pub(super) async fn refuse_old_copy(&self) -> anyhow::Error {
+        let why = format!(
+            "the data folder is a copy of an earlier state of node {}, so that records would be lost; start the node with an empty data folder",
+            self.node_id
+        );
+        ask_seeds(self, &why).await;
+        anyhow!(why)
+    }
+
     /// Registers this start of the node. The metadata is current when this returns, and the node leads nothing.
     pub async fn register(&self, client: &ClientAddress) -> anyhow::Result<()> {
         let metadata = self.metadata().map_err(anyhow::Error::msg)?;
@@ -115,7 +118,7 @@ impl ClusterMember {
                     continue;
                 }
                 ControlResponse::RegistrationRefused(RegistrationRefusal::RestoredCopy) => {
-                    bail!(is_a_copy(self.node_id))
+                    return Err(self.refuse_old_copy().await);
                 }
                 ControlResponse::RegistrationRefused(RegistrationRefusal::NodeIsAlive) => {
                     format!("another process with node.id {} is alive", self.node_id)

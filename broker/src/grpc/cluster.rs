@@ -115,8 +115,15 @@ impl ClusterService for Service {
         _: Request<pb::GetHealthRequest>,
     ) -> Result<Response<pb::GetHealthResponse>, Status> {
         let image = self.broker.metadata.image();
-        let reports = report::of_nodes(&self.broker, &image, None).await;
-        let problems = health::problems_of_cluster(&image, reports);
+        let outsiders = async {
+            match &self.broker.member {
+                Some(member) => member.outsiders(&image).await,
+                None => Vec::new(),
+            }
+        };
+        let (reports, outsiders) =
+            tokio::join!(report::of_nodes(&self.broker, &image, None), outsiders);
+        let problems = health::problems_of_cluster(&image, reports, outsiders);
         let worst = problems
             .iter()
             .map(|problem| problem.reason.gravity())

@@ -2,7 +2,7 @@
 //!
 //! | modules | content |
 //! |---|---|
-//! | [`server`], [`data`], [`encoded`] | connections; responses that are already encoded, or parts of log files that the kernel sends |
+//! | [`server`], [`starting`], [`data`], [`encoded`] | connections, also while the node starts; responses that are already encoded, or parts of log files that the kernel sends |
 //! | [`measured`], [`deadline`], [`throttle`] | for all calls: metrics, the client's deadline, and pauses while Kafka clients need the CPU |
 //! | [`topic`], [`group`], [`partition_offsets`], [`kafka`] | topics and groups: they call the handlers of [`crate::api`], so that both APIs have the same rules |
 //! | [`schedule`], [`schedule_filter`], [`scheduled_page`] | held records |
@@ -41,6 +41,7 @@ mod schedule_filter;
 mod scheduled_page;
 mod server;
 mod settings;
+mod starting;
 mod throttle;
 mod topic;
 
@@ -62,6 +63,7 @@ use tokio::{
 use tonic::{server::NamedService, service::Routes};
 use tonic_health::server::HealthReporter;
 
+pub use self::starting::report_start;
 use self::{
     blocking_pool::run_blocking,
     encoded::REQUEST_BYTES_MAX,

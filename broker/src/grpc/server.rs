@@ -33,7 +33,7 @@ use super::{
 };
 
 /// Pause after a failed accept, for example because there are too many open files.
-const ACCEPT_REST: Duration = Duration::from_millis(100);
+pub(super) const ACCEPT_REST: Duration = Duration::from_millis(100);
 /// How often the server pings an idle connection.
 const KEEPALIVE_EVERY: Duration = Duration::from_mins(1);
 const KEEPALIVE_PATIENCE: Duration = Duration::from_secs(20);

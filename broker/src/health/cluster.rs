@@ -10,7 +10,7 @@ use storage::units::TopicId;
 
 use super::{PROBLEMS_MAX, Problem, Reason, problem};
 use crate::{
-    cluster::layout::without_node,
+    cluster::{Outsider, layout::without_node},
     metadata::{Image, PartitionState, Topic},
     report::{NoReport, Reports},
 };
@@ -22,13 +22,23 @@ const REPLICAS_SHOWN_MAX: usize = 5;
 type Behind = BTreeMap<(TopicId, i32, i32), i64>;
 
 /// Returns the problems of the whole cluster, the most severe first.
-pub fn problems_of_cluster(image: &Image, reports: Reports) -> Vec<Problem> {
+pub fn problems_of_cluster(
+    image: &Image,
+    reports: Reports,
+    outsiders: Vec<Outsider>,
+) -> Vec<Problem> {
     let mut behind = Behind::new();
     for replica in reports.values().flatten().flat_map(|r| &r.behind) {
         let id = (replica.topic, replica.partition, replica.node);
         behind.insert(id, replica.records);
     }
     let mut found = lost_nodes(image, &reports);
+    // The cause is more useful than the fact that the node does not respond.
+    found.retain(|lost| outsiders.iter().all(|outsider| outsider.node != lost.node));
+    found.extend(outsiders.into_iter().map(|Outsider { node, why }| Problem {
+        node,
+        ..problem(Reason::NodeLost, "", why)
+    }));
     let nodes = image.nodes();
     for topic in image.topics.values() {
         found.extend(one_replica(image, topic));
@@ -223,7 +233,7 @@ mod tests {
     }
 
     fn found(image: &Image, reports: Reports) -> Vec<(Reason, String)> {
-        let problems = problems_of_cluster(image, reports).into_iter();
+        let problems = problems_of_cluster(image, reports, Vec::new()).into_iter();
         problems.map(|p| (p.reason, p.subject)).collect()
     }
 
@@ -262,7 +272,7 @@ mod tests {
             clock_is_off: true,
             ..NodeReport::default()
         };
-        let problems = problems_of_cluster(&image, Reports::from([(1, Ok(report))]));
+        let problems = problems_of_cluster(&image, Reports::from([(1, Ok(report))]), Vec::new());
         let lacks = problems.iter().find(|p| p.reason == Reason::NotInSync);
         let lacks = lacks.unwrap();
         assert_eq!((lacks.node, lacks.subject.as_str()), (Some(2), "t-0"));

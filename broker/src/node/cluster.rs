@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use anyhow::bail;
-use futures::FutureExt;
+use futures::{FutureExt, future::join};
 use scheduler::Clock;
 use storage::data_dir::DataDir;
 use tokio::{net::TcpListener, sync::watch, task::JoinHandle};
@@ -12,7 +12,7 @@ use super::{listener::Port, tasks::Tasks};
 use crate::{
     api::{Broker, transactional},
     cluster::{self, ClusterMember},
-    http,
+    grpc, http,
     partition::Registry,
     peers::Kind,
     report,
@@ -62,7 +62,7 @@ pub(super) async fn listen(
     member.await.map(Some)
 }
 
-/// Reports over HTTP why the node does not serve clients yet, until this is dropped.
+/// Reports over HTTP and gRPC why the node does not serve clients yet, until this is dropped.
 pub(super) struct StartReport(JoinHandle<()>);
 
 impl Drop for StartReport {
@@ -71,15 +71,21 @@ impl Drop for StartReport {
     }
 }
 
-/// Answers `/readyz` on a copy of the listener while the node starts. It can wait for other nodes for long.
+/// Answers `/readyz` and gRPC calls on copies of the listeners while the node starts. It can wait for other nodes for long.
 pub(super) fn report_start(
     member: &Arc<ClusterMember>,
     http: &TcpListener,
+    grpc: &TcpListener,
 ) -> anyhow::Result<StartReport> {
-    let copy = rustix::io::dup(http)?;
-    let listener = TcpListener::from_std(std::net::TcpListener::from(copy))?;
-    let serving = http::report_start(listener, Arc::clone(member));
-    Ok(StartReport(tokio::spawn(serving)))
+    let copy = |listener: &TcpListener| TcpListener::from_std(rustix::io::dup(listener)?.into());
+    let member = Arc::clone(member);
+    let why = move || match member.waits_for() {
+        why if why.is_empty() => "the node is starting".to_owned(),
+        why => why,
+    };
+    let http = http::report_start(copy(http)?, why.clone());
+    let grpc = grpc::report_start(copy(grpc)?, why);
+    Ok(StartReport(tokio::spawn(join(http, grpc).map(drop))))
 }
 
 /// Returns the clock by which held records are delivered.

@@ -9,6 +9,9 @@ use serde::Serialize;
 use super::Client;
 use crate::grpc;
 
+/// The reason with which a node refuses calls while it waits for the other nodes.
+const STARTING: &str = "NODE_STARTING";
+
 #[derive(Serialize)]
 struct ProblemRow {
     reason: String,
@@ -25,7 +28,13 @@ struct HealthRow {
 
 pub(super) async fn run(client: &mut Client, format: Format) -> anyhow::Result<ExitCode> {
     let response = client.get_health(pb::GetHealthRequest {}).await;
-    let health = response.map_err(grpc::to_error)?.into_inner();
+    let health = match response {
+        Ok(response) => response.into_inner(),
+        Err(status) if grpc::reason(&status).as_deref() == Some(STARTING) => {
+            starting(status.message())
+        }
+        Err(status) => return Err(grpc::to_error(status)),
+    };
     let status = match health.status() {
         pb::HealthStatus::Unspecified => "unknown",
         pb::HealthStatus::Healthy => "healthy",
@@ -53,4 +62,16 @@ pub(super) async fn run(client: &mut Client, format: Format) -> anyhow::Result<E
     } else {
         ExitCode::FAILURE
     })
+}
+
+/// Returns the health of a node that does not serve clients yet.
+fn starting(why: &str) -> pb::GetHealthResponse {
+    pb::GetHealthResponse {
+        status: pb::HealthStatus::Unhealthy.into(),
+        problems: vec![pb::HealthProblem {
+            reason: STARTING.into(),
+            message: why.into(),
+            ..pb::HealthProblem::default()
+        }],
+    }
 }

@@ -1,0 +1,83 @@
+//! Finds out why nodes do not take part in the cluster, for `chronosctl cluster health`.
+
+use std::collections::BTreeMap;
+
+use parking_lot::Mutex;
+
+use super::{founding::Status, join::ask_seeds, layout::REPLICAS, member::ClusterMember};
+use crate::{metadata::Image, peers::CallError};
+
+/// A node that does not take part in the cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Outsider {
+    /// The id of the node, if it is known.
+    pub node: Option<i32>,
+    /// The cause, with the address of the node.
+    pub why: String,
+}
+
+/// The last message of each node whose start was refused, with its broker epoch at that time. The process of such a node has ended.
+#[derive(Debug, Default)]
+pub(super) struct RefusedStarts(Mutex<BTreeMap<i32, (i64, String)>>);
+
+impl RefusedStarts {
+    pub(super) fn note(&self, image: &Image, node: i32, why: String) {
+        if let Some(epoch) = broker_epoch(image, node) {
+            self.0.lock().insert(node, (epoch, why));
+        }
+    }
+
+    /// Returns the nodes that have not registered again.
+    fn current(&self, image: &Image) -> Vec<Outsider> {
+        let mut refused = self.0.lock();
+        refused.retain(|node, (epoch, _)| broker_epoch(image, *node) == Some(*epoch));
+        let outsiders = refused.iter().map(|(node, (_, why))| Outsider {
+            node: Some(*node),
+            why: why.clone(),
+        });
+        outsiders.collect()
+    }
+}
+
+fn broker_epoch(image: &Image, node: i32) -> Option<i64> {
+    Some(image.brokers.get(&node)?.member.as_ref()?.broker_epoch)
+}
+
+impl ClusterMember {
+    /// Returns the seeds that wait or are refused, and the nodes whose start was refused.
+    pub async fn outsiders(&self, image: &Image) -> Vec<Outsider> {
+        let seeds = ask_seeds(self, "").await;
+        let count = seeds.len();
+        let seeds = seeds
+            .into_iter()
+            .filter_map(|(seed, status)| of_seed(image, &seed, status, count));
+        seeds.chain(self.refused_starts.current(image)).collect()
+    }
+}
+
+fn of_seed(
+    image: &Image,
+    seed: &str,
+    status: Result<Status, CallError>,
+    seeds: usize,
+) -> Option<Outsider> {
+    let is_at_seed = |broker: &crate::metadata::Broker| {
+        broker.member.as_ref().is_some_and(|m| m.address == seed)
+    };
+    let node = image.brokers.iter().find(|(_, broker)| is_at_seed(broker));
+    let node = node.map(|(id, _)| *id);
+    // The seeds of a cluster with enough nodes may name nodes that were removed.
+    let is_missed = node.is_none() && image.brokers.len() < seeds.min(REPLICAS);
+    let why = match status {
+        Ok(status) if !status.waits_for.is_empty() => {
+            format!("the node at {seed} waits: {}", status.waits_for)
+        }
+        Err(error @ CallError::Refused { .. }) => error.to_string(),
+        Err(CallError::Failed(_)) | Ok(_) => return None,
+        Err(error) if is_missed => {
+            format!("{error}; start this node, or correct cluster.seeds")
+        }
+        Err(_) => return None,
+    };
+    Some(Outsider { node, why })
+}

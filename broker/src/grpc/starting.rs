@@ -1,0 +1,31 @@
+//! Answers calls while a node of a cluster waits for the others.
+
+use std::convert::Infallible;
+
+use hyper::{server::conn::http2, service::service_fn};
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use tokio::{net::TcpListener, task::JoinSet};
+
+use super::{errors::unavailable, server::ACCEPT_REST};
+
+/// Refuses all calls with the text that `why` returns. The connections are closed when the future is dropped.
+pub async fn report_start(
+    listener: TcpListener,
+    why: impl Fn() -> String + Clone + Send + Sync + 'static,
+) {
+    let mut connections = JoinSet::new();
+    loop {
+        let Ok((stream, _)) = listener.accept().await else {
+            tokio::time::sleep(ACCEPT_REST).await;
+            continue;
+        };
+        while connections.try_join_next().is_some() {}
+        let why = why.clone();
+        let refuse = service_fn(move |_request| {
+            let response = unavailable("NODE_STARTING", why()).into_http::<tonic::body::Body>();
+            async { Ok::<_, Infallible>(response) }
+        });
+        let server = http2::Builder::new(TokioExecutor::new());
+        connections.spawn(server.serve_connection(TokioIo::new(stream), refuse));
+    }
+}

@@ -19,7 +19,7 @@ SOME = {"bool": True, "float64": 0.5, "uuid": "0123456789abcdef0123456789abcdef"
 
 def apis():
     """Name, oldest and newest version of each row of the table."""
-    rows = re.findall(r"api\(ApiKey::(\w+), (\d+), (\d+)\)", TABLE.read_text(encoding="utf-8"))
+    rows = re.findall(r"api!\((\w+), (\d+), (\d+)\)", TABLE.read_text(encoding="utf-8"))
     return [(name, int(low), int(high)) for name, low, high in rows]
 
 

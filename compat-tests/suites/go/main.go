@@ -1,5 +1,6 @@
 // Drives a broker with a client: CLIENT BOOTSTRAP [ONLY], where CLIENT is franz or sarama and ONLY is common, groups or
 // transactions (parts of it), own, or a part of the scenarios' names. ../SCENARIOS.md says what each proves.
+// With "secure" in place of BOOTSTRAP, it runs the cases on its standard input: see secure.go.
 package main
 
 import (
@@ -23,6 +24,10 @@ func main() {
 	if len(os.Args) < 3 || clients[os.Args[1]] == nil {
 		fmt.Fprintln(os.Stderr, "franz|sarama BOOTSTRAP [ONLY]")
 		os.Exit(2)
+	}
+	if os.Args[2] == "secure" {
+		runSecureCases(os.Args[1])
+		return
 	}
 	s := &suite{
 		driver:    clients[os.Args[1]](os.Args[2]),

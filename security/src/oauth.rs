@@ -1,0 +1,366 @@
+//! Checks signed tokens (JWT) against the public keys of their issuer (JWKS). Source: Apache Kafka, `BrokerJwtValidator`.
+
+use std::{path::PathBuf, sync::Arc, time::Duration};
+
+use jsonwebtoken::{
+    AlgorithmFamily, DecodingKey, Validation, decode, decode_header,
+    errors::ErrorKind,
+    get_current_timestamp,
+    jwk::{Jwk, PublicKeyUse},
+};
+use parking_lot::RwLock;
+use serde_json::Value;
+use tokio::{sync::Mutex, time::Instant};
+use tracing::warn;
+use ureq::tls::{Certificate, RootCerts, TlsConfig};
+
+use crate::{sasl::Login, tls};
+
+/// How long the issuer may take to send its keys.
+const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
+/// The largest key set.
+const KEYS_BYTES_MAX: u64 = 1 << 20;
+/// Tokens with unknown keys make the node read the keys again, but not more often than this.
+const READ_EVERY_MIN: Duration = Duration::from_secs(1);
+
+/// The place of a key set.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum KeySource {
+    /// A file.
+    File(PathBuf),
+    /// An address with `http` or `https`.
+    Url(String),
+}
+
+impl KeySource {
+    /// Parses `sasl.oauthbearer.jwks.endpoint.url`.
+    pub fn parse(text: &str) -> Option<Self> {
+        let (scheme, rest) = text.split_once(':')?;
+        match scheme.to_ascii_lowercase().as_str() {
+            "file" => Some(Self::File(rest.strip_prefix("//").unwrap_or(rest).into())),
+            "http" | "https" => Some(Self::Url(text.into())),
+            _ => None,
+        }
+    }
+
+    /// Reads the keys. Blocks on the disk or the network.
+    fn read(&self) -> Result<Vec<Key>, String> {
+        let (place, json) = match self {
+            Self::File(path) => (
+                path.display().to_string(),
+                std::fs::read_to_string(path).map_err(|error| error.to_string()),
+            ),
+            Self::Url(url) => (url.clone(), fetch(url).map_err(|error| error.to_string())),
+        };
+        json.and_then(|json| parse_keys(&json))
+            .map_err(|why| format!("cannot read the keys of {place}: {why}"))
+    }
+}
+
+fn fetch(url: &str) -> Result<String, ureq::Error> {
+    let roots = rustls_native_certs::load_native_certs().certs;
+    let roots = roots
+        .iter()
+        .map(|root| Certificate::from_der(root).to_owned());
+    let tls = TlsConfig::builder()
+        .unversioned_rustls_crypto_provider(tls::provider())
+        .root_certs(RootCerts::new_with_certs(&roots.collect::<Vec<_>>()));
+    let config = ureq::Agent::config_builder()
+        .tls_config(tls.build())
+        // A redirect must not lead to a connection without TLS.
+        .https_only(url.to_ascii_lowercase().starts_with("https"))
+        .timeout_global(Some(FETCH_TIMEOUT));
+    let mut response = config.build().new_agent().get(url).call()?;
+    response
+        .body_mut()
+        .with_config()
+        .limit(KEYS_BYTES_MAX)
+        .read_to_string()
+}
+
+#[derive(Debug)]
+struct Key {
+    id: Option<String>,
+    key: DecodingKey,
+}
+
+/// Returns the public keys for signatures. Issuers list keys of other kinds, too.
+fn parse_keys(json: &str) -> Result<Vec<Key>, String> {
+    let set: Value = serde_json::from_str(json.trim_start_matches('\u{feff}'))
+        .map_err(|error| format!("this is not JSON: {error}"))?;
+    let listed = set
+        .get("keys")
+        .and_then(Value::as_array)
+        .into_iter()
+        .flatten();
+    let keys = listed.filter_map(|key| {
+        let jwk: Jwk = serde_json::from_value(key.clone()).ok()?;
+        let key = DecodingKey::from_jwk(&jwk).ok()?;
+        let signs = jwk
+            .common
+            .public_key_use
+            .is_none_or(|key_use| key_use == PublicKeyUse::Signature);
+        (signs && key.family() != AlgorithmFamily::Hmac).then_some(Key {
+            id: jwk.common.key_id,
+            key,
+        })
+    });
+    let keys: Vec<Key> = keys.collect();
+    if keys.is_empty() {
+        return Err(r#"there is no public key for signatures; expected is a JSON Web Key Set, {"keys": […]}"#.into());
+    }
+    Ok(keys)
+}
+
+/// The settings `sasl.oauthbearer.*`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TokenOptions {
+    /// The place of the keys.
+    pub keys: KeySource,
+    /// The interval at which the keys are read again.
+    pub refresh_every: Duration,
+    /// A token must be for one of these audiences; empty for any.
+    pub audiences: Vec<String>,
+    /// A token must be from this issuer; `None` for any.
+    pub issuer: Option<String>,
+    /// The claim that names the user.
+    pub user_claim: String,
+    /// By how much the issuer's clock may differ.
+    pub clock_skew: Duration,
+}
+
+/// Checks tokens.
+#[derive(Debug)]
+pub struct TokenValidator {
+    options: TokenOptions,
+    keys: RwLock<Arc<Vec<Key>>>,
+    /// When the keys were last read because of an unknown key. It is locked while they are read.
+    last_miss: Mutex<Option<Instant>>,
+}
+
+impl TokenValidator {
+    /// Reads a file with keys. Keys at an address are read by [`Self::refresh_regularly`], so that a node starts while the issuer is away.
+    pub fn open(options: TokenOptions) -> Result<Self, String> {
+        let keys = match options.keys {
+            KeySource::File(_) => options.keys.read()?,
+            KeySource::Url(_) => Vec::new(),
+        };
+        Ok(Self {
+            options,
+            keys: RwLock::new(Arc::new(keys)),
+            last_miss: Mutex::default(),
+        })
+    }
+
+    /// Reads the keys now and then at their interval. Never returns.
+    pub async fn refresh_regularly(&self) {
+        loop {
+            self.refresh().await;
+            tokio::time::sleep(self.options.refresh_every).await;
+        }
+    }
+
+    /// Reads the keys again. If that fails, the old ones stay.
+    pub async fn refresh(&self) {
+        let source = self.options.keys.clone();
+        match tokio::task::spawn_blocking(move || source.read()).await {
+            Ok(Ok(keys)) => *self.keys.write() = Arc::new(keys),
+            Ok(Err(why)) => warn!(
+                why,
+                "tokens are checked with the keys that were read before; check sasl.oauthbearer.jwks.endpoint.url"
+            ),
+            Err(_stopping) => {}
+        }
+    }
+
+    /// Returns the user of a token. An error says why the token is refused.
+    pub(crate) async fn validate(&self, token: &str) -> Result<Login, String> {
+        let header = decode_header(token).map_err(|_| "the token is not a signed JWT")?;
+        let fits = |key: &&Key| {
+            (header.kid.is_none() || key.id == header.kid)
+                && key.key.family().algorithms().contains(&header.alg)
+        };
+        if !self.keys().iter().any(|key| fits(&key)) {
+            let mut last_miss = self.last_miss.lock().await;
+            if last_miss.is_none_or(|last| last.elapsed() >= READ_EVERY_MIN) {
+                self.refresh().await;
+                *last_miss = Some(Instant::now());
+            }
+        }
+        let mut validation = Validation::new(header.alg);
+        self.require_claims(&mut validation);
+        let mut why = format!(
+            "the key set has no key for {:?} with the id of the token",
+            header.alg
+        );
+        for key in self.keys().iter().filter(fits) {
+            match decode::<Value>(token, &key.key, &validation) {
+                Ok(token) => return self.login_of(&token.claims),
+                Err(error) => why = describe(error.kind()),
+            }
+        }
+        Err(why)
+    }
+
+    fn keys(&self) -> Arc<Vec<Key>> {
+        Arc::clone(&self.keys.read())
+    }
+
+    fn require_claims(&self, validation: &mut Validation) {
+        validation.leeway = self.options.clock_skew.as_secs();
+        validation.validate_nbf = true;
+        validation.validate_aud = !self.options.audiences.is_empty();
+        if validation.validate_aud {
+            validation.set_audience(&self.options.audiences);
+            validation.required_spec_claims.insert("aud".into());
+        }
+        if let Some(issuer) = &self.options.issuer {
+            validation.set_issuer(&[issuer]);
+            validation.required_spec_claims.insert("iss".into());
+        }
+    }
+
+    fn login_of(&self, claims: &Value) -> Result<Login, String> {
+        let lacks = |claim: &str| format!("the token lacks the claim {claim}");
+        let time = |claim| {
+            let seconds = claims.get(claim).and_then(Value::as_f64);
+            seconds
+                .and_then(|seconds| Duration::try_from_secs_f64(seconds).ok())
+                .ok_or_else(|| lacks(claim))
+        };
+        time("iat")?;
+        let user = claims
+            .get(&self.options.user_claim)
+            .and_then(Value::as_str)
+            .map(str::trim);
+        let user = user
+            .filter(|user| !user.is_empty())
+            .ok_or_else(|| lacks(&self.options.user_claim))?;
+        let valid_for = time("exp")?.saturating_sub(Duration::from_secs(get_current_timestamp()));
+        // A token that is valid only because clocks may differ gives a short session.
+        Ok(Login {
+            user: user.into(),
+            valid_for: Some(valid_for.max(Duration::from_secs(1))),
+        })
+    }
+}
+
+fn describe(error: &ErrorKind) -> String {
+    match error {
+        ErrorKind::ExpiredSignature => "the token has expired".into(),
+        ErrorKind::ImmatureSignature => "the token is not valid yet".into(),
+        ErrorKind::InvalidAudience => {
+            "the audience of the token is not in sasl.oauthbearer.expected.audience".into()
+        }
+        ErrorKind::InvalidIssuer => {
+            "the issuer of the token is not sasl.oauthbearer.expected.issuer".into()
+        }
+        ErrorKind::InvalidSignature => "the signature of the token is wrong".into(),
+        ErrorKind::MissingRequiredClaim(claim) => format!("the token lacks the claim {claim}"),
+        _ => "the token is malformed".into(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
+    use jsonwebtoken::{Algorithm, EncodingKey, Header, encode};
+    use serde_json::json;
+
+    use super::*;
+
+    fn new_key() -> EncodingKey {
+        EncodingKey::from_ec_der(&rcgen::KeyPair::generate().unwrap().serialize_der())
+    }
+
+    fn key_set(id: &str, key: &EncodingKey) -> String {
+        let mut jwk = Jwk::from_encoding_key(key, Algorithm::ES256).unwrap();
+        jwk.common.key_id = Some(id.into());
+        json!({ "keys": [{ "kty": "oct", "kid": id, "k": "c2VjcmV0" }, { "kty": "new" }, jwk] })
+            .to_string()
+    }
+
+    /// Returns valid claims, with one changed; null removes it.
+    fn claims(name: &str, value: Value) -> Value {
+        let now = get_current_timestamp();
+        let mut claims = json!({ "sub": "alice", "aud": ["other", "kafka"], "iss": "us", "iat": now, "exp": now + 600 });
+        claims[name] = value;
+        claims
+            .as_object_mut()
+            .unwrap()
+            .retain(|_, value| !value.is_null());
+        claims
+    }
+
+    fn sign(algorithm: Algorithm, id: &str, key: &EncodingKey, claims: &Value) -> String {
+        let mut header = Header::new(algorithm);
+        header.kid = Some(id.into());
+        encode(&header, claims, key).unwrap()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_tokens_of_the_issuer_for_this_audience_log_in() {
+        let (file, key) = (tempfile::NamedTempFile::new().unwrap(), new_key());
+        std::fs::write(&file, key_set("one", &key)).unwrap();
+        let validator = TokenValidator::open(TokenOptions {
+            keys: KeySource::File(file.path().into()),
+            refresh_every: Duration::MAX,
+            audiences: vec!["kafka".into()],
+            issuer: Some("us".into()),
+            user_claim: "sub".into(),
+            clock_skew: Duration::from_secs(30),
+        })
+        .unwrap();
+        let good = claims("scope", Value::Null);
+        let signed = |claims: &Value| sign(Algorithm::ES256, "one", &key, claims);
+        assert_eq!(
+            validator.validate(&signed(&good)).await.unwrap().user,
+            "alice"
+        );
+        let encoded = |part: &Value| BASE64_URL_SAFE_NO_PAD.encode(part.to_string());
+        let rotated = new_key();
+        let of_rotated = sign(Algorithm::ES256, "two", &rotated, &good);
+        for (token, why) in [
+            (
+                signed(&claims("exp", json!(get_current_timestamp() - 60))),
+                "expired",
+            ),
+            (
+                signed(&claims("nbf", json!(get_current_timestamp() + 600))),
+                "not valid yet",
+            ),
+            (signed(&claims("aud", json!("other"))), "audience"),
+            (signed(&claims("iss", json!("them"))), "issuer"),
+            (signed(&claims("aud", Value::Null)), "lacks the claim aud"),
+            (signed(&claims("iss", Value::Null)), "lacks the claim iss"),
+            (signed(&claims("exp", Value::Null)), "lacks the claim exp"),
+            (signed(&claims("iat", Value::Null)), "lacks the claim iat"),
+            (signed(&claims("sub", json!(" "))), "lacks the claim sub"),
+            (
+                sign(Algorithm::ES256, "one", &new_key(), &good),
+                "signature",
+            ),
+            (
+                sign(
+                    Algorithm::HS256,
+                    "one",
+                    &EncodingKey::from_secret(b"secret").unwrap(),
+                    &good,
+                ),
+                "no key",
+            ),
+            (
+                format!("{}.{}.", encoded(&json!({ "alg": "none" })), encoded(&good)),
+                "not a signed JWT",
+            ),
+            (of_rotated.clone(), "no key"),
+        ] {
+            let refused = validator.validate(&token).await.unwrap_err();
+            assert!(refused.contains(why), "{why}: {refused}");
+        }
+        std::fs::write(&file, key_set("two", &rotated)).unwrap();
+        tokio::time::advance(READ_EVERY_MIN).await;
+        assert!(validator.validate(&of_rotated).await.is_ok());
+        assert!(validator.validate(&signed(&good)).await.is_err());
+    }
+}

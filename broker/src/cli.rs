@@ -53,6 +53,12 @@ pub enum Command {
         #[command(subcommand)]
         command: ConfigCommand,
     },
+    /// Add a user without a login, for example after the password of the last super user was lost
+    User {
+        /// The command.
+        #[command(subcommand)]
+        command: UserCommand,
+    },
     /// Print a shell completion script
     Completions {
         /// The shell
@@ -87,6 +93,19 @@ pub enum ConfigCommand {
     Print,
     /// Check the settings; print nothing if they are valid
     Validate,
+}
+
+/// A command about users.
+#[derive(Debug, Subcommand)]
+pub enum UserCommand {
+    /// Add a user, or replace its password, at the next start of the node; the password is read from the standard input
+    Add {
+        /// The name of the user
+        name: String,
+        /// Let the user do everything, whatever the ACLs say
+        #[arg(long = "super")]
+        is_super: bool,
+    },
 }
 
 impl Settings {

@@ -1,9 +1,20 @@
 //! Serves HTTP: `/metrics`; `/healthz`, which always succeeds; `/readyz`, which returns status 503 with the reasons if
-//! the node is not ready; and `/version`.
+//! the node is not ready; and `/version`. With logins, `/metrics` and the reasons need the permission to describe the cluster.
 
 use std::{sync::Arc, time::Duration};
 
-use axum::{Json, Router, extract::State, http::StatusCode, response::IntoResponse, routing::get};
+use axum::{
+    Json, Router,
+    extract::{ConnectInfo, State, connect_info::Connected},
+    http::{HeaderMap, StatusCode, header::WWW_AUTHENTICATE},
+    response::{IntoResponse, Response},
+    routing::get,
+    serve::IncomingStream,
+};
+use security::{
+    Session,
+    acl::{Operation, Resource},
+};
 use serde_json::json;
 use storage::units::TimestampMs;
 use tokio::{net::TcpListener, sync::watch};
@@ -11,6 +22,7 @@ use tracing::error;
 
 use crate::{
     api::Broker,
+    auth::{Acceptor, Caller, header_login},
     build,
     forward::JobStatus,
     health,
@@ -25,8 +37,19 @@ const OVERDUE_MAX: u64 = 100_000;
 /// When the node stops, open requests have this long to finish. A client that never completes its request must not delay the stop.
 const STOP_GRACE: Duration = Duration::from_secs(1);
 
+/// The session of a connection.
+#[derive(Clone, Debug)]
+struct Connection(Session);
+
+impl Connected<IncomingStream<'_, Acceptor>> for Connection {
+    fn connect_info(stream: IncomingStream<'_, Acceptor>) -> Self {
+        Self(stream.remote_addr().clone())
+    }
+}
+
 /// Serves HTTP until the node stops.
 pub async fn serve(listener: TcpListener, broker: Arc<Broker>, stopped: watch::Receiver<bool>) {
+    let listener = Acceptor::new(listener, &broker.auth.listeners.http);
     let pages = Router::new()
         .route("/metrics", get(metrics))
         .route("/healthz", get(|| async { "ok\n" }))
@@ -36,7 +59,8 @@ pub async fn serve(listener: TcpListener, broker: Arc<Broker>, stopped: watch::R
             get(|| async { Json(json!({ "version": build::VERSION, "commit": build::COMMIT })) }),
         )
         .fallback(|| async { (StatusCode::NOT_FOUND, PAGES) })
-        .with_state(broker);
+        .with_state(broker)
+        .into_make_service_with_connect_info::<Connection>();
     let grace_is_over = async {
         wait_for_stop(stopped.clone()).await;
         tokio::time::sleep(STOP_GRACE).await;
@@ -53,7 +77,7 @@ pub async fn serve(listener: TcpListener, broker: Arc<Broker>, stopped: watch::R
 
 /// Tells why a node does not serve clients yet.
 pub async fn report_start(
-    listener: TcpListener,
+    listener: Acceptor,
     why: impl Fn() -> String + Clone + Send + Sync + 'static,
 ) {
     let readyz = async move || {
@@ -129,11 +153,72 @@ pub fn scrape(broker: &Broker) -> Result<Vec<u8>, prometheus::Error> {
         jobs: broker.forward_jobs.list().iter().map(job_facts).collect(),
         retention_ms: broker.config.get().forward.retention_ms,
     };
+    for (listener, tls) in broker.auth.listeners.with_tls() {
+        broker
+            .metrics
+            .security()
+            .certificate(listener, tls.expires_at() - now.0 / 1_000);
+    }
+    if let Some(member) = &broker.member {
+        for is_encrypted in [false, true] {
+            let count = member.peers().identity().transport.accepted(is_encrypted);
+            broker
+                .metrics
+                .security()
+                .node_connections(is_encrypted, count);
+        }
+    }
     let metrics = &broker.metrics;
     metrics.scrape(logs, &groups, &broker.dedup.stats(), &node, &forward)
 }
 
-async fn metrics(State(broker): State<Arc<Broker>>) -> impl IntoResponse {
+/// Returns the client of a request, or the response that asks for a login.
+async fn log_in(
+    broker: &Broker,
+    connection: &Session,
+    headers: &HeaderMap,
+    path: &str,
+) -> Result<Caller, Response> {
+    match header_login::log_in(broker, &broker.auth.listeners.http, connection, headers).await {
+        Ok((session, _)) => Ok(Caller::of_session(broker, session, path)),
+        Err(error) => {
+            let challenge = [(
+                WWW_AUTHENTICATE,
+                r#"Basic realm="ChronosDB", charset="UTF-8""#,
+            )];
+            Err((
+                StatusCode::UNAUTHORIZED,
+                challenge,
+                format!("{}\n", error.message()),
+            )
+                .into_response())
+        }
+    }
+}
+
+async fn metrics(
+    State(broker): State<Arc<Broker>>,
+    ConnectInfo(Connection(connection)): ConnectInfo<Connection>,
+    headers: HeaderMap,
+) -> Response {
+    let caller = match log_in(&broker, &connection, &headers, "/metrics").await {
+        Ok(caller) => caller,
+        Err(response) => return response,
+    };
+    if caller
+        .check(Operation::Describe, Resource::CLUSTER)
+        .is_err()
+    {
+        let why = format!(
+            "{} needs the permission Describe on the cluster\n",
+            caller.session().principal
+        );
+        return (StatusCode::FORBIDDEN, [("content-type", "text/plain")], why).into_response();
+    }
+    metrics_page(broker).await.into_response()
+}
+
+async fn metrics_page(broker: Arc<Broker>) -> impl IntoResponse {
     let read = tokio::task::spawn_blocking(move || scrape(&broker));
     let Ok(encoded) = read.await else {
         return (
@@ -156,9 +241,22 @@ async fn metrics(State(broker): State<Arc<Broker>>) -> impl IntoResponse {
     }
 }
 
-async fn readyz(State(broker): State<Arc<Broker>>) -> impl IntoResponse {
+async fn readyz(
+    State(broker): State<Arc<Broker>>,
+    ConnectInfo(Connection(connection)): ConnectInfo<Connection>,
+    headers: HeaderMap,
+) -> impl IntoResponse {
     let reasons = health::not_ready_because(&broker);
-    let reasons: Vec<String> = reasons.iter().map(ToString::to_string).collect();
+    let caller = log_in(&broker, &connection, &headers, "/readyz").await;
+    let has_details = caller.is_ok_and(|caller| caller.may(Operation::Describe, Resource::CLUSTER));
+    let shown = |problem: &health::Problem| {
+        if has_details {
+            problem.to_string()
+        } else {
+            problem.reason.name().to_owned()
+        }
+    };
+    let reasons: Vec<String> = reasons.iter().map(shown).collect();
     let status = if reasons.is_empty() {
         StatusCode::OK
     } else {

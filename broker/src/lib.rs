@@ -22,11 +22,13 @@
 //! | `replay::job` | 1, and 1 for each running job | the progress of a job | metadata images | shutdown |
 //! | `forward::supervisor` | 1, and 1 for each running job | worker processes, the progress of jobs | metadata images, reports | shutdown |
 //! | `partition::message_id_task` | 1 | writing message ids to their index | number of ids in memory, a timer | shutdown |
+//! | `auth::listeners` | 1 | reading certificates and token keys again | a timer, reloads | shutdown |
 //! | `node::checkpoints` | 1 | checkpoints of logs | a timer | shutdown |
 //! | `node::sync_busy_logs` | 1 | syncing logs for which no client waits | a timer | shutdown |
 
 pub mod allocator;
 pub mod api;
+pub mod auth;
 mod block_on;
 pub mod build;
 pub mod cli;

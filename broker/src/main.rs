@@ -8,7 +8,9 @@ use std::{io::Write, process::ExitCode, time::Duration};
 use anyhow::Context;
 use broker::{
     allocator,
-    cli::{Cli, Command, ConfigCommand, Settings},
+    auth::{OpenListeners, bootstrap::Bootstrap, user_file},
+    cli::{Cli, Command, ConfigCommand, Settings, UserCommand},
+    cluster::join_address,
     node::Node,
     reference,
     settings::{Config, ConfigError, LiveConfig, Sources},
@@ -17,6 +19,7 @@ use broker::{
 };
 use clap::Parser;
 use rustix::process::{Resource, getrlimit, setrlimit};
+use security::Protocol;
 use tokio::{
     signal::unix::{Signal, SignalKind, signal},
     time::Instant,
@@ -44,10 +47,22 @@ fn main() -> ExitCode {
         Some(Command::Start) | None => return with_config(&cli.settings, run),
         Some(Command::Config { command }) => {
             return with_config(&cli.settings, |config| {
-                if let ConfigCommand::Print = command {
-                    print_config(&config.get());
+                let config = config.get();
+                match command {
+                    ConfigCommand::Print => print_config(&config),
+                    ConfigCommand::Validate => {
+                        OpenListeners::open(&config)?;
+                        Bootstrap::read(&config.access)?;
+                    }
                 }
                 Ok(())
+            });
+        }
+        Some(Command::User {
+            command: UserCommand::Add { name, is_super },
+        }) => {
+            return with_config(&cli.settings, |config| {
+                user_file::add(&config.get(), &name, is_super)
             });
         }
         Some(Command::Wal { command, output }) => wal::run(&command, output),
@@ -177,19 +192,33 @@ fn raise_file_limit() {
 /// Prints the addresses of the node with one write. A script may close the standard output after the first line; the
 /// node must not stop because of that.
 fn announce(node: &Node, config: &Config) {
-    let (kafka, http, grpc) = (node.kafka, node.http, node.grpc);
-    let clients = match &config.advertised {
-        None => kafka.to_string(),
-        Some((ipv6, port)) if ipv6.contains(':') => format!("[{ipv6}]:{port}"),
-        Some((host, port)) => format!("{host}:{port}"),
+    let (http, grpc) = (node.http, node.grpc);
+    let listeners: Vec<_> = config.listeners.kafka.iter().zip(&node.kafka).collect();
+    let Some(&(first, kafka)) = listeners.first() else {
+        return;
     };
-    let text = format!(
-        "ready kafka={kafka} http={http} grpc={grpc} version={}
-  write:        echo hello | kcat -P -b {clients} -t t1
+    let all = listeners
+        .iter()
+        .map(|(listener, address)| format!("{}://{address}", listener.name));
+    let all = match listeners.len() {
+        1 => String::new(),
+        _ => format!(" listeners={}", all.collect::<Vec<_>>().join(",")),
+    };
+    let clients = first.advertised.as_ref().map_or_else(
+        || kafka.to_string(),
+        |(host, port)| join_address(host, *port),
+    );
+    let first_steps = match first.protection.protocol {
+        Protocol::Plaintext => format!(
+            "  write:        echo hello | kcat -P -b {clients} -t t1
   read:         kcat -C -b {clients} -t t1 -o beginning -e -q
-  write later:  echo later | kcat -P -b {clients} -t t1 -H chronos-deliver-after=5s
-",
-        env!("CARGO_PKG_VERSION")
+  write later:  echo later | kcat -P -b {clients} -t t1 -H chronos-deliver-after=5s"
+        ),
+        protocol => format!("  clients connect to {clients} with security.protocol={protocol}"),
+    };
+    let version = env!("CARGO_PKG_VERSION");
+    let text = format!(
+        "ready kafka={kafka} http={http} grpc={grpc} version={version}{all}\n{first_steps}\n"
     );
     let mut stdout = std::io::stdout().lock();
     if let Err(error) = stdout

@@ -9,33 +9,28 @@ mod cluster;
 mod follow;
 mod listener;
 mod open;
+mod serve;
 mod tasks;
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-use futures::FutureExt;
-use kafka_compat::{error_log::ErrorLog, server};
+use kafka_compat::error_log::ErrorLog;
 use scheduler::Clock;
 use storage::{data_dir::DataDir, log::Syncer};
-use tokio::{
-    net::TcpListener,
-    sync::watch,
-    task::{JoinError, JoinHandle},
-    time::Instant,
-};
+use tokio::{sync::watch, task::JoinHandle, time::Instant};
 use tracing::{error, info};
 
-use self::{admin::AdminThreads, listener::Port, open::Opened, tasks::Tasks};
+use self::{admin::AdminThreads, open::Opened, tasks::Tasks};
 use crate::{
     allocator,
-    api::{Broker, FetchSessions, KafkaService},
+    api::{Broker, FetchSessions},
+    auth::{Auth, OpenListeners, bootstrap::Bootstrap},
     cluster::ClusterMember,
     compaction,
     coordinator::CoordinatorOptions,
     firing::{fire_loop::FireHandle, lead_time::AHEAD_MS_MAX},
     forward::{ForwardJobs, NodeAddresses},
     group::Groups,
-    http,
     metadata::{CONSUMER_OFFSETS, Metadata, TRANSACTION_STATE},
     partition::{BUSY_LOG_BYTES, Registry, UNSYNCED_BYTES, message_id_task, prepare},
     replay::job::{self, ReplayJobs},
@@ -62,8 +57,8 @@ const DELETION_INTERVAL: Duration = Duration::from_secs(1);
 /// A running node.
 #[derive(Debug)]
 pub struct Node {
-    /// The address for Kafka clients.
-    pub kafka: SocketAddr,
+    /// The addresses for Kafka clients, in the order of `listeners`.
+    pub kafka: Vec<SocketAddr>,
     /// The address for metrics and health checks.
     pub http: SocketAddr,
     /// The address of the gRPC admin API.
@@ -86,16 +81,21 @@ impl Node {
     /// Starts a node. Clients are served when this returns.
     pub async fn start(live: LiveConfig, loggers: Loggers) -> anyhow::Result<Self> {
         let config = live.get();
+        // A mistake in one of these files changes nothing.
+        let (listeners, bootstrap) = (
+            OpenListeners::open(&config)?,
+            Bootstrap::read(&config.access)?,
+        );
         // The folder is locked first: a second node with the same folder must not take the ports.
         cluster::check_node_id(&config)?;
         let data_dir = Arc::new(DataDir::open(&config.data_dir, config.node_id)?);
         let log_dir = std::path::absolute(&config.data_dir)?;
         info!(folder = %log_dir.display(), node = config.node_id, "data folder");
         let (shutdown, stopped) = watch::channel(false);
-        let member = cluster::listen(&config, &data_dir, &stopped).await?;
-        let (listeners, opened) = open_with_ports(&live, &data_dir, member.as_ref()).await?;
-        let [kafka_at, http_at, grpc_at] = listeners.each_ref().map(TcpListener::local_addr);
-        let (kafka_at, http_at, grpc_at) = (kafka_at?, http_at?, grpc_at?);
+        let member = cluster::listen(&config, &listeners, &data_dir, &stopped).await?;
+        let (ports, opened) =
+            serve::open_with_ports(&live, &listeners, &data_dir, member.as_ref()).await?;
+        let at = ports.addresses()?;
         let Opened {
             metrics,
             clock,
@@ -127,6 +127,7 @@ impl Node {
         let forward_jobs = ForwardJobs::new(&metadata, &registry, &live, &clock);
         let broker = Arc::new(Broker {
             node_id: config.node_id,
+            auth: Arc::new(Auth::new(&config, listeners, metrics.security())),
             log_dir: log_dir.display().to_string(),
             config: live.clone(),
             loggers,
@@ -140,28 +141,21 @@ impl Node {
             producer_ids: context.producer_ids,
             clock,
             replay_jobs,
-            forward_jobs: forward_jobs.clone(),
+            forward_jobs,
             dedup,
-            metrics: Arc::clone(&metrics),
+            metrics,
             failed_tasks: tasks.failed(),
             error_log: ErrorLog::default(),
         });
         cluster::answer_calls(member.as_ref(), &broker);
         let watch_clock = clock_watch::run(Arc::clone(&broker.clock), stopped.clone());
         tasks.spawn("watching the clock", watch_clock);
-        let admin = serve(listeners, &broker, &mut tasks, &stopped)?;
-        let addresses = NodeAddresses::new(kafka_at, grpc_at, &data_dir);
-        let run_workers = forward_jobs.clone().run(addresses, stopped.clone());
+        bootstrap.apply(&broker, data_dir.path()).await?;
+        let admin = ports.serve(&broker, &mut tasks, &stopped)?;
+        let addresses = NodeAddresses::new(&config, &at.kafka, at.grpc, &data_dir);
+        let run_workers = broker.forward_jobs.clone().run(addresses, stopped.clone());
         tasks.spawn("running forward jobs", run_workers);
-        maintain(
-            &mut tasks,
-            &registry,
-            &live,
-            metrics,
-            forward_jobs,
-            config.checkpoint_interval,
-            &stopped,
-        );
+        maintain(&mut tasks, &broker, &stopped);
         let follow = follow::run(
             Arc::clone(&registry),
             metadata.clone(),
@@ -171,9 +165,9 @@ impl Node {
         let reconcile = tokio::spawn(tasks.failed().watch("opening partitions", follow));
         cluster::take_part(member.as_ref(), &registry, &mut tasks, stopped);
         Ok(Self {
-            kafka: kafka_at,
-            http: http_at,
-            grpc: grpc_at,
+            kafka: at.kafka,
+            http: at.http,
+            grpc: at.grpc,
             metadata,
             registry,
             shutdown,
@@ -216,27 +210,6 @@ impl Node {
     }
 }
 
-/// Binds the ports, opens the stored state, and listens for clients. In a cluster, connections of Kafka clients are refused until then, so that clients turn to other nodes.
-async fn open_with_ports(
-    live: &LiveConfig,
-    data_dir: &Arc<DataDir>,
-    member: Option<&Arc<ClusterMember>>,
-) -> anyhow::Result<([TcpListener; 3], Opened)> {
-    let [kafka, http, grpc] = Port::bind_all(&live.get())?;
-    let kafka_at = kafka.address()?;
-    let Some(member) = member else {
-        let listeners = [kafka.listen()?, http.listen()?, grpc.listen()?];
-        let opened = open::open(live, data_dir, kafka_at, None).await?;
-        tokio::time::sleep(time_until_fired_are_due(&opened.registry)).await;
-        return Ok((listeners, opened));
-    };
-    let (http, grpc) = (http.listen()?, grpc.listen()?);
-    let report = cluster::report_start(member, &http, &grpc)?;
-    let opened = open::open(live, data_dir, kafka_at, Some(member)).await?;
-    drop(report);
-    Ok(([kafka.listen()?, http, grpc], opened))
-}
-
 /// Starts to manage transactions and replay jobs.
 fn start_jobs(
     context: &transaction::TransactionContext,
@@ -260,38 +233,6 @@ fn time_until_fired_are_due(registry: &Registry) -> Duration {
     let latest = online.iter().map(|p| p.log().latest_timestamp()).max();
     let ahead = latest.map_or(0, |latest| latest.saturating_sub(registry.now().0));
     Duration::from_millis(ahead.clamp(0, AHEAD_MS_MAX).unsigned_abs())
-}
-
-/// Serves Kafka clients, HTTP and the gRPC API.
-fn serve(
-    [kafka, http, grpc]: [TcpListener; 3],
-    broker: &Arc<Broker>,
-    tasks: &mut Tasks,
-    stopped: &watch::Receiver<bool>,
-) -> std::io::Result<AdminThreads> {
-    let admin = AdminThreads::start()?;
-    if let Some(serving) = admin.serve(grpc, Arc::clone(broker), stopped.clone()) {
-        tasks.spawn("serving the gRPC API", serving.map(pass_on_panic));
-    }
-    let serve_clients = server::serve(
-        kafka,
-        Arc::new(KafkaService(Arc::clone(broker))),
-        broker.config.get().queued_max_request_bytes,
-        stopped.clone(),
-    );
-    tasks.spawn("serving Kafka clients", serve_clients);
-    let serve_http = http::serve(http, Arc::clone(broker), stopped.clone());
-    tasks.spawn("serving metrics and health", serve_http);
-    Ok(admin)
-}
-
-/// Repeats the panic of a task in the caller, which is watched.
-fn pass_on_panic(ended: Result<(), JoinError>) {
-    if let Err(error) = ended
-        && let Ok(panic) = error.try_into_panic()
-    {
-        std::panic::resume_unwind(panic);
-    }
 }
 
 /// Creates the coordinator of consumer groups. It loads the groups later.
@@ -356,17 +297,10 @@ fn start_delivery(
 }
 
 /// Starts the tasks that maintain logs.
-fn maintain(
-    tasks: &mut Tasks,
-    registry: &Arc<Registry>,
-    live: &LiveConfig,
-    metrics: Arc<Metrics>,
-    forward_jobs: ForwardJobs,
-    checkpoint_every: Duration,
-    stopped: &watch::Receiver<bool>,
-) {
-    let (registry, stopped) = (|| Arc::clone(registry), || stopped.clone());
-    let checkpoints = checkpoints(registry(), checkpoint_every, stopped());
+fn maintain(tasks: &mut Tasks, broker: &Broker, stopped: &watch::Receiver<bool>) {
+    let (registry, stopped) = (|| Arc::clone(&broker.registry), || stopped.clone());
+    let (live, metrics) = (&broker.config, Arc::clone(&broker.metrics));
+    let checkpoints = checkpoints(registry(), live.get().checkpoint_interval, stopped());
     tasks.spawn("checkpointing logs", checkpoints);
     tasks.spawn("syncing logs", sync_busy_logs(registry(), stopped()));
     if registry().is_member() {
@@ -376,7 +310,12 @@ fn maintain(
     tasks.spawn("compacting logs", compact);
     let scrub = scrub::run(registry(), live.clone(), metrics, stopped());
     tasks.spawn("searching logs for damage", scrub);
-    let retention = retention(registry(), live.clone(), forward_jobs, stopped());
+    let retention = retention(
+        registry(),
+        live.clone(),
+        broker.forward_jobs.clone(),
+        stopped(),
+    );
     tasks.spawn("applying retention", retention);
 }
 

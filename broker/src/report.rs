@@ -47,6 +47,8 @@ pub struct NodeReport {
     pub problems: Vec<Problem>,
     /// The replicas of other nodes that lack records of partitions that this node leads.
     pub behind: Vec<ReplicaBehind>,
+    /// Whether the release of the node can read users, ACLs and quotas in the metadata.
+    pub knows_access: bool,
 }
 
 /// A replica that lacks records of its leader.
@@ -101,6 +103,7 @@ pub fn own(broker: &Broker) -> NodeReport {
         // The registry also counts partitions with a failed log as offline.
         offline_partitions: broker.registry.offline().len(),
         clock_is_off: member.is_some_and(|member| member.clock_is_off()),
+        knows_access: true,
         problems: health::problems(broker),
         behind: member.map_or_else(Vec::new, |member| member.replicas_behind()),
     }

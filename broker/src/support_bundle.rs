@@ -98,9 +98,12 @@ fn settings(broker: &Broker) -> Value {
     Value::Object(listed.collect())
 }
 
-/// Returns the metadata without the filters and headers of replay jobs, because these are keys and headers of records.
+/// Returns the metadata without the credentials of users, and without the filters and headers of replay jobs, because these are keys and headers of records.
 fn metadata(image: &Image) -> serde_json::Result<Value> {
     let mut listed = serde_json::to_value(image)?;
+    if let Some(users) = listed.pointer_mut("/access/users") {
+        *users = image.access.users.by_name().keys().cloned().collect();
+    }
     let jobs = listed.get_mut("replay_jobs").and_then(Value::as_object_mut);
     for job in jobs.into_iter().flat_map(serde_json::Map::values_mut) {
         let mut spec = job.get_mut("spec").and_then(Value::as_object_mut);

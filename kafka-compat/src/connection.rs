@@ -5,11 +5,14 @@
 //! an exception: it does not wait for earlier Produce and Fetch requests, and the reader appends its records before it
 //! reads the next request.
 //!
+//! A connection begins with the TLS handshake and the login ([`crate::login`]), if its listener has them.
+//!
 //! The queue between reader and writer is limited in requests and in bytes ([`crate::response_queue`]). If a client
 //! does not read its responses, its requests are not read either. The announced length of a frame is never allocated at
 //! once: the buffer grows as bytes arrive.
 
 use std::{
+    io,
     net::SocketAddr,
     pin::{Pin, pin},
     sync::Arc,
@@ -19,11 +22,16 @@ use std::{
 use bytes::{Bytes, BytesMut};
 use futures::FutureExt;
 use kafka_protocol::messages::{ApiKey, RequestKind};
+use security::{
+    Session,
+    sasl::LoginError,
+    tls::{self, HandshakeError, ReadHalf, Stream},
+};
 use tokio::{
     io::AsyncReadExt,
-    net::{TcpStream, tcp::OwnedReadHalf},
+    net::TcpStream,
     sync::watch,
-    time::{Instant, sleep, timeout},
+    time::{Instant, Sleep, sleep, timeout, timeout_at},
 };
 use tracing::debug;
 
@@ -33,11 +41,13 @@ use crate::{
     frame,
     header::{self, RequestHeader},
     idle::Idle,
+    login::{ConnectionLogin, Route},
+    origin::Origin,
     request::{Request, RequestBody},
     response_queue::{ResponseQueue, WriterEnded},
     response_writer::{QueuedResponse, ResponseState, write_responses},
     server::Shared,
-    service::{Reply, Service},
+    service::{LoginEvent, Reply, Service},
 };
 
 /// The buffer has space for at least this many bytes before each read. An idle connection keeps no more.
@@ -57,12 +67,21 @@ pub(crate) async fn run<S: Service>(
     stream: TcpStream,
     peer: SocketAddr,
     service: Arc<S>,
-    shared: Shared,
+    shared: &Shared,
     mut shutdown: watch::Receiver<bool>,
 ) {
     if stream.set_nodelay(true).is_err() {
         return;
     }
+    let accepted = tokio::select! {
+    biased;
+    _ = shutdown.wait_for(|stop| *stop) => return,
+    accepted = accept(stream, peer, &*service, shared) => accepted,
+    };
+    let Some((stream, session)) = accepted else {
+        return;
+    };
+    let login = ConnectionLogin::new(&shared.listener, session);
     let (reader, writer) = stream.into_split();
     let (responses, pending, progress) = ResponseQueue::new(&*service);
     let idle = Arc::new(Idle::new(service.limits().idle));
@@ -77,7 +96,7 @@ pub(crate) async fn run<S: Service>(
     tokio::select! {
         biased;
         _ = shutdown.wait_for(|stop| *stop) => {}
-        why = read_requests(reader, peer, &service, &shared, &responses, &idle) => {
+        why = read_requests(reader, peer, login, &service, shared, &responses, &idle) => {
             if let Some(why) = why {
                 debug!(%peer, why, "connection closed");
             }
@@ -91,113 +110,192 @@ pub(crate) async fn run<S: Service>(
     }
 }
 
+/// Does the TLS handshake, if the listener has TLS. Returns `None` if it fails.
+async fn accept(
+    socket: TcpStream,
+    peer: SocketAddr,
+    service: &impl Service,
+    shared: &Shared,
+) -> Option<(Stream, Session)> {
+    let Shared {
+        listener,
+        error_log,
+        ..
+    } = shared;
+    match listener.accept(socket, peer).await {
+        Ok((stream, session)) => {
+            if session.mechanism == tls::MECHANISM {
+                service.on_login(&session, LoginEvent::Succeeded);
+            }
+            Some((stream, session))
+        }
+        Err(error) => {
+            error_log.handshake_failed(listener, peer, &error);
+            if let HandshakeError::Refused(why) = &error {
+                let session = Session::anonymous(&listener.name, peer.ip());
+                service.on_login(&session, LoginEvent::Failed(&LoginError::public(why)));
+            }
+            None
+        }
+    }
+}
+
 /// Reads and handles requests until the connection ends. Returns the reason, or `None` if the client closed it or the
 /// reason is already logged.
 async fn read_requests<S: Service>(
-    mut reader: OwnedReadHalf,
+    reader: ReadHalf,
     peer: SocketAddr,
+    mut login: ConnectionLogin<'_>,
     service: &Arc<S>,
-    Shared {
-        request_memory,
-        error_log,
-    }: &Shared,
+    shared: &Shared,
     responses: &ResponseQueue<'_, S>,
     idle: &Idle,
 ) -> Option<String> {
-    let mut buffer = BytesMut::new();
-    let mut read_bytes = READ_BYTES_MIN;
+    let log = |why: &str| {
+        shared.error_log.closed(&shared.listener.name, peer, why);
+        None
+    };
+    let mut input = Input {
+        reader,
+        buffer: BytesMut::new(),
+        read_bytes: READ_BYTES_MIN,
+    };
     let mut reserved = None;
     let mut timer = pin!(sleep(Duration::ZERO));
-    loop {
+    while !login.has_failed() {
         let limits = service.limits();
-        match frame::take(&mut buffer, limits.request_bytes_max) {
-            Err(error) => {
-                error_log.closed(peer, &error.to_string());
-                return None;
-            }
-            Ok(Some(frame)) => {
-                service.on_bytes(frame.len() + frame::LENGTH_LEN, 0);
-                let is_large = frame.len() > FRAME_STEP;
-                if responses.must_produce_wait() && header::has_api_key(&frame, ApiKey::Produce) {
-                    tokio::select! {
-                        biased;
-                        waited = responses.wait_to_produce() => {
-                            if let Err(WriterEnded) = waited {
-                                return Some(CLOSED.into());
-                            }
-                        }
-                        () = idle.wait_until_idle(timer.as_mut()) => return Some(IDLE.into()),
-                    }
-                }
-                let handled = handle(frame, peer, service, responses.is_handling()).await;
-                let encoded = handled.and_then(|p| p.map(StartedRequest::encode).transpose());
-                if is_large {
-                    buffer = copy_buffer(&buffer, read_bytes);
-                }
-                // Other connections can use this memory from here on. `responses` counts the bytes that the request
-                // keeps until it is handled.
-                reserved = None;
-                let pending = match encoded {
-                    Ok(Some(pending)) => pending,
-                    Ok(None) => continue,
-                    Err(why) => {
-                        error_log.closed(peer, &why);
-                        return None;
-                    }
-                };
-                // Responses to requests that arrived together are sent together.
-                let left = if frame::follows(&buffer) {
-                    Ok(Some(pending))
-                } else {
-                    responses.send_at_once(reader.as_ref(), pending)
-                };
-                let sent = match left {
-                    // This also ends a connection whose client has gone away: its fetches could wait for weeks.
-                    Ok(Some(pending)) => tokio::select! {
-                        biased;
-                        pushed = responses.push(pending) => pushed,
-                        () = idle.wait_until_idle(timer.as_mut()) => return Some(IDLE.into()),
-                    },
-                    left => left.map(|_none| ()),
-                };
-                if let Err(WriterEnded) = sent {
-                    return Some(CLOSED.into());
-                }
-            }
+        let frame = match frame::take(
+            &mut input.buffer,
+            login.request_bytes_max(limits.request_bytes_max),
+        ) {
+            Err(error) => return log(&error.to_string()),
+            Ok(Some(frame)) => frame,
             Ok(None) => {
-                let missing = frame::missing(&buffer);
-                if let Some(request_memory) = request_memory
+                let missing = frame::missing(&input.buffer);
+                // A client that is not logged in must not keep others waiting.
+                if let Some(request_memory) = &shared.request_memory
                     && reserved.is_none()
                     && missing > READ_BYTES_MAX
+                    && login.deadline().is_none()
                 {
-                    reserved = request_memory.reserve(buffer.len() + missing).await;
+                    reserved = request_memory.reserve(input.buffer.len() + missing).await;
                 }
-                // Frees the memory of earlier frames while the client sends nothing. `capacity` does not count this
-                // memory until it is reclaimed.
-                if buffer.is_empty()
-                    && buffer.try_reclaim(READ_BYTES_MAX + 1)
-                    && reader.readable().now_or_never().is_none()
-                {
-                    buffer = BytesMut::with_capacity(read_bytes);
-                }
-                buffer.reserve(missing.min(FRAME_STEP).max(read_bytes));
-                let room_left = buffer.capacity() - buffer.len();
-                let read = tokio::select! {
-                    biased;
-                    read = reader.read_buf(&mut buffer) => read,
-                    () = idle.wait_until_idle(timer.as_mut()) => return Some(IDLE.into()),
+                let read = input.read(idle, timer.as_mut());
+                let read = match login.deadline() {
+                    None => read.await,
+                    Some(deadline) => Box::pin(timeout_at(deadline, read))
+                        .await
+                        .unwrap_or_else(|_late| Err(io::Error::other("the login takes too long"))),
                 };
                 match read {
                     Ok(0) => return None,
-                    Ok(n) if n == room_left => {
-                        read_bytes = (read_bytes * 2).min(READ_BYTES_MAX);
-                    }
-                    Ok(n) if n < READ_BYTES_MIN => read_bytes = READ_BYTES_MIN,
-                    Ok(_) => {}
+                    Ok(_) => continue,
                     Err(error) => return Some(error.to_string()),
                 }
             }
+        };
+        service.on_bytes(frame.len() + frame::LENGTH_LEN, 0);
+        let is_large = frame.len() > FRAME_STEP;
+        let route = login.route(&frame, &**service);
+        if login.origin().is_muted() {
+            Box::pin(login.origin().wait_while_muted(limits.idle)).await;
         }
+        if responses.must_produce_wait() && header::has_api_key(&frame, ApiKey::Produce) {
+            tokio::select! {
+                biased;
+                waited = responses.wait_to_produce() => {
+                    if let Err(WriterEnded) = waited {
+                        return Some(CLOSED.into());
+                    }
+                }
+                () = idle.wait_until_idle(timer.as_mut()) => return Some(IDLE.into()),
+            }
+        }
+        let encoded = match route {
+            Route::Service => {
+                let handled = handle(frame, login.origin(), service, responses.is_handling()).await;
+                handled.and_then(|started| started.map(StartedRequest::encode).transpose())
+            }
+            Route::Login => Box::pin(login.handle(frame, &**service)).await.map(Some),
+            Route::Close(why) => Err(why),
+        };
+        if is_large {
+            input.buffer = copy_buffer(&input.buffer, input.read_bytes);
+        }
+        // Other connections can use this memory from here on. `responses` counts the bytes that the request
+        // keeps until it is handled.
+        reserved = None;
+        let pending = match encoded {
+            Ok(Some(pending)) => pending,
+            Ok(None) => continue,
+            Err(why) => return log(&why),
+        };
+        // Responses to requests that arrived together are sent together.
+        let left = match &input.reader {
+            ReadHalf::Plain(socket) if !frame::follows(&input.buffer) => {
+                responses.send_at_once(socket.as_ref(), pending)
+            }
+            _ => Ok(Some(pending)),
+        };
+        let sent = match left {
+            // This also ends a connection whose client has gone away: its fetches could wait for weeks.
+            Ok(Some(pending)) => tokio::select! {
+                biased;
+                pushed = responses.push(pending) => pushed,
+                () = idle.wait_until_idle(timer.as_mut()) => return Some(IDLE.into()),
+            },
+            left => left.map(|_none| ()),
+        };
+        if let Err(WriterEnded) = sent {
+            return Some(CLOSED.into());
+        }
+    }
+    None
+}
+
+/// The half of a connection that reads, and the bytes that are not handled yet.
+struct Input {
+    reader: ReadHalf,
+    buffer: BytesMut,
+    /// The least space that the buffer has before a read. It grows while reads fill it.
+    read_bytes: usize,
+}
+
+impl Input {
+    /// Reads more bytes. Returns 0 if the client has closed the connection.
+    async fn read(&mut self, idle: &Idle, timer: Pin<&mut Sleep>) -> io::Result<usize> {
+        let Self {
+            reader,
+            buffer,
+            read_bytes,
+        } = self;
+        // Frees the memory of earlier frames while the client sends nothing. `capacity` does not count this
+        // memory until it is reclaimed.
+        if buffer.is_empty() && buffer.try_reclaim(READ_BYTES_MAX + 1) {
+            let is_quiet = match reader {
+                ReadHalf::Plain(socket) => socket.readable().now_or_never().is_none(),
+                ReadHalf::Tls(stream) => match stream.read_buf(buffer).now_or_never() {
+                    Some(read) => return read,
+                    None => true,
+                },
+            };
+            if is_quiet {
+                *buffer = BytesMut::with_capacity(*read_bytes);
+            }
+        }
+        buffer.reserve(frame::missing(buffer).min(FRAME_STEP).max(*read_bytes));
+        let room_left = buffer.capacity() - buffer.len();
+        let read = tokio::select! {
+            biased;
+            read = reader.read_buf(buffer) => read?,
+            () = idle.wait_until_idle(timer) => return Err(io::Error::other(IDLE)),
+        };
+        if read == room_left {
+            *read_bytes = (*read_bytes * 2).min(READ_BYTES_MAX);
+        } else if read < READ_BYTES_MIN {
+            *read_bytes = READ_BYTES_MIN;
+        }
+        Ok(read)
     }
 }
 
@@ -261,7 +359,7 @@ impl StartedRequest {
 /// requests are handled. After an error, the connection must be closed.
 async fn handle<S: Service>(
     mut frame: Bytes,
-    peer: SocketAddr,
+    origin: &Arc<Origin>,
     service: &Arc<S>,
     must_wait: bool,
 ) -> Result<Option<StartedRequest>, String> {
@@ -309,7 +407,8 @@ async fn handle<S: Service>(
         version,
         header,
         body,
-        peer,
+        size: frame_bytes,
+        origin: Arc::clone(origin),
     };
     if must_wait && !is_produce {
         let service = Arc::clone(service);

@@ -4,6 +4,7 @@
 use std::{net::SocketAddr, time::Duration};
 
 use parking_lot::Mutex;
+use security::{Listener, tls::HandshakeError};
 use tokio::time::Instant;
 use tracing::warn;
 
@@ -23,10 +24,23 @@ struct Window {
 
 impl ErrorLog {
     /// Logs that a connection is closed because of its client.
-    pub(crate) fn closed(&self, peer: SocketAddr, why: &str) {
+    pub fn closed(&self, listener: &str, peer: SocketAddr, why: &str) {
         if let Some(left_out) = self.0.lock().next(Instant::now()) {
-            warn!(%peer, why, left_out, "connection closed");
+            warn!(listener, %peer, why, left_out, "connection closed");
         }
+    }
+
+    /// Logs why a new connection has no TLS. Port scanners and health checks, which send nothing, are not logged.
+    pub fn handshake_failed(&self, listener: &Listener, peer: SocketAddr, error: &HandshakeError) {
+        let why = match error {
+            HandshakeError::Closed(_) => return,
+            HandshakeError::NotTls => format!(
+                "this looks like plain text on a TLS port: set security.protocol={} in the client",
+                listener.protocol()
+            ),
+            HandshakeError::Refused(why) => why.clone(),
+        };
+        self.closed(&listener.name, peer, &why);
     }
 
     /// Logs that records of a producer are refused. Many clients do not show the reason to their users.

@@ -17,6 +17,8 @@ const NODE_ENDPOINTS: i16 = 16;
 /// A Fetch response.
 #[derive(Debug, Default)]
 pub struct FetchBody {
+    /// For how long the client is throttled.
+    pub throttle_time_ms: i32,
     /// An error of the whole request, from v7 on.
     pub error_code: i16,
     /// The fetch session that the client may continue; 0 if there is none.
@@ -108,7 +110,7 @@ impl FetchBody {
             flexible: version >= FLEXIBLE,
             out,
         };
-        w.buffer.put_i32(0);
+        w.buffer.put_i32(self.throttle_time_ms);
         if version >= 7 {
             w.buffer.put_i16(self.error_code);
             w.buffer.put_i32(self.session_id);

@@ -22,7 +22,7 @@ pub enum FrameError {
     },
     /// The length field has the first bytes of a TLS handshake.
     #[error(
-        "the client uses TLS, and this listener has none: set security.protocol=PLAINTEXT in the client"
+        "this looks like TLS on a plain port: the client uses TLS, and this listener has none; set security.protocol=PLAINTEXT or SASL_PLAINTEXT in the client"
     )]
     Tls,
     /// The length field has the first bytes of an HTTP request.

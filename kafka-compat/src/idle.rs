@@ -43,6 +43,23 @@ impl Idle {
             .store(u64::try_from(ms).unwrap_or(u64::MAX), Relaxed);
     }
 
+    /// Waits for a write. Fails if it takes longer than the allowed idle time.
+    pub(crate) async fn limit_write<T>(
+        &self,
+        write: impl Future<Output = io::Result<T>>,
+    ) -> io::Result<T> {
+        let mut written = pin!(write);
+        // The socket mostly accepts bytes at once. Then no timer is created and the clock is not read.
+        if let Poll::Ready(written) = poll!(written.as_mut()) {
+            return written;
+        }
+        let written = timeout(self.max, written).await.map_err(|_elapsed| {
+            io::Error::new(io::ErrorKind::TimedOut, "the client takes no answers")
+        })?;
+        self.note_read(Instant::now());
+        written
+    }
+
     /// Returns when no bytes have gone in either direction for too long. The caller must have received bytes just
     /// before the first poll. `timer` may be in any state: it is set again only when it fires, not for each request.
     pub(crate) async fn wait_until_idle(&self, mut timer: Pin<&mut Sleep>) {
@@ -70,15 +87,7 @@ impl Client<'_> {
     /// Waits until the socket accepts bytes, and calls `write` once. Fails if the client reads nothing for the allowed
     /// idle time.
     pub(crate) async fn write<T>(self, write: impl FnMut() -> io::Result<T>) -> io::Result<T> {
-        let mut written = pin!(self.socket.async_io(Interest::WRITABLE, write));
-        // The socket mostly accepts bytes at once. Then no timer is created and the clock is not read.
-        if let Poll::Ready(written) = poll!(written.as_mut()) {
-            return written;
-        }
-        let written = timeout(self.idle.max, written).await.map_err(|_elapsed| {
-            io::Error::new(io::ErrorKind::TimedOut, "the client takes no answers")
-        })?;
-        self.idle.note_read(Instant::now());
-        written
+        let write = self.socket.async_io(Interest::WRITABLE, write);
+        self.idle.limit_write(write).await
     }
 }

@@ -1,4 +1,4 @@
-//! Speaks the Kafka protocol: frames, headers, versions, encoding, connections, and the checks of produced records.
+//! Speaks the Kafka protocol: frames, headers, versions, encoding, connections with their logins, and the checks of produced records.
 //!
 //! A [`service::Service`] handles the [`request::Request`]s; the broker implements it. This crate keeps no state after
 //! a connection ends. Received bytes are checked against Kafka's message schemas ([`guard`]) before the codec decodes
@@ -9,6 +9,7 @@ mod api_versions;
 mod cold_read;
 pub mod compress;
 mod connection;
+mod encrypted;
 pub mod error_log;
 pub mod features;
 pub mod fetch_response;
@@ -18,9 +19,11 @@ pub mod guard;
 pub mod header;
 mod idle;
 mod log_dirs_response;
+mod login;
 pub mod marker_request;
 pub mod message_ids;
 mod offset_requests;
+pub mod origin;
 mod produce_request;
 mod produce_response;
 pub mod record_headers;
@@ -34,6 +37,7 @@ pub mod send_file;
 pub mod server;
 pub mod service;
 pub mod split;
+mod throttle_time;
 mod walk;
 
 pub use kafka_protocol as protocol;

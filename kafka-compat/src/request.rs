@@ -1,6 +1,6 @@
 //! Defines the decoded requests, with one variant per API.
 
-use std::net::SocketAddr;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use kafka_protocol::messages::{ApiKey, RequestKind};
@@ -10,7 +10,9 @@ use crate::{
     api_table, guard,
     header::RequestHeader,
     marker_request::{self, MarkerRequest},
-    offset_requests, produce_request,
+    offset_requests,
+    origin::Origin,
+    produce_request,
 };
 
 /// A decoded request.
@@ -24,8 +26,10 @@ pub struct Request {
     pub header: RequestHeader,
     /// The body of the request.
     pub body: RequestBody,
-    /// The address of the client.
-    pub peer: SocketAddr,
+    /// The size of the request, in bytes.
+    pub size: usize,
+    /// The client.
+    pub origin: Arc<Origin>,
 }
 
 /// The reason why a body cannot be decoded. The connection is closed.

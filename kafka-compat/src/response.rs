@@ -1,11 +1,15 @@
 //! Encodes responses. Each becomes one buffer; only Fetch responses also have slices of segment files.
 
+use std::time::Duration;
+
 use bytes::{BufMut, BytesMut};
 use kafka_protocol::messages::{ApiKey, ResponseKind};
 use storage::log::Chunk;
 use thiserror::Error;
 
-use crate::{api_table, fetch_response::FetchBody, log_dirs_response, produce_response};
+use crate::{
+    api_table, fetch_response::FetchBody, log_dirs_response, produce_response, throttle_time,
+};
 
 /// A response could not be encoded. This is a bug in the broker; the connection is closed.
 #[derive(Debug, Error)]
@@ -52,6 +56,13 @@ impl Response {
     /// Returns the first error code in the response.
     pub fn first_error(&self) -> Option<i16> {
         self.first_error
+    }
+
+    /// Tells the client for how long it is throttled.
+    pub fn set_throttle_time(&mut self, time: Duration) {
+        if let Some(field) = throttle_time::field(&mut self.body) {
+            *field = i32::try_from(time.as_millis()).unwrap_or(i32::MAX);
+        }
     }
 
     /// Encodes the whole frame, in parts: length, header and body.

@@ -5,6 +5,7 @@ use std::{future::Future, io, pin::Pin, sync::Arc, time::Duration};
 use futures::FutureExt;
 use kafka_protocol::messages::ApiKey;
 use rustix::net::SendFlags;
+use security::tls::WriteHalf;
 use storage::log::{Chunk, FileSlice};
 use tokio::{
     net::tcp::OwnedWriteHalf,
@@ -15,6 +16,7 @@ use tracing::{debug, warn};
 
 use crate::{
     cold_read,
+    encrypted::EncryptedWriter,
     idle::{Client, Idle},
     response::Response,
     response_queue::Progress,
@@ -27,8 +29,8 @@ const RESPONSES_PER_WRITE_MAX: usize = 64;
 /// While this many bytes wait to be sent, no more responses are created: a client that reads slowly must not fill the
 /// memory.
 const UNSENT_BYTES_MAX: usize = 64 * 1024;
-/// How long an idle connection keeps its pipe open for the next response.
-const PIPE_IDLE_MAX: Duration = Duration::from_secs(1);
+/// How long an idle connection keeps its pipe or its buffer for the next response.
+const RESOURCES_IDLE_MAX: Duration = Duration::from_secs(1);
 /// Smaller buffers are copied, so that one write sends them with their neighbors.
 const SMALL_BYTES: usize = 1024;
 /// Smaller parts of files are copied instead of sent with `sendfile`. `sendfile` saves the copy, but sends a packet for
@@ -109,26 +111,71 @@ impl QueuedResponse {
     }
 }
 
+/// The half of a connection that writes, with the resources that it keeps between responses.
+enum Writer {
+    Plain(OwnedWriteHalf, Pipe),
+    Encrypted(EncryptedWriter),
+}
+
+impl Writer {
+    /// Sends responses. Returns the number of bytes sent.
+    async fn send(&mut self, responses: &mut [EncodedResponse], idle: &Idle) -> io::Result<usize> {
+        match self {
+            Self::Plain(socket, pipe) => {
+                let socket = (*socket).as_ref();
+                let sent = send(Client { socket, idle }, pipe, responses).await;
+                pipe.close_unless_used();
+                sent
+            }
+            Self::Encrypted(writer) => {
+                let chunks: Vec<Chunk> = responses
+                    .iter_mut()
+                    .flat_map(|response| response.chunks.drain(..))
+                    .collect();
+                Box::pin(writer.send(chunks.into_iter(), idle)).await
+            }
+        }
+    }
+
+    /// Waits for a response. Frees the pipe or the buffer if none comes for a second.
+    async fn receive(
+        &mut self,
+        queue: &mut mpsc::Receiver<QueuedResponse>,
+    ) -> Option<QueuedResponse> {
+        let has_resources = match self {
+            Self::Plain(_, pipe) => pipe.is_open(),
+            Self::Encrypted(writer) => writer.has_large_buffer(),
+        };
+        if has_resources {
+            match (timeout(RESOURCES_IDLE_MAX, queue.recv()).await, self) {
+                (Ok(next), _) => return next,
+                (Err(_elapsed), Self::Plain(_, pipe)) => pipe.close(),
+                (Err(_elapsed), Self::Encrypted(writer)) => writer.free_buffer(),
+            }
+        }
+        queue.recv().await
+    }
+}
+
 /// Sends responses in the order of their requests. Responses that are ready at the same time share one write.
 pub(crate) async fn write_responses<S: Service>(
-    writer: OwnedWriteHalf,
+    writer: WriteHalf,
     mut queue: mpsc::Receiver<QueuedResponse>,
     progress: Arc<Progress>,
     service: Arc<S>,
     idle: Arc<Idle>,
 ) {
-    let client = Client {
-        socket: writer.as_ref(),
-        idle: &idle,
+    let mut writer = match writer {
+        WriteHalf::Plain(socket) => Writer::Plain(socket, Pipe::default()),
+        WriteHalf::Tls(stream) => Writer::Encrypted(EncryptedWriter::new(stream)),
     };
     let mut head = None;
-    let mut pipe = Pipe::default();
     loop {
         let next = match head.take() {
             Some(next) => Some(next),
-            None => receive(&mut queue, &mut pipe).await,
+            None => writer.receive(&mut queue).await,
         };
-        let Some(mut next) = next else { return };
+        let Some(mut next) = next else { break };
         let mut responses = Vec::new();
         let mut bytes = 0;
         let mut outcome = next.ready(&progress).await;
@@ -159,7 +206,7 @@ pub(crate) async fn write_responses<S: Service>(
                 break;
             }
         }
-        match send(client, &mut pipe, &mut responses).await {
+        match writer.send(&mut responses, &idle).await {
             Ok(sent) => service.on_bytes(0, sent),
             Err(error) => {
                 debug!(%error, "connection closed while it was written to");
@@ -167,7 +214,6 @@ pub(crate) async fn write_responses<S: Service>(
             }
         }
         progress.sent(responses.len());
-        pipe.close_unless_used();
         let now = Instant::now();
         idle.note_read(now);
         for response in responses {
@@ -176,8 +222,11 @@ pub(crate) async fn write_responses<S: Service>(
         }
         if let Some(why) = failed {
             warn!(why, "connection closed");
-            return;
+            break;
         }
+    }
+    if let Writer::Encrypted(writer) = &mut writer {
+        Box::pin(writer.close(&idle)).await;
     }
 }
 
@@ -190,21 +239,7 @@ pub(crate) fn bytes_in_memory(chunks: &[Chunk]) -> usize {
     bytes.sum()
 }
 
-/// Waits for a response. Closes the pipe if none comes for a second.
-async fn receive(
-    queue: &mut mpsc::Receiver<QueuedResponse>,
-    pipe: &mut Pipe,
-) -> Option<QueuedResponse> {
-    if pipe.is_open() {
-        match timeout(PIPE_IDLE_MAX, queue.recv()).await {
-            Ok(next) => return next,
-            Err(_elapsed) => pipe.close(),
-        }
-    }
-    queue.recv().await
-}
-
-/// Sends responses. Returns the number of bytes sent.
+/// Sends responses without TLS. Returns the number of bytes sent.
 async fn send(
     client: Client<'_>,
     pipe: &mut Pipe,

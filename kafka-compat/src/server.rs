@@ -2,7 +2,9 @@
 
 use std::{collections::HashMap, net::IpAddr, sync::Arc, time::Duration};
 
+use futures::future::join_all;
 use parking_lot::Mutex;
+use security::Listener;
 use tokio::{
     net::TcpListener,
     sync::{OwnedSemaphorePermit, Semaphore, watch},
@@ -14,7 +16,7 @@ use crate::{connection, error_log::ErrorLog, service::Service};
 /// The pause after a failed accept, for example when there are too many open files.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// The current limits of a listener.
+/// The current limits of connections.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
     /// The setting `socket.request.max.bytes`.
@@ -28,16 +30,31 @@ pub struct Limits {
 /// Serves connections until `shutdown` is true. `queued_bytes_max` (`queued.max.request.bytes`) limits the memory of
 /// large requests that are being received or handled, over all connections.
 pub async fn serve<S: Service>(
-    listener: TcpListener,
+    listeners: Vec<(TcpListener, Listener)>,
     service: Arc<S>,
     queued_bytes_max: Option<usize>,
-    mut shutdown: watch::Receiver<bool>,
+    shutdown: watch::Receiver<bool>,
 ) {
     let open = Arc::new(Open::default());
-    let shared = Shared {
-        request_memory: queued_bytes_max.map(RequestMemory::new),
-        error_log: Arc::new(ErrorLog::default()),
-    };
+    let request_memory = queued_bytes_max.map(RequestMemory::new);
+    let accepting = listeners.into_iter().map(|(port, listener)| {
+        let shared = Shared {
+            listener,
+            request_memory: request_memory.clone(),
+            error_log: ErrorLog::default(),
+        };
+        accept(port, Arc::new(shared), &service, &open, shutdown.clone())
+    });
+    join_all(accepting).await;
+}
+
+async fn accept<S: Service>(
+    listener: TcpListener,
+    shared: Arc<Shared>,
+    service: &Arc<S>,
+    open: &Arc<Open>,
+    mut shutdown: watch::Receiver<bool>,
+) {
     loop {
         let accepted = tokio::select! {
             biased;
@@ -53,24 +70,30 @@ pub async fn serve<S: Service>(
             }
         };
         let ip = peer.ip().to_canonical();
-        let Some(counted) = open.count(&service, ip) else {
+        let Some(counted) = open.count(service, ip) else {
             debug!(%peer, "too many connections; this one is closed");
             continue;
         };
-        let (service, shutdown) = (Arc::clone(&service), shutdown.clone());
-        let shared = shared.clone();
+        let (service, shutdown) = (Arc::clone(service), shutdown.clone());
+        let shared = Arc::clone(&shared);
         tokio::spawn(async move {
             let _counted = counted;
-            connection::run(stream, peer, service, shared, shutdown).await;
+            if let Some(delay) = service.throttle_connection(ip) {
+                debug!(%peer, "the address opens too many connections; this one is closed");
+                // The client would connect again at once if the connection were closed at once.
+                return tokio::time::sleep(delay).await;
+            }
+            connection::run(stream, peer, service, &shared, shutdown).await;
         });
     }
 }
 
 /// State that all connections of a listener share.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(crate) struct Shared {
+    pub(crate) listener: Listener,
     pub(crate) request_memory: Option<RequestMemory>,
-    pub(crate) error_log: Arc<ErrorLog>,
+    pub(crate) error_log: ErrorLog,
 }
 
 /// The memory that large requests of all connections may take.

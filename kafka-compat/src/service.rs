@@ -1,8 +1,9 @@
 //! Defines the interface between the Kafka protocol and the broker.
 
-use std::{future::Future, net::IpAddr, pin::Pin, time::Duration};
+use std::{future::Future, net::IpAddr, pin::Pin, sync::Arc, time::Duration};
 
 use kafka_protocol::messages::ApiKey;
+use security::{Session, sasl::LoginError, users::Users};
 
 use crate::{request::Request, response::Response, server::Limits};
 
@@ -33,6 +34,17 @@ impl std::fmt::Debug for Reply {
     }
 }
 
+/// An event of a client's login.
+#[derive(Clone, Copy, Debug)]
+pub enum LoginEvent<'a> {
+    /// The client has logged in, or has renewed its login.
+    Succeeded,
+    /// The login or the TLS handshake has failed. The connection is closed.
+    Failed(&'a LoginError),
+    /// The client did not renew its login in time. The connection is closed.
+    Expired,
+}
+
 /// Handles requests. The broker implements this trait.
 pub trait Service: Send + Sync + 'static {
     /// Handles a request. The requests of a connection take effect in order: a call begins after the previous one has
@@ -42,6 +54,12 @@ pub trait Service: Send + Sync + 'static {
     fn limits(&self) -> Limits;
     /// Returns how many connections from one address may be open at once.
     fn connections_max_of(&self, ip: IpAddr) -> usize;
+    /// Counts a new connection. If its address opens too many, returns after how long it is closed.
+    fn throttle_connection(&self, ip: IpAddr) -> Option<Duration>;
+    /// Returns the users that can log in with a password.
+    fn users(&self) -> Arc<Users>;
+    /// Called when a login ends.
+    fn on_login(&self, session: &Session, event: LoginEvent<'_>);
     /// Called after a response was sent, with the time since its request and the first error code.
     fn on_request_done(&self, api: ApiKey, took: Duration, error: Option<i16>);
     /// Called with the number of bytes received from clients and sent to them.

@@ -4,9 +4,10 @@
 use std::sync::Arc;
 
 use kafka_compat::protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
+use security::acl::{Operation, Resource};
 use storage::units::Producer;
 
-use super::{Broker, transactional};
+use super::{Broker, Caller, transactional};
 use crate::{coordinator::partition_of, metadata::CONSUMER_OFFSETS, transaction::Partitions};
 
 /// The first version whose clients know `PRODUCER_FENCED`.
@@ -16,9 +17,19 @@ const OF_CLIENT: i16 = 0;
 
 pub(super) async fn handle(
     broker: Arc<Broker>,
+    caller: Caller,
     version: i16,
     request: AddOffsetsToTxnRequest,
 ) -> AddOffsetsToTxnResponse {
+    let allowed = caller.check(
+        Operation::Write,
+        Resource::transactional_id(&request.transactional_id),
+    );
+    if let Err(code) =
+        allowed.and_then(|()| caller.check(Operation::Read, Resource::group(&request.group_id)))
+    {
+        return AddOffsetsToTxnResponse::default().with_error_code(code.code());
+    }
     let producer = Producer {
         id: request.producer_id.0,
         epoch: request.producer_epoch,

@@ -3,7 +3,7 @@
 //!
 //! If one partition of a transaction cannot be added, none is.
 
-use std::sync::Arc;
+use std::{collections::HashSet, sync::Arc};
 
 use kafka_compat::protocol::{
     error::ResponseError as Kafka,
@@ -16,9 +16,10 @@ use kafka_compat::protocol::{
         },
     },
 };
+use security::acl::{Operation, Resource};
 use storage::units::Producer;
 
-use super::{Broker, lookup, transactional};
+use super::{Broker, Caller, lookup, transactional};
 use crate::{
     metadata::{CONSUMER_OFFSETS, TRANSACTION_STATE},
     transaction::Partitions,
@@ -34,6 +35,7 @@ const OF_BROKER: i16 = 2;
 
 pub(super) async fn handle(
     broker: Arc<Broker>,
+    caller: Caller,
     version: i16,
     request: AddPartitionsToTxnRequest,
 ) -> AddPartitionsToTxnResponse {
@@ -43,8 +45,11 @@ pub(super) async fn handle(
             .with_producer_id(request.v3_and_below_producer_id)
             .with_producer_epoch(request.v3_and_below_producer_epoch)
             .with_topics(request.v3_and_below_topics);
-        let results = one(&broker, version, &asked).await;
+        let results = one(&broker, &caller, version, &asked).await;
         return AddPartitionsToTxnResponse::default().with_results_by_topic_v3_and_below(results);
+    }
+    if let Err(code) = caller.check(Operation::ClusterAction, Resource::CLUSTER) {
+        return AddPartitionsToTxnResponse::default().with_error_code(code.code());
     }
     let mut results = Vec::with_capacity(request.transactions.len());
     for asked in &request.transactions {
@@ -52,7 +57,7 @@ pub(super) async fn handle(
         results.push(
             AddPartitionsToTxnResult::default()
                 .with_transactional_id(id)
-                .with_topic_results(one(&broker, version, asked).await),
+                .with_topic_results(one(&broker, &caller, version, asked).await),
         );
     }
     AddPartitionsToTxnResponse::default().with_results_by_transaction(results)
@@ -60,6 +65,7 @@ pub(super) async fn handle(
 
 async fn one(
     broker: &Broker,
+    caller: &Caller,
     version: i16,
     asked: &AddPartitionsToTxnTransaction,
 ) -> Vec<AddPartitionsToTxnTopicResult> {
@@ -69,25 +75,44 @@ async fn one(
         topic.is_some_and(|topic| lookup::is_there(topic, index).is_ok())
     };
     let all = places(&asked.topics);
-    // Clients add the topic of groups with AddOffsetsToTxn instead.
-    let is_internal =
-        |topic: &str| version < BATCHED && [CONSUMER_OFFSETS, TRANSACTION_STATE].contains(&topic);
-    if all.iter().any(|(topic, _)| is_internal(topic)) {
-        return told(&asked.topics, |topic, _| {
-            if is_internal(topic) {
-                Kafka::TopicAuthorizationFailed.code()
-            } else {
-                Kafka::OperationNotAttempted.code()
-            }
-        });
+    let is_client = version < BATCHED;
+    if is_client
+        && let Err(code) = caller.check(
+            Operation::Write,
+            Resource::transactional_id(&asked.transactional_id),
+        )
+    {
+        return told(&asked.topics, |_, _| code.code());
     }
-    if !all.iter().all(|(topic, index)| is_there(topic, *index)) {
+    // Clients add the topic of groups with AddOffsetsToTxn instead.
+    let is_denied = |topic: &&str| {
+        is_client
+            && ([CONSUMER_OFFSETS, TRANSACTION_STATE].contains(topic)
+                || caller
+                    .check(Operation::Write, Resource::topic(topic))
+                    .is_err())
+    };
+    let denied: HashSet<&str> = asked
+        .topics
+        .iter()
+        .map(|topic| topic.name.as_str())
+        .filter(is_denied)
+        .collect();
+    let refusal = |topic: &str, index: i32| {
+        if denied.contains(topic) {
+            Some(Kafka::TopicAuthorizationFailed)
+        } else {
+            (!is_there(topic, index)).then_some(Kafka::UnknownTopicOrPartition)
+        }
+    };
+    if all
+        .iter()
+        .any(|(topic, index)| refusal(topic, *index).is_some())
+    {
         return told(&asked.topics, |topic, index| {
-            if is_there(topic, index) {
-                Kafka::OperationNotAttempted.code()
-            } else {
-                Kafka::UnknownTopicOrPartition.code()
-            }
+            refusal(topic, index)
+                .unwrap_or(Kafka::OperationNotAttempted)
+                .code()
         });
     }
     let id = asked.transactional_id.0.as_str();

@@ -9,16 +9,21 @@ use kafka_compat::protocol::messages::{
 };
 
 use super::{
-    Broker,
+    Broker, Caller,
     auto_create::Refused,
     config_change::{self, BROKER_LOGGER, Changes},
     error_code::Kafka,
     repeated::repeated,
 };
 
-pub(super) async fn handle(broker: &Broker, request: AlterConfigsRequest) -> AlterConfigsResponse {
+pub(super) async fn handle(
+    broker: &Broker,
+    caller: &Caller,
+    request: AlterConfigsRequest,
+) -> AlterConfigsResponse {
     let changing = config_change::change_all(
         broker,
+        caller,
         &request.resources,
         |resource| (resource.resource_type, &resource.resource_name),
         request.validate_only,

@@ -11,19 +11,27 @@ use kafka_compat::protocol::{
     },
     protocol::StrBytes,
 };
+use security::acl::{Operation, Resource};
 
-use super::{Broker, auto_create::refuse_replicas, error_code::Kafka};
+use super::{Broker, Caller, authorized, auto_create::refuse_replicas, error_code::Kafka};
 use crate::metadata::{Image, Topic};
 
 pub(super) async fn handle(
     broker: &Broker,
+    caller: &Caller,
     version: i16,
     request: AlterPartitionReassignmentsRequest,
 ) -> AlterPartitionReassignmentsResponse {
     let image = broker.metadata.image();
-    let message = request.topics.is_empty().then(StrBytes::default);
+    let denied = caller.check(Operation::Alter, Resource::CLUSTER).err();
+    let message = denied
+        .and_then(authorized::message)
+        .or_else(|| request.topics.is_empty().then(StrBytes::default));
     let mut moves = Vec::new();
     let mut check = |topic: Option<&Topic>, asked: &ReassignablePartition| {
+        if let Some(code) = denied {
+            return Err((code, Some(authorized::refused(code).1)));
+        }
         if broker.member.is_none() {
             return check_alone(broker, topic, asked);
         }
@@ -56,6 +64,7 @@ pub(super) async fn handle(
     });
     let responses = responses.collect();
     let mut response = AlterPartitionReassignmentsResponse::default()
+        .with_error_code(denied.map_or(0, |code| code.code()))
         .with_error_message(message)
         .with_responses(responses);
     if let Some(member) = broker.member.as_ref().filter(|_| !moves.is_empty())

@@ -9,21 +9,26 @@ use kafka_compat::protocol::messages::{
         AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult,
     },
 };
+use security::acl::{Operation, Resource};
 
-use super::{Broker, error_code::Kafka, lookup};
+use super::{Broker, Caller, error_code::Kafka, lookup};
 
 pub(super) fn handle(
     broker: &Broker,
+    caller: &Caller,
     request: &AlterReplicaLogDirsRequest,
 ) -> AlterReplicaLogDirsResponse {
     let image = broker.metadata.image();
+    let allowed = caller.check(Operation::Alter, Resource::CLUSTER);
     let mut topics: BTreeMap<String, Vec<AlterReplicaLogDirPartitionResult>> = BTreeMap::new();
     for dir in &request.dirs {
         for asked in &dir.topics {
             let name = asked.name.0.as_str();
             let results = topics.entry(name.to_owned()).or_default();
             for index in &asked.partitions {
-                let code = if dir.path.as_str() == broker.log_dir {
+                let code = if allowed.is_err() {
+                    allowed.err()
+                } else if dir.path.as_str() == broker.log_dir {
                     let topic = image.topics.get(name).ok_or(Kafka::UnknownTopicOrPartition);
                     topic
                         .and_then(|t| lookup::partition(broker, t, *index, -1))

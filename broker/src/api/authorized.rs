@@ -1,27 +1,64 @@
-//! Authorized operations (KIP-430): there is no authorizer, so clients may use all operations that a resource has. The bits are Kafka's
-//! `AclOperation` codes.
+//! The operations that a client may use on a resource (KIP-430), as bits of Kafka's codes, and the messages of refusals.
+
+use kafka_compat::protocol::protocol::StrBytes;
+use security::acl::{Operation, Resource, ResourceType};
+
+use super::{Caller, auto_create::Refused, error_code::Kafka};
 
 /// The value if the client did not ask for authorized operations.
 pub(super) const NOT_ASKED: i32 = i32::MIN;
-/// Read, write, create, delete, alter, describe, describe and alter configs.
-const TOPIC: i32 = 3576;
-/// Create, alter, describe, cluster action, describe and alter configs, idempotent write.
-const CLUSTER: i32 = 8096;
 
-/// Read, delete, describe, describe and alter configs.
-const GROUP: i32 = 3400;
-
-/// Returns the operations of a group.
-pub(super) fn of_group(asked: bool) -> i32 {
-    if asked { GROUP } else { NOT_ASKED }
+/// Returns the operations that the client may use, if it has asked for them.
+pub(super) fn operations(caller: &Caller, resource: Resource<'_>, asked: bool) -> i32 {
+    use Operation::{
+        Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs,
+        IdempotentWrite, Read, Write,
+    };
+    let all: &[Operation] = match resource.kind {
+        _ if !asked => return NOT_ASKED,
+        ResourceType::Topic => &[
+            Read,
+            Write,
+            Create,
+            Delete,
+            Alter,
+            Describe,
+            DescribeConfigs,
+            AlterConfigs,
+        ],
+        ResourceType::Group => &[Read, Delete, Describe, DescribeConfigs, AlterConfigs],
+        _ if !caller.may(Describe, resource) => &[],
+        _ => &[
+            Create,
+            Alter,
+            Describe,
+            ClusterAction,
+            DescribeConfigs,
+            AlterConfigs,
+            IdempotentWrite,
+        ],
+    };
+    let allowed = all
+        .iter()
+        .filter(|operation| caller.may(**operation, resource));
+    allowed.map(|operation| 1 << operation.code()).sum()
 }
 
-/// Returns the operations of a topic.
-pub(super) fn of_topic(asked: bool) -> i32 {
-    if asked { TOPIC } else { NOT_ASKED }
+/// Returns Kafka's message for a refusal by the ACLs; `None` for other errors.
+pub(super) fn message(code: Kafka) -> Option<StrBytes> {
+    Some(StrBytes::from_static_str(match code {
+        Kafka::TopicAuthorizationFailed => "Topic authorization failed.",
+        Kafka::GroupAuthorizationFailed => "Group authorization failed.",
+        Kafka::TransactionalIdAuthorizationFailed => "Transactional Id authorization failed.",
+        Kafka::ClusterAuthorizationFailed => "Cluster authorization failed.",
+        _ => return None,
+    }))
 }
 
-/// Returns the operations of the cluster.
-pub(super) fn of_cluster(asked: bool) -> i32 {
-    if asked { CLUSTER } else { NOT_ASKED }
+/// Returns an error with its message.
+pub(super) fn refused(code: Kafka) -> Refused {
+    (
+        code,
+        message(code).map_or_else(|| code.to_string(), |message| message.to_string()),
+    )
 }

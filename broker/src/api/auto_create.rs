@@ -7,7 +7,7 @@ use rustix::process::{Resource, getrlimit};
 use storage::units::TopicId;
 
 use super::{
-    Broker,
+    Broker, Caller,
     error_code::{self, Kafka},
     topic_name,
 };
@@ -239,7 +239,7 @@ pub(super) async fn create(broker: &Broker, wish: Wish) -> Result<TopicId, Refus
 }
 
 /// Creates a topic that a client asked for, if the broker allows it. Succeeds if the topic exists afterwards.
-pub(super) async fn on_demand(broker: &Broker, name: &str) -> Result<(), Kafka> {
+pub(super) async fn on_demand(broker: &Broker, caller: &Caller, name: &str) -> Result<(), Kafka> {
     if name == METADATA_TOPIC {
         return Err(Kafka::UnknownTopicOrPartition);
     }
@@ -251,7 +251,13 @@ pub(super) async fn on_demand(broker: &Broker, name: &str) -> Result<(), Kafka> 
         assignments: None,
     };
     let created = match check(broker, &wish) {
-        Ok(()) => create(broker, wish).await.map(|_| ()),
+        Ok(()) => {
+            // Clients ask again after this error.
+            caller
+                .mutate_partitions(usize::try_from(wish.partitions).unwrap_or(0), true)
+                .map_err(|_| Kafka::LeaderNotAvailable)?;
+            create(broker, wish).await.map(|_| ())
+        }
         Err(refused) => Err(refused),
     };
     match created {

@@ -8,6 +8,7 @@ use storage::units::TimestampMs;
 
 use super::FetchSessions;
 use crate::{
+    auth::Auth,
     cluster::ClusterMember,
     firing::fire_loop::FireHandle,
     forward::ForwardJobs,
@@ -28,6 +29,8 @@ use crate::{
 pub struct Broker {
     /// The id of this node.
     pub node_id: i32,
+    /// The logins, ACLs and quotas of this node.
+    pub auth: Arc<Auth>,
     /// The path of the data folder, as DescribeLogDirs returns it.
     pub log_dir: String,
     /// The settings of this node.

@@ -4,9 +4,10 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use kafka_compat::protocol::protocol::StrBytes;
+use security::acl::{Operation, Resource};
 
 use super::{
-    Broker,
+    Broker, Caller, authorized,
     auto_create::Refused,
     broker_logger, client_metrics_config,
     error_code::{self, Kafka},
@@ -28,6 +29,24 @@ pub(super) const GROUP: i8 = 32;
 
 /// New values by key; `None` restores the default.
 pub(super) type Changes = BTreeMap<String, Option<String>>;
+
+/// Checks whether the client may describe or alter the settings of a resource. Those of brokers, loggers and client metrics belong to the
+/// cluster.
+pub(super) fn authorize(
+    caller: &Caller,
+    operation: Operation,
+    resource_type: i8,
+    name: &str,
+) -> Result<(), Refused> {
+    let resource = match resource_type {
+        TOPIC => Resource::topic(name),
+        GROUP => Resource::group(name),
+        _ => Resource::CLUSTER,
+    };
+    caller
+        .check(operation, resource)
+        .map_err(authorized::refused)
+}
 
 /// A resource whose settings are changed.
 pub(super) enum Target {
@@ -180,6 +199,7 @@ fn check_broker(changes: &Changes) -> Result<(), Refused> {
 /// Returns an error code, 0 for success, and a message for each resource.
 pub(super) async fn change_all<R>(
     broker: &Broker,
+    caller: &Caller,
     resources: &[R],
     name: fn(&R) -> (i8, &str),
     validate_only: bool,
@@ -194,7 +214,7 @@ pub(super) async fn change_all<R>(
             Err((Kafka::InvalidRequest, why))
         } else {
             let decide = |target: &Target| decide(resource, target);
-            change(broker, name, validate_only, decide).await
+            change(broker, caller, name, validate_only, decide).await
         };
         results.push(match changed {
             Ok(()) => (0, None),
@@ -206,10 +226,12 @@ pub(super) async fn change_all<R>(
 
 async fn change(
     broker: &Broker,
+    caller: &Caller,
     (resource_type, name): (i8, &str),
     validate_only: bool,
     decide: impl FnOnce(&Target) -> Result<Changes, Refused>,
 ) -> Result<(), Refused> {
+    authorize(caller, Operation::AlterConfigs, resource_type, name)?;
     let _locked = broker.metadata.lock_settings().await;
     let target = Target::find(broker, resource_type, name)?;
     let changes = decide(&target)?;
@@ -217,6 +239,27 @@ async fn change(
     if validate_only {
         return Ok(());
     }
+    let before = target.own(broker);
+    let described = changes.iter().map(|(key, new)| {
+        let is_secret = find_key(key).is_some_and(|key| matches!(key.kind, Kind::Secret));
+        let shown = |value: Option<&String>| {
+            value
+                .map_or(
+                    "default",
+                    |value| if is_secret { "[hidden]" } else { value },
+                )
+                .to_owned()
+        };
+        format!(
+            "{key}: {} -> {}",
+            shown(before.get(key)),
+            shown(new.as_ref())
+        )
+    });
+    let described = format!(
+        "settings of {name:?}: {}",
+        described.collect::<Vec<_>>().join(", ")
+    );
     let command = match target {
         Target::Topic(topic) => Command::AlterTopicConfig {
             topic_id: topic.id,
@@ -228,14 +271,21 @@ async fn change(
             subscription,
             changes,
         },
-        Target::Loggers => return broker_logger::set(&broker.loggers, &changes),
+        Target::Loggers => {
+            // The change may turn off the audit log.
+            caller.audit(&described);
+            return broker_logger::set(&broker.loggers, &changes);
+        }
     };
     match broker.change_metadata(command).await {
         Ok(Outcome::NoSuchTopic) => Err((
             Kafka::UnknownTopicOrPartition,
             format!("The topic '{name}' does not exist."),
         )),
-        Ok(_) => Ok(()),
+        Ok(_) => {
+            caller.audit(&described);
+            Ok(())
+        }
         Err(error) => Err((error_code::of_metadata(&error), error.to_string())),
     }
 }

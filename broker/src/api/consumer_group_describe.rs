@@ -7,26 +7,42 @@ use kafka_compat::protocol::{
     },
     protocol::StrBytes,
 };
+use security::acl::{Operation, Resource};
 
-use super::{Broker, authorized, group_id, repeated::unique};
+use super::{Broker, Caller, authorized, error_code::Kafka, group_id, repeated::unique};
 use crate::group::Refused;
 
 pub(crate) fn handle(
     broker: &Broker,
+    caller: &Caller,
     request: &ConsumerGroupDescribeRequest,
 ) -> ConsumerGroupDescribeResponse {
     let groups = unique(request.group_ids.iter()).map(|id| {
-        let described = group_id::refuse_empty(id)
+        let described = caller.check(Operation::Describe, Resource::group(id)).and_then(|()| group_id::refuse_empty(id))
             .map_err(Refused::from)
             .and_then(|()| broker.groups.consumer_describe(id));
         match described {
-            Ok(group) => group.with_authorized_operations(authorized::of_group(
+            Ok(group) if !sees_topics(caller, &group) => {
+let why = "The group has described topic(s) that the client is not authorized to describe.";
+told(id, Refused { code: Kafka::TopicAuthorizationFailed, why: Some(why.into()) })
+}
+Ok(group) => group.with_authorized_operations(authorized::operations(caller, Resource::group(id),
                 request.include_authorized_operations,
             )),
             Err(refused) => told(id, refused),
         }
     });
     ConsumerGroupDescribeResponse::default().with_groups(groups.collect())
+}
+
+/// Returns whether the client may describe all topics that are assigned to the members of a group.
+fn sees_topics(caller: &Caller, group: &DescribedGroup) -> bool {
+    let assignments = group
+        .members
+        .iter()
+        .flat_map(|member| [&member.assignment, &member.target_assignment]);
+    let mut topics = assignments.flat_map(|assignment| &assignment.topic_partitions);
+    topics.all(|topic| caller.sees_topic(&topic.topic_name))
 }
 
 fn told(id: &GroupId, refused: Refused) -> DescribedGroup {

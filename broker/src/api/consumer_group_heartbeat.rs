@@ -11,17 +11,18 @@ use kafka_compat::protocol::{
     },
     protocol::StrBytes,
 };
+use security::acl::{Operation, Resource};
 
-use super::{Broker, group_id::Client};
+use super::{Broker, Caller};
 use crate::group::{self, ConsumerHeartbeatRequest, ConsumerHeartbeatResponse, Refused};
 
 pub(super) async fn handle(
     broker: Arc<Broker>,
+    caller: Caller,
     version: i16,
-    client: Client,
     request: ConsumerGroupHeartbeatRequest,
 ) -> ConsumerGroupHeartbeatResponse {
-    match heartbeat(&broker, version, client, &request).await {
+    match heartbeat(&broker, version, &caller, &request).await {
         Ok(answer) => told(answer),
         Err(Refused { code, why }) => ConsumerGroupHeartbeatResponse::default()
             .with_error_code(code.code())
@@ -32,9 +33,13 @@ pub(super) async fn handle(
 async fn heartbeat(
     broker: &Broker,
     version: i16,
-    client: Client,
+    caller: &Caller,
     request: &ConsumerGroupHeartbeatRequest,
 ) -> Result<ConsumerHeartbeatResponse, Refused> {
+    caller.check(Operation::Read, Resource::group(&request.group_id))?;
+    for name in request.subscribed_topic_names.iter().flatten() {
+        caller.check(Operation::Describe, Resource::topic(name))?;
+    }
     let text = |text: &Option<StrBytes>| text.as_ref().map(ToString::to_string);
     let names = request.subscribed_topic_names.as_ref();
     let owned = request.topic_partitions.as_ref();
@@ -54,11 +59,11 @@ async fn heartbeat(
                 .map(|topic| (topic.topic_id, topic.partitions.clone()))
                 .collect()
         }),
-        client_host: client.host(),
-        client_id: client.id(),
+        client_host: caller.host(),
+        client_id: caller.client_id().into_owned(),
     };
     group::validate(&asked, version, &broker.config.get().groups.consumer)?;
-    broker.groups.consumer_heartbeat(asked).await
+    broker.groups.consumer_heartbeat(asked, caller).await
 }
 
 fn told(answer: ConsumerHeartbeatResponse) -> ConsumerGroupHeartbeatResponse {

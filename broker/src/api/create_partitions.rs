@@ -8,10 +8,11 @@ use kafka_compat::protocol::{
     },
     protocol::StrBytes,
 };
+use security::acl::{Operation, Resource};
 use storage::units::TopicId;
 
 use super::{
-    Broker,
+    Broker, Caller, authorized,
     auto_create::{PARTITIONS_MAX, Refused, check_assignment, check_files, place},
     error_code::{self, Kafka},
     repeated::repeated,
@@ -21,8 +22,13 @@ use crate::{
     metadata::{Command, Outcome},
 };
 
+/// The first version whose clients know `THROTTLING_QUOTA_EXCEEDED`.
+const KNOWS_QUOTA: i16 = 3;
+
 pub(crate) async fn handle(
     broker: &Broker,
+    caller: &Caller,
+    version: i16,
     request: CreatePartitionsRequest,
 ) -> CreatePartitionsResponse {
     let mut results = Vec::with_capacity(request.topics.len());
@@ -38,16 +44,16 @@ pub(crate) async fn handle(
             let why = "Duplicate topic in request.".to_owned();
             Err((Kafka::InvalidRequest, why))
         } else {
-            grow(broker, topic, request.validate_only).await
+            grow(broker, caller, version, topic, request.validate_only).await
         };
         let result = CreatePartitionsTopicResult::default().with_name(topic.name.clone());
         results.push(match grown {
             Ok(()) => result,
             Err((code, message)) => result
                 .with_error_code(code.code())
-                // As in Kafka, there is no message if the topic does not exist.
+                // As in Kafka, there is no message if the topic does not exist or is refused.
                 .with_error_message(
-                    (code != Kafka::UnknownTopicOrPartition)
+                    (![Kafka::UnknownTopicOrPartition, Kafka::TopicAuthorizationFailed].contains(&code))
                         .then(|| StrBytes::from_string(message)),
                 ),
         });
@@ -57,14 +63,22 @@ pub(crate) async fn handle(
 
 async fn grow(
     broker: &Broker,
+    caller: &Caller,
+    version: i16,
     asked: &CreatePartitionsTopic,
     validate_only: bool,
 ) -> Result<(), Refused> {
+    caller
+        .check(Operation::Alter, Resource::topic(&asked.name))
+        .map_err(authorized::refused)?;
     loop {
         let (topic_id, existing, added) = check(broker, asked)?;
         if validate_only {
             return Ok(());
         }
+        caller
+            .mutate_partitions(added.len(), version >= KNOWS_QUOTA)
+            .map_err(authorized::refused)?;
         let command = Command::CreatePartitions {
             topic_id,
             added,

@@ -13,18 +13,25 @@ use kafka_compat::protocol::{
     },
     protocol::StrBytes,
 };
+use security::acl::{Operation, Resource};
 use storage::units::TopicId;
 
 use super::{
-    Broker,
+    Broker, Caller, authorized,
     auto_create::{self, Refused, Wish},
     error_code::Kafka,
     repeated::repeated,
 };
 use crate::settings::topic_config;
 
+/// The first version with the settings in the response.
+const WITH_CONFIGS: i16 = 5;
+/// The first version whose clients know `THROTTLING_QUOTA_EXCEEDED`.
+const KNOWS_QUOTA: i16 = 6;
+
 pub(crate) async fn handle(
     broker: &Broker,
+    caller: &Caller,
     version: i16,
     request: CreateTopicsRequest,
 ) -> CreateTopicsResponse {
@@ -43,13 +50,21 @@ pub(crate) async fn handle(
                 continue;
             }
             Err((Kafka::InvalidRequest, "Duplicate topic name.".to_owned()))
+        } else if let Err(code) =
+            caller.check_or_cluster(Operation::Create, Resource::topic(&topic.name))
+        {
+            Err((code, "Authorization failed.".to_owned()))
         } else {
-            make(broker, &topic, request.validate_only).await
+            make(broker, caller, version, &topic, request.validate_only).await
         };
+        let shows_configs = caller.may(Operation::DescribeConfigs, Resource::topic(&topic.name));
         let result = CreatableTopicResult::default()
             .with_error_message(None)
             .with_name(topic.name);
         results.push(match made {
+            Ok(made) if !shows_configs && version >= WITH_CONFIGS => result
+                .with_topic_id(made.id)
+                .with_topic_config_error_code(Kafka::TopicAuthorizationFailed.code()),
             Ok(made) => describe(result, broker, version, &made),
             Err((code, message)) => result
                 .with_error_code(code.code())
@@ -70,6 +85,8 @@ struct Made {
 
 async fn make(
     broker: &Broker,
+    caller: &Caller,
+    version: i16,
     asked: &CreatableTopic,
     validate_only: bool,
 ) -> Result<Made, Refused> {
@@ -87,6 +104,12 @@ async fn make(
         // As in Kafka, validation returns an id, which the topic will not have.
         TopicId::new_v4()
     } else {
+        caller
+            .mutate_partitions(
+                usize::try_from(partitions).unwrap_or(0),
+                version >= KNOWS_QUOTA,
+            )
+            .map_err(authorized::refused)?;
         auto_create::create(broker, wish).await?
     };
     Ok(Made {
@@ -162,7 +185,7 @@ fn describe(
     made: &Made,
 ) -> CreatableTopicResult {
     let result = result.with_topic_id(made.id);
-    if version < 5 {
+    if version < WITH_CONFIGS {
         return result;
     }
     let configs = topic_config::describe(&made.configs, &broker.config.get())

@@ -5,11 +5,13 @@ use std::{collections::HashSet, sync::Arc};
 use kafka_compat::protocol::messages::{
     DeleteGroupsRequest, DeleteGroupsResponse, delete_groups_response::DeletableGroupResult,
 };
+use security::acl::{Operation, Resource};
 
-use super::{Broker, group_id};
+use super::{Broker, Caller, group_id};
 
 pub(crate) async fn handle(
     broker: Arc<Broker>,
+    caller: Caller,
     request: DeleteGroupsRequest,
 ) -> DeleteGroupsResponse {
     let mut results = Vec::with_capacity(request.groups_names.len());
@@ -19,7 +21,10 @@ pub(crate) async fn handle(
         if !seen.insert(id.clone()) {
             continue;
         }
-        let deleted = broker.groups.delete(&id).await;
+        let deleted = match caller.check(Operation::Delete, Resource::group(&id)) {
+            Ok(()) => broker.groups.delete(&id).await,
+            denied => denied,
+        };
         results.push(
             DeletableGroupResult::default()
                 .with_error_code(group_id::code(&deleted))

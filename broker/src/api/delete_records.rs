@@ -11,11 +11,12 @@ use kafka_compat::protocol::messages::{
     DeleteRecordsRequest, DeleteRecordsResponse,
     delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult},
 };
+use security::acl::{Operation, Resource};
 use storage::units::Offset;
 use tokio::time::{Instant, timeout_at};
 
 use super::{
-    Broker,
+    Broker, Caller,
     error_code::{self, Kafka},
     lookup,
 };
@@ -26,6 +27,7 @@ const NONE: i64 = -1;
 
 pub(crate) async fn handle(
     broker: &Broker,
+    caller: &Caller,
     request: DeleteRecordsRequest,
 ) -> DeleteRecordsResponse {
     let until =
@@ -35,10 +37,14 @@ pub(crate) async fn handle(
         if topic.partitions.is_empty() {
             continue;
         }
+        let allowed = caller.check(Operation::Delete, Resource::topic(&topic.name));
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for asked in topic.partitions {
             let name = topic.name.0.as_str();
-            let done = delete(broker, name, asked.partition_index, asked.offset, until).await;
+            let done = match allowed {
+                Ok(()) => delete(broker, name, asked.partition_index, asked.offset, until).await,
+                Err(code) => Err(code),
+            };
             let (code, low_watermark) = match done {
                 Ok(start) => (0, start.0),
                 Err(code) => (code.code(), NONE),

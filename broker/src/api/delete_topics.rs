@@ -11,18 +11,23 @@ use kafka_compat::protocol::{
     },
     protocol::StrBytes,
 };
+use security::acl::{Operation, Resource};
 use storage::units::TopicId;
 
 use super::{
-    Broker,
+    Broker, Caller, authorized,
     error_code::{self, Kafka},
     lookup,
     repeated::repeated,
 };
 use crate::metadata::{Command, Image, Topic};
 
+/// The first version whose clients know `THROTTLING_QUOTA_EXCEEDED`.
+const KNOWS_QUOTA: i16 = 5;
+
 pub(crate) async fn handle(
     broker: &Broker,
+    caller: &Caller,
     version: i16,
     request: DeleteTopicsRequest,
 ) -> DeleteTopicsResponse {
@@ -35,10 +40,10 @@ pub(crate) async fn handle(
             .collect()
     };
     let image = broker.metadata.image();
-    let (doomed, mut responses) = judge(&image, &asked);
+    let (doomed, mut responses) = judge(&image, caller, &asked);
     for topic in doomed {
         let result = answer(Some(topic.name.as_str()), topic.id);
-        responses.push(match delete(broker, topic.id).await {
+        responses.push(match delete(broker, caller, version, topic).await {
             Ok(()) => result,
             Err(code) => refuse(result, code, code.to_string()),
         });
@@ -49,6 +54,7 @@ pub(crate) async fn handle(
 /// Returns the topics to delete, and the errors of all others. Source: Apache Kafka, `ControllerApis`.
 fn judge<'a>(
     image: &'a Image,
+    caller: &Caller,
     asked: &[DeleteTopicState],
 ) -> (Vec<&'a Arc<Topic>>, Vec<DeletableTopicResult>) {
     let mut refused = Vec::new();
@@ -91,7 +97,16 @@ fn judge<'a>(
         .collect::<Vec<_>>()
     {
         if let Some(topic) = image.topic_by_id(id) {
-            doomed.insert(id, topic);
+            if is_denied(caller, &topic.name, true) {
+                refused.push(denied(
+                    caller
+                        .sees_topic(&topic.name)
+                        .then_some(topic.name.as_str()),
+                    id,
+                ));
+            } else {
+                doomed.insert(id, topic);
+            }
         } else {
             let code = Kafka::UnknownTopicId;
             refused.push(refuse(answer(None, id), code, code.to_string()));
@@ -99,6 +114,9 @@ fn judge<'a>(
     }
     for name in names.into_iter().filter(|name| !names_twice.contains(name)) {
         match image.topics.get(name) {
+            topic if is_denied(caller, name, topic.is_some()) => {
+                refused.push(denied(Some(name), TopicId::nil()));
+            }
             None => {
                 let code = Kafka::UnknownTopicOrPartition;
                 let result = answer(Some(name), TopicId::nil());
@@ -119,6 +137,19 @@ fn judge<'a>(
     (doomed.into_values().collect(), refused)
 }
 
+/// Returns whether the ACLs refuse a deletion. A client that may describe a topic learns that it does not exist.
+fn is_denied(caller: &Caller, name: &str, exists: bool) -> bool {
+    let topic = Resource::topic(name);
+    let may_describe = caller.may(Operation::Delete, Resource::CLUSTER)
+        || caller.check(Operation::Describe, topic).is_ok();
+    !may_describe || (exists && caller.check_or_cluster(Operation::Delete, topic).is_err())
+}
+
+fn denied(name: Option<&str>, id: TopicId) -> DeletableTopicResult {
+    let (code, why) = authorized::refused(Kafka::TopicAuthorizationFailed);
+    refuse(answer(name, id), code, why)
+}
+
 fn answer(name: Option<&str>, id: TopicId) -> DeletableTopicResult {
     DeletableTopicResult::default()
         .with_name(name.map(lookup::name))
@@ -131,12 +162,18 @@ fn refuse(result: DeletableTopicResult, code: Kafka, why: String) -> DeletableTo
         .with_error_message(Some(StrBytes::from_string(why)))
 }
 
-async fn delete(broker: &Broker, topic_id: TopicId) -> Result<(), Kafka> {
+async fn delete(
+    broker: &Broker,
+    caller: &Caller,
+    version: i16,
+    topic: &Topic,
+) -> Result<(), Kafka> {
     if !broker.config.get().delete_topic_enable {
         return Err(Kafka::TopicDeletionDisabled);
     }
+    caller.mutate_partitions(topic.partitions.len(), version >= KNOWS_QUOTA)?;
     let outcome = broker
-        .change_metadata(Command::DeleteTopic { topic_id })
+        .change_metadata(Command::DeleteTopic { topic_id: topic.id })
         .await;
     outcome.map(|_| ()).map_err(|e| error_code::of_metadata(&e))
 }

@@ -1,4 +1,4 @@
-//! `DescribeClientQuotas` (key 48): versions 0 and 1 (KIP-546). There are no quotas, so every valid filter finds none. Source:
+//! DescribeClientQuotas (key 48): versions 0 and 1 (KIP-546). Source:
 //! Apache Kafka, `ClientQuotasImage.describe`.
 
 use std::collections::HashSet;
@@ -7,11 +7,16 @@ use kafka_compat::protocol::{
     messages::{
         DescribeClientQuotasRequest, DescribeClientQuotasResponse,
         describe_client_quotas_request::ComponentData,
+        describe_client_quotas_response::{EntityData, EntryData, ValueData},
     },
     protocol::StrBytes,
 };
+use security::{
+    acl::{Operation, Resource},
+    quota::{Entity, Values},
+};
 
-use super::{auto_create::Refused, error_code::Kafka};
+use super::{Broker, Caller, auto_create::Refused, error_code::Kafka};
 
 const IP: &str = "ip";
 const ENTITIES: [&str; 3] = [IP, "user", "client-id"];
@@ -19,17 +24,62 @@ const EXACT: i8 = 0;
 const DEFAULT: i8 = 1;
 const SPECIFIED: i8 = 2;
 
-pub(super) fn handle(request: &DescribeClientQuotasRequest) -> DescribeClientQuotasResponse {
+pub(super) fn handle(
+    broker: &Broker,
+    caller: &Caller,
+    request: &DescribeClientQuotasRequest,
+) -> DescribeClientQuotasResponse {
+    if let Err(code) = caller.check(Operation::DescribeConfigs, Resource::CLUSTER) {
+        return DescribeClientQuotasResponse::default()
+            .with_error_code(code.code())
+            .with_error_message(None)
+            .with_entries(None);
+    }
     let answer = DescribeClientQuotasResponse::default();
+    let image = broker.metadata.image();
+    let quotas = image.access.quotas.by_entity().iter();
+    let entries = quotas
+        .filter(|(entity, _)| matches(request, entity))
+        .map(entry);
     match check(&request.components) {
         Ok(()) => answer
             .with_error_message(Some(StrBytes::default()))
-            .with_entries(Some(Vec::new())),
+            .with_entries(Some(entries.collect())),
         Err((code, why)) => answer
             .with_error_code(code.code())
             .with_error_message(Some(StrBytes::from_string(why)))
             .with_entries(None),
     }
+}
+
+/// Returns whether an entity has the parts of a filter. With `strict`, it must have no others.
+fn matches(filter: &DescribeClientQuotasRequest, entity: &Entity) -> bool {
+    let has = |component: &ComponentData| {
+        let mut parts = entity.parts();
+        parts.any(|(kind, name)| {
+            kind == component.entity_type.as_str()
+                && (component.match_type == SPECIFIED
+                    || name.as_str() == component._match.as_deref())
+        })
+    };
+    filter.components.iter().all(has)
+        && (!filter.strict || entity.parts().count() == filter.components.len())
+}
+
+fn entry((entity, values): (&Entity, &Values)) -> EntryData {
+    let parts = entity.parts().map(|(kind, name)| {
+        EntityData::default()
+            .with_entity_type(StrBytes::from_static_str(kind))
+            .with_entity_name(name.as_str().map(|name| StrBytes::from_string(name.into())))
+    });
+    let values = values.iter().map(|(kind, value)| {
+        ValueData::default()
+            .with_key(StrBytes::from_static_str(kind.name()))
+            .with_value(value.get())
+    });
+    EntryData::default()
+        .with_entity(parts.collect())
+        .with_values(values.collect())
 }
 
 fn check(filter: &[ComponentData]) -> Result<(), Refused> {

@@ -7,20 +7,24 @@ use kafka_compat::protocol::{
     },
     protocol::StrBytes,
 };
+use security::acl::Resource;
 
-use super::{Broker, authorized, error_code::Kafka};
+use super::{Broker, Caller, authorized, error_code::Kafka};
 
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 
 pub(super) fn handle(
     broker: &Broker,
+    caller: &Caller,
     version: i16,
     request: &DescribeClusterRequest,
 ) -> DescribeClusterResponse {
     let answer = DescribeClusterResponse::default()
         .with_endpoint_type(BROKERS)
-        .with_cluster_authorized_operations(authorized::of_cluster(
+        .with_cluster_authorized_operations(authorized::operations(
+            caller,
+            Resource::CLUSTER,
             request.include_cluster_authorized_operations,
         ));
     if version >= 1 && request.endpoint_type != BROKERS {
@@ -39,12 +43,13 @@ pub(super) fn handle(
     let image = broker.metadata.image();
     let with_fenced = version >= 2 && request.include_fenced_brokers;
     let brokers = image.brokers.iter().filter_map(|(id, b)| {
+        let (host, port) = b.address(caller.listener())?;
         let is_fenced = b.member.as_ref().is_some_and(|member| member.fenced);
         (with_fenced || !is_fenced).then(|| {
             DescribeClusterBroker::default()
                 .with_broker_id(BrokerId(*id))
-                .with_host(StrBytes::from_string(b.host.clone()))
-                .with_port(i32::from(b.port))
+                .with_host(StrBytes::from_string(host.into()))
+                .with_port(i32::from(port))
                 .with_rack(b.rack.clone().map(StrBytes::from_string))
                 .with_is_fenced(is_fenced)
         })

@@ -14,13 +14,14 @@ use kafka_compat::protocol::{
     },
     protocol::StrBytes,
 };
+use security::acl::Operation;
 use storage::blocking;
 
 use super::{
-    Broker,
+    Broker, Caller,
     auto_create::Refused,
     broker_logger, client_metrics_config,
-    config_change::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC},
+    config_change::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC, authorize},
     error_code::Kafka,
     group_config, topic_name,
 };
@@ -31,6 +32,7 @@ const INLINE_MAX: usize = 100;
 
 pub(super) fn handle(
     broker: &Broker,
+    caller: &Caller,
     version: i16,
     request: &DescribeConfigsRequest,
 ) -> DescribeConfigsResponse {
@@ -39,7 +41,13 @@ pub(super) fn handle(
             let result = DescribeConfigsResult::default()
                 .with_resource_type(resource.resource_type)
                 .with_resource_name(resource.resource_name.clone());
-            match entries(broker, resource) {
+            let allowed = authorize(
+                caller,
+                Operation::DescribeConfigs,
+                resource.resource_type,
+                &resource.resource_name,
+            );
+            match allowed.and_then(|()| entries(broker, resource)) {
                 Ok(entries) => result.with_configs(
                     entries
                         .into_iter()

@@ -7,8 +7,9 @@ use kafka_compat::protocol::{
     },
     protocol::StrBytes,
 };
+use security::acl::{Operation, Resource};
 
-use super::{Broker, authorized, repeated::unique};
+use super::{Broker, Caller, authorized, repeated::unique};
 
 const DEAD: StrBytes = StrBytes::from_static_str("Dead");
 /// The first version with error messages.
@@ -16,11 +17,13 @@ const WITH_MESSAGE: i16 = 6;
 
 pub(crate) fn handle(
     broker: &Broker,
+    caller: &Caller,
     version: i16,
     request: &DescribeGroupsRequest,
 ) -> DescribeGroupsResponse {
     let groups = unique(request.groups.iter()).map(|id| {
-        let described = match broker.groups.describe(id) {
+        let allowed = caller.check(Operation::Describe, Resource::group(id));
+        let described = match allowed.and_then(|()| broker.groups.describe(id)) {
             Ok(Some(group)) => group,
             Ok(None) if version >= WITH_MESSAGE => DescribedGroup::default()
                 .with_group_state(DEAD)
@@ -40,7 +43,7 @@ pub(crate) fn handle(
         let asked = request.include_authorized_operations && described.error_code == 0;
         described
             .with_group_id(id.clone())
-            .with_authorized_operations(authorized::of_group(asked))
+            .with_authorized_operations(authorized::operations(caller, Resource::group(id), asked))
     });
     DescribeGroupsResponse::default().with_groups(groups.collect())
 }

@@ -14,11 +14,19 @@ use kafka_compat::protocol::{
     protocol::StrBytes,
 };
 
+use security::acl::{Operation, Resource};
 use storage::log::Log;
 
-use super::Broker;
+use super::{Broker, Caller};
 
-pub(super) fn handle(broker: &Broker, request: &DescribeLogDirsRequest) -> DescribeLogDirsResponse {
+pub(super) fn handle(
+    broker: &Broker,
+    caller: &Caller,
+    request: &DescribeLogDirsRequest,
+) -> DescribeLogDirsResponse {
+    if let Err(code) = caller.check(Operation::Describe, Resource::CLUSTER) {
+        return DescribeLogDirsResponse::default().with_error_code(code.code());
+    }
     let asked: Option<HashSet<(&str, i32)>> = request.topics.as_ref().map(|topics| {
         let partitions = topics.iter().flat_map(|t| {
             let name = t.topic.0.as_str();

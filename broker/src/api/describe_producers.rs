@@ -10,12 +10,14 @@ use kafka_compat::protocol::{
     },
     protocol::StrBytes,
 };
+use security::acl::Operation;
 
-use super::{Broker, error_code::Kafka, lookup, topic_name};
+use super::{Broker, Caller, authorized, error_code::Kafka, lookup, topic_name};
 use crate::metadata::Image;
 
 pub(super) fn handle(
     broker: &Broker,
+    caller: &Caller,
     request: DescribeProducersRequest,
 ) -> DescribeProducersResponse {
     let image = broker.metadata.image();
@@ -28,11 +30,11 @@ pub(super) fn handle(
             let answer = PartitionResponse::default()
                 .with_partition_index(*index)
                 .with_error_message(None);
-            match producers(broker, asked.name.0.as_str(), *index) {
+            match producers(broker, caller, asked.name.0.as_str(), *index) {
                 Ok(producers) => answer.with_active_producers(producers),
                 Err(code) => answer.with_error_code(code.code()).with_error_message(
                     told(code, &image, asked.name.0.as_str())
-                        .then(|| StrBytes::from_string(code.to_string())),
+                        .then(|| StrBytes::from_string(authorized::refused(code).1)),
                 ),
             }
         });
@@ -46,16 +48,25 @@ pub(super) fn handle(
 
 /// Returns whether Kafka sends a message with the error: for topics it does, for partitions it does not.
 fn told(code: Kafka, image: &Image, name: &str) -> bool {
-    code == Kafka::InvalidTopicException || !image.topics.contains_key(name)
+    [
+        Kafka::InvalidTopicException,
+        Kafka::TopicAuthorizationFailed,
+    ]
+    .contains(&code)
+        || !image.topics.contains_key(name)
 }
 
-fn producers(broker: &Broker, name: &str, index: i32) -> Result<Vec<ProducerState>, Kafka> {
+fn producers(
+    broker: &Broker,
+    caller: &Caller,
+    name: &str,
+    index: i32,
+) -> Result<Vec<ProducerState>, Kafka> {
     if topic_name::refuse(name).is_some() {
         return Err(Kafka::InvalidTopicException);
     }
     let image = broker.metadata.image();
-    let topic = image.topics.get(name);
-    let topic = topic.ok_or(Kafka::UnknownTopicOrPartition)?;
+    let topic = lookup::topic_by_name(&image, (caller, Operation::Read), name)?;
     let partition = lookup::partition(broker, topic, index, -1)?;
     let producers = partition.log().producers().into_iter();
     let states = producers.map(|p| {

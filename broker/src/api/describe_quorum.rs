@@ -7,16 +7,28 @@ use kafka_compat::protocol::{
     },
     protocol::StrBytes,
 };
+use security::acl::{Operation, Resource};
 use uuid::Uuid;
 
-use super::{Broker, auto_create::METADATA_TOPIC, error_code::Kafka};
+use super::{Broker, Caller, authorized, auto_create::METADATA_TOPIC, error_code::Kafka};
 use crate::metadata::QuorumReplica;
 
 pub(super) async fn handle(
     broker: &Broker,
+    caller: &Caller,
     version: i16,
     request: DescribeQuorumRequest,
 ) -> DescribeQuorumResponse {
+    if let Err(code) = caller.check(Operation::Describe, Resource::CLUSTER) {
+        let message = if version >= 2 {
+            authorized::message(code)
+        } else {
+            Some(StrBytes::default())
+        };
+        return DescribeQuorumResponse::default()
+            .with_error_code(code.code())
+            .with_error_message(message);
+    }
     let response = DescribeQuorumResponse::default();
     let is_metadata = match request.topics.as_slice() {
         [topic] => {

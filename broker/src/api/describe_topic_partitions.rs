@@ -12,18 +12,25 @@ use kafka_compat::protocol::{
     },
     protocol::StrBytes,
 };
+use security::acl::{Operation, Resource};
 
-use super::{Broker, authorized, error_code::Kafka, topic_name};
+use super::{Broker, Caller, authorized, error_code::Kafka, topic_name};
 use crate::metadata::{Image, Topic};
 
 pub(super) fn handle(
     broker: &Broker,
+    caller: &Caller,
     request: &DescribeTopicPartitionsRequest,
 ) -> DescribeTopicPartitionsResponse {
     let image = broker.metadata.image();
     // Topics are sorted by name, as in Kafka. No names mean all topics.
     let names: BTreeSet<String> = if request.topics.is_empty() {
-        image.topics.keys().cloned().collect()
+        image
+            .topics
+            .keys()
+            .filter(|name| caller.sees_topic(name))
+            .cloned()
+            .collect()
     } else {
         request
             .topics
@@ -42,6 +49,14 @@ pub(super) fn handle(
             return refused(request);
         }
     }
+    let is_ahead = |name: &String| from.as_ref().is_none_or(|(at, _)| name >= at);
+    let is_allowed = |name: &String| {
+        caller
+            .check(Operation::Describe, Resource::topic(name))
+            .is_ok()
+    };
+    let (names, denied): (Vec<_>, Vec<_>) =
+        names.into_iter().filter(is_ahead).partition(is_allowed);
     let limit = usize::try_from(request.response_partition_limit)
         .unwrap_or(0)
         .max(1);
@@ -50,7 +65,6 @@ pub(super) fn handle(
     let mut next_cursor = None;
     for name in names {
         let first = match &from {
-            Some((at, _)) if name < *at => continue,
             Some((at, index)) if name == *at => *index,
             _ => 0,
         };
@@ -58,20 +72,26 @@ pub(super) fn handle(
             next_cursor = Some(cursor(&name, first));
             break;
         }
+        let operations = authorized::operations(caller, Resource::topic(&name), true);
         let Some(topic) = image.topics.get(&name) else {
-            topics.push(unknown(name));
+            topics.push(unknown(name).with_topic_authorized_operations(operations));
             continue;
         };
         let described = describe(&image, topic, first, left);
         let count = described.partitions.len();
         left -= count;
         let next = usize::try_from(first).unwrap_or(0) + count;
-        topics.push(described);
+        topics.push(described.with_topic_authorized_operations(operations));
         if next < topic.partitions.len() {
             next_cursor = Some(cursor(&name, i32::try_from(next).unwrap_or(i32::MAX)));
             break;
         }
     }
+    topics.extend(
+        denied
+            .into_iter()
+            .map(|name| unknown(name).with_error_code(Kafka::TopicAuthorizationFailed.code())),
+    );
     DescribeTopicPartitionsResponse::default()
         .with_topics(topics)
         .with_next_cursor(next_cursor)
@@ -106,7 +126,6 @@ fn unknown(name: String) -> DescribeTopicPartitionsResponseTopic {
     DescribeTopicPartitionsResponseTopic::default()
         .with_error_code(code.code())
         .with_name(Some(TopicName(StrBytes::from_string(name))))
-        .with_topic_authorized_operations(authorized::of_topic(true))
 }
 
 fn describe(
@@ -139,7 +158,6 @@ fn describe(
         .with_topic_id(topic.id)
         .with_is_internal(topic.internal)
         .with_partitions(partitions.collect())
-        .with_topic_authorized_operations(authorized::of_topic(true))
 }
 
 impl super::ErrorCodes for DescribeTopicPartitionsResponse {

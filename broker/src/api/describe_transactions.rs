@@ -9,19 +9,23 @@ use kafka_compat::protocol::{
     },
     protocol::StrBytes,
 };
+use security::acl::{Operation, Resource};
 
-use super::{Broker, lookup, repeated::unique};
+use super::{Broker, Caller, lookup, repeated::unique};
 use crate::transaction::Transaction;
 
 pub(super) fn handle(
     broker: &Broker,
+    caller: &Caller,
     request: &DescribeTransactionsRequest,
 ) -> DescribeTransactionsResponse {
     let states = unique(request.transactional_ids.iter()).map(|id| {
-        let described = describe(broker, id);
+        let described = caller
+            .check(Operation::Describe, Resource::transactional_id(id))
+            .and_then(|()| describe(broker, id));
         let answer = TransactionState::default().with_transactional_id(id.clone());
         match described {
-            Ok(transaction) => told(answer, &transaction),
+            Ok(transaction) => told(answer, caller, &transaction),
             Err(code) => answer.with_error_code(code.code()),
         }
     });
@@ -36,12 +40,16 @@ fn describe(broker: &Broker, id: &TransactionalId) -> Result<Transaction, Kafka>
     known.ok_or(Kafka::TransactionalIdNotFound)
 }
 
-fn told(answer: TransactionState, transaction: &Transaction) -> TransactionState {
-    let topics = transaction.partitions.iter().map(|(topic, indexes)| {
-        TopicData::default()
-            .with_partitions(indexes.iter().copied().collect())
-            .with_topic(lookup::name(topic))
-    });
+fn told(answer: TransactionState, caller: &Caller, transaction: &Transaction) -> TransactionState {
+    let topics = transaction
+        .partitions
+        .iter()
+        .filter(|(topic, _)| caller.sees_topic(topic))
+        .map(|(topic, indexes)| {
+            TopicData::default()
+                .with_partitions(indexes.iter().copied().collect())
+                .with_topic(lookup::name(topic))
+        });
     answer
         .with_transaction_state(StrBytes::from_static_str(transaction.state.name()))
         .with_transaction_timeout_ms(transaction.timeout_ms)

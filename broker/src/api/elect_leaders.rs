@@ -11,8 +11,9 @@ use kafka_compat::protocol::{
     },
     protocol::StrBytes,
 };
+use security::acl::{Operation, Resource};
 
-use super::{Broker, auto_create::Refused, error_code::Kafka, lookup};
+use super::{Broker, Caller, authorized, auto_create::Refused, error_code::Kafka, lookup};
 use crate::{
     cluster::Election,
     metadata::{Image, PartitionState},
@@ -23,9 +24,13 @@ const UNCLEAN: i8 = 1;
 
 pub(super) async fn handle(
     broker: &Broker,
+    caller: &Caller,
     version: i16,
     request: ElectLeadersRequest,
 ) -> ElectLeadersResponse {
+    if let Err(code) = caller.check(Operation::Alter, Resource::CLUSTER) {
+        return denied(version, code, &request);
+    }
     let response = ElectLeadersResponse::default();
     let kind = if version >= 1 {
         request.election_type
@@ -81,6 +86,25 @@ pub(super) async fn handle(
             .with_topic(topic.topic.clone())
     });
     response.with_replica_election_results(topics.collect())
+}
+
+/// Refuses all elections. Version 0 has no error for the whole request.
+fn denied(version: i16, code: Kafka, request: &ElectLeadersRequest) -> ElectLeadersResponse {
+    let result = PartitionResult::default()
+        .with_error_code(code.code())
+        .with_error_message(authorized::message(code));
+    let topics = request.topic_partitions.iter().flatten().map(|topic| {
+        let results = topic
+            .partitions
+            .iter()
+            .map(|index| result.clone().with_partition_id(*index));
+        ReplicaElectionResult::default()
+            .with_topic(topic.topic.clone())
+            .with_partition_result(results.collect())
+    });
+    ElectLeadersResponse::default()
+        .with_error_code(if version >= 1 { code.code() } else { 0 })
+        .with_replica_election_results(topics.collect())
 }
 
 fn all_partitions(image: &Image) -> Vec<TopicPartitions> {

@@ -6,9 +6,10 @@
 use std::sync::Arc;
 
 use kafka_compat::protocol::messages::{EndTxnRequest, EndTxnResponse, ProducerId};
+use security::acl::{Operation, Resource};
 use storage::{control::MarkerKind, units::Producer};
 
-use super::{Broker, transactional};
+use super::{Broker, Caller, transactional};
 
 /// The first version whose clients know `PRODUCER_FENCED`.
 const SAYS_FENCED: i16 = 2;
@@ -17,9 +18,16 @@ const RAISES: i16 = 5;
 
 pub(super) async fn handle(
     broker: Arc<Broker>,
+    caller: Caller,
     version: i16,
     request: EndTxnRequest,
 ) -> EndTxnResponse {
+    if let Err(code) = caller.check(
+        Operation::Write,
+        Resource::transactional_id(&request.transactional_id),
+    ) {
+        return EndTxnResponse::default().with_error_code(code.code());
+    }
     let producer = Producer {
         id: request.producer_id.0,
         epoch: request.producer_epoch,

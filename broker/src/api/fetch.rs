@@ -15,6 +15,7 @@ use kafka_compat::{
     fetch_response::{FetchBody, FetchPartitionBody, FetchTopicBody, NodeEndpoint},
     protocol::messages::FetchRequest,
 };
+use security::acl::{Operation, Resource};
 use storage::{
     blocking,
     log::{Offsets, ReadError, ReadUpTo},
@@ -26,7 +27,7 @@ use tokio::{
 };
 
 use super::{
-    Broker,
+    Broker, Caller,
     error_code::{self, Kafka},
     fetch_session::{Asked, Context},
     lookup::{self, NO_EPOCH},
@@ -42,7 +43,12 @@ const STORAGE_ERRORS: i16 = 6;
 const TOPIC_IDS: i16 = 13;
 const LEADER_HINTS: i16 = 16;
 
-pub(super) async fn handle(broker: Arc<Broker>, version: i16, request: FetchRequest) -> FetchBody {
+pub(super) async fn handle(
+    broker: Arc<Broker>,
+    caller: Caller,
+    version: i16,
+    request: FetchRequest,
+) -> FetchBody {
     let context = match broker
         .fetch_sessions
         .begin(version, &request, Instant::now())
@@ -50,11 +56,21 @@ pub(super) async fn handle(broker: Arc<Broker>, version: i16, request: FetchRequ
         Ok(context) => context,
         Err(code) => return FetchBody::error(code.code()),
     };
+    // Only replicas send their id. Those of this cluster use the listener for nodes instead.
+    let from_replica = request.replica_id.0 >= 0 || request.replica_state.replica_id.0 >= 0;
+    let quota = caller
+        .throttle()
+        .and_then(|throttle| throttle.fetch_bytes_max())
+        .unwrap_or(usize::MAX);
     let ask = Ask {
         version,
-        max_bytes: usize::try_from(request.max_bytes).unwrap_or(0),
-        // Only replicas send their id, and there is no other broker.
-        from_replica: request.replica_id.0 >= 0 || request.replica_state.replica_id.0 >= 0,
+        max_bytes: usize::try_from(request.max_bytes).unwrap_or(0).min(quota),
+        from_replica,
+        is_refused: from_replica
+            && caller
+                .check(Operation::ClusterAction, Resource::CLUSTER)
+                .is_err(),
+        caller: caller.detached(),
         upto: if request.isolation_level == READ_COMMITTED {
             ReadUpTo::Stable
         } else {
@@ -62,9 +78,9 @@ pub(super) async fn handle(broker: Arc<Broker>, version: i16, request: FetchRequ
         },
     };
     let wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
-    let min_bytes = usize::try_from(request.min_bytes).unwrap_or(0);
+    let min_bytes = usize::try_from(request.min_bytes).unwrap_or(0).min(quota);
     // The request's frame would stay in memory while the fetch waits.
-    drop(request);
+    drop((request, caller));
     let deadline = Instant::now() + wait;
     loop {
         let mut round = Round::read(&broker, &ask, &context);
@@ -101,6 +117,9 @@ struct Ask {
     version: i16,
     max_bytes: usize,
     from_replica: bool,
+    /// Whether the client calls itself a replica, and may not.
+    is_refused: bool,
+    caller: Caller,
     upto: ReadUpTo,
 }
 
@@ -137,7 +156,17 @@ impl Round {
                 Some(name) => (name, false),
                 None => (&asked.topic, ask.version >= TOPIC_IDS),
             };
-            let topic = lookup::topic(&image, name, asked.topic_id, by_id);
+            let topic = if ask.is_refused {
+                Err(Kafka::TopicAuthorizationFailed)
+            } else {
+                lookup::topic(
+                    &image,
+                    (&ask.caller, Operation::Read),
+                    name,
+                    asked.topic_id,
+                    by_id,
+                )
+            };
             let topic = match topic.and_then(|t| lookup::is_there(t, asked.index).map(|()| t)) {
                 Ok(topic) => topic,
                 Err(code) => {
@@ -192,6 +221,17 @@ impl Round {
     }
 
     fn answer(self, broker: &Broker, ask: &Ask, context: &Context) -> FetchBody {
+        if ask
+            .caller
+            .throttle()
+            .is_some_and(|throttle| !throttle.fetch(self.bytes))
+        {
+            // The session must not note offsets that the client does not get.
+            return FetchBody {
+                session_id: context.session_id(),
+                ..FetchBody::default()
+            };
+        }
         for (partition, bytes) in &self.sent {
             partition.metrics.fetched(*bytes);
         }
@@ -209,7 +249,7 @@ impl Round {
         let mut body = FetchBody {
             session_id,
             nodes: if hinted && !ask.from_replica {
-                nodes(&image)
+                nodes(&image, ask.caller.listener())
             } else {
                 Vec::new()
             },
@@ -248,16 +288,17 @@ fn failed(topic: &Topic, asked: &Asked, code: Kafka, version: i16) -> FetchParti
     body
 }
 
-fn nodes(image: &Image) -> Vec<NodeEndpoint> {
-    let brokers = image.brokers.iter();
-    brokers
-        .map(|(id, b)| NodeEndpoint {
+fn nodes(image: &Image, listener: &str) -> Vec<NodeEndpoint> {
+    let nodes = image.brokers.iter().filter_map(|(id, broker)| {
+        let (host, port) = broker.address(listener)?;
+        Some(NodeEndpoint {
             id: *id,
-            host: b.host.clone(),
-            port: b.port.into(),
-            rack: b.rack.clone(),
+            host: host.into(),
+            port: port.into(),
+            rack: broker.rack.clone(),
         })
-        .collect()
+    });
+    nodes.collect()
 }
 
 /// Reads a partition from the requested offset on. Also returns whether a later segment has more. `seen` is the end of what the client may

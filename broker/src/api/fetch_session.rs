@@ -89,6 +89,16 @@ pub(super) struct Context {
     pub(super) partitions: Vec<Asked>,
 }
 
+impl Context {
+    /// Returns the session that the client continues, or 0.
+    pub(super) fn session_id(&self) -> i32 {
+        match self.kind {
+            Kind::Incremental { session } => session,
+            Kind::Sessionless | Kind::Full { .. } => NO_SESSION,
+        }
+    }
+}
+
 /// The fetch sessions of this node.
 #[derive(Debug, Default)]
 pub struct FetchSessions(Mutex<HashMap<i32, Session>>);

@@ -9,8 +9,9 @@ use kafka_compat::protocol::{
     },
     protocol::StrBytes,
 };
+use security::acl::{Operation, Resource};
 
-use super::{Broker, error_code::Kafka, internal_topics};
+use super::{Broker, Caller, authorized, error_code::Kafka, internal_topics};
 use crate::{
     coordinator,
     metadata::{CONSUMER_OFFSETS, TRANSACTION_STATE},
@@ -25,6 +26,7 @@ const SHARE: i8 = 2;
 
 pub(super) async fn handle(
     broker: &Broker,
+    caller: &Caller,
     version: i16,
     request: &FindCoordinatorRequest,
 ) -> FindCoordinatorResponse {
@@ -34,25 +36,42 @@ pub(super) async fn handle(
     } else {
         CONSUMER_OFFSETS
     };
+    let check = |key: &StrBytes| match key_type {
+        GROUP => caller.check(Operation::Describe, Resource::group(key)),
+        TRANSACTION => caller.check(Operation::Describe, Resource::transactional_id(key)),
+        SHARE => caller.check(Operation::ClusterAction, Resource::CLUSTER),
+        _ => Ok(()),
+    };
+    let keys = if version >= 4 {
+        &request.coordinator_keys[..]
+    } else {
+        std::slice::from_ref(&request.key)
+    };
+    let allowed: Vec<_> = keys.iter().map(check).collect();
     let made = match key_type {
-        GROUP => internal_topics::ensure_offsets(broker).await,
-        TRANSACTION => internal_topics::ensure_transactions(broker).await,
+        GROUP if allowed.contains(&Ok(())) => internal_topics::ensure_offsets(broker).await,
+        TRANSACTION if allowed.contains(&Ok(())) => {
+            internal_topics::ensure_transactions(broker).await
+        }
         _ => Err(Kafka::CoordinatorNotAvailable),
     };
-    let found = |key: &StrBytes| {
+    let found = |key: &StrBytes, allowed: Result<(), Kafka>| {
+        if let Err(code) = allowed {
+            let message = authorized::message(code).filter(|_| version < 4);
+            return refused(code).with_error_message(Some(message.unwrap_or_default()));
+        }
         let known = (0..=KEY_TYPE_MAX).contains(&key_type);
         if !known || (key_type == SHARE && !is_share_key(key)) {
             return refused(Kafka::InvalidRequest);
         }
         match made {
-            Ok(()) => coordinator_of(broker, topic, key),
+            Ok(()) => coordinator_of(broker, caller, topic, key),
             Err(code) => refused(code),
         }
     };
     if version >= 4 {
-        let keys = request.coordinator_keys.iter();
-        let coordinators = keys.map(|key| {
-            let found = found(key).with_key(key.clone());
+        let coordinators = keys.iter().zip(allowed).map(|(key, allowed)| {
+            let found = found(key, allowed).with_key(key.clone());
             match found.error_code {
                 // Only older versions have an error message on success.
                 0 => found.with_error_message(Some(StrBytes::default())),
@@ -61,7 +80,7 @@ pub(super) async fn handle(
         });
         return FindCoordinatorResponse::default().with_coordinators(coordinators.collect());
     }
-    let found = found(&request.key);
+    let found = found(&request.key, allowed.into_iter().collect());
     FindCoordinatorResponse::default()
         .with_error_code(found.error_code)
         .with_error_message(found.error_message)
@@ -70,17 +89,18 @@ pub(super) async fn handle(
         .with_port(found.port)
 }
 
-fn coordinator_of(broker: &Broker, topic: &str, key: &str) -> Coordinator {
+fn coordinator_of(broker: &Broker, caller: &Caller, topic: &str, key: &str) -> Coordinator {
     let image = broker.metadata.image();
     let found = coordinator::node_of(&image, topic, key);
-    let found = found.and_then(|id| Some((id, image.brokers.get(&id)?)));
-    let Some((id, leader)) = found else {
+    let found =
+        found.and_then(|id| Some((id, image.brokers.get(&id)?.address(caller.listener())?)));
+    let Some((id, (host, port))) = found else {
         return refused(Kafka::CoordinatorNotAvailable);
     };
     Coordinator::default()
         .with_node_id(BrokerId(id))
-        .with_host(StrBytes::from_string(leader.host.clone()))
-        .with_port(i32::from(leader.port))
+        .with_host(StrBytes::from_string(host.into()))
+        .with_port(i32::from(port))
         .with_error_message(Some(StrBytes::from_static_str("NONE")))
 }
 

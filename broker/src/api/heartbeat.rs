@@ -3,10 +3,18 @@
 use std::sync::Arc;
 
 use kafka_compat::protocol::messages::{HeartbeatRequest, HeartbeatResponse};
+use security::acl::{Operation, Resource};
 
-use super::{Broker, group_id};
+use super::{Broker, Caller, group_id};
 
-pub(super) async fn handle(broker: Arc<Broker>, request: HeartbeatRequest) -> HeartbeatResponse {
+pub(super) async fn handle(
+    broker: Arc<Broker>,
+    caller: Caller,
+    request: HeartbeatRequest,
+) -> HeartbeatResponse {
+    if let Err(code) = caller.check(Operation::Read, Resource::group(&request.group_id)) {
+        return HeartbeatResponse::default().with_error_code(code.code());
+    }
     let who = group_id::identity(&request.member_id, request.group_instance_id.as_ref());
     let heard = match group_id::refuse_empty(&request.group_id) {
         Ok(()) => {

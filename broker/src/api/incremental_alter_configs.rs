@@ -10,7 +10,7 @@ use kafka_compat::protocol::messages::{
 };
 
 use super::{
-    Broker,
+    Broker, Caller,
     auto_create::Refused,
     config_change::{self, Changes, Target},
     error_code::Kafka,
@@ -24,10 +24,12 @@ const SUBTRACT: i8 = 3;
 
 pub(crate) async fn handle(
     broker: &Broker,
+    caller: &Caller,
     request: IncrementalAlterConfigsRequest,
 ) -> IncrementalAlterConfigsResponse {
     let changing = config_change::change_all(
         broker,
+        caller,
         &request.resources,
         |resource| (resource.resource_type, &resource.resource_name),
         request.validate_only,

@@ -6,10 +6,11 @@
 use std::sync::Arc;
 
 use kafka_compat::protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProducerId};
+use security::acl::{Operation, Resource};
 use storage::units::Producer;
 
 use super::{
-    Broker,
+    Broker, Caller,
     error_code::{self, Kafka},
     transactional,
 };
@@ -19,10 +20,11 @@ const SAYS_FENCED: i16 = 4;
 
 pub(super) async fn handle(
     broker: Arc<Broker>,
+    caller: Caller,
     version: i16,
     request: InitProducerIdRequest,
 ) -> InitProducerIdResponse {
-    let (code, Producer { id, epoch }) = match give(&broker, &request).await {
+    let (code, Producer { id, epoch }) = match give(&broker, &caller, &request).await {
         Ok(producer) => (0, producer),
         Err(code) => {
             let code = transactional::or_older(code, version >= SAYS_FENCED);
@@ -35,7 +37,15 @@ pub(super) async fn handle(
         .with_producer_epoch(epoch)
 }
 
-async fn give(broker: &Broker, request: &InitProducerIdRequest) -> Result<Producer, Kafka> {
+async fn give(
+    broker: &Broker,
+    caller: &Caller,
+    request: &InitProducerIdRequest,
+) -> Result<Producer, Kafka> {
+    match &request.transactional_id {
+        Some(name) => caller.check(Operation::Write, Resource::transactional_id(name))?,
+        None => caller.check_idempotent_write()?,
+    }
     let (id, epoch) = (request.producer_id.0, request.producer_epoch);
     // An id without an epoch, or an epoch without an id, identifies no producer (KIP-360).
     if (id == -1) != (epoch == -1) {

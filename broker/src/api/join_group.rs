@@ -11,19 +11,24 @@ use kafka_compat::protocol::{
     messages::{JoinGroupRequest, JoinGroupResponse},
     protocol::StrBytes,
 };
+use security::acl::{Operation, Resource};
 
-use super::{
-    Broker,
-    group_id::{self, Client},
-};
+use super::{Broker, Caller, group_id};
 use crate::{coordinator::run_for_each, group::JoinRequest};
 
 pub(super) async fn handle(
     broker: Arc<Broker>,
+    caller: Caller,
     version: i16,
-    client: Client,
+
     request: JoinGroupRequest,
 ) -> JoinGroupResponse {
+    if let Err(code) = caller.check(Operation::Read, Resource::group(&request.group_id)) {
+        let refused = JoinGroupResponse::default()
+            .with_error_code(code.code())
+            .with_protocol_name(None);
+        return in_version(version, refused);
+    }
     if group_id::refuse_empty(&request.group_id).is_err() {
         let refused = JoinGroupResponse::default()
             .with_error_code(Kafka::InvalidGroupId.code())
@@ -41,8 +46,8 @@ pub(super) async fn handle(
     let asked = JoinRequest {
         group: request.group_id.to_string(),
         who: group_id::identity(&request.member_id, request.group_instance_id.as_ref()),
-        client_host: client.host(),
-        client_id: client.id(),
+        client_host: caller.host(),
+        client_id: caller.client_id().into_owned(),
         session_timeout_ms: request.session_timeout_ms,
         // Version 0 has one timeout for both.
         rebalance_timeout_ms: if version >= 1 {

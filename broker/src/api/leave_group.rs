@@ -6,15 +6,20 @@ use kafka_compat::protocol::{
     error::ResponseError as Kafka,
     messages::{LeaveGroupRequest, LeaveGroupResponse, leave_group_response::MemberResponse},
 };
+use security::acl::{Operation, Resource};
 
-use super::{Broker, group_id};
+use super::{Broker, Caller, group_id};
 use crate::group::Leaving;
 
 pub(super) async fn handle(
     broker: Arc<Broker>,
+    caller: Caller,
     version: i16,
     request: LeaveGroupRequest,
 ) -> LeaveGroupResponse {
+    if let Err(code) = caller.check(Operation::Read, Resource::group(&request.group_id)) {
+        return LeaveGroupResponse::default().with_error_code(code.code());
+    }
     let leaving: Vec<Leaving> = if version < 3 {
         vec![Leaving {
             who: group_id::identity(&request.member_id, None),

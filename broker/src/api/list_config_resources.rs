@@ -7,9 +7,10 @@ use kafka_compat::protocol::{
     },
     protocol::StrBytes,
 };
+use security::acl::{Operation, Resource};
 
 use super::{
-    Broker,
+    Broker, Caller,
     config_change::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC},
     error_code::Kafka,
 };
@@ -18,9 +19,13 @@ const ALL: [i8; 5] = [TOPIC, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP];
 
 pub(super) fn handle(
     broker: &Broker,
+    caller: &Caller,
     version: i16,
     request: &ListConfigResourcesRequest,
 ) -> ListConfigResourcesResponse {
+    if let Err(code) = caller.check(Operation::DescribeConfigs, Resource::CLUSTER) {
+        return ListConfigResourcesResponse::default().with_error_code(code.code());
+    }
     let response = ListConfigResourcesResponse::default();
     let asked: &[i8] = if version == 0 {
         &[CLIENT_METRICS]

@@ -6,10 +6,15 @@ use kafka_compat::protocol::{
     messages::{ListGroupsRequest, ListGroupsResponse, list_groups_response::ListedGroup},
     protocol::StrBytes,
 };
+use security::acl::{Operation, Resource};
 
-use super::Broker;
+use super::{Broker, Caller};
 
-pub(super) fn handle(broker: &Broker, request: &ListGroupsRequest) -> ListGroupsResponse {
+pub(super) fn handle(
+    broker: &Broker,
+    caller: &Caller,
+    request: &ListGroupsRequest,
+) -> ListGroupsResponse {
     // Kafka trims the states, but not the types.
     let states = names(&request.states_filter, str::trim);
     let types = names(&request.types_filter, |wanted| wanted);
@@ -20,9 +25,11 @@ pub(super) fn handle(broker: &Broker, request: &ListGroupsRequest) -> ListGroups
         Ok(groups) => groups,
         Err(code) => return ListGroupsResponse::default().with_error_code(code.code()),
     };
+    let sees_all = caller.may(Operation::Describe, Resource::CLUSTER);
     let listed = groups
         .into_iter()
         .filter(|group| fits(&states, group.state) && fits(&types, group.kind))
+        .filter(|group| sees_all || caller.may(Operation::Describe, Resource::group(&group.group)))
         .map(|group| {
             ListedGroup::default()
                 .with_group_id(StrBytes::from_string(group.group).into())

@@ -15,10 +15,11 @@ use kafka_compat::{
     },
     records::{first_record_at_or_after, latest_record},
 };
+use security::acl::Operation;
 use storage::{batch::BatchView, blocking, units::Offset};
 
 use super::{
-    Broker,
+    Broker, Caller,
     error_code::{self, Kafka},
     lookup,
     repeated::repeated,
@@ -49,6 +50,7 @@ impl Found {
 
 pub(crate) fn handle(
     broker: &Broker,
+    caller: &Caller,
     version: i16,
     request: &ListOffsetsRequest,
 ) -> ListOffsetsResponse {
@@ -63,17 +65,19 @@ pub(crate) fn handle(
     let mut topics = Vec::with_capacity(request.topics.len());
     for asked in request.topics.iter().filter(|t| !t.partitions.is_empty()) {
         let name = asked.name.0.as_str();
-        let topic = image.topics.get(name);
+        let topic = lookup::topic_by_name(&image, (caller, Operation::Describe), name);
         let mut partitions = Vec::with_capacity(asked.partitions.len());
         for p in &asked.partitions {
             let index = p.partition_index;
-            let found = if twice.contains(&(name, index)) {
+            let found = if twice.contains(&(name, index))
+                && topic.err() != Some(Kafka::TopicAuthorizationFailed)
+            {
                 if !refused.insert((name, index)) {
                     continue;
                 }
                 Err(Kafka::InvalidRequest)
             } else {
-                topic.ok_or(Kafka::UnknownTopicOrPartition).and_then(|t| {
+                topic.and_then(|t| {
                     find(
                         broker,
                         version,

@@ -6,14 +6,31 @@ use kafka_compat::protocol::messages::{
         OngoingPartitionReassignment, OngoingTopicReassignment,
     },
 };
+use security::acl::{Operation, Resource};
 
-use super::{Broker, lookup};
+use super::{Broker, Caller, authorized, lookup};
 use crate::metadata::{PartitionState, Topic};
 
 pub(super) fn handle(
     broker: &Broker,
+    caller: &Caller,
     request: &ListPartitionReassignmentsRequest,
 ) -> ListPartitionReassignmentsResponse {
+    if let Err(code) = caller.check(Operation::Describe, Resource::CLUSTER) {
+        let topics = request.topics.iter().flatten().map(|topic| {
+            let partitions = topic
+                .partition_indexes
+                .iter()
+                .map(|index| OngoingPartitionReassignment::default().with_partition_index(*index));
+            OngoingTopicReassignment::default()
+                .with_name(topic.name.clone())
+                .with_partitions(partitions.collect())
+        });
+        return ListPartitionReassignmentsResponse::default()
+            .with_error_code(code.code())
+            .with_error_message(authorized::message(code))
+            .with_topics(topics.collect());
+    }
     let image = broker.metadata.image();
     let is_wanted = |topic: &Topic, index: i32| {
         request.topics.as_ref().is_none_or(|topics| {

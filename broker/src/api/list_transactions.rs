@@ -12,8 +12,9 @@ use kafka_compat::protocol::{
     },
     protocol::StrBytes,
 };
+use security::acl::{Operation, Resource};
 
-use super::Broker;
+use super::{Broker, Caller};
 use crate::{
     re2,
     transaction::{Listed, STATES},
@@ -24,9 +25,10 @@ const PASSING: [&str; 2] = ["PrepareEpochFence", "Dead"];
 
 pub(super) fn handle(
     broker: &Broker,
+    caller: &Caller,
     request: &ListTransactionsRequest,
 ) -> ListTransactionsResponse {
-    match list(broker, request) {
+    match list(broker, caller, request) {
         Ok(answer) => answer,
         Err(code) => ListTransactionsResponse::default().with_error_code(code.code()),
     }
@@ -34,6 +36,7 @@ pub(super) fn handle(
 
 fn list(
     broker: &Broker,
+    caller: &Caller,
     request: &ListTransactionsRequest,
 ) -> Result<ListTransactionsResponse, Kafka> {
     let pattern = request.transactional_id_pattern.as_deref();
@@ -54,6 +57,7 @@ fn list(
             && (ids.is_empty() || ids.contains(&listed.producer_id))
             && (request.duration_filter < 0 || open_ms > request.duration_filter)
             && pattern.as_ref().is_none_or(|p| p.is_match(&listed.id))
+            && caller.may(Operation::Describe, Resource::transactional_id(&listed.id))
     };
     let listed = broker.transactions.list()?.into_iter().filter(is_wanted);
     let states = listed.map(|listed| {

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use kafka_compat::protocol::{messages::TopicName, protocol::StrBytes};
+use security::acl::{Operation, Resource};
 use storage::units::{PartitionKey, TopicId};
 
-use super::{Broker, error_code::Kafka};
+use super::{Broker, Caller, error_code::Kafka};
 use crate::{
     metadata::{Image, Topic},
     partition::{Partition, Slot},
@@ -14,23 +15,30 @@ use crate::{
 /// The epoch that a client sends if it does not know the leader epoch.
 pub(super) const NO_EPOCH: i32 = -1;
 
-/// Returns the topic that a request names by its id (KIP-516), if `by_id` is set, or else by its name.
+/// Returns the topic that a request names by its id (KIP-516), if `by_id` is set, or else by its name. Fails unless the client may use
+/// the operation on it.
 pub(super) fn topic<'a>(
     image: &'a Image,
+    (caller, operation): (&Caller, Operation),
     name: &TopicName,
     id: TopicId,
     by_id: bool,
 ) -> Result<&'a Topic, Kafka> {
-    if by_id {
-        let topic = image.topic_by_id(id).ok_or(Kafka::UnknownTopicId)?;
-        Ok(topic)
-    } else {
-        topic_by_name(image, name)
+    if !by_id {
+        return topic_by_name(image, (caller, operation), name);
     }
+    let topic = image.topic_by_id(id).ok_or(Kafka::UnknownTopicId)?;
+    caller.check(operation, Resource::topic(&topic.name))?;
+    Ok(topic)
 }
 
-/// Returns the topic that a request names.
-pub(super) fn topic_by_name<'a>(image: &'a Image, name: &str) -> Result<&'a Topic, Kafka> {
+/// Returns the topic that a request names. A client that may not use the operation does not learn whether the topic exists.
+pub(super) fn topic_by_name<'a>(
+    image: &'a Image,
+    (caller, operation): (&Caller, Operation),
+    name: &str,
+) -> Result<&'a Topic, Kafka> {
+    caller.check(operation, Resource::topic(name))?;
     let topic = image.topics.get(name);
     topic
         .map(|topic| &**topic)

@@ -16,22 +16,26 @@ use kafka_compat::protocol::{
     },
     protocol::StrBytes,
 };
+use security::acl::{Operation, Resource};
 use storage::units::TopicId;
 
 use super::{
-    Broker,
+    Broker, Caller,
     authorized::{self, NOT_ASKED},
     auto_create,
     error_code::Kafka,
-    topic_name,
+    lookup, topic_name,
 };
 use crate::metadata::{Image, Topic};
 
 /// The first version in which topics can be named by id.
 const BY_ID: i16 = 12;
+/// The first version whose clients know `LISTENER_NOT_FOUND`.
+const KNOWS_LISTENERS: i16 = 6;
 
 pub(super) async fn handle(
     broker: &Broker,
+    caller: &Caller,
     version: i16,
     request: MetadataRequest,
 ) -> MetadataResponse {
@@ -40,6 +44,7 @@ pub(super) async fn handle(
         return refused(version, &request);
     }
     let ask = Ask {
+        caller,
         version,
         may_create: (version < 4 || request.allow_auto_topic_creation)
             && broker.config.get().auto_create_topics_enable,
@@ -55,7 +60,8 @@ pub(super) async fn handle(
     let mut topics = Vec::new();
     if all {
         let image = broker.metadata.image();
-        topics.extend(image.topics.values().map(|t| describe(&image, t, &ask)));
+        let visible = image.topics.values().filter(|t| caller.sees_topic(&t.name));
+        topics.extend(visible.map(|t| describe(&image, t, &ask)));
     } else {
         let mut seen = HashSet::new();
         for asked in request.topics.unwrap_or_default() {
@@ -75,25 +81,31 @@ pub(super) async fn handle(
         Some(member) => member.listed_brokers(&image),
         None => image.live_brokers().collect(),
     };
-    let brokers = listed.into_iter().map(|(id, b)| {
-        MetadataResponseBroker::default()
-            .with_node_id(BrokerId(id))
-            .with_host(StrBytes::from_string(b.host.clone()))
-            .with_port(i32::from(b.port))
-            .with_rack(b.rack.clone().map(StrBytes::from_string))
+    let brokers = listed.into_iter().filter_map(|(id, b)| {
+        let (host, port) = b.address(caller.listener())?;
+        Some(
+            MetadataResponseBroker::default()
+                .with_node_id(BrokerId(id))
+                .with_host(StrBytes::from_string(host.into()))
+                .with_port(i32::from(port))
+                .with_rack(b.rack.clone().map(StrBytes::from_string)),
+        )
     });
     MetadataResponse::default()
         .with_brokers(brokers.collect())
         .with_cluster_id(Some(StrBytes::from_string(image.cluster_id.clone())))
         .with_controller_id(BrokerId(broker.controller(&image)))
         .with_topics(topics)
-        .with_cluster_authorized_operations(authorized::of_cluster(
+        .with_cluster_authorized_operations(authorized::operations(
+            caller,
+            Resource::CLUSTER,
             request.include_cluster_authorized_operations,
         ))
 }
 
 /// The part of a request that holds for all topics.
-struct Ask {
+struct Ask<'a> {
+    caller: &'a Caller,
     version: i16,
     may_create: bool,
     operations: bool,
@@ -119,17 +131,27 @@ fn refused(version: i16, request: &MetadataRequest) -> MetadataResponse {
         .with_cluster_authorized_operations(NOT_ASKED)
 }
 
-async fn by_name(broker: &Broker, name: &TopicName, ask: &Ask) -> MetadataResponseTopic {
+async fn by_name(broker: &Broker, name: &TopicName, ask: &Ask<'_>) -> MetadataResponseTopic {
+    let resource = Resource::topic(name);
+    let refused = |code| unknown(Some(name.clone()), TopicId::nil(), code, ask.version);
+    if let Err(code) = ask.caller.check(Operation::Describe, resource) {
+        return refused(code);
+    }
     {
         let image = broker.metadata.image();
         if let Some(topic) = image.topics.get(name.0.as_str()) {
             return describe(&image, topic, ask);
         }
     }
+    if ask.may_create
+        && let Err(code) = ask.caller.check_or_cluster(Operation::Create, resource)
+    {
+        return refused(code);
+    }
     let created = if topic_name::refuse(&name.0).is_some() {
         Err(Kafka::InvalidTopicException)
     } else if ask.may_create {
-        auto_create::on_demand(broker, &name.0).await
+        auto_create::on_demand(broker, ask.caller, &name.0).await
     } else {
         Err(Kafka::UnknownTopicOrPartition)
     };
@@ -137,20 +159,25 @@ async fn by_name(broker: &Broker, name: &TopicName, ask: &Ask) -> MetadataRespon
     match (created, image.topics.get(name.0.as_str())) {
         (Ok(()), Some(topic)) => describe(&image, topic, ask),
         // The topic was created and deleted again meanwhile, so the client has to ask again.
-        (Ok(()), None) => unknown(
-            Some(name.clone()),
-            TopicId::nil(),
-            Kafka::LeaderNotAvailable,
-            ask.version,
-        ),
-        (Err(code), _) => unknown(Some(name.clone()), TopicId::nil(), code, ask.version),
+        (Ok(()), None) => refused(Kafka::LeaderNotAvailable),
+        (Err(code), _) => refused(code).with_topic_authorized_operations(authorized::operations(
+            ask.caller,
+            resource,
+            ask.operations,
+        )),
     }
 }
 
-fn by_id(image: &Image, id: TopicId, ask: &Ask) -> MetadataResponseTopic {
-    match image.topic_by_id(id) {
-        Some(topic) => describe(image, topic, ask),
-        None => unknown(None, id, Kafka::UnknownTopicId, ask.version),
+fn by_id(image: &Image, id: TopicId, ask: &Ask<'_>) -> MetadataResponseTopic {
+    match lookup::topic(
+        image,
+        (ask.caller, Operation::Describe),
+        &TopicName::default(),
+        id,
+        true,
+    ) {
+        Ok(topic) => describe(image, topic, ask),
+        Err(code) => unknown(None, id, code, ask.version),
     }
 }
 
@@ -173,12 +200,18 @@ fn unknown(
         .with_topic_authorized_operations(NOT_ASKED)
 }
 
-fn describe(image: &Image, topic: &Topic, ask: &Ask) -> MetadataResponseTopic {
+fn describe(image: &Image, topic: &Topic, ask: &Ask<'_>) -> MetadataResponseTopic {
     let partitions = (0i32..).zip(&topic.partitions).map(|(index, p)| {
-        let error = if p.leader < 0 {
-            Kafka::LeaderNotAvailable.code()
+        let lacks_listener = image
+            .brokers
+            .get(&p.leader)
+            .is_some_and(|leader| leader.address(ask.caller.listener()).is_none());
+        let (error, leader) = if lacks_listener && ask.version >= KNOWS_LISTENERS {
+            (Kafka::ListenerNotFound.code(), -1)
+        } else if lacks_listener || p.leader < 0 {
+            (Kafka::LeaderNotAvailable.code(), -1)
         } else {
-            0
+            (0, p.leader)
         };
         let is_available = |id: &i32| image.is_available(p, *id);
         let offline = p.replicas.iter().copied().filter(|id| !is_available(id));
@@ -192,7 +225,7 @@ fn describe(image: &Image, topic: &Topic, ask: &Ask) -> MetadataResponseTopic {
             .with_error_code(error)
             .with_offline_replicas(offline)
             .with_partition_index(index)
-            .with_leader_id(BrokerId(p.leader))
+            .with_leader_id(BrokerId(leader))
             .with_leader_epoch(p.leader_epoch)
             .with_replica_nodes(p.replicas.iter().copied().map(BrokerId).collect())
             .with_isr_nodes(in_sync.map(BrokerId).collect())
@@ -202,7 +235,11 @@ fn describe(image: &Image, topic: &Topic, ask: &Ask) -> MetadataResponseTopic {
         .with_topic_id(topic.id)
         .with_is_internal(topic.internal)
         .with_partitions(partitions.collect())
-        .with_topic_authorized_operations(authorized::of_topic(ask.operations))
+        .with_topic_authorized_operations(authorized::operations(
+            ask.caller,
+            Resource::topic(&topic.name),
+            ask.operations,
+        ))
 }
 
 impl super::ErrorCodes for MetadataResponse {

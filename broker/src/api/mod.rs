@@ -2,8 +2,9 @@
 //!
 //! To add an API:
 //! 1. Add a row to the table in `kafka-compat/src/api_table.rs`, and Kafka's schema of the request to `kafka-compat/schema`.
-//! 2. Write the handler in a new file of this folder, with [`ErrorCodes`] for its response.
-//! 3. Call the handler in [`KafkaService::call`], and add its `mod` line.
+//! 2. Write the handler in a new file of this folder, with [`ErrorCodes`] for its response. It asks the [`Caller`] for each
+//!    permission that Kafka asks for.
+//! 3. Call the handler in [`dispatch`], and add its `mod` line.
 //!
 //! Metrics, ApiVersions and the checks of requests follow from the row. Tests fail until the API is in `compat-tests/COMPAT.md` and in
 //! `compat-tests/tests/every_version`, and has a seed for the fuzzer (`fuzz/record_seeds.py schema`).
@@ -16,9 +17,11 @@
 mod acls;
 mod add_offsets_to_txn;
 mod add_partitions_to_txn;
+mod alter_client_quotas;
 mod alter_configs;
 mod alter_partition_reassignments;
 mod alter_replica_log_dirs;
+mod alter_user_scram_credentials;
 mod authorized;
 mod auto_create;
 mod broker;
@@ -81,7 +84,7 @@ mod write_txn_markers;
 pub(crate) use auto_create::{MIN_INSYNC, min_insync};
 pub use broker::Broker;
 pub use fetch_session::FetchSessions;
-use group_id::Client;
+
 use reply::{ErrorCodes, later, now};
 
 use std::{net::IpAddr, sync::Arc, time::Duration};
@@ -90,130 +93,160 @@ use kafka_compat::{
     protocol::messages::{ApiKey, RequestKind},
     request::{Request, RequestBody},
     server::Limits,
-    service::{Reply, Service},
+    service::{LoginEvent, Reply, Service},
 };
+use security::{Session, users::Users};
 
-use crate::error_code;
+use crate::{auth::Caller, error_code};
 
 /// The connection's view of the broker.
 #[derive(Clone, Debug)]
 pub struct KafkaService(pub Arc<Broker>);
 
+/// Calls the handler of a request.
+#[expect(clippy::too_many_lines, reason = "an arm for each API")]
+async fn dispatch(broker: Arc<Broker>, caller: Caller, request: Request) -> Reply {
+    let version = request.version;
+    let body = match request.body {
+        RequestBody::Codec(body) => body,
+        RequestBody::WriteTxnMarkers(body) => {
+            return later(write_txn_markers::handle(broker, caller, body));
+        }
+    };
+    match body {
+        RequestKind::Produce(body) => produce::handle(&broker, &caller, version, body).await,
+        RequestKind::Fetch(body) => later(fetch::handle(broker, caller, version, body)),
+        RequestKind::ListOffsets(body) => {
+            now(list_offsets::handle(&broker, &caller, version, &body))
+        }
+        RequestKind::Metadata(body) => now(metadata::handle(&broker, &caller, version, body).await),
+        RequestKind::CreateTopics(body) => {
+            now(create_topics::handle(&broker, &caller, version, body).await)
+        }
+        RequestKind::DeleteTopics(body) => {
+            now(delete_topics::handle(&broker, &caller, version, body).await)
+        }
+        RequestKind::CreatePartitions(body) => {
+            now(create_partitions::handle(&broker, &caller, version, body).await)
+        }
+        RequestKind::DescribeConfigs(body) => {
+            now(describe_configs::handle(&broker, &caller, version, &body))
+        }
+        RequestKind::AlterConfigs(body) => now(alter_configs::handle(&broker, &caller, body).await),
+        RequestKind::IncrementalAlterConfigs(body) => {
+            now(incremental_alter_configs::handle(&broker, &caller, body).await)
+        }
+        RequestKind::InitProducerId(body) => {
+            later(init_producer_id::handle(broker, caller, version, body))
+        }
+        RequestKind::AddPartitionsToTxn(body) => {
+            later(add_partitions_to_txn::handle(broker, caller, version, body))
+        }
+        RequestKind::AddOffsetsToTxn(body) => {
+            later(add_offsets_to_txn::handle(broker, caller, version, body))
+        }
+        RequestKind::EndTxn(body) => later(end_txn::handle(broker, caller, version, body)),
+        RequestKind::TxnOffsetCommit(body) => {
+            later(txn_offset_commit::handle(broker, caller, version, body))
+        }
+        RequestKind::DescribeTransactions(body) => {
+            now(describe_transactions::handle(&broker, &caller, &body))
+        }
+        RequestKind::ListTransactions(body) => {
+            now(list_transactions::handle(&broker, &caller, &body))
+        }
+        RequestKind::DescribeCluster(body) => {
+            now(describe_cluster::handle(&broker, &caller, version, &body))
+        }
+        RequestKind::DescribeTopicPartitions(body) => {
+            now(describe_topic_partitions::handle(&broker, &caller, &body))
+        }
+        RequestKind::FindCoordinator(body) => {
+            now(find_coordinator::handle(&broker, &caller, version, &body).await)
+        }
+        RequestKind::JoinGroup(body) => later(join_group::handle(broker, caller, version, body)),
+        RequestKind::SyncGroup(body) => later(sync_group::handle(broker, caller, version, body)),
+        RequestKind::Heartbeat(body) => later(heartbeat::handle(broker, caller, body)),
+        RequestKind::LeaveGroup(body) => later(leave_group::handle(broker, caller, version, body)),
+        RequestKind::ConsumerGroupHeartbeat(body) => later(consumer_group_heartbeat::handle(
+            broker, caller, version, body,
+        )),
+        RequestKind::ConsumerGroupDescribe(body) => {
+            now(consumer_group_describe::handle(&broker, &caller, &body))
+        }
+        RequestKind::OffsetCommit(body) => {
+            later(offset_commit::handle(broker, caller, version, body))
+        }
+        RequestKind::OffsetFetch(body) => {
+            now(offset_fetch::handle(&broker, &caller, version, body).await)
+        }
+        RequestKind::OffsetDelete(body) => later(offset_delete::handle(broker, caller, body)),
+        RequestKind::DescribeGroups(body) => {
+            now(describe_groups::handle(&broker, &caller, version, &body))
+        }
+        RequestKind::ListGroups(body) => now(list_groups::handle(&broker, &caller, &body)),
+        RequestKind::DeleteGroups(body) => later(delete_groups::handle(broker, caller, body)),
+        RequestKind::DeleteRecords(body) => {
+            now(delete_records::handle(&broker, &caller, body).await)
+        }
+        RequestKind::OffsetForLeaderEpoch(body) => {
+            now(offset_for_leader_epoch::handle(&broker, &caller, body))
+        }
+        RequestKind::DescribeLogDirs(body) => {
+            now(describe_log_dirs::handle(&broker, &caller, &body))
+        }
+        RequestKind::AlterReplicaLogDirs(body) => {
+            now(alter_replica_log_dirs::handle(&broker, &caller, &body))
+        }
+        RequestKind::ElectLeaders(body) => {
+            now(elect_leaders::handle(&broker, &caller, version, body).await)
+        }
+        RequestKind::AlterPartitionReassignments(body) => {
+            now(alter_partition_reassignments::handle(&broker, &caller, version, body).await)
+        }
+        RequestKind::ListPartitionReassignments(body) => now(list_partition_reassignments::handle(
+            &broker, &caller, &body,
+        )),
+        RequestKind::DescribeQuorum(body) => {
+            now(describe_quorum::handle(&broker, &caller, version, body).await)
+        }
+        RequestKind::UpdateFeatures(body) => now(update_features::handle(&caller, version, &body)),
+        RequestKind::DescribeProducers(body) => {
+            now(describe_producers::handle(&broker, &caller, body))
+        }
+        RequestKind::ListConfigResources(body) => now(list_config_resources::handle(
+            &broker, &caller, version, &body,
+        )),
+        RequestKind::DescribeClientQuotas(body) => {
+            now(describe_client_quotas::handle(&broker, &caller, &body))
+        }
+        RequestKind::DescribeUserScramCredentials(body) => now(
+            describe_user_scram_credentials::handle(&broker, &caller, body),
+        ),
+        RequestKind::DescribeAcls(body) => now(acls::describe(&broker, &caller, body)),
+        RequestKind::CreateAcls(body) => now(acls::create(&broker, &caller, &body).await),
+        RequestKind::DeleteAcls(body) => now(acls::delete(&broker, &caller, &body).await),
+        RequestKind::AlterClientQuotas(body) => {
+            now(alter_client_quotas::handle(&broker, &caller, &body).await)
+        }
+        RequestKind::AlterUserScramCredentials(body) => {
+            now(alter_user_scram_credentials::handle(&broker, &caller, &body).await)
+        }
+        // The connection handles ApiVersions and the login, and closes if an API is not in its table.
+        _ => Reply::Close,
+    }
+}
+
 impl Service for KafkaService {
-    #[expect(clippy::too_many_lines, reason = "an arm for each API")]
     async fn call(&self, request: Request) -> Reply {
-        let broker = Arc::clone(&self.0);
-        let version = request.version;
-        let client = Client::of(request.header, request.peer);
-        let body = match request.body {
-            RequestBody::Codec(body) => body,
-            RequestBody::WriteTxnMarkers(body) => {
-                return later(write_txn_markers::handle(broker, body));
+        let (broker, caller) = (Arc::clone(&self.0), Caller::of_request(&self.0, &request));
+        match caller.throttle().cloned() {
+            None => dispatch(broker, caller, request).await,
+            Some(throttle) => {
+                throttle
+                    .apply(Box::pin(dispatch(broker, caller, request)))
+                    .await
             }
-        };
-        match body {
-            RequestKind::Produce(body) => produce::handle(&broker, version, body).await,
-            RequestKind::Fetch(body) => later(fetch::handle(broker, version, body)),
-            RequestKind::ListOffsets(body) => now(list_offsets::handle(&broker, version, &body)),
-            RequestKind::Metadata(body) => now(metadata::handle(&broker, version, body).await),
-            RequestKind::CreateTopics(body) => {
-                now(create_topics::handle(&broker, version, body).await)
-            }
-            RequestKind::DeleteTopics(body) => {
-                now(delete_topics::handle(&broker, version, body).await)
-            }
-            RequestKind::CreatePartitions(body) => {
-                now(create_partitions::handle(&broker, body).await)
-            }
-            RequestKind::DescribeConfigs(body) => {
-                now(describe_configs::handle(&broker, version, &body))
-            }
-            RequestKind::AlterConfigs(body) => now(alter_configs::handle(&broker, body).await),
-            RequestKind::IncrementalAlterConfigs(body) => {
-                now(incremental_alter_configs::handle(&broker, body).await)
-            }
-            RequestKind::InitProducerId(body) => {
-                later(init_producer_id::handle(broker, version, body))
-            }
-            RequestKind::AddPartitionsToTxn(body) => {
-                later(add_partitions_to_txn::handle(broker, version, body))
-            }
-            RequestKind::AddOffsetsToTxn(body) => {
-                later(add_offsets_to_txn::handle(broker, version, body))
-            }
-            RequestKind::EndTxn(body) => later(end_txn::handle(broker, version, body)),
-            RequestKind::TxnOffsetCommit(body) => {
-                later(txn_offset_commit::handle(broker, version, body))
-            }
-            RequestKind::DescribeTransactions(body) => {
-                now(describe_transactions::handle(&broker, &body))
-            }
-            RequestKind::ListTransactions(body) => now(list_transactions::handle(&broker, &body)),
-            RequestKind::DescribeCluster(body) => {
-                now(describe_cluster::handle(&broker, version, &body))
-            }
-            RequestKind::DescribeTopicPartitions(body) => {
-                now(describe_topic_partitions::handle(&broker, &body))
-            }
-            RequestKind::FindCoordinator(body) => {
-                now(find_coordinator::handle(&broker, version, &body).await)
-            }
-            RequestKind::JoinGroup(body) => {
-                later(join_group::handle(broker, version, client, body))
-            }
-            RequestKind::SyncGroup(body) => later(sync_group::handle(broker, version, body)),
-            RequestKind::Heartbeat(body) => later(heartbeat::handle(broker, body)),
-            RequestKind::LeaveGroup(body) => later(leave_group::handle(broker, version, body)),
-            RequestKind::ConsumerGroupHeartbeat(body) => later(consumer_group_heartbeat::handle(
-                broker, version, client, body,
-            )),
-            RequestKind::ConsumerGroupDescribe(body) => {
-                now(consumer_group_describe::handle(&broker, &body))
-            }
-            RequestKind::OffsetCommit(body) => later(offset_commit::handle(broker, version, body)),
-            RequestKind::OffsetFetch(body) => {
-                now(offset_fetch::handle(&broker, version, body).await)
-            }
-            RequestKind::OffsetDelete(body) => later(offset_delete::handle(broker, body)),
-            RequestKind::DescribeGroups(body) => {
-                now(describe_groups::handle(&broker, version, &body))
-            }
-            RequestKind::ListGroups(body) => now(list_groups::handle(&broker, &body)),
-            RequestKind::DeleteGroups(body) => later(delete_groups::handle(broker, body)),
-            RequestKind::DeleteRecords(body) => now(delete_records::handle(&broker, body).await),
-            RequestKind::OffsetForLeaderEpoch(body) => {
-                now(offset_for_leader_epoch::handle(&broker, body))
-            }
-            RequestKind::DescribeLogDirs(body) => now(describe_log_dirs::handle(&broker, &body)),
-            RequestKind::AlterReplicaLogDirs(body) => {
-                now(alter_replica_log_dirs::handle(&broker, &body))
-            }
-            RequestKind::ElectLeaders(body) => {
-                now(elect_leaders::handle(&broker, version, body).await)
-            }
-            RequestKind::AlterPartitionReassignments(body) => {
-                now(alter_partition_reassignments::handle(&broker, version, body).await)
-            }
-            RequestKind::ListPartitionReassignments(body) => {
-                now(list_partition_reassignments::handle(&broker, &body))
-            }
-            RequestKind::DescribeQuorum(body) => {
-                now(describe_quorum::handle(&broker, version, body).await)
-            }
-            RequestKind::UpdateFeatures(body) => now(update_features::handle(version, &body)),
-            RequestKind::DescribeProducers(body) => now(describe_producers::handle(&broker, body)),
-            RequestKind::ListConfigResources(body) => {
-                now(list_config_resources::handle(&broker, version, &body))
-            }
-            RequestKind::DescribeClientQuotas(body) => now(describe_client_quotas::handle(&body)),
-            RequestKind::DescribeUserScramCredentials(body) => {
-                now(describe_user_scram_credentials::handle(&body))
-            }
-            RequestKind::DescribeAcls(_) => now(acls::describe()),
-            RequestKind::CreateAcls(body) => now(acls::create(&body)),
-            RequestKind::DeleteAcls(body) => now(acls::delete(&body)),
-            // The connection handles ApiVersions, and closes if an API is not in its table.
-            _ => Reply::Close,
         }
     }
 
@@ -230,6 +263,21 @@ impl Service for KafkaService {
         let config = self.0.config.get();
         let of_ip = config.max_connections_overrides.get(ip);
         of_ip.unwrap_or(config.max_connections_per_ip)
+    }
+
+    fn throttle_connection(&self, ip: IpAddr) -> Option<Duration> {
+        self.0
+            .auth
+            .meters
+            .connection(&self.0.metadata.image().access.quotas, ip)
+    }
+
+    fn users(&self) -> Arc<Users> {
+        Arc::clone(&self.0.metadata.image().access.users)
+    }
+
+    fn on_login(&self, session: &Session, event: LoginEvent<'_>) {
+        self.0.auth.audit.login(session, event);
     }
 
     fn on_request_done(&self, api: ApiKey, took: Duration, error: Option<i16>) {

@@ -11,9 +11,10 @@ use kafka_compat::protocol::{
         offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic},
     },
 };
+use security::acl::{Operation, Resource};
 
 use super::{
-    Broker, group_id, lookup,
+    Broker, Caller, group_id, lookup,
     offset_commits::{self, OffsetCommits},
 };
 use crate::group::Commit;
@@ -29,13 +30,23 @@ const KNOWS_NO_GROUP: i16 = 9;
 
 pub(crate) async fn handle(
     broker: Arc<Broker>,
+    caller: Caller,
     version: i16,
     request: OffsetCommitRequest,
 ) -> OffsetCommitResponse {
     let image = broker.metadata.image();
+    let allowed = caller.check(Operation::Read, Resource::group(&request.group_id));
     let mut offsets = OffsetCommits::new();
     for topic in &request.topics {
-        let existing = lookup::topic(&image, &topic.name, topic.topic_id, version >= BY_ID);
+        let existing = allowed.and_then(|()| {
+            lookup::topic(
+                &image,
+                (&caller, Operation::Read),
+                &topic.name,
+                topic.topic_id,
+                version >= BY_ID,
+            )
+        });
         let name = existing.map_or("", |existing| &existing.name);
         let partitions = topic.partitions.iter().map(|partition| {
             offset_commits::commit(

@@ -6,21 +6,24 @@ use kafka_compat::protocol::messages::{
     OffsetDeleteRequest, OffsetDeleteResponse,
     offset_delete_response::{OffsetDeleteResponsePartition, OffsetDeleteResponseTopic},
 };
+use security::acl::{Operation, Resource};
 
-use super::{Broker, group_id, lookup, partitions_by_topic::PartitionsByTopic};
+use super::{Broker, Caller, group_id, lookup, partitions_by_topic::PartitionsByTopic};
 
 pub(super) async fn handle(
     broker: Arc<Broker>,
+    caller: Caller,
     request: OffsetDeleteRequest,
 ) -> OffsetDeleteResponse {
-    if let Err(code) = group_id::refuse_empty(&request.group_id) {
+    let allowed = caller.check(Operation::Delete, Resource::group(&request.group_id));
+    if let Err(code) = allowed.and_then(|()| group_id::refuse_empty(&request.group_id)) {
         return OffsetDeleteResponse::default().with_error_code(code.code());
     }
     let image = broker.metadata.image();
     let mut partitions = PartitionsByTopic::new();
     for topic in &request.topics {
         let indexes = topic.partitions.iter().map(|p| (p.partition_index, ()));
-        let existing = lookup::topic_by_name(&image, &topic.name);
+        let existing = lookup::topic_by_name(&image, (&caller, Operation::Read), &topic.name);
         partitions.add(&topic.name, existing, indexes);
     }
     let existing = partitions.existing();

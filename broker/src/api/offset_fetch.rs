@@ -20,10 +20,11 @@ use kafka_compat::protocol::{
     },
     protocol::StrBytes,
 };
+use security::acl::{Operation, Resource};
 use storage::units::TopicId;
 use tokio::time::timeout;
 
-use super::{Broker, lookup};
+use super::{Broker, Caller, lookup};
 use crate::{group::Committed, metadata::Image};
 
 /// The first version with several groups.
@@ -36,6 +37,7 @@ const COMMIT_MAX: Duration = Duration::from_secs(5);
 
 pub(super) async fn handle(
     broker: &Broker,
+    caller: &Caller,
     version: i16,
     mut request: OffsetFetchRequest,
 ) -> OffsetFetchResponse {
@@ -48,7 +50,7 @@ pub(super) async fn handle(
         remove_repeated(groups);
         let mut groups = Vec::with_capacity(request.groups.len());
         for group in &request.groups {
-            groups.push(committed(broker, version, group, is_stable).await);
+            groups.push(committed(broker, caller, version, group, is_stable).await);
         }
         return OffsetFetchResponse::default().with_groups(groups);
     }
@@ -64,24 +66,31 @@ pub(super) async fn handle(
         .with_group_id(request.group_id)
         .with_topics(topics);
     remove_repeated(std::slice::from_mut(&mut group));
-    single(version, committed(broker, version, &group, is_stable).await)
+    single(
+        version,
+        committed(broker, caller, version, &group, is_stable).await,
+    )
 }
 
 /// Returns the offsets of a group once they are replicated, so that a client never sees them go back.
 async fn committed(
     broker: &Broker,
+    caller: &Caller,
     version: i16,
     asked: &OffsetFetchRequestGroup,
     is_stable: bool,
 ) -> OffsetFetchResponseGroup {
-    let read = || of_group(broker, version, asked, (is_stable, None));
+    if let Err(code) = caller.check(Operation::Describe, Resource::group(&asked.group_id)) {
+        return of_group(broker, caller, version, asked, (is_stable, Some(code)));
+    }
+    let read = || of_group(broker, caller, version, asked, (is_stable, None));
     let reading = broker.groups.read_committed(&asked.group_id, read);
     let refused = match timeout(COMMIT_MAX, reading).await {
         Ok(Ok(group)) => return group,
         Ok(Err(code)) => code,
         Err(_late) => Kafka::CoordinatorLoadInProgress,
     };
-    of_group(broker, version, asked, (is_stable, Some(refused)))
+    of_group(broker, caller, version, asked, (is_stable, Some(refused)))
 }
 
 /// Removes repeated partitions from a request: each offset may have kilobytes of metadata.
@@ -122,6 +131,7 @@ fn single(version: i16, group: OffsetFetchResponseGroup) -> OffsetFetchResponse 
 
 fn of_group(
     broker: &Broker,
+    caller: &Caller,
     version: i16,
     asked: &OffsetFetchRequestGroup,
     (is_stable, refused): (bool, Option<Kafka>),
@@ -137,8 +147,8 @@ fn of_group(
     };
     let wanted = (asked.group_id.as_str(), is_stable);
     let topics = allowed.and_then(|()| match &asked.topics {
-        Some(topics) => named(broker, &image, version, wanted, topics),
-        None => all(broker, &image, version, wanted),
+        Some(topics) => named(broker, caller, &image, version, wanted, topics),
+        None => all(broker, caller, &image, version, wanted),
     });
     match topics {
         Ok(topics) => answer.with_topics(topics),
@@ -162,6 +172,7 @@ fn of_group(
 
 fn named(
     broker: &Broker,
+    caller: &Caller,
     image: &Image,
     version: i16,
     (group, is_stable): (&str, bool),
@@ -177,15 +188,20 @@ fn named(
         } else {
             Some(asked.name.to_string())
         };
+        let name = name.ok_or(Kafka::UnknownTopicId);
+        let name = name.and_then(|name| {
+            caller
+                .check(Operation::Describe, Resource::topic(&name))
+                .map(|()| name)
+        });
         let partitions = match name {
-            None => {
-                let unknown = Kafka::UnknownTopicId.code();
+            Err(code) => {
                 let partitions = asked.partition_indexes.iter();
                 partitions
-                    .map(|p| none(*p).with_error_code(unknown))
+                    .map(|p| none(*p).with_error_code(code.code()))
                     .collect()
             }
-            Some(name) => {
+            Ok(name) => {
                 let places: Vec<_> = asked
                     .partition_indexes
                     .iter()
@@ -208,6 +224,7 @@ fn named(
 
 fn all(
     broker: &Broker,
+    caller: &Caller,
     image: &Image,
     version: i16,
     (group, is_stable): (&str, bool),
@@ -223,7 +240,8 @@ fn all(
             }
         }
     }
-    let told = all.into_iter().filter_map(|(name, committed)| {
+    let visible = all.into_iter().filter(|(name, _)| caller.sees_topic(name));
+    let told = visible.filter_map(|(name, committed)| {
         let id = image.topics.get(name.as_str()).map(|topic| topic.id);
         // A topic without an id was deleted, so the response cannot name it.
         let id = if version >= BY_ID {

@@ -6,10 +6,11 @@ use kafka_compat::protocol::messages::{
     offset_for_leader_epoch_request::OffsetForLeaderPartition,
     offset_for_leader_epoch_response::{EpochEndOffset, OffsetForLeaderTopicResult},
 };
+use security::acl::{Operation, Resource};
 use storage::units::LeaderEpoch;
 
 use super::{
-    Broker,
+    Broker, Caller,
     error_code::Kafka,
     lookup::{self, NO_EPOCH},
 };
@@ -17,17 +18,19 @@ use crate::metadata::Topic;
 
 pub(super) fn handle(
     broker: &Broker,
+    caller: &Caller,
     request: OffsetForLeaderEpochRequest,
 ) -> OffsetForLeaderEpochResponse {
     let image = broker.metadata.image();
+    let node = caller
+        .may(Operation::ClusterAction, Resource::CLUSTER)
+        .then(Caller::node);
+    let caller = node.as_ref().unwrap_or(caller);
     let topics = request.topics.into_iter().map(|asked| {
-        let topic = image.topics.get(asked.topic.0.as_str());
+        let topic = lookup::topic_by_name(&image, (caller, Operation::Describe), &asked.topic);
         let partitions = asked.partitions.iter().map(|p| {
             let answer = EpochEndOffset::default().with_partition(p.partition);
-            match topic
-                .ok_or(Kafka::UnknownTopicOrPartition)
-                .and_then(|topic| end(broker, topic, p))
-            {
+            match topic.and_then(|topic| end(broker, topic, p)) {
                 Ok((epoch, end)) => answer.with_leader_epoch(epoch).with_end_offset(end),
                 Err(code) => answer.with_error_code(code.code()),
             }

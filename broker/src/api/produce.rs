@@ -34,6 +34,7 @@ use kafka_compat::{
     response::Response,
     service::Reply,
 };
+use security::acl::{Operation, Resource};
 use storage::{
     batch::BatchHeader,
     log::{FirstBatch, Guard},
@@ -42,7 +43,7 @@ use storage::{
 use tokio::time::{Instant, timeout_at};
 
 use super::{
-    Broker,
+    Broker, Caller,
     error_code::{self, Kafka},
     lookup, reply,
     transactional::{self, Support},
@@ -67,18 +68,23 @@ struct Outcome {
     wait: Option<(Arc<Partition>, AppendedUnit)>,
 }
 
-pub(super) async fn handle(broker: &Arc<Broker>, version: i16, request: ProduceRequest) -> Reply {
+pub(super) async fn handle(
+    broker: &Arc<Broker>,
+    caller: &Caller,
+    version: i16,
+    request: ProduceRequest,
+) -> Reply {
     let acks = request.acks;
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let image = broker.metadata.image();
-    let (refused, mut parts) = match transaction_of(&request) {
+    let (refused, mut parts) = match transaction_of(caller, &request) {
         Err(code) => (Some(code), Parts::default()),
         Ok(None) => (refusal_of_all(&request), Parts::default()),
         Ok(Some(transaction)) => {
             let refused = refusal_of_all(&request);
             let parts = match refused {
                 Some(_) => Parts::default(),
-                None => take_part(broker, &image, version, &request, &transaction).await,
+                None => take_part(broker, caller, &image, version, &request, &transaction).await,
             };
             (refused, parts)
         }
@@ -92,7 +98,13 @@ pub(super) async fn handle(broker: &Arc<Broker>, version: i16, request: ProduceR
     };
     let mut topics = Vec::with_capacity(request.topic_data.len());
     for data in request.topic_data {
-        let topic = lookup::topic(&image, &data.name, data.topic_id, version >= 13);
+        let topic = lookup::topic(
+            &image,
+            (caller, Operation::Write),
+            &data.name,
+            data.topic_id,
+            version >= 13,
+        );
         if data.partition_data.is_empty() {
             continue;
         }
@@ -187,7 +199,7 @@ struct Refused {
 }
 
 /// Returns the transaction that a request writes in, if any.
-fn transaction_of(request: &ProduceRequest) -> Result<Option<Transaction>, Kafka> {
+fn transaction_of(caller: &Caller, request: &ProduceRequest) -> Result<Option<Transaction>, Kafka> {
     let batches = || {
         let partitions = request.topic_data.iter().flat_map(|t| &t.partition_data);
         partitions.filter_map(|p| BatchHeader::parse(p.records.as_ref()?).ok())
@@ -197,6 +209,7 @@ fn transaction_of(request: &ProduceRequest) -> Result<Option<Transaction>, Kafka
     }
     let id = request.transactional_id.as_ref();
     let id = id.ok_or(Kafka::TransactionalIdAuthorizationFailed)?;
+    caller.check(Operation::Write, Resource::transactional_id(id))?;
     let mut producers = batches().filter_map(|header| producer_of(&header));
     let Some(producer) = producers.next() else {
         return Ok(None);
@@ -221,6 +234,7 @@ fn producer_of(header: &BatchHeader) -> Option<Producer> {
 /// Asks the coordinator about all partitions in which the transaction is not open yet.
 async fn take_part(
     broker: &Broker,
+    caller: &Caller,
     image: &Image,
     version: i16,
     request: &ProduceRequest,
@@ -232,7 +246,13 @@ async fn take_part(
     let mut guards = HashMap::new();
     let mut places = Vec::new();
     for data in &request.topic_data {
-        let Ok(topic) = lookup::topic(image, &data.name, data.topic_id, version >= 13) else {
+        let Ok(topic) = lookup::topic(
+            image,
+            (caller, Operation::Write),
+            &data.name,
+            data.topic_id,
+            version >= 13,
+        ) else {
             continue;
         };
         for p in &data.partition_data {

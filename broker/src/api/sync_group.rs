@@ -7,12 +7,14 @@ use kafka_compat::protocol::{
     error::ResponseError as Kafka,
     messages::{SyncGroupRequest, SyncGroupResponse},
 };
+use security::acl::{Operation, Resource};
 
-use super::{Broker, group_id};
+use super::{Broker, Caller, group_id};
 use crate::group::SyncRequest;
 
 pub(super) async fn handle(
     broker: Arc<Broker>,
+    caller: Caller,
     version: i16,
     request: SyncGroupRequest,
 ) -> SyncGroupResponse {
@@ -21,7 +23,8 @@ pub(super) async fn handle(
     if version >= 5 && (request.protocol_type.is_none() || request.protocol_name.is_none()) {
         return refused(Kafka::InconsistentGroupProtocol);
     }
-    if let Err(code) = group_id::refuse_empty(&request.group_id) {
+    let allowed = caller.check(Operation::Read, Resource::group(&request.group_id));
+    if let Err(code) = allowed.and_then(|()| group_id::refuse_empty(&request.group_id)) {
         return refused(code);
     }
     let assignments = request.assignments.iter();

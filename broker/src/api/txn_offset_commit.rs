@@ -14,10 +14,11 @@ use kafka_compat::protocol::{
         },
     },
 };
+use security::acl::{Operation, Resource};
 use storage::units::Producer;
 
 use super::{
-    Broker, group_id, lookup,
+    Broker, Caller, group_id, lookup,
     offset_commits::{self, OffsetCommits},
     transactional::{self, Support},
 };
@@ -32,13 +33,21 @@ const KNOWS_LOADING: i16 = 2;
 
 pub(super) async fn handle(
     broker: Arc<Broker>,
+    caller: Caller,
     version: i16,
     request: TxnOffsetCommitRequest,
 ) -> TxnOffsetCommitResponse {
     let image = broker.metadata.image();
+    let allowed = caller.check(
+        Operation::Write,
+        Resource::transactional_id(&request.transactional_id),
+    );
+    let allowed =
+        allowed.and_then(|()| caller.check(Operation::Read, Resource::group(&request.group_id)));
     let mut offsets = OffsetCommits::new();
     for topic in &request.topics {
-        let existing = lookup::topic_by_name(&image, &topic.name);
+        let existing = allowed
+            .and_then(|()| lookup::topic_by_name(&image, (&caller, Operation::Read), &topic.name));
         let partitions = topic.partitions.iter().map(|partition| {
             offset_commits::commit(
                 &topic.name,

@@ -11,13 +11,23 @@ use kafka_compat::{
         protocol::StrBytes,
     },
 };
+use security::acl::{Operation, Resource};
 
-use super::{auto_create::Refused, error_code::Kafka};
+use super::{Caller, authorized, auto_create::Refused, error_code::Kafka};
 
 const UPGRADE: i8 = 1;
 const UNSAFE_DOWNGRADE: i8 = 3;
 
-pub(super) fn handle(version: i16, request: &UpdateFeaturesRequest) -> UpdateFeaturesResponse {
+pub(super) fn handle(
+    caller: &Caller,
+    version: i16,
+    request: &UpdateFeaturesRequest,
+) -> UpdateFeaturesResponse {
+    if let Err(code) = caller.check(Operation::Alter, Resource::CLUSTER) {
+        return UpdateFeaturesResponse::default()
+            .with_error_code(code.code())
+            .with_error_message(authorized::message(code));
+    }
     let response = UpdateFeaturesResponse::default().with_error_message(None);
     let mut refused = None;
     let results: Vec<_> = request

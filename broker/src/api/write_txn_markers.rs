@@ -13,12 +13,13 @@ use kafka_compat::{
         },
     },
 };
+use security::acl::{Operation, Resource};
 use storage::{
     control::{Marker, MarkerKind},
     units::Producer,
 };
 
-use super::{Broker, error_code::Kafka, lookup};
+use super::{Broker, Caller, error_code::Kafka, lookup};
 use crate::transaction::markers::{self, Failed, Node};
 
 /// The producer epoch of a batch without a producer.
@@ -27,13 +28,23 @@ const NO_EPOCH: i16 = -1;
 /// The error code of each partition.
 type Codes = IndexMap<(String, i32), i16>;
 
-pub(super) async fn handle(broker: Arc<Broker>, request: MarkerRequest) -> WriteTxnMarkersResponse {
+pub(super) async fn handle(
+    broker: Arc<Broker>,
+    caller: Caller,
+    request: MarkerRequest,
+) -> WriteTxnMarkersResponse {
     // Kafka's response has one entry per producer. If a producer has several markers, the last one counts for each partition.
     let mut by_producer: IndexMap<i64, Codes> = IndexMap::new();
+    let operation = if caller.may(Operation::ClusterAction, Resource::CLUSTER) {
+        Operation::ClusterAction
+    } else {
+        Operation::Alter
+    };
+    let allowed = caller.check(operation, Resource::CLUSTER);
     for asked in &request.markers {
         // Kafka leaves out markers without partitions.
         if asked.topics.iter().any(|(_, indexes)| !indexes.is_empty()) {
-            let codes = one(&broker, asked).await;
+            let codes = one(&broker, allowed, asked).await;
             let known = by_producer.entry(asked.producer_id).or_default();
             known.extend(codes);
         }
@@ -42,7 +53,7 @@ pub(super) async fn handle(broker: Arc<Broker>, request: MarkerRequest) -> Write
     WriteTxnMarkersResponse::default().with_markers(markers)
 }
 
-async fn one(broker: &Broker, asked: &MarkerAsked) -> Codes {
+async fn one(broker: &Broker, allowed: Result<(), Kafka>, asked: &MarkerAsked) -> Codes {
     let marker = Marker {
         kind: if asked.commit {
             MarkerKind::Commit
@@ -68,10 +79,15 @@ async fn one(broker: &Broker, asked: &MarkerAsked) -> Codes {
     });
     let places: IndexSet<_> = places.collect();
     let is_nobodys = producer.id < 0 || producer.epoch == NO_EPOCH || asked.transaction_version < 0;
-    if is_nobodys {
-        // No batch can have such a producer. Kafka's handler fails when it builds the batch.
-        let code = Kafka::UnknownServerError.code();
-        return places.into_iter().map(|place| (place, code)).collect();
+    // No batch can have such a producer. Kafka's handler fails when it builds the batch.
+    if let Some(code) = allowed
+        .err()
+        .or(is_nobodys.then_some(Kafka::UnknownServerError))
+    {
+        return places
+            .into_iter()
+            .map(|place| (place, code.code()))
+            .collect();
     }
     let places = places.into_iter().collect();
     let written = markers::write_all(&node, producer, marker, places).await;

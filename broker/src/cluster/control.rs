@@ -92,6 +92,9 @@ pub(super) struct RegisterNode {
     pub(super) port: u16,
     /// The rack of the node.
     pub(super) rack: Option<String>,
+    /// The addresses of the listeners.
+    #[serde(default)]
+    pub(super) listeners: crate::metadata::Endpoints,
     /// The address for other nodes.
     pub(super) address: String,
     /// The id of the node's metadata log.

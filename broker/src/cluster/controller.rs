@@ -229,6 +229,7 @@ impl Controller {
                 host: node.host.clone(),
                 port: node.port,
                 rack: node.rack.clone(),
+                listeners: node.listeners.clone(),
                 member: Some(member),
             };
             draft.set_broker(id, broker);

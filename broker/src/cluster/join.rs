@@ -49,7 +49,7 @@ pub(super) struct Joined {
     pub(super) raft_id: u64,
 }
 
-/// Returns whether somebody would miss the data of this node: a topic that a user has made, or a setting that a client has changed.
+/// Returns whether somebody would miss the data of this node: a topic that a user has made, a setting that a client has changed, or users, ACLs and quotas.
 fn has_data(image: &Image) -> bool {
     image.topics.values().any(|topic| !topic.internal)
         || !image.broker_configs.is_empty()
@@ -57,6 +57,7 @@ fn has_data(image: &Image) -> bool {
         || !image.client_metrics_configs.is_empty()
         || !image.replay_jobs.is_empty()
         || !image.forward_jobs.is_empty()
+        || !image.access.is_unused()
 }
 
 /// Returns the cluster id of a node that has run alone, if it has data.

@@ -285,6 +285,7 @@ mod tests {
 
     fn broker(rack: Option<&str>) -> Broker {
         Broker {
+            listeners: BTreeMap::new(),
             host: "h".into(),
             port: 9092,
             rack: rack.map(Into::into),

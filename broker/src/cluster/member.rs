@@ -14,9 +14,10 @@ use anyhow::bail;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use parking_lot::{Mutex, RwLock};
+use security::tls::Stream;
 use storage::units::{Offset, PartitionKey};
 use tokio::{
-    net::{TcpListener, TcpStream},
+    net::TcpListener,
     sync::{mpsc, watch},
     time::timeout,
 };
@@ -40,9 +41,9 @@ use super::{
 use crate::{
     metadata::{Broker, Image, Metadata},
     partition::Registry,
-    peers::{self, Caller, ClusterName, Handler, Identity, Kind, Payload, Peers, json},
+    peers::{self, Caller, ClusterName, Handler, Identity, Kind, Payload, Peers, Transport, json},
     replicas::ReplicaManager,
-    settings::{ClusterConfig, Config},
+    settings::ClusterConfig,
 };
 
 /// How long the controller may take for a request.
@@ -58,17 +59,6 @@ pub(super) const RETRY_AFTER: Duration = Duration::from_millis(100);
 
 /// New connections that wait for the gRPC server.
 const GRPC_CONNECTIONS_MAX: usize = 64;
-
-/// How clients reach this node.
-#[derive(Clone, Debug)]
-pub struct ClientAddress {
-    /// The host.
-    pub host: String,
-    /// The port.
-    pub port: u16,
-    /// The rack.
-    pub rack: Option<String>,
-}
 
 /// This node as a member of a cluster.
 pub struct ClusterMember {
@@ -92,7 +82,7 @@ pub struct ClusterMember {
     replicas: OnceLock<Arc<ReplicaManager>>,
     calls: OnceLock<CallHandler>,
     /// The gRPC server, which gets the connections of other nodes.
-    grpc: OnceLock<mpsc::Sender<TcpStream>>,
+    grpc: OnceLock<mpsc::Sender<Stream>>,
 }
 
 /// Answers calls of other nodes that are not about the cluster itself: [`Kind::Transaction`], [`Kind::ReplayJob`] and [`Kind::Report`].
@@ -129,6 +119,7 @@ impl ClusterMember {
     pub async fn listen(
         node_id: i32,
         config: ClusterConfig,
+        transport: Transport,
         bind: impl FnOnce(std::net::SocketAddr) -> anyhow::Result<TcpListener>,
         stopped: watch::Receiver<bool>,
     ) -> anyhow::Result<Arc<Self>> {
@@ -140,7 +131,7 @@ impl ClusterMember {
             );
         }
         let listener = bind(own.listen)?;
-        let identity = Identity::new(node_id, &config.secret.0);
+        let identity = Identity::new(node_id, &config.secret.0, transport);
         let clock = Arc::new(ClusterClock::new(config.clock_skew_max));
         let member = Arc::new(Self {
             node_id,
@@ -179,7 +170,7 @@ impl ClusterMember {
     }
 
     /// Returns the connections on which other nodes call the gRPC API. They are refused until this is called.
-    pub fn grpc_connections(&self) -> mpsc::Receiver<TcpStream> {
+    pub fn grpc_connections(&self) -> mpsc::Receiver<Stream> {
         let (sender, connections) = mpsc::channel(GRPC_CONNECTIONS_MAX);
         let _only_once = self.grpc.set(sender);
         connections
@@ -529,7 +520,7 @@ impl ClusterMember {
 }
 
 impl Handler for ClusterMember {
-    fn serve_grpc(&self, connection: TcpStream) {
+    fn serve_grpc(&self, connection: Stream) {
         if let Some(server) = self.grpc.get() {
             // If the server is stopping, the connection is closed.
             let _ = server.try_send(connection);
@@ -590,16 +581,5 @@ async fn end_with_metadata(metadata: &Metadata, mut stopped: watch::Receiver<boo
             error!("the metadata log has failed; the process ends, and can be started again");
             std::process::exit(1);
         }
-    }
-}
-
-/// Returns how clients reach this node.
-pub fn client_address(config: &Config, kafka: std::net::SocketAddr) -> ClientAddress {
-    let advertised = config.advertised.clone();
-    let (host, port) = advertised.unwrap_or_else(|| (kafka.ip().to_string(), kafka.port()));
-    ClientAddress {
-        host,
-        port,
-        rack: config.rack.clone(),
     }
 }

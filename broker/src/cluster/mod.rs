@@ -11,6 +11,7 @@
 
 mod address;
 mod candidates;
+mod client_address;
 mod client_requests;
 mod clock;
 mod control;
@@ -31,9 +32,10 @@ mod registration;
 pub mod stop_check;
 mod voters;
 
+pub use client_address::{ClientAddress, join_address};
 pub use client_requests::Election;
 pub use clock::ClusterClock;
 pub use decisions::PartitionId;
-pub use member::{ClientAddress, ClusterMember, client_address};
+pub use member::ClusterMember;
 pub use member_file::is_member;
 pub use outsiders::Outsider;

@@ -9,9 +9,10 @@ use tokio::time::Instant;
 use tracing::warn;
 
 use super::{
+    client_address::ClientAddress,
     control::{ControlRequest, ControlResponse, RegisterNode},
     join::{ask_seeds, other_members},
-    member::{ClientAddress, ClusterMember, QUIET, RETRY_AFTER},
+    member::{ClusterMember, QUIET, RETRY_AFTER},
     member_file::Membership,
 };
 use crate::{
@@ -109,6 +110,7 @@ impl ClusterMember {
                 host: client.host.clone(),
                 port: client.port,
                 rack: client.rack.clone(),
+                listeners: client.listeners.clone(),
                 address: self.address.clone(),
                 raft_id,
             }));

@@ -23,6 +23,8 @@ const PROGRAM: &str = "chronosctl";
 pub(super) struct WorkerCommand {
     pub(super) program: PathBuf,
     pub(super) job: String,
+    /// The file with the login of the worker.
+    pub(super) client_config: Option<PathBuf>,
     /// The addresses of this node for Kafka and gRPC clients.
     pub(super) kafka: String,
     pub(super) grpc: String,
@@ -53,6 +55,9 @@ impl WorkerCommand {
             .kill_on_drop(true)
             // Control-C in a terminal stops the node, which then stops the worker.
             .process_group(0);
+        if let Some(file) = &self.client_config {
+            command.arg("--command-config").arg(file);
+        }
         if let Some(file) = &self.progress_file {
             command.arg("--progress-file").arg(file);
         }

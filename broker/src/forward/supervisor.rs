@@ -22,6 +22,7 @@ use super::{
     progress::Live,
 };
 use crate::metadata::{ForwardCommand, ForwardJob, ForwardOptions};
+use crate::{cluster::join_address, settings::Config};
 
 /// The first pause before a worker is started again. Each further one is twice as long.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
@@ -41,11 +42,30 @@ pub struct NodeAddresses {
 }
 
 impl NodeAddresses {
-    /// Returns the addresses of a node that listens there.
-    pub fn new(kafka: SocketAddr, grpc: SocketAddr, data_dir: &DataDir) -> Self {
+    /// Returns the addresses of a node that listens there. Workers use the first listener with the protocol of the gRPC API.
+    pub fn new(
+        config: &Config,
+        kafka: &[SocketAddr],
+        grpc: SocketAddr,
+        data_dir: &DataDir,
+    ) -> Self {
+        let protocol = config.listeners.grpc.protection.protocol;
+        let mut listeners = config.listeners.kafka.iter().zip(kafka);
+        let first = listeners.clone().next();
+        let chosen = listeners
+            .find(|(listener, _)| listener.protection.protocol == protocol)
+            .or(first);
+        // A certificate has the names that clients use.
+        let host = chosen
+            .and_then(|(listener, _)| listener.advertised.as_ref())
+            .filter(|_| protocol.has_tls());
+        let address = |bound: SocketAddr| match host {
+            Some((host, _)) if bound.ip().is_unspecified() => join_address(host, bound.port()),
+            _ => reachable(bound),
+        };
         Self {
-            kafka: reachable(kafka),
-            grpc: reachable(grpc),
+            kafka: chosen.map(|(_, bound)| address(*bound)).unwrap_or_default(),
+            grpc: address(grpc),
             folder: data_dir.path().join("forward"),
         }
     }
@@ -194,6 +214,7 @@ impl ForwardJobs {
         });
         let command = WorkerCommand {
             program: program(self.config.get().forward.worker.as_deref()),
+            client_config: self.config.get().forward.worker_config.clone(),
             job: job.id.clone(),
             kafka: node.kafka,
             grpc: node.grpc,

@@ -55,6 +55,8 @@ pub struct GroupShard {
     pub(super) groups: HashMap<String, ClassicGroup>,
     /// Groups of the consumer protocol. A group id is either here or in `groups`.
     pub(super) consumers: HashMap<String, ConsumerGroup>,
+    /// The client of the last heartbeat of each group with regular expressions. They match only topics that it may describe.
+    pub(super) regex_subscribers: HashMap<String, crate::auth::Caller>,
     pub(super) offsets: Offsets,
     transactional_offsets: TransactionalOffsets,
     pub(super) deadlines: Deadlines<Deadline>,
@@ -77,6 +79,11 @@ pub struct Listed {
 pub(super) type Decision<R> = Decided<R, AfterCommit>;
 
 impl GroupShard {
+    /// Returns whether ACLs are in force.
+    pub(super) fn has_authorizer(&self) -> bool {
+        self.live.get().access.has_authorizer
+    }
+
     /// Returns an empty shard.
     pub fn new(live: LiveConfig, images: Images) -> Self {
         Self {
@@ -84,6 +91,7 @@ impl GroupShard {
             images,
             groups: HashMap::new(),
             consumers: HashMap::new(),
+            regex_subscribers: HashMap::new(),
             offsets: Offsets::default(),
             transactional_offsets: TransactionalOffsets::default(),
             deadlines: Deadlines::default(),

@@ -30,6 +30,7 @@ use rustix::{
     net::{SendAncillaryBuffer, SendFlags},
     pipe::{SpliceFlags, splice},
 };
+use security::tls::Stream;
 use storage::{
     disk::DiskFile,
     log::{Chunk, FileSlice},
@@ -48,6 +49,8 @@ pub(super) type Body = UnsyncBoxBody<Data, tonic::Status>;
 static PLACEHOLDER: [u8; 64 << 10] = [0; 64 << 10];
 /// Number of bytes that are read from a file if the HTTP/2 library needs them in memory. It needs the first 247 of a frame.
 const FIRST_BYTES: usize = 256;
+/// The most bytes of a file that are encrypted at once. They fit the buffer of the TLS library.
+const ENCRYPTED_BYTES_MAX: usize = 48 << 10;
 /// How often to check whether a client receives its data.
 const CHECK_EVERY: Duration = Duration::from_mins(1);
 
@@ -212,8 +215,10 @@ impl Buf for Data {
 /// A client's connection.
 #[derive(Debug)]
 pub(super) struct Socket {
-    stream: TcpStream,
+    stream: Stream,
     state: Arc<SocketState>,
+    /// With TLS, parts of files are read into this buffer.
+    buffer: Vec<u8>,
     /// A pipe for large parts, which costs less than `sendfile`: see [`send_file`].
     pipe: Option<(OwnedFd, OwnedFd)>,
     /// Number of bytes in the pipe that are not sent yet.
@@ -221,9 +226,10 @@ pub(super) struct Socket {
 }
 
 impl Socket {
-    pub(super) fn new(stream: TcpStream) -> Self {
+    pub(super) fn new(stream: Stream) -> Self {
         Self {
             stream,
+            buffer: Vec::new(),
             state: Arc::default(),
             pipe: None,
             piped: 0,
@@ -235,18 +241,22 @@ impl Socket {
         Arc::clone(&self.state)
     }
 
-    fn poll_send(
-        &self,
+    /// Writes the first bytes of a part of a file to a connection with TLS.
+    fn poll_encrypt(
+        &mut self,
         context: &mut Context<'_>,
-        mut send: impl FnMut() -> io::Result<usize>,
+        slice: &FileSlice,
+        len: usize,
     ) -> Poll<io::Result<usize>> {
-        loop {
-            ready!(self.stream.poll_write_ready(context))?;
-            match self.stream.try_io(Interest::WRITABLE, &mut send) {
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-                sent => return Poll::Ready(sent),
-            }
-        }
+        // Nothing is read from the file while the client does not take the bytes before.
+        ready!(Pin::new(&mut self.stream).poll_flush(context))?;
+        self.buffer.clear();
+        slice.file.read_more(
+            &mut self.buffer,
+            len.min(ENCRYPTED_BYTES_MAX),
+            slice.position,
+        )?;
+        Pin::new(&mut self.stream).poll_write(context, &self.buffer)
     }
 
     fn check(&self) -> io::Result<()> {
@@ -254,6 +264,20 @@ impl Socket {
             return Err(io::Error::other("cannot read a segment file"));
         }
         Ok(())
+    }
+}
+
+fn poll_send(
+    socket: &TcpStream,
+    context: &mut Context<'_>,
+    mut send: impl FnMut() -> io::Result<usize>,
+) -> Poll<io::Result<usize>> {
+    loop {
+        ready!(socket.poll_write_ready(context))?;
+        match socket.try_io(Interest::WRITABLE, &mut send) {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+            sent => return Poll::Ready(sent),
+        }
     }
 }
 
@@ -282,41 +306,48 @@ impl AsyncWrite for Socket {
         };
         let (before, placeholders) = slices.split_at(first);
         if before.iter().any(|slice| !slice.is_empty()) {
+            let Stream::Plain(socket) = &self.stream else {
+                return Pin::new(&mut self.stream).poll_write_vectored(context, before);
+            };
             // `MORE` puts these bytes into one packet with those of the file.
             let flags = SendFlags::MORE | SendFlags::NOSIGNAL;
-            return self.poll_send(context, || {
+            return poll_send(socket, context, || {
                 let mut no_control = SendAncillaryBuffer::default();
-                let sent = rustix::net::sendmsg(&self.stream, before, &mut no_control, flags);
+                let sent = rustix::net::sendmsg(socket, before, &mut no_control, flags);
                 Ok(sent?)
             });
         }
         let len = placeholders.iter().map(|slice| slice.len()).sum();
         let next = self.state.next.lock().clone();
         let next = next.ok_or_else(|| io::Error::other("no file for a placeholder"))?;
+        let this = &mut *self;
+        let Stream::Plain(socket) = &this.stream else {
+            return this.poll_encrypt(context, &next, len);
+        };
         let file = next.file.as_std().ok_or(io::ErrorKind::Unsupported)?;
         let mut at = next.position;
-        if len as u64 >= PIPE_FROM && self.pipe.is_none() {
-            self.pipe = send_file::open().ok();
+        if len as u64 >= PIPE_FROM && this.pipe.is_none() {
+            this.pipe = send_file::open().ok();
         }
-        let is_large = len as u64 >= PIPE_FROM || self.piped > 0;
-        let Some((from, to)) = self.pipe.as_ref().filter(|_| is_large) else {
-            return self.poll_send(context, || {
+        let is_large = len as u64 >= PIPE_FROM || this.piped > 0;
+        let Some((from, to)) = this.pipe.as_ref().filter(|_| is_large) else {
+            return poll_send(socket, context, || {
                 let mut at = at;
-                Ok(sendfile(&self.stream, file, Some(&mut at), len)?)
+                Ok(sendfile(socket, file, Some(&mut at), len)?)
             });
         };
         // Frames are sent completely and in order, so the bytes in the pipe are the next ones.
-        let mut piped = self.piped;
+        let mut piped = this.piped;
         if piped == 0 {
             piped = splice(file, Some(&mut at), to, None, len, SpliceFlags::MOVE)?;
         }
         let flags = SpliceFlags::MOVE | SpliceFlags::NONBLOCK;
-        let sent = self.poll_send(context, || {
-            Ok(splice(from, None, &self.stream, None, piped, flags)?)
+        let sent = poll_send(socket, context, || {
+            Ok(splice(from, None, socket, None, piped, flags)?)
         });
-        self.piped = piped;
+        this.piped = piped;
         if let Poll::Ready(Ok(sent)) = sent {
-            self.piped -= sent;
+            this.piped -= sent;
         }
         sent
     }

@@ -17,9 +17,11 @@ use prost::Message;
 use proto::admin::v1::{
     self as pb, group_service_server::GroupService, reset_group_offsets_request::Target,
 };
+use security::acl::{Operation, Resource};
 use tonic::{Code, Request, Response, Status};
 
 use super::{
+    access::{self, caller_of},
     conversions,
     errors::{invalid, not_leader, status},
     idempotency::RequestCache,
@@ -30,6 +32,7 @@ use super::{
 };
 use crate::{
     api::{self, Broker},
+    auth::Caller,
     coordinator::node_of,
     error_code::Kafka,
     group::{Committed, Listed, read_assignment},
@@ -136,22 +139,34 @@ impl Service {
         Ok(offsets.collect())
     }
 
-    async fn described(&self, group: &Listed) -> Result<pb::Group, Status> {
+    async fn described(&self, caller: &Caller, group: &Listed) -> Result<pb::Group, Status> {
         let id = GroupId(text(&group.group));
-        let described = if group.kind == CONSUMER {
+        let mut described = if group.kind == CONSUMER {
             let asked = ConsumerGroupDescribeRequest::default().with_group_ids(vec![id]);
-            let answer = api::consumer_group_describe::handle(&self.broker, &asked);
+            let answer =
+                api::consumer_group_describe::handle(&self.broker, &Caller::node(), &asked);
             let found = only(answer.groups)?;
             kafka::check(found.error_code, found.error_message.as_ref())?;
             consumer_group(found)
         } else {
             let asked = DescribeGroupsRequest::default().with_groups(vec![id]);
-            let answer = api::describe_groups::handle(&self.broker, DESCRIBE_GROUPS, &asked);
+            let answer = api::describe_groups::handle(
+                &self.broker,
+                &Caller::node(),
+                DESCRIBE_GROUPS,
+                &asked,
+            );
             let found = only(answer.groups)?;
             kafka::check(found.error_code, found.error_message.as_ref())?;
             classic_group(found)
         };
-        let offsets = self.offsets(&group.group).await?;
+        let mut offsets = self.offsets(&group.group).await?;
+        offsets.retain(|offset| caller.sees_topic(&offset.topic));
+        for member in &mut described.members {
+            member
+                .assignment
+                .retain(|assigned| caller.sees_topic(&assigned.topic));
+        }
         Ok(pb::Group {
             summary: Some(summary(group)),
             coordinator: self.broker.node_id,
@@ -214,7 +229,8 @@ impl Service {
         });
         let asked = ListOffsetsRequest::default().with_topics(topics.collect());
         let broker = Arc::clone(&self.broker);
-        let find = move || api::list_offsets::handle(&broker, LIST_OFFSETS, &asked);
+        let find =
+            move || api::list_offsets::handle(&broker, &Caller::node(), LIST_OFFSETS, &asked);
         for topic in super::run_blocking(find).await?.topics {
             for partition in topic.partitions {
                 kafka::check(partition.error_code, None)?;
@@ -229,6 +245,7 @@ impl Service {
 
     async fn reset(
         self,
+        caller: Caller,
         request: pb::ResetGroupOffsetsRequest,
     ) -> Result<pb::ResetGroupOffsetsResponse, Status> {
         if !(1..=GROUP_ID_MAX).contains(&request.group_id.len()) {
@@ -249,8 +266,12 @@ impl Service {
         {
             return Err(kafka::error_status(Kafka::NonEmptyGroup, None));
         }
-        let committed = self.committed(&request.group_id)?;
+        let mut committed = self.committed(&request.group_id)?;
+        committed.retain(|(topic, _), _| caller.sees_topic(topic));
         let places = self.places(&request, &committed)?;
+        for (topic, _) in &places {
+            access::check(&caller, Operation::Read, Resource::topic(topic))?;
+        }
         let at_time = match target {
             Target::Time(at) => {
                 self.at_time(&places, conversions::to_ms("time", at)?)
@@ -330,7 +351,7 @@ impl Service {
             .with_generation_id_or_member_epoch(NO_GENERATION)
             .with_topics(topics.collect());
         let broker = Arc::clone(&self.broker);
-        let answer = api::offset_commit::handle(broker, OFFSET_COMMIT, asked).await;
+        let answer = api::offset_commit::handle(broker, Caller::node(), OFFSET_COMMIT, asked).await;
         let partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
         for partition in partitions {
             kafka::check(partition.error_code, None)?;
@@ -352,7 +373,8 @@ impl Service {
         }
         let asked = DeleteGroupsRequest::default()
             .with_groups_names(vec![GroupId(text(&request.group_id))]);
-        let answer = api::delete_groups::handle(Arc::clone(&self.broker), asked).await;
+        let answer =
+            api::delete_groups::handle(Arc::clone(&self.broker), Caller::node(), asked).await;
         kafka::check(only(answer.results)?.error_code, None)?;
         Ok(pb::DeleteGroupResponse {})
     }
@@ -430,13 +452,16 @@ impl GroupService for Service {
         &self,
         request: Request<pb::ListGroupsRequest>,
     ) -> Result<Response<pb::ListGroupsResponse>, Status> {
+        let caller = caller_of(&request);
         let request = request.into_inner();
         let fits = |wanted: &[String], is: &str| {
             wanted.is_empty() || wanted.iter().any(|w| w.eq_ignore_ascii_case(is))
         };
         let groups = self.all()?;
+        let sees_all = caller.may(Operation::Describe, Resource::CLUSTER);
         let groups = groups
             .iter()
+            .filter(|g| sees_all || caller.may(Operation::Describe, Resource::group(&g.group)))
             .filter(|g| fits(&request.states, g.state) && fits(&request.types, g.kind));
         let asked = pb::ListGroupsRequest {
             page_size: 0,
@@ -460,8 +485,9 @@ impl GroupService for Service {
         &self,
         request: Request<pb::GetGroupRequest>,
     ) -> Result<Response<pb::GetGroupResponse>, Status> {
+        let caller = caller_of(&request);
         let group = self.find(&request.into_inner().group_id)?;
-        let group = Some(self.described(&group).await?);
+        let group = Some(self.described(&caller, &group).await?);
         Ok(Response::new(pb::GetGroupResponse { group }))
     }
 
@@ -469,7 +495,8 @@ impl GroupService for Service {
         &self,
         request: Request<pb::ResetGroupOffsetsRequest>,
     ) -> Result<Response<pb::ResetGroupOffsetsResponse>, Status> {
-        let reset = |request| self.clone().reset(request);
+        let caller = caller_of(&request);
+        let reset = |request| self.clone().reset(caller, request);
         self.reset.respond(request, |r| &r.request_id, reset).await
     }
 

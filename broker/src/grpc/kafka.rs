@@ -64,6 +64,9 @@ fn code(error: Kafka) -> Code {
         | Kafka::InvalidRequest
         | Kafka::InvalidGroupId
         | Kafka::OffsetMetadataTooLarge => Code::InvalidArgument,
+        Kafka::TopicAuthorizationFailed
+        | Kafka::GroupAuthorizationFailed
+        | Kafka::ClusterAuthorizationFailed => Code::PermissionDenied,
         Kafka::CorruptMessage => Code::DataLoss,
         Kafka::RequestTimedOut
         | Kafka::KafkaStorageError

@@ -86,7 +86,7 @@ impl MaintenanceService for Service {
         })?;
         let shown = |value: String| (!value.is_empty()).then_some(value);
         let changes = changes.into_iter().map(|change| pb::SettingChange {
-            name: change.name.to_owned(),
+            name: change.name.clone(),
             previous_value: shown(change.before),
             value: shown(change.after),
             needs_restart: change.needs_restart,

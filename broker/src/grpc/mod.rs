@@ -3,6 +3,7 @@
 //! | modules | content |
 //! |---|---|
 //! | [`server`], [`starting`], [`data`], [`encoded`] | connections, also while the node starts; responses that are already encoded, or parts of log files that the kernel sends |
+//! | [`access`] | logins, and the permissions that each method needs |
 //! | [`measured`], [`deadline`], [`throttle`] | for all calls: metrics, the client's deadline, and pauses while Kafka clients need the CPU |
 //! | [`topic`], [`group`], [`partition_offsets`], [`kafka`] | topics and groups: they call the handlers of [`crate::api`], so that both APIs have the same rules |
 //! | [`schedule`], [`schedule_filter`], [`scheduled_page`] | held records |
@@ -13,6 +14,7 @@
 //! | [`errors`], [`names`], [`lookup`], [`conversions`], [`blocking_pool`] | shared: errors, resource names, partitions, times, tasks that block |
 //! | [`pages`], [`idempotency`] | shared: page tokens, `request_id` |
 
+mod access;
 mod blocking_pool;
 mod cluster;
 mod conversions;
@@ -71,7 +73,7 @@ use self::{
     routing::Nodes,
     server::{Calls, Connections},
 };
-use crate::api::Broker;
+use crate::{api::Broker, auth::Acceptor};
 
 /// The largest response.
 const RESPONSE_BYTES_MAX: usize = 16 << 20;
@@ -190,7 +192,7 @@ pub async fn serve(
         tokio::time::sleep(DRAIN_FOR).await;
     };
     let sources = Connections {
-        listener,
+        clients: Acceptor::new(listener, &broker.auth.listeners.grpc),
         nodes: match &broker.member {
             Some(member) => member.grpc_connections(),
             None => mpsc::channel(1).1,
@@ -198,7 +200,7 @@ pub async fn serve(
     };
     let calls = Calls { routes, streams };
     tokio::select! {
-        () = server::serve(sources, calls, nodes, measure, drained) => {}
+        () = server::serve(sources, &broker, calls, nodes, measure, drained) => {}
         () = cut => {}
     }
     Ok(())

@@ -439,7 +439,11 @@ impl ReplayService for Service {
         &self,
         request: Request<pb::ListReplayJobsRequest>,
     ) -> Result<Response<pb::ListReplayJobsResponse>, Status> {
-        let jobs = self.broker.replay_jobs.list_live().await;
+        let caller = super::access::caller_of(&request);
+        let mut jobs = self.broker.replay_jobs.list_live().await;
+        jobs.retain(|job| {
+            caller.sees_topic(&job.spec.source) && caller.sees_topic(&job.spec.target)
+        });
         replay_jobs::list(&jobs, &request.into_inner()).map(Response::new)
     }
 

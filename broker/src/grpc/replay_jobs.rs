@@ -305,7 +305,7 @@ fn to_proto(job: &ReplayJob) -> pb::ReplayJob {
     }
 }
 
-fn job_status(error: &JobError) -> Status {
+pub(super) fn job_status(error: &JobError) -> Status {
     let message = error.to_string();
     match error {
         JobError::Exists => status(Code::AlreadyExists, "JOB_EXISTS", message),

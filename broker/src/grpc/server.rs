@@ -2,7 +2,7 @@
 //!
 //! tonic's own server can only send bytes from memory, but not parts of files ([`super::data`]). The settings are those of tonic's server.
 
-use std::{convert::Infallible, io, sync::Arc, time::Duration};
+use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -13,10 +13,8 @@ use hyper_util::{
     server::graceful::GracefulShutdown,
     service::TowerToHyperService,
 };
-use tokio::{
-    net::{TcpListener, TcpStream},
-    sync::mpsc,
-};
+use security::{Session, tls::Stream};
+use tokio::{net::TcpStream, sync::mpsc};
 use tonic::{
     codegen::{Service, StdError, http},
     service::Routes,
@@ -25,15 +23,15 @@ use tower::{Layer, limit::ConcurrencyLimitLayer};
 use tracing::warn;
 
 use super::{
+    access::Gate,
     data::{Body, Data, Socket},
     deadline::Deadlines,
     measured::Measure,
     replay,
     routing::{Nodes, Router},
 };
+use crate::{api::Broker, auth::Acceptor};
 
-/// Pause after a failed accept, for example because there are too many open files.
-pub(super) const ACCEPT_REST: Duration = Duration::from_millis(100);
 /// How often the server pings an idle connection.
 const KEEPALIVE_EVERY: Duration = Duration::from_mins(1);
 const KEEPALIVE_PATIENCE: Duration = Duration::from_secs(20);
@@ -46,21 +44,22 @@ const NODE_STREAMS_MAX: u32 = 64 * 1024;
 /// The sources of connections.
 pub(super) struct Connections {
     /// Accepts clients.
-    pub(super) listener: TcpListener,
+    pub(super) clients: Acceptor,
     /// The connections of other nodes.
-    pub(super) nodes: mpsc::Receiver<TcpStream>,
+    pub(super) nodes: mpsc::Receiver<Stream>,
 }
 
 impl Connections {
-    /// Returns the next connection, and whether it is that of another node.
-    async fn next(&mut self) -> io::Result<(TcpStream, bool)> {
+    /// Returns the next connection, with the session of a client. Another node has none.
+    async fn next(&mut self) -> std::io::Result<(Stream, Option<Session>)> {
         tokio::select! {
-            accepted = self.listener.accept() => Ok((accepted?.0, false)),
+            (stream, session) = self.clients.next() => Ok((stream, Some(session))),
             // Without a cluster, there is none.
-            Some(connection) = self.nodes.recv() => {
+            Some(connection) = self.nodes.recv() => Ok(match connection {
                 // The connection was accepted by another runtime.
-                Ok((TcpStream::from_std(connection.into_std()?)?, true))
-            }
+                Stream::Plain(socket) => (Stream::Plain(TcpStream::from_std(socket.into_std()?)?), None),
+                encrypted @ Stream::Tls(_) => (encrypted, None),
+            }),
         }
     }
 }
@@ -68,6 +67,7 @@ impl Connections {
 /// Serves calls until `stopped` is ready, then waits for running ones. Calls about partitions of other nodes are sent to `nodes`.
 pub(super) async fn serve(
     mut sources: Connections,
+    broker: &Arc<Broker>,
     calls: Calls,
     nodes: Option<Arc<Nodes>>,
     measure: Measure,
@@ -78,8 +78,6 @@ pub(super) async fn serve(
         .timer(TokioTimer::new())
         .keep_alive_interval(KEEPALIVE_EVERY)
         .keep_alive_timeout(KEEPALIVE_PATIENCE);
-    let of_nodes = measure.layer(Deadlines.layer(Router::new(calls.clone(), None)));
-    let of_clients = measure.layer(Deadlines.layer(Router::new(calls, nodes)));
     let connections = GracefulShutdown::new();
     let mut stopped = std::pin::pin!(stopped);
     loop {
@@ -87,27 +85,33 @@ pub(super) async fn serve(
             () = &mut stopped => break,
             accepted = sources.next() => accepted,
         };
-        let (stream, is_node) = match accepted {
+        let (stream, session) = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
                 warn!(%error, "cannot accept a gRPC connection");
-                tokio::time::sleep(ACCEPT_REST).await;
+
                 continue;
             }
         };
-        // Small responses are sent at once.
-        let _ = stream.set_nodelay(true);
         let socket = Socket::new(stream);
         let state = socket.state();
         let socket_state = Arc::clone(&state);
         // A node has a single connection for the calls of all its clients.
-        let (calls, concurrency, streams) = if is_node {
-            (&of_nodes, NODE_STREAMS_MAX as usize, NODE_STREAMS_MAX)
-        } else {
-            (&of_clients, CONCURRENCY_MAX, STREAMS_MAX)
+        let (router, concurrency, streams) = match session {
+            None => (
+                Router::of_node(calls.clone(), broker),
+                NODE_STREAMS_MAX as usize,
+                NODE_STREAMS_MAX,
+            ),
+            Some(session) => (
+                Router::of_client(calls.clone(), nodes.clone(), Gate::of(broker, session)),
+                CONCURRENCY_MAX,
+                STREAMS_MAX,
+            ),
         };
         builder.max_concurrent_streams(streams);
-        let calls = ConcurrencyLimitLayer::new(concurrency).layer(calls.clone());
+        let calls =
+            ConcurrencyLimitLayer::new(concurrency).layer(measure.layer(Deadlines.layer(router)));
         let calls = tower::util::MapRequest::new(calls, move |mut request: http::Request<_>| {
             request.extensions_mut().insert(Arc::clone(&state));
             request

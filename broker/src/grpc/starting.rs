@@ -4,21 +4,19 @@ use std::convert::Infallible;
 
 use hyper::{server::conn::http2, service::service_fn};
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use tokio::{net::TcpListener, task::JoinSet};
+use tokio::task::JoinSet;
 
-use super::{errors::unavailable, server::ACCEPT_REST};
+use super::errors::unavailable;
+use crate::auth::Acceptor;
 
 /// Refuses all calls with the text that `why` returns. The connections are closed when the future is dropped.
 pub async fn report_start(
-    listener: TcpListener,
+    mut listener: Acceptor,
     why: impl Fn() -> String + Clone + Send + Sync + 'static,
 ) {
     let mut connections = JoinSet::new();
     loop {
-        let Ok((stream, _)) = listener.accept().await else {
-            tokio::time::sleep(ACCEPT_REST).await;
-            continue;
-        };
+        let (stream, _) = listener.next().await;
         while connections.try_join_next().is_some() {}
         let why = why.clone();
         let refuse = service_fn(move |_request| {

@@ -14,10 +14,12 @@ use kafka_compat::protocol::messages::{
 };
 use prost::Message;
 use proto::admin::v1::{self as pb, topic_service_server::TopicService};
+use security::acl::{Operation, Resource};
 use storage::units::{Offset, PartitionKey, TopicId};
 use tonic::{Code, Request, Response, Status};
 
 use super::{
+    access::caller_of,
     conversions,
     errors::{invalid, status},
     idempotency::RequestCache,
@@ -26,6 +28,7 @@ use super::{
 };
 use crate::{
     api::{self, Broker},
+    auth::Caller,
     error_code::Kafka,
     metadata::Topic,
     partition::Slot,
@@ -210,7 +213,8 @@ impl Service {
         let asked = CreateTopicsRequest::default()
             .with_topics(vec![asked])
             .with_validate_only(request.validate_only);
-        let answer = api::create_topics::handle(&self.broker, CREATE_TOPICS, asked).await;
+        let answer =
+            api::create_topics::handle(&self.broker, &Caller::node(), CREATE_TOPICS, asked).await;
         let made = only(answer.topics)?;
         kafka::check(made.error_code, made.error_message.as_ref())?;
         let topic = if request.validate_only {
@@ -257,7 +261,9 @@ impl Service {
                 .with_name(None)
                 .with_topic_id(topic.id);
             let asked = DeleteTopicsRequest::default().with_topics(vec![topic]);
-            let answer = api::delete_topics::handle(&self.broker, DELETE_TOPICS, asked).await;
+            let answer =
+                api::delete_topics::handle(&self.broker, &Caller::node(), DELETE_TOPICS, asked)
+                    .await;
             let gone = only(answer.responses)?;
             kafka::check(gone.error_code, gone.error_message.as_ref())?;
         }
@@ -265,6 +271,14 @@ impl Service {
             topic: Some(deleted),
         })
     }
+}
+
+/// Leaves out the settings of a topic, unless the client may describe them.
+fn shown(caller: &Caller, mut topic: pb::Topic) -> pb::Topic {
+    if !caller.may(Operation::DescribeConfigs, Resource::topic(&topic.name)) {
+        topic.settings.clear();
+    }
+    topic
 }
 
 fn count(topic: &Topic) -> i32 {
@@ -282,29 +296,40 @@ impl TopicService for Service {
         &self,
         request: Request<pb::CreateTopicRequest>,
     ) -> Result<Response<pb::CreateTopicResponse>, Status> {
+        let caller = caller_of(&request);
         let create = |request| self.clone().create(request);
-        self.created
+        let mut response = self
+            .created
             .respond(request, |r| &r.request_id, create)
-            .await
+            .await?;
+        let created = response.get_mut();
+        created.topic = created.topic.take().map(|topic| shown(&caller, topic));
+        Ok(response)
     }
 
     async fn get_topic(
         &self,
         request: Request<pb::GetTopicRequest>,
     ) -> Result<Response<pb::GetTopicResponse>, Status> {
+        let caller = caller_of(&request);
         let topic = self.find(&request.into_inner().topic)?;
         let topic = Some(self.to_proto(&topic));
-        Ok(Response::new(pb::GetTopicResponse { topic }))
+        Ok(Response::new(pb::GetTopicResponse {
+            topic: topic.map(|topic| shown(&caller, topic)),
+        }))
     }
 
     async fn list_topics(
         &self,
         request: Request<pb::ListTopicsRequest>,
     ) -> Result<Response<pb::ListTopicsResponse>, Status> {
+        let caller = caller_of(&request);
         let request = request.into_inner();
         let image = self.broker.metadata.image();
         let topics = image.topics.values().filter(|topic| {
-            topic.name.starts_with(&request.prefix) && (request.include_internal || !topic.internal)
+            topic.name.starts_with(&request.prefix)
+                && (request.include_internal || !topic.internal)
+                && caller.sees_topic(&topic.name)
         });
         let asked = pb::ListTopicsRequest {
             page_size: 0,
@@ -314,7 +339,7 @@ impl TopicService for Service {
         let (topics, next_page_token) = pages::page(
             topics,
             |topic| topic.name.clone(),
-            |topic| self.listed(topic),
+            |topic| shown(&caller, self.listed(topic)),
             (request.page_size, &request.page_token),
             &asked.encode_to_vec(),
         )?;
@@ -328,6 +353,7 @@ impl TopicService for Service {
         &self,
         request: Request<pb::UpdateTopicConfigRequest>,
     ) -> Result<Response<pb::UpdateTopicConfigResponse>, Status> {
+        let caller = caller_of(&request);
         let request = request.into_inner();
         let change = |name: &String, operation: i8, value: Option<&String>| {
             AlterableConfig::default()
@@ -345,17 +371,21 @@ impl TopicService for Service {
         let asked = IncrementalAlterConfigsRequest::default()
             .with_resources(vec![resource])
             .with_validate_only(request.validate_only);
-        let answer = api::incremental_alter_configs::handle(&self.broker, asked).await;
+        let answer =
+            api::incremental_alter_configs::handle(&self.broker, &Caller::node(), asked).await;
         let changed = only(answer.responses)?;
         kafka::check(changed.error_code, changed.error_message.as_ref())?;
         let topic = Some(self.to_proto(&*self.find(&request.topic)?));
-        Ok(Response::new(pb::UpdateTopicConfigResponse { topic }))
+        Ok(Response::new(pb::UpdateTopicConfigResponse {
+            topic: topic.map(|topic| shown(&caller, topic)),
+        }))
     }
 
     async fn add_partitions(
         &self,
         request: Request<pb::AddPartitionsRequest>,
     ) -> Result<Response<pb::AddPartitionsResponse>, Status> {
+        let caller = caller_of(&request);
         let request = request.into_inner();
         let topic = CreatePartitionsTopic::default()
             .with_name(TopicName(text(&request.topic)))
@@ -364,11 +394,13 @@ impl TopicService for Service {
         let asked = CreatePartitionsRequest::default()
             .with_topics(vec![topic])
             .with_validate_only(request.validate_only);
-        let answer = api::create_partitions::handle(&self.broker, asked).await;
+        let answer = api::create_partitions::handle(&self.broker, &Caller::node(), 0, asked).await;
         let grown = only(answer.results)?;
         kafka::check(grown.error_code, grown.error_message.as_ref())?;
         let topic = Some(self.to_proto(&*self.find(&request.topic)?));
-        Ok(Response::new(pb::AddPartitionsResponse { topic }))
+        Ok(Response::new(pb::AddPartitionsResponse {
+            topic: topic.map(|topic| shown(&caller, topic)),
+        }))
     }
 
     async fn delete_topic(
@@ -438,7 +470,8 @@ impl TopicService for Service {
             .with_partitions(asked.collect());
         let asked = ListOffsetsRequest::default().with_topics(vec![topic]);
         let broker = Arc::clone(&self.broker);
-        let find = move || api::list_offsets::handle(&broker, LIST_OFFSETS, &asked);
+        let find =
+            move || api::list_offsets::handle(&broker, &Caller::node(), LIST_OFFSETS, &asked);
         let found = super::run_blocking(find).await?;
         let mut offsets = Vec::with_capacity(partitions.len());
         for partition in only(found.topics)?.partitions {
@@ -492,7 +525,7 @@ impl TopicService for Service {
         let asked = DeleteRecordsRequest::default()
             .with_topics(vec![topic])
             .with_timeout_ms(DELETION_MAX_MS);
-        let answer = api::delete_records::handle(&self.broker, asked).await;
+        let answer = api::delete_records::handle(&self.broker, &Caller::node(), asked).await;
         let gone = only(only(answer.topics)?.partitions)?;
         kafka::check(gone.error_code, None)?;
         Ok(Response::new(pb::TruncatePartitionResponse {

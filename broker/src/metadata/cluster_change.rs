@@ -10,19 +10,38 @@ use serde::{Deserialize, Serialize};
 use storage::units::TopicId;
 
 use super::{command::Outcome, image::Image, partition_state::PartitionState};
+use crate::settings::PLAINTEXT;
+
+/// The host and the port that clients of each listener connect to, by the name of the listener. It is empty for a broker whose only
+/// listener is `PLAINTEXT`.
+pub type Endpoints = BTreeMap<String, (String, u16)>;
 
 /// A broker.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Broker {
-    /// The host that clients connect to.
+    /// The host that clients of the first listener connect to.
     pub host: String,
-    /// The port that clients connect to.
+    /// The port that clients of the first listener connect to.
     pub port: u16,
     /// The rack of the broker.
     pub rack: Option<String>,
+    /// The addresses of the listeners.
+    #[serde(default, skip_serializing_if = "Endpoints::is_empty")]
+    pub listeners: Endpoints,
     /// The broker as a member of a cluster of several nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub member: Option<Member>,
+}
+
+impl Broker {
+    /// Returns the host and the port for the clients of a listener; `None` if the broker does not have the listener.
+    pub fn address(&self, listener: &str) -> Option<(&str, u16)> {
+        if self.listeners.is_empty() {
+            return (listener == PLAINTEXT).then_some((&self.host, self.port));
+        }
+        let (host, port) = self.listeners.get(listener)?;
+        Some((host, *port))
+    }
 }
 
 /// A broker that belongs to a cluster of several nodes.
@@ -212,6 +231,7 @@ impl Image {
             host: "h".into(),
             port: 9092,
             rack: None,
+            listeners: Endpoints::new(),
             member: Some(Member {
                 address: String::new(),
                 raft_id: 1,

@@ -6,7 +6,12 @@ use std::{collections::BTreeMap, fmt};
 use serde::{Deserialize, Serialize};
 use storage::units::TopicId;
 
-use super::{cluster_change::ClusterChange, forward_job::ForwardCommand, replay_job::JobCommand};
+use super::{
+    access::AccessCommand,
+    cluster_change::{ClusterChange, Endpoints},
+    forward_job::ForwardCommand,
+    replay_job::JobCommand,
+};
 
 /// A change of the metadata.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,6 +32,9 @@ pub enum Command {
         port: u16,
         /// The rack of the broker.
         rack: Option<String>,
+        /// The addresses of the listeners.
+        #[serde(default, skip_serializing_if = "Endpoints::is_empty")]
+        listeners: Endpoints,
     },
     /// Creates a topic.
     CreateTopic {
@@ -102,6 +110,8 @@ pub enum Command {
     ReplayJob(JobCommand),
     /// Creates or changes a forward job.
     ForwardJob(ForwardCommand),
+    /// Changes users, ACLs or quotas.
+    Access(AccessCommand),
 }
 
 impl fmt::Display for Command {
@@ -134,6 +144,7 @@ impl fmt::Display for Command {
             ),
             Self::ReplayJob(command) => write!(f, "replay job: {command}"),
             Self::ForwardJob(command) => write!(f, "forward job: {command}"),
+            Self::Access(command) => command.fmt(f),
         }
     }
 }

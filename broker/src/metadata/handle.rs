@@ -7,6 +7,7 @@ use storage::kv::Kv;
 use tokio::sync::{Mutex, MutexGuard, watch};
 
 use super::{
+    cluster_change::Endpoints,
     command::{Command, Outcome},
     error::MetadataError,
     hard_state::HardStateFile,
@@ -45,6 +46,8 @@ pub struct MetadataOptions {
     pub port: u16,
     /// The rack of the node.
     pub rack: Option<String>,
+    /// The addresses of the listeners.
+    pub listeners: Endpoints,
 }
 
 /// How a node takes part in a cluster of several nodes.
@@ -85,6 +88,7 @@ impl Metadata {
             host,
             port,
             rack,
+            listeners,
         } = options;
         metadata
             .propose(Command::RegisterBroker {
@@ -92,6 +96,7 @@ impl Metadata {
                 host,
                 port,
                 rack,
+                listeners,
             })
             .await?;
         store.keep_room();

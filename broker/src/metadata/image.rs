@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use storage::units::{PartitionKey, TopicId};
 
 use super::{
+    access::Access,
     cluster_change::Broker,
     command::{Command, Outcome},
     forward_job::ForwardJob,
@@ -46,6 +47,9 @@ pub struct Image {
     /// The forward jobs by id.
     #[serde(default)]
     pub forward_jobs: BTreeMap<String, Arc<ForwardJob>>,
+    /// The users, ACLs and quotas.
+    #[serde(default, skip_serializing_if = "Access::is_unused")]
+    pub access: Arc<Access>,
     /// The names of `topics` by id. Derived, not stored.
     #[serde(skip)]
     names: BTreeMap<TopicId, String>,
@@ -100,12 +104,14 @@ impl Image {
                 host,
                 port,
                 rack,
+                listeners,
             } => {
                 self.controller = id;
                 let broker = Broker {
                     host,
                     port,
                     rack,
+                    listeners,
                     member: None,
                 };
                 self.brokers.insert(id, broker);
@@ -178,6 +184,7 @@ impl Image {
             Command::ChangeCluster(change) => change.apply(self),
             Command::ReplayJob(command) => command.apply(&mut self.replay_jobs),
             Command::ForwardJob(command) => command.apply(&mut self.forward_jobs),
+            Command::Access(command) => command.apply(Arc::make_mut(&mut self.access)),
         }
     }
 

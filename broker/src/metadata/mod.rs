@@ -10,6 +10,7 @@
 //! uses openraft. With one voter, a command is agreed as soon as it is durable. With several nodes, [`network`] connects their logs, any node
 //! takes commands ([`proposing`]), and [`membership`] decides which nodes vote.
 
+mod access;
 mod cluster_change;
 mod command;
 mod error;
@@ -31,6 +32,8 @@ mod state_machine;
 #[cfg(test)]
 mod tests;
 
+pub use access::{Access, AccessCommand, NewUser};
+pub use cluster_change::Endpoints;
 pub use cluster_change::{Broker, ClusterChange, Member, PartitionChange};
 pub use command::{Command, Outcome};
 pub use error::MetadataError;

@@ -5,16 +5,18 @@ use std::sync::Arc;
 use anyhow::bail;
 use futures::{FutureExt, future::join};
 use scheduler::Clock;
+use security::Listener;
 use storage::data_dir::DataDir;
 use tokio::{net::TcpListener, sync::watch, task::JoinHandle};
 
 use super::{listener::Port, tasks::Tasks};
 use crate::{
     api::{Broker, transactional},
+    auth::{Acceptor, OpenListeners},
     cluster::{self, ClusterMember},
     grpc, http,
     partition::Registry,
-    peers::Kind,
+    peers::{Kind, Transport},
     report,
     settings::Config,
 };
@@ -44,6 +46,7 @@ pub(super) fn check_node_id(config: &Config) -> anyhow::Result<()> {
 /// Begins to listen for the other nodes. Returns `None` if the node runs alone.
 pub(super) async fn listen(
     config: &Config,
+    listeners: &OpenListeners,
     data_dir: &DataDir,
     stopped: &watch::Receiver<bool>,
 ) -> anyhow::Result<Option<Arc<ClusterMember>>> {
@@ -58,7 +61,18 @@ pub(super) async fn listen(
     };
     let backlog = config.listen_backlog;
     let bind = |address| Port::bind(address, "cluster.listen", backlog)?.listen();
-    let member = ClusterMember::listen(config.node_id, cluster.clone(), bind, stopped.clone());
+    let transport = Transport::new(
+        listeners.cluster.clone(),
+        config.listeners.requires_cluster_tls,
+    )
+    .map_err(anyhow::Error::msg)?;
+    let member = ClusterMember::listen(
+        config.node_id,
+        cluster.clone(),
+        transport,
+        bind,
+        stopped.clone(),
+    );
     member.await.map(Some)
 }
 
@@ -74,17 +88,25 @@ impl Drop for StartReport {
 /// Answers `/readyz` and gRPC calls on copies of the listeners while the node starts. It can wait for other nodes for long.
 pub(super) fn report_start(
     member: &Arc<ClusterMember>,
+    listeners: &OpenListeners,
     http: &TcpListener,
     grpc: &TcpListener,
 ) -> anyhow::Result<StartReport> {
-    let copy = |listener: &TcpListener| TcpListener::from_std(rustix::io::dup(listener)?.into());
-    let member = Arc::clone(member);
-    let why = move || match member.waits_for() {
-        why if why.is_empty() => "the node is starting".to_owned(),
-        why => why,
+    let copy = |port: &TcpListener, listener| {
+        let port = TcpListener::from_std(rustix::io::dup(port)?.into())?;
+        anyhow::Ok(Acceptor::new(port, listener))
     };
-    let http = http::report_start(copy(http)?, why.clone());
-    let grpc = grpc::report_start(copy(grpc)?, why);
+    // Nobody can log in yet, and the reason has addresses of nodes.
+    let why = |listener: &Listener| {
+        let (member, is_public) = (Arc::clone(member), !listener.requires_login);
+        move || match member.waits_for() {
+            why if why.is_empty() => "the node is starting".to_owned(),
+            why if is_public => why,
+            _ => "the node waits for other nodes; its log says why".to_owned(),
+        }
+    };
+    let http = http::report_start(copy(http, &listeners.http)?, why(&listeners.http));
+    let grpc = grpc::report_start(copy(grpc, &listeners.grpc)?, why(&listeners.grpc));
     Ok(StartReport(tokio::spawn(join(http, grpc).map(drop))))
 }
 

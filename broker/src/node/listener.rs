@@ -7,7 +7,7 @@ use rustix::net::sockopt::set_tcp_congestion;
 use tokio::net::{TcpListener, TcpSocket};
 use tracing::debug;
 
-use crate::settings::Config;
+use crate::settings::{Config, ListenerConfig};
 
 /// The TCP congestion control without pacing. Every Linux kernel has it.
 const WITHOUT_PACING: &str = "reno";
@@ -19,17 +19,33 @@ pub(super) struct Port {
     backlog: u32,
 }
 
-impl Port {
-    /// Binds the ports for Kafka clients, HTTP and gRPC.
-    pub(super) fn bind_all(config: &Config) -> anyhow::Result<[Self; 3]> {
-        let backlog = config.listen_backlog;
-        Ok([
-            Self::bind(config.listen, "listeners", backlog)?,
-            Self::bind(config.http_listen, "http.listen", backlog)?,
-            Self::bind(config.grpc_listen, "grpc.listen", backlog)?,
-        ])
-    }
+/// The ports for Kafka clients, HTTP and gRPC.
+pub(super) struct Ports<P> {
+    pub(super) kafka: Vec<P>,
+    pub(super) http: P,
+    pub(super) grpc: P,
+}
 
+impl Ports<Port> {
+    /// Binds all ports.
+    pub(super) fn bind(config: &Config) -> anyhow::Result<Self> {
+        let bind = |listener: &ListenerConfig, setting| {
+            Port::bind(listener.listen, setting, config.listen_backlog)
+        };
+        let listeners = &config.listeners;
+        Ok(Self {
+            kafka: listeners
+                .kafka
+                .iter()
+                .map(|listener| bind(listener, "listeners"))
+                .collect::<Result<_, _>>()?,
+            http: bind(&listeners.http, "http.listen")?,
+            grpc: bind(&listeners.grpc, "grpc.listen")?,
+        })
+    }
+}
+
+impl Port {
     /// Binds a port. An error message names `setting`.
     pub(super) fn bind(
         address: SocketAddr,

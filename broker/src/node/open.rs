@@ -17,7 +17,7 @@ use tokio::runtime::Handle;
 use tracing::info;
 
 use crate::{
-    cluster::{ClusterMember, client_address},
+    cluster::{ClientAddress, ClusterMember},
     firing::fire_loop::FireHandle,
     held::key_index::KeyIndex,
     message_ids::MessageIdIndex,
@@ -51,11 +51,11 @@ pub(super) struct Opened {
 pub(super) async fn open(
     live: &LiveConfig,
     data_dir: &Arc<DataDir>,
-    kafka_at: SocketAddr,
+    kafka_at: &[SocketAddr],
     member: Option<&Arc<ClusterMember>>,
 ) -> anyhow::Result<Opened> {
     let config = live.get();
-    let clients = client_address(&config, kafka_at);
+    let clients = ClientAddress::of(&config, kafka_at);
     let metrics = Arc::new(Metrics::new()?);
     let clock: Arc<dyn Clock> = Arc::new(SystemClock);
     let metadata = if let Some(member) = member {
@@ -68,6 +68,7 @@ pub(super) async fn open(
             host: clients.host,
             port: clients.port,
             rack: clients.rack,
+            listeners: clients.listeners,
         };
         Metadata::open(data_dir.path(), options).await?
     };

@@ -6,7 +6,8 @@
 //!        ── proof ──▶
 //!        ◀── accepted, or a refusal ──
 //! ```
-//! A proof is a HMAC over both greetings, which have a random number each. So it can't be used for another connection.
+//! A proof is a HMAC over both greetings, which have a random number each. So it can't be used for another connection. With TLS, it also covers a
+//! secret of the TLS connection, so that nobody between the nodes can read or change their messages.
 
 use std::sync::Arc;
 
@@ -19,6 +20,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use super::{
     message::{DONE, FAILED, Outgoing, Reader, Received, flush, write},
     peer::Purpose,
+    transport::Transport,
 };
 
 /// The version of the messages between nodes. A node speaks with nodes of the version before and after its own, so that a cluster can be upgraded
@@ -41,15 +43,18 @@ pub struct ClusterName {
 pub struct Identity {
     /// The setting `node.id`.
     pub node_id: i32,
+    /// The TLS of this node.
+    pub transport: Transport,
     secret: Vec<u8>,
     cluster: RwLock<Option<ClusterName>>,
 }
 
 impl Identity {
     /// Returns the identity of a node that belongs to no cluster yet.
-    pub fn new(node_id: i32, secret: &str) -> Arc<Self> {
+    pub fn new(node_id: i32, secret: &str, transport: Transport) -> Arc<Self> {
         Arc::new(Self {
             node_id,
+            transport,
             secret: secret.as_bytes().to_vec(),
             cluster: RwLock::default(),
         })
@@ -72,15 +77,20 @@ impl Identity {
             cluster: self.cluster(),
             purpose,
             number: rand::random::<u128>().to_string(),
+            has_tls: self.transport.has_tls(),
         }
     }
 
-    fn proof(&self, role: &str, caller: &[u8], listener: &[u8]) -> Vec<u8> {
+    fn proof(&self, role: &str, caller: &[u8], listener: &[u8], binding: Binding) -> Vec<u8> {
         // Keys of any length are allowed, so this never fails.
         let Ok(mut mac) = Hmac::<Sha256>::new_from_slice(&self.secret) else {
             return Vec::new();
         };
-        for part in [role.as_bytes(), caller, listener] {
+        let binding = binding.as_ref().map(<[u8; 32]>::as_slice);
+        for part in [role.as_bytes(), caller, listener]
+            .into_iter()
+            .chain(binding)
+        {
             mac.update(&(part.len() as u64).to_be_bytes());
             mac.update(part);
         }
@@ -88,7 +98,19 @@ impl Identity {
     }
 
     /// Returns why this node does not speak with the other one.
-    fn refuse(&self, other: &Hello) -> Option<String> {
+    fn refuse(&self, other: &Hello, binding: Binding) -> Option<String> {
+        if binding.is_none() && self.transport.has_tls() && other.has_tls {
+            return Some(format!(
+                "nodes {} and {} have TLS, but their handshake has failed",
+                other.node_id, self.node_id
+            ));
+        }
+        if binding.is_none() && self.transport.requires_tls() {
+            return Some(format!(
+                "node {} has no TLS, and cluster.tls of node {} is required; set ssl.keystore.location",
+                other.node_id, self.node_id
+            ));
+        }
         if other.version.abs_diff(VERSION) > 1 {
             return Some(format!(
                 "node {} speaks version {} of the protocol between nodes, and node {} version {VERSION}; upgrade one release at a time",
@@ -111,6 +133,9 @@ impl Identity {
     }
 }
 
+/// A secret that only the two ends of a TLS connection have; `None` without TLS.
+pub(super) type Binding = Option<[u8; 32]>;
+
 const WRONG_SECRET: &str = "the nodes have different values of cluster.secret";
 
 /// The greeting of a node.
@@ -122,6 +147,9 @@ pub(super) struct Hello {
     pub(super) purpose: Purpose,
     /// A random number.
     number: String,
+    /// Whether the node has a certificate.
+    #[serde(default)]
+    has_tls: bool,
 }
 
 /// Why a connection is not used.
@@ -194,6 +222,7 @@ async fn receive(
 pub(super) async fn call(
     identity: &Identity,
     purpose: Purpose,
+    binding: Binding,
     reader: &mut Reader<impl AsyncRead + Unpin>,
     writer: &mut (impl AsyncWrite + Unpin),
 ) -> Result<i32, HandshakeError> {
@@ -202,13 +231,18 @@ pub(super) async fn call(
     let theirs = receive(reader).await?;
     let proof = receive(reader).await?;
     let hello: Hello = serde_json::from_slice(&theirs).map_err(|_| no_node())?;
-    if let Some(why) = identity.refuse(&hello) {
+    if let Some(why) = identity.refuse(&hello, binding) {
         return Err(HandshakeError::Refused(why));
     }
-    if !is_equal(&proof, &identity.proof("listener", &own, &theirs)) {
+    if !is_equal(&proof, &identity.proof("listener", &own, &theirs, binding)) {
         return Err(HandshakeError::Refused(WRONG_SECRET.into()));
     }
-    send(writer, DONE, identity.proof("caller", &own, &theirs)).await?;
+    send(
+        writer,
+        DONE,
+        identity.proof("caller", &own, &theirs, binding),
+    )
+    .await?;
     receive(reader).await?;
     Ok(hello.node_id)
 }
@@ -216,20 +250,26 @@ pub(super) async fn call(
 /// Answers the greeting of a node that has connected. Returns its greeting.
 pub(super) async fn answer(
     identity: &Identity,
+    binding: Binding,
     reader: &mut Reader<impl AsyncRead + Unpin>,
     writer: &mut (impl AsyncWrite + Unpin),
 ) -> Result<Hello, HandshakeError> {
     let theirs = receive(reader).await?;
     let hello: Hello = serde_json::from_slice(&theirs).map_err(|_| no_node())?;
-    if let Some(why) = identity.refuse(&hello) {
+    if let Some(why) = identity.refuse(&hello, binding) {
         send(writer, FAILED, why.clone().into_bytes()).await?;
         return Err(HandshakeError::Refused(why));
     }
     let own = serde_json::to_vec(&identity.hello(hello.purpose)).map_err(std::io::Error::other)?;
     send(writer, DONE, own.clone()).await?;
-    send(writer, DONE, identity.proof("listener", &theirs, &own)).await?;
+    send(
+        writer,
+        DONE,
+        identity.proof("listener", &theirs, &own, binding),
+    )
+    .await?;
     let proof = receive(reader).await?;
-    if !is_equal(&proof, &identity.proof("caller", &theirs, &own)) {
+    if !is_equal(&proof, &identity.proof("caller", &theirs, &own, binding)) {
         send(writer, FAILED, WRONG_SECRET.into()).await?;
         return Err(HandshakeError::Refused(WRONG_SECRET.into()));
     }

@@ -3,7 +3,7 @@
 use std::{future::Future, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use rustix::net::sockopt::set_tcp_user_timeout;
+use security::tls::{self, Stream, WriteHalf};
 use tokio::{
     net::{TcpListener, TcpStream},
     sync::{Semaphore, mpsc, watch},
@@ -15,7 +15,7 @@ use super::{
     connection::write_messages,
     handshake::{self, HandshakeError, Hello, Identity},
     message::{DONE, FAILED, Kind, Outgoing, Payload, Reader, Received, WITHOUT_RESPONSE},
-    peer::{Purpose, UNACKED_MS_MAX},
+    peer::Purpose,
 };
 
 /// How long a handshake may take.
@@ -47,7 +47,7 @@ pub trait Handler: Send + Sync + 'static {
     ) -> impl Future<Output = Result<Payload, String>> + Send;
 
     /// Takes a connection on which another node of the cluster calls the gRPC API. Without a server, the connection is closed.
-    fn serve_grpc(&self, _connection: TcpStream) {}
+    fn serve_grpc(&self, _connection: Stream) {}
 }
 
 /// Serves connections until `stopped` is true.
@@ -88,7 +88,7 @@ pub async fn serve<H: Handler>(
                     let is_member = hello.cluster.is_some() && hello.cluster == identity.cluster();
                     // The other node sends nothing before the end of the handshake.
                     let (reader, _nothing) = reader.into_parts();
-                    if let (true, Ok(connection)) = (is_member, reader.reunite(writer)) {
+                    if let (true, Some(connection)) = (is_member, Stream::reunite(reader, writer)) {
                         handler.serve_grpc(connection);
                     }
                     return;
@@ -104,18 +104,21 @@ pub async fn serve<H: Handler>(
     }
 }
 
-type ReadHalf = Reader<tokio::net::tcp::OwnedReadHalf>;
-type WriteHalf = tokio::net::tcp::OwnedWriteHalf;
+type ReadHalf = Reader<tls::ReadHalf>;
 
-async fn greet(stream: TcpStream, identity: &Identity) -> Option<(Hello, ReadHalf, WriteHalf)> {
-    let address = stream.peer_addr().ok()?;
-    stream.set_nodelay(true).ok()?;
-    set_tcp_user_timeout(&stream, UNACKED_MS_MAX).ok()?;
-    let (reader, mut writer) = stream.into_split();
-    let mut reader = Reader::new(reader);
-    let greeted = handshake::answer(identity, &mut reader, &mut writer);
+async fn greet(socket: TcpStream, identity: &Identity) -> Option<(Hello, ReadHalf, WriteHalf)> {
+    let address = socket.peer_addr().ok()?;
+    let greeted = async {
+        let stream = identity.transport.accept(socket).await?;
+        let binding = stream.channel_binding();
+        let (reader, mut writer) = stream.into_split();
+        let mut reader = Reader::new(reader);
+        let hello = handshake::answer(identity, binding, &mut reader, &mut writer).await?;
+        identity.transport.count_accepted(binding.is_some());
+        Ok((hello, reader, writer))
+    };
     match timeout(HANDSHAKE_TIMEOUT, greeted).await {
-        Ok(Ok(hello)) => Some((hello, reader, writer)),
+        Ok(Ok(greeted)) => Some(greeted),
         Ok(Err(HandshakeError::Refused(why))) => {
             warn!(%address, why, "refused a connection to cluster.listen");
             None

@@ -228,7 +228,8 @@ pub(super) async fn flush(
         to.write_all(buffer).await?;
         buffer.clear();
     }
-    Ok(())
+    // TLS keeps bytes back that the socket did not take at once.
+    to.flush().await
 }
 
 /// Returns a value as a JSON payload.

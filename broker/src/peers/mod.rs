@@ -15,11 +15,13 @@ mod handshake;
 mod listener;
 mod message;
 mod peer;
+mod transport;
 
 pub use handshake::{ClusterName, Identity};
 pub use listener::{Caller, Handler, serve};
 pub use message::{Kind, Payload, json, split_head, with_head};
 pub use peer::{CallError, Peer, Peers, Purpose};
+pub use transport::Transport;
 
 #[cfg(test)]
 mod tests;

@@ -8,15 +8,11 @@ use std::{
 };
 
 use bytes::Bytes;
-use rustix::net::sockopt::set_tcp_user_timeout;
+use security::tls::{ReadHalf, WriteHalf};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, join},
-    net::{
-        TcpStream,
-        tcp::{OwnedReadHalf, OwnedWriteHalf},
-    },
     sync::{Mutex, Notify},
     time::timeout,
 };
@@ -27,8 +23,6 @@ use super::{
     message::{Kind, Payload, Reader},
 };
 
-/// A connection breaks when sent bytes are not acked for this time. Otherwise it would stay silent for minutes after the network was cut.
-pub(super) const UNACKED_MS_MAX: u32 = 2_000;
 /// How long a new connection may take.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -239,7 +233,7 @@ impl Peer {
         Ok(Arc::clone(&opened.connection))
     }
 
-    async fn open(&self) -> Result<(Reader<OwnedReadHalf>, OwnedWriteHalf), CallError> {
+    async fn open(&self) -> Result<(Reader<ReadHalf>, WriteHalf), CallError> {
         let opened = timeout(CONNECT_TIMEOUT, self.connect()).await;
         opened.unwrap_or_else(|_late| {
             Err(CallError::TimedOut {
@@ -248,7 +242,7 @@ impl Peer {
         })
     }
 
-    async fn connect(&self) -> Result<(Reader<OwnedReadHalf>, OwnedWriteHalf), CallError> {
+    async fn connect(&self) -> Result<(Reader<ReadHalf>, WriteHalf), CallError> {
         let unreachable = |error: io::Error| {
             let (address, why) = (self.address.clone(), error.to_string());
             match error.kind() {
@@ -258,15 +252,22 @@ impl Peer {
                 _ => CallError::Unreachable { address, why },
             }
         };
-        // The name is resolved for each connection, because the address of a node can change.
-        let stream = TcpStream::connect(&self.address)
+        let stream = self
+            .identity
+            .transport
+            .connect(&self.address)
             .await
             .map_err(unreachable)?;
-        stream.set_nodelay(true).map_err(unreachable)?;
-        set_tcp_user_timeout(&stream, UNACKED_MS_MAX).map_err(|error| unreachable(error.into()))?;
+        let binding = stream.channel_binding();
         let (reader, mut writer) = stream.into_split();
         let mut reader = Reader::new(reader);
-        let greeted = handshake::call(&self.identity, self.purpose, &mut reader, &mut writer);
+        let greeted = handshake::call(
+            &self.identity,
+            self.purpose,
+            binding,
+            &mut reader,
+            &mut writer,
+        );
         match greeted.await {
             Ok(_node) => Ok((reader, writer)),
             Err(HandshakeError::Io(error)) => Err(unreachable(error)),

@@ -54,7 +54,7 @@ fn peer(identity: &Arc<Identity>, address: SocketAddr) -> Arc<Peer> {
 #[tokio::test]
 async fn a_call_that_is_not_polled_stops_no_other() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let identity = Identity::new(1, "secret");
+    let identity = Identity::new(1, "secret", Transport::default());
     let peer = peer(&identity, listener.local_addr().unwrap());
     let mut first = std::pin::pin!(peer.call(Kind::Vote, vec![1], PATIENCE));
     assert!(futures::poll!(&mut first).is_pending());
@@ -67,9 +67,9 @@ async fn a_call_that_is_not_polled_stops_no_other() {
 
 #[tokio::test]
 async fn each_call_gets_its_own_response() {
-    let identity = Identity::new(1, "secret");
+    let identity = Identity::new(1, "secret", Transport::default());
     let (address, _stop) = start(&identity).await;
-    let peer = peer(&Identity::new(2, "secret"), address);
+    let peer = peer(&Identity::new(2, "secret", Transport::default()), address);
     // A call that is never answered delays no other.
     let endless = Arc::clone(&peer);
     tokio::spawn(async move { endless.call(Kind::Fetch, vec![], PATIENCE).await });
@@ -89,7 +89,7 @@ async fn each_call_gets_its_own_response() {
 
 #[tokio::test]
 async fn nodes_refuse_each_other_with_the_reason() {
-    let listening = Identity::new(1, "secret");
+    let listening = Identity::new(1, "secret", Transport::default());
     listening.set_cluster(cluster("a", 1));
     let (address, _stop) = start(&listening).await;
     for (secret, name, expected) in [
@@ -97,7 +97,7 @@ async fn nodes_refuse_each_other_with_the_reason() {
         ("secret", Some(cluster("b", 1)), "belongs to cluster b"),
         ("secret", Some(cluster("a", 0)), "recovered without node 2"),
     ] {
-        let calling = Identity::new(2, secret);
+        let calling = Identity::new(2, secret, Transport::default());
         if let Some(name) = name {
             calling.set_cluster(name);
         }
@@ -110,11 +110,11 @@ async fn nodes_refuse_each_other_with_the_reason() {
 
 #[tokio::test]
 async fn a_node_without_the_cluster_is_no_member() {
-    let listening = Identity::new(1, "");
+    let listening = Identity::new(1, "", Transport::default());
     listening.set_cluster(cluster("a", 1));
     let (address, _stop) = start(&listening).await;
     for (name, is_member) in [(None, "false"), (Some(cluster("a", 1)), "true")] {
-        let calling = Identity::new(2, "");
+        let calling = Identity::new(2, "", Transport::default());
         if let Some(name) = name {
             calling.set_cluster(name);
         }
@@ -126,7 +126,7 @@ async fn a_node_without_the_cluster_is_no_member() {
 
 #[tokio::test]
 async fn callers_notice_a_broken_connection_and_connect_again() {
-    let identity = Identity::new(1, "");
+    let identity = Identity::new(1, "", Transport::default());
     let (address, stop) = start(&identity).await;
     let peer = peer(&identity, address);
     peer.call(Kind::Vote, vec![], PATIENCE).await.unwrap();
@@ -154,7 +154,7 @@ async fn callers_notice_a_broken_connection_and_connect_again() {
 
 #[tokio::test]
 async fn strangers_are_disconnected() {
-    let (address, _stop) = start(&Identity::new(1, "")).await;
+    let (address, _stop) = start(&Identity::new(1, "", Transport::default())).await;
     let mut stream = TcpStream::connect(address).await.unwrap();
     stream.write_all(b"GET / HTTP/1.1\r\n\r\n").await.unwrap();
     let mut rest = Vec::new();

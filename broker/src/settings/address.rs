@@ -1,9 +1,6 @@
-//! Parses addresses in settings: `ADDRESS:PORT`, and Kafka's form `PLAINTEXT://HOST:PORT`.
+//! Parses addresses in settings: `ADDRESS:PORT`, and Kafka's form `NAME://HOST:PORT`.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-
-const SEVERAL: &str = "only one listener is supported; name the one that clients use";
-const NAMED: &str = "the only supported listener name is PLAINTEXT";
 
 /// Parses the address of a listener: an IP address or `localhost`, and a port. Without a host, it is all addresses, as in Kafka.
 pub(super) fn listen(text: &str) -> Option<SocketAddr> {
@@ -19,16 +16,11 @@ pub(super) fn listen(text: &str) -> Option<SocketAddr> {
     text.parse().ok().or_else(named)
 }
 
-/// Parses Kafka's `listeners`. An error says what is allowed.
-pub(super) fn listener(text: &str) -> Result<SocketAddr, &'static str> {
-    listen(without_name(text)?)
-        .ok_or("allowed is PLAINTEXT://ADDRESS:PORT, with an IP address or localhost")
-}
-
-/// Parses Kafka's `advertised.listeners`. Returns a host that clients can resolve, without the brackets of an IPv6 address, and a port.
+/// Parses an advertised address. Returns a host that clients can resolve, without the brackets of an IPv6 address, and a port.
 pub(super) fn advertised(text: &str) -> Result<(String, u16), &'static str> {
-    let (host, port) =
-        host_and_port(without_name(text)?).ok_or("allowed is PLAINTEXT://HOST:PORT")?;
+    let (host, port) = host_and_port(text).ok_or(
+        "allowed is PLAINTEXT://HOST:PORT, or the name of another listener instead of PLAINTEXT",
+    )?;
     let ip: Option<IpAddr> = host.parse().ok();
     if ip.is_some_and(|ip| ip.is_unspecified()) {
         return Err("clients cannot connect to this address; name one that they can reach");
@@ -36,14 +28,11 @@ pub(super) fn advertised(text: &str) -> Result<(String, u16), &'static str> {
     Ok((host.to_owned(), port))
 }
 
-fn without_name(text: &str) -> Result<&str, &'static str> {
-    if text.contains(',') {
-        return Err(SEVERAL);
-    }
+/// Splits `NAME://ADDRESS`. Returns the name in upper case, if there is one.
+pub(super) fn split_name(text: &str) -> (Option<String>, &str) {
     match text.split_once("://") {
-        None => Ok(text),
-        Some((name, address)) if name.eq_ignore_ascii_case("PLAINTEXT") => Ok(address),
-        Some(_) => Err(NAMED),
+        Some((name, address)) => (Some(name.to_ascii_uppercase()), address),
+        None => (None, text),
     }
 }
 
@@ -78,10 +67,6 @@ mod tests {
             let read = listen(text).map(|address| address.to_string());
             assert_eq!(read.as_deref(), expected, "{text}");
         }
-        assert_eq!(listener("plaintext://localhost:1").unwrap().port(), 1);
-        for several in ["PLAINTEXT://:1,CONTROLLER://:2", "EXTERNAL://127.0.0.1:1"] {
-            assert!(listener(several).is_err(), "{several}");
-        }
     }
 
     #[test]
@@ -92,11 +77,13 @@ mod tests {
             ("PLAINTEXT://[2001:db8::1]:9092", "2001:db8::1"),
             ("PLAINTEXT://::1:9092", "::1"),
         ] {
-            assert_eq!(advertised(text), Ok((host.to_owned(), 9092)), "{text}");
+            assert_eq!(
+                advertised(split_name(text).1),
+                Ok((host.to_owned(), 9092)),
+                "{text}"
+            );
         }
         for (text, why) in [
-            ("EXTERNAL://kafka:9092", NAMED),
-            ("PLAINTEXT://a:1,PLAINTEXT://b:2", SEVERAL),
             ("PLAINTEXT://PLAINTEXT://kafka:9092", "allowed is"),
             ("PLAINTEXT://kafka", "allowed is"),
             ("PLAINTEXT://:9092", "allowed is"),
@@ -104,7 +91,10 @@ mod tests {
             ("0.0.0.0:9092", "clients cannot connect"),
             ("[::]:9092", "clients cannot connect"),
         ] {
-            assert!(advertised(text).unwrap_err().starts_with(why), "{text}");
+            assert!(
+                advertised(split_name(text).1).unwrap_err().starts_with(why),
+                "{text}"
+            );
         }
     }
 }

@@ -1,19 +1,22 @@
 //! The settings of the node, typed.
 
-use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 
 use kafka_compat::record_headers::Alias;
 
 use super::{
-    CleanerConfig, ClusterConfig, ConfigEntry, ConfigError, ForwardConfig, GroupConfig, Key, Kind,
-    Layer, Loaded, Overrides, Synonym, TransactionConfig, find_key, keys, source,
+    AccessConfig, CleanerConfig, ClusterConfig, ConfigEntry, ConfigError, ForwardConfig,
+    GroupConfig, Key, Kind, Layer, Listeners, Loaded, Overrides, Synonym, TransactionConfig,
+    find_key, keys, source,
 };
 
 /// The settings of the node, parsed and checked. The comment of each field names the setting.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// `grpc.listen`
-    pub grpc_listen: SocketAddr,
+    /// `listeners`, `grpc.listen`, `http.listen`, and their protection.
+    pub listeners: Listeners,
+    /// ACLs, quotas and the first user.
+    pub access: AccessConfig,
     /// `log.cleaner.*`
     pub cleaner: CleanerConfig,
     /// `cluster.*`; `None` if the node runs alone.
@@ -28,12 +31,6 @@ pub struct Config {
     pub transactions: TransactionConfig,
     /// `node.id`
     pub node_id: i32,
-    /// `listeners`
-    pub listen: SocketAddr,
-    /// `advertised.listeners`; `None` for the address of `listeners`.
-    pub advertised: Option<(String, u16)>,
-    /// `http.listen`
-    pub http_listen: SocketAddr,
     /// `log.dirs`
     pub data_dir: PathBuf,
     /// `num.partitions`
@@ -95,28 +92,10 @@ impl Config {
     /// Parses the settings and checks whether they contradict each other.
     pub fn new(loaded: Loaded) -> Result<Self, ConfigError> {
         let l = &loaded;
-        let listen = l.listener("listeners")?;
-        let advertised = l.advertised()?;
-        if listen.ip().is_unspecified() && advertised.is_none() {
-            return Err(l.invalid(
-                "advertised.listeners",
-                "listeners accepts connections on all addresses; name the one that clients can reach",
-            ));
-        }
-        let grpc_listen = l.address("grpc.listen")?;
-        let anywhere = l.flag("insecure.listen.anywhere")?;
-        // `http.listen` may have any address: it serves only metrics and health.
-        for (key, address) in [("listeners", listen), ("grpc.listen", grpc_listen)] {
-            if !(address.ip().is_loopback() || anywhere) {
-                return Err(l.invalid(key, "allowed is a loopback address, because clients are not authenticated; in a network that you trust, set insecure.listen.anywhere=true (or CHRONOS_INSECURE_LISTEN_ANYWHERE=true in the environment)"));
-            }
-        }
         Ok(Self {
             node_id: l.number("node.id")?,
-            listen,
-            advertised,
-            http_listen: l.address("http.listen")?,
-            grpc_listen,
+            listeners: Listeners::read(l)?,
+            access: AccessConfig::read(l)?,
             data_dir: l.folder("log.dirs")?,
             num_partitions: l.number("num.partitions")?,
             default_replication_factor: l.number("default.replication.factor")?,
@@ -178,26 +157,31 @@ impl Config {
 
     /// Returns all settings for DescribeConfigs.
     pub fn describe(&self) -> Vec<ConfigEntry> {
-        keys().map(|key| self.entry(key)).collect()
+        let of_listeners = self
+            .loaded
+            .of_listeners()
+            .filter_map(|(name, _)| Some((name, find_key(name)?)));
+        let all = keys().map(|key| (key.name, key)).chain(of_listeners);
+        all.map(|(name, key)| self.entry(name, key)).collect()
     }
 
-    fn entry(&self, key: &Key) -> ConfigEntry {
+    fn entry(&self, name: &str, key: &Key) -> ConfigEntry {
         // As in Kafka, secrets have no value.
         let sensitive = matches!(key.kind, Kind::Secret);
         let shown = |value: &str| {
             let unset = value.is_empty() && matches!(key.kind, Kind::LongOrUnset(..));
             (!unset && !sensitive).then(|| value.to_owned())
         };
-        let (value, layer) = self.loaded.get(key.name);
-        let synonyms = self.loaded.layers(key.name).filter_map(|(value, layer)| {
+        let (value, layer) = self.loaded.get(name);
+        let synonyms = self.loaded.layers(name).filter_map(|(value, layer)| {
             shown(value).map(|value| Synonym {
-                name: key.name.to_owned(),
+                name: name.to_owned(),
                 value: Some(value),
                 source: source_of(layer),
             })
         });
         ConfigEntry {
-            name: key.name.to_owned(),
+            name: name.to_owned(),
             value: shown(value),
             read_only: !key.dynamic,
             source: source_of(layer),
@@ -210,7 +194,7 @@ impl Config {
 
     /// Returns all values of a setting for DescribeConfigs. The first one is in force.
     pub fn synonyms(&self, name: &str) -> Vec<Synonym> {
-        find_key(name).map_or_else(Vec::new, |key| self.entry(key).synonyms)
+        find_key(name).map_or_else(Vec::new, |key| self.entry(name, key).synonyms)
     }
 
     /// Returns the value in force of a setting as text, and its source.

@@ -18,16 +18,18 @@ pub struct ForwardConfig {
     pub retention_bytes: Option<u64>,
     /// `forward.worker`
     pub worker: Option<PathBuf>,
+    /// `forward.worker.config`
+    pub worker_config: Option<PathBuf>,
 }
 
 impl ForwardConfig {
     pub(super) fn read(l: &Loaded) -> Result<Self, ConfigError> {
-        let worker = l.text("forward.worker");
         Ok(Self {
             job: job(l)?,
             retention_ms: Some(l.number("forward.retention.ms")?).filter(|ms| *ms >= 0),
             retention_bytes: l.number::<i64>("forward.retention.bytes")?.try_into().ok(),
-            worker: (!worker.is_empty()).then(|| worker.into()),
+            worker: l.given("forward.worker").map(Into::into),
+            worker_config: l.given("forward.worker.config").map(Into::into),
         })
     }
 }

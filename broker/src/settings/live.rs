@@ -96,7 +96,7 @@ impl LiveConfig {
         let (start, mut changes) = with_reloadable(&parts.0, &fresh)?;
         let now = with_what_holds(&start, &parts.1, &[])?;
         for change in &mut changes {
-            let layer = now.effective().get(change.name).1;
+            let layer = now.effective().get(&change.name).1;
             change.overridden = layer >= Layer::DynamicDefault;
         }
         if dry_run {
@@ -142,8 +142,8 @@ fn with_reloadable(start: &Config, fresh: &Loaded) -> Result<(Config, Vec<Change
             return Err(error);
         };
         let mut changed = changes.iter().filter(|change| !change.needs_restart);
-        match changed.find(|change| change.name == key) {
-            Some(change) => left_out.push(change.name),
+        match changed.find(|change| change.name == *key) {
+            Some(change) => left_out.push(change.name.clone()),
             None => return Err(error),
         }
     }
@@ -202,13 +202,16 @@ mod tests {
         assert_eq!(live.get().retention_ms, 1_000, "a dry run");
         let did = live.reload(false).unwrap();
         assert_eq!(would, did);
-        let told: Vec<_> = did.iter().map(|c| (c.name, c.needs_restart)).collect();
+        let told: Vec<_> = did
+            .iter()
+            .map(|c| (c.name.as_str(), c.needs_restart))
+            .collect();
         assert_eq!(told, [("http.listen", true), ("log.retention.ms", false)]);
         assert_eq!(live.get().retention_ms, 2_000);
-        assert_ne!(live.get().http_listen.port(), 1);
+        assert_ne!(live.get().listeners.http.listen.port(), 1);
         // What needs a restart is told until there is one.
         let again = live.reload(false).unwrap();
-        let told: Vec<_> = again.iter().map(|c| c.name).collect();
+        let told: Vec<_> = again.iter().map(|c| c.name.as_str()).collect();
         assert_eq!(told, ["http.listen"]);
     }
 
@@ -225,7 +228,7 @@ mod tests {
         let text = format!("{most} = 60000\n{interval} = 30000\nlog.retention.ms = 5\n");
         std::fs::write(&file, text).unwrap();
         let changes = live.reload(false).unwrap();
-        let found = changes.iter().map(|c| (c.name, c.needs_restart));
+        let found = changes.iter().map(|c| (c.name.as_str(), c.needs_restart));
         let expected = [(interval, true), (most, true), ("log.retention.ms", false)];
         assert_eq!(
             found.collect::<std::collections::BTreeSet<_>>(),

@@ -1,7 +1,7 @@
 //! Reads the settings from their sources, and keeps the value of each source.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fmt,
     net::SocketAddr,
     path::{Path, PathBuf},
@@ -15,9 +15,9 @@ use super::{
     address,
     earlier::earlier_value,
     forward::{client_part, client_part_of_env},
-    keys::{Key, find_key, keys},
+    keys::{find_key, keys, listener_key_of_env, split_listener},
     kind::Kind,
-    suggest::nearest,
+    suggest::{nearest, replacement},
 };
 
 const ENV_PREFIX: &str = "CHRONOS_";
@@ -125,7 +125,7 @@ impl Sources {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
     /// The name of the setting.
-    pub name: &'static str,
+    pub name: String,
     /// The value before the reload.
     pub before: String,
     /// The value that was read.
@@ -136,9 +136,9 @@ pub struct Change {
     pub overridden: bool,
 }
 
-/// The values of all settings, by source. The last value is in force; the first is always that of [`Layer::Default`].
+/// The values of all settings, by source. The last value is in force; the first is that of [`Layer::Default`], except for settings of one listener.
 #[derive(Clone, Debug)]
-pub struct Loaded(BTreeMap<&'static str, Vec<(String, Layer)>>);
+pub struct Loaded(BTreeMap<String, Vec<(String, Layer)>>);
 
 /// Reads the settings. `env` is the environment, `set` has the arguments of `--set`.
 pub fn load(
@@ -148,7 +148,12 @@ pub fn load(
 ) -> Result<Loaded, ConfigError> {
     let mut loaded = Loaded(
         keys()
-            .map(|k| (k.name, vec![(k.default.to_owned(), Layer::Default)]))
+            .map(|k| {
+                (
+                    k.name.to_owned(),
+                    vec![(k.default.to_owned(), Layer::Default)],
+                )
+            })
             .collect(),
     );
     if let Some(path) = file {
@@ -170,7 +175,7 @@ pub fn load(
             continue;
         }
         if let Some(key) = env_key(name) {
-            loaded.put(key.name, value.clone(), Layer::Env)?;
+            loaded.put(&key, value.clone(), Layer::Env)?;
         } else if let Some(part) = client_part_of_env(name, value.trim()) {
             loaded.add_client_part(&part, Layer::Env);
         }
@@ -186,9 +191,11 @@ pub fn load(
 
 /// Returns the setting that an environment variable is for, such as `node.id` for `CHRONOS_NODE_ID`. Variables with the prefix that name no
 /// setting belong to other programs.
-fn env_key(name: &str) -> Option<&'static Key> {
+fn env_key(name: &str) -> Option<String> {
     let rest = name.strip_prefix(ENV_PREFIX)?;
-    keys().find(|key| key.name.replace('.', "_").eq_ignore_ascii_case(rest))
+    let key = keys().find(|key| key.name.replace('.', "_").eq_ignore_ascii_case(rest));
+    key.map(|key| key.name.to_owned())
+        .or_else(|| listener_key_of_env(rest))
 }
 
 /// Returns the settings of a file by name: `a.b = 1`, `"a.b" = 1` and `[a] b = 1` set the same one.
@@ -230,7 +237,7 @@ impl Loaded {
     /// Adds a part to the list `forward.client`. Each layer has the parts of the earlier ones, too, so that a secret from the environment
     /// completes the file.
     fn add_client_part(&mut self, part: &str, layer: Layer) {
-        let layers = self.0.entry("forward.client").or_default();
+        let layers = self.0.entry("forward.client".into()).or_default();
         let before = layers.last().map_or("", |(value, _)| value.as_str());
         let value = [before, part]
             .into_iter()
@@ -245,6 +252,15 @@ impl Loaded {
         if let Some(part) = client_part(name, &value) {
             self.add_client_part(&part, layer);
             return Ok(());
+        }
+        if let Some(why) = replacement(name) {
+            let (key, value, why) = (name.to_owned(), HIDDEN.to_owned(), why.to_owned());
+            return Err(ConfigError::Invalid {
+                key,
+                value,
+                layer,
+                why,
+            });
         }
         let Some(key) = find_key(name) else {
             return Err(ConfigError::Unknown {
@@ -263,10 +279,10 @@ impl Loaded {
                 why,
             });
         }
-        if let Some(layers) = self.0.get_mut(key.name) {
-            layers.retain(|(_, there)| *there != layer);
-            layers.push((value, layer));
-        }
+        // Names of listeners and mechanisms can be written in any case.
+        let layers = self.0.entry(name.to_ascii_lowercase()).or_default();
+        layers.retain(|(_, there)| *there != layer);
+        layers.push((value, layer));
         Ok(())
     }
 
@@ -327,33 +343,34 @@ impl Loaded {
     /// Returns the settings with those values of `fresh` that can change while the node runs, and what differs. The settings `left_out` keep
     /// their values until a restart. Changes by clients are ignored.
     #[must_use]
-    pub fn reloaded(&self, fresh: &Self, left_out: &[&str]) -> (Self, Vec<Change>) {
+    pub fn reloaded(&self, fresh: &Self, left_out: &[String]) -> (Self, Vec<Change>) {
         let mut with = self.clone();
         let mut changes = Vec::new();
-        for key in keys() {
-            let can_change = key.dynamic && !left_out.contains(&key.name);
-            let (before, after) = (self.get(key.name).0, fresh.get(key.name).0);
-            if before != after {
+        let names: BTreeSet<&String> = self.0.keys().chain(fresh.0.keys()).collect();
+        for name in names {
+            let can_change =
+                find_key(name).is_some_and(|key| key.dynamic) && !left_out.contains(name);
+            if self.text(name) != fresh.text(name) {
                 changes.push(Change {
-                    name: key.name,
-                    before: self.shown(key.name).to_owned(),
-                    after: fresh.shown(key.name).to_owned(),
+                    name: name.clone(),
+                    before: self.shown(name).to_owned(),
+                    after: fresh.shown(name).to_owned(),
                     needs_restart: !can_change,
                     overridden: false,
                 });
             }
-            if let (true, Some(layers)) = (can_change, fresh.0.get(key.name)) {
-                with.0.insert(key.name, layers.clone());
+            if let (true, Some(layers)) = (can_change, fresh.0.get(name)) {
+                with.0.insert(name.clone(), layers.clone());
             }
         }
         (with, changes)
     }
 
     /// Returns the name, value and source of all settings, sorted by name. Secrets are not shown.
-    pub fn iter(&self) -> impl Iterator<Item = (&'static str, &str, Layer)> {
+    pub fn iter(&self) -> impl Iterator<Item = (&str, &str, Layer)> {
         self.0
             .keys()
-            .map(|key| (*key, self.shown(key), self.get(key).1))
+            .map(|key| (key.as_str(), self.shown(key), self.get(key).1))
     }
 
     /// Returns the value in force of a setting, or [`HIDDEN`] if it is a secret.
@@ -371,12 +388,22 @@ impl Loaded {
         self.get(key).0
     }
 
+    /// Returns a value; `None` if it is empty.
+    pub(super) fn given(&self, key: &str) -> Option<&str> {
+        Some(self.text(key)).filter(|text| !text.is_empty())
+    }
+
+    /// Returns the names of the settings that are given for one listener, each with the part that names the listener and the mechanism.
+    pub(super) fn of_listeners(&self) -> impl Iterator<Item = (&str, &str)> {
+        let names = self.0.keys();
+        names.filter_map(|name| Some((name.as_str(), split_listener(name)?.0)))
+    }
+
     pub(super) fn invalid(&self, key: &str, why: &str) -> ConfigError {
-        let (value, layer) = self.get(key);
         ConfigError::Invalid {
             key: key.to_owned(),
-            value: value.to_owned(),
-            layer,
+            value: self.shown(key).to_owned(),
+            layer: self.get(key).1,
             why: why.to_owned(),
         }
     }
@@ -419,20 +446,6 @@ impl Loaded {
     pub(super) fn address(&self, key: &str) -> Result<SocketAddr, ConfigError> {
         let why = "allowed is ADDRESS:PORT, with an IP address or localhost";
         address::listen(self.text(key)).ok_or_else(|| self.invalid(key, why))
-    }
-
-    pub(super) fn listener(&self, key: &str) -> Result<SocketAddr, ConfigError> {
-        address::listener(self.text(key)).map_err(|why| self.invalid(key, why))
-    }
-
-    pub(super) fn advertised(&self) -> Result<Option<(String, u16)>, ConfigError> {
-        let key = "advertised.listeners";
-        let text = self.text(key);
-        if text.is_empty() {
-            return Ok(None);
-        }
-        let read = address::advertised(text).map_err(|why| self.invalid(key, why))?;
-        Ok(Some(read))
     }
 
     /// Returns the data folder.

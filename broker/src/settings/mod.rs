@@ -9,6 +9,7 @@
 //!
 //! [`keys()`] returns the table of all settings of the node. [`topic_config`] has the table of topic settings.
 
+mod access;
 mod address;
 mod altered;
 mod cleaner;
@@ -21,15 +22,18 @@ mod forward;
 mod groups;
 mod keys;
 mod kind;
+mod listeners;
 mod live;
 mod load;
 mod overrides;
+mod protection;
 mod suggest;
 #[cfg(test)]
 mod tests;
 pub mod topic_config;
 mod transactions;
 
+pub use access::{AccessConfig, Password};
 pub use cleaner::CleanerConfig;
 pub use cluster::{ClusterConfig, Secret};
 pub use config::Config;
@@ -40,8 +44,10 @@ pub use forward::ForwardConfig;
 pub use groups::GroupConfig;
 pub use keys::{CODECS, Key, find_key, keys};
 pub use kind::{Kind, list_items};
+pub use listeners::{ListenerConfig, Listeners, PLAINTEXT};
 pub use live::LiveConfig;
 pub use load::{Change, ConfigError, Layer, Loaded, Sources, load};
 pub use overrides::Overrides;
+pub use protection::{Protection, SaslConfig};
 pub use topic_config::TopicConfig;
 pub use transactions::TransactionConfig;

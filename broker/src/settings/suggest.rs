@@ -27,6 +27,25 @@ pub(super) fn nearest(name: &str) -> Option<&'static str> {
     (edits <= name.len() / 3).then_some(key)
 }
 
+/// Returns what to do instead of a security setting of Kafka that does not exist here.
+pub(super) fn replacement(name: &str) -> Option<&'static str> {
+    if name.ends_with("sasl.jaas.config") && !name.starts_with("forward.") {
+        Some(
+            "remove it; PLAIN and SCRAM check the users that bootstrap.user and kafka-configs create, and OAUTHBEARER needs sasl.oauthbearer.jwks.endpoint.url",
+        )
+    } else if [
+        "inter.broker.listener.name",
+        "security.inter.broker.protocol",
+        "sasl.mechanism.inter.broker.protocol",
+    ]
+    .contains(&name)
+    {
+        Some("remove it; nodes connect to cluster.listen and log in with cluster.secret")
+    } else {
+        None
+    }
+}
+
 /// Returns the Levenshtein distance.
 fn distance(a: &str, b: &str) -> usize {
     let mut row: Vec<usize> = (0..=b.len()).collect();

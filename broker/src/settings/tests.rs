@@ -13,7 +13,7 @@ fn config(set: &[&str]) -> Result<Config, String> {
 fn the_defaults_are_kafkas_and_valid() {
     let c = config(&[]).unwrap();
     assert_eq!((c.retention_ms, c.segment_ms), (604_800_000, 604_800_000));
-    assert_eq!(c.listen.to_string(), "127.0.0.1:9092");
+    assert_eq!(c.listeners.kafka[0].listen.to_string(), "127.0.0.1:9092");
     assert_eq!(c.describe().len(), keys().count());
 }
 

@@ -14,13 +14,15 @@ use super::recent_lines::RecentLines;
 pub const LEVELS: [&str; 6] = ["FATAL", "ERROR", "WARN", "INFO", "DEBUG", "TRACE"];
 
 /// The loggers and their default levels.
-const LOGGERS: [(&str, &str); 6] = [
+const LOGGERS: [(&str, &str); 8] = [
     (Loggers::ROOT, "INFO"),
+    ("audit", "INFO"),
     ("broker", "INFO"),
     ("kafka_compat", "INFO"),
     // It repeats its warnings for each call of a node that is down.
     ("openraft", "ERROR"),
     ("scheduler", "INFO"),
+    ("security", "INFO"),
     ("storage", "INFO"),
 ];
 

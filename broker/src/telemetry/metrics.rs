@@ -23,6 +23,7 @@ use super::{
     register::{Described, Register, doubling},
     rpc_metrics::RpcMetrics,
     schedule_metrics::ScheduleMetrics,
+    security_metrics::SecurityMetrics,
 };
 use crate::{group::Census, held::accept::PendingSize, message_ids::IndexStats};
 
@@ -168,11 +169,13 @@ pub struct Metrics {
     node: NodeMetrics,
     forward: ForwardMetrics,
     rpc: RpcMetrics,
+    security: SecurityMetrics,
     described: Vec<Described>,
 }
 
 impl Metrics {
     /// Registers all metrics. Fails only because of a bug, if a name is used twice.
+    #[expect(clippy::too_many_lines, reason = "it lists the metrics")]
     pub fn new() -> Result<Self, prometheus::Error> {
         let registry = Registry::new();
         let r = Register::new(&registry);
@@ -265,6 +268,7 @@ impl Metrics {
             node: NodeMetrics::new(&r)?,
             forward: ForwardMetrics::new(&r)?,
             rpc: RpcMetrics::new(&r)?,
+security: SecurityMetrics::new(&r)?,
             described: Vec::new(),
             registry: Registry::new(),
         };
@@ -418,6 +422,11 @@ impl Metrics {
     /// Returns descriptions of all metrics, sorted by name.
     pub fn described(&self) -> &[Described] {
         &self.described
+    }
+
+    /// Returns the metrics of TLS, logins, ACLs and quotas.
+    pub fn security(&self) -> &SecurityMetrics {
+        &self.security
     }
 
     /// Returns the metrics of gRPC calls.

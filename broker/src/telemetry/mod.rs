@@ -12,6 +12,7 @@ mod recent_lines;
 mod register;
 mod rpc_metrics;
 mod schedule_metrics;
+mod security_metrics;
 
 pub use dedup_metrics::{Checks, DedupMetrics};
 pub use forward_metrics::{ForwardFacts, ForwardJobFacts};
@@ -22,3 +23,4 @@ pub use node_metrics::NodeFacts;
 pub use process::Usage;
 pub use register::Described;
 pub use rpc_metrics::RpcMetrics;
+pub use security_metrics::SecurityMetrics;

@@ -66,6 +66,13 @@ impl Service for Recorder {
     fn connections_max_of(&self, _ip: IpAddr) -> usize {
         1
     }
+    fn throttle_connection(&self, _ip: IpAddr) -> Option<Duration> {
+        None
+    }
+    fn users(&self) -> Arc<security::users::Users> {
+        Arc::default()
+    }
+    fn on_login(&self, _session: &Session, _event: LoginEvent<'_>) {}
     fn on_request_done(&self, _api: ApiKey, _took: Duration, _error: Option<i16>) {}
     fn on_bytes(&self, _received: usize, sent: usize) {
         if sent > 0 {
@@ -90,11 +97,12 @@ async fn connect(service: Recorder) -> (TcpStream, JoinHandle<()>) {
     let (socket, peer) = accepted.unwrap();
     let shared = Shared {
         request_memory: None,
-        error_log: Arc::new(ErrorLog::default()),
+        error_log: ErrorLog::default(),
+        listener: security::Listener::plaintext("PLAINTEXT"),
     };
     let served = tokio::spawn(async move {
         let (_stop, shutdown) = watch::channel(false);
-        run(socket, peer, Arc::new(service), shared, shutdown).await;
+        run(socket, peer, Arc::new(service), &shared, shutdown).await;
     });
     (client.unwrap(), served)
 }

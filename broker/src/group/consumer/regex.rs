@@ -98,13 +98,17 @@ impl ConsumerGroup {
     }
 
     /// Resolves the group's expressions. Returns the records with their topics.
-    pub(super) fn resolve(&self, context: ConsumerContext<'_>) -> Vec<KeyValue> {
+    pub(super) fn resolve(
+        &self,
+        context: ConsumerContext<'_>,
+        is_visible: impl Fn(&str) -> bool,
+    ) -> Vec<KeyValue> {
         let mut records = Vec::new();
         let mut after = self.clone();
         let mut grows = false;
         for regex in self.regexes.keys() {
             let resolved = Resolved {
-                topics: meant(regex, context.image),
+                topics: meant(regex, context.image, &is_visible),
                 version: version(context.image),
                 at_ms: context.now.wall.0,
             };
@@ -128,13 +132,20 @@ fn version(image: &Image) -> i64 {
     i64::try_from(image.version).unwrap_or(i64::MAX)
 }
 
-fn meant(regex: &str, image: &Image) -> std::collections::BTreeSet<String> {
+fn meant(
+    regex: &str,
+    image: &Image,
+    is_visible: impl Fn(&str) -> bool,
+) -> std::collections::BTreeSet<String> {
     // The expression was checked when the member sent it, but perhaps by a release with another syntax.
     let Ok(regex) = compile(regex) else {
         return std::collections::BTreeSet::new();
     };
     let names = image.topics.keys();
-    names.filter(|name| regex.is_match(name)).cloned().collect()
+    names
+        .filter(|name| regex.is_match(name) && is_visible(name))
+        .cloned()
+        .collect()
 }
 
 /// Compiles an expression so that it matches whole names.

@@ -15,6 +15,7 @@ use super::{
     wait,
 };
 use crate::{
+    auth::Caller,
     coordinator::{Decided, KeyValue, Now},
     group::{
         GroupShard, Groups, Identity, JoinRequest, Leaving, SyncRequest,
@@ -25,6 +26,9 @@ use crate::{
     settings::GroupConfig,
 };
 
+/// So many subscribers of groups that do not exist are kept before they are removed.
+const SUBSCRIBERS_SPARE: usize = 100;
+
 impl Groups {
     /// Handles the heartbeat of a member.
     ///
@@ -33,11 +37,13 @@ impl Groups {
     pub async fn consumer_heartbeat(
         &self,
         request: ConsumerHeartbeatRequest,
+        caller: &Caller,
     ) -> Result<ConsumerHeartbeatResponse, Refused> {
         let shard = self.shard(&request.group)?;
-        let heard = self
-            .0
-            .write(shard, |shard, now| shard.consumer_heartbeat(request, now));
+        let heard = self.0.write(shard, |shard, now| {
+            shard.note_subscriber(&request, caller);
+            shard.consumer_heartbeat(request, now)
+        });
         heard.await.map_err(|e| e.code())?
     }
 
@@ -84,6 +90,23 @@ impl GroupShard {
             self.consumer_stay(request, now)
         };
         decided.unwrap_or_else(|refused| Decided::reply(Err(refused)))
+    }
+
+    /// Notes the client of a heartbeat that can make a group resolve its regular expressions.
+    fn note_subscriber(&mut self, request: &ConsumerHeartbeatRequest, caller: &Caller) {
+        let group = self.consumers.get(&request.group);
+        let subscribes = request
+            .regex
+            .as_ref()
+            .is_some_and(|regex| !regex.is_empty());
+        if subscribes || group.is_some_and(|group| !group.regexes.is_empty()) {
+            if self.regex_subscribers.len() > 2 * self.consumers.len() + SUBSCRIBERS_SPARE {
+                self.regex_subscribers
+                    .retain(|id, _| self.consumers.contains_key(id));
+            }
+            self.regex_subscribers
+                .insert(request.group.clone(), caller.detached());
+        }
     }
 
     /// Returns the settings of groups, with those of one group.
@@ -347,7 +370,14 @@ impl GroupShard {
         if let ConsumerDeadline::Regexes(_) = deadline {
             let config = self.config();
             let image = self.images.now();
-            return Decided::write(group.resolve(context(&image, &config, now)), ());
+            let subscriber = self.regex_subscribers.get(id);
+            if subscriber.is_none() && self.has_authorizer() {
+                // A member of the classic protocol has set the deadline. The next heartbeat of another member sets it again.
+                return Decided::reply(());
+            }
+            let is_visible =
+                |topic: &str| subscriber.is_none_or(|subscriber| subscriber.sees_topic(topic));
+            return Decided::write(group.resolve(context(&image, &config, now), is_visible), ());
         }
         match group.late(deadline).map(|member| member.id.clone()) {
             Some(late) => self.fence(id, &[late], (), now),

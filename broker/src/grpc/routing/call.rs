@@ -13,14 +13,14 @@ use crate::grpc::encoded::{HEAD_LEN, REQUEST_BYTES_MAX};
 
 /// A call with a single request message.
 #[derive(Clone, Debug)]
-pub(super) struct Call {
+pub(in crate::grpc) struct Call {
     head: http::request::Parts,
     message: Bytes,
 }
 
 impl Call {
     /// Receives the message of a call.
-    pub(super) async fn receive<B>(request: http::Request<B>) -> Result<Self, Status>
+    pub(in crate::grpc) async fn receive<B>(request: http::Request<B>) -> Result<Self, Status>
     where
         B: http_body::Body<Data = Bytes> + Send + 'static,
         B::Error: Into<StdError>,
@@ -33,17 +33,17 @@ impl Call {
     }
 
     /// Returns the path of the method.
-    pub(super) fn path(&self) -> &str {
+    pub(in crate::grpc) fn path(&self) -> &str {
         self.head.uri.path()
     }
 
     /// Returns the message; `None` if it is not valid. The service returns the error then.
-    pub(super) fn decode<Q: Message + Default>(&self) -> Option<Q> {
+    pub(in crate::grpc) fn decode<Q: Message + Default>(&self) -> Option<Q> {
         Q::decode(self.message.clone()).ok()
     }
 
     /// Returns the request for a node.
-    pub(super) fn request(&self) -> http::Request<tonic::body::Body> {
+    pub(in crate::grpc) fn request(&self) -> http::Request<tonic::body::Body> {
         let len = u32::try_from(self.message.len()).unwrap_or(u32::MAX);
         let mut bytes = Vec::with_capacity(HEAD_LEN + self.message.len());
         bytes.push(0);

@@ -41,10 +41,15 @@ use tonic::{
     codegen::{Service, http},
 };
 
-use self::call::Call;
-pub(super) use self::nodes::Nodes;
-use super::{data::Body, encoded, errors::is_not_leader, server::Calls};
-use crate::{metadata::Image, replay::Message as EncodedMessage};
+pub(super) use self::{call::Call, nodes::Nodes};
+use super::{
+    access::{self, Gate},
+    data::Body,
+    encoded,
+    errors::is_not_leader,
+    server::Calls,
+};
+use crate::{api::Broker, auth::Caller, metadata::Image, replay::Message as EncodedMessage};
 
 /// How long a call waits for the next leader. An election takes about a second.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -52,7 +57,7 @@ const PATIENCE: Duration = Duration::from_secs(3);
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 
 /// The methods of this API begin with this path. All of them have a single request message.
-const API: &str = "/chronos.admin.v1.";
+pub(super) const API: &str = "/chronos.admin.v1.";
 
 type HttpRequest = http::Request<tonic::body::Body>;
 
@@ -62,12 +67,82 @@ pub(super) struct Router {
     calls: Calls,
     /// The other nodes; `None` if this node runs alone, or if the calls are those of another node.
     nodes: Option<Arc<Nodes>>,
+    origin: Origin,
+}
+
+/// The other end of a connection.
+#[derive(Clone, Debug)]
+enum Origin {
+    /// A client; without a gate, it may do everything.
+    Client(Option<Gate>),
+    /// Another node, which has authorized the calls of its clients.
+    Node(Arc<Broker>),
 }
 
 impl Router {
-    pub(super) fn new(calls: Calls, nodes: Option<Arc<Nodes>>) -> Self {
-        Self { calls, nodes }
+    pub(super) fn of_client(calls: Calls, nodes: Option<Arc<Nodes>>, gate: Option<Gate>) -> Self {
+        Self {
+            calls,
+            nodes,
+            origin: Origin::Client(gate),
+        }
     }
+
+    pub(super) fn of_node(calls: Calls, broker: &Arc<Broker>) -> Self {
+        Self {
+            calls,
+            nodes: None,
+            origin: Origin::Node(Arc::clone(broker)),
+        }
+    }
+
+    /// Responds to a call that needs a login.
+    async fn guard(
+        mut self,
+        gate: Gate,
+        request: http::Request<Incoming>,
+    ) -> Result<http::Response<Body>, Status> {
+        let (head, body) = request.into_parts();
+        let login = gate.log_in(head.uri.path(), &head.headers).await?;
+        let request = http::Request::from_parts(head, body);
+        if !request.uri().path().starts_with(API) {
+            let Ok(response) = self.calls.call(request).await;
+            return Ok(response);
+        }
+        if !is_plain(&request) {
+            return Err(encoded::not_compressed());
+        }
+        let (call, caller) = (Call::receive(request).await?, login.caller.clone());
+        Ok(login
+            .authorize(call, |call| self.respond(call, Some(caller)))
+            .await)
+    }
+
+    /// Lets the responsible nodes respond to a call.
+    async fn respond(self, call: Call, caller: Option<Caller>) -> http::Response<Body> {
+        let Self {
+            mut calls, nodes, ..
+        } = self;
+        if let Some(nodes) = nodes {
+            return Cluster {
+                calls,
+                nodes,
+                caller,
+            }
+            .respond(call)
+            .await;
+        }
+        let mut request = call.request();
+        access::pass_on(caller.as_ref(), &mut request);
+        let Ok(response) = calls.call(request).await;
+        response
+    }
+}
+
+/// Returns whether a request is not compressed. The services refuse compressed ones.
+fn is_plain<B>(request: &http::Request<B>) -> bool {
+    let encoding = request.headers().get("grpc-encoding");
+    encoding.is_none_or(|encoding| encoding == "identity")
 }
 
 impl Service<http::Request<Incoming>> for Router {
@@ -79,24 +154,29 @@ impl Service<http::Request<Incoming>> for Router {
         Service::<http::Request<Incoming>>::poll_ready(&mut self.calls, context)
     }
 
-    fn call(&mut self, request: http::Request<Incoming>) -> Self::Future {
-        let encoding = request.headers().get("grpc-encoding");
-        let is_plain = encoding.is_none_or(|encoding| encoding == "identity");
-        match &self.nodes {
-            // The services refuse compressed requests.
-            Some(nodes) if is_plain && request.uri().path().starts_with(API) => {
-                let cluster = Cluster {
-                    calls: self.calls.clone(),
-                    nodes: Arc::clone(nodes),
-                };
+    fn call(&mut self, mut request: http::Request<Incoming>) -> Self::Future {
+        let path = request.uri().path();
+        match &self.origin {
+            Origin::Client(Some(gate)) if Gate::guards(path) => {
+                let guarded = self.clone().guard(gate.clone(), request);
+                Box::pin(async move { Ok(guarded.await.unwrap_or_else(Status::into_http)) })
+            }
+            Origin::Client(_)
+                if self.nodes.is_some() && is_plain(&request) && path.starts_with(API) =>
+            {
+                let router = self.clone();
                 Box::pin(async move {
                     Ok(match Call::receive(request).await {
-                        Ok(call) => cluster.respond(call).await,
+                        Ok(call) => router.respond(call, None).await,
                         Err(status) => status.into_http(),
                     })
                 })
             }
-            _ => self.calls.call(request),
+            Origin::Client(_) => self.calls.call(request),
+            Origin::Node(broker) => {
+                access::take_over(broker, &mut request);
+                self.calls.call(request)
+            }
         }
     }
 }
@@ -106,6 +186,8 @@ impl Service<http::Request<Incoming>> for Router {
 struct Cluster {
     calls: Calls,
     nodes: Arc<Nodes>,
+    /// The client of the call; `None` if every client may do everything.
+    caller: Option<Caller>,
 }
 
 impl Cluster {
@@ -118,7 +200,8 @@ impl Cluster {
     }
 
     /// Lets a node respond to a call.
-    async fn send(&self, node: i32, request: HttpRequest) -> http::Response<Body> {
+    async fn send(&self, node: i32, mut request: HttpRequest) -> http::Response<Body> {
+        access::pass_on(self.caller.as_ref(), &mut request);
         if node != self.own_id() {
             return self.nodes.send(node, request).await;
         }

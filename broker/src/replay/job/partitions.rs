@@ -307,6 +307,7 @@ mod tests {
                 host: "h".into(),
                 port: 9092,
                 rack: None,
+                listeners: std::collections::BTreeMap::new(),
             });
         }
         let source_id = TopicId::from_u128(1);

@@ -3,7 +3,7 @@
 use super::key::{Key, dynamic, key};
 use crate::settings::kind::{I64, Kind};
 
-pub(super) const KEYS: [Key; 11] = [
+pub(super) const KEYS: [Key; 12] = [
     dynamic(
         "forward.bootstrap.servers",
         Kind::Text,
@@ -63,6 +63,12 @@ pub(super) const KEYS: [Key; 11] = [
         Kind::Long(-1, I64),
         "-1",
         "Largest size of a partition with records that are not forwarded yet, in bytes, even if retention.bytes is less. -1 removes the limit.",
+    ),
+    key(
+        "forward.worker.config",
+        Kind::Text,
+        "",
+        "File with the client properties with which workers log in to this node; see chronosctl's --command-config.",
     ),
     key(
         "forward.worker",

@@ -8,19 +8,19 @@ pub(super) const KEYS: [Key; 15] = [
         "listeners",
         Kind::Text,
         "PLAINTEXT://127.0.0.1:9092",
-        "Address that Kafka clients connect to. Port 0 selects a free port.",
+        "Addresses that Kafka clients connect to: NAME://ADDRESS:PORT, separated by commas. Port 0 selects a free port.",
     ),
     key(
         "advertised.listeners",
         Kind::Text,
         "",
-        "Address that the node tells clients to connect to. If empty, the address that it listens on.",
+        "Addresses that the node tells the clients of each listener: NAME://HOST:PORT, separated by commas. A listener without an entry has the address that it listens on.",
     ),
     key(
         "insecure.listen.anywhere",
         Kind::Bool,
         "false",
-        "Allow listeners on an address other than loopback. Clients are not authenticated.",
+        "Allow listeners off loopback that need no login, or that take passwords or tokens without TLS.",
     ),
     key(
         "http.listen",

@@ -1,0 +1,77 @@
+//! Accepts connections for gRPC and HTTP. TLS handshakes run beside each other, so that a slow client delays no other.
+
+use std::{io, net::SocketAddr, sync::Arc, time::Duration};
+
+use kafka_compat::error_log::ErrorLog;
+use security::{Listener, Session, tls::Stream};
+use tokio::{net::TcpListener, task::JoinSet};
+use tracing::warn;
+
+/// The pause after a failed accept, for example because there are too many open files.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// The most handshakes at the same time. Further connections wait in the kernel.
+const HANDSHAKES_MAX: usize = 1024;
+
+/// A port with the TLS of its listener.
+#[derive(Debug)]
+pub struct Acceptor {
+    port: TcpListener,
+    shared: Arc<(Listener, ErrorLog)>,
+    handshakes: JoinSet<Option<(Stream, Session)>>,
+}
+
+impl Acceptor {
+    /// Returns an acceptor for a port that listens.
+    pub fn new(port: TcpListener, listener: &Listener) -> Self {
+        Self {
+            port,
+            shared: Arc::new((listener.clone(), ErrorLog::default())),
+            handshakes: JoinSet::new(),
+        }
+    }
+
+    /// Returns the next connection. No connection is lost if the future is dropped.
+    pub async fn next(&mut self) -> (Stream, Session) {
+        loop {
+            let accepted = tokio::select! {
+                Some(done) = self.handshakes.join_next() => match done {
+                    Ok(Some(connection)) => return connection,
+                    _ => continue,
+                },
+                accepted = self.port.accept(), if self.handshakes.len() < HANDSHAKES_MAX => accepted,
+            };
+            let (socket, peer) = match accepted {
+                Ok(accepted) => accepted,
+                Err(error) => {
+                    warn!(listener = &*self.shared.0.name, %error, "accepting a connection failed");
+                    tokio::time::sleep(ACCEPT_PAUSE).await;
+                    continue;
+                }
+            };
+            // Small responses are sent at once.
+            let _ = socket.set_nodelay(true);
+            let shared = Arc::clone(&self.shared);
+            self.handshakes.spawn(async move {
+                let (listener, log) = &*shared;
+                let accepted = listener.accept(socket, peer).await;
+                accepted
+                    .inspect_err(|error| log.handshake_failed(listener, peer, error))
+                    .ok()
+            });
+        }
+    }
+}
+
+impl axum::serve::Listener for Acceptor {
+    type Io = Stream;
+    type Addr = Session;
+
+    async fn accept(&mut self) -> (Stream, Session) {
+        self.next().await
+    }
+
+    fn local_addr(&self) -> io::Result<Session> {
+        let address: SocketAddr = self.port.local_addr()?;
+        Ok(Session::anonymous(&self.shared.0.name, address.ip()))
+    }
+}

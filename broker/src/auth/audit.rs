@@ -1,0 +1,177 @@
+//! The audit log: lines of the logger `audit` for failed logins, denied operations, and changes.
+
+use std::{collections::HashMap, time::Duration};
+
+use kafka_compat::service::LoginEvent;
+use parking_lot::Mutex;
+use security::{
+    Session,
+    acl::{Decision, Operation, Resource},
+};
+use tokio::time::Instant;
+use tracing::{debug, info};
+
+use super::Caller;
+use crate::telemetry::SecurityMetrics;
+
+/// The name of the logger.
+const AUDIT: &str = "audit";
+/// The same refusal is logged once in this time. Its next line says how often it was left out.
+const WINDOW: Duration = Duration::from_secs(10);
+/// The most refusals of one kind that are logged in a window.
+const LINES_MAX: usize = 200;
+/// The longest name of a resource in a line, in bytes.
+const NAME_BYTES_MAX: usize = 256;
+
+/// Writes the audit log, and counts its events in the metrics.
+#[derive(Debug)]
+pub(crate) struct Audit {
+    metrics: SecurityMetrics,
+    // Strangers cause failed logins. They must not be able to keep the refusals of users out of the log.
+    failed_logins: Mutex<Limiter>,
+    denied: Mutex<Limiter>,
+}
+
+impl Audit {
+    pub(super) fn new(metrics: SecurityMetrics) -> Self {
+        Self {
+            metrics,
+            failed_logins: Mutex::default(),
+            denied: Mutex::default(),
+        }
+    }
+
+    /// Logs the end of a login.
+    pub(crate) fn login(&self, session: &Session, event: LoginEvent<'_>) {
+        let Session {
+            principal,
+            address,
+            listener,
+            mechanism,
+        } = session;
+        let listener = &**listener;
+        match event {
+            LoginEvent::Succeeded => {
+                self.metrics.login(listener, "succeeded");
+                debug!(target: AUDIT, principal, mechanism, listener, %address, "logged in");
+            }
+            LoginEvent::Expired => self.metrics.login(listener, "expired"),
+            LoginEvent::Failed(error) => {
+                self.metrics.login(listener, "failed");
+                let (user, cause) = (&error.user, &error.cause);
+                let line = format!("{address} {user} {cause}");
+                if let Some(left_out) = self.failed_logins.lock().next(line, Instant::now()) {
+                    info!(target: AUDIT, user, mechanism, listener, %address, cause, left_out, "login failed");
+                }
+            }
+        }
+    }
+
+    /// Logs a decision. Allowed operations that change nothing but records are logged at the level DEBUG.
+    pub(super) fn decision(
+        &self,
+        caller: &Caller,
+        operation: Operation,
+        resource: Resource<'_>,
+        decision: Decision<'_>,
+    ) {
+        let (name, _) = resource
+            .name
+            .split_at(resource.name.floor_char_boundary(NAME_BYTES_MAX));
+        let resource = Resource { name, ..resource };
+        let Session {
+            principal,
+            address,
+            listener,
+            mechanism,
+        } = caller.session();
+        macro_rules! log {
+            ($level:ident, $($rest:tt)*) => {
+                $level!(target: AUDIT, principal, mechanism, listener = &**listener, %address, client_id = &*caller.client_id(),
+                    api = caller.api_name(), %operation, resource = resource.to_string(), rule = decision.rule.to_string(), $($rest)*)
+            };
+        }
+        if !decision.allowed {
+            self.metrics.denied(resource.kind.name());
+            let line = format!("{principal} {operation} {resource}");
+            if let Some(left_out) = self.denied.lock().next(line, Instant::now()) {
+                log!(info, left_out, "denied");
+            }
+        } else if matches!(
+            operation,
+            Operation::Create | Operation::Delete | Operation::Alter | Operation::AlterConfigs
+        ) {
+            log!(info, "allowed");
+        } else {
+            log!(debug, "allowed");
+        }
+    }
+}
+
+/// Logs a change. `change` must not have secrets.
+pub(super) fn change(caller: &Caller, change: &str) {
+    let Session {
+        principal,
+        address,
+        listener,
+        ..
+    } = caller.session();
+    info!(target: AUDIT, principal, listener = &**listener, %address, api = caller.api_name(), change, "changed");
+}
+
+/// Limits lines, so that a client that repeats its request cannot fill the disk.
+#[derive(Debug, Default)]
+struct Limiter {
+    began: Option<Instant>,
+    /// The lines of this window, each with how often it was left out.
+    current: HashMap<String, u64>,
+    /// The lines of the window before.
+    previous: HashMap<String, u64>,
+    /// Lines that were left out because a window was full.
+    overflow: u64,
+}
+
+impl Limiter {
+    /// Returns whether a line is logged now: `Some` has the number of lines that were left out before it.
+    fn next(&mut self, line: String, now: Instant) -> Option<u64> {
+        if self
+            .began
+            .is_none_or(|began| now.duration_since(began) >= WINDOW)
+        {
+            self.began = Some(now);
+            self.previous = std::mem::take(&mut self.current);
+        }
+        if let Some(left_out) = self.current.get_mut(&line) {
+            *left_out += 1;
+            return None;
+        }
+        if self.current.len() == LINES_MAX {
+            self.overflow += 1;
+            return None;
+        }
+        let left_out =
+            self.previous.remove(&line).unwrap_or(0) + std::mem::take(&mut self.overflow);
+        self.current.insert(line, 0);
+        Some(left_out)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_repeated_line_is_counted_and_does_not_hide_others() {
+        let (start, mut limiter) = (Instant::now(), Limiter::default());
+        assert_eq!(
+            (0..50)
+                .filter_map(|_| limiter.next("a".into(), start))
+                .count(),
+            1
+        );
+        assert_eq!(limiter.next("b".into(), start), Some(0));
+        assert_eq!(limiter.next("a".into(), start + WINDOW), Some(49));
+        let logged = (0..1_000).filter_map(|n| limiter.next(n.to_string(), start + WINDOW));
+        assert_eq!(logged.count(), LINES_MAX - 1);
+    }
+}

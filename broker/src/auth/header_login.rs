@@ -1,0 +1,107 @@
+//! Logs in a request of gRPC or HTTP: by the header `authorization`, or by the certificate of its connection.
+
+use std::time::Duration;
+
+use base64::{Engine, prelude::BASE64_STANDARD};
+use kafka_compat::service::LoginEvent;
+use security::{
+    Listener, Session,
+    sasl::{Login, LoginError, Mechanism, SaslOptions},
+    tls,
+};
+use tokio::time::{Instant, sleep_until};
+use tonic::codegen::http::{HeaderMap, header::AUTHORIZATION};
+
+use crate::api::Broker;
+
+/// Why a request is not logged in.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NotLoggedIn {
+    /// The request has no credentials. The text says which ones it needs.
+    Missing(&'static str),
+    /// The credentials are wrong.
+    Wrong,
+}
+
+impl NotLoggedIn {
+    /// Returns the message for the client.
+    pub const fn message(self) -> &'static str {
+        match self {
+            Self::Missing(why) => why,
+            Self::Wrong => "the login has failed: the user, the password or the token is not valid",
+        }
+    }
+}
+
+/// Returns the session of a request, and how long its token is valid. `connection` is the session of the request's connection.
+pub async fn log_in(
+    broker: &Broker,
+    listener: &Listener,
+    connection: &Session,
+    headers: &HeaderMap,
+) -> Result<(Session, Option<Duration>), NotLoggedIn> {
+    let Some(sasl) = &listener.sasl else {
+        if listener.requires_login && connection.mechanism != tls::MECHANISM {
+            return Err(NotLoggedIn::Missing(
+                "a login is required: connect with a client certificate",
+            ));
+        }
+        return Ok((connection.clone(), None));
+    };
+    let Some(header) = headers.get(AUTHORIZATION) else {
+        return Err(NotLoggedIn::Missing(
+            "a login is required: send the header authorization, with Basic or Bearer",
+        ));
+    };
+    let received = Instant::now();
+    let (mechanism, result) = check(broker, sasl, header.to_str().unwrap_or_default()).await;
+    match result {
+        Ok(login) => Ok((
+            connection.logged_in(&login.user, mechanism.name()),
+            login.valid_for,
+        )),
+        Err(error) => {
+            let attempt = Session {
+                mechanism: mechanism.name().into(),
+                ..connection.clone()
+            };
+            broker
+                .auth
+                .audit
+                .login(&attempt, LoginEvent::Failed(&error));
+            sleep_until(received + sasl.failure_delay).await;
+            Err(NotLoggedIn::Wrong)
+        }
+    }
+}
+
+async fn check(
+    broker: &Broker,
+    sasl: &SaslOptions,
+    header: &str,
+) -> (Mechanism, Result<Login, LoginError>) {
+    let (scheme, value) = header.trim().split_once(' ').unwrap_or_default();
+    if scheme.eq_ignore_ascii_case("bearer") {
+        return (Mechanism::OauthBearer, sasl.check_token(value.trim()).await);
+    }
+    let decoded = BASE64_STANDARD
+        .decode(value.trim())
+        .ok()
+        .and_then(|bytes| String::from_utf8(bytes).ok());
+    let credentials = decoded.as_deref().and_then(|text| text.split_once(':'));
+    let result = match credentials.filter(|_| scheme.eq_ignore_ascii_case("basic")) {
+        Some((user, password)) if sasl.takes_passwords() => {
+            sasl.check_password(
+                &broker.metadata.image().access.users,
+                user,
+                password.as_bytes(),
+            )
+            .await
+        }
+        Some(_) => Err(LoginError::public(
+            "sasl.enabled.mechanisms has no mechanism with passwords",
+        )),
+        None => Err(LoginError::public("the header authorization is malformed")),
+    };
+    (Mechanism::Plain, result)
+}

@@ -1,0 +1,396 @@
+//! The permissions that each gRPC method needs. A method without a row is refused.
+
+use std::fmt::Debug;
+
+use prost::Message;
+use proto::admin::v1 as pb;
+use security::acl::{
+    Operation::{
+        self, Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs, Read,
+        Write,
+    },
+    Resource, ResourceType,
+};
+use tonic::Status;
+
+use crate::{
+    auth::Caller,
+    grpc::{
+        errors::invalid,
+        names::parse_scheduled_message,
+        replay_jobs::job_status,
+        routing::{API, Call},
+    },
+    metadata::Image,
+    replay::job::JobError,
+};
+
+/// The most bytes of a request in the audit log.
+const AUDITED_BYTES_MAX: usize = 1024;
+
+/// An operation on a resource.
+#[derive(Debug)]
+struct Need {
+    operation: Operation,
+    kind: ResourceType,
+    name: String,
+    /// Whether the same operation on the cluster is enough, too.
+    or_cluster: bool,
+}
+
+fn need(operation: Operation, Resource { kind, name }: Resource<'_>) -> Need {
+    Need {
+        operation,
+        kind,
+        name: name.into(),
+        or_cluster: false,
+    }
+}
+
+fn cluster(operation: Operation) -> Vec<Need> {
+    vec![need(operation, Resource::CLUSTER)]
+}
+
+fn topic(operation: Operation, name: &str) -> Vec<Need> {
+    vec![need(operation, Resource::topic(name))]
+}
+
+fn topic_or_cluster(operation: Operation, name: &str) -> Vec<Need> {
+    vec![Need {
+        or_cluster: true,
+        ..need(operation, Resource::topic(name))
+    }]
+}
+
+fn group(operation: Operation, name: &str) -> Vec<Need> {
+    vec![need(operation, Resource::group(name))]
+}
+
+/// Returns the permission to describe a topic; without a name, all topics.
+fn describe(name: &str) -> Vec<Need> {
+    if name.is_empty() {
+        cluster(Describe)
+    } else {
+        topic(Describe, name)
+    }
+}
+
+fn held_record(operation: Operation, name: &str) -> Result<Vec<Need>, Status> {
+    Ok(topic(operation, parse_scheduled_message(name)?.0))
+}
+
+fn filtered(
+    operation: Operation,
+    filter: Option<&pb::ScheduleFilter>,
+) -> Result<Vec<Need>, Status> {
+    let filter = filter.ok_or_else(|| invalid("filter", "this field is required"))?;
+    Ok(topic(operation, &filter.topic))
+}
+
+fn source_and_target(
+    [on_source, on_target]: [Operation; 2],
+    source: &str,
+    target: &str,
+) -> Vec<Need> {
+    // Without a target, a job appends to its source.
+    let target = if target.is_empty() { source } else { target };
+    vec![
+        need(on_source, Resource::topic(source)),
+        need(on_target, Resource::topic(target)),
+    ]
+}
+
+/// The permissions that a call needs.
+#[derive(Debug, Default)]
+pub(super) struct Needs {
+    all: Vec<Need>,
+    /// The request, if it changes something.
+    pub(super) change: Option<String>,
+    /// Whether the response is a stream that can last.
+    pub(super) is_stream: bool,
+}
+
+impl Needs {
+    /// Returns the permissions that a call needs.
+    pub(super) fn of(call: &Call, image: &Image) -> Result<Self, Status> {
+        let method = call.path().strip_prefix(API).unwrap_or_default();
+        let needs = match method.split_once('/').unwrap_or_default() {
+            ("ClusterService", method) => of_cluster(call, method),
+            ("DedupService", method) => of_message_ids(call, method),
+            ("ForwardService", method) => of_forward_jobs(call, method),
+            ("GroupService", method) => of_groups(call, method),
+            ("MaintenanceService", method) => of_maintenance(call, method),
+            ("ReplayService", method) => of_replay(call, method, image),
+            ("ScheduleService", method) => of_held_records(call, method),
+            ("TopicService", method) => of_topics(call, method),
+            _ => None,
+        };
+        needs.unwrap_or_else(|| Err(Status::unimplemented("there is no such method")))
+    }
+
+    /// Checks all permissions.
+    pub(super) fn check(&self, caller: &Caller) -> Result<(), Status> {
+        self.all.iter().try_for_each(
+            |Need {
+                 operation,
+                 kind,
+                 name,
+                 or_cluster,
+             }| {
+                let on_cluster = *or_cluster && caller.may(*operation, Resource::CLUSTER);
+                super::check(
+                    caller,
+                    *operation,
+                    if on_cluster {
+                        Resource::CLUSTER
+                    } else {
+                        Resource { kind: *kind, name }
+                    },
+                )
+            },
+        )
+    }
+}
+
+/// The permissions of a method; `None` if there is no such method.
+type Row = Option<Result<Needs, Status>>;
+
+/// Returns the row of a method that needs the same for every request.
+#[expect(clippy::unnecessary_wraps, reason = "it returns a row")]
+fn fixed(all: Vec<Need>) -> Row {
+    Some(Ok(Needs {
+        all,
+        ..Needs::default()
+    }))
+}
+
+/// Returns the row of a method that only reads.
+#[expect(clippy::unnecessary_wraps, reason = "it returns a row")]
+fn reads<Q: Message + Default>(
+    call: &Call,
+    needs: impl FnOnce(&Q) -> Result<Vec<Need>, Status>,
+) -> Row {
+    let request = call
+        .decode()
+        .ok_or_else(|| Status::internal("the request cannot be decoded"));
+    Some(
+        request
+            .and_then(|request| needs(&request))
+            .map(|all| Needs {
+                all,
+                ..Needs::default()
+            }),
+    )
+}
+
+/// Returns the row of a method whose response is a stream.
+fn streams<Q: Message + Default>(
+    call: &Call,
+    needs: impl FnOnce(&Q) -> Result<Vec<Need>, Status>,
+) -> Row {
+    Some(reads(call, needs)?.map(|needs| Needs {
+        is_stream: true,
+        ..needs
+    }))
+}
+
+/// Returns the row of a method that changes something.
+fn changes<Q: Message + Default + Debug>(
+    call: &Call,
+    needs: impl FnOnce(&Q) -> Result<Vec<Need>, Status>,
+) -> Row {
+    let mut change = None;
+    let needs = reads(call, |request: &Q| {
+        let mut text = format!("{request:?}");
+        text.truncate(text.floor_char_boundary(AUDITED_BYTES_MAX));
+        change = Some(text);
+        needs(request)
+    });
+    Some(needs?.map(|needs| Needs { change, ..needs }))
+}
+
+fn alters_cluster<Q: Message + Default + Debug>(call: &Call) -> Row {
+    changes(call, |_: &Q| Ok(cluster(Alter)))
+}
+
+fn of_cluster(call: &Call, method: &str) -> Row {
+    match method {
+        // Every user gets the id and the nodes of the cluster from Kafka's DescribeCluster, too.
+        "GetCluster" => fixed(Vec::new()),
+        "ListNodes" | "GetNode" | "GetHealth" | "GetRaftStatus" | "ListReassignments"
+        | "CheckStop" => fixed(cluster(Describe)),
+        "ListPartitionLeaders" => reads(call, |r: &pb::ListPartitionLeadersRequest| {
+            Ok(describe(&r.topic))
+        }),
+        "ReplicateTopics" => alters_cluster::<pb::ReplicateTopicsRequest>(call),
+        "MovePartition" => alters_cluster::<pb::MovePartitionRequest>(call),
+        "Rebalance" => alters_cluster::<pb::RebalanceRequest>(call),
+        "DrainNode" => alters_cluster::<pb::DrainNodeRequest>(call),
+        "RemoveNode" => alters_cluster::<pb::RemoveNodeRequest>(call),
+        _ => None,
+    }
+}
+
+fn of_message_ids(call: &Call, method: &str) -> Row {
+    match method {
+        "CheckMessageIds" => reads(call, |r: &pb::CheckMessageIdsRequest| {
+            Ok(topic(Read, &r.topic))
+        }),
+        "LookupMessageId" => reads(call, |r: &pb::LookupMessageIdRequest| {
+            Ok(topic(Read, &r.topic))
+        }),
+        "ForgetMessageIds" => changes(call, |r: &pb::ForgetMessageIdsRequest| {
+            Ok(topic(Alter, &r.topic))
+        }),
+        "GetDedupStats" => reads(call, |r: &pb::GetDedupStatsRequest| Ok(describe(&r.topic))),
+        _ => None,
+    }
+}
+
+fn of_forward_jobs(call: &Call, method: &str) -> Row {
+    match method {
+        "GetForwardJob" | "ListForwardJobs" => fixed(cluster(Describe)),
+        // A job can send any topic anywhere. Its settings are not audited: they can have secrets, which the service then refuses.
+        "CreateForwardJob" => fixed(cluster(Alter)),
+        "PauseForwardJob" => alters_cluster::<pb::PauseForwardJobRequest>(call),
+        "ResumeForwardJob" => alters_cluster::<pb::ResumeForwardJobRequest>(call),
+        "DeleteForwardJob" => alters_cluster::<pb::DeleteForwardJobRequest>(call),
+        "ReportForwardProgress" => fixed(cluster(ClusterAction)),
+        _ => None,
+    }
+}
+
+fn of_groups(call: &Call, method: &str) -> Row {
+    match method {
+        "ListGroups" => fixed(Vec::new()),
+        "GetGroup" => reads(call, |r: &pb::GetGroupRequest| {
+            Ok(group(Describe, &r.group_id))
+        }),
+        // The service checks the topics of a request that names none.
+        "ResetGroupOffsets" => changes(call, |r: &pb::ResetGroupOffsetsRequest| {
+            let topics = r.topics.iter().flat_map(|name| topic(Read, name));
+            Ok(group(Read, &r.group_id).into_iter().chain(topics).collect())
+        }),
+        "DeleteGroup" => changes(call, |r: &pb::DeleteGroupRequest| {
+            Ok(group(Delete, &r.group_id))
+        }),
+        _ => None,
+    }
+}
+
+fn of_maintenance(call: &Call, method: &str) -> Row {
+    match method {
+        "GetVersion" => fixed(Vec::new()),
+        "GetConfig" | "ListLogLevels" => fixed(cluster(DescribeConfigs)),
+        "ReloadConfig" => changes(call, |_: &pb::ReloadConfigRequest| {
+            Ok(cluster(AlterConfigs))
+        }),
+        "SetLogLevel" => changes(call, |_: &pb::SetLogLevelRequest| Ok(cluster(AlterConfigs))),
+        // A bundle has the log, the settings and the ACLs.
+        "CreateSupportBundle" => fixed(cluster(Alter)),
+        _ => None,
+    }
+}
+
+fn of_replay(call: &Call, method: &str, image: &Image) -> Row {
+    let job = |operations, id: &str| {
+        let job = image
+            .replay_jobs
+            .get(id)
+            .ok_or_else(|| job_status(&JobError::NotFound))?;
+        Ok(source_and_target(
+            operations,
+            &job.spec.source,
+            &job.spec.target,
+        ))
+    };
+    let (sees, runs) = ([Describe, Describe], [Read, Write]);
+    match method {
+        "StreamReplay" => streams(call, |r: &pb::StreamReplayRequest| {
+            Ok(topic(Read, &r.topic))
+        }),
+        "EstimateReplay" => reads(call, |r: &pb::EstimateReplayRequest| {
+            Ok(topic(Read, &r.topic))
+        }),
+        "CreateReplayJob" => changes(call, |r: &pb::CreateReplayJobRequest| {
+            Ok(source_and_target(runs, &r.topic, &r.target_topic))
+        }),
+        "ListReplayJobs" => fixed(Vec::new()),
+        "GetReplayJob" => reads(call, |r: &pb::GetReplayJobRequest| job(sees, &r.job_id)),
+        "WatchReplayJob" => streams(call, |r: &pb::WatchReplayJobRequest| job(sees, &r.job_id)),
+        "PauseReplayJob" => changes(call, |r: &pb::PauseReplayJobRequest| job(runs, &r.job_id)),
+        "ResumeReplayJob" => changes(call, |r: &pb::ResumeReplayJobRequest| job(runs, &r.job_id)),
+        "CancelReplayJob" => changes(call, |r: &pb::CancelReplayJobRequest| job(runs, &r.job_id)),
+        "DeleteReplayJob" => changes(call, |r: &pb::DeleteReplayJobRequest| job(runs, &r.job_id)),
+        _ => None,
+    }
+}
+
+fn of_held_records(call: &Call, method: &str) -> Row {
+    match method {
+        "ListScheduledMessages" => reads(call, |r: &pb::ListScheduledMessagesRequest| {
+            filtered(Read, r.filter.as_ref())
+        }),
+        "GetScheduledMessage" => reads(call, |r: &pb::GetScheduledMessageRequest| {
+            held_record(Read, &r.name)
+        }),
+        // Applications cancel records as they produce them, so this is not audited.
+        "CancelScheduledMessages" => reads(call, |r: &pb::CancelScheduledMessagesRequest| {
+            Ok(topic(Write, &r.topic))
+        }),
+        "BatchCancelScheduledMessages" => {
+            changes(call, |r: &pb::BatchCancelScheduledMessagesRequest| {
+                filtered(Write, r.filter.as_ref())
+            })
+        }
+        "RescheduleScheduledMessage" => {
+            changes(call, |r: &pb::RescheduleScheduledMessageRequest| {
+                held_record(Alter, &r.name)
+            })
+        }
+        "DeliverScheduledMessageNow" => {
+            changes(call, |r: &pb::DeliverScheduledMessageNowRequest| {
+                held_record(Alter, &r.name)
+            })
+        }
+        "GetScheduleStats" => reads(call, |r: &pb::GetScheduleStatsRequest| {
+            Ok(describe(&r.topic))
+        }),
+        "WatchSchedule" => streams(call, |r: &pb::WatchScheduleRequest| Ok(describe(&r.topic))),
+        _ => None,
+    }
+}
+
+fn of_topics(call: &Call, method: &str) -> Row {
+    match method {
+        "ListTopics" => fixed(Vec::new()),
+        "GetTopic" => reads(call, |r: &pb::GetTopicRequest| {
+            Ok(topic(Describe, &r.topic))
+        }),
+        "ListPartitions" => reads(call, |r: &pb::ListPartitionsRequest| {
+            Ok(topic(Describe, &r.topic))
+        }),
+        "GetPartition" => reads(call, |r: &pb::GetPartitionRequest| {
+            Ok(topic(Describe, &r.topic))
+        }),
+        "ListOffsetsForTimes" => reads(call, |r: &pb::ListOffsetsForTimesRequest| {
+            Ok(topic(Describe, &r.topic))
+        }),
+        "CreateTopic" => changes(call, |r: &pb::CreateTopicRequest| {
+            Ok(topic_or_cluster(Create, &r.topic))
+        }),
+        "DeleteTopic" => changes(call, |r: &pb::DeleteTopicRequest| {
+            Ok(topic_or_cluster(Delete, &r.topic))
+        }),
+        "UpdateTopicConfig" => changes(call, |r: &pb::UpdateTopicConfigRequest| {
+            Ok(topic(AlterConfigs, &r.topic))
+        }),
+        "AddPartitions" => changes(call, |r: &pb::AddPartitionsRequest| {
+            Ok(topic(Alter, &r.topic))
+        }),
+        "TruncatePartition" => changes(call, |r: &pb::TruncatePartitionRequest| {
+            Ok(topic(Delete, &r.topic))
+        }),
+        _ => None,
+    }
+}

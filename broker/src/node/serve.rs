@@ -1,0 +1,115 @@
+//! Opens the ports of a node, and serves its clients.
+
+use std::{io, net::SocketAddr, sync::Arc};
+
+use futures::FutureExt;
+use kafka_compat::server;
+use storage::data_dir::DataDir;
+use tokio::{net::TcpListener, sync::watch, task::JoinError};
+
+use super::{
+    admin::AdminThreads,
+    cluster,
+    listener::{Port, Ports},
+    open::{self, Opened},
+    tasks::Tasks,
+    time_until_fired_are_due,
+};
+use crate::{
+    api::{Broker, KafkaService},
+    auth::OpenListeners,
+    cluster::ClusterMember,
+    http,
+    settings::LiveConfig,
+};
+
+/// Binds the ports, opens the stored state, and listens for clients. In a cluster, connections of Kafka clients are refused until then, so
+/// that clients turn to other nodes.
+pub(super) async fn open_with_ports(
+    live: &LiveConfig,
+    listeners: &OpenListeners,
+    data_dir: &Arc<DataDir>,
+    member: Option<&Arc<ClusterMember>>,
+) -> anyhow::Result<(Ports<TcpListener>, Opened)> {
+    let Ports { kafka, http, grpc } = Ports::bind(&live.get())?;
+    let kafka_at: Vec<SocketAddr> = kafka.iter().map(Port::address).collect::<Result<_, _>>()?;
+    let listen = |ports: Vec<Port>| {
+        ports
+            .into_iter()
+            .map(Port::listen)
+            .collect::<Result<_, _>>()
+    };
+    let (http, grpc) = (http.listen()?, grpc.listen()?);
+    let Some(member) = member else {
+        let kafka = listen(kafka)?;
+        let opened = open::open(live, data_dir, &kafka_at, None).await?;
+        tokio::time::sleep(time_until_fired_are_due(&opened.registry)).await;
+        return Ok((Ports { kafka, http, grpc }, opened));
+    };
+    let report = cluster::report_start(member, listeners, &http, &grpc)?;
+    let opened = open::open(live, data_dir, &kafka_at, Some(member)).await?;
+    drop(report);
+    Ok((
+        Ports {
+            kafka: listen(kafka)?,
+            http,
+            grpc,
+        },
+        opened,
+    ))
+}
+
+impl Ports<TcpListener> {
+    /// Returns the addresses that the ports are bound to.
+    pub(super) fn addresses(&self) -> io::Result<Ports<SocketAddr>> {
+        Ok(Ports {
+            kafka: self
+                .kafka
+                .iter()
+                .map(TcpListener::local_addr)
+                .collect::<Result<_, _>>()?,
+            http: self.http.local_addr()?,
+            grpc: self.grpc.local_addr()?,
+        })
+    }
+
+    /// Serves Kafka clients, HTTP and the gRPC API.
+    pub(super) fn serve(
+        self,
+        broker: &Arc<Broker>,
+        tasks: &mut Tasks,
+        stopped: &watch::Receiver<bool>,
+    ) -> io::Result<AdminThreads> {
+        let listeners = &broker.auth.listeners;
+        let reload = listeners
+            .clone()
+            .reload_regularly(broker.config.reloads(), stopped.clone());
+        tasks.spawn("reloading certificates", reload);
+        let admin = AdminThreads::start()?;
+        if let Some(serving) = admin.serve(self.grpc, Arc::clone(broker), stopped.clone()) {
+            tasks.spawn("serving the gRPC API", serving.map(pass_on_panic));
+        }
+        let serve_clients = server::serve(
+            self.kafka
+                .into_iter()
+                .zip(listeners.kafka.clone())
+                .collect(),
+            Arc::new(KafkaService(Arc::clone(broker))),
+            broker.config.get().queued_max_request_bytes,
+            stopped.clone(),
+        );
+        tasks.spawn("serving Kafka clients", serve_clients);
+        let serve_http = http::serve(self.http, Arc::clone(broker), stopped.clone());
+        tasks.spawn("serving metrics and health", serve_http);
+        Ok(admin)
+    }
+}
+
+/// Repeats the panic of a task in the caller, which is watched.
+fn pass_on_panic(ended: Result<(), JoinError>) {
+    if let Err(error) = ended
+        && let Ok(panic) = error.try_into_panic()
+    {
+        std::panic::resume_unwind(panic);
+    }
+}

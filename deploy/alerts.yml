@@ -280,3 +280,12 @@ groups:
         annotations:
           summary: "the lag of {{ $value | humanize }} committed offsets is not computed, as there are more than 100,000"
           description: "Alerts on lag do not cover these groups. Delete groups that nobody uses, or shorten offsets.retention.minutes. docs/troubleshooting.md#chronosgrouplagunknown"
+
+  - name: chronosdb-security
+    rules:
+      - alert: ChronosCertificateExpires
+        expr: min by (instance) (chronos_tls_certificate_expiry_seconds) < 14 * 86400
+        labels: { severity: warn }
+        annotations:
+          summary: "a certificate of the node expires in {{ $value | humanizeDuration }}"
+          description: "Clients cannot connect after that. Replace the file of ssl.keystore.location; no restart is needed. docs/troubleshooting.md#chronoscertificateexpires"

@@ -918,3 +918,19 @@ tests:
       - eval_time: 5m
         alertname: ChronosForwardLosesRecords
         exp_alerts: []
+  # ChronosCertificateExpires fires 14 days before the end of the certificate.
+  - interval: 1m
+    input_series:
+      - series: 'chronos_tls_certificate_expiry_seconds{instance="n1:9644",listener="CLIENT"}'
+        values: "1209600 1209600 86400"
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: ChronosCertificateExpires
+        exp_alerts: []
+      - eval_time: 2m
+        alertname: ChronosCertificateExpires
+        exp_alerts:
+          - exp_labels: { severity: "warn", instance: "n1:9644" }
+            exp_annotations:
+              summary: "a certificate of the node expires in 1d 0h 0m 0s"
+              description: "Clients cannot connect after that. Replace the file of ssl.keystore.location; no restart is needed. docs/troubleshooting.md#chronoscertificateexpires"

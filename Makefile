@@ -31,6 +31,9 @@ cluster: build ## build and start three nodes on 127.0.0.1 to 127.0.0.3, with th
 cluster-node: build ## N=1|2|3: start one node of `make cluster` again, for example after it was killed
 	@$(ENV) exec scripts/cluster.sh $(N)
 
+secure: build ## build and start a node on 127.0.0.1:9092 with TLS, a first user and an ACL, with its files under ./secure
+	@$(ENV) exec scripts/secure.sh
+
 demo: build ## with a node running: one record now, one in 5 s, and how late it was
 	@$(ENV) "$${CARGO_TARGET_DIR:-target}/release/chronosctl" demo
 
@@ -63,13 +66,13 @@ soak: build ## the same fault tests with long rounds (an hour or so)
 test-cluster: build ## KILLS=100: nodes of a cluster are killed, paused and cut off under load: acked records lost, doubled or early = 0; then all clients and tools
 	@scripts/packages.sh tests
 	@$(ENV) scripts/clients.sh
-	$(call timed,test-cluster,env CHRONOS_CLUSTER_KILLS=$(KILLS) CHRONOSDB_BIN="$${CARGO_TARGET_DIR:-target}/release/chronosdb" cargo test --locked --workspace --test three_nodes -- --nocapture)
+	$(call timed,test-cluster,env CHRONOS_CLUSTER_KILLS=$(KILLS) CHRONOSDB_BIN="$$(realpath "$${CARGO_TARGET_DIR:-target}")/release/chronosdb" cargo test --locked --workspace --test three_nodes -- --nocapture)
 	$(call timed,faults of a cluster,env CHRONOSDB_BIN="$${CARGO_TARGET_DIR:-target}/release/chronosdb" python3 -B compat-tests/faults/nemesis.py)
-	$(call timed,clients of a cluster,env CHRONOS_CLUSTER_ALL=1 CHRONOSDB_BIN="$${CARGO_TARGET_DIR:-target}/release/chronosdb" cargo test --locked --workspace --test cluster_clients -- --nocapture --test-threads 1)
+	$(call timed,clients of a cluster,env CHRONOS_CLUSTER_ALL=1 CHRONOSDB_BIN="$$(realpath "$${CARGO_TARGET_DIR:-target}")/release/chronosdb" cargo test --locked --workspace --test cluster_clients -- --nocapture --test-threads 1)
 
 forward-soak: build ## a million held records forwarded to Apache Kafka, while it and the node are killed ten times each
 	@scripts/packages.sh tests
-	$(call timed,forward-soak,env CHRONOS_FORWARD_RECORDS=1000000 CHRONOS_FORWARD_NODE_KILLS=10 CHRONOSDB_BIN="$${CARGO_TARGET_DIR:-target}/release/chronosdb" cargo test --release --locked --package compat-tests --test forward_held -- --nocapture)
+	$(call timed,forward-soak,env CHRONOS_FORWARD_RECORDS=1000000 CHRONOS_FORWARD_NODE_KILLS=10 CHRONOSDB_BIN="$$(realpath "$${CARGO_TARGET_DIR:-target}")/release/chronosdb" cargo test --release --locked --package compat-tests --test forward_held -- --nocapture)
 
 bench-forward: build ## forwarding to Apache Kafka, and MirrorMaker 2 beside it: lateness, rate, CPU
 	@scripts/packages.sh tests
@@ -120,4 +123,4 @@ fix: ## format, and let clippy mend what it can
 clean: ## remove what was built here; RocksDB's build outside the checkout stays
 	cargo clean
 
-.PHONY: help packages build dist run cluster cluster-node demo verify test test-cluster simulate soak oracle docs forward-soak bench bench-forward bench-held bench-native bench-groups bench-cluster fuzz-smoke fuzz fix clean chaos-single
+.PHONY: help packages build dist run cluster cluster-node secure demo verify test test-cluster simulate soak oracle docs forward-soak bench bench-forward bench-held bench-native bench-groups bench-cluster fuzz-smoke fuzz fix clean chaos-single

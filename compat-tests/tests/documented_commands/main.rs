@@ -4,6 +4,7 @@
 
 mod cluster;
 mod outbox;
+mod security;
 
 use std::{
     fs,

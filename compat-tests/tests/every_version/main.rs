@@ -45,6 +45,8 @@ use kafka_compat::{
 const TOPIC: &str = "versions";
 /// The error code `SECURITY_DISABLED`.
 const NO_ACLS: i16 = 54;
+/// The error code `ILLEGAL_SASL_STATE`.
+const NO_LOGIN: i16 = 34;
 
 /// Encodes a request as a frame.
 fn frame(api: ApiKey, version: i16, body: &impl Encodable) -> Bytes {
@@ -510,7 +512,7 @@ fn of_the_cluster(broker: &Broker) -> i16 {
     asked
 }
 
-/// Sends requests of the APIs for ACLs, quotas and credentials. The node has none of these. Returns the number of
+/// Sends requests of the APIs for ACLs, quotas and credentials. The node has no authorizer. Returns the number of
 /// requests.
 fn of_security(broker: &Broker) -> i16 {
     let mut asked = 0;
@@ -546,6 +548,60 @@ fn of_security(broker: &Broker) -> i16 {
         let body = DeleteAclsRequest::default().with_filters(vec![filter]);
         let answer: DeleteAclsResponse = ask(broker, ApiKey::DeleteAcls, v, &body);
         assert_eq!(answer.filter_results.first().unwrap().error_code, NO_ACLS);
+        asked += 1;
+    }
+    asked + of_logins(broker) + of_users_and_quotas(broker)
+}
+
+/// Sends SASL requests to a listener without SASL. Returns their number.
+fn of_logins(broker: &Broker) -> i16 {
+    let mut asked = 0;
+    for v in versions(ApiKey::SaslHandshake) {
+        let body = SaslHandshakeRequest::default().with_mechanism("PLAIN".into());
+        let answer: SaslHandshakeResponse = ask(broker, ApiKey::SaslHandshake, v, &body);
+        assert_eq!(answer.error_code, NO_LOGIN, "SaslHandshake {v}");
+        asked += 1;
+    }
+    for v in versions(ApiKey::SaslAuthenticate) {
+        let body = SaslAuthenticateRequest::default();
+        let answer: SaslAuthenticateResponse = ask(broker, ApiKey::SaslAuthenticate, v, &body);
+        assert_eq!(answer.error_code, NO_LOGIN, "SaslAuthenticate {v}");
+        asked += 1;
+    }
+    asked
+}
+
+/// Sets a quota and a password of a user. Returns the number of requests.
+fn of_users_and_quotas(broker: &Broker) -> i16 {
+    use alter_client_quotas_request::{EntityData, EntryData, OpData};
+    let mut asked = 0;
+    for v in versions(ApiKey::AlterClientQuotas) {
+        let user = EntityData::default()
+            .with_entity_type("user".into())
+            .with_entity_name(Some("app".into()));
+        let quota = OpData::default()
+            .with_key("producer_byte_rate".into())
+            .with_value(1_000.0);
+        let entry = EntryData::default()
+            .with_entity(vec![user])
+            .with_ops(vec![quota]);
+        let body = AlterClientQuotasRequest::default().with_entries(vec![entry]);
+        let answer: AlterClientQuotasResponse = ask(broker, ApiKey::AlterClientQuotas, v, &body);
+        let code = answer.entries.first().unwrap().error_code;
+        assert_eq!(code, 0, "AlterClientQuotas {v}");
+        asked += 1;
+    }
+    for v in versions(ApiKey::AlterUserScramCredentials) {
+        let password = alter_user_scram_credentials_request::ScramCredentialUpsertion::default()
+            .with_name("app".into())
+            .with_mechanism(1)
+            .with_iterations(4_096)
+            .with_salt(Bytes::from_static(b"salt"))
+            .with_salted_password(Bytes::from_static(&[7; 32]));
+        let body = AlterUserScramCredentialsRequest::default().with_upsertions(vec![password]);
+        let answer: AlterUserScramCredentialsResponse =
+            ask(broker, ApiKey::AlterUserScramCredentials, v, &body);
+        assert_eq!(answer.results.first().unwrap().error_code, 0);
         asked += 1;
     }
     asked

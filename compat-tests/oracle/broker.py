@@ -9,6 +9,7 @@ import contextlib
 import os
 import queue
 import random
+import re
 import shutil
 import signal
 import socket
@@ -21,12 +22,15 @@ from pathlib import Path
 from typing import Any
 
 import codec
+import scram
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parent.parent
 WAIT = 60.0
 # In memory if possible: thousands of small topics are made, and what is asked here does not hang on the disk.
 FOLDERS = "/dev/shm" if os.access("/dev/shm", os.W_OK) else None
+# The listeners that a broker with security has beside PLAINTEXT. Logins on the second one expire.
+SASL, EXPIRING = SASL_LISTENERS = ("SASL", "EXPIRING")
 
 
 class Closed(Exception):
@@ -73,6 +77,21 @@ class Connection:
         """The next frame, without its length."""
         return self._take(struct.unpack(">i", self._take(4))[0])
 
+    def ask(self, api: str, version: int, body: dict[str, Any]) -> dict[str, Any]:
+        """Sends a request that is not compared, and returns the response."""
+        self.send(codec.request(api, version, body, 1))
+        return codec.response(api, version, self.receive())[1]
+
+    def log_in(self, user: str) -> None:
+        """Logs in with SCRAM-SHA-256; raises `Closed` if that fails."""
+        client = scram.Client(user)
+        self.ask("SaslHandshake", 1, {"Mechanism": client.mechanism})
+        answer = self.ask("SaslAuthenticate", 2, {"AuthBytes": client.first()})
+        if not answer["ErrorCode"]:
+            answer = self.ask("SaslAuthenticate", 2, {"AuthBytes": client.final(answer["AuthBytes"])})
+        if answer["ErrorCode"]:
+            raise Closed(answer["ErrorMessage"])
+
     def close(self) -> None:
         """Closes; never fails."""
         with contextlib.suppress(OSError):
@@ -85,20 +104,20 @@ class Broker:
     def __init__(self, name: str, host: str, port: int, process: subprocess.Popen[bytes] | None = None, folder: str | None = None) -> None:
         self.name, self.host, self.port = name, host, port
         self.process, self.folder = process, folder
+        self.sasl_ports: dict[str, int] = {}
         self.versions: dict[str, tuple[int, int]] = {}
         self.lock = threading.Lock()
         self.shared: dict[str, Any] = {}  # what cases that only read have in common
 
-    def connect(self, timeout: float = 15.0) -> Connection:
-        """A new connection."""
-        return Connection(self.host, self.port, timeout)
+    def connect(self, timeout: float = 15.0, listener: str | None = None) -> Connection:
+        """Opens a connection to the PLAINTEXT listener, or to one of `SASL_LISTENERS`."""
+        return Connection(self.host, self.sasl_ports[listener] if listener else self.port, timeout)
 
     def ask(self, api: str, version: int, body: dict) -> dict:
         """One question on a connection of its own, for our own housekeeping."""
         connection = self.connect()
         try:
-            connection.send(codec.request(api, version, body, 1))
-            return codec.response(api, version, connection.receive())[1]
+            return connection.ask(api, version, body)
         finally:
             connection.close()
 
@@ -136,35 +155,53 @@ class Broker:
             shutil.rmtree(self.folder, ignore_errors=True)
 
 
-def _free_pair() -> int:
-    """A port that is free together with the next one, which Kafka's controller takes. Below the range from which the system gives
-    ports away: Kafka binds seconds later, and until then nobody else may be given them."""
+def _free_ports() -> int:
+    """A port that is free together with the next three, which Kafka's controller and SASL listeners take. Below the range from which
+    the system gives ports away: Kafka binds seconds later, and until then nobody else may be given them."""
     while True:
-        port = random.randrange(20_000, 32_000, 2)
-        with socket.socket() as first, socket.socket() as second, contextlib.suppress(OSError):
-            first.bind(("127.0.0.1", port))
-            second.bind(("127.0.0.1", port + 1))
+        port = random.randrange(20_000, 32_000, 4)
+        with contextlib.ExitStack() as sockets, contextlib.suppress(OSError):
+            for one in range(port, port + 4):
+                sockets.enter_context(socket.socket()).bind(("127.0.0.1", one))
             return port
 
 
-def start_kafka(settings: dict[str, str]) -> Broker:
+def _sasl_ports(port: int) -> dict[str, int]:
+    """Returns the ports of a Kafka's SASL listeners: they follow the controller's."""
+    return {name: port + 2 + i for i, name in enumerate(SASL_LISTENERS)}
+
+
+def _listeners(ports: dict[str, int]) -> dict[str, str]:
+    """Returns the settings for listeners on these ports."""
+    return {"listeners": ",".join(f"{name}://127.0.0.1:{port}" for name, port in ports.items()),
+            "listener.security.protocol.map": ",".join(f"{name}:{'SASL_' * (name in SASL_LISTENERS)}PLAINTEXT" for name in ports)}
+
+
+def start_kafka(settings: dict[str, str], sasl: bool = False) -> Broker:
     """A real Kafka, by `peers/kafka-peer`, which becomes the Java process itself (exec)."""
-    folder, port = tempfile.mkdtemp(prefix="oracle-kafka-", dir=FOLDERS), _free_pair()
+    folder, port = tempfile.mkdtemp(prefix="oracle-kafka-", dir=FOLDERS), _free_ports()
+    if sasl:
+        ports = {"PLAINTEXT": port, **_sasl_ports(port)}
+        settings = {**settings, **_listeners({**ports, "CONTROLLER": port + 1}), "advertised.listeners": _listeners(ports)["listeners"]}
     command = ["nice", "-n", "5", str(ROOT / "compat-tests/peers/kafka-peer"), "start", f"{folder}/d", str(port), "512m"]
     command += [f"{k}={v}" for k, v in settings.items()]
     with open(f"{folder}/log", "wb") as log:
         # The compiler that starts quickly: a run is over before the other one has paid for itself.
         env = {**os.environ, "JAVA_TOOL_OPTIONS": "-XX:TieredStopAtLevel=1"}
         process = subprocess.Popen(command, stdout=log, stderr=log, start_new_session=True, env=env)
-    return Broker("kafka", "127.0.0.1", port, process, folder)
+    broker = Broker("kafka", "127.0.0.1", port, process, folder)
+    broker.sasl_ports = _sasl_ports(port) if sasl else {}
+    return broker
 
 
-def start_chronos(settings: dict[str, str]) -> Broker:
+def start_chronos(settings: dict[str, str], sasl: bool = False) -> Broker:
     """ChronosDB, from `CHRONOSDB_BIN` or the debug build; it names its port in its ready line."""
     binary = os.environ.get("CHRONOSDB_BIN", str(ROOT / "target/debug/chronosdb"))
     folder = tempfile.mkdtemp(prefix="oracle-chronos-", dir=FOLDERS)
-    command = ["nice", "-n", "5", binary, "--data-dir", f"{folder}/d", "--listen", "127.0.0.1:0", "--http-listen", "127.0.0.1:0", "--grpc-listen", "127.0.0.1:0"]
-    for key, value in settings.items():
+    command = ["nice", "-n", "5", binary, "--data-dir", f"{folder}/d", "--http-listen", "127.0.0.1:0", "--grpc-listen", "127.0.0.1:0"]
+    listeners = _listeners(dict.fromkeys(("PLAINTEXT", *SASL_LISTENERS), 0)) if sasl else {}
+    command += [] if sasl else ["--listen", "127.0.0.1:0"]
+    for key, value in {**settings, **listeners}.items():
         command += ["--set", f"{key}={value}"]
     with open(f"{folder}/log", "wb") as log:
         process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=log, start_new_session=True)
@@ -182,12 +219,16 @@ def start_chronos(settings: dict[str, str]) -> Broker:
             line = lines.get(timeout=0.1).decode()
             if line.startswith("ready "):
                 host, port = line.split("kafka=")[1].split()[0].rsplit(":", 1)
-                return Broker("chronos", host, int(port), process, folder)
+                broker = Broker("chronos", host, int(port), process, folder)
+                broker.sasl_ports = {name: int(at) for name, at in re.findall(r"(\w+)://[^,]+:(\d+)", line) if name in SASL_LISTENERS}
+                return broker
     process.kill()
     raise SystemExit(f"chronosdb does not come up; see {folder}/log")
 
 
-def at(name: str, address: str) -> Broker:
-    """A broker that somebody else runs."""
+def at(name: str, address: str, sasl: bool = False) -> Broker:
+    """A broker that somebody else runs; its SASL listeners have the ports that `start_kafka` would give them."""
     host, port = address.rsplit(":", 1)
-    return Broker(name, host, int(port))
+    broker = Broker(name, host, int(port))
+    broker.sasl_ports = _sasl_ports(int(port)) if sasl else {}
+    return broker

@@ -6,6 +6,7 @@ else is to be fixed, so it is not here.
 
 from __future__ import annotations
 
+import dataclasses
 import fnmatch
 from collections import defaultdict
 from dataclasses import dataclass
@@ -21,6 +22,7 @@ class Difference:
     reason: str
     kafka: str = "*"
     chronos: str = "*"
+    secure: bool = False  # occurs between the brokers with security
     seen: int = 0
 
     def fits(self, api: str, case: str, path: str, kafka: str, chronos: str) -> bool:
@@ -45,8 +47,7 @@ ONCE = "repeated names are described once: a small request must not cause a resp
 
 LISTED = [
     *(Difference("ApiVersions", "*", f"*.ApiKeys.{key}", reason, "{*", "<absent>") for reason, keys in {
-        "authentication and delegation tokens are a later step": (17, 36, 38, 39, 40, 41, 51),
-        "quotas are a later step": (49,),
+        "there are no delegation tokens": (38, 39, 40, 41),
         SHARES: (76, 77, 78, 79, 88, 89, 90, 91, 92),
         "Kafka's brokers keep the state of share groups with each other": (83, 84, 85, 86, 87),
         "one node: there is no other to remove, and no voter to add": (64, 80, 81),
@@ -92,7 +93,14 @@ LISTED = [
     Difference("CreateTopics", "names-collide-in-one-request", "*", "names that collide are refused in one request as in two"),
     *(Difference("DescribeConfigs", "broker-all", f"*.Configs.{name}.*", "one listener and one folder, each at its own place")
       for name in ("listeners", "advertised.listeners", "log.dirs")),
-    Difference("DescribeConfigs", "broker-all", "*.Configs.broker.rack.Value", "a text without a default is empty", "None", "''"),
+    *(Difference("DescribeConfigs", "broker-all", f"*.Configs.{name}.Value", "a text without a default is empty", "None", "''")
+      for name in ("broker.rack", "sasl.oauthbearer.*", "ssl.*")),
+    Difference("DescribeConfigs", "broker-all", "*.Configs.listener.security.protocol.map.*", "Kafka needs an entry for the listener of its controller"),
+    Difference("DescribeConfigs", "broker-all", "*.Configs.sasl.enabled.mechanisms.Value", "there is no Kerberos", "'GSSAPI'"),
+    Difference("DescribeConfigs", "broker-all", "*.Configs.ssl.*store.type.Value", "keys and certificates are PEM only", "'JKS'", "'PEM'"),
+    Difference("DescribeConfigs", "broker-all", "*.Configs.sasl.*.ConfigType", "a list is described as a text", "7", "2"),
+    *(Difference("DescribeConfigs", "broker-all", f"*.Configs.ssl.*certificate*.{field}", "certificates are public, so they are shown", kafka, chronos)
+      for field, kafka, chronos in (("IsSensitive", "True", "False"), ("ConfigType", "9", "2"))),
     Difference("DescribeConfigs", "broker-all", "*.Configs.replica.lag.time.max.ms.Value", "a replica that lags holds up producers for less time", "'30000'", "'10000'"),
     Difference("DescribeConfigs", "broker-all", "*.Configs.*.ReadOnly", LATER, "False", "True"),
     Difference("DescribeConfigs", "broker-all", "*.Configs.*", NOT_ACTED_ON, "{*", "<absent>"),
@@ -101,6 +109,42 @@ LISTED = [
     Difference("DescribeConfigs", "broker-broker-id", "*.broker.id", "Kafka's older name of node.id is not a setting here", "{*", "<absent>"),
     *(Difference("ConsumerGroupHeartbeat", f"offset-fetch-v{v}", "12.*.ErrorCode", UNHANDLED, "-1", "25") for v in (9, 10)),
 ]
+
+OUT_OF_ORDER = "another request during a login closes the connection; Kafka first answers it with ILLEGAL_SASL_STATE"
+TOLD_WHY = "a login that fails gets an error before the connection is closed"
+ONE_ACL = "an invalid ACL or filter fails alone, with INVALID_REQUEST; Kafka closes the connection or fails the whole request"
+FINITE = "a quota is a finite number"
+BOTH = "one request may change both mechanisms of a user"
+
+LISTED += [dataclasses.replace(one, secure=True) for one in (
+    Difference("SaslAuthenticate", "scram-unknown-user*", "failed-at",
+               "an unknown user fails at the second message, like a wrong password: a stranger does not learn which users exist", "1", "2"),
+    *(Difference("SaslAuthenticate", "plain-with-a-scram-user", path, "PLAIN checks the passwords of the SCRAM users; Kafka has a list in its settings")
+      for path in ("2.*", "probe 3")),
+    Difference("SaslAuthenticate", "order-versions-twice", "2", "ApiVersions may be repeated a few times before a login", "'closed'", "{'ErrorCode': 0}"),
+    Difference("SaslAuthenticate", "order-handshake-twice", "2", OUT_OF_ORDER, "{*'ErrorCode': 34*", "'closed'"),
+    *(Difference("SaslAuthenticate", f"*-after-{step}", "?", OUT_OF_ORDER, "{*'ErrorCode': 34*", "'closed'") for step in ("handshake", "challenge")),
+    Difference("SaslAuthenticate", "scram-final-short-proof", "3", TOLD_WHY, "'closed'", "{'ErrorCode': 58,*"),
+    Difference("SaslAuthenticate", "reauth-other-mechanism", "last", TOLD_WHY, "'closed'", "58"),
+    Difference("SaslAuthenticate", "reauth-unknown-mechanism", "2", TOLD_WHY, "'closed'", "{'ErrorCode': 33,*"),
+    Difference("DescribeAcls", "filter-*-unknown", "1", "a filter with the code UNKNOWN finds nothing; Kafka closes the connection", "'closed'", "*'Resources': {}}"),
+    *(Difference("CreateAcls", case, "*", ONE_ACL) for case in ("create-*-any", "create-*-unknown", "create-pattern-match")),
+    Difference("DeleteAcls", "delete-*-unknown", "*", ONE_ACL),
+    Difference("DescribeGroups", "wildcard-and-a-name-with-a-star", "*.ErrorCode",
+               "an ACL for `*` applies to every name; Kafka skips it for longer names that begin with a star, even if it denies", "0", "30"),
+    Difference("DescribeCluster", "host-in-another-spelling", "*.ClusterAuthorizedOperations",
+               "the host of an ACL is compared as an address, so every IPv6 spelling counts; Kafka compares text", "0", "256"),
+    *(Difference("AlterClientQuotas", case, "*", FINITE) for case in ("request_percentage-infinite", "entity-value-not-a-number")),
+    Difference("AlterClientQuotas", "entity-twice", "2.Entries.*", "an entity that is refused is not changed; Kafka applies its first entry", "{*", "<absent>"),
+    Difference("AlterClientQuotas", "entity-address-as-host-name", "*", "a quota for an `ip` takes an address: the node resolves no names"),
+    Difference("AlterUserScramCredentials", "both-mechanisms*", "*", BOTH),
+    *(Difference("AlterUserScramCredentials", "password-empty", f"1.*.{field}", UNHANDLED, kafka, chronos)
+      for field, kafka, chronos in (("ErrorCode", "-1", "93"), ("ErrorMessage", "None", "'*"))),
+    *(Difference("AlterConfigs", "needed-rights-all-brokers", f"*.{field}", ELR, kafka, chronos)
+      for field, kafka, chronos in (("ErrorCode", "40", "0"), ("ErrorMessage", "'*ELR*", "None"))),
+    Difference("UpdateFeatures", "needed-rights", "*.ErrorMessage", "a result without an error has no message", "'NONE'", "None"),
+    Difference("Fetch", "unknown-id-behind-a-forbidden-topic", "1.Responses[?].*", "refused topics keep the order of the request; Kafka lists unknown ids first"),
+)]
 
 
 def find(api: str, case: str, path: str, kafka: str, chronos: str) -> Difference | None:
@@ -112,9 +156,9 @@ def find(api: str, case: str, path: str, kafka: str, chronos: str) -> Difference
     return None
 
 
-def stale() -> list[Difference]:
-    """Listed differences that did not occur in a whole run."""
-    return [d for d in LISTED if not d.seen]
+def stale(secure: bool) -> list[Difference]:
+    """Listed differences that did not occur in a whole run of one pair of brokers."""
+    return [d for d in LISTED if d.secure == secure and not d.seen]
 
 
 def page() -> str:

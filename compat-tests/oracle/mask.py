@@ -7,6 +7,7 @@ missing, a port of its own from a wrong port. Ids that a case made up itself are
 from __future__ import annotations
 
 import fnmatch
+import re
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
@@ -14,6 +15,7 @@ from typing import Any
 import batch
 import codec
 import schema
+import scram
 from talk import GIVEN, UNKNOWN_ID, ZERO_ID, Step, Talk
 
 Change = Callable[[Any, Talk], Any]
@@ -39,7 +41,14 @@ class Order:
 
 
 def _port(value: Any, talk: Talk) -> Any:
-    return "<own port>" if value == talk.broker.port else value
+    ports = {port: f"<port of {name}>" for name, port in talk.broker.sasl_ports.items()}
+    return "<own port>" if value == talk.broker.port else ports.get(value, value)
+
+
+def sasl_message(value: bytes) -> str:
+    """Returns a message of the server without its part of the nonce, and without the signature, which the cases check."""
+    text = re.sub(rf"^r={scram.NONCE}[^,]+", "r=<nonce>", value.decode("latin-1"))
+    return re.sub(r"^v=[\w+/]+=*$", "v=<signature>", text)
 
 
 def _recent(value: Any, talk: Talk) -> Any:
@@ -84,6 +93,7 @@ RULES = [
     Rule("*.ProducerId", _producer, "as InitProducerId gave it"),
     Rule("*.MemberId", _member, "random; known again by its number in the case"),
     Rule("JoinGroup.Leader", _member, "a member's id"),
+    Rule("SaslAuthenticate.AuthBytes", lambda v, _: sasl_message(v), "the nonce is random, and the signature depends on it"),
     Rule("Fetch.SessionId", _some("session"), "random"),
     Rule("ApiVersions.FinalizedFeaturesEpoch", lambda v, _: "<epoch>" if v >= 0 else v, "an offset of the metadata log"),
     Rule("DescribeLogDirs.LogDir", _some("dir"), "each broker has its own folder"),
@@ -151,6 +161,16 @@ ORDERS = [
     Order("ConsumerGroupDescribe.SubscribedTopicNames", (), "a set"),
     Order("Consumer*.Partitions", (), "a set"),
     Order("ListConfigResources.ConfigResources", ("ResourceType", "ResourceName"), "a set"),
+    Order("SaslHandshake.Mechanisms", (), "a set"),
+    Order("DescribeAcls.Resources", ("ResourceType", "PatternType", "ResourceName"), "a hash map's order in Kafka"),
+    Order("DescribeAcls.Acls", ("Principal", "Host", "Operation", "PermissionType"), "a set"),
+    Order("DeleteAcls.MatchingAcls", ("ResourceType", "PatternType", "ResourceName", "Principal", "Host", "Operation", "PermissionType"),
+          "a hash map's order in Kafka, by random ids"),
+    Order("*ClientQuotas.Entries", ("Entity",), "a hash map's order in Kafka"),
+    Order("*ClientQuotas.Entity", ("EntityType",), "a map"),
+    Order("DescribeClientQuotas.Values", ("Key",), "a map"),
+    Order("*UserScramCredentials.Results", ("User",), "a hash map's order in Kafka"),
+    Order("DescribeUserScramCredentials.CredentialInfos", ("Mechanism",), "a map"),
 ]
 
 
@@ -191,11 +211,16 @@ def _field(api: str, message: schema.Message, field: schema.Field, value: Any, t
     return _one(api, message, field, value, talk)
 
 
+def _name(value: Any) -> str:
+    """Returns a value as a part of a path; the entity of a quota is a dict of dicts."""
+    return ",".join(map(_name, value.values())) if isinstance(value, dict) else str(value)
+
+
 def _keyed(items: list[Any], key: tuple[str, ...]) -> Any:
     """A list without order as a dict by name; the second of a name is kept apart."""
     made: dict[str, Any] = {}
     for item in items:
-        name = "/".join(str(next((item[f] for f in k.split("|") if item.get(f)), item.get(k))) for k in key)
+        name = "/".join(_name(next((item[f] for f in k.split("|") if item.get(f)), item.get(k))) for k in key)
         if name.startswith("<id of "):
             name = name[7:-1]  # a version that has ids then has the paths of one that has names
         while name in made:

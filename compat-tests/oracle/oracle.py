@@ -1,17 +1,21 @@
 #!/usr/bin/env python3
 """Asks a real Apache Kafka and ChronosDB the same, in raw bytes, and shows where the answers differ.
 
-    oracle.py [--api NAME,NAME] [--case PART] [--verbose] [--show] [--kafka HOST:PORT] [--chronos HOST:PORT] [--write-page]
+    oracle.py [--part PART] [--api NAME,NAME] [--case TEXT] [--verbose] [--show] [--kafka HOST:PORT] [--chronos HOST:PORT] [--write-page]
 
-`CHRONOSDB_BIN` names the binary. With two Kafkas (`--kafka HOST:PORT --chronos HOST:PORT`) it proves itself: what differs then is masked
-wrongly, or hangs on time. A case that differs is tried again, alone. Fails if there is a difference that `differences.py` does not list,
-a listed one that is gone, or a case that cannot run.
+There are three parts: `open` compares two brokers without security, `secure` two with SASL listeners and an authorizer, and `acls` the
+decisions about random sets of ACLs.
+
+`CHRONOSDB_BIN` names the binary. With two Kafkas (`--part open --kafka HOST:PORT --chronos HOST:PORT`) it proves itself: what differs then
+is masked wrongly, or hangs on time. A case that differs is tried again, alone. Fails if there is a difference that `differences.py` does
+not list, a listed one that is gone, or a case that cannot run.
 """
 
 from __future__ import annotations
 
 import argparse
 import concurrent.futures
+import contextlib
 import sys
 import time
 from collections import defaultdict
@@ -23,7 +27,9 @@ import cases  # noqa: E402
 import compare  # noqa: E402
 import differences  # noqa: E402
 import mask  # noqa: E402
+import random_acls  # noqa: E402
 import schema  # noqa: E402
+import scram  # noqa: E402
 from talk import Stop, talking  # noqa: E402
 
 import broker as brokers  # noqa: E402 (nothing may be written beside the sources)
@@ -41,6 +47,21 @@ KAFKA_SETTINGS = {
     "transaction.abort.timed.out.transaction.cleanup.interval.ms": "100",  # cases wait for a transaction to time out
     "group.consumer.assignor.offload.enable": "false",  # and not by a thread of its own
 }
+# Cases prepare on the PLAINTEXT listener, as a super user. Kafka's broker and controller need that right, too.
+SECURE_SETTINGS = {
+    "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+    "super.users": "User:ANONYMOUS",
+    "sasl.enabled.mechanisms": "SCRAM-SHA-256,SCRAM-SHA-512,PLAIN",
+    "listener.name.expiring.connections.max.reauth.ms": "2000",
+}
+SECURE_KAFKA_SETTINGS = {
+    f"listener.name.{listener.lower()}.{mechanism}.sasl.jaas.config": f"org.apache.kafka.common.security.{module};"
+    for listener in brokers.SASL_LISTENERS for mechanism, module in {
+        "scram-sha-256": "scram.ScramLoginModule required", "scram-sha-512": "scram.ScramLoginModule required",
+        "plain": f'plain.PlainLoginModule required user_plain="{scram.PASSWORD}"'}.items()
+}
+PAIRS = ("open", "secure")
+PARTS = (*PAIRS, "acls")
 WORKERS = 8
 COMMON = 5  # a difference of so many cases is shown once
 TRIES = 3  # Kafka ends transactions and loads groups behind its answers: what hangs on that differs once, not each time
@@ -88,7 +109,7 @@ class Run:
         low, high = max(low, listed[0]), min(high, listed[1])
         if case.versions:
             low, high = max(low, case.versions[0]), min(high, case.versions[1])
-        return list(range(low, high + 1))
+        return [v for v in range(low, high + 1) if v in (low, high) or not case.ends_only]
 
     def talk(self, broker: brokers.Broker, case: cases.Case, version: int, tries: int) -> tuple[list[tuple[str, object]], str]:
         """The masked conversation, and what stopped it."""
@@ -207,7 +228,7 @@ def by_version(ran: list[Result]) -> list[str]:
     return [f"  v{spans(versions)}{' each' * (len(versions) > 1)}: {in_words(found)}" for found, versions in alike.items()]
 
 
-def report(results: list[Result], options: argparse.Namespace, filtered: bool) -> bool:
+def report(results: list[Result], options: argparse.Namespace, old: list[differences.Difference]) -> bool:
     """Prints everything; whether all is well."""
     by_api: dict[str, list[Result]] = defaultdict(list)
     for result in results:
@@ -232,7 +253,6 @@ def report(results: list[Result], options: argparse.Namespace, filtered: bool) -
         out += [f"  ERROR {r.case.name} v{r.version}: {r.error}" for r in group if r.error]
         out += [f"  well at try {r.tries}: {r.case.name} v{r.version}" for r in group if r.well and r.tries > 1]
         print("\n".join(out))
-    old = [] if filtered else differences.stale()
     for one in old:
         print(f"stale: {one.api} {one.case} {one.path}: {one.reason}")
     distinct = len({(r.case.api, r.case.name) for r in results})
@@ -252,9 +272,40 @@ def show(results: list[Result]) -> None:
             print(f"{label}: {pprint.pformat(outcome, width=150, sort_dicts=False)}")
 
 
+def compare_pair(wanted: list[cases.Case], secure: bool, options: argparse.Namespace) -> bool:
+    """Starts both brokers, with or without security, runs the cases and prints the report. Returns whether all is well."""
+    settings = {**SETTINGS, **(SECURE_SETTINGS if secure else {})}
+    with contextlib.ExitStack() as started:
+        kafka = (brokers.at("kafka", options.kafka, secure) if options.kafka else
+                 brokers.start_kafka({**settings, **KAFKA_SETTINGS, **(SECURE_KAFKA_SETTINGS if secure else {})}, secure))
+        started.callback(kafka.stop)
+        chronos = (kafka if options.show else brokers.at("chronos", options.chronos, secure) if options.chronos else
+                   brokers.start_chronos({**settings, **CHRONOS_SETTINGS}, secure))
+        started.callback(chronos.stop)
+        for one in (kafka, chronos):
+            one.wait_ready(schema.keys())
+        # Names repeat from run to run, so that orders that hang on them repeat; on a broker that lives longer they must be new.
+        nonce = f"{int(time.time()) % 100_000}." if options.kafka or options.chronos else ""
+        begin = time.monotonic()
+        results = Run(kafka, chronos, nonce, options).all(wanted)
+        if options.show:
+            show(results)
+            return True
+        print(f"== brokers {'with' if secure else 'without'} security")
+        well = report(results, options, [] if options.api or options.case else differences.stale(secure))
+        if options.verbose:
+            for result in sorted(results, key=lambda r: -r.seconds)[:10]:
+                print(f"slow: {result.seconds:.1f} s {result.case.api} {result.case.name} v{result.version}", file=sys.stderr)
+        print(f"took {time.monotonic() - begin:.0f} s", file=sys.stderr)
+        return well
+
+
 def main() -> int:
     """See the top."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--part", choices=PARTS, help="only this part")
+    parser.add_argument("--acl-sets", type=int, default=10_000, help="how many random sets of ACLs")
+    parser.add_argument("--seed", type=int, default=1, help="of the random sets")
     parser.add_argument("--api", help="only these APIs")
     parser.add_argument("--case", default="", help="only cases whose names hold this")
     parser.add_argument("--verbose", action="store_true", help="listed differences, too")
@@ -267,34 +318,17 @@ def main() -> int:
     if options.write_page:
         print(differences.page())
         return 0
+    if (options.kafka or options.chronos) and options.part not in PAIRS:
+        parser.error("--kafka and --chronos need --part open or --part secure")
     apis = set(options.api.split(",")) if options.api else set(schema.keys().values())
-    wanted = [c for c in cases.load() if c.api in apis and options.case in c.name]
-    if not wanted:
+    parts = [options.part] if options.part else PARTS
+    wanted = [c for c in cases.load() if c.api in apis and options.case in c.name and PAIRS[c.secure] in parts]
+    well = [compare_pair(some, secure, options) for secure in (False, True) if (some := [c for c in wanted if c.secure == secure])]
+    if "acls" in parts and not (options.api or options.case or options.show):
+        well.append(random_acls.compare(options.acl_sets, options.seed, {**CHRONOS_SETTINGS, **SECURE_SETTINGS}))
+    if not well:
         parser.error("no such case")
-    started = []
-    try:
-        kafka = brokers.at("kafka", options.kafka) if options.kafka else brokers.start_kafka({**SETTINGS, **KAFKA_SETTINGS})
-        started.append(kafka)
-        chronos = brokers.at("chronos", options.chronos) if options.chronos else brokers.start_chronos({**SETTINGS, **CHRONOS_SETTINGS})
-        started.append(chronos)
-        for one in started:
-            one.wait_ready(schema.keys())
-        # Names repeat from run to run, so that orders that hang on them repeat; on a broker that lives longer they must be new.
-        nonce = f"{int(time.time()) % 100_000}." if options.kafka or options.chronos else ""
-        begin = time.monotonic()
-        results = Run(kafka, chronos, nonce, options).all(wanted)
-        if options.show:
-            show(results)
-            return 0
-        well = report(results, options, bool(options.api or options.case))
-        if options.verbose:
-            for one_result in sorted(results, key=lambda r: -r.seconds)[:10]:
-                print(f"slow: {one_result.seconds:.1f} s {one_result.case.api} {one_result.case.name} v{one_result.version}", file=sys.stderr)
-        print(f"took {time.monotonic() - begin:.0f} s", file=sys.stderr)
-        return 0 if well else 1
-    finally:
-        for one in started:
-            one.stop()
+    return 0 if all(well) else 1
 
 
 if __name__ == "__main__":

@@ -58,6 +58,9 @@ class Talk:
         self.producers: dict[int, str] = {}
         self.members: dict[str, str] = {}
         self.patience = 10.0
+        self.listener: str | None = None
+        self.user: str | None = None
+        self.clients: list[Talk] = []
         self._connection: Connection | None = None
         self._correlation = 0
 
@@ -70,6 +73,13 @@ class Talk:
     def missing(self, suffix: str = "missing") -> Topic:
         """A topic that nobody creates."""
         return Topic(self.name(suffix), UNKNOWN_ID)
+
+    def client(self, listener: str, user: str | None = None) -> Talk:
+        """Returns a talk on a SASL listener, whose steps are kept with those of this one. With a user, each connection logs in."""
+        other = copy.copy(self)
+        other.listener, other.user, other._connection = listener, user, None
+        self.clients.append(other)
+        return other
 
     def setup(self, api: str, body: dict[str, Any], version: int | None = None) -> dict[str, Any]:
         """A step that is not compared, in the highest version that both brokers answer."""
@@ -205,6 +215,18 @@ class Talk:
         self.reconnect()
         self.note("came", came)
 
+    def token(self, data: bytes) -> bytes | str:
+        """Sends a frame without a header, as after SaslHandshake v0. Returns the frame that comes back, or "closed" or "silent"."""
+        return self._send(data) or self.next_frame()
+
+    def next_frame(self) -> bytes | str:
+        """Returns the next frame, or "closed" or "silent"."""
+        try:
+            return self._open().receive()
+        except (Closed, Silent) as error:
+            self.reconnect()
+            return type(error).__name__.lower()
+
     def encode(self, body: dict[str, Any]) -> bytes:
         """The body of the API and version in question, to be spoiled."""
         return codec.Coder(codec.message(f"{self.api}Request"), self.version).encode(body)
@@ -231,7 +253,9 @@ class Talk:
 
     def _open(self) -> Connection:
         if self._connection is None:
-            self._connection = self.broker.connect(self.patience)
+            self._connection = self.broker.connect(self.patience, self.listener)
+            if self.user:
+                self._connection.log_in(self.user)
         return self._connection
 
     def _exchange(self, api: str, version: int, frame: bytes) -> Any:
@@ -247,14 +271,11 @@ class Talk:
         return ""
 
     def _receive(self, api: str, version: int) -> Any:
+        frame = self.next_frame()
+        if isinstance(frame, str):
+            return frame
         try:
-            correlation, body = codec.response(api, version, self._open().receive())
-        except Closed:
-            self.reconnect()
-            return "closed"
-        except Silent:
-            self.reconnect()
-            return "silent"
+            correlation, body = codec.response(api, version, frame)
         except (codec.Malformed, UnicodeDecodeError) as error:
             self.reconnect()
             return f"undecodable: {error}"
@@ -272,9 +293,10 @@ class Talk:
 
 @contextlib.contextmanager
 def talking(*args: Any) -> Any:
-    """A talk that closes its connection."""
+    """A talk that closes its connections."""
     talk = Talk(*args)
     try:
         yield talk
     finally:
-        talk.reconnect()
+        for one in (talk, *talk.clients):
+            one.reconnect()

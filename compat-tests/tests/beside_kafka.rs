@@ -18,11 +18,28 @@ fn python(script: &str) -> Command {
     command
 }
 
+fn oracle(arguments: &[&str]) {
+    let report = tool::run(python("oracle/oracle.py").args(arguments)).unwrap();
+    println!("{report}");
+}
+
 /// Compares all cases in every version that both brokers support. Each difference must be listed with its reason in
 /// COMPAT.md.
 #[test]
 fn all_differences_to_kafka_are_listed() {
-    println!("{}", tool::run(&mut python("oracle/oracle.py")).unwrap());
+    oracle(&["--part", "open"]);
+}
+
+/// Compares logins, ACLs, quotas and users, and the rights that each API needs.
+#[test]
+fn all_differences_to_kafka_with_security_are_listed() {
+    oracle(&["--part", "secure"]);
+}
+
+/// Compares only some of the sets that `make oracle` compares.
+#[test]
+fn random_acls_are_judged_as_by_kafka() {
+    oracle(&["--part", "acls", "--acl-sets", "500"]);
 }
 
 #[test]

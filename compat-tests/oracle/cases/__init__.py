@@ -22,21 +22,25 @@ class Case:
     run: Run
     versions: tuple[int, int] | None = None
     alone: bool = False  # looks at the whole cluster: runs first, and with nothing beside it
+    secure: bool = False  # runs on the brokers that have SASL listeners and an authorizer
+    ends_only: bool = False  # runs in the lowest and the highest version only
 
 
 REGISTRY: list[Case] = []
 
 
-def add(api: str, name: str, run: Run, versions: tuple[int, int] | None = None, alone: bool = False) -> None:
+def add(api: str, name: str, run: Run, versions: tuple[int, int] | None = None, alone: bool = False, secure: bool = False,
+        ends_only: bool = False) -> None:
     """Registers a case; names are unique in an API."""
     assert not any(c.api == api and c.name == name for c in REGISTRY), f"{api}: {name} twice"
-    REGISTRY.append(Case(api, name, run, versions, alone))
+    REGISTRY.append(Case(api, name, run, versions, alone, secure, ends_only))
 
 
-def case(api: str, versions: tuple[int, int] | None = None, alone: bool = False) -> Callable[[Run], Run]:
+def case(api: str, versions: tuple[int, int] | None = None, alone: bool = False, secure: bool = False,
+         ends_only: bool = False) -> Callable[[Run], Run]:
     """Registers a function under its own name."""
     def register(run: Run) -> Run:
-        add(api, run.__name__.strip("_").replace("_", "-"), run, versions, alone)
+        add(api, run.__name__.strip("_").replace("_", "-"), run, versions, alone, secure, ends_only)
         return run
     return register
 

@@ -5,21 +5,14 @@ from __future__ import annotations
 from typing import Any
 
 from cases import simple, spoiled
+from cases.security_helpers import READ, TOPIC, acl, matching
 
 SHOW, CREATE, DELETE = "DescribeAcls", "CreateAcls", "DeleteAcls"
-ANY, TOPIC, LITERAL, READ, ALLOW = 1, 2, 3, 3, 3
-
-
-def matching(kind: int = ANY) -> dict[str, Any]:
-    """Any ACL of a kind of resource."""
-    return {"ResourceTypeFilter": kind, "ResourceNameFilter": None, "PatternTypeFilter": ANY, "PrincipalFilter": None, "HostFilter": None,
-            "Operation": ANY, "PermissionType": ANY}
 
 
 def granting(name: str) -> dict[str, Any]:
     """Somebody may read a topic."""
-    return {"ResourceType": TOPIC, "ResourceName": name, "ResourcePatternType": LITERAL, "Principal": "User:a", "Host": "*",
-            "Operation": READ, "PermissionType": ALLOW}
+    return acl(READ, TOPIC, name)
 
 
 simple(SHOW, "any", lambda _: matching())

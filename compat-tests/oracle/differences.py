@@ -6,10 +6,9 @@ else is to be fixed, so it is not here.
 
 from __future__ import annotations
 
-import dataclasses
 import fnmatch
 from collections import defaultdict
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 
 @dataclass
@@ -116,7 +115,7 @@ ONE_ACL = "an invalid ACL or filter fails alone, with INVALID_REQUEST; Kafka clo
 FINITE = "a quota is a finite number"
 BOTH = "one request may change both mechanisms of a user"
 
-LISTED += [dataclasses.replace(one, secure=True) for one in (
+LISTED += [replace(one, secure=True) for one in (
     Difference("SaslAuthenticate", "scram-unknown-user*", "failed-at",
                "an unknown user fails at the second message, like a wrong password: a stranger does not learn which users exist", "1", "2"),
     *(Difference("SaslAuthenticate", "plain-with-a-scram-user", path, "PLAIN checks the passwords of the SCRAM users; Kafka has a list in its settings")

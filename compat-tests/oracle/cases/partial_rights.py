@@ -203,13 +203,13 @@ for label, rights in {"describe": [], "create-topic": [(CREATE, TOPIC)], "create
 
 @case("Metadata", **SECURE)
 def on_demand_without_describe(t: Talk) -> None:
-    """Create does not imply Describe."""
+    """Refuses, since Create does not imply Describe."""
     user(t, on_own(t, CREATE, TOPIC), on_own(t, CREATE, CLUSTER)).ask({"Topics": [{"Name": t.name()}], "AllowAutoTopicCreation": True})
 
 
 @case("DescribeTopicPartitions", **SECURE)
 def pages_skip_forbidden_topics(t: Talk) -> None:
-    """The cursor never names a forbidden topic."""
+    """Checks that the cursor never names a forbidden topic."""
     names = [t.topic(suffix).name for suffix in ("own-a", "own-b", "own-c")]
     client = user(t, on_own(t, DESCRIBE, TOPIC), acl(DESCRIBE, TOPIC, names[1], permission=DENY))
     client.ask({"Topics": [], "ResponsePartitionLimit": 1})

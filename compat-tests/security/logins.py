@@ -25,6 +25,8 @@ PROGRAMS = {client: [sys.executable, "-B", str(HERE / "python_clients.py"), clie
 # Each user may use only the topics and groups with its prefix. So a case passes only if the node finds the right user.
 PREFIXES = {"ANONYMOUS": "anonymous", "CN=app": "certificate", "app": "app", CLIENT_ID: CLIENT_ID}
 SHORT_SESSIONS = "sessions of 3 s"
+# On the node with short sessions, each client has its own listener, so that its logins are counted apart.
+LISTENERS = {client: client.upper().replace("-", "_") for client in CLIENTS}
 # The rows in which the login must fail begin with this word.
 WRONG = "wrong"
 
@@ -79,7 +81,7 @@ def check_client(client: str, node: SecureNode, short_sessions: SecureNode, prov
     """Returns "ok", "SKIP" or "FAIL" for each row of the table, and prints the reasons of failures."""
     rows = rows_of(client, node, provider)
     # A thousand bytes in each record fill the buffer in which kcat collects its input.
-    rows[SHORT_SESSIONS] = short_sessions.login("app", count=80, pause_ms=100, size=1100)
+    rows[SHORT_SESSIONS] = short_sessions.login("app", address=short_sessions.addresses[LISTENERS[client]], count=80, pause_ms=100, size=1100)
     cases = {name: replace(case, topic=f"{PREFIXES[case.user]}-{client}-{number}") for number, (name, case) in enumerate(rows.items()) if case}
     node.create_topics(*(case.topic for name, case in cases.items() if name != SHORT_SESSIONS and not name.startswith(WRONG)))
     short_sessions.create_topics(cases[SHORT_SESSIONS].topic)
@@ -100,3 +102,14 @@ def check_client(client: str, node: SecureNode, short_sessions: SecureNode, prov
             print(f"FAIL {client}, {name}: {error}", flush=True)
             marks[name] = "FAIL"
     return marks
+
+
+def sessions_were_renewed(short_sessions: SecureNode) -> str:
+    """Checks the node's counts after all clients have run. Without re-authentication they would pass, too, by connecting again."""
+    counts = {client: short_sessions.logins(listener) for client, listener in LISTENERS.items()}
+    expect(not any("failed" in results for results in counts.values()), f"logins have failed: {counts}")
+    expect("expired" in counts["aiokafka"], f"aiokafka does not re-authenticate, but no session has expired: {counts}")
+    # On a slow machine, any client can be too late now and then.
+    in_time = [client for client, results in counts.items() if list(results) == ["succeeded"]]
+    expect(in_time, f"no client has renewed all its sessions: {counts}")
+    return f"none has expired for {', '.join(in_time)}"

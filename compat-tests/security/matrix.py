@@ -15,7 +15,7 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from secure_node import PASSWORD_MECHANISMS, PROTOCOLS, SecureNode
+from secure_node import PASSWORD_MECHANISMS, SecureNode
 
 # isort: split
 import kafka_tools
@@ -53,12 +53,11 @@ def check_all(folder: Path, parts: list[str]) -> bool:
         "sasl.oauthbearer.expected.audience": AUDIENCE,
         "sasl.oauthbearer.expected.issuer": ISSUER,
         # A fifth listener gets its keys by HTTP.
-        "listener.security.protocol.map": ",".join(["OIDC:SASL_SSL", *(f"{protocol}:{protocol}" for protocol in PROTOCOLS)]),
         "listener.name.oidc.sasl.oauthbearer.jwks.endpoint.url": f"{provider.url}/jwks",
     }
     with (
-        SecureNode(folder / "logins", settings, [*PROTOCOLS, "OIDC"]) as node,
-        SecureNode(folder / "short-sessions", {"connections.max.reauth.ms": 3000}) as short_sessions,
+        SecureNode(folder / "logins", settings, ("OIDC",)) as node,
+        SecureNode(folder / "short-sessions", {"connections.max.reauth.ms": 3000}, tuple(logins.LISTENERS.values())) as short_sessions,
         SecureNode(folder / "quotas", quotas.SETTINGS) as with_quotas,
     ):
         node.add_user("app")
@@ -73,6 +72,8 @@ def check_all(folder: Path, parts: list[str]) -> bool:
             marks = dict(zip(clients, pool.map(lambda client: logins.check_client(client, node, short_sessions, provider), clients)))
         quotas_set.result()
         results = [not marks or table(marks)]
+        if len(clients) == len(CLIENTS):
+            results.append(passes("sessions are renewed", lambda: logins.sessions_were_renewed(short_sessions)))
         # The certificates are replaced only now, because a client reads its key and its certificate one after the other.
         light = {
             "quota of a Java producer": lambda: quotas.producer_settles(with_quotas, "kafka-clients"),

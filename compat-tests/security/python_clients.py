@@ -121,11 +121,14 @@ def with_kafka_python(case: Case, consumed: Consumed) -> None:
         for value, headers in case.records():
             producer.send(case.topic, value, headers=headers).get(case.patience_s)
 
-    consumer = kafka.KafkaConsumer(case.topic, group_id=case.topic, auto_offset_reset="earliest", enable_auto_commit=False, **settings)
+    consumer = kafka.KafkaConsumer(group_id=case.topic, auto_offset_reset="earliest", enable_auto_commit=False, **settings)
+    # kafka-python 3.0.12 can stay without partitions if it joins without the topic's metadata, or if a poll ends while it joins.
+    consumer.partitions_for_topic(case.topic)
+    consumer.subscribe([case.topic])
     with ThreadPoolExecutor(1) as pool:
         produced = pool.submit(produce)
         while consumed.is_waiting():
-            for records in consumer.poll(200).values():
+            for records in consumer.poll(1000 * case.patience_s).values():
                 for record in records:
                     consumed.add(record.value, record.offset)
         produced.result()

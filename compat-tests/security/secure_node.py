@@ -2,13 +2,17 @@
 
 import os
 import select
+import ssl
 import sys
+from base64 import b64encode
+from http.client import HTTPSConnection
 from pathlib import Path
 
 sys.path[:0] = [str(Path(__file__).resolve().parents[1] / folder) for folder in ("faults", "suites", "tools")]
 from cases import Case  # noqa: E402
 from common import READY_S, REPOSITORY, Broker, DidNotStart, read_all, run, send_all  # noqa: E402
 from confluent_kafka import Message, admin  # noqa: E402
+from prometheus_client.parser import text_string_to_metric_families  # noqa: E402
 
 PROTOCOLS = ["SASL_SSL", "SASL_PLAINTEXT", "SSL", "PLAINTEXT"]
 PASSWORD_MECHANISMS = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"]
@@ -37,12 +41,14 @@ def read(case: Case, topic: str) -> list[Message]:
 
 
 class SecureNode(Broker):
-    """Has a listener for each protocol, or for the names given. It runs while it is used as a context."""
+    """Has a listener for each protocol, and more SASL_SSL listeners by name. It runs while it is used as a context."""
 
-    def __init__(self, folder: Path, settings: dict[str, object], listeners: list[str] = PROTOCOLS) -> None:
+    def __init__(self, folder: Path, settings: dict[str, object], more_listeners: tuple[str, ...] = ()) -> None:
         self.folder = folder
+        listeners = {protocol: protocol for protocol in PROTOCOLS} | dict.fromkeys(more_listeners, "SASL_SSL")
         self.make_certificates()
         common = {
+            "listener.security.protocol.map": ",".join(f"{name}:{protocol}" for name, protocol in listeners.items()),
             "ssl.keystore.location": folder / "node.pem",
             "ssl.truststore.location": folder / "ca.pem",
             "ssl.client.auth": "required",
@@ -62,6 +68,7 @@ class SecureNode(Broker):
             self.kill()
             raise DidNotStart(f"it printed {line!r}\n{self.log_tail()}")
         self.addresses = dict(listener.split("://") for listener in line.split(" listeners=")[1].strip().split(","))
+        self.http = line.split(" http=")[1].split()[0]
         self.admin = admin.AdminClient(self.login("admin").librdkafka_settings() | {"log_level": 0})
         return self
 
@@ -79,6 +86,13 @@ class SecureNode(Broker):
 
     def login(self, user: str, protocol: str = "SASL_SSL", mechanism: str = "SCRAM-SHA-512", **fields: str | int) -> Case:
         return self.case(protocol, **{"mechanism": mechanism, "user": user, "password": password_of(user)} | fields)
+
+    def logins(self, listener: str) -> dict[str, int]:
+        """Returns the number of logins at a listener by their result."""
+        connection = HTTPSConnection(self.http, timeout=PATIENCE_S, context=ssl.create_default_context(cafile=self.folder / "ca.pem"))
+        connection.request("GET", "/metrics", headers={"Authorization": "Basic " + b64encode(f"admin:{password_of('admin')}".encode()).decode()})
+        samples = [sample for family in text_string_to_metric_families(connection.getresponse().read().decode()) for sample in family.samples]
+        return {s.labels["result"]: int(s.value) for s in samples if s.name == "chronos_logins_total" and s.labels["listener"] == listener and s.value}
 
     def add_user(self, user: str) -> None:
         # As in Kafka, a request changes only one credential of a user.

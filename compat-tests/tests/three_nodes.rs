@@ -21,7 +21,7 @@ use rdkafka::{
     ClientConfig, Offset, TopicPartitionList,
     admin::{AdminClient, AdminOptions, NewTopic, TopicReplication},
     consumer::{BaseConsumer, Consumer},
-    message::{Header, OwnedHeaders},
+    message::{Header, Message, OwnedHeaders},
     producer::FutureRecord,
 };
 use tokio::time::Instant;
@@ -34,19 +34,13 @@ const HOLD_MS: i64 = 700;
 const AFTER_KILL: Duration = Duration::from_millis(100);
 const PATIENCE: Duration = Duration::from_mins(1);
 
-/// The acked records, and the times between acks.
+/// For each partition, the longest time between two events, and the time of the last one.
 #[derive(Default)]
-struct Acked {
-    values: Mutex<Vec<String>>,
-    /// For each partition, the longest time between two acks, and the time of the last one.
-    gaps: Mutex<BTreeMap<i32, (Duration, Instant)>>,
-    is_over: AtomicBool,
-}
+struct Gaps(Mutex<BTreeMap<i32, (Duration, Instant)>>);
 
-impl Acked {
-    fn note(&self, partition: i32, value: String) {
-        self.values.lock().unwrap().push(value);
-        let mut gaps = self.gaps.lock().unwrap();
+impl Gaps {
+    fn note(&self, partition: i32) {
+        let mut gaps = self.0.lock().unwrap();
         let (longest, last) = gaps
             .entry(partition)
             .or_insert_with(|| (Duration::ZERO, Instant::now()));
@@ -54,14 +48,32 @@ impl Acked {
         *last = Instant::now();
     }
 
-    /// Returns the longest time without an ack since the last call.
-    fn take_gap(&self) -> Duration {
-        let mut gaps = self.gaps.lock().unwrap();
+    /// Returns the longest time without an event since the last call.
+    fn take(&self) -> Duration {
+        let mut gaps = self.0.lock().unwrap();
         let longest = gaps
             .values_mut()
             .map(|(longest, _)| std::mem::take(longest));
         longest.max().unwrap_or_default()
     }
+
+    /// Returns whether each partition had an event after a time.
+    fn go_on_after(&self, time: Instant) -> bool {
+        self.0
+            .lock()
+            .unwrap()
+            .values()
+            .all(|(_, last)| *last > time)
+    }
+}
+
+/// The acked records, and the times between acks and between reads.
+#[derive(Default)]
+struct Acked {
+    values: Mutex<Vec<String>>,
+    acks: Gaps,
+    reads: Gaps,
+    is_over: AtomicBool,
 }
 
 /// Produces one record after the other to a partition. Each third one is held for a while.
@@ -84,17 +96,20 @@ async fn produce(bootstrap: String, partition: i32, acked: Arc<Acked>) {
         }
         let sent = producer.send(record, PATIENCE).await;
         sent.unwrap_or_else(|(error, _)| panic!("{value} is not acked: {error}"));
-        acked.note(partition, value);
+        acked.values.lock().unwrap().push(value);
+        acked.acks.note(partition);
     }
 }
 
-/// Reads all partitions from their beginning, until `acked` is over and nothing more comes.
+/// Reads all partitions from their beginning, until `acked` is over and nothing more comes. Missing records are waited for.
 fn consume(bootstrap: &str, acked: &Acked) -> Vec<String> {
     let consumer: BaseConsumer = ClientConfig::new()
         .set("bootstrap.servers", bootstrap)
         .set("group.id", "none")
         .set("enable.auto.commit", "false")
         .set("auto.offset.reset", "error")
+// The pause would grow to ten seconds, because each node is killed again before it is reset.
+.set("reconnect.backoff.max.ms", "200")
         .create()
         .unwrap();
     let mut all = TopicPartitionList::new();
@@ -105,7 +120,14 @@ fn consume(bootstrap: &str, acked: &Acked) -> Vec<String> {
     consumer.assign(&all).unwrap();
     let mut found = Vec::new();
     let mut last = Instant::now();
-    while !acked.is_over.load(Ordering::Relaxed) || last.elapsed() < Duration::from_secs(5) {
+    let quiet = |found: usize| {
+        if found < acked.values.lock().unwrap().len() {
+            PATIENCE
+        } else {
+            Duration::from_secs(5)
+        }
+    };
+    while !acked.is_over.load(Ordering::Relaxed) || last.elapsed() < quiet(found.len()) {
         match consumer.poll(Duration::from_millis(100)) {
             Some(Ok(message)) => {
                 let record = client::to_found(&message);
@@ -115,6 +137,7 @@ fn consume(bootstrap: &str, acked: &Acked) -> Vec<String> {
                     "early: {record:?} at {now}"
                 );
                 found.push(record.value);
+                acked.reads.note(message.partition());
                 last = Instant::now();
             }
             Some(Err(error)) => {
@@ -147,23 +170,30 @@ async fn nothing_is_lost_when_nodes_are_killed() {
         .collect();
     let (read, known) = (bootstrap.clone(), Arc::clone(&acked));
     let consumer = thread::spawn(move || consume(&read, &known));
-    let mut gaps = Vec::new();
+    let mut gaps = [
+        ("acks", &acked.acks, Vec::new()),
+        ("reads", &acked.reads, Vec::new()),
+    ];
     for kill in 0..kills {
         tokio::time::sleep(Duration::from_millis(700 + 37 * (kill % 11))).await;
-        acked.take_gap();
+        for (_, gaps, _) in &gaps {
+            gaps.take();
+        }
         let node = usize::try_from(kill).unwrap() % cluster.brokers.len();
         cluster.brokers[node].kill().unwrap();
         let killed = Instant::now();
-        tool::eventually(PATIENCE, || {
-            let gaps = acked.gaps.lock().unwrap();
-            let is_led = |(_, last): &(Duration, Instant)| *last > killed + AFTER_KILL;
-            let led = gaps.values().filter(|gap| is_led(gap)).count();
-            anyhow::ensure!(led == gaps.len(), "records of {led} partitions are acked");
-            Ok(())
-        })
-        .await
-        .unwrap_or_else(|error| panic!("{error}\n{}", cluster.logs()));
-        gaps.push(acked.take_gap());
+        for (what, gaps, longest) in &mut gaps {
+            let go_on = || {
+                anyhow::ensure!(
+                    gaps.go_on_after(killed + AFTER_KILL),
+                    "a partition has no {what}"
+                );
+                Ok(())
+            };
+            let went_on = tool::eventually(PATIENCE, go_on).await;
+            went_on.unwrap_or_else(|error| panic!("{error}\n{}", cluster.logs()));
+            longest.push(gaps.take());
+        }
         cluster.brokers[node].restart().unwrap();
         cluster.in_sync().await.unwrap();
     }
@@ -177,12 +207,12 @@ async fn nothing_is_lost_when_nodes_are_killed() {
         values.iter().map(String::as_str),
         found.iter().map(String::as_str),
     );
-    gaps.sort_unstable();
-    println!(
-        "{kills} kills: {balance:?}; without acks: median {:?}, longest {:?}",
-        gaps.get(gaps.len() / 2),
-        gaps.last()
-    );
+    println!("{kills} kills: {balance:?}");
+    for (what, _, mut longest) in gaps {
+        longest.sort_unstable();
+        let (median, longest) = (longest.get(longest.len() / 2), longest.last());
+        println!("without {what}: median {median:?}, longest {longest:?}");
+    }
     assert_eq!(
         (balance.lost, balance.doubled),
         (0, 0),

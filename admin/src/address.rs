@@ -28,7 +28,7 @@ pub fn complete(text: &str, default_port: u16) -> anyhow::Result<String> {
     let (scheme, rest) = trimmed.split_once("://").unwrap_or(("tcp", trimmed));
     ensure!(
         PLAIN_SCHEMES.contains(&scheme.to_ascii_lowercase().as_str()),
-        "'{text}' is not supported, since chronosctl has no TLS: write HOST:PORT"
+        "'{text}' is not supported: write HOST:PORT, and choose TLS or a login with security.protocol in the file of --command-config"
     );
     let rest = rest.strip_suffix('/').unwrap_or(rest);
     if rest.parse::<Ipv6Addr>().is_ok() {
@@ -66,6 +66,12 @@ pub fn join(host: &str, port: i32) -> String {
     } else {
         format!("{host}:{port}")
     }
+}
+
+/// Returns the host of `HOST:PORT`, without the brackets of an IPv6 address.
+pub fn host(address: &str) -> &str {
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+    host.trim_matches(['[', ']'])
 }
 
 /// Returns the first host of a comma-separated list with another port.

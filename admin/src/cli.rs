@@ -12,9 +12,9 @@ use output::Format;
 
 use crate::{
     commands::{
-        BenchCommand, ClusterCommand, ConfigCommand, ConsumeArgs, ContextCommand, DebugCommand,
-        DedupCommand, ForwardCommand, GroupCommand, ProduceArgs, ReplayCommand, RpcArgs,
-        ScheduleCommand, TopArgs, TopicChange, TxnCommand,
+        AclCommand, BenchCommand, ClusterCommand, ConfigCommand, ConsumeArgs, ContextCommand,
+        DebugCommand, DedupCommand, ForwardCommand, GroupCommand, ProduceArgs, QuotaCommand,
+        ReplayCommand, RpcArgs, ScheduleCommand, TopArgs, TopicChange, TxnCommand, UserCommand,
     },
     contexts::Node,
     key_value::key_value,
@@ -46,6 +46,9 @@ pub struct Cli {
     /// Address of the node's gRPC admin API [default: port 9095 on the host of --bootstrap, the address of the context, or 127.0.0.1:9095]
     #[arg(long, alias = "grpc", global = true, help_heading = GLOBAL, env = "CHRONOS_ADMIN", value_name = "HOST:PORT")]
     pub admin: Option<String>,
+    /// Properties file of a Kafka client with the settings for TLS and the login, such as security.protocol, sasl.mechanism, sasl.username, sasl.password and ssl.ca.location; they apply to the admin API and the metrics, too [default: the file of the context]
+    #[arg(long, global = true, help_heading = GLOBAL, env = "CHRONOS_COMMAND_CONFIG", value_name = "FILE")]
+    pub command_config: Option<String>,
     /// Name of a context, which has the addresses of a node [default: the context chosen by `context use`]
     #[arg(long, global = true, help_heading = GLOBAL, env = "CHRONOS_CONTEXT", value_name = "NAME")]
     pub context: Option<String>,
@@ -91,10 +94,10 @@ impl Cli {
         let matches = command.try_get_matches_from_mut(words)?;
         let cli = Self::from_arg_matches(&matches);
         let mut cli = cli.map_err(|error| error.format(&mut command))?;
-        cli.target = Target {
-            typed: named(&matches, ValueSource::CommandLine),
-            environment: named(&matches, ValueSource::EnvVariable),
-        };
+        cli.target = Target::new(
+            named(&matches, ValueSource::CommandLine),
+            named(&matches, ValueSource::EnvVariable),
+        );
         Ok(cli)
     }
 }
@@ -107,9 +110,10 @@ fn named(matches: &ArgMatches, source: ValueSource) -> Named {
         (matches.value_source(option) == Some(source) && is_set).then(|| value.clone())
     };
     Named {
-        addresses: Node {
+        node: Node {
             bootstrap: find("bootstrap"),
             admin: find("admin"),
+            command_config: find("command_config").map(Into::into),
         },
         context: find("context"),
     }
@@ -166,6 +170,9 @@ fn tip(command: &clap::Command, unknown: &str) -> Option<&'static str> {
     match (command.get_name(), unknown) {
         ("alter", "-p" | "--partitions") => return Some("chronosctl topic grow adds partitions"),
         ("grow", "-p" | "--partitions") => return Some("give the number without --partitions"),
+        ("add", "--password") => {
+            return Some("give the password on standard input, or type it when asked");
+        }
         ("consume", "--offset") => return Some("--from takes an offset"),
         ("consume", "-g" | "--group") => {
             return Some("this command reads without a group; kcat -G joins one");
@@ -212,6 +219,15 @@ pub enum Command {
     /// Show the cluster: nodes, leaders, health; move replicas, and prepare a stop
     #[command(subcommand)]
     Cluster(ClusterCommand),
+    /// Create, list and delete users, and change their passwords
+    #[command(subcommand)]
+    User(UserCommand),
+    /// Create, list and delete ACLs, the permissions of users
+    #[command(subcommand)]
+    Acl(AclCommand),
+    /// Set, list and delete quotas of users, client ids and addresses
+    #[command(subcommand)]
+    Quota(QuotaCommand),
     /// Show the settings of a node, and reload its configuration file
     #[command(subcommand)]
     Config(ConfigCommand),

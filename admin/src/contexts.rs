@@ -20,7 +20,7 @@ pub struct Contexts {
     pub contexts: BTreeMap<String, Node>,
 }
 
-/// The addresses of a node.
+/// The addresses of a node, and the settings for connecting to it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Node {
     /// The address of the Kafka listener.
@@ -29,6 +29,16 @@ pub struct Node {
     /// The address of the admin API.
     #[serde(default)]
     pub admin: Option<String>,
+    /// The path of the file with the settings for TLS and the login.
+    #[serde(default)]
+    pub command_config: Option<PathBuf>,
+}
+
+impl Node {
+    /// Returns whether at least one address is set.
+    pub fn has_address(&self) -> bool {
+        self.bootstrap.is_some() || self.admin.is_some()
+    }
 }
 
 /// Returns the path of the file.
@@ -95,6 +105,7 @@ mod tests {
         let node = Node {
             bootstrap: Some("b:1".into()),
             admin: None,
+            command_config: Some("/etc/client.properties".into()),
         };
         let contexts = Contexts {
             current: Some("prod".into()),

@@ -3,12 +3,22 @@
 use std::{error::Error, time::Duration};
 
 use anyhow::{Context, bail};
+use hyper_util::rt::TokioIo;
 use proto::admin::v1::{GetVersionRequest, maintenance_service_client::MaintenanceServiceClient};
 use tokio::time::timeout;
-use tonic::{Code, Status, transport::Channel};
+use tonic::{
+    Code, Request, Status,
+    metadata::AsciiMetadataValue,
+    service::{Interceptor, interceptor::InterceptedService},
+    transport,
+};
 use tonic_types::StatusExt;
 
-use crate::address::{self, ADMIN_PORT};
+use crate::{
+    address::{self, ADMIN_PORT},
+    command_config::Login,
+    endpoint::Endpoint,
+};
 
 const CONNECT: Duration = Duration::from_secs(5);
 /// The longest time to wait for the first response.
@@ -16,27 +26,73 @@ const FIRST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The largest HTTP/2 frame. With the default of 16 KiB, the node would split a response of a stream into up to 64 frames.
 const FRAME_BYTES_MAX: u32 = 2 << 20;
 
+/// A connection to the admin API that adds the login to each call.
+pub type Channel = InterceptedService<transport::Channel, Authorization>;
+
+/// Adds the header `authorization` to calls.
+#[derive(Clone, Debug, Default)]
+pub struct Authorization(Option<Login>);
+
+impl Interceptor for Authorization {
+    fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
+        if let Some(login) = &self.0 {
+            let value = login
+                .authorization()
+                .and_then(|text| Ok(AsciiMetadataValue::try_from(text)?));
+            let mut value = value.map_err(|error| Status::unauthenticated(format!("{error:#}")))?;
+            value.set_sensitive(true);
+            request.metadata_mut().insert("authorization", value);
+        }
+        Ok(request)
+    }
+}
+
 /// Connects to the admin API. `patience` is the longest time for a call; `None` is no limit.
-pub async fn connect(admin: &str, patience: Option<Duration>) -> anyhow::Result<Channel> {
-    let admin = &address::complete(admin, ADMIN_PORT)?;
-    // Connects once without tonic, whose error does not say whether the host name, the port or the node is the cause.
-    drop(address::connect(admin).await?);
-    let mut endpoint = Channel::from_shared(format!("http://{admin}"))
-        .with_context(|| format!("'{admin}' is not an address: write HOST:PORT"))?
+pub async fn connect(admin: &Endpoint, patience: Option<Duration>) -> anyhow::Result<Channel> {
+    let admin = admin.at(&address::complete(admin.address(), ADMIN_PORT)?);
+    // Opens the first connection without tonic, whose error does not say whether the host name, the port or the node is the cause.
+    let mut first = Some(admin.connect().await?);
+    let scheme = if admin.protocol().has_tls() {
+        "https"
+    } else {
+        "http"
+    };
+    let wrong = || format!("'{admin}' is not an address: write HOST:PORT");
+    let mut settings = transport::Channel::from_shared(format!("http://{admin}"))
+        .with_context(wrong)?
+        .origin(format!("{scheme}://{admin}").parse().with_context(wrong)?)
         .connect_timeout(CONNECT)
         .max_frame_size(FRAME_BYTES_MAX);
     if let Some(patience) = patience {
-        endpoint = endpoint.timeout(patience);
+        settings = settings.timeout(patience);
     }
-    let connected = endpoint.connect().await;
-    let channel =
-        connected.with_context(|| format!("cannot connect to the admin API at {admin}"))?;
-    check(admin, channel.clone()).await?;
+    let endpoint = admin.clone();
+    let connector = tower::service_fn(move |_| {
+        let (first, endpoint) = (first.take(), endpoint.clone());
+        async move {
+            match first {
+                Some(stream) => Ok(TokioIo::new(stream)),
+                None => endpoint.connect().await.map(TokioIo::new),
+            }
+        }
+    });
+    let connected = settings.connect_with_connector(connector).await;
+    let channel = match connected {
+        Ok(channel) => Channel::new(channel, Authorization(admin.login().cloned())),
+        Err(error) => {
+            let error = anyhow::Error::new(error)
+                .context(format!("cannot connect to the admin API at {admin}"));
+            return Err(admin.diagnose_tls().await.unwrap_or(error));
+        }
+    };
+    check(&admin, channel.clone()).await?;
     Ok(channel)
 }
 
-/// Fails unless the admin API answers. tonic connects to any open port, and reports "transport error" only at the first call.
-async fn check(address: &str, channel: Channel) -> anyhow::Result<()> {
+/// Fails unless the admin API answers and accepts the login. tonic connects to any open port, and reports "transport error" only at the
+/// first call.
+async fn check(admin: &Endpoint, channel: Channel) -> anyhow::Result<()> {
+    let address = admin.address();
     let mut client = MaintenanceServiceClient::new(channel);
     let Ok(answer) = timeout(
         FIRST_RESPONSE_TIMEOUT,
@@ -47,14 +103,22 @@ async fn check(address: &str, channel: Channel) -> anyhow::Result<()> {
         return Err(address::no_answer(address, FIRST_RESPONSE_TIMEOUT));
     };
     match answer {
-        // The timeout of the channel can end first.
-        Err(status) if matches!(status.code(), Code::Cancelled | Code::DeadlineExceeded) => {
-            Err(address::no_answer(address, FIRST_RESPONSE_TIMEOUT))
+        Err(status) if status.code() == Code::Unauthenticated => {
+            Err(admin.login_refused(status.message()))
         }
         // The node gives a reason with each of its errors, other servers do not.
-        Err(status) if status.get_error_details().error_info().is_none() => bail!(
-            "{address} does not speak gRPC; --admin takes the address of grpc.listen, by default port {ADMIN_PORT}"
-        ),
+        Err(status) if status.get_error_details().error_info().is_none() => {
+            if let Some(cause) = admin.diagnose_tls().await {
+                return Err(cause);
+            }
+            // The timeout of the channel can end first.
+            if matches!(status.code(), Code::Cancelled | Code::DeadlineExceeded) {
+                return Err(address::no_answer(address, FIRST_RESPONSE_TIMEOUT));
+            }
+            bail!(
+                "{address} does not speak gRPC; --admin takes the address of grpc.listen, by default port {ADMIN_PORT}"
+            )
+        }
         _ => Ok(()),
     }
 }
@@ -87,6 +151,7 @@ mod tests {
     };
 
     use super::*;
+    use crate::command_config::Api;
 
     #[tokio::test]
     async fn a_port_that_does_not_speak_grpc_is_named() {
@@ -100,7 +165,10 @@ mod tests {
                     let _ = stream.write_all(answer).await;
                 }
             });
-            let why = connect(&address, None).await.unwrap_err().to_string();
+            let why = connect(&Endpoint::plaintext(Api::Grpc, &address), None)
+                .await
+                .unwrap_err()
+                .to_string();
             let expected = format!("{address} does not speak gRPC");
             assert!(why.starts_with(&expected), "{why}");
         }

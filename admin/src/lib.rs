@@ -4,8 +4,10 @@
 
 pub mod address;
 pub mod cli;
+pub mod command_config;
 pub mod commands;
 pub mod contexts;
+pub mod endpoint;
 pub mod forward;
 pub mod grpc;
 pub mod kafka;

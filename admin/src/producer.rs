@@ -23,9 +23,11 @@ use rdkafka::{
     message::{Headers, OwnedMessage, ToBytes},
     producer::{FutureProducer, FutureRecord},
 };
+use security::acl::{Operation, Resource};
 
 use crate::{
-    kafka::PATIENCE,
+    endpoint::Endpoint,
+    kafka::{PATIENCE, TokenSource},
     time,
     wire::{self, Cluster, Code, Place},
 };
@@ -45,8 +47,8 @@ pub struct Delivery {
 
 /// A producer that reports for each record whether the broker has stored it.
 pub struct Producer {
-    client: FutureProducer,
-    bootstrap: String,
+    client: FutureProducer<TokenSource>,
+    bootstrap: Endpoint,
 }
 
 impl fmt::Debug for Producer {
@@ -57,8 +59,8 @@ impl fmt::Debug for Producer {
 
 impl Producer {
     /// Uses a client that [`crate::kafka`] configured.
-    pub(crate) fn new(client: FutureProducer, bootstrap: &str) -> Self {
-        let bootstrap = bootstrap.to_owned();
+    pub(crate) fn new(client: FutureProducer<TokenSource>, bootstrap: &Endpoint) -> Self {
+        let bootstrap = bootstrap.clone();
         Self { client, bootstrap }
     }
 
@@ -90,6 +92,9 @@ impl Producer {
         );
         let done = match batch(&refused) {
             Some(batch) if is_refused => self.send_again(&refused, batch?).await,
+            _ if code == Some(RDKafkaErrorCode::TopicAuthorizationFailed) => {
+                Err(wire::denied(Operation::Write, Resource::topic(topic)))
+            }
             _ => Err(code.map_or_else(|| anyhow!("{error}"), |code| anyhow!("{code}"))),
         };
         done.with_context(|| format!("cannot produce to {topic}"))

@@ -3,13 +3,23 @@
 //! The command line wins over the environment, and both win over `context use`. In each of them, an address wins over a context. If only one
 //! of the two addresses is given, the other one is the default port on the same host: a command never changes the node of a context that the
 //! address replaces. Another node can use the default port, so that a command first checks that both addresses belong to one cluster.
+//!
+//! The file of `--command-config` is chosen in the same order. The file of the current context is not used for another address, so that its
+//! password does not go to another cluster.
+
+use std::{
+    path::PathBuf,
+    sync::{Arc, OnceLock},
+};
 
 use anyhow::{Context, ensure};
 use proto::admin::v1::{GetClusterRequest, cluster_service_client::ClusterServiceClient};
 
 use crate::{
     address::{self, ADMIN_PORT, KAFKA_PORT},
+    command_config::{Api, CommandConfig},
     contexts::{self, Contexts, Node},
+    endpoint::Endpoint,
     grpc,
     kafka::PATIENCE,
     wire::Cluster,
@@ -20,8 +30,8 @@ const LOCAL: &str = "127.0.0.1";
 /// The options that name a node, from one source.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Named {
-    /// `--bootstrap` and `--admin`, or `CHRONOS_BOOTSTRAP` and `CHRONOS_ADMIN`.
-    pub addresses: Node,
+    /// `--bootstrap`, `--admin` and `--command-config`, or their environment variables.
+    pub node: Node,
     /// `--context`, or `CHRONOS_CONTEXT`.
     pub context: Option<String>,
 }
@@ -30,9 +40,11 @@ pub struct Named {
 #[derive(Clone, Debug, Default)]
 pub struct Target {
     /// From the command line.
-    pub typed: Named,
+    typed: Named,
     /// From environment variables.
-    pub environment: Named,
+    environment: Named,
+    /// The content of the file of `--command-config`. The file is read only once, because it can be a pipe.
+    config: OnceLock<Arc<CommandConfig>>,
 }
 
 #[derive(Clone, Copy)]
@@ -49,36 +61,50 @@ struct Found {
 }
 
 impl Target {
+    /// Creates a target from the options of the command line and from environment variables.
+    pub fn new(typed: Named, environment: Named) -> Self {
+        Self {
+            typed,
+            environment,
+            config: OnceLock::new(),
+        }
+    }
+
     /// Returns the addresses of the Kafka listeners, comma-separated.
-    pub async fn bootstrap(&self) -> anyhow::Result<String> {
+    pub async fn bootstrap(&self) -> anyhow::Result<Endpoint> {
         self.checked(Side::Kafka).await
     }
 
     /// Returns the address of the admin API.
-    pub async fn admin(&self) -> anyhow::Result<String> {
+    pub async fn admin(&self) -> anyhow::Result<Endpoint> {
         self.checked(Side::Admin).await
     }
 
-    /// Returns the addresses that were given without a context, for `context set`.
+    /// Returns the options that were given without a context, for `context set`.
     pub fn given(&self) -> Node {
-        let typed = self.typed.addresses.clone();
-        let environment = self.environment.addresses.clone();
+        let typed = self.typed.node.clone();
+        let environment = self.environment.node.clone();
         Node {
             bootstrap: typed.bootstrap.or(environment.bootstrap),
             admin: typed.admin.or(environment.admin),
+            command_config: typed.command_config.or(environment.command_config),
         }
     }
 
     /// Returns an address. Fails if it is derived from the other one and belongs to another cluster.
-    async fn checked(&self, side: Side) -> anyhow::Result<String> {
+    async fn checked(&self, side: Side) -> anyhow::Result<Endpoint> {
         let Found {
             address,
             derived_from,
         } = self.find(side, read_contexts)?;
+        let endpoint = Endpoint::new(side.api(), &address, self.config()?);
         if let Some(given) = derived_from {
             let option = side.option();
-            let expected = side.other().cluster_id(&given).await?;
-            let found = side.cluster_id(&address).await;
+            let expected = side
+                .other()
+                .cluster_id(&endpoint.with_api(side.other().api(), &given))
+                .await?;
+            let found = side.cluster_id(&endpoint).await;
             let found = found
                 .with_context(|| format!("give {option}, because its default does not work"))?;
             ensure!(
@@ -86,7 +112,50 @@ impl Target {
                 "{address} and {given} are different nodes: give the right address with {option}"
             );
         }
-        Ok(address)
+        Ok(endpoint)
+    }
+
+    fn config(&self) -> anyhow::Result<Arc<CommandConfig>> {
+        if let Some(config) = self.config.get() {
+            return Ok(Arc::clone(config));
+        }
+        let path = self.find_config(read_contexts)?;
+        let config = path
+            .as_deref()
+            .map(CommandConfig::read)
+            .transpose()?
+            .unwrap_or_default();
+        if let Some(warning) = config.warning() {
+            output::warn(&warning);
+        }
+        Ok(Arc::clone(self.config.get_or_init(|| Arc::new(config))))
+    }
+
+    /// Returns the path of the file with the settings for TLS and the login.
+    fn find_config(
+        &self,
+        contexts: impl Fn() -> anyhow::Result<Contexts>,
+    ) -> anyhow::Result<Option<PathBuf>> {
+        let Self {
+            typed, environment, ..
+        } = self;
+        let of_environment = environment.node.command_config.clone();
+        if typed.node.command_config.is_some() {
+            return Ok(typed.node.command_config.clone());
+        }
+        if let Some(name) = &typed.context {
+            return Ok(contexts()?
+                .find(Some(name))?
+                .command_config
+                .or(of_environment));
+        }
+        let context = environment.context.as_deref();
+        let is_replaced =
+            typed.node.has_address() || (context.is_none() && environment.node.has_address());
+        if of_environment.is_some() || is_replaced {
+            return Ok(of_environment);
+        }
+        Ok(contexts()?.find(context)?.command_config)
     }
 
     fn find(
@@ -94,27 +163,29 @@ impl Target {
         side: Side,
         contexts: impl Fn() -> anyhow::Result<Contexts>,
     ) -> anyhow::Result<Found> {
-        let Self { typed, environment } = self;
+        let Self {
+            typed, environment, ..
+        } = self;
         // Looks up a typed context even if a typed address wins, so that a misspelled name is an error.
         let typed_context = match &typed.context {
             Some(name) => Some(contexts()?.find(Some(name))?),
             None => None,
         };
-        if let Some(address) = side.address(&typed.addresses) {
+        if let Some(address) = side.address(&typed.node) {
             return side.given(address);
         }
         if let Some(node) = typed_context {
             return side.of(&node);
         }
-        if let Some(address) = side.address(&environment.addresses) {
+        if let Some(address) = side.address(&environment.node) {
             return side.given(address);
         }
-        if typed.addresses != Node::default() {
-            return side.of(&typed.addresses);
+        if typed.node.has_address() {
+            return side.of(&typed.node);
         }
         let context = environment.context.as_deref();
-        if context.is_none() && environment.addresses != Node::default() {
-            return side.of(&environment.addresses);
+        if context.is_none() && environment.node.has_address() {
+            return side.of(&environment.node);
         }
         side.of(&contexts()?.find(context)?)
     }
@@ -145,6 +216,13 @@ impl Side {
             address: self.complete(address)?,
             derived_from: None,
         })
+    }
+
+    fn api(self) -> Api {
+        match self {
+            Self::Kafka => Api::Kafka,
+            Self::Admin => Api::Grpc,
+        }
     }
 
     fn other(self) -> Self {
@@ -182,11 +260,11 @@ impl Side {
     }
 
     /// Asks a node for the id of its cluster.
-    async fn cluster_id(self, address: &str) -> anyhow::Result<String> {
+    async fn cluster_id(self, endpoint: &Endpoint) -> anyhow::Result<String> {
         if let Self::Kafka = self {
-            return Ok(Cluster::connect(address).await?.id().to_owned());
+            return Ok(Cluster::connect(endpoint).await?.id().to_owned());
         }
-        let channel = grpc::connect(address, Some(PATIENCE)).await?;
+        let channel = grpc::connect(endpoint, Some(PATIENCE)).await?;
         let mut client = ClusterServiceClient::new(channel);
         let answer = client.get_cluster(GetClusterRequest {}).await;
         Ok(answer.map_err(grpc::to_error)?.into_inner().cluster_id)
@@ -202,6 +280,7 @@ mod tests {
         Node {
             bootstrap: some(bootstrap),
             admin: some(admin),
+            command_config: None,
         }
     }
 
@@ -219,13 +298,13 @@ mod tests {
 
     fn named(bootstrap: &str, admin: &str, context: &str) -> Named {
         Named {
-            addresses: node(bootstrap, admin),
+            node: node(bootstrap, admin),
             context: (!context.is_empty()).then(|| context.to_owned()),
         }
     }
 
     fn found(typed: Named, environment: Named, current: Option<&str>) -> (String, String) {
-        let target = Target { typed, environment };
+        let target = Target::new(typed, environment);
         let find = |side| target.find(side, || Ok(contexts(current)));
         let said = |side| find(side).map_or_else(|error| error.to_string(), |found| found.address);
         (said(Side::Kafka), said(Side::Admin))
@@ -306,6 +385,38 @@ mod tests {
     }
 
     #[test]
+    fn the_login_of_a_context_does_not_go_to_another_address() {
+        let none = Named::default;
+        let with_file = |path: &str| {
+            let mut named = none();
+            named.node.command_config = Some(path.into());
+            named
+        };
+        let read = || {
+            let mut all = contexts(Some("prod"));
+            all.contexts.get_mut("prod").unwrap().command_config = Some("prod".into());
+            Ok(all)
+        };
+        for (typed, environment, expected) in [
+            (none(), none(), Some("prod")),
+            (named("a:1", "", ""), none(), None),
+            (named("a:1", "", ""), named("", "", "prod"), None),
+            (none(), named("", "env:2", ""), None),
+            (named("", "", "test"), none(), None),
+            (named("a:1", "", "prod"), with_file("env"), Some("prod")),
+            (named("a:1", "", ""), with_file("env"), Some("env")),
+            (with_file("typed"), with_file("env"), Some("typed")),
+        ] {
+            let target = Target::new(typed, environment);
+            assert_eq!(
+                target.find_config(read).unwrap(),
+                expected.map(PathBuf::from),
+                "{target:?}"
+            );
+        }
+    }
+
+    #[test]
     fn an_unknown_context_is_an_error() {
         for (typed, environment) in [
             (named("a:1", "a:2", "nope"), Named::default()),
@@ -321,10 +432,7 @@ mod tests {
 
     #[test]
     fn contexts_are_not_read_where_addresses_are_typed() {
-        let target = Target {
-            typed: named("a:1", "a:2", ""),
-            environment: named("", "", "prod"),
-        };
+        let target = Target::new(named("a:1", "a:2", ""), named("", "", "prod"));
         for side in [Side::Kafka, Side::Admin] {
             let found = target.find(side, || anyhow::bail!("the file is broken"));
             assert!(found.is_ok_and(|found| found.derived_from.is_none()));

@@ -7,7 +7,7 @@ use output::Format;
 use proto::admin::v1::{self as pb, maintenance_service_client::MaintenanceServiceClient};
 use serde::Serialize;
 
-use crate::grpc;
+use crate::{endpoint::Endpoint, grpc};
 
 const PATIENCE: Duration = Duration::from_secs(10);
 
@@ -65,7 +65,7 @@ fn source(source: pb::SettingSource) -> &'static str {
 
 /// Runs a command.
 pub(super) async fn run(
-    admin: &str,
+    admin: &Endpoint,
     format: Format,
     command: ConfigCommand,
 ) -> anyhow::Result<ExitCode> {

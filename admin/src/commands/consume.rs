@@ -7,14 +7,17 @@ use clap::Args;
 use output::{Format, record::Content};
 use rdkafka::{
     Message, Offset,
-    consumer::{BaseConsumer, Consumer},
+    consumer::Consumer,
     error::{KafkaError, RDKafkaErrorCode},
     message::{BorrowedMessage, Headers},
     metadata::MetadataPartition,
 };
 use serde::Serialize;
 
-use crate::kafka::{self, PATIENCE};
+use crate::{
+    endpoint::Endpoint,
+    kafka::{self, PATIENCE, Reader},
+};
 
 /// How long one poll waits for new records with `--follow`.
 const TURN: Duration = Duration::from_millis(500);
@@ -68,7 +71,11 @@ struct Consumed {
     content: Content,
 }
 
-pub(super) fn run(bootstrap: &str, format: Format, args: &ConsumeArgs) -> anyhow::Result<ExitCode> {
+pub(super) fn run(
+    bootstrap: &Endpoint,
+    format: Format,
+    args: &ConsumeArgs,
+) -> anyhow::Result<ExitCode> {
     let consumer = kafka::reader(bootstrap)?;
     let partitions = partitions(&consumer, bootstrap, args)?;
     let from = starts(&consumer, args, &partitions)?;
@@ -102,9 +109,7 @@ pub(super) fn run(bootstrap: &str, format: Format, args: &ConsumeArgs) -> anyhow
                     ));
                 }
             }
-            Some(Err(error)) => {
-                return Err(error).with_context(|| format!("cannot read {}", args.topic));
-            }
+            Some(Err(error)) => return Err(kafka::read_failed(&args.topic, error)),
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -113,7 +118,7 @@ pub(super) fn run(bootstrap: &str, format: Format, args: &ConsumeArgs) -> anyhow
 /// Returns where to start in each partition. If a partition does not have the offset, its first or end offset is used, with a warning:
 /// librdkafka would silently start at the end in both cases.
 fn starts(
-    consumer: &BaseConsumer,
+    consumer: &Reader,
     args: &ConsumeArgs,
     partitions: &[i32],
 ) -> anyhow::Result<Vec<(i32, Offset)>> {
@@ -148,8 +153,8 @@ fn starts(
 
 /// Returns the partition given by `--partition`, or all partitions of the topic.
 fn partitions(
-    consumer: &BaseConsumer,
-    bootstrap: &str,
+    consumer: &Reader,
+    bootstrap: &Endpoint,
     args: &ConsumeArgs,
 ) -> anyhow::Result<Vec<i32>> {
     let metadata = kafka::metadata(consumer, bootstrap)?;

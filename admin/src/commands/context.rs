@@ -9,6 +9,7 @@ use serde::Serialize;
 
 use crate::{
     address::{self, ADMIN_PORT, KAFKA_PORT},
+    command_config::CommandConfig,
     contexts::{self, Contexts, Node},
 };
 
@@ -17,7 +18,7 @@ use crate::{
 pub enum ContextCommand {
     /// List contexts
     List,
-    /// Store the addresses given by --bootstrap and --admin as a context
+    /// Store the addresses given by --bootstrap and --admin, and the path given by --command-config, as a context
     Set {
         /// Name of the context
         name: String,
@@ -40,17 +41,22 @@ struct Row {
     current: bool,
     bootstrap: Option<String>,
     admin: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    command_config: Option<String>,
 }
 
-/// Completes the addresses, so that a wrong one is refused before it is stored.
+/// Completes the addresses and the path, so that a wrong one is refused before it is stored.
 fn checked(node: &Node) -> anyhow::Result<Node> {
     let bootstrap = node.bootstrap.as_deref();
     let bootstrap = bootstrap.map(|list| address::complete_list(list, KAFKA_PORT));
     let admin = node.admin.as_deref();
     let admin = admin.map(|admin| address::complete(admin, ADMIN_PORT));
+    let path = node.command_config.as_deref();
+    path.map(CommandConfig::read).transpose()?;
     Ok(Node {
         bootstrap: bootstrap.transpose()?,
         admin: admin.transpose()?,
+        command_config: path.map(std::path::absolute).transpose()?,
     })
 }
 
@@ -70,7 +76,7 @@ pub(super) fn run(
     match command {
         ContextCommand::List => {}
         ContextCommand::Set { name } => {
-            if *given == Node::default() {
+            if !given.has_address() {
                 bail!("give the addresses of the node: --bootstrap HOST:PORT, --admin HOST:PORT");
             }
             all.contexts.insert(name, checked(given)?);
@@ -89,11 +95,21 @@ pub(super) fn run(
             all.write(&path)?;
         }
     }
+    // All rows of a table need the same columns.
+    let has_column = format.is_for_people()
+        && all
+            .contexts
+            .values()
+            .any(|node| node.command_config.is_some());
     let rows = all.contexts.into_iter().map(|(name, node)| Row {
         current: all.current.as_deref() == Some(name.as_str()),
         name,
         bootstrap: node.bootstrap,
         admin: node.admin,
+        command_config: node
+            .command_config
+            .map(|path| path.display().to_string())
+            .or(has_column.then(String::new)),
     });
     output::rows(format, &rows.collect::<Vec<_>>())?;
     Ok(ExitCode::SUCCESS)

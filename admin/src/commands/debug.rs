@@ -7,10 +7,10 @@ use clap::{Args, Subcommand};
 use output::Format;
 use proto::admin::v1::{self as pb, maintenance_service_client::MaintenanceServiceClient};
 use serde::Serialize;
-use tonic::transport::Channel;
 
 use crate::{
-    grpc,
+    endpoint::Endpoint,
+    grpc::{self, Channel},
     time::{millis, span},
 };
 
@@ -71,7 +71,7 @@ struct BundleRow {
 
 /// Runs a command.
 pub(super) async fn run(
-    admin: &str,
+    admin: &Endpoint,
     format: Format,
     command: DebugCommand,
 ) -> anyhow::Result<ExitCode> {

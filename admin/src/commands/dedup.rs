@@ -9,10 +9,10 @@ use proto::admin::v1::{
     self as pb, dedup_service_client::DedupServiceClient, topic_service_client::TopicServiceClient,
 };
 use serde::Serialize;
-use tonic::transport::Channel;
 
 use crate::{
-    grpc,
+    endpoint::Endpoint,
+    grpc::{self, Channel},
     time::{duration_ms, millis, spoken},
 };
 
@@ -123,7 +123,7 @@ struct IndexRow {
 
 /// Runs a command.
 pub(super) async fn run(
-    admin: &str,
+    admin: &Endpoint,
     format: Format,
     command: DedupCommand,
 ) -> anyhow::Result<ExitCode> {

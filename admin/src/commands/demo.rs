@@ -12,6 +12,7 @@ use rdkafka::{
 use serde::Serialize;
 
 use crate::{
+    endpoint::Endpoint,
     kafka,
     record_headers::{DELIVER_AT, DUE_AT},
     time,
@@ -30,7 +31,11 @@ struct Arrival {
     lateness_ms: Option<i64>,
 }
 
-pub(super) async fn run(bootstrap: &str, format: Format, topic: &str) -> anyhow::Result<ExitCode> {
+pub(super) async fn run(
+    bootstrap: &Endpoint,
+    format: Format,
+    topic: &str,
+) -> anyhow::Result<ExitCode> {
     kafka::check_writable(bootstrap, topic, None).await?;
     let producer = kafka::producer(bootstrap)?;
     let now = FutureRecord::<(), _>::to(topic)
@@ -83,7 +88,7 @@ pub(super) async fn run(bootstrap: &str, format: Format, topic: &str) -> anyhow:
                 );
                 continue;
             }
-            Some(Err(error)) => return Err(error.into()),
+            Some(Err(error)) => return Err(kafka::read_failed(topic, error)),
         };
         let arrived_ms = time::now_ms();
         let due_ms = message.headers().and_then(|headers| {

@@ -1,5 +1,6 @@
 //! The commands of `chronosctl`, one file or folder per command.
 
+mod acl;
 mod bench;
 mod cluster;
 mod config;
@@ -15,6 +16,7 @@ mod group;
 mod list_file;
 mod outcome;
 mod produce;
+mod quota;
 mod replay;
 mod rpc;
 mod schedule;
@@ -23,11 +25,13 @@ mod tests;
 mod top;
 mod topic;
 mod txn;
+mod user;
 mod version;
 mod wal;
 
 use std::process::ExitCode;
 
+pub use acl::{AclArgs, AclCommand, Selection as AclSelection};
 pub use bench::{
     BenchCommand, BenchCommitArgs, Common as BenchCommon, ConsumeArgs as BenchConsumeArgs, E2eArgs,
     GroupsCommand, GroupsSubject, HeldArgs, JoinArgs, JoinProtocol, Payload,
@@ -43,6 +47,7 @@ pub use dedup::DedupCommand;
 pub use forward::{ForwardCommand, RunArgs as ForwardRunArgs, StartArgs as ForwardStartArgs};
 pub use group::{GroupCommand, SeekArgs, Target as SeekTarget};
 pub use produce::ProduceArgs;
+pub use quota::{QuotaClients, QuotaCommand};
 pub use replay::{
     Range as ReplayRange, ReplayCommand, StartArgs as ReplayStartArgs,
     StreamArgs as ReplayStreamArgs,
@@ -52,6 +57,7 @@ pub use schedule::{Filter as ScheduleFilter, Place as SchedulePlace, ScheduleCom
 pub use top::TopArgs;
 pub use topic::TopicChange;
 pub use txn::{AbortArgs, TxnCommand};
+pub use user::UserCommand;
 
 use crate::{
     cli::{Cli, Command},
@@ -73,26 +79,21 @@ pub async fn run(cli: Cli) -> anyhow::Result<ExitCode> {
         }
         Command::Topic(command) => topic::run(target, format, command).await,
         Command::Cluster(command) => cluster::run(target, format, command).await,
+        Command::User(command) => user::run(&target.bootstrap().await?, format, command).await,
+        Command::Acl(command) => acl::run(&target.bootstrap().await?, format, command).await,
+        Command::Quota(command) => quota::run(&target.bootstrap().await?, format, command).await,
         Command::Config(command) => config::run(&target.admin().await?, format, command).await,
         Command::Debug(command) => debug::run(&target.admin().await?, format, command).await,
         Command::Rpc(args) => rpc::run(&target.admin().await?, format, args).await,
         Command::Version => version::run(target.admin().await, format).await,
         Command::Docs { folder } => docs::write(&folder),
         Command::Produce(args) => produce::run(&kafka::checked(target).await?, format, args).await,
-        Command::Consume(args) => consume::run(&kafka::checked(target).await?, format, &args),
-        // `bench groups ready` measures a start, so that it waits for a broker that does not listen yet.
-        Command::Bench(command @ BenchCommand::Groups(GroupsCommand::Ready(_))) => {
-            bench::run(&target.bootstrap().await?, "", format, command).await
-        }
-        Command::Bench(command) => {
-            let bootstrap = kafka::checked(target).await?;
-            // The other benchmarks also work with brokers that have no admin API.
-            let admin = match command {
-                BenchCommand::Replay(_) => target.admin().await?,
-                _ => String::new(),
-            };
-            bench::run(&bootstrap, &admin, format, command).await
-        }
+        Command::Consume(args) => consume::run(
+            &kafka::checked_for_topic(target, &args.topic).await?,
+            format,
+            &args,
+        ),
+        Command::Bench(command) => bench::run(target, format, command).await,
         Command::Group(command) => group::run(&target.bootstrap().await?, format, command).await,
         Command::Txn(command) => txn::run(&target.bootstrap().await?, format, command).await,
         Command::Dedup(command) => dedup::run(&target.admin().await?, format, command).await,

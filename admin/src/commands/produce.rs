@@ -26,6 +26,7 @@ use serde::Serialize;
 use tokio::sync::mpsc;
 
 use crate::{
+    endpoint::Endpoint,
     kafka,
     producer::Producer,
     record_headers::{DELIVER_AFTER, DELIVER_AT, MESSAGE_ID},
@@ -108,7 +109,7 @@ impl Produced {
 }
 
 pub(super) async fn run(
-    bootstrap: &str,
+    bootstrap: &Endpoint,
     format: Format,
     args: ProduceArgs,
 ) -> anyhow::Result<ExitCode> {

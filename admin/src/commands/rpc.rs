@@ -19,7 +19,7 @@ use tonic::{
     codegen::http::uri::PathAndQuery,
 };
 
-use crate::grpc;
+use crate::{endpoint::Endpoint, grpc};
 
 /// The options of `chronosctl rpc`.
 #[derive(Debug, Args)]
@@ -46,7 +46,11 @@ pub(super) fn pool() -> anyhow::Result<DescriptorPool> {
 }
 
 /// Calls a method, and prints one JSON object per response until the stream ends. Without a method, lists all methods.
-pub(super) async fn run(admin: &str, format: Format, args: RpcArgs) -> anyhow::Result<ExitCode> {
+pub(super) async fn run(
+    admin: &Endpoint,
+    format: Format,
+    args: RpcArgs,
+) -> anyhow::Result<ExitCode> {
     let pool = pool()?;
     let Some(name) = args.method else {
         let services = pool.services().collect::<Vec<_>>();

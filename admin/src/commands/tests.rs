@@ -70,6 +70,15 @@ cluster move | partition to no-wait | | t-0 --to 1
 cluster rebalance | no-wait | |
 cluster remove | node no-wait | | 1
 cluster doctor | | |
+user add | name | | u
+user list | | |
+user delete | names | | u
+acl add | user topic group transactional-id cluster prefixed operation producer consumer deny host | operation+producer deny+producer cluster+producer consumer+operation consumer+deny cluster+consumer | -u u -t t --producer
+acl list | user topic group transactional-id cluster prefixed | |
+acl delete | user topic group transactional-id cluster prefixed operation producer consumer deny host dry-run | operation+producer deny+producer cluster+producer consumer+operation consumer+deny cluster+consumer | -u u
+quota set | user default-user client-id default-client-id ip default-ip quotas | default-user+user client-id+default-client-id default-ip+ip ip+user default-user+ip client-id+ip default-client-id+ip default-ip+user default-ip+default-user client-id+default-ip default-client-id+default-ip | -u u producer_byte_rate=1
+quota list | user default-user client-id default-client-id ip default-ip | default-user+user client-id+default-client-id default-ip+ip ip+user default-user+ip client-id+ip default-client-id+ip default-ip+user default-ip+default-user client-id+default-ip default-client-id+default-ip |
+quota delete | user default-user client-id default-client-id ip default-ip quotas | default-user+user client-id+default-client-id default-ip+ip ip+user default-user+ip client-id+ip default-client-id+ip default-ip+user default-ip+default-user client-id+default-ip default-client-id+default-ip | -u u
 config get | names changed | |
 config reload | dry-run | |
 debug log-level | change for | |

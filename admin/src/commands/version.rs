@@ -6,7 +6,7 @@ use output::Format;
 use proto::admin::v1::{self as pb, maintenance_service_client::MaintenanceServiceClient};
 use serde::Serialize;
 
-use crate::grpc;
+use crate::{endpoint::Endpoint, grpc};
 
 const PATIENCE: Duration = Duration::from_secs(5);
 
@@ -22,7 +22,10 @@ struct Row {
 }
 
 /// Prints the versions. If the node does not answer, prints the version of `chronosctl` and fails.
-pub(super) async fn run(admin: anyhow::Result<String>, format: Format) -> anyhow::Result<ExitCode> {
+pub(super) async fn run(
+    admin: anyhow::Result<Endpoint>,
+    format: Format,
+) -> anyhow::Result<ExitCode> {
     let own = Row {
         program: "chronosctl",
         version: env!("CARGO_PKG_VERSION").into(),
@@ -53,7 +56,7 @@ pub(super) async fn run(admin: anyhow::Result<String>, format: Format) -> anyhow
     }
 }
 
-async fn node(admin: anyhow::Result<String>) -> anyhow::Result<pb::GetVersionResponse> {
+async fn node(admin: anyhow::Result<Endpoint>) -> anyhow::Result<pb::GetVersionResponse> {
     let mut client = MaintenanceServiceClient::new(grpc::connect(&admin?, Some(PATIENCE)).await?);
     let answer = client.get_version(pb::GetVersionRequest {}).await;
     Ok(answer.map_err(grpc::to_error)?.into_inner())

@@ -5,6 +5,8 @@ use std::{fmt, fs};
 use anyhow::{Context, bail, ensure};
 use rdkafka::{ClientConfig, config::RDKafkaLogLevel, error::KafkaError, types::RDKafkaConfRes};
 
+use crate::command_config::default_to_system_authorities;
+
 /// Settings that the worker sets itself, because its guarantees depend on them, with the option that replaces them.
 const OWN: [(&str, &str); 9] = [
     ("bootstrap.servers", "use --to"),
@@ -104,17 +106,8 @@ impl ClientSettings {
         for (key, value) in &self.0 {
             config.set(key, value);
         }
-        // OpenSSL is linked statically, and knows only the folder of the distribution that it was built for.
-        let has_variable = ["SSL_CERT_FILE", "SSL_CERT_DIR"]
-            .iter()
-            .any(|name| std::env::var_os(name).is_some());
         for protocol in ["ssl", "https"] {
-            let location = format!("{protocol}.ca.location");
-            let is_given = config.get(&location).is_some()
-                || config.get(&format!("{protocol}.ca.pem")).is_some();
-            if !is_given && !has_variable {
-                config.set(location, "probe");
-            }
+            default_to_system_authorities(&mut config, protocol);
         }
         config.set("bootstrap.servers", bootstrap);
         config

@@ -10,12 +10,11 @@ use tokio::{
     sync::watch,
     time::{sleep, timeout},
 };
-use tonic::transport::Channel;
 use tonic_types::StatusExt;
 use uuid::Uuid;
 
 use super::{assignment::Assignment, status::Status};
-use crate::time;
+use crate::{grpc::Channel, time};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// How long the last report may delay the end of the worker.

@@ -4,7 +4,6 @@ use std::{collections::BTreeMap, rc::Rc, time::Duration};
 
 use rdkafka::{
     Message,
-    consumer::BaseConsumer,
     error::{KafkaError, RDKafkaErrorCode as Code},
     message::{BorrowedHeaders, BorrowedMessage, Header, OwnedHeaders},
 };
@@ -20,7 +19,10 @@ use super::{
     target::{Outgoing, Target},
     worker::Worker,
 };
-use crate::wire::{Place, TopicInfo};
+use crate::{
+    kafka::Reader,
+    wire::{Place, TopicInfo},
+};
 
 /// How long a poll waits for records when no transaction is open.
 const IDLE_POLL: Duration = Duration::from_millis(100);
@@ -87,7 +89,7 @@ impl<'w, 'a> Session<'w, 'a> {
     }
 
     /// Forwards records until a stop is requested.
-    pub(super) fn run(mut self, reader: &BaseConsumer) -> Result<(), Failure> {
+    pub(super) fn run(mut self, reader: &Reader) -> Result<(), Failure> {
         self.worker.target_outage.end();
         self.worker.status().start();
         while !self.worker.stop.is_requested() {
@@ -220,8 +222,12 @@ impl<'w, 'a> Session<'w, 'a> {
                 | Code::UnknownTopic
                 | Code::UnknownPartition,
             ) => self.partitions.check_again(),
-            _ => {
-                self.worker.unreadable.begin(&error.to_string());
+            code => {
+                let why = match code {
+                    Some(Code::TopicAuthorizationFailed) => "permission denied: the user of --command-config needs an ACL that allows Read on each topic of the job".into(),
+                    _ => error.to_string(),
+                };
+                self.worker.unreadable.begin(&why);
                 self.partitions.check_again();
             }
         }

@@ -3,33 +3,32 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::ensure;
-use rdkafka::{
-    Offset, TopicPartitionList,
-    consumer::{BaseConsumer, Consumer},
-};
+use rdkafka::{Offset, TopicPartitionList, consumer::Consumer};
 use tokio::runtime::Handle;
 
 use crate::{
-    kafka,
+    endpoint::Endpoint,
+    kafka::{self, Reader},
     wire::{self, Cluster, Place, TopicInfo},
 };
 
 /// Returns a consumer of committed records.
-pub(super) fn reader(bootstrap: &str) -> anyhow::Result<BaseConsumer> {
-    Ok(kafka::config(bootstrap)
+pub(super) fn reader(bootstrap: &Endpoint) -> anyhow::Result<Reader> {
+    let mut config = kafka::config(bootstrap);
+    config
         .set("group.id", "chronosctl-forward")
         .set("enable.auto.commit", "false")
         .set("isolation.level", "read_committed")
         // The worker decides where to continue if the log does not have the next offset.
         .set("auto.offset.reset", "error")
         .set("check.crcs", "true")
-        .set("reconnect.backoff.max.ms", "1000")
-        .create()?)
+        .set("reconnect.backoff.max.ms", "1000");
+    Reader::new(&config, bootstrap)
 }
 
 /// Makes the consumer read these partitions, and nothing that it has fetched before.
 pub(super) fn assign<'a>(
-    reader: &BaseConsumer,
+    reader: &Reader,
     positions: impl Iterator<Item = (&'a Place, i64)>,
 ) -> anyhow::Result<()> {
     let mut assigned = TopicPartitionList::new();
@@ -42,7 +41,7 @@ pub(super) fn assign<'a>(
 /// Asks the node for topics and offsets, over a connection that is opened again when it fails.
 #[derive(Debug)]
 pub(super) struct Catalog {
-    bootstrap: String,
+    bootstrap: Endpoint,
     cluster_id: String,
     topics: BTreeSet<String>,
     connection: Option<Cluster>,
@@ -50,9 +49,9 @@ pub(super) struct Catalog {
 }
 
 impl Catalog {
-    pub(super) fn new(bootstrap: &str, cluster_id: &str, runtime: Handle) -> Self {
+    pub(super) fn new(bootstrap: &Endpoint, cluster_id: &str, runtime: Handle) -> Self {
         Self {
-            bootstrap: bootstrap.to_owned(),
+            bootstrap: bootstrap.clone(),
             cluster_id: cluster_id.to_owned(),
             topics: BTreeSet::new(),
             connection: None,

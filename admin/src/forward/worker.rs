@@ -22,6 +22,7 @@ use super::{
     stop::Stop,
     target::Connection,
 };
+use crate::endpoint::Endpoint;
 
 /// The pause before a new session.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -32,7 +33,7 @@ const SUCCESSOR_PATIENCE: Duration = Duration::from_secs(3);
 #[derive(Debug)]
 pub struct Settings {
     /// The addresses of the node.
-    pub bootstrap: String,
+    pub bootstrap: Endpoint,
     /// The source topics that the user named. The topics of the assignment are forwarded.
     pub topics: Vec<String>,
     /// The addresses of the target.

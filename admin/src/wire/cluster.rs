@@ -16,19 +16,20 @@ use kafka_protocol::{
     },
     protocol::Request,
 };
+use security::acl::{Operation, Resource};
 use tokio::{
     task::JoinSet,
     time::{Instant, sleep},
 };
 use uuid::Uuid;
 
-use super::{Code, Connection, text, topic};
+use super::{CLIENT_ID, Code, Connection, denied, text, topic};
 use crate::{
     address::{self, KAFKA_PORT},
+    endpoint::Endpoint,
     kafka::PATIENCE,
 };
 
-const CLIENT_ID: &str = "chronosctl";
 /// The pause between two requests while a coordinator is not ready.
 const AGAIN_AFTER: Duration = Duration::from_millis(100);
 
@@ -83,6 +84,32 @@ fn addresses(answer: &MetadataResponse) -> BTreeMap<i32, String> {
     brokers.collect()
 }
 
+/// Returns the leader of each partition.
+fn leaders_of(answer: MetadataResponse) -> BTreeMap<Place, i32> {
+    let mut leaders = BTreeMap::new();
+    for told in answer.topics {
+        let name = told.name.unwrap_or_default();
+        for partition in told.partitions {
+            let place = Place {
+                topic: name.to_string(),
+                partition: partition.partition_index,
+            };
+            leaders.insert(place, partition.leader_id.0);
+        }
+    }
+    leaders
+}
+
+/// Fails if the user may not describe one of the topics.
+fn check_allowed(answer: &MetadataResponse) -> anyhow::Result<()> {
+    let mut topics = answer.topics.iter();
+    let Some(topic) = topics.find(|topic| Code(topic.error_code).is_denied()) else {
+        return Ok(());
+    };
+    let name = topic.name.clone().unwrap_or_default();
+    Err(denied(Operation::Describe, Resource::topic(&name)))
+}
+
 /// The brokers of a cluster, and connections that are opened when they are needed.
 #[derive(Debug)]
 pub struct Cluster {
@@ -90,17 +117,17 @@ pub struct Cluster {
     brokers: BTreeMap<i32, String>,
     controller: i32,
     /// The address that answered first. Its connection is reused for the broker that advertises the same address.
-    bootstrap: String,
+    bootstrap: Endpoint,
     first: Option<Connection>,
     connections: HashMap<i32, Connection>,
 }
 
 impl Cluster {
     /// Connects to all addresses of a list, and asks the first broker that answers for the cluster's brokers.
-    pub async fn connect(bootstrap: &str) -> anyhow::Result<Self> {
-        let bootstrap = address::complete_list(bootstrap, KAFKA_PORT)?;
+    pub async fn connect(bootstrap: &Endpoint) -> anyhow::Result<Self> {
+        let addresses = address::complete_list(bootstrap.address(), KAFKA_PORT)?;
         let mut opening = JoinSet::new();
-        for address in bootstrap.split(',').map(str::to_owned) {
+        for address in addresses.split(',').map(|address| bootstrap.at(address)) {
             opening.spawn(async move {
                 let opened = Connection::open(&address, CLIENT_ID).await;
                 opened.map(|connection| (address, connection))
@@ -116,7 +143,7 @@ impl Cluster {
         bail!("{}", failures.join("; "))
     }
 
-    async fn ask(bootstrap: String, mut connection: Connection) -> anyhow::Result<Self> {
+    async fn ask(bootstrap: Endpoint, mut connection: Connection) -> anyhow::Result<Self> {
         let request = metadata_of(Some(&BTreeSet::new()));
         let answer = connection.ask_up_to(&request, METADATA_MAX).await?;
         Ok(Self {
@@ -182,10 +209,10 @@ impl Cluster {
                 bail!("the cluster has no broker {id}");
             };
             let connection = match self.first.take() {
-                Some(first) if *address == self.bootstrap => first,
+                Some(first) if address == self.bootstrap.address() => first,
                 first => {
                     self.first = first;
-                    let opened = Connection::open(address, CLIENT_ID).await;
+                    let opened = Connection::open(&self.bootstrap.at(address), CLIENT_ID).await;
                     let bootstrap = &self.bootstrap;
                     opened.with_context(|| {
                         format!("{bootstrap} tells clients to connect to {address} (advertised.listeners)")
@@ -255,38 +282,34 @@ impl Cluster {
                 Some(Kafka::InvalidTopicException) => bail!(
                     "'{name}' is not a topic name: use up to 249 letters, digits, '.', '_' and '-'"
                 ),
+                Some(Kafka::TopicAuthorizationFailed) => bail!(
+                    "{}, and Create if the topic does not exist",
+                    denied(Operation::Write, Resource::topic(name))
+                ),
                 Some(_) => bail!("cannot find topic {name}: {code}"),
             }
         }
     }
 
-    /// Returns the leaders of the partitions of some or all topics. Leaves out topics that do not exist, and does not create them.
+    /// Returns the leaders of the partitions of some or all topics. Leaves out topics that do not exist, and does not create them. Fails if
+    /// the user may not describe a named topic.
     pub async fn leaders(
         &mut self,
         topics: Option<&BTreeSet<String>>,
     ) -> anyhow::Result<BTreeMap<Place, i32>> {
         let answer = self.metadata(topics).await?;
-        let mut leaders = BTreeMap::new();
-        for told in answer.topics {
-            let name = told.name.unwrap_or_default();
-            for partition in told.partitions {
-                let place = Place {
-                    topic: name.to_string(),
-                    partition: partition.partition_index,
-                };
-                leaders.insert(place, partition.leader_id.0);
-            }
-        }
-        Ok(leaders)
+        check_allowed(&answer)?;
+        Ok(leaders_of(answer))
     }
 
-    /// Returns topics by name. Leaves out topics that do not exist, and does not create them.
+    /// Returns topics by name. Leaves out topics that do not exist, and does not create them. Fails if the user may not describe one.
     pub async fn topics(
         &mut self,
         names: &BTreeSet<String>,
     ) -> anyhow::Result<BTreeMap<String, TopicInfo>> {
         let request = metadata_of(Some(names));
         let answer = self.any().await?.ask_up_to(&request, 12).await?;
+        check_allowed(&answer)?;
         let there = answer
             .topics
             .into_iter()
@@ -302,7 +325,7 @@ impl Cluster {
     }
 
     /// Returns offsets of partitions: at [`EARLIEST`], at [`LATEST`], or of the first record at or after a time, -1 if there is none. Leaves out
-    /// partitions that do not exist or have no leader.
+    /// partitions that do not exist, have no leader, or that the user may not describe.
     pub async fn offsets(
         &mut self,
         asked: &[(Place, i64)],
@@ -311,7 +334,7 @@ impl Cluster {
         if topics.is_empty() {
             return Ok(HashMap::new());
         }
-        let leaders = self.leaders(Some(&topics)).await?;
+        let leaders = leaders_of(self.metadata(Some(&topics)).await?);
         let mut by_leader: BTreeMap<i32, BTreeMap<&str, Vec<ListOffsetsPartition>>> =
             BTreeMap::new();
         for (place, at) in asked {
@@ -368,7 +391,11 @@ impl Cluster {
             let answer = self.any().await?.ask_up_to(&request, 3).await?;
             let code = Code(answer.error_code);
             if !code.is_coordinator_on_its_way() || Instant::now() > until {
-                code.ok()
+                let resource = match kind {
+                    CoordinatorKind::Group => Resource::group(key),
+                    CoordinatorKind::Transaction => Resource::transactional_id(key),
+                };
+                code.check(None, Operation::Describe, resource)
                     .with_context(|| format!("cannot find the coordinator of {key}"))?;
                 return Ok(answer.node_id.0);
             }

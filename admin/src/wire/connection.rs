@@ -1,19 +1,28 @@
 //! A connection to a broker. Responses arrive in the order of the requests.
 
-use std::{collections::HashMap, time::Duration};
+use std::{
+    collections::{HashMap, VecDeque},
+    io,
+    time::Duration,
+};
 
 use anyhow::{Context, bail, ensure};
+use bytes::{Bytes, BytesMut};
 use kafka_protocol::{
     messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse, RequestHeader, ResponseHeader},
     protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes, VersionRange},
 };
+use security::tls::Stream;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, BufReader},
-    net::TcpStream,
-    time::timeout,
+    time::{Instant, timeout},
 };
 
-use crate::address::{self, KAFKA_PORT};
+use super::login;
+use crate::{
+    address::{self, KAFKA_PORT},
+    endpoint::Endpoint,
+};
 
 /// The largest response. A larger length means that the server does not speak Kafka's protocol.
 const FRAME_MAX: usize = 256 << 20;
@@ -21,38 +30,66 @@ const FRAME_MAX: usize = 256 << 20;
 const PATIENCE: Duration = Duration::from_mins(1);
 /// The longest time to wait for the first response.
 const FIRST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The part of a session's lifetime in which requests are sent. The rest is for those that are on their way.
+const USED_PART_OF_SESSION: f64 = 0.75;
 
 /// A connection that knows which API versions the broker supports.
 #[derive(Debug)]
 pub struct Connection {
-    address: String,
-    stream: BufReader<TcpStream>,
+    endpoint: Endpoint,
+    stream: BufReader<Stream>,
     client_id: StrBytes,
     /// The correlation id of the next request; `next_answer` is that of the next response.
     next_id: i32,
     next_answer: i32,
     versions: HashMap<i16, VersionRange>,
+    /// The time from which a request needs a new login; `None` if the session has no end.
+    renew_at: Option<Instant>,
+    /// Responses that were read from the socket of the previous session.
+    read_ahead: VecDeque<Bytes>,
 }
 
 impl Connection {
-    /// Opens a connection, and requests the supported versions.
-    pub async fn open(address: &str, client_id: &str) -> anyhow::Result<Self> {
-        let stream = address::connect(address).await?;
-        stream.set_nodelay(true)?;
+    /// Opens a connection, requests the supported versions, and logs in if the protocol has a login.
+    pub async fn open(endpoint: &Endpoint, client_id: &str) -> anyhow::Result<Self> {
+        let mut connection = Self::open_without_login(endpoint, client_id).await?;
+        if let Some(login) = endpoint.login() {
+            let began = Instant::now();
+            let lifetime = login::log_in(&mut connection, login).await?;
+            let usable = lifetime.map(|lifetime| lifetime.mul_f64(USED_PART_OF_SESSION));
+            connection.renew_at = usable.and_then(|usable| began.checked_add(usable));
+        }
+        Ok(connection)
+    }
+
+    pub(super) async fn open_without_login(
+        endpoint: &Endpoint,
+        client_id: &str,
+    ) -> anyhow::Result<Self> {
         let mut connection = Self {
-            address: address.to_owned(),
-            stream: BufReader::with_capacity(64 << 10, stream),
+            endpoint: endpoint.clone(),
+            stream: BufReader::with_capacity(64 << 10, endpoint.connect().await?),
             client_id: super::text(client_id),
             next_id: 0,
             next_answer: 0,
             versions: HashMap::new(),
+            renew_at: None,
+            read_ahead: VecDeque::new(),
         };
         let answer = match timeout(FIRST_RESPONSE_TIMEOUT, connection.versions_offered()).await {
             Ok(Ok(answer)) => answer,
-            Ok(Err(_)) => bail!(
-                "{address} does not speak Kafka's protocol, or is stopping; --bootstrap takes the address of listeners, by default port {KAFKA_PORT}"
-            ),
-            Err(_) => return Err(address::no_answer(address, FIRST_RESPONSE_TIMEOUT)),
+            Ok(Err(_)) => match endpoint.diagnose_tls().await {
+                Some(cause) => return Err(cause),
+                None => bail!(
+                    "{endpoint} does not speak Kafka's protocol, or is stopping; --bootstrap takes the address of listeners, by default port {KAFKA_PORT}"
+                ),
+            },
+            Err(_) => {
+                return Err(address::no_answer(
+                    endpoint.address(),
+                    FIRST_RESPONSE_TIMEOUT,
+                ));
+            }
         };
         super::Code(answer.error_code).ok()?;
         let versions = answer.api_keys.iter().map(|api| {
@@ -65,8 +102,8 @@ impl Connection {
 
     async fn versions_offered(&mut self) -> anyhow::Result<ApiVersionsResponse> {
         // Every broker supports version 0.
-        self.send(&ApiVersionsRequest::default(), 0).await?;
-        self.receive::<ApiVersionsRequest>(0).await
+        self.write(&ApiVersionsRequest::default(), 0).await?;
+        self.read::<ApiVersionsRequest>(0).await
     }
 
     /// Returns whether the broker supports an API.
@@ -78,14 +115,14 @@ impl Connection {
     pub fn version<R: Request>(&self, at_most: i16) -> anyhow::Result<i16> {
         let name = name(R::KEY);
         let Some(theirs) = self.versions.get(&R::KEY) else {
-            bail!("the broker at {} does not offer {name}", self.address);
+            bail!("the broker at {} does not offer {name}", self.endpoint);
         };
         let both = theirs.intersect(&R::VERSIONS);
         let version = both.max.min(at_most);
         ensure!(
             version >= both.min,
             "the broker at {} offers {name} in versions {theirs} only",
-            self.address
+            self.endpoint
         );
         Ok(version)
     }
@@ -108,28 +145,83 @@ impl Connection {
 
     /// Sends a request without waiting for its response.
     pub async fn send<R: Request>(&mut self, request: &R, version: i16) -> anyhow::Result<()> {
-        let frame = frame(request, version, self.next_id, &self.client_id)?;
-        self.next_id = self.next_id.wrapping_add(1);
-        let sent = self.stream.get_mut().write_all(&frame).await;
-        sent.with_context(|| format!("cannot write to {}", self.address))
+        if self.renew_at.is_some_and(|at| Instant::now() >= at) {
+            Box::pin(self.renew()).await?;
+        }
+        self.write(request, version).await
     }
 
     /// Waits for the response to the oldest unanswered request.
     pub async fn receive<R: Request>(&mut self, version: i16) -> anyhow::Result<R::Response> {
+        let is_first_without_login = self.next_answer == 1 && self.endpoint.login().is_none();
+        let error = match self.read::<R>(version).await {
+            Ok(response) => return Ok(response),
+            Err(error) => error,
+        };
+        if is_first_without_login
+            && error.is::<io::Error>()
+            && Box::pin(login::is_required(&self.endpoint)).await
+        {
+            return Err(self.endpoint.login_required());
+        }
+        Err(error)
+    }
+
+    /// Replaces the socket by one with a new login, before the broker closes it at the end of the session (KIP-368).
+    async fn renew(&mut self) -> anyhow::Result<()> {
+        let unanswered = usize::try_from(self.next_id.wrapping_sub(self.next_answer))?;
+        while self.read_ahead.len() < unanswered {
+            let frame = read_frame(&mut self.stream).await;
+            self.read_ahead
+                .push_back(frame.with_context(|| format!("no response from {}", self.endpoint))?);
+        }
+        let new = Self::open(&self.endpoint, &self.client_id).await?;
+        (self.stream, self.renew_at) = (new.stream, new.renew_at);
+        Ok(())
+    }
+
+    /// Returns the broker's address and the settings of the connection.
+    pub(super) fn endpoint(&self) -> &Endpoint {
+        &self.endpoint
+    }
+
+    /// Sends a request of the login in the newest version, and returns the response.
+    pub(super) async fn exchange<R: Request>(
+        &mut self,
+        request: &R,
+    ) -> anyhow::Result<R::Response> {
+        let version = self.version::<R>(i16::MAX)?;
+        self.write(request, version).await?;
+        self.read::<R>(version).await
+    }
+
+    async fn write<R: Request>(&mut self, request: &R, version: i16) -> anyhow::Result<()> {
+        let frame = frame(request, version, self.next_id, &self.client_id)?;
+        self.next_id = self.next_id.wrapping_add(1);
+        let stream = self.stream.get_mut();
+        let sent = async {
+            stream.write_all(&frame).await?;
+            stream.flush().await
+        };
+        sent.await
+            .with_context(|| format!("cannot write to {}", self.endpoint))
+    }
+
+    async fn read<R: Request>(&mut self, version: i16) -> anyhow::Result<R::Response> {
         let name = name(R::KEY);
-        let reading = timeout(PATIENCE, read_frame(&mut self.stream));
-        let mut frame = reading
-            .await
-            .map_err(|_| anyhow::anyhow!("timeout after {PATIENCE:?}"))
-            .and_then(|read| read)
-            .with_context(|| format!("no response from {} to {name}", self.address))?;
+        let frame = match self.read_ahead.pop_front() {
+            Some(frame) => Ok(frame),
+            None => read_frame(&mut self.stream).await,
+        };
+        let mut frame =
+            frame.with_context(|| format!("no response from {} to {name}", self.endpoint))?;
         let header = R::Response::header_version(version);
-        let reading = || format!("cannot read the response of {} to {name}", self.address);
+        let reading = || format!("cannot read the response of {} to {name}", self.endpoint);
         let told = ResponseHeader::decode(&mut frame, header).with_context(reading)?;
         ensure!(
             told.correlation_id == self.next_answer,
             "{} sent responses in the wrong order",
-            self.address
+            self.endpoint
         );
         self.next_answer = self.next_answer.wrapping_add(1);
         R::Response::decode(&mut frame, version).with_context(reading)
@@ -152,7 +244,7 @@ fn frame<R: Request>(
         .with_request_api_version(version)
         .with_correlation_id(id)
         .with_client_id(Some(client_id.clone()));
-    let mut body = bytes::BytesMut::new();
+    let mut body = BytesMut::new();
     header.encode(&mut body, R::header_version(version))?;
     request.encode(&mut body, version).with_context(|| {
         format!(
@@ -165,20 +257,25 @@ fn frame<R: Request>(
     Ok(frame)
 }
 
-async fn read_frame(stream: &mut BufReader<TcpStream>) -> anyhow::Result<bytes::Bytes> {
-    let length = usize::try_from(stream.read_u32().await?)?;
-    ensure!(
-        length <= FRAME_MAX,
-        "a response of {length} bytes is not from a Kafka broker"
-    );
-    let mut frame = vec![0; length];
-    stream.read_exact(&mut frame).await?;
-    Ok(frame.into())
+async fn read_frame(stream: &mut BufReader<Stream>) -> anyhow::Result<Bytes> {
+    let reading = async {
+        let length = usize::try_from(stream.read_u32().await?)?;
+        ensure!(
+            length <= FRAME_MAX,
+            "a response of {length} bytes is not from a Kafka broker"
+        );
+        let mut frame = vec![0; length];
+        stream.read_exact(&mut frame).await?;
+        Ok(frame.into())
+    };
+    let read = timeout(PATIENCE, reading).await;
+    read.unwrap_or_else(|_| bail!("timeout after {PATIENCE:?}"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::command_config::Api;
     use tokio::net::TcpListener;
 
     #[tokio::test]
@@ -189,7 +286,9 @@ mod tests {
             let (mut stream, _) = listener.accept().await.unwrap();
             stream.write_all(b"HTTP/1.1 400 Bad\r\n").await.unwrap();
         });
-        let why = Connection::open(&address, "t").await.unwrap_err();
+        let why = Connection::open(&Endpoint::plaintext(Api::Kafka, &address), "t")
+            .await
+            .unwrap_err();
         let expected = format!("{address} does not speak Kafka's protocol");
         assert!(why.to_string().starts_with(&expected), "{why}");
     }
@@ -205,7 +304,9 @@ mod tests {
             stream.write_all(&answer).await.unwrap();
             std::future::pending::<()>().await;
         });
-        let connection = Connection::open(&address, "t").await.unwrap();
+        let connection = Connection::open(&Endpoint::plaintext(Api::Kafka, &address), "t")
+            .await
+            .unwrap();
         assert!(connection.offers::<kafka_protocol::messages::MetadataRequest>());
         let missing = connection.version::<kafka_protocol::messages::ListTransactionsRequest>(9);
         let missing = missing.unwrap_err().to_string();

@@ -7,15 +7,18 @@
 mod cluster;
 mod code;
 mod connection;
+mod login;
 
 pub use cluster::{Cluster, CoordinatorKind, EARLIEST, LATEST, Place, TopicInfo};
-pub use code::Code;
+pub use code::{Code, denied};
 pub use connection::Connection;
 
 use kafka_protocol::{
     messages::{GroupId, TopicName, TransactionalId},
     protocol::StrBytes,
 };
+
+const CLIENT_ID: &str = "chronosctl";
 
 /// Converts a string to the codec's type.
 pub fn text(text: &str) -> StrBytes {

@@ -1,16 +1,18 @@
 //! Finds or creates the topic of a benchmark.
 
+use std::collections::BTreeSet;
+
 use anyhow::Context;
-use rdkafka::{
-    admin::{AdminOptions, NewTopic, TopicReplication},
-    consumer::{BaseConsumer, Consumer},
-    error::RDKafkaErrorCode,
-};
+use kafka_protocol::error::ResponseError;
+use rdkafka::consumer::Consumer;
 
 use super::Common;
 use crate::{
-    kafka::{self, PATIENCE},
+    commands::topic::create_topic,
+    endpoint::Endpoint,
+    kafka::{self, PATIENCE, Reader},
     time,
+    wire::Cluster,
 };
 
 /// A topic that exists.
@@ -21,21 +23,20 @@ pub(super) struct Topic {
 }
 
 /// Returns the topic given by `--topic`, or a topic with a random name. Creates it if it does not exist.
-pub(super) async fn topic(bootstrap: &str, common: &Common) -> anyhow::Result<Topic> {
+pub(super) async fn topic(bootstrap: &Endpoint, common: &Common) -> anyhow::Result<Topic> {
     let name = common.topic.clone().unwrap_or_else(random_name);
-    let new = common.topic_config.iter().fold(
-        NewTopic::new(&name, common.partitions, TopicReplication::Fixed(1)),
-        |topic, (key, value)| topic.set(key, value),
-    );
-    let options = AdminOptions::new().operation_timeout(Some(PATIENCE));
-    let created = kafka::admin(bootstrap)?
-        .create_topics([&new], &options)
-        .await
-        .with_context(|| format!("no response from {bootstrap}"))?;
-    for result in created {
-        match result {
-            Ok(_) | Err((_, RDKafkaErrorCode::TopicAlreadyExists)) => {}
-            Err((_, code)) => anyhow::bail!("cannot create topic {name}: {code}"),
+    let mut cluster = Cluster::connect(bootstrap).await?;
+    // A user who may not create topics can use one that exists.
+    if cluster
+        .topics(&BTreeSet::from([name.clone()]))
+        .await?
+        .is_empty()
+    {
+        let counts = (common.partitions, 1);
+        let (code, created) =
+            create_topic(&mut cluster, &name, counts, &common.topic_config).await?;
+        if code.error() != Some(ResponseError::TopicAlreadyExists) {
+            created.with_context(|| format!("cannot create topic {name}"))?;
         }
     }
     let partitions = partitions(bootstrap, &name)?;
@@ -43,7 +44,7 @@ pub(super) async fn topic(bootstrap: &str, common: &Common) -> anyhow::Result<To
 }
 
 /// Waits until each partition has a leader, and returns the number of partitions.
-fn partitions(bootstrap: &str, name: &str) -> anyhow::Result<i32> {
+fn partitions(bootstrap: &Endpoint, name: &str) -> anyhow::Result<i32> {
     let reader = kafka::reader(bootstrap)?;
     for _ in 0..100 {
         let metadata = reader
@@ -62,7 +63,7 @@ fn partitions(bootstrap: &str, name: &str) -> anyhow::Result<i32> {
 }
 
 /// Returns the end offset of each partition.
-pub(super) fn ends(consumer: &BaseConsumer, topic: &Topic) -> anyhow::Result<Vec<(i32, i64)>> {
+pub(super) fn ends(consumer: &Reader, topic: &Topic) -> anyhow::Result<Vec<(i32, i64)>> {
     (0..topic.partitions)
         .map(|partition| {
             let (_, end) = consumer

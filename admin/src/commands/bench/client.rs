@@ -1,6 +1,7 @@
 //! The librdkafka clients of the benchmarks. Settings given by `--set` override all others.
 
 use std::{
+    error::Error,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -11,14 +12,18 @@ use std::{
 use anyhow::{Context, ensure};
 use rdkafka::{
     ClientConfig, ClientContext, Statistics,
+    client::OAuthToken,
     config::RDKafkaLogLevel,
-    consumer::BaseConsumer,
     error::{KafkaError, RDKafkaErrorCode},
     producer::{BaseProducer, BaseRecord, DeliveryResult, Producer as _, ProducerContext},
 };
 use std::sync::Mutex;
 
 use super::{broker::Topic, clock::Clock, monitor::Done, numbers::Latencies};
+use crate::{
+    endpoint::Endpoint,
+    kafka::{Reader, TokenSource},
+};
 
 /// How long to wait for the acks of the last records.
 const PATIENCE: Duration = Duration::from_mins(2);
@@ -43,6 +48,7 @@ pub(super) struct Acks {
     told: Mutex<Told>,
     sent_records: AtomicU64,
     sent_requests: AtomicU64,
+    tokens: TokenSource,
 }
 
 /// The results of a producer's records.
@@ -98,6 +104,12 @@ impl Acks {
 }
 
 impl ClientContext for Acks {
+    const ENABLE_REFRESH_OAUTH_TOKEN: bool = true;
+
+    fn generate_oauth_token(&self, config: Option<&str>) -> Result<OAuthToken, Box<dyn Error>> {
+        self.tokens.generate_oauth_token(config)
+    }
+
     fn stats(&self, statistics: Statistics) {
         let requests: i64 = statistics
             .brokers
@@ -149,10 +161,11 @@ pub(super) fn opaque(nanos: u64) -> usize {
 /// Settings of librdkafka that `--set` gave.
 pub(super) type Settings<'a> = &'a [(String, String)];
 
-fn config(bootstrap: &str) -> ClientConfig {
+fn config(bootstrap: &Endpoint) -> ClientConfig {
     let mut config = ClientConfig::new();
+    bootstrap.config().configure(&mut config);
     config
-        .set("bootstrap.servers", bootstrap)
+        .set("bootstrap.servers", bootstrap.address())
         .set("client.id", "chronosctl-bench")
         .set_log_level(RDKafkaLogLevel::Critical);
     config
@@ -160,7 +173,7 @@ fn config(bootstrap: &str) -> ClientConfig {
 
 /// Returns a producer. With `--acks all`, it is idempotent.
 pub(super) fn producer(
-    bootstrap: &str,
+    bootstrap: &Endpoint,
     clock: Clock,
     done: Done,
     acks: &str,
@@ -185,16 +198,17 @@ pub(super) fn producer(
         told: Mutex::new(Told::new()?),
         sent_records: AtomicU64::new(0),
         sent_requests: AtomicU64::new(0),
+        tokens: TokenSource::new(bootstrap),
     })?)
 }
 
 /// Returns a consumer without a group and without commits. An unknown offset is an error: librdkafka would otherwise continue at the end, and the
 /// skipped records would be missing from the result.
 pub(super) fn consumer(
-    bootstrap: &str,
+    bootstrap: &Endpoint,
     own: &[(&str, &str)],
     set: Settings<'_>,
-) -> anyhow::Result<BaseConsumer> {
+) -> anyhow::Result<Reader> {
     let mut config = config(bootstrap);
     config
         .set("group.id", "chronosctl-bench")
@@ -207,7 +221,7 @@ pub(super) fn consumer(
     for (key, value) in own.iter().copied().chain(set) {
         config.set(key, value);
     }
-    Ok(config.create()?)
+    Reader::new(&config, bootstrap)
 }
 
 /// Gives a record to librdkafka. Waits while the queue is full.

@@ -2,7 +2,7 @@
 
 use std::{process::ExitCode, time::Duration};
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{bail, ensure};
 use output::Format;
 use rdkafka::{Offset, error::KafkaError};
 use serde::Serialize;
@@ -14,7 +14,7 @@ use super::{
     numbers::round,
     report::{self, Cost, Rates, Subject},
 };
-use crate::kafka;
+use crate::{endpoint::Endpoint, kafka};
 
 /// The longest time without a new record.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -41,7 +41,7 @@ struct Read {
 }
 
 pub(super) async fn run(
-    bootstrap: &str,
+    bootstrap: &Endpoint,
     format: Format,
     args: ConsumeArgs,
 ) -> anyhow::Result<ExitCode> {
@@ -74,7 +74,7 @@ pub(super) async fn run(
                     }
                 }
                 Some(Err(KafkaError::PartitionEOF(_))) => ended += 1,
-                Some(Err(error)) => return Err(error).context("cannot read the topic"),
+                Some(Err(error)) => return Err(kafka::read_failed(&topic.name, error)),
                 None => bail!("no record for {PATIENCE:?} after {} records", read.records),
             }
         }

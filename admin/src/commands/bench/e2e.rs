@@ -6,7 +6,7 @@ use std::{process::ExitCode, thread, time::Duration};
 
 use anyhow::{Context, ensure};
 use output::Format;
-use rdkafka::{Message, Offset, consumer::BaseConsumer};
+use rdkafka::{Message, Offset};
 use serde::Serialize;
 
 use super::{
@@ -20,7 +20,7 @@ use super::{
     report::{self, Cost, Rates, Subject},
     stamp::{STAMP_BYTES, Seen, Stamp, WARM_UP},
 };
-use crate::kafka;
+use crate::{endpoint::Endpoint, kafka, kafka::Reader};
 
 /// The longest time without a new record.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -49,7 +49,7 @@ struct Outcome<'a> {
 }
 
 pub(super) async fn run(
-    bootstrap: &str,
+    bootstrap: &Endpoint,
     format: Format,
     args: E2eArgs,
 ) -> anyhow::Result<ExitCode> {
@@ -112,10 +112,10 @@ pub(super) async fn run(
 
 /// Returns a consumer that starts at the end of all partitions.
 pub(super) fn at_the_end(
-    bootstrap: &str,
+    bootstrap: &Endpoint,
     topic: &Topic,
     set: client::Settings<'_>,
-) -> anyhow::Result<BaseConsumer> {
+) -> anyhow::Result<Reader> {
     let own = [("fetch.min.bytes", "1"), ("socket.nagle.disable", "true")];
     let consumer = client::consumer(bootstrap, &own, set)?;
     let from = broker::ends(&consumer, topic)?;
@@ -127,7 +127,7 @@ pub(super) fn at_the_end(
 /// Sends one record to each partition and waits for their arrival, so that connections are open and fetches are waiting before the measurement.
 pub(super) fn open(
     producer: &Producer,
-    consumer: &BaseConsumer,
+    consumer: &Reader,
     topic: &Topic,
     run: u64,
 ) -> anyhow::Result<()> {
@@ -142,7 +142,8 @@ pub(super) fn open(
                     "only {came} of {} partitions are readable",
                     topic.partitions
                 )
-            })??;
+            })?;
+            let message = message.map_err(|error| kafka::read_failed(&topic.name, error))?;
             if Stamp::read(message.payload().unwrap_or_default(), run).is_some() {
                 break;
             }
@@ -176,7 +177,7 @@ impl<'a> Flow<'a> {
         }
     }
 
-    fn open(&self, consumer: &BaseConsumer) -> anyhow::Result<()> {
+    fn open(&self, consumer: &Reader) -> anyhow::Result<()> {
         open(self.producer, consumer, self.topic, self.run)
     }
 
@@ -221,7 +222,7 @@ impl<'a> Flow<'a> {
     }
 
     /// Receives records until all have arrived, or no record arrives any more.
-    fn receive(&self, consumer: &BaseConsumer, done: &Done) -> anyhow::Result<Arrivals> {
+    fn receive(&self, consumer: &Reader, done: &Done) -> anyhow::Result<Arrivals> {
         let mut arrivals = Arrivals {
             seen: Seen::of(self.all())?,
             latencies: Latencies::new()?,

@@ -14,7 +14,6 @@ use jiff::Timestamp;
 use output::Format;
 use rdkafka::{
     Message,
-    consumer::BaseConsumer,
     error::{KafkaError, RDKafkaErrorCode as Code},
     message::{Header, OwnedHeaders},
 };
@@ -32,7 +31,7 @@ use super::{
     stamp::{STAMP_BYTES, Seen, Stamp, WARM_UP},
     waking,
 };
-use crate::record_headers::DELIVER_AT;
+use crate::{command_config::Api, endpoint::Endpoint, kafka::Reader, record_headers::DELIVER_AT};
 
 const TURN: Duration = Duration::from_millis(100);
 /// How long to wait for duplicates after all records have arrived.
@@ -64,7 +63,7 @@ struct Outcome<'a> {
 }
 
 pub(super) async fn run(
-    bootstrap: &str,
+    bootstrap: &Endpoint,
     format: Format,
     args: HeldArgs,
 ) -> anyhow::Result<ExitCode> {
@@ -78,8 +77,12 @@ pub(super) async fn run(
     let set = &args.common.set;
     let own = [("socket.nagle.disable", "true".to_owned())];
     let producer = client::producer(bootstrap, clock, Done::default(), "all", &own, set)?;
-    let read_from = args.read_from.as_deref();
-    let consumer = e2e::at_the_end(read_from.unwrap_or(bootstrap), &topic, set)?;
+    // The other cluster does not get the login of this one.
+    let read_from = args
+        .read_from
+        .as_deref()
+        .map(|address| Endpoint::plaintext(Api::Kafka, address));
+    let consumer = e2e::at_the_end(read_from.as_ref().unwrap_or(bootstrap), &topic, set)?;
     let run = load::seed();
     // Ordinary records are not forwarded, so nothing can be read elsewhere yet.
     if read_from.is_none() {
@@ -208,7 +211,7 @@ impl<'a> Plan<'a> {
     }
 
     /// Receives records until all have arrived and the time for duplicates is over, or until the patience ends.
-    fn receive(&self, consumer: &BaseConsumer, done: &Done) -> anyhow::Result<Arrivals> {
+    fn receive(&self, consumer: &Reader, done: &Done) -> anyhow::Result<Arrivals> {
         let mut arrivals = Arrivals {
             seen: Seen::of(self.args.records)?,
             lateness: Latencies::new()?,

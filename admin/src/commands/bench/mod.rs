@@ -34,16 +34,25 @@ pub use args::{
 
 use output::Format;
 
+use crate::{kafka, target::Target};
+
 pub(super) async fn run(
-    bootstrap: &str,
-    admin: &str,
+    target: &Target,
     format: Format,
     command: BenchCommand,
 ) -> anyhow::Result<ExitCode> {
+    let bootstrap = &match command {
+        // `bench groups ready` measures a start, so that it waits for a broker that does not listen yet.
+        BenchCommand::Groups(GroupsCommand::Ready(_)) => target.bootstrap().await?,
+        _ => kafka::checked(target).await?,
+    };
     match command {
         BenchCommand::Produce(args) => produce::run(bootstrap, format, args).await,
         BenchCommand::Consume(args) => consume::run(bootstrap, format, args).await,
-        BenchCommand::Replay(args) => replay::run(bootstrap, admin, format, args).await,
+        // The other benchmarks also work with brokers that have no admin API.
+        BenchCommand::Replay(args) => {
+            replay::run(bootstrap, &target.admin().await?, format, args).await
+        }
         BenchCommand::E2e(args) => e2e::run(bootstrap, format, args).await,
         BenchCommand::Held(args) => held::run(bootstrap, format, args).await,
         BenchCommand::Groups(command) => groups::run(bootstrap, format, command).await,

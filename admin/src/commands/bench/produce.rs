@@ -20,7 +20,10 @@ use super::{
     numbers::{Quantiles, float, per},
     report::{self, Cost, Rates, Subject},
 };
-use crate::record_headers::{DELIVER_AT, MESSAGE_ID};
+use crate::{
+    endpoint::Endpoint,
+    record_headers::{DELIVER_AT, MESSAGE_ID},
+};
 
 /// Without `--rate`, delivery reports are received after this many records.
 const POLL_EVERY: u64 = 64;
@@ -44,7 +47,7 @@ struct Outcome<'a> {
 }
 
 pub(super) async fn run(
-    bootstrap: &str,
+    bootstrap: &Endpoint,
     format: Format,
     args: ProduceArgs,
 ) -> anyhow::Result<ExitCode> {

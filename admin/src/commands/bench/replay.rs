@@ -16,6 +16,7 @@ use super::{
     report::{self, Cost, Rates, Subject},
 };
 use crate::{
+    endpoint::Endpoint,
     grpc,
     time::{self, When},
 };
@@ -41,8 +42,8 @@ struct Read {
 }
 
 pub(super) async fn run(
-    bootstrap: &str,
-    admin: &str,
+    bootstrap: &Endpoint,
+    admin: &Endpoint,
     format: Format,
     args: ReplayArgs,
 ) -> anyhow::Result<ExitCode> {
@@ -81,7 +82,7 @@ pub(super) async fn run(
         end: End::Unknown,
         broker_pid: args.common.broker_pid,
     };
-    let (streams, admin) = (args.streams, admin.to_owned());
+    let (streams, admin) = (args.streams, admin.clone());
     let all = || {
         // Uses a thread for each stream, but no more threads than cores.
         let threads = thread::available_parallelism()?
@@ -125,14 +126,18 @@ pub(super) async fn run(
 }
 
 async fn stream(
-    admin: String,
+    admin: Endpoint,
     request: pb::StreamReplayRequest,
     done: Done,
 ) -> anyhow::Result<Read> {
     let channel = grpc::connect(&admin, None).await?;
     let mut client = ReplayServiceClient::new(channel).max_decoding_message_size(usize::MAX);
     let clock = Clock::start();
-    let mut answers = client.stream_replay(request).await?.into_inner();
+    let mut answers = client
+        .stream_replay(request)
+        .await
+        .map_err(grpc::to_error)?
+        .into_inner();
     let mut read = Read::default();
     while let Some(answer) = answers.message().await? {
         if !answer.records.is_empty() || !answer.batches.is_empty() {

@@ -9,6 +9,7 @@ use super::{
     monitor::Usage,
     numbers::{float, per, round},
 };
+use crate::endpoint::Endpoint;
 
 /// The benchmark and its options.
 #[derive(Debug, Serialize)]
@@ -24,13 +25,13 @@ pub(super) struct Subject<'a, A: Serialize> {
 impl<'a, A: Serialize> Subject<'a, A> {
     pub(super) fn new(
         bench: &'static str,
-        bootstrap: &'a str,
+        bootstrap: &'a Endpoint,
         topic: &'a Topic,
         args: &'a A,
     ) -> Self {
         Self {
             bench,
-            bootstrap,
+            bootstrap: bootstrap.address(),
             topic: &topic.name,
             partitions: topic.partitions,
             args,

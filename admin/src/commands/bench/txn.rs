@@ -31,6 +31,7 @@ use super::{
     report,
 };
 use crate::{
+    endpoint::Endpoint,
     time,
     wire::{self, Code, Connection, CoordinatorKind},
 };
@@ -83,7 +84,7 @@ struct Producer {
 }
 
 pub(super) async fn run(
-    bootstrap: &str,
+    bootstrap: &Endpoint,
     format: Format,
     args: &TxnArgs,
 ) -> anyhow::Result<ExitCode> {
@@ -132,7 +133,7 @@ pub(super) async fn run(
 }
 
 impl Producer {
-    async fn start(bootstrap: &str, transactional: String, over: i32) -> anyhow::Result<Self> {
+    async fn start(bootstrap: &Endpoint, transactional: String, over: i32) -> anyhow::Result<Self> {
         let kind = CoordinatorKind::Transaction;
         let address = groups::coordinator(bootstrap, kind, &transactional).await?;
         let mut connection = Connection::open(&address, groups::CLIENT_ID).await?;

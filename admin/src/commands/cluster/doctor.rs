@@ -9,6 +9,8 @@ use serde::Serialize;
 use super::PATIENCE;
 use crate::{
     address::{self, ADMIN_PORT},
+    command_config::Api,
+    endpoint::Endpoint,
     grpc,
     target::Target,
     wire::Cluster,
@@ -66,9 +68,9 @@ pub(super) async fn run(target: &Target, format: Format) -> anyhow::Result<ExitC
     // Without any response, its error is all that there is to say.
     let cluster = Cluster::connect(&bootstrap).await?;
     let mut steps = Vec::new();
-    for address in bootstrap.split(',') {
+    for address in bootstrap.address().split(',') {
         let step = StepRow::new("bootstrap", None, address);
-        steps.push(match Cluster::connect(address).await {
+        steps.push(match Cluster::connect(&bootstrap.at(address)).await {
             Ok(other) if other.id() == cluster.id() => step,
             Ok(other) => {
                 let why = format!("it belongs to another cluster, {}", other.id());
@@ -78,7 +80,7 @@ pub(super) async fn run(target: &Target, format: Format) -> anyhow::Result<ExitC
         });
     }
     advertised(&cluster, &bootstrap, &mut steps).await;
-    apis(target, &cluster, &mut steps).await;
+    apis(target, &bootstrap, &cluster, &mut steps).await;
     let is_well = steps.iter().all(|step| step.ok || !step.needed);
     if format.is_for_people() {
         for step in &steps {
@@ -95,27 +97,28 @@ pub(super) async fn run(target: &Target, format: Format) -> anyhow::Result<ExitC
 }
 
 /// Connects to the address that each node gives to clients.
-async fn advertised(cluster: &Cluster, bootstrap: &str, steps: &mut Vec<StepRow>) {
+async fn advertised(cluster: &Cluster, bootstrap: &Endpoint, steps: &mut Vec<StepRow>) {
     const SETTING: &str = "advertised.listeners";
     let mut seen: BTreeMap<String, i32> = BTreeMap::new();
     for node in cluster.brokers() {
         let address = cluster.address_of(node).unwrap_or_default();
         let step = StepRow::new("advertised address", Some(node), &address);
-        let host = address.rsplit_once(':').map_or("", |(host, _)| host);
-        let ip: Option<IpAddr> = host.trim_matches(['[', ']']).parse().ok();
+        let ip: Option<IpAddr> = address::host(&address).parse().ok();
         let other = seen.insert(address.clone(), node);
         steps.push(if let Some(other) = other {
             step.failed(format!("node {other} has the same address"), SETTING)
         } else if ip.is_some_and(|ip| ip.is_unspecified()) {
             step.failed("no client can connect to it".into(), SETTING)
         } else {
-            match Cluster::connect(&address).await {
+            match Cluster::connect(&bootstrap.at(&address)).await {
                 Ok(found) if found.id() == cluster.id() => step,
                 Ok(found) => {
                     let why = format!("it belongs to another cluster, {}", found.id());
                     step.failed(why, SETTING)
                 }
-                Err(error) if ip.is_some_and(|ip| ip.is_loopback()) && !is_local(bootstrap) => {
+                Err(error)
+                    if ip.is_some_and(|ip| ip.is_loopback()) && !is_local(bootstrap.address()) =>
+                {
                     let why = format!("{error} Only the machine of the node can connect to it");
                     step.failed(why, SETTING)
                 }
@@ -128,14 +131,14 @@ async fn advertised(cluster: &Cluster, bootstrap: &str, steps: &mut Vec<StepRow>
 /// Returns whether all addresses are of this machine.
 fn is_local(bootstrap: &str) -> bool {
     bootstrap.split(',').all(|address| {
-        let host = address.rsplit_once(':').map_or("", |(host, _)| host);
-        let ip = host.trim_matches(['[', ']']).parse::<IpAddr>();
+        let host = address::host(address);
+        let ip = host.parse::<IpAddr>();
         host == "localhost" || ip.is_ok_and(|ip| ip.is_loopback())
     })
 }
 
 /// Connects to the admin API: at the given address, and at the usual port of each node. One of them is enough, because each answers for all.
-async fn apis(target: &Target, cluster: &Cluster, steps: &mut Vec<StepRow>) {
+async fn apis(target: &Target, bootstrap: &Endpoint, cluster: &Cluster, steps: &mut Vec<StepRow>) {
     const SETTING: &str = "grpc.listen";
     let mut addresses = Vec::new();
     if let Some(admin) = target.given().admin {
@@ -148,22 +151,24 @@ async fn apis(target: &Target, cluster: &Cluster, steps: &mut Vec<StepRow>) {
     for (node, address) in addresses {
         let mut step = StepRow::new("admin API", node, &address);
         step.needed = node.is_none();
-        steps.push(match ask_api(&address).await {
-            Ok((id, _)) if id != cluster.id() => {
-                step.failed(format!("it belongs to another cluster, {id}"), SETTING)
-            }
-            Ok((_, found)) if node.is_some_and(|node| node != found) => {
-                step.failed(format!("node {found} responds"), SETTING)
-            }
-            Ok(_) => step,
-            Err(error) => step.failed(error.to_string(), SETTING),
-        });
+        steps.push(
+            match ask_api(&bootstrap.with_api(Api::Grpc, &address)).await {
+                Ok((id, _)) if id != cluster.id() => {
+                    step.failed(format!("it belongs to another cluster, {id}"), SETTING)
+                }
+                Ok((_, found)) if node.is_some_and(|node| node != found) => {
+                    step.failed(format!("node {found} responds"), SETTING)
+                }
+                Ok(_) => step,
+                Err(error) => step.failed(error.to_string(), SETTING),
+            },
+        );
     }
 }
 
 /// Returns the id of the cluster and that of the node.
-async fn ask_api(address: &str) -> anyhow::Result<(String, i32)> {
-    let channel = grpc::connect(address, Some(PATIENCE)).await?;
+async fn ask_api(admin: &Endpoint) -> anyhow::Result<(String, i32)> {
+    let channel = grpc::connect(admin, Some(PATIENCE)).await?;
     let mut client = ClusterServiceClient::new(channel);
     let cluster = client.get_cluster(pb::GetClusterRequest {}).await;
     let cluster = cluster.map_err(grpc::to_error)?.into_inner();

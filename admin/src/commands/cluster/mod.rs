@@ -12,9 +12,12 @@ use clap::Subcommand;
 use output::Format;
 use proto::admin::v1::{self as pb, cluster_service_client::ClusterServiceClient};
 use serde::Serialize;
-use tonic::transport::Channel;
 
-use crate::{grpc, target::Target, wire::Place};
+use crate::{
+    grpc::{self, Channel},
+    target::Target,
+    wire::Place,
+};
 
 const PATIENCE: Duration = Duration::from_secs(10);
 const PAGE: i32 = 1_000;

@@ -10,10 +10,13 @@ use std::{process::ExitCode, time::Duration};
 use clap::Subcommand;
 use output::Format;
 use proto::admin::v1::{self as pb, forward_service_client::ForwardServiceClient};
-use tonic::transport::Channel;
 
 pub use self::{run::RunArgs, start::StartArgs};
-use crate::{grpc, target::Target};
+use crate::{
+    endpoint::Endpoint,
+    grpc::{self, Channel},
+    target::Target,
+};
 
 const PATIENCE: Duration = Duration::from_secs(10);
 
@@ -71,7 +74,7 @@ pub(super) async fn run(
     }
 }
 
-async fn client(admin: &str) -> anyhow::Result<Client> {
+async fn client(admin: &Endpoint) -> anyhow::Result<Client> {
     let channel = grpc::connect(admin, Some(PATIENCE)).await?;
     Ok(Client::new(channel))
 }

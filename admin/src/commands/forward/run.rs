@@ -17,6 +17,7 @@ use tokio::{
 use super::{client, describe, get};
 use crate::{
     address::{self, KAFKA_PORT},
+    endpoint::Endpoint,
     forward::{
         self, Assignment, ClientSettings, Control, End, Guarantee, Job, Reporter, Routing,
         Settings, Status, Stop,
@@ -82,7 +83,13 @@ pub(super) async fn run(
     args: RunArgs,
 ) -> anyhow::Result<ExitCode> {
     let bootstrap = kafka::checked(target).await?;
-    let cluster_id = Cluster::connect(&bootstrap).await?.id().to_owned();
+    let mut cluster = Cluster::connect(&bootstrap).await?;
+    // The worker waits for topics that do not exist, but not for a permission.
+    cluster
+        .topics(&args.topics.iter().cloned().collect())
+        .await?;
+    let cluster_id = cluster.id().to_owned();
+    drop(cluster);
     let mut stop = StopRequests::new(args.until_input_ends)?;
     let name = args.job.clone().unwrap_or_else(|| "default".to_owned());
     let job = Job::new(&cluster_id, &name)?;
@@ -144,7 +151,7 @@ impl RunArgs {
 /// Returns the settings of a worker, with the values of files and environment variables.
 fn settings(
     options: &pb::ForwardJobOptions,
-    bootstrap: String,
+    bootstrap: Endpoint,
     cluster_id: String,
     job: Job,
     progress_file: Option<PathBuf>,
@@ -178,8 +185,8 @@ fn settings(
 
 /// A worker whose options the node has.
 struct JobWorker {
-    bootstrap: String,
-    admin: String,
+    bootstrap: Endpoint,
+    admin: Endpoint,
     cluster_id: String,
     job: Job,
     progress_file: Option<PathBuf>,

@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep};
 use super::{Client, client, describe, get, jobs};
 use crate::{
     address::{self, KAFKA_PORT},
+    endpoint::Endpoint,
     forward::{self, ClientSettings},
     grpc,
     key_value::key_value,
@@ -81,7 +82,11 @@ impl StartArgs {
     }
 }
 
-pub(super) async fn run(admin: &str, format: Format, args: StartArgs) -> anyhow::Result<ExitCode> {
+pub(super) async fn run(
+    admin: &Endpoint,
+    format: Format,
+    args: StartArgs,
+) -> anyhow::Result<ExitCode> {
     let request = args.into_request()?;
     let mut client = client(admin).await?;
     let answer = client.create_forward_job(request).await;

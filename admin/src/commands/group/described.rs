@@ -185,8 +185,8 @@ pub(super) async fn all(cluster: &mut Cluster) -> anyhow::Result<Vec<Group>> {
     Ok(groups)
 }
 
-/// Returns the descriptions of listed groups of one kind. Leaves out groups that were deleted since they were listed. Groups of an unknown kind are
-/// returned as listed.
+/// Returns the descriptions of listed groups of one kind. Leaves out groups that were deleted since they were listed, or that the user may not
+/// describe. Groups of an unknown kind are returned as listed.
 async fn described(
     cluster: &mut Cluster,
     broker: i32,
@@ -202,7 +202,7 @@ async fn described(
             let there = answer
                 .groups
                 .iter()
-                .filter(|group| *group.group_state != *DEAD);
+                .filter(|group| *group.group_state != *DEAD && !Code(group.error_code).is_denied());
             there.map(|told| Group::classic(told, broker)).collect()
         }
         "consumer" => {

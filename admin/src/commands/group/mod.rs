@@ -16,10 +16,10 @@ pub(super) use assignment::places as assigned;
 
 use output::Format;
 
-use crate::wire::Cluster;
+use crate::{endpoint::Endpoint, wire::Cluster};
 
 pub(super) async fn run(
-    bootstrap: &str,
+    bootstrap: &Endpoint,
     format: Format,
     command: GroupCommand,
 ) -> anyhow::Result<ExitCode> {

@@ -8,7 +8,7 @@ use proto::admin::v1::{self as pb, replay_service_client::ReplayServiceClient};
 use serde::Serialize;
 
 use super::range::Range;
-use crate::grpc;
+use crate::{endpoint::Endpoint, grpc};
 
 const PATIENCE: Duration = Duration::from_mins(1);
 
@@ -20,7 +20,11 @@ struct Row {
     offsets: Vec<String>,
 }
 
-pub(super) async fn run(admin: &str, format: Format, range: Range) -> anyhow::Result<ExitCode> {
+pub(super) async fn run(
+    admin: &Endpoint,
+    format: Format,
+    range: Range,
+) -> anyhow::Result<ExitCode> {
     ensure!(
         range.filter() == pb::ReplayFilter::default(),
         "an estimate does not read records: leave out --key, --header and --message-id"

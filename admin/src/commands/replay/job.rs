@@ -11,14 +11,14 @@ use clap::Args;
 use output::Format;
 use proto::admin::v1::{self as pb, replay_service_client::ReplayServiceClient};
 use serde::Serialize;
-use tonic::transport::Channel;
 
 use super::{
     ReplayCommand,
     range::{Range, header},
 };
 use crate::{
-    grpc,
+    endpoint::Endpoint,
+    grpc::{self, Channel},
     time::{self, When, duration_ms, millis, spoken},
 };
 
@@ -145,7 +145,7 @@ fn row(job: &pb::ReplayJob) -> Row {
 }
 
 pub(super) async fn run(
-    admin: &str,
+    admin: &Endpoint,
     format: Format,
     command: ReplayCommand,
 ) -> anyhow::Result<ExitCode> {

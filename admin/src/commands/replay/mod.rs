@@ -10,6 +10,8 @@ use std::process::ExitCode;
 use clap::Subcommand;
 use output::Format;
 
+use crate::endpoint::Endpoint;
+
 pub use self::{job::StartArgs, range::Range, stream::StreamArgs};
 
 /// A command about replays.
@@ -56,7 +58,7 @@ pub enum ReplayCommand {
 }
 
 pub(super) async fn run(
-    admin: &str,
+    admin: &Endpoint,
     format: Format,
     command: ReplayCommand,
 ) -> anyhow::Result<ExitCode> {

@@ -7,10 +7,14 @@ use clap::Args;
 use output::{Format, record::Content};
 use proto::admin::v1::{self as pb, replay_service_client::ReplayServiceClient};
 use serde::Serialize;
-use tonic::{Code, Status, Streaming, transport::Channel};
+use tonic::{Code, Status, Streaming};
 
 use super::range::Range;
-use crate::{grpc, time};
+use crate::{
+    endpoint::Endpoint,
+    grpc::{self, Channel},
+    time,
+};
 
 /// The pause between two attempts to reach a node that does not answer.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
@@ -93,7 +97,11 @@ struct Replayed {
     pending: bool,
 }
 
-pub(super) async fn run(admin: &str, format: Format, args: StreamArgs) -> anyhow::Result<ExitCode> {
+pub(super) async fn run(
+    admin: &Endpoint,
+    format: Format,
+    args: StreamArgs,
+) -> anyhow::Result<ExitCode> {
     // In the API, a limit of 0 means no limit.
     if args.limit == Some(0) {
         output::note(format, "0 records");

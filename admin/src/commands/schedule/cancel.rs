@@ -10,11 +10,13 @@ use anyhow::{Context, bail};
 use output::Format;
 use proto::admin::v1 as pb;
 use serde::Serialize;
-use tonic::transport::Channel;
 use tonic_types::StatusExt;
 
 use super::{Client, Filter, place};
-use crate::{commands::list_file, grpc};
+use crate::{
+    commands::list_file,
+    grpc::{self, Channel},
+};
 
 /// The largest number of ids in one request.
 const IDS_AT_ONCE: usize = 10_000;

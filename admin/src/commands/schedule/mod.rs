@@ -20,13 +20,13 @@ pub use self::{
     place::Place,
 };
 use self::{cancel::Records, client::Client};
-use crate::grpc;
+use crate::{endpoint::Endpoint, grpc};
 
 /// The longest time for a call: statistics of a hundred million held records take long.
 const PATIENCE: Duration = Duration::from_mins(2);
 
 pub(super) async fn run(
-    admin: &str,
+    admin: &Endpoint,
     format: Format,
     command: ScheduleCommand,
 ) -> anyhow::Result<ExitCode> {

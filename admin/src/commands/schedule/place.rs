@@ -3,10 +3,10 @@
 use anyhow::bail;
 use clap::Args;
 use proto::admin::v1::{self as pb, topic_service_client::TopicServiceClient};
-use tonic::{Code, transport::Channel};
+use tonic::Code;
 
 use super::Client;
-use crate::grpc;
+use crate::grpc::{self, Channel};
 
 /// The largest number of partitions that are searched for an id.
 const LOOKED_INTO_MAX: i32 = 256;

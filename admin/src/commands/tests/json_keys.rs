@@ -5,6 +5,7 @@ use std::{fs, path::Path};
 /// The keys of each struct that derives `Serialize`. A key with `?` is left out where it has no value; `..name` stands for the keys of another
 /// struct. **Keys stay**: to rename a field, keep its key by `#[serde(rename = "…")]`. New keys are added here.
 const KEYS: &str = "
+admin/src/commands/acl/mod.rs: principal permission operation resource_type name pattern host
 admin/src/commands/bench/args.rs: topic_config set broker_pid
 admin/src/commands/bench/args.rs: ..common records seconds value_bytes batch_bytes linger_ms acks codec target_records_per_second header held_over_ms message_ids key_bytes keys payload producers sample_every
 admin/src/commands/bench/args.rs: ..common records
@@ -47,7 +48,7 @@ admin/src/commands/cluster/stop.rs: node drained still_leads
 admin/src/commands/config.rs: setting value source read_only what?
 admin/src/commands/config.rs: setting before after needs_restart overridden
 admin/src/commands/consume.rs: topic partition offset timestamp ..content
-admin/src/commands/context.rs: name current bootstrap admin
+admin/src/commands/context.rs: name current bootstrap admin command_config?
 admin/src/commands/debug.rs: part level until
 admin/src/commands/debug.rs: file bytes
 admin/src/commands/dedup.rs: message_id state partition offset accepted accepted_ms expires_ms
@@ -64,6 +65,7 @@ admin/src/commands/group/describe.rs: group topic partition committed end lag me
 admin/src/commands/group/list.rs: group type protocol state members lag
 admin/src/commands/group/seek.rs: topic partition before after done note
 admin/src/commands/produce.rs: topic partition offset held
+admin/src/commands/quota.rs: user client_id ip quota value
 admin/src/commands/replay/estimate.rs: records bytes offsets
 admin/src/commands/replay/job.rs: job topic into state done remaining records bytes created_ms failure
 admin/src/commands/replay/stream.rs: partition offset timestamp ..content pending
@@ -87,11 +89,12 @@ admin/src/commands/txn/abort.rs: topic partition producer_id producer_epoch coor
 admin/src/commands/txn/describe.rs: transactional_id coordinator producer_id producer_epoch state timeout_ms started started_ms open_for partitions
 admin/src/commands/txn/find_hanging.rs: topic partition producer_id producer_epoch coordinator_epoch start_offset last_written last_written_ms silent_for
 admin/src/commands/txn/list.rs: transactional_id coordinator producer_id state
+admin/src/commands/user.rs: user mechanisms
 admin/src/commands/version.rs: program version commit rustc profile data_format kafka
 admin/src/forward/progress.rs: next_offset topic_id
 admin/src/forward/progress.rs: worker
 admin/src/contexts.rs: current contexts
-admin/src/contexts.rs: bootstrap admin
+admin/src/contexts.rs: bootstrap admin command_config
 broker/src/wal/dump.rs: segment position kind base_offset last_offset bytes records codec leader_epoch producer_id producer_epoch base_sequence max_timestamp entries?
 broker/src/wal/dump.rs: offset due? action? timestamp? key? value? headers? key_base64? value_base64?
 broker/src/wal/verify.rs: partition ok segments frames held_records bytes next_offset damage

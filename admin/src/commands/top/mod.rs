@@ -4,19 +4,19 @@ mod metrics;
 mod screen;
 
 use std::{
-    io::{IsTerminal, stdout},
+    io::{ErrorKind, IsTerminal, stdout},
     process::ExitCode,
     time::Duration,
 };
 
-use anyhow::{Context, bail};
+use anyhow::{Context, anyhow, bail};
 use clap::Args;
 use proto::admin::v1::{self as pb, schedule_service_client::ScheduleServiceClient};
+use security::acl::{Operation, Resource};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     time::{Instant, timeout},
 };
-use tonic::transport::Channel;
 
 use self::{
     metrics::Page,
@@ -24,8 +24,11 @@ use self::{
 };
 use crate::{
     address::{self, HTTP_PORT},
-    grpc,
+    command_config::{Api, Login},
+    endpoint::Endpoint,
+    grpc::{self, Channel},
     time::span,
+    wire,
 };
 
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -48,13 +51,14 @@ pub struct TopArgs {
     limit: Option<usize>,
 }
 
-pub(super) async fn run(admin: &str, args: TopArgs) -> anyhow::Result<ExitCode> {
+pub(super) async fn run(admin: &Endpoint, args: TopArgs) -> anyhow::Result<ExitCode> {
     let interval = args.interval.max(Duration::from_millis(100));
     // An empty environment variable counts as unset.
     let http = match args.http.filter(|address| !address.is_empty()) {
         Some(typed) => address::complete(&typed, HTTP_PORT)?,
-        None => address::with_port(admin, HTTP_PORT),
+        None => address::with_port(admin.address(), HTTP_PORT),
     };
+    let http = admin.with_api(Api::Http, &http);
     // Without the admin API, the view has everything except due times.
     let channel = grpc::connect(admin, Some(PATIENCE)).await.ok();
     let mut client = channel.map(ScheduleServiceClient::new);
@@ -77,7 +81,7 @@ pub(super) async fn run(admin: &str, args: TopArgs) -> anyhow::Result<ExitCode> 
             Ok(now) => now,
             Err(error) => break Err(error),
         };
-        let text = draw(&http, &now, &before, since.elapsed().as_secs_f64());
+        let text = draw(http.address(), &now, &before, since.elapsed().as_secs_f64());
         let clear = if is_live { CLEAR } else { "" };
         output::bytes(format!("{clear}{text}\n").as_bytes());
         (before, since) = (now, Instant::now());
@@ -90,7 +94,7 @@ pub(super) async fn run(admin: &str, args: TopArgs) -> anyhow::Result<ExitCode> 
 }
 
 async fn moment(
-    http: &str,
+    http: &Endpoint,
     client: Option<&mut ScheduleServiceClient<Channel>>,
 ) -> anyhow::Result<Moment> {
     let page = timeout(PATIENCE, get(http, "/metrics")).await;
@@ -110,19 +114,38 @@ async fn moment(
 }
 
 /// Fetches a page over HTTP. Supports only as much of HTTP/1.1 as the node uses.
-async fn get(address: &str, path: &str) -> anyhow::Result<String> {
-    let mut stream = address::connect(address).await?;
-    let request = format!("GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
-    stream.write_all(request.as_bytes()).await?;
+async fn get(http: &Endpoint, path: &str) -> anyhow::Result<String> {
+    let authorization = http.login().map(Login::authorization).transpose()?;
+    let authorization = authorization
+        .map(|value| format!("Authorization: {value}\r\n"))
+        .unwrap_or_default();
+    let request =
+        format!("GET {path} HTTP/1.1\r\nHost: {http}\r\n{authorization}Connection: close\r\n\r\n");
+    let mut stream = http.connect().await?;
     let mut answer = Vec::new();
-    stream.read_to_end(&mut answer).await?;
+    let exchange = async {
+        stream.write_all(request.as_bytes()).await?;
+        stream.flush().await?;
+        stream.read_to_end(&mut answer).await
+    };
+    let ended = exchange.await;
     let answer = String::from_utf8_lossy(&answer);
     let Some((head, body)) = answer.split_once("\r\n\r\n") else {
-        bail!("{address} does not speak HTTP");
+        let cause = http.diagnose_tls().await;
+        return Err(cause.unwrap_or_else(|| anyhow!("{http} does not speak HTTP")));
     };
-    let status = head.split_whitespace().nth(1).unwrap_or("none");
-    if status != "200" {
-        bail!("{address}{path} returned HTTP status {status}");
+    match head.split_whitespace().nth(1).unwrap_or("none") {
+        "200" => {}
+        "401" => return Err(http.login_refused(body.lines().next().unwrap_or("HTTP status 401"))),
+        "403" => return Err(wire::denied(Operation::Describe, Resource::CLUSTER)),
+        status => bail!("{http}{path} returned HTTP status {status}"),
+    }
+    // Many servers close a connection without ending TLS first.
+    if let Some(error) = ended
+        .err()
+        .filter(|error| error.kind() != ErrorKind::UnexpectedEof)
+    {
+        return Err(error).with_context(|| format!("cannot read {http}{path}"));
     }
     let is_chunked = head
         .to_ascii_lowercase()

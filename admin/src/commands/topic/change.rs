@@ -7,11 +7,11 @@ use clap::Subcommand;
 use output::Format;
 use proto::admin::v1::{self as pb, topic_service_client::TopicServiceClient};
 use serde::Serialize;
-use tonic::transport::Channel;
 
 use crate::{
     commands::confirm,
-    grpc,
+    endpoint::Endpoint,
+    grpc::{self, Channel},
     key_value::key_value,
     time::{self, When, millis},
 };
@@ -120,7 +120,7 @@ fn was_dry(format: Format, dry_run: bool) {
 
 /// Shows what a deletion of topics would delete.
 pub(super) async fn would_delete(
-    admin: &str,
+    admin: &Endpoint,
     format: Format,
     names: Vec<String>,
 ) -> anyhow::Result<ExitCode> {
@@ -187,7 +187,7 @@ async fn end_of_trim(
 
 /// Runs a command.
 pub(super) async fn run(
-    admin: &str,
+    admin: &Endpoint,
     format: Format,
     command: TopicChange,
 ) -> anyhow::Result<ExitCode> {

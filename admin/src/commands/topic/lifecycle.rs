@@ -3,17 +3,16 @@
 use std::process::ExitCode;
 
 use anyhow::Context;
-use kafka_protocol::{
-    messages::{
-        CreateTopicsRequest, DeleteTopicsRequest,
-        create_topics_request::{CreatableTopic, CreatableTopicConfig},
-    },
-    protocol::StrBytes,
+use kafka_protocol::messages::{
+    CreateTopicsRequest, DeleteTopicsRequest,
+    create_topics_request::{CreatableTopic, CreatableTopicConfig},
 };
 use output::Format;
+use security::acl::{Operation, Resource};
 
 use crate::{
     commands::outcome::{Outcome, report},
+    endpoint::Endpoint,
     kafka::PATIENCE,
     wire::{self, Cluster, Code},
 };
@@ -22,7 +21,7 @@ use crate::{
 const DELETE_TOPICS_MAX: i16 = 5;
 
 pub(super) async fn create(
-    bootstrap: &str,
+    bootstrap: &Endpoint,
     format: Format,
     name: &str,
     (partitions, replication_factor): (i32, i32),
@@ -30,6 +29,20 @@ pub(super) async fn create(
 ) -> anyhow::Result<ExitCode> {
     let replication_factor = i16::try_from(replication_factor)
         .with_context(|| format!("the replication factor {replication_factor} is too large"))?;
+    let mut cluster = Cluster::connect(bootstrap).await?;
+    let (_, created) =
+        create_topic(&mut cluster, name, (partitions, replication_factor), config).await?;
+    let outcome = Outcome::new(name, created.map_err(|error| error.to_string()));
+    report(format, ("create", "topic"), &[outcome])
+}
+
+/// Asks the controller to create a topic. Returns the error code, and the result with the broker's message.
+pub(in crate::commands) async fn create_topic(
+    cluster: &mut Cluster,
+    name: &str,
+    (partitions, replication_factor): (i32, i16),
+    config: &[(String, String)],
+) -> anyhow::Result<(Code, anyhow::Result<()>)> {
     let config = config.iter().map(|(key, value)| {
         CreatableTopicConfig::default()
             .with_name(wire::text(key))
@@ -43,17 +56,20 @@ pub(super) async fn create(
     let request = CreateTopicsRequest::default()
         .with_topics(vec![topic])
         .with_timeout_ms(timeout_ms());
-    let mut cluster = Cluster::connect(bootstrap).await?;
     let answer = cluster.controller().await?.ask(&request).await?;
-    let outcomes = answer.topics.iter().map(|created| {
-        let done = done(created.error_code, created.error_message.as_ref());
-        Outcome::new(created.name.as_str(), done)
-    });
-    report(format, ("create", "topic"), &outcomes.collect::<Vec<_>>())
+    let created = answer
+        .topics
+        .first()
+        .context("the broker returned no topic")?;
+    let (code, message) = (Code(created.error_code), created.error_message.as_ref());
+    Ok((
+        code,
+        code.check(message, Operation::Create, Resource::topic(name)),
+    ))
 }
 
 pub(super) async fn delete(
-    bootstrap: &str,
+    bootstrap: &Endpoint,
     format: Format,
     names: &[String],
 ) -> anyhow::Result<ExitCode> {
@@ -65,20 +81,12 @@ pub(super) async fn delete(
     let answer = controller.ask_up_to(&request, DELETE_TOPICS_MAX).await?;
     let outcomes = answer.responses.iter().map(|deleted| {
         let name = deleted.name.clone().unwrap_or_default();
-        let done = done(deleted.error_code, deleted.error_message.as_ref());
-        Outcome::new(name.as_str(), done)
+        let message = deleted.error_message.as_ref();
+        let done =
+            Code(deleted.error_code).check(message, Operation::Delete, Resource::topic(&name));
+        Outcome::new(name.as_str(), done.map_err(|error| error.to_string()))
     });
     report(format, ("delete", "topic"), &outcomes.collect::<Vec<_>>())
-}
-
-/// Returns the broker's error message, or the name of the error code if there is no message.
-fn done(code: i16, message: Option<&StrBytes>) -> Result<(), String> {
-    // Some brokers send the name of the error code as their message.
-    let said = message.map(ToString::to_string);
-    let said = said.filter(|said| said.contains(' '));
-    let code = Code(code);
-    code.ok()
-        .map_err(|error| said.unwrap_or_else(|| error.to_string()))
 }
 
 fn timeout_ms() -> i32 {

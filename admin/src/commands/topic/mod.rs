@@ -4,24 +4,28 @@ mod change;
 mod lifecycle;
 
 pub use change::TopicChange;
+pub(super) use lifecycle::create_topic;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     process::ExitCode,
 };
 
-use anyhow::ensure;
-use output::Format;
-use rdkafka::{
-    admin::{AdminOptions, ConfigSource, ResourceSpecifier},
-    consumer::Consumer,
+use anyhow::{Context, ensure};
+use kafka_protocol::messages::{
+    DescribeConfigsRequest, describe_configs_request::DescribeConfigsResource,
 };
+use output::Format;
+use rdkafka::consumer::Consumer;
+use security::acl::{Operation, Resource};
 use serde::Serialize;
 
 use crate::{
     cli::TopicCommand,
+    endpoint::Endpoint,
     kafka::{self, PATIENCE},
     target::Target,
+    wire::{self, Cluster, Code},
 };
 
 pub(super) async fn run(
@@ -46,7 +50,7 @@ pub(super) async fn run(
             list(&bootstrap, format, internal)
         }
         TopicCommand::Describe { name } => {
-            let bootstrap = kafka::checked(target).await?;
+            let bootstrap = kafka::checked_for_topic(target, &name).await?;
             describe(&bootstrap, format, &name).await
         }
         TopicCommand::Delete {
@@ -67,7 +71,9 @@ pub(super) async fn run(
 }
 
 /// Refuses a setting that is given twice: only one of the values could take effect.
-fn refuse_repeated<'a>(settings: impl IntoIterator<Item = &'a String>) -> anyhow::Result<()> {
+pub(super) fn refuse_repeated<'a>(
+    settings: impl IntoIterator<Item = &'a String>,
+) -> anyhow::Result<()> {
     let mut named = BTreeSet::new();
     for setting in settings {
         ensure!(
@@ -87,10 +93,13 @@ struct Listed {
 /// The topics in which a broker keeps committed offsets and transactions. Brokers allow clients to delete them.
 const STATE_TOPICS: [&str; 2] = ["__consumer_offsets", "__transaction_state"];
 
+/// The type of a topic in DescribeConfigs.
+const TOPIC_RESOURCE: i8 = 2;
+
 /// The prefix of Kafka's internal topics. librdkafka does not return which topics are internal.
 const INTERNAL_PREFIX: &str = "__";
 
-fn list(bootstrap: &str, format: Format, internal: bool) -> anyhow::Result<ExitCode> {
+fn list(bootstrap: &Endpoint, format: Format, internal: bool) -> anyhow::Result<ExitCode> {
     let metadata = kafka::metadata(&kafka::reader(bootstrap)?, bootstrap)?;
     let mut rows: Vec<Listed> = metadata
         .topics()
@@ -134,22 +143,9 @@ struct Described {
     settings: BTreeMap<String, Option<String>>,
 }
 
-async fn describe(bootstrap: &str, format: Format, name: &str) -> anyhow::Result<ExitCode> {
+async fn describe(bootstrap: &Endpoint, format: Format, name: &str) -> anyhow::Result<ExitCode> {
     let partitions = partitions(bootstrap, name)?;
-    let admin = kafka::admin(bootstrap)?;
-    let described = admin
-        .describe_configs([&ResourceSpecifier::Topic(name)], &options())
-        .await?;
-    let mut settings = Vec::new();
-    for resource in described {
-        let resource = resource
-            .map_err(|code| anyhow::anyhow!("cannot read the settings of {name}: {code}"))?;
-        settings.extend(resource.entries.into_iter().map(|entry| SettingRow {
-            setting: entry.name,
-            value: entry.value,
-            source: source(&entry.source),
-        }));
-    }
+    let mut settings = settings(bootstrap, name).await?;
     settings.sort_by(|a, b| a.setting.cmp(&b.setting));
     match format {
         Format::Table | Format::Wide => {
@@ -169,7 +165,7 @@ async fn describe(bootstrap: &str, format: Format, name: &str) -> anyhow::Result
     Ok(ExitCode::SUCCESS)
 }
 
-fn partitions(bootstrap: &str, name: &str) -> anyhow::Result<Vec<PartitionRow>> {
+fn partitions(bootstrap: &Endpoint, name: &str) -> anyhow::Result<Vec<PartitionRow>> {
     let reader = kafka::reader(bootstrap)?;
     let metadata = kafka::metadata(&reader, bootstrap)?;
     let topic = kafka::find(&metadata, name)?;
@@ -195,19 +191,40 @@ fn partitions(bootstrap: &str, name: &str) -> anyhow::Result<Vec<PartitionRow>> 
     Ok(rows)
 }
 
-fn source(source: &ConfigSource) -> String {
-    match source {
-        ConfigSource::DynamicTopic => "topic",
-        ConfigSource::Default => "default",
-        ConfigSource::StaticBroker => "broker file",
-        ConfigSource::DynamicBroker | ConfigSource::DynamicDefaultBroker => "broker",
-        ConfigSource::Unknown => "unknown",
+async fn settings(bootstrap: &Endpoint, name: &str) -> anyhow::Result<Vec<SettingRow>> {
+    let resource = DescribeConfigsResource::default()
+        .with_resource_type(TOPIC_RESOURCE)
+        .with_resource_name(wire::text(name))
+        .with_configuration_keys(None);
+    let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
+    let mut cluster = Cluster::connect(bootstrap).await?;
+    let answer = cluster.controller().await?.ask(&request).await?;
+    let mut settings = Vec::new();
+    for result in answer.results {
+        Code(result.error_code)
+            .check(
+                result.error_message.as_ref(),
+                Operation::DescribeConfigs,
+                Resource::topic(name),
+            )
+            .with_context(|| format!("cannot read the settings of {name}"))?;
+        settings.extend(result.configs.into_iter().map(|entry| SettingRow {
+            setting: entry.name.to_string(),
+            value: entry.value.map(|value| value.to_string()),
+            source: source(entry.config_source),
+        }));
     }
-    .into()
+    Ok(settings)
 }
 
-fn options() -> AdminOptions {
-    AdminOptions::new()
-        .operation_timeout(Some(PATIENCE))
-        .request_timeout(Some(PATIENCE))
+/// Returns the origin of a setting. Source: Apache Kafka, `DescribeConfigsResponse.ConfigSource`.
+fn source(code: i8) -> String {
+    match code {
+        1 => "topic",
+        2 | 3 => "broker",
+        4 => "broker file",
+        5 => "default",
+        _ => "unknown",
+    }
+    .into()
 }

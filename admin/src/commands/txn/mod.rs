@@ -14,10 +14,10 @@ pub use args::{AbortArgs, TxnCommand};
 
 use output::Format;
 
-use crate::wire::Cluster;
+use crate::{endpoint::Endpoint, wire::Cluster};
 
 pub(super) async fn run(
-    bootstrap: &str,
+    bootstrap: &Endpoint,
     format: Format,
     command: TxnCommand,
 ) -> anyhow::Result<ExitCode> {

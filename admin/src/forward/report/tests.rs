@@ -11,6 +11,7 @@ use tonic::{
 use tonic_types::ErrorDetails;
 
 use super::*;
+use crate::grpc::Authorization;
 
 const PATIENCE: Duration = Duration::from_secs(10);
 
@@ -75,6 +76,7 @@ impl Node {
             served.await.unwrap();
         });
         let channel = Endpoint::from_shared(address).unwrap().connect_lazy();
+        let channel = Channel::new(channel, Authorization::default());
         (node, ForwardServiceClient::new(channel), server)
     }
 }

@@ -24,6 +24,7 @@ use crate::{
         numbers::{Latencies, Quantiles},
         report,
     },
+    endpoint::Endpoint,
     wire::{self, Code, Connection, CoordinatorKind},
 };
 
@@ -54,7 +55,7 @@ struct Work {
 }
 
 pub(super) async fn run(
-    bootstrap: &str,
+    bootstrap: &Endpoint,
     format: Format,
     args: &CommitArgs,
 ) -> anyhow::Result<ExitCode> {

@@ -13,13 +13,16 @@ use kafka_protocol::{
 use tokio::time::sleep;
 
 use super::join::{Group, Told};
-use crate::wire::{self, Cluster, Code, Connection};
+use crate::{
+    endpoint::Endpoint,
+    wire::{self, Cluster, Code, Connection},
+};
 
 const REBALANCE_MS: i32 = 60_000;
 const LEAVES: i32 = -1;
 
 /// Returns the topic id, which assignments use instead of the name.
-pub(super) async fn topic_id(bootstrap: &str, topic: &str) -> anyhow::Result<uuid::Uuid> {
+pub(super) async fn topic_id(bootstrap: &Endpoint, topic: &str) -> anyhow::Result<uuid::Uuid> {
     let mut cluster = Cluster::connect(bootstrap).await?;
     let topics = BTreeSet::from([topic.to_owned()]);
     let found = cluster.topics(&topics).await?.remove(topic);

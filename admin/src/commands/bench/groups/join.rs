@@ -19,6 +19,7 @@ use crate::{
         numbers::{Latencies, Quantiles, round},
         report,
     },
+    endpoint::Endpoint,
     time,
     wire::CoordinatorKind,
 };
@@ -118,7 +119,7 @@ fn is_stable(board: &HashMap<u32, Told>, members: usize, partitions: usize) -> b
 }
 
 pub(super) async fn run(
-    bootstrap: &str,
+    bootstrap: &Endpoint,
     format: Format,
     args: &JoinArgs,
 ) -> anyhow::Result<ExitCode> {
@@ -145,7 +146,7 @@ pub(super) async fn run(
 
 /// Runs a round with a new group, and returns the time until the group is stable.
 async fn once(
-    bootstrap: &str,
+    bootstrap: &Endpoint,
     args: &JoinArgs,
     partitions: usize,
     id: &str,

@@ -20,12 +20,15 @@ use kafka_protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse};
 use output::Format;
 
 use super::{Common, broker};
-use crate::wire::{self, Cluster, Code, Connection, CoordinatorKind};
+use crate::{
+    endpoint::Endpoint,
+    wire::{self, Cluster, Code, Connection, CoordinatorKind},
+};
 
 pub(super) const CLIENT_ID: &str = "chronosctl-bench";
 
 pub(super) async fn run(
-    bootstrap: &str,
+    bootstrap: &Endpoint,
     format: Format,
     command: GroupsCommand,
 ) -> anyhow::Result<ExitCode> {
@@ -37,7 +40,10 @@ pub(super) async fn run(
 }
 
 /// Creates the topic if it does not exist, and returns its number of partitions.
-pub(super) async fn make_topic(bootstrap: &str, subject: &GroupsSubject) -> anyhow::Result<i32> {
+pub(super) async fn make_topic(
+    bootstrap: &Endpoint,
+    subject: &GroupsSubject,
+) -> anyhow::Result<i32> {
     let common = Common {
         topic: Some(subject.topic.clone()),
         partitions: subject.partitions,
@@ -50,10 +56,10 @@ pub(super) async fn make_topic(bootstrap: &str, subject: &GroupsSubject) -> anyh
 
 /// Returns the address of a coordinator. Waits until a group coordinator has loaded its groups.
 pub(super) async fn coordinator(
-    bootstrap: &str,
+    bootstrap: &Endpoint,
     kind: CoordinatorKind,
     key: &str,
-) -> anyhow::Result<String> {
+) -> anyhow::Result<Endpoint> {
     let mut cluster = Cluster::connect(bootstrap).await?;
     if kind == CoordinatorKind::Group {
         let request = DescribeGroupsRequest::default().with_groups(vec![wire::group(key)]);
@@ -65,12 +71,12 @@ pub(super) async fn coordinator(
             .await?;
     }
     let id = cluster.coordinator(kind, key).await?;
-    let address = cluster.address_of(id);
+    let address = cluster.address_of(id).map(|address| bootstrap.at(&address));
     address.ok_or_else(|| anyhow::anyhow!("the cluster has no broker {id}"))
 }
 
 /// Opens connections before a measurement begins.
-pub(super) async fn connections(address: &str, count: u32) -> anyhow::Result<Vec<Connection>> {
+pub(super) async fn connections(address: &Endpoint, count: u32) -> anyhow::Result<Vec<Connection>> {
     let mut connections = Vec::new();
     for _ in 0..count {
         connections.push(Connection::open(address, CLIENT_ID).await?);

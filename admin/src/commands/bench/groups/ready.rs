@@ -10,6 +10,7 @@ use tokio::time::sleep;
 use super::{CLIENT_ID, ReadyArgs, commit, join::AGAIN_AFTER};
 use crate::{
     commands::bench::{clock::Clock, numbers::round, report},
+    endpoint::Endpoint,
     wire::{self, Code, Connection},
 };
 
@@ -27,7 +28,7 @@ struct Outcome<'a> {
 }
 
 pub(super) async fn run(
-    bootstrap: &str,
+    bootstrap: &Endpoint,
     format: Format,
     args: &ReadyArgs,
 ) -> anyhow::Result<ExitCode> {
@@ -64,7 +65,7 @@ pub(super) async fn run(
 
 /// Returns the number of committed offsets of a group. Opens a new connection if the old one failed.
 async fn fetch(
-    bootstrap: &str,
+    bootstrap: &Endpoint,
     connection: &mut Option<Connection>,
     number: u64,
 ) -> anyhow::Result<usize> {

@@ -81,6 +81,12 @@ def session_os(broker, wanted):
         yield "e2e_os_p99", run["p99_us"], run
 
 
+def session_tls(broker, _wanted):
+    """Measures produce and consume as `session_os` does, through TLS."""
+    for row, value, run in session_os(broker, {"consume"}):
+        yield f"tls_{row}", value, run
+
+
 def session_ack(broker, wanted):
     """Measures acks after each batch is synced."""
     warm_up(broker)
@@ -168,6 +174,7 @@ def connection(port):
 # is measured.
 SESSIONS = {
     session_os: ({"produce-os", "consume", "small", "single", "e2e"}, ["flush.policy=os"], []),
+    session_tls: ({"tls"}, ["flush.policy=os"], ["inter.broker.listener.name=PLAINTEXT"]),
     session_ack: ({"produce-ack", "e2e"}, ["flush.policy=ack"], ["log.flush.interval.messages=1"]),
     session_schedule: ({"schedule"}, ["flush.policy=os"], None),
     session_big: ({"memory", "restart"}, ["flush.policy=os"], []),
@@ -185,6 +192,8 @@ def run_session(session, broker_class, settings, number, wanted, memory, folder,
     try:
         broker = broker_class(os.path.join(folder, side), settings)
         broker.round, broker.memory = number, memory
+        if session is session_tls:
+            broker.use_tls()
         with broker:
             for row, value, run, *own_side in session(broker, wanted):
                 if ROW_MEASURE.get(row, "") in wanted | {""} and value is not None:

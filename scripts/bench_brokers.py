@@ -53,6 +53,8 @@ class Broker:
 
     name = ""
     host = "127.0.0.1"
+    # The options of chronosctl for a broker with TLS.
+    client_options = ()
 
     def __init__(self, folder, settings):
         self.folder = pathlib.Path(folder)
@@ -82,6 +84,18 @@ class Broker:
     def measured(self):
         """The options of `chronosctl bench` for what it measures of the broker."""
         return ["--broker-pid", str(self.pid)]
+
+    def use_tls(self):
+        """Gives the listener TLS, before the start. Both brokers take the same settings."""
+        files = self.folder / "tls"
+        subprocess.run([str(ROOT / "scripts/make-certificates.sh"), str(files)], check=True)
+        self.settings = [
+            *self.settings, "listener.security.protocol.map=PLAINTEXT:SSL,CONTROLLER:PLAINTEXT",
+            "ssl.keystore.type=PEM", f"ssl.keystore.location={files}/node.pem",
+            "ssl.truststore.type=PEM", f"ssl.truststore.location={files}/ca.pem",
+        ]
+        (files / "client.properties").write_text(f"security.protocol=SSL\nssl.ca.location={files}/ca.pem\n")
+        self.client_options = ("--command-config", str(files / "client.properties"))
 
     def command(self):
         raise NotImplementedError
@@ -153,7 +167,7 @@ class Broker:
     def ctl(self, *args):
         """Runs chronosctl. Returns its output, or None if it failed."""
         done = subprocess.run(
-            [os.environ["CHRONOSCTL_BIN"], "-b", self.address, "-o", "json", *args],
+            [os.environ["CHRONOSCTL_BIN"], "-b", self.address, "-o", "json", *self.client_options, *args],
             stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=120,
         )
         return done.stdout if done.returncode == 0 else None
@@ -161,7 +175,7 @@ class Broker:
     def bench(self, what, *args, **options):
         """Runs `chronosctl bench` with one or two words, and returns its result. Options with the value None are omitted, and underscores
         become dashes."""
-        words = [os.environ["CHRONOSCTL_BIN"], "-b", self.address, "-o", "json", "bench", *what.split()]
+        words = [os.environ["CHRONOSCTL_BIN"], "-b", self.address, "-o", "json", *self.client_options, "bench", *what.split()]
         words += [*self.measured, *args]
         for key, value in options.items():
             if value is not None:
@@ -173,7 +187,7 @@ class Broker:
         )
         if done.returncode != 0:
             said = (done.stderr or "").strip() or done.stdout.strip()
-            raise Failed(f"bench {what} {' '.join(words[8:])}: {said[:800]}")
+            raise Failed(f"bench {what} {' '.join(words[5:])}: {said[:800]}")
         return json.loads(done.stdout)
 
     def cpu_seconds(self):

@@ -105,6 +105,7 @@ case ${1:?build, tools, tests or dist} in
     need libfaketime dpkg -s libfaketime
     need e2fsprogs has mkfs.ext4
     need curl has curl
+    need openssl has openssl
     need debootstrap has debootstrap
     need systemd-container has systemd-nspawn
     need podman has podman

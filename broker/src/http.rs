@@ -174,13 +174,13 @@ pub fn scrape(broker: &Broker) -> Result<Vec<u8>, prometheus::Error> {
 
 /// Returns the client of a request, or the response that asks for a login.
 async fn log_in(
-    broker: &Broker,
+    broker: &Arc<Broker>,
     connection: &Session,
     headers: &HeaderMap,
     path: &str,
 ) -> Result<Caller, Response> {
     match header_login::log_in(broker, &broker.auth.listeners.http, connection, headers).await {
-        Ok((session, _)) => Ok(Caller::of_session(broker, session, path)),
+        Ok((session, _)) => Ok(broker.caller(session, path)),
         Err(error) => {
             let challenge = [(
                 WWW_AUTHENTICATE,

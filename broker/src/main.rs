@@ -113,6 +113,7 @@ fn read_config(settings: &Settings) -> Result<LiveConfig, ConfigError> {
 fn run(config: &LiveConfig) -> anyhow::Result<()> {
     let loggers = Loggers::start(config.get().text("log.format").0 == "json");
     config.get().effective().warn_of_earlier();
+    broker::settings::warn_of_unknown_variables();
     raise_file_limit();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()

@@ -28,7 +28,7 @@ use crate::{
     cluster::ClusterMember,
     compaction,
     coordinator::CoordinatorOptions,
-    firing::{fire_loop::FireHandle, lead_time::AHEAD_MS_MAX},
+    firing::fire_loop::FireHandle,
     forward::{ForwardJobs, NodeAddresses},
     group::Groups,
     metadata::{CONSUMER_OFFSETS, Metadata, TRANSACTION_STATE},
@@ -224,15 +224,6 @@ fn start_jobs(
     let run_jobs = replay_jobs.clone().run();
     tasks.spawn("running replay jobs", run_jobs);
     (transactions, replay_jobs)
-}
-
-/// Returns how long to wait before clients are served. The previous run may have written fired records before they were
-/// due, and readers could see them now. The timestamp of a fired record is its due time.
-fn time_until_fired_are_due(registry: &Registry) -> Duration {
-    let online = registry.online();
-    let latest = online.iter().map(|p| p.log().latest_timestamp()).max();
-    let ahead = latest.map_or(0, |latest| latest.saturating_sub(registry.now().0));
-    Duration::from_millis(ahead.clamp(0, AHEAD_MS_MAX).unsigned_abs())
 }
 
 /// Creates the coordinator of consumer groups. It loads the groups later.

@@ -154,3 +154,49 @@ async fn an_operator_replicates_topics_and_stops_nodes() {
     let why = ctl::refused(first, &["cluster", "can-stop", "2"]).unwrap();
     assert!(why.contains("min.insync.replicas is 2"), "{why}");
 }
+
+/// The controller saves the progress of its forward jobs when it stops, and gets no metadata any more by then.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_controller_with_a_forward_job_stops() {
+    let (mut cluster, target) = (Nodes::start(&[]).unwrap(), Broker::start(&[]).unwrap());
+    client::warm_up(&cluster.bootstrap(), "orders").unwrap();
+    let node = &cluster.brokers[0];
+    ctl::text(
+        node,
+        &[
+            "forward",
+            "start",
+            "orders",
+            "--all-records",
+            "--to",
+            &target.kafka,
+        ],
+    )
+    .unwrap();
+    let is_forwarded = || {
+        let jobs = ctl::rows(node, &["forward", "status"])?;
+        anyhow::ensure!(jobs.iter().any(|job| job["records"] == 1), "{jobs:?}");
+        Ok(())
+    };
+    tool::eventually(Duration::from_mins(1), is_forwarded)
+        .await
+        .unwrap();
+    let nodes = ctl::rows(node, &["cluster", "nodes"]).unwrap();
+    let controller = nodes
+        .iter()
+        .position(|node| node["controller"] == true)
+        .unwrap();
+    let controller = &mut cluster.brokers[controller];
+    tool::run(std::process::Command::new("kill").arg(controller.pid().to_string())).unwrap();
+    let has_stopped = || {
+        anyhow::ensure!(
+            controller.log().contains("node: stopped"),
+            "{}",
+            controller.log()
+        );
+        Ok(())
+    };
+    tool::eventually(Duration::from_secs(10), has_stopped)
+        .await
+        .unwrap();
+}

@@ -42,7 +42,7 @@ use crate::{
     header::{self, RequestHeader},
     idle::Idle,
     login::{ConnectionLogin, Route},
-    origin::Origin,
+    origin::{EXPIRY_GRACE, Origin},
     request::{Request, RequestBody},
     response_queue::{ResponseQueue, WriterEnded},
     response_writer::{QueuedResponse, ResponseState, write_responses},
@@ -196,10 +196,12 @@ async fn read_requests<S: Service>(
         };
         service.on_bytes(frame.len() + frame::LENGTH_LEN, 0);
         let is_large = frame.len() > FRAME_STEP;
-        let route = login.route(&frame, &**service);
         if login.origin().is_muted() {
-            Box::pin(login.origin().wait_while_muted(limits.idle)).await;
+            // Other clients must not wait for this one.
+            drop(reserved.take());
+            Box::pin(login.wait_while_muted(limits.idle)).await;
         }
+        let route = login.route(&frame, &**service);
         if responses.must_produce_wait() && header::has_api_key(&frame, ApiKey::Produce) {
             tokio::select! {
                 biased;
@@ -412,7 +414,12 @@ async fn handle<S: Service>(
     };
     if must_wait && !is_produce {
         let service = Arc::clone(service);
-        let reply = async move { service.call(request).await };
+        let reply = async move {
+            if request.origin.has_expired(EXPIRY_GRACE) {
+                return Reply::Close;
+            }
+            service.call(request).await
+        };
         return start(version, HandlerResult::Deferred(reply.boxed()));
     }
     match service.call(request).await {

@@ -23,7 +23,7 @@ use tokio::time::{Instant, sleep_until};
 use crate::{
     api_table,
     header::{RequestHeader, has_api_key},
-    origin::Origin,
+    origin::{EXPIRY_GRACE, Origin},
     request::RequestBody,
     response::Response,
     response_writer::{QueuedResponse, ResponseState},
@@ -45,8 +45,8 @@ pub(crate) struct ConnectionLogin<'a> {
     state: State,
     /// The time by which the first login must be complete; `None` when it is.
     deadline: Option<Instant>,
-    /// When the login ends unless it is renewed.
-    expires: Option<Instant>,
+    /// How long the connection was muted since the last login. The client could not renew it in this time.
+    muted: Duration,
     last_renewal: Option<Instant>,
 }
 
@@ -91,7 +91,7 @@ impl<'a> ConnectionLogin<'a> {
                 State::Open
             },
             deadline: has_sasl.then(|| Instant::now() + LOGIN_TIMEOUT),
-            expires: None,
+            muted: Duration::ZERO,
             last_renewal: None,
         }
     }
@@ -119,12 +119,19 @@ impl<'a> ConnectionLogin<'a> {
         }
     }
 
+    /// Waits until the connection is not muted, for `time_max` at most.
+    pub(crate) async fn wait_while_muted(&mut self, time_max: Duration) {
+        let began = Instant::now();
+        self.origin.wait_while_muted(time_max).await;
+        self.muted += began.elapsed();
+    }
+
     /// Decides about the next frame.
     pub(crate) fn route(&mut self, frame: &[u8], service: &impl Service) -> Route {
         let is = |api| has_api_key(frame, api);
         match &mut self.state {
             State::New { .. } | State::Open if is(ApiKey::SaslHandshake) => Route::Login,
-            State::Open if self.expires.is_some_and(|end| end <= Instant::now()) => {
+            State::Open if self.origin.has_expired(self.muted.min(EXPIRY_GRACE)) => {
                 service.on_login(&self.origin.session, LoginEvent::Expired);
                 Route::Close("the login has expired, and the client did not renew it".into())
             }
@@ -225,7 +232,7 @@ impl<'a> ConnectionLogin<'a> {
     ) -> SaslHandshakeResponse {
         let response = SaslHandshakeResponse::default();
         let is_renewal = matches!(self.state, State::Open);
-        let may_renew = self.expires.is_some()
+        let may_renew = self.origin.expires().is_some()
             && self
                 .last_renewal
                 .is_none_or(|last| received - last >= RENEW_EVERY_MIN);
@@ -353,7 +360,8 @@ impl<'a> ConnectionLogin<'a> {
             .iter()
             .find_map(|(enabled, limit)| limit.filter(|_| *enabled == mechanism));
         let lifetime = limit.into_iter().chain(login.valid_for).min();
-        self.expires = lifetime.and_then(|lifetime| Instant::now().checked_add(lifetime));
+        self.origin.set_lifetime(lifetime);
+        self.muted = Duration::ZERO;
         self.state = State::Open;
         Ok(lifetime)
     }

@@ -8,6 +8,11 @@ use std::{
 use security::Session;
 use tokio::time::{Instant, sleep_until};
 
+/// The end of a login without a limit.
+const NEVER: u64 = u64::MAX;
+/// A request that had to wait in the node is still handled for so long after the end of its login.
+pub(crate) const EXPIRY_GRACE: Duration = Duration::from_secs(30);
+
 /// The client of a connection. All its requests share this.
 #[derive(Debug)]
 pub struct Origin {
@@ -16,6 +21,8 @@ pub struct Origin {
     created: Instant,
     /// Until when no request is read, in milliseconds after `created`; 0 if the connection is not muted.
     muted_until_ms: AtomicU64,
+    /// When the login ends unless it is renewed, in milliseconds after `created`.
+    expires_ms: AtomicU64,
 }
 
 impl Origin {
@@ -25,14 +32,36 @@ impl Origin {
             session,
             created: Instant::now(),
             muted_until_ms: AtomicU64::new(0),
+            expires_ms: AtomicU64::new(NEVER),
         }
     }
 
     /// Stops reading requests for a while, because the client has exceeded a quota (KIP-219). Responses are still sent.
     pub fn mute(&self, time: Duration) {
-        let until = (self.created.elapsed() + time).as_millis();
-        self.muted_until_ms
-            .fetch_max(u64::try_from(until).unwrap_or(u64::MAX), Relaxed);
+        self.muted_until_ms.fetch_max(self.ms_after(time), Relaxed);
+    }
+
+    /// Returns the moment that is `time` ahead, in milliseconds after `created`.
+    fn ms_after(&self, time: Duration) -> u64 {
+        u64::try_from(self.created.elapsed().saturating_add(time).as_millis()).unwrap_or(NEVER)
+    }
+
+    /// Sets for how long the login is valid; `None` for no limit.
+    pub(crate) fn set_lifetime(&self, lifetime: Option<Duration>) {
+        self.expires_ms
+            .store(lifetime.map_or(NEVER, |time| self.ms_after(time)), Relaxed);
+    }
+
+    /// Returns when the login ends unless it is renewed; `None` if it has no limit.
+    pub fn expires(&self) -> Option<Instant> {
+        let ms = Some(self.expires_ms.load(Relaxed)).filter(|ms| *ms != NEVER)?;
+        self.created.checked_add(Duration::from_millis(ms))
+    }
+
+    /// Returns whether the login has ended more than `grace` ago.
+    pub(crate) fn has_expired(&self, grace: Duration) -> bool {
+        self.expires()
+            .is_some_and(|end| end + grace <= Instant::now())
     }
 
     pub(crate) fn is_muted(&self) -> bool {

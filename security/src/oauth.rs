@@ -50,7 +50,11 @@ impl KeySource {
                 path.display().to_string(),
                 std::fs::read_to_string(path).map_err(|error| error.to_string()),
             ),
-            Self::Url(url) => (url.clone(), fetch(url).map_err(|error| error.to_string())),
+            // An address can have a password in front of its host.
+            Self::Url(url) => (
+                url.rsplit('@').next().unwrap_or_default().to_owned(),
+                fetch(url).map_err(|error| error.to_string()),
+            ),
         };
         json.and_then(|json| parse_keys(&json))
             .map_err(|why| format!("cannot read the keys of {place}: {why}"))
@@ -263,6 +267,7 @@ fn describe(error: &ErrorKind) -> String {
 
 #[cfg(test)]
 mod tests {
+    use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair};
     use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
     use jsonwebtoken::{Algorithm, EncodingKey, Header, encode};
     use serde_json::json;
@@ -270,7 +275,8 @@ mod tests {
     use super::*;
 
     fn new_key() -> EncodingKey {
-        EncodingKey::from_ec_der(&rcgen::KeyPair::generate().unwrap().serialize_der())
+        let pair = EcdsaKeyPair::generate(&ECDSA_P256_SHA256_FIXED_SIGNING).unwrap();
+        EncodingKey::from_ec_der(pair.to_pkcs8v1().unwrap().as_ref())
     }
 
     fn key_set(id: &str, key: &EncodingKey) -> String {

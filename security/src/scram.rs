@@ -258,7 +258,7 @@ impl Challenge {
             fields.next()?.strip_prefix("c=")?,
             fields.next()?.strip_prefix("r=")?,
         );
-        // librdkafka before 2.6.1 repeats its own nonce in front, and Kafka accepts that.
+        // librdkafka before 2.6.1 repeats its own nonce in front. Kafka refuses that; the proof covers the whole text anyway.
         if binding != self.binding || !nonce.ends_with(&self.nonce) {
             return None;
         }

@@ -16,6 +16,9 @@ use crate::{
 
 /// The most passwords that are hashed at the same time. Wrong passwords must not take all cores.
 const HASHING_MAX: usize = 1;
+/// The most checks that have begun. Further ones wait, also those of remembered passwords: otherwise a client could guess faster than
+/// passwords are hashed.
+const CHECKS_MAX: usize = 64;
 
 /// The credentials of a user.
 pub type Credentials = BTreeMap<Hash, Credential>;
@@ -41,6 +44,9 @@ impl fmt::Debug for SecretKey {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Users {
     by_name: BTreeMap<String, Credentials>,
+    /// The mechanism whose credential was set last, by user. A password that is sent as text is checked against this one: clients change
+    /// one mechanism at a time, and the other one has the old password.
+    latest: BTreeMap<String, Hash>,
     /// The key from which the salts of unknown users are derived. All nodes have the same.
     salt_key: SecretKey,
 }
@@ -63,7 +69,15 @@ impl Users {
             Some(credential) => own.insert(hash, credential),
             None => own.remove(&hash),
         };
-        if own.is_empty() {
+        let latest = if own.contains_key(&hash) {
+            Some(hash)
+        } else {
+            own.keys().next().copied()
+        };
+        if let Some(latest) = latest {
+            self.latest.insert(user.to_owned(), latest);
+        } else {
+            self.latest.remove(user);
             self.by_name.remove(user);
         }
     }
@@ -80,7 +94,15 @@ impl Users {
     pub(crate) fn credential_or_fake(&self, user: &str, hash: Hash) -> Credential {
         let seed = format!("{} {user}", hash.mechanism());
         let bytes = Hash::Sha512.hmac(&self.salt_key.0, seed.as_bytes());
-        let model = self.by_name.values().find_map(|own| own.get(&hash));
+        let models: Vec<&Credential> = self
+            .by_name
+            .values()
+            .filter_map(|own| own.get(&hash))
+            .collect();
+        let choice = u16::from_be_bytes(bytes.last_chunk().copied().unwrap_or_default());
+        let model = usize::from(choice)
+            .checked_rem(models.len())
+            .and_then(|at| models.get(at));
         let salt = match model {
             Some(model) if !model.salt.iter().all(u8::is_ascii_alphanumeric) => {
                 bytes.iter().copied().take(model.salt.len()).collect()
@@ -104,6 +126,7 @@ pub struct PasswordChecker {
     /// For each user, an HMAC of the last right password and its credential.
     known: Mutex<HashMap<String, Vec<u8>>>,
     hashing: Semaphore,
+    checks: Semaphore,
 }
 
 impl Default for PasswordChecker {
@@ -112,19 +135,24 @@ impl Default for PasswordChecker {
             key: SecretKey::random(),
             known: Mutex::default(),
             hashing: Semaphore::new(HASHING_MAX),
+            checks: Semaphore::new(CHECKS_MAX),
         }
     }
 }
 
 impl PasswordChecker {
-    /// Returns whether a password matches one of the user's credentials.
+    /// Returns whether a password is the latest one of the user. The caller must await the result, or the limits of hashing do not hold.
     pub async fn check(&self, users: &Users, user: &str, password: &[u8]) -> bool {
-        let credentials = Hash::ALL.map(|hash| (hash, users.credential_or_fake(user, hash)));
-        let keys = credentials
-            .iter()
-            .flat_map(|(_, credential)| &credential.stored_key);
-        let keys = Hash::Sha256.hmac(&self.key.0, &keys.copied().collect::<Vec<_>>());
-        let tag = Hash::Sha256.hmac(&keys, password);
+        let _turn = self.checks.acquire().await;
+        let hash = users.latest.get(user).copied().unwrap_or(Hash::Sha512);
+        let credential = users
+            .get(user, hash)
+            .cloned()
+            .unwrap_or_else(|| users.credential_or_fake(user, hash));
+        let tag = Hash::Sha256.hmac(
+            &Hash::Sha256.hmac(&self.key.0, &credential.stored_key),
+            password,
+        );
         let is_known = || {
             self.known
                 .lock()
@@ -140,11 +168,7 @@ impl PasswordChecker {
             return true;
         }
         let password = password.to_vec();
-        let check = move || {
-            credentials
-                .iter()
-                .any(|(hash, credential)| credential.has_password(*hash, &password))
-        };
+        let check = move || credential.has_password(hash, &password);
         let is_right = tokio::task::spawn_blocking(check).await.unwrap_or(false);
         if is_right {
             let mut known = self.known.lock();
@@ -179,6 +203,14 @@ mod tests {
         assert!(!checker.check(&old, "bob", b"old").await);
         assert!(!checker.check(&users("new"), "alice", b"old").await);
         assert!(!checker.check(&Users::default(), "alice", b"old").await);
+        let mut changed = old;
+        changed.set(
+            "alice",
+            Hash::Sha256,
+            Some(Credential::of_password(Hash::Sha256, "new")),
+        );
+        assert!(!checker.check(&changed, "alice", b"old").await);
+        assert!(checker.check(&changed, "alice", b"new").await);
     }
 
     #[test]

@@ -203,7 +203,12 @@ fn matching(acl: &Acl) -> DeleteAclsMatchingAcl {
 }
 
 fn acl_of(creation: &AclCreation) -> Result<Acl, Refused> {
-    let invalid = |field: &str| (Kafka::InvalidRequest, format!("Invalid {field} UNKNOWN"));
+    let invalid = |field: &str| {
+        (
+            Kafka::InvalidRequest,
+            format!("Invalid {field}: an ACL needs one that is known, and not ANY or MATCH."),
+        )
+    };
     let acl = Acl {
         resource_type: ResourceType::from_code(creation.resource_type)
             .ok_or_else(|| invalid("resourceType"))?,

@@ -128,8 +128,8 @@ fn value_of(kind: Kind, op: &OpData) -> Result<Option<Value>, String> {
         return Ok(None);
     }
     let name = kind.name();
-    let value =
-        Value::new(op.value).ok_or_else(|| format!("Quota {name} must be greater than 0"))?;
+    let value = Value::new(op.value)
+        .ok_or_else(|| format!("Quota {name} must be a finite number greater than 0"))?;
     let max = match kind {
         Kind::RequestPercentage | Kind::ControllerMutationRate => return Ok(Some(value)),
         Kind::ProducerByteRate | Kind::ConsumerByteRate => LONG_MAX,

@@ -8,7 +8,7 @@ use storage::units::TimestampMs;
 
 use super::FetchSessions;
 use crate::{
-    auth::Auth,
+    auth::{Auth, Caller},
     cluster::ClusterMember,
     firing::fire_loop::FireHandle,
     forward::ForwardJobs,
@@ -78,6 +78,11 @@ impl Broker {
         // Every node takes requests for the controller, so any live one is right while there is no leader.
         let leader = self.metadata.quorum().leader;
         if leader < 0 { self.node_id } else { leader }
+    }
+
+    /// Returns the client of a gRPC method or an HTTP path.
+    pub(crate) fn caller(&self, session: security::Session, api: &str) -> Caller {
+        Caller::of_session(&self.auth, &self.metadata.image().access, session, api)
     }
 
     /// Returns the time for new records. The nodes of a cluster agree about it, so that a record which is held is not due already.

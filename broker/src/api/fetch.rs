@@ -82,6 +82,11 @@ pub(super) async fn handle(
     // The request's frame would stay in memory while the fetch waits.
     drop((request, caller));
     let deadline = Instant::now() + wait;
+    // A fetch can wait for weeks, and must not return records after the end of its login.
+    let deadline = ask
+        .caller
+        .expires()
+        .map_or(deadline, |end| end.min(deadline));
     loop {
         let mut round = Round::read(&broker, &ask, &context);
         let enough = round.bytes >= min_bytes || round.has_more;

@@ -239,7 +239,8 @@ async fn dispatch(broker: Arc<Broker>, caller: Caller, request: Request) -> Repl
 
 impl Service for KafkaService {
     async fn call(&self, request: Request) -> Reply {
-        let (broker, caller) = (Arc::clone(&self.0), Caller::of_request(&self.0, &request));
+        let broker = Arc::clone(&self.0);
+        let caller = Caller::of_request(&broker.auth, &broker.metadata.image().access, &request);
         match caller.throttle().cloned() {
             None => dispatch(broker, caller, request).await,
             Some(throttle) => {

@@ -12,14 +12,14 @@ use tokio::time::Instant;
 use tracing::{debug, info};
 
 use super::Caller;
-use crate::telemetry::SecurityMetrics;
+use crate::telemetry::{AUDIT, SecurityMetrics};
 
-/// The name of the logger.
-const AUDIT: &str = "audit";
 /// The same refusal is logged once in this time. Its next line says how often it was left out.
 const WINDOW: Duration = Duration::from_secs(10);
-/// The most refusals of one kind that are logged in a window.
-const LINES_MAX: usize = 200;
+/// The most refusals of one user or address that are logged in a window.
+const LINES_MAX: usize = 100;
+/// The most users or addresses whose refusals are logged in a window.
+const SOURCES_MAX: usize = 100;
 /// The longest name of a resource in a line, in bytes.
 const NAME_BYTES_MAX: usize = 256;
 
@@ -59,8 +59,12 @@ impl Audit {
             LoginEvent::Failed(error) => {
                 self.metrics.login(listener, "failed");
                 let (user, cause) = (&error.user, &error.cause);
-                let line = format!("{address} {user} {cause}");
-                if let Some(left_out) = self.failed_logins.lock().next(line, Instant::now()) {
+                let line = format!("{user} {cause}");
+                if let Some(left_out) =
+                    self.failed_logins
+                        .lock()
+                        .next(&address.to_string(), line, Instant::now())
+                {
                     info!(target: AUDIT, user, mechanism, listener, %address, cause, left_out, "login failed");
                 }
             }
@@ -93,8 +97,8 @@ impl Audit {
         }
         if !decision.allowed {
             self.metrics.denied(resource.kind.name());
-            let line = format!("{principal} {operation} {resource}");
-            if let Some(left_out) = self.denied.lock().next(line, Instant::now()) {
+            let line = format!("{operation} {resource}");
+            if let Some(left_out) = self.denied.lock().next(principal, line, Instant::now()) {
                 log!(info, left_out, "denied");
             }
         } else if matches!(
@@ -119,21 +123,23 @@ pub(super) fn change(caller: &Caller, change: &str) {
     info!(target: AUDIT, principal, listener = &**listener, %address, api = caller.api_name(), change, "changed");
 }
 
+/// The lines of each user or address, each with how often it was left out.
+type Lines = HashMap<String, HashMap<String, u64>>;
+
 /// Limits lines, so that a client that repeats its request cannot fill the disk.
 #[derive(Debug, Default)]
 struct Limiter {
     began: Option<Instant>,
-    /// The lines of this window, each with how often it was left out.
-    current: HashMap<String, u64>,
+    current: Lines,
     /// The lines of the window before.
-    previous: HashMap<String, u64>,
+    previous: Lines,
     /// Lines that were left out because a window was full.
     overflow: u64,
 }
 
 impl Limiter {
     /// Returns whether a line is logged now: `Some` has the number of lines that were left out before it.
-    fn next(&mut self, line: String, now: Instant) -> Option<u64> {
+    fn next(&mut self, source: &str, line: String, now: Instant) -> Option<u64> {
         if self
             .began
             .is_none_or(|began| now.duration_since(began) >= WINDOW)
@@ -141,18 +147,25 @@ impl Limiter {
             self.began = Some(now);
             self.previous = std::mem::take(&mut self.current);
         }
-        if let Some(left_out) = self.current.get_mut(&line) {
-            *left_out += 1;
-            return None;
-        }
-        if self.current.len() == LINES_MAX {
+        if self.current.len() == SOURCES_MAX && !self.current.contains_key(source) {
             self.overflow += 1;
             return None;
         }
-        let left_out =
-            self.previous.remove(&line).unwrap_or(0) + std::mem::take(&mut self.overflow);
-        self.current.insert(line, 0);
-        Some(left_out)
+        let lines = self.current.entry(source.to_owned()).or_default();
+        if let Some(left_out) = lines.get_mut(&line) {
+            *left_out += 1;
+            return None;
+        }
+        if lines.len() == LINES_MAX {
+            self.overflow += 1;
+            return None;
+        }
+        let repeated = self
+            .previous
+            .get_mut(source)
+            .and_then(|lines| lines.remove(&line));
+        lines.insert(line, 0);
+        Some(repeated.unwrap_or(0) + std::mem::take(&mut self.overflow))
     }
 }
 
@@ -161,17 +174,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_repeated_line_is_counted_and_does_not_hide_others() {
+    fn a_repeated_line_is_counted_and_a_user_does_not_hide_others() {
         let (start, mut limiter) = (Instant::now(), Limiter::default());
         assert_eq!(
             (0..50)
-                .filter_map(|_| limiter.next("a".into(), start))
+                .filter_map(|_| limiter.next("u", "a".into(), start))
                 .count(),
             1
         );
-        assert_eq!(limiter.next("b".into(), start), Some(0));
-        assert_eq!(limiter.next("a".into(), start + WINDOW), Some(49));
-        let logged = (0..1_000).filter_map(|n| limiter.next(n.to_string(), start + WINDOW));
+        assert_eq!(limiter.next("u", "b".into(), start), Some(0));
+        assert_eq!(limiter.next("u", "a".into(), start + WINDOW), Some(49));
+        let logged = (0..1_000).filter_map(|n| limiter.next("u", n.to_string(), start + WINDOW));
         assert_eq!(logged.count(), LINES_MAX - 1);
+        assert!(limiter.next("v", "a".into(), start + WINDOW).is_some());
     }
 }

@@ -2,7 +2,7 @@
 
 use std::{fs::File, path::Path, sync::Arc};
 
-use anyhow::{Context, anyhow};
+use anyhow::{Context, anyhow, bail};
 use security::{acl::Acl, users::SecretKey};
 use tracing::{info, warn};
 
@@ -16,27 +16,30 @@ use crate::{
 /// The first user and the first ACLs, as the settings name them.
 #[derive(Debug)]
 pub struct Bootstrap {
-    user: Option<NewUser>,
+    /// The password may be gone after the first start, so an error counts only while there is no user.
+    user: Option<anyhow::Result<NewUser>>,
     acls: Vec<Acl>,
 }
 
 impl Bootstrap {
     /// Reads the files. Blocks on the disk.
     pub fn read(config: &AccessConfig) -> anyhow::Result<Self> {
-        let password = match &config.first_password {
-            None => None,
-            Some(Password::Text(text)) => Some(text.0.clone()),
-            Some(Password::File(path)) => {
-                let password = File::open(path)
-                    .map_err(Into::into)
-                    .and_then(user_file::password_of);
-                Some(
+        let user = config.first_user.as_ref().map(|name| {
+            let password = match &config.first_password {
+                None => bail!(
+                    "bootstrap.user={name}: set bootstrap.password.file or bootstrap.password, too"
+                ),
+                Some(Password::Text(text)) => text.0.clone(),
+                Some(Password::File(path)) => {
+                    let password = File::open(path)
+                        .map_err(Into::into)
+                        .and_then(user_file::password_of);
                     password
-                        .with_context(|| format!("bootstrap.password.file={}", path.display()))?,
-                )
-            }
-        };
-        let user = config.first_user.as_ref().zip(password);
+                        .with_context(|| format!("bootstrap.password.file={}", path.display()))?
+                }
+            };
+            Ok(NewUser::with_password(name, &password, true))
+        });
         let acls = config.first_acls.as_ref().map(|path| {
             let acls = std::fs::read_to_string(path)
                 .map_err(|error| error.to_string())
@@ -44,7 +47,7 @@ impl Bootstrap {
             acls.map_err(|why| anyhow!("bootstrap.acls.file={}: {why}", path.display()))
         });
         Ok(Self {
-            user: user.map(|(name, password)| NewUser::with_password(name, &password, true)),
+            user,
             acls: acls.transpose()?.unwrap_or_default(),
         })
     }
@@ -56,7 +59,7 @@ impl Bootstrap {
             let changed = change_access(broker, &Caller::node(), command).await;
             changed.map_err(|(_, why)| anyhow!("cannot create the first users and ACLs: {why}"))?;
             for change in changes {
-                info!(target: "audit", change, "changed at the start");
+                info!(target: crate::telemetry::AUDIT, change, "changed at the start");
             }
             anyhow::Ok(())
         };
@@ -67,7 +70,7 @@ impl Bootstrap {
         };
         let access = Arc::clone(&broker.metadata.image().access);
         if let Some(user) = self.user.filter(|_| access.users.by_name().is_empty()) {
-            change(add(user, true)).await?;
+            change(add(user?, true)).await?;
         }
         if access.acls.is_empty() && !self.acls.is_empty() {
             change(AccessCommand::CreateAcls {

@@ -7,10 +7,11 @@ use kafka_compat::{origin::Origin, protocol::messages::ApiKey, request::Request}
 use security::{
     Session,
     acl::{Decision, Operation, Resource, ResourceType, Rule},
+    sasl::Mechanism,
 };
 
 use super::{Auth, Throttle, audit};
-use crate::{api::Broker, error_code::Kafka, metadata::Access};
+use crate::{error_code::Kafka, metadata::Access};
 
 /// The client of a request. It has the ACLs and quotas of the moment when the request arrived.
 #[derive(Clone, Debug)]
@@ -38,12 +39,16 @@ struct Checks {
     is_super: bool,
 }
 
+/// Returns whether a client has logged in with a password. A certificate or a token with the name of the first user is not enough.
+fn has_password(session: &Session) -> bool {
+    Mechanism::of(&session.mechanism).is_some_and(|mechanism| mechanism != Mechanism::OauthBearer)
+}
+
 impl Checks {
-    fn of(broker: &Broker, access: &Arc<Access>, session: &Session) -> Option<Self> {
-        let auth = &broker.auth;
+    fn of(auth: &Arc<Auth>, access: &Arc<Access>, session: &Session) -> Option<Self> {
         auth.is_protected.then(|| Self {
             is_super: auth.config.super_users.contains(&session.principal)
-                || access.super_users.contains(session.user()),
+                || (access.super_users.contains(session.user()) && has_password(session)),
             auth: Arc::clone(auth),
             access: Arc::clone(access),
         })
@@ -76,21 +81,25 @@ impl Checks {
 
 impl Caller {
     /// Returns the client of a Kafka request.
-    pub(crate) fn of_request(broker: &Broker, request: &Request) -> Self {
-        let access = &broker.metadata.image().access;
+    pub(crate) fn of_request(auth: &Arc<Auth>, access: &Arc<Access>, request: &Request) -> Self {
         Self {
             origin: Arc::clone(&request.origin),
             client_id: request.header.client_id.clone(),
             api: Api::Kafka(request.api),
-            checks: Checks::of(broker, access, &request.origin.session),
-            throttle: Throttle::of(&broker.auth, &access.quotas, request),
+            checks: Checks::of(auth, access, &request.origin.session),
+            throttle: Throttle::of(auth, &access.quotas, request),
         }
     }
 
     /// Returns the client of a gRPC method or an HTTP path. It has no quotas.
-    pub(crate) fn of_session(broker: &Broker, session: Session, api: &str) -> Self {
+    pub(crate) fn of_session(
+        auth: &Arc<Auth>,
+        access: &Arc<Access>,
+        session: Session,
+        api: &str,
+    ) -> Self {
         Self {
-            checks: Checks::of(broker, &broker.metadata.image().access, &session),
+            checks: Checks::of(auth, access, &session),
             origin: Arc::new(Origin::new(session)),
             client_id: Bytes::new(),
             api: Api::Other(api.into()),
@@ -115,6 +124,11 @@ impl Caller {
     /// Returns the identity of the client.
     pub(crate) fn session(&self) -> &Session {
         &self.origin.session
+    }
+
+    /// Returns when the login ends unless it is renewed; `None` if it has no limit.
+    pub(crate) fn expires(&self) -> Option<tokio::time::Instant> {
+        self.origin.expires()
     }
 
     /// Returns the name of the listener that the client is connected to.

@@ -1,6 +1,6 @@
 //! Logs in a request of gRPC or HTTP: by the header `authorization`, or by the certificate of its connection.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use kafka_compat::service::LoginEvent;
@@ -35,7 +35,7 @@ impl NotLoggedIn {
 
 /// Returns the session of a request, and how long its token is valid. `connection` is the session of the request's connection.
 pub async fn log_in(
-    broker: &Broker,
+    broker: &Arc<Broker>,
     listener: &Listener,
     connection: &Session,
     headers: &HeaderMap,
@@ -53,26 +53,35 @@ pub async fn log_in(
             "a login is required: send the header authorization, with Basic or Bearer",
         ));
     };
-    let received = Instant::now();
-    let (mechanism, result) = check(broker, sasl, header.to_str().unwrap_or_default()).await;
-    match result {
-        Ok(login) => Ok((
-            connection.logged_in(&login.user, mechanism.name()),
+    let turn = Arc::clone(&broker.auth.header_logins).acquire_owned().await;
+    let failure_at = Instant::now() + sasl.failure_delay;
+    let (broker, sasl, connection, header) = (
+        Arc::clone(broker),
+        Arc::clone(sasl),
+        connection.clone(),
+        header.clone(),
+    );
+    // The check ends and is audited even if the client goes away, as one does that guesses passwords.
+    let checked = tokio::spawn(async move {
+        let _turn = turn;
+        let (mechanism, result) = check(&broker, &sasl, header.to_str().unwrap_or_default()).await;
+        let attempt = Session {
+            mechanism: mechanism.name().into(),
+            ..connection
+        };
+        let login = result
+            .inspect_err(|error| broker.auth.audit.login(&attempt, LoginEvent::Failed(error)))
+            .ok()?;
+        Some((
+            attempt.logged_in(&login.user, mechanism.name()),
             login.valid_for,
-        )),
-        Err(error) => {
-            let attempt = Session {
-                mechanism: mechanism.name().into(),
-                ..connection.clone()
-            };
-            broker
-                .auth
-                .audit
-                .login(&attempt, LoginEvent::Failed(&error));
-            sleep_until(received + sasl.failure_delay).await;
-            Err(NotLoggedIn::Wrong)
-        }
+        ))
+    });
+    if let Ok(Some(login)) = checked.await {
+        return Ok(login);
     }
+    sleep_until(failure_at).await;
+    Err(NotLoggedIn::Wrong)
 }
 
 async fn check(

@@ -19,6 +19,10 @@ mod listeners;
 mod throttle;
 pub mod user_file;
 
+use std::sync::Arc;
+
+use tokio::sync::Semaphore;
+
 pub(crate) use self::change::change_access;
 pub use self::{acceptor::Acceptor, caller::Caller, listeners::OpenListeners, throttle::Throttle};
 use self::{audit::Audit, throttle::Meters};
@@ -26,6 +30,9 @@ use crate::{
     settings::{AccessConfig, Config},
     telemetry::SecurityMetrics,
 };
+
+/// The most logins of gRPC and HTTP that are checked at the same time.
+const HEADER_LOGINS_MAX: usize = 64;
 
 /// The state of logins, ACLs and quotas that belongs to this node.
 #[derive(Debug)]
@@ -36,6 +43,7 @@ pub struct Auth {
     pub(crate) audit: Audit,
     /// Measures the clients that have quotas.
     pub(crate) meters: Meters,
+    header_logins: Arc<Semaphore>,
     config: AccessConfig,
     /// Whether the node has logins or ACLs. If not, every client may do everything, and nothing is audited.
     is_protected: bool,
@@ -52,6 +60,7 @@ impl Auth {
             listeners,
             audit: Audit::new(metrics.clone()),
             meters: Meters::new(config.access.quota_windows, metrics.clone()),
+            header_logins: Arc::new(Semaphore::new(HEADER_LOGINS_MAX)),
             config: config.access.clone(),
             is_protected: has_logins || config.access.has_authorizer,
         }

@@ -69,8 +69,8 @@ impl Meters {
         change(&mut state, now)
     }
 
-    /// Returns the delay that an amount causes, and whether it was counted. With `may_refuse`, an amount that causes a delay is not
-    /// counted, unless the client has used nothing: a client must get on even if a single batch exceeds its quota.
+    /// Returns the delay that an amount causes, and whether it was counted. With `may_refuse`, it is not counted if the client is above
+    /// its quota already. So each client gets on, even if a single batch exceeds the quota.
     fn measure(
         &self,
         kind: Kind,
@@ -83,15 +83,13 @@ impl Meters {
                 .rates
                 .entry((kind, limit.shared_by.clone()))
                 .or_default();
-            let delay = rate.delay(amount, limit.value, now, self.windows);
-            if may_refuse && !delay.is_zero() && !rate.forget(now, self.windows) {
+            let before = rate.delay(limit.value, now, self.windows);
+            if may_refuse && !before.is_zero() {
                 // All windows are empty after this time.
-                return (delay.min(self.windows.span()), false);
+                return (before.min(self.windows.span()), false);
             }
-            if amount > 0.0 {
-                rate.record(amount, now, self.windows);
-            }
-            (delay, true)
+            rate.record(amount, now, self.windows);
+            (rate.delay(limit.value, now, self.windows), true)
         })
     }
 
@@ -259,4 +257,39 @@ async fn timed<T>(mut future: BoxFuture<'_, T>) -> (T, Duration) {
         polled
     });
     (result.await, took)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::telemetry::Metrics;
+
+    /// One consumer of a user reads a little all the time, and another one reads batches that exceed the quota.
+    #[tokio::test(start_paused = true)]
+    async fn consumers_that_share_a_quota_get_it_and_none_starves() {
+        let windows = Windows {
+            count: 11,
+            length: Duration::from_secs(1),
+        };
+        let meters = Meters::new(windows, Metrics::new().unwrap().security().clone());
+        let limit = Limit {
+            value: 10_000.0,
+            shared_by: (Some("app".into()), None),
+        };
+        let end = Instant::now() + Duration::from_mins(10);
+        let consume = async |bytes: f64| {
+            let mut received = 0.0;
+            while Instant::now() < end {
+                let (delay, is_sent) = meters.measure(Kind::ConsumerByteRate, &limit, bytes, true);
+                received += if is_sent { bytes } else { 0.0 };
+                tokio::time::sleep(delay.max(Duration::from_millis(500))).await;
+            }
+            received / 600.0
+        };
+        let (small, large) = tokio::join!(consume(1_000.0), consume(200_000.0));
+        assert!(
+            small > 100.0 && large > 4_000.0 && small + large < 12_000.0,
+            "{small} {large}"
+        );
+    }
 }

@@ -30,6 +30,9 @@ const PAUSE_MAX: Duration = Duration::from_mins(1);
 /// The interval at which progress is saved in the metadata.
 const SAVE_INTERVAL: Duration = Duration::from_secs(10);
 
+/// How long a node that stops waits for the progress to be saved. If it is not, retention keeps records a little longer.
+const LAST_SAVE_MAX: Duration = Duration::from_secs(1);
+
 /// Where the workers find this node.
 #[derive(Clone, Debug)]
 pub struct NodeAddresses {
@@ -166,7 +169,8 @@ impl ForwardJobs {
             supervised.stop.send_replace(true);
         }
         while tasks.join_next().await.is_some() {}
-        self.save_progress().await;
+        // A node of a cluster that stops gets no metadata any more, so it never learns that the progress is saved.
+        let _ = tokio::time::timeout(LAST_SAVE_MAX, self.save_progress()).await;
     }
 
     /// Makes the jobs in the metadata match the settings. Returns whether this succeeded.

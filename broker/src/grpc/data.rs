@@ -408,7 +408,10 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let connect = TcpStream::connect(listener.local_addr().unwrap());
         let (client, accepted) = tokio::join!(connect, listener.accept());
-        (client.unwrap(), Socket::new(accepted.unwrap().0))
+        (
+            client.unwrap(),
+            Socket::new(Stream::Plain(accepted.unwrap().0)),
+        )
     }
 
     #[tokio::test]

@@ -408,9 +408,14 @@ impl TopicService for Service {
         request: Request<pb::DeleteTopicRequest>,
     ) -> Result<Response<pb::DeleteTopicResponse>, Status> {
         let delete = |request| self.clone().delete(request);
-        self.deleted
+        let caller = caller_of(&request);
+        let mut response = self
+            .deleted
             .respond(request, |r| &r.request_id, delete)
-            .await
+            .await?;
+        let deleted = response.get_mut();
+        deleted.topic = deleted.topic.take().map(|topic| shown(&caller, topic));
+        Ok(response)
     }
 
     async fn list_partitions(

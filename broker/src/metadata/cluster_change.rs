@@ -6,11 +6,11 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use replication::partition::{NodeState, Nodes};
+use security::Protocol;
 use serde::{Deserialize, Serialize};
 use storage::units::TopicId;
 
 use super::{command::Outcome, image::Image, partition_state::PartitionState};
-use crate::settings::PLAINTEXT;
 
 /// The host and the port that clients of each listener connect to, by the name of the listener. It is empty for a broker whose only
 /// listener is `PLAINTEXT`.
@@ -37,7 +37,7 @@ impl Broker {
     /// Returns the host and the port for the clients of a listener; `None` if the broker does not have the listener.
     pub fn address(&self, listener: &str) -> Option<(&str, u16)> {
         if self.listeners.is_empty() {
-            return (listener == PLAINTEXT).then_some((&self.host, self.port));
+            return (listener == Protocol::Plaintext.name()).then_some((&self.host, self.port));
         }
         let (host, port) = self.listeners.get(listener)?;
         Some((host, *port))

@@ -50,7 +50,11 @@ impl Metadata {
             };
             match refused {
                 Ok(Proposed { outcome, version }) => {
-                    self.applied(version).await;
+                    // A node that stops gets no metadata any more, and its tasks must end.
+                    let applied = tokio::time::timeout(PATIENCE, self.applied(version)).await;
+                    applied.map_err(|_| {
+                        not_agreed("the change is agreed, but this node has not received it")
+                    })?;
                     return Ok(outcome);
                 }
                 Err(Refused::NotLeader) if started.elapsed() < PATIENCE => {

@@ -46,7 +46,7 @@ fn options() -> MetadataOptions {
         host: "127.0.0.1".into(),
         port: 9092,
         rack: None,
-        listeners: std::collections::BTreeMap::new(),
+        listeners: BTreeMap::new(),
     }
 }
 

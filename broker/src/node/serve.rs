@@ -1,6 +1,6 @@
 //! Opens the ports of a node, and serves its clients.
 
-use std::{io, net::SocketAddr, sync::Arc};
+use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
 use futures::FutureExt;
 use kafka_compat::server;
@@ -13,13 +13,14 @@ use super::{
     listener::{Port, Ports},
     open::{self, Opened},
     tasks::Tasks,
-    time_until_fired_are_due,
 };
 use crate::{
     api::{Broker, KafkaService},
     auth::OpenListeners,
     cluster::ClusterMember,
+    firing::lead_time::AHEAD_MS_MAX,
     http,
+    partition::Registry,
     settings::LiveConfig,
 };
 
@@ -112,4 +113,13 @@ fn pass_on_panic(ended: Result<(), JoinError>) {
     {
         std::panic::resume_unwind(panic);
     }
+}
+
+/// Returns how long to wait before clients are served. The previous run may have written fired records before they were
+/// due, and readers could see them now. The timestamp of a fired record is its due time.
+fn time_until_fired_are_due(registry: &Registry) -> Duration {
+    let online = registry.online();
+    let latest = online.iter().map(|p| p.log().latest_timestamp()).max();
+    let ahead = latest.map_or(0, |latest| latest.saturating_sub(registry.now().0));
+    Duration::from_millis(ahead.clamp(0, AHEAD_MS_MAX).unsigned_abs())
 }

@@ -107,7 +107,7 @@ impl Identity {
         }
         if binding.is_none() && self.transport.requires_tls() {
             return Some(format!(
-                "node {} has no TLS, and cluster.tls of node {} is required; set ssl.keystore.location",
+                "node {} has no TLS, and cluster.tls of node {} is required; set ssl.keystore.location, and not cluster.tls=off",
                 other.node_id, self.node_id
             ));
         }

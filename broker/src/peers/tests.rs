@@ -1,6 +1,7 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use security::tls::{self, ClientTls, PemSource, ServerTls, Stream, TlsOptions};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},
@@ -8,7 +9,8 @@ use tokio::{
 };
 
 use super::{
-    CallError, Caller, ClusterName, Handler, Identity, Kind, Payload, Peer, Purpose, serve,
+    CallError, Caller, ClusterName, Handler, Identity, Kind, Payload, Peer, Purpose, Transport,
+    serve,
 };
 
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -161,4 +163,81 @@ async fn strangers_are_disconnected() {
     // The connection may also be reset.
     let _ = stream.read_to_end(&mut rest).await;
     assert!(rest.len() < 200, "{rest:?}");
+}
+
+/// Returns the TLS of a node with a certificate of its own.
+fn certificate() -> Arc<ServerTls> {
+    let made = rcgen::generate_simple_self_signed(["any".to_owned()]).unwrap();
+    let both = PemSource::new(
+        "ssl.keystore.key",
+        &(made.signing_key.serialize_pem() + &made.cert.pem()),
+    );
+    let identity = tls::Identity {
+        key: both.clone(),
+        chain: both,
+    };
+    Arc::new(ServerTls::open(TlsOptions::between_nodes(identity)).unwrap())
+}
+
+fn with_tls(node: i32) -> Arc<Identity> {
+    Identity::new(
+        node,
+        "secret",
+        Transport::new(Some(certificate()), false).unwrap(),
+    )
+}
+
+#[tokio::test]
+async fn nodes_use_tls_if_both_have_it() {
+    let plain = |node| Identity::new(node, "secret", Transport::default());
+    for (listener, caller, is_encrypted) in [
+        (with_tls(1), with_tls(2), true),
+        (with_tls(1), plain(2), false),
+        (plain(1), with_tls(2), false),
+    ] {
+        let (address, _stop) = start(&listener).await;
+        // The payload is larger than the buffers of TLS and of the socket.
+        let payload = vec![7; 8 << 20];
+        let response = peer(&caller, address)
+            .call(Kind::Vote, payload.clone(), PATIENCE)
+            .await;
+        assert!(response.unwrap() == payload);
+        assert_eq!(listener.transport.accepted(is_encrypted), 1);
+    }
+}
+
+#[tokio::test]
+async fn a_proxy_between_nodes_can_neither_decrypt_nor_remove_tls() {
+    for (decrypts, why) in [
+        (true, "different values of cluster.secret"),
+        (false, "have TLS, but their handshake has failed"),
+    ] {
+        let (address, _stop) = start(&with_tls(1)).await;
+        let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let caller = peer(&with_tls(2), proxy.local_addr().unwrap());
+        tokio::spawn(async move {
+            let (first, _) = proxy.accept().await.unwrap();
+            let to = TcpStream::connect(address).await.unwrap();
+            let (mut from, mut to) = if decrypts {
+                let client = ClientTls::for_channel_binding().unwrap();
+                (
+                    certificate().accept(first).await.unwrap(),
+                    client.connect("node", to).await.unwrap(),
+                )
+            } else {
+                drop(first);
+                (
+                    Stream::Plain(proxy.accept().await.unwrap().0),
+                    Stream::Plain(to),
+                )
+            };
+            let _ended = tokio::io::copy_bidirectional(&mut from, &mut to).await;
+        });
+        let error = caller
+            .call(Kind::Vote, vec![], PATIENCE)
+            .await
+            .unwrap_err()
+            .to_string();
+        assert!(error.contains(why), "{error}");
+    }
 }

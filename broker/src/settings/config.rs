@@ -167,7 +167,7 @@ impl Config {
 
     fn entry(&self, name: &str, key: &Key) -> ConfigEntry {
         // As in Kafka, secrets have no value.
-        let sensitive = matches!(key.kind, Kind::Secret);
+        let sensitive = self.loaded.is_secret(name);
         let shown = |value: &str| {
             let unset = value.is_empty() && matches!(key.kind, Kind::LongOrUnset(..));
             (!unset && !sensitive).then(|| value.to_owned())

@@ -14,7 +14,7 @@ use super::{
 };
 
 /// The name of a listener that has none.
-pub const PLAINTEXT: &str = "PLAINTEXT";
+pub const PLAINTEXT: &str = Protocol::Plaintext.name();
 /// The names of the other ports in settings and logs.
 const GRPC: &str = "GRPC";
 const HTTP: &str = "HTTP";
@@ -92,7 +92,15 @@ fn kafka_listeners(l: &Loaded) -> Result<Vec<ListenerConfig>, ConfigError> {
     let mut listeners: Vec<ListenerConfig> = Vec::new();
     for item in items(l, "listeners") {
         let (name, listen) = address::split_name(item);
-        let name = name.unwrap_or_else(|| PLAINTEXT.into());
+        let name = match (name, replaced_name(l)) {
+            (Some(name), _) => name,
+            (None, None) => PLAINTEXT.into(),
+            (None, Some(replaced)) => {
+                return Err(invalid(&format!(
+                    "an address without a name has no TLS and no login, and this one replaces the listener {replaced}; write {replaced}://{listen}, or PLAINTEXT://{listen}"
+                )));
+            }
+        };
         let listen = address::listen(listen).ok_or_else(|| invalid("allowed is PLAINTEXT://ADDRESS:PORT, with an IP address or localhost; other listeners have other names, and are separated by commas"))?;
         if name.is_empty()
             || !name
@@ -126,6 +134,17 @@ fn kafka_listeners(l: &Loaded) -> Result<Vec<ListenerConfig>, ConfigError> {
     }
     advertise(l, &mut listeners)?;
     Ok(listeners)
+}
+
+/// Returns the name of a listener, other than `PLAINTEXT`, that a source with a higher priority has replaced.
+fn replaced_name(l: &Loaded) -> Option<String> {
+    let replaced = l
+        .layers("listeners")
+        .skip(1)
+        .flat_map(|(value, _)| value.split(','));
+    replaced
+        .filter_map(|item| address::split_name(item.trim()).0)
+        .find(|name| name != PLAINTEXT)
 }
 
 fn items<'a>(l: &'a Loaded, key: &str) -> impl Iterator<Item = &'a str> + use<'a> {
@@ -295,15 +314,7 @@ fn cluster_tls(
             "cluster.tls",
             "the node has no certificate; set ssl.keystore.location",
         )),
-        identity => Ok(identity.map(|identity| TlsOptions {
-            identity,
-            client_auth: ClientAuth::None,
-            revoked: None,
-            tls12: false,
-            tls13: true,
-            principal_rules: security::tls::PrincipalRules::default(),
-            application_protocol: None,
-        })),
+        identity => Ok(identity.map(TlsOptions::between_nodes)),
     }
 }
 
@@ -374,6 +385,34 @@ mod tests {
                 (read, _) => panic!("{settings}: {read:?}"),
             }
         }
+    }
+
+    #[test]
+    fn an_address_without_a_name_does_not_replace_a_protected_listener() {
+        let env = [(
+            "CHRONOS_LISTENERS".to_owned(),
+            "SASL_PLAINTEXT://localhost:1".to_owned(),
+        )];
+        let loaded = load(None, &env, &["listeners=localhost:2".to_owned()]).unwrap();
+        let error = Listeners::read(&loaded).unwrap_err().to_string();
+        assert!(
+            error.contains("write SASL_PLAINTEXT://localhost:2"),
+            "{error}"
+        );
+    }
+
+    #[test]
+    fn keys_and_passwords_in_other_settings_are_not_shown() {
+        let set = [
+            "listener.name.ssl.ssl.keystore.location=-----BEGIN PRIVATE KEY----- hunter2",
+            "sasl.oauthbearer.jwks.endpoint.url=https://u:hunter2@a/",
+        ];
+        let loaded = load(None, &[], &set.map(Into::into)).unwrap();
+        assert!(
+            loaded
+                .iter()
+                .all(|(_, value, _)| !value.contains("hunter2"))
+        );
     }
 
     #[test]

@@ -162,9 +162,15 @@ pub fn load(
             why,
         };
         let text = std::fs::read_to_string(path).map_err(|e| unreadable(e.to_string()))?;
-        let table: toml::Table = text
-            .parse()
-            .map_err(|e: toml::de::Error| unreadable(e.to_string()))?;
+        let table: toml::Table = text.parse().map_err(|error: toml::de::Error| {
+            // The usual message quotes the line, which can have a password.
+            let before = text.bytes().take(error.span().map_or(0, |span| span.start));
+            let line = before.filter(|byte| *byte == b'\n').count() + 1;
+            unreadable(format!(
+                "TOML parse error at line {line}: {}",
+                error.message()
+            ))
+        })?;
         for (key, value) in flatten(&table).map_err(unreadable)? {
             loaded.put(&key, value, Layer::File)?;
         }
@@ -196,6 +202,30 @@ fn env_key(name: &str) -> Option<String> {
     let key = keys().find(|key| key.name.replace('.', "_").eq_ignore_ascii_case(rest));
     key.map(|key| key.name.to_owned())
         .or_else(|| listener_key_of_env(rest))
+}
+
+/// Logs a warning for each environment variable that looks like a setting of security, but is none. The node would run without it.
+pub fn warn_of_unknown_variables() {
+    const AREAS: [&str; 6] = [
+        "SSL_",
+        "SASL_",
+        "LISTENER",
+        "AUTHORIZER",
+        "SUPER_",
+        "BOOTSTRAP_",
+    ];
+    for name in std::env::vars_os().filter_map(|(name, _)| name.into_string().ok()) {
+        let Some(rest) = name.strip_prefix(ENV_PREFIX) else {
+            continue;
+        };
+        if AREAS.iter().any(|area| rest.starts_with(area)) && env_key(&name).is_none() {
+            tracing::warn!(
+                name,
+                "an environment variable names no setting, and is ignored; {}",
+                hint(nearest(rest))
+            );
+        }
+    }
 }
 
 /// Returns the settings of a file by name: `a.b = 1`, `"a.b" = 1` and `[a] b = 1` set the same one.
@@ -373,11 +403,19 @@ impl Loaded {
             .map(|key| (key.as_str(), self.shown(key), self.get(key).1))
     }
 
+    /// Returns whether a setting is a secret, or has one in it: a private key, or an address with a password.
+    pub(super) fn is_secret(&self, key: &str) -> bool {
+        let has_secret = |value: &str| {
+            value.contains("PRIVATE KEY") || (value.contains("://") && value.contains('@'))
+        };
+        find_key(key).is_some_and(|key| matches!(key.kind, Kind::Secret))
+            || self.layers(key).any(|(value, _)| has_secret(value))
+    }
+
     /// Returns the value in force of a setting, or [`HIDDEN`] if it is a secret.
     fn shown(&self, key: &str) -> &str {
         let value = self.text(key);
-        let is_secret = find_key(key).is_some_and(|key| matches!(key.kind, Kind::Secret));
-        if is_secret && !value.is_empty() {
+        if self.is_secret(key) && !value.is_empty() {
             HIDDEN
         } else {
             value

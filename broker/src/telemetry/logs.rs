@@ -13,10 +13,13 @@ use super::recent_lines::RecentLines;
 /// The log levels as Kafka names them.
 pub const LEVELS: [&str; 6] = ["FATAL", "ERROR", "WARN", "INFO", "DEBUG", "TRACE"];
 
+/// The logger of the audit log. Its level changes only if it is named.
+pub const AUDIT: &str = "audit";
+
 /// The loggers and their default levels.
 const LOGGERS: [(&str, &str); 8] = [
     (Loggers::ROOT, "INFO"),
-    ("audit", "INFO"),
+    (AUDIT, "INFO"),
     ("broker", "INFO"),
     ("kafka_compat", "INFO"),
     // It repeats its warnings for each call of a node that is down.
@@ -195,7 +198,13 @@ fn change(levels: &mut BTreeMap<&'static str, Level>, name: &str, level: Option<
 /// Returns the filter that is used until a level is changed: the value of `RUST_LOG`, unless it is empty or invalid.
 fn first_filter(variable: &str, levels: &BTreeMap<&'static str, Level>) -> EnvFilter {
     let is_set = !variable.trim().is_empty();
-    let given = is_set.then(|| EnvFilter::try_new(variable).ok()).flatten();
+    let audit = levels
+        .get(AUDIT)
+        .map_or("INFO", |level| level.name.as_str())
+        .replace("FATAL", "OFF");
+    let given = is_set
+        .then(|| EnvFilter::try_new(format!("{variable},{AUDIT}={audit}")).ok())
+        .flatten();
     given.unwrap_or_else(|| filter(levels))
 }
 
@@ -212,8 +221,8 @@ fn parse_levels(text: &str) -> BTreeMap<&'static str, Level> {
         }
         if part == Loggers::ROOT {
             // A level without a name is for all loggers that have no level of their own.
-            let all = levels.values_mut();
-            all.for_each(|known| known.name.clone_from(&level));
+            let all = levels.iter_mut().filter(|(name, _)| **name != AUDIT);
+            all.for_each(|(_, known)| known.name.clone_from(&level));
         } else if let Some(known) = levels.get_mut(part) {
             known.name = level;
         }
@@ -261,7 +270,8 @@ mod tests {
         let filter_of = |variable| first_filter(variable, &parse_levels(variable)).to_string();
         assert_eq!(filter_of(""), filter(&defaults()).to_string());
         assert_eq!(filter_of(" "), filter(&defaults()).to_string());
-        assert_eq!(filter_of("hyper=debug"), "hyper=debug");
+        assert_eq!(filter_of("hyper=debug"), "hyper=debug,audit=info");
+        assert_eq!(filter_of("warn"), "audit=info,warn");
     }
 
     #[test]

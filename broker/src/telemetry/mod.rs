@@ -17,6 +17,7 @@ mod security_metrics;
 pub use dedup_metrics::{Checks, DedupMetrics};
 pub use forward_metrics::{ForwardFacts, ForwardJobFacts};
 pub use group_metrics::GroupMetrics;
+pub use logs::AUDIT;
 pub use logs::{LEVELS, Loggers};
 pub use metrics::{LogFacts, Metrics, TopicMetrics};
 pub use node_metrics::NodeFacts;

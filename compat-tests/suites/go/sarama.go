@@ -107,7 +107,14 @@ func (d *saramaDriver) alter(topic, name string, value *string) {
 }
 
 func (d *saramaDriver) offset(topic string, at int64) int64 {
-	return must(d.client.GetOffset(topic, 0, at))
+	var offset int64
+	var err error
+	// Sarama asks only twice, and the leader of a new topic may not have opened it yet.
+	waitUntil("the partition has a leader", func() bool {
+		offset, err = d.client.GetOffset(topic, 0, at)
+		return !errors.Is(err, sarama.ErrNotLeaderForPartition)
+	})
+	return must(offset, err)
 }
 
 func (d *saramaDriver) produce(topic string, records []record, how writing) []outcome {

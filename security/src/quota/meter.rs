@@ -46,15 +46,15 @@ impl Rate {
         }
     }
 
-    /// Returns how long the client must wait until its rate is `quota` per second, if `more` is counted, too.
-    pub fn delay(&mut self, more: f64, quota: f64, now: Instant, windows: Windows) -> Duration {
+    /// Returns how long the client must wait until its rate is `quota` per second.
+    pub fn delay(&mut self, quota: f64, now: Instant, windows: Windows) -> Duration {
         self.forget(now, windows);
         let sum: f64 = self.0.iter().map(|(_, amount)| amount).sum();
         let elapsed = self
             .0
             .front()
             .map_or(Duration::ZERO, |(began, _)| now.duration_since(*began));
-        delay_of((sum + more) / quota - elapsed.max(windows.span_min()).as_secs_f64())
+        delay_of(sum / quota - elapsed.max(windows.span_min()).as_secs_f64())
     }
 
     /// Removes old windows. Returns whether none is left.
@@ -116,7 +116,7 @@ mod tests {
             rate.record(50.0, now, WINDOWS);
             sent += 50.0;
             now += rate
-                .delay(0.0, 1_000.0, now, WINDOWS)
+                .delay(1_000.0, now, WINDOWS)
                 .max(Duration::from_millis(25));
         }
         let per_second = sent / now.duration_since(began).as_secs_f64();

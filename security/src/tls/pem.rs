@@ -1,6 +1,9 @@
 //! Reads keys and certificates. Files of other formats are refused with the command that converts them.
 
-use std::{fmt, path::PathBuf};
+use std::{
+    fmt,
+    path::{Path, PathBuf},
+};
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use rustls::{
@@ -17,6 +20,8 @@ const PKCS12_VERSION: [u8; 3] = [2, 1, 3];
 const DER_SEQUENCE: u8 = 0x30;
 /// The largest file. Revocation lists can have megabytes.
 const BYTES_MAX: u64 = 64 << 20;
+/// A longer value that names no file is probably the content of one.
+const PATH_SHOWN_MAX: usize = 180;
 /// OpenSSL before 3.2 makes certificates of version 1 if they get no extension.
 pub(super) const VERSION_1: &str = "has X.509 version 1; sign it again with an extension, for example openssl x509 -req … -extfile <(echo basicConstraints=CA:FALSE)";
 
@@ -37,8 +42,10 @@ enum Content {
 impl fmt::Display for PemSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.content {
-            Content::File(path) => write!(f, "{}={}", self.setting, path.display()),
-            Content::Text(_) => f.write_str(&self.setting),
+            Content::File(path) if self.is_shown(path) => {
+                write!(f, "{}={}", self.setting, path.display())
+            }
+            _ => f.write_str(&self.setting),
         }
     }
 }
@@ -84,6 +91,12 @@ impl PemSource {
             source: self,
             bytes,
         })
+    }
+
+    /// Returns whether a path may be shown. A key without its PEM lines is taken for a path.
+    fn is_shown(&self, path: &Path) -> bool {
+        self.setting.ends_with("location") && path.as_os_str().len() <= PATH_SHOWN_MAX
+            || path.exists()
     }
 
     fn path(&self) -> String {

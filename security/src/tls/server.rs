@@ -56,6 +56,21 @@ pub struct TlsOptions {
     pub application_protocol: Option<&'static str>,
 }
 
+impl TlsOptions {
+    /// Returns the settings for clients of [`super::ClientTls::for_channel_binding`].
+    pub fn between_nodes(identity: Identity) -> Self {
+        Self {
+            identity,
+            client_auth: ClientAuth::None,
+            revoked: None,
+            tls12: false,
+            tls13: true,
+            principal_rules: PrincipalRules::default(),
+            application_protocol: None,
+        }
+    }
+}
+
 /// The TLS of a listener.
 #[derive(Debug)]
 pub struct ServerTls {

@@ -71,7 +71,7 @@ mod tests {
             host: "h".into(),
             port: 1,
             rack: rack.map(str::to_owned),
-            listeners: std::collections::BTreeMap::new(),
+            listeners: BTreeMap::new(),
         });
         image.apply(Command::CreateTopic {
             name: "topic-ü".into(),

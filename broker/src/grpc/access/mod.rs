@@ -65,7 +65,7 @@ pub(super) fn take_over<B>(broker: &Broker, request: &mut http::Request<B>) {
         .get(SESSION)
         .and_then(|value| BASE64_STANDARD.decode(value).ok());
     if let Some(session) = json.and_then(|json| serde_json::from_slice(&json).ok()) {
-        let caller = Caller::of_session(broker, session, request.uri().path());
+        let caller = broker.caller(session, request.uri().path());
         request.extensions_mut().insert(caller);
     }
 }
@@ -113,7 +113,7 @@ impl Gate {
         );
         let (session, valid_for) = login.await.map_err(not_logged_in)?;
         Ok(LoggedIn {
-            caller: Caller::of_session(broker, session, path),
+            caller: broker.caller(session, path),
             headers: headers
                 .get(AUTHORIZATION)
                 .map(|value| (AUTHORIZATION, value.clone()))

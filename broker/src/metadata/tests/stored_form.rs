@@ -155,3 +155,35 @@ fn entries_of_the_log_keep_their_names() {
     let payload = json!({"Normal": {"delete_topic": {"topic_id": TOPIC}}});
     assert_stored_form::<Entry>(&json!({"log_id": log_id, "payload": payload}));
 }
+
+#[test]
+fn users_acls_and_quotas_keep_their_names() {
+    let credential =
+        json!({"iterations": 4096, "salt": "AQ==", "stored_key": "Ag==", "server_key": "Aw=="});
+    let credentials = json!({"SCRAM-SHA-256": credential, "SCRAM-SHA-512": credential});
+    let acl = json!({
+        "resource_type": "Topic", "pattern": "Prefixed", "name": "orders",
+        "principal": "User:app", "host": "*", "operation": "DescribeConfigs", "permission": "Deny",
+    });
+    let entity = json!({"user": {"exact": "app"}, "client_id": "default", "ip": null});
+    let user = json!({"name": "app", "credentials": credentials, "is_super": true});
+    for command in [
+        json!({"add_user": {"user": user, "only_first": true, "salt_key": "BA=="}}),
+        json!({"alter_credentials": {"changes": [["app", "SCRAM-SHA-256", null]], "salt_key": "BA=="}}),
+        json!({"create_acls": {"acls": [acl], "only_first": false}}),
+        json!({"delete_acls": [acl]}),
+        json!({"alter_quotas": [[entity, "producer_byte_rate", 1.5]]}),
+    ] {
+        assert_stored_form::<Command>(&json!({"access": command}));
+    }
+    assert_stored_form::<Access>(&json!({
+        "users": {"by_name": {"app": credentials}, "latest": {"app": "SCRAM-SHA-512"}, "salt_key": "BA=="},
+        "super_users": ["app"],
+        "acls": [acl],
+        "quotas": [[entity, {"request_percentage": 1.5}]],
+    }));
+    let listeners = json!({"CLIENT": ["h", 9096]});
+    assert_stored_form::<Broker>(
+        &json!({"host": "h", "port": 9096, "rack": null, "listeners": listeners}),
+    );
+}

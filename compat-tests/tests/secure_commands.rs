@@ -228,7 +228,10 @@ fn a_user_may_do_what_its_acls_allow() -> anyhow::Result<()> {
         "principal": "User:app", "permission": "Deny", "operation": "Write",
         "resource_type": "Topic", "name": "orders", "pattern": "Literal", "host": "*",
     });
-    assert_eq!(admin.rows(&format!("acl add {deny}"))?, [denial.clone()]);
+    assert_eq!(
+        admin.rows(&format!("acl add {deny}"))?,
+        std::slice::from_ref(&denial)
+    );
     app.fails("produce orders -v c", "Write on Topic:orders")?;
     assert_eq!(admin.rows("acl list --topic orders")?.len(), 6);
     assert_eq!(admin.rows(&format!("acl delete {deny}"))?, [denial]);

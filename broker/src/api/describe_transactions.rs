@@ -25,7 +25,7 @@ pub(super) fn handle(
             .and_then(|()| describe(broker, id));
         let answer = TransactionState::default().with_transactional_id(id.clone());
         match described {
-            Ok(transaction) => told(answer, caller, &transaction),
+            Ok(transaction) => to_response(answer, caller, &transaction),
             Err(code) => answer.with_error_code(code.code()),
         }
     });
@@ -40,7 +40,11 @@ fn describe(broker: &Broker, id: &TransactionalId) -> Result<Transaction, Kafka>
     known.ok_or(Kafka::TransactionalIdNotFound)
 }
 
-fn told(answer: TransactionState, caller: &Caller, transaction: &Transaction) -> TransactionState {
+fn to_response(
+    answer: TransactionState,
+    caller: &Caller,
+    transaction: &Transaction,
+) -> TransactionState {
     let topics = transaction
         .partitions
         .iter()

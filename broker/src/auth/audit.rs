@@ -14,7 +14,7 @@ use tracing::{debug, info};
 use super::Caller;
 use crate::telemetry::{AUDIT, SecurityMetrics};
 
-/// The same refusal is logged once in this time. Its next line says how often it was left out.
+/// A repeated refusal is logged once in this time. Its next line says how often it was left out.
 const WINDOW: Duration = Duration::from_secs(10);
 /// The most refusals of one user or address that are logged in a window.
 const LINES_MAX: usize = 100;

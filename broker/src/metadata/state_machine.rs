@@ -26,6 +26,8 @@ use super::{
 
 const SNAPSHOT: &[u8] = b"s";
 const VERSION: u32 = 1;
+/// The version of a snapshot with users, ACLs or quotas. A release without them refuses it; otherwise it would drop them.
+const VERSION_WITH_ACCESS: u32 = 2;
 
 /// A snapshot in its stored form.
 #[derive(Debug, Serialize, Deserialize)]
@@ -41,10 +43,13 @@ impl StoredSnapshot {
             return Ok(None);
         };
         let stored: Self = parse("snapshot", &json)?;
-        if stored.version != VERSION {
+        if ![VERSION, VERSION_WITH_ACCESS].contains(&stored.version) {
             return Err(MetadataError::Unreadable {
                 what: "snapshot".into(),
-                why: format!("version {} is not {VERSION}", stored.version),
+                why: format!(
+                    "version {} is not {VERSION} or {VERSION_WITH_ACCESS}",
+                    stored.version
+                ),
             });
         }
         Ok(Some(stored))
@@ -52,7 +57,11 @@ impl StoredSnapshot {
 
     async fn write(kv: Arc<Kv>, meta: SnapshotMeta, image: Image) -> io::Result<()> {
         let stored = Self {
-            version: VERSION,
+            version: if image.access.is_unused() {
+                VERSION
+            } else {
+                VERSION_WITH_ACCESS
+            },
             meta,
             image,
         };

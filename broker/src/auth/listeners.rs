@@ -1,6 +1,6 @@
 //! Reads the certificates and token keys of all listeners, and reads them again when they change.
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{cell::LazyCell, collections::HashMap, sync::Arc, time::Duration};
 
 use anyhow::anyhow;
 use futures::future::join_all;
@@ -37,7 +37,8 @@ pub struct OpenListeners {
 impl OpenListeners {
     /// Reads all files. Blocks on the disk.
     pub fn open(config: &Config) -> anyhow::Result<Self> {
-        let passwords = Arc::<PasswordChecker>::default();
+        // The checker draws a random key, and seeding the generator takes 50 ms. A node without logins starts without it.
+        let passwords = LazyCell::new(Arc::<PasswordChecker>::default);
         let mut validators: Vec<(TokenOptions, Arc<TokenValidator>)> = Vec::new();
         let mut validator = |options: &TokenOptions| -> anyhow::Result<_> {
             if let Some((_, shared)) = validators.iter().find(|(known, _)| known == options) {
@@ -65,7 +66,7 @@ impl OpenListeners {
                 Some(sasl) => Some(Arc::new(SaslOptions {
                     mechanisms: sasl.mechanisms.clone(),
                     tokens: sasl.tokens.as_ref().map(&mut validator).transpose()?,
-                    passwords: Arc::clone(&passwords),
+                    passwords: Arc::clone(&*passwords),
                     request_bytes_max: sasl.request_bytes_max,
                     failure_delay: sasl.failure_delay,
                 })),

@@ -3,7 +3,10 @@
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
 use kafka_compat::error_log::ErrorLog;
-use security::{Listener, Session, tls::Stream};
+use security::{
+    Listener, Session,
+    tls::{HandshakeError, Stream},
+};
 use tokio::{net::TcpListener, task::JoinSet};
 use tracing::warn;
 
@@ -11,6 +14,9 @@ use tracing::warn;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// The most handshakes at the same time. Further connections wait in the kernel.
 const HANDSHAKES_MAX: usize = 1024;
+/// The advice for clients of gRPC and HTTP, which have no `security.protocol`.
+const NOT_TLS: &str =
+    "this looks like plain text on a TLS port: use https://, or turn on TLS in the client";
 
 /// A port with the TLS of its listener.
 #[derive(Debug)]
@@ -54,9 +60,12 @@ impl Acceptor {
             self.handshakes.spawn(async move {
                 let (listener, log) = &*shared;
                 let accepted = listener.accept(socket, peer).await;
-                accepted
-                    .inspect_err(|error| log.handshake_failed(listener, peer, error))
-                    .ok()
+                match &accepted {
+                    Ok(_) => {}
+                    Err(HandshakeError::NotTls) => log.closed(&listener.name, peer, NOT_TLS),
+                    Err(error) => log.handshake_failed(listener, peer, error),
+                }
+                accepted.ok()
             });
         }
     }

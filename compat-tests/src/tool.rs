@@ -119,3 +119,12 @@ pub fn now_ms() -> i64 {
         .unwrap_or_default();
     i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }
+
+/// Writes `ca.pem`, `node.pem` and `client.pem` into a folder. The node's certificate is for localhost and `hosts`.
+pub fn make_certificates(folder: &std::path::Path, hosts: &[String]) -> anyhow::Result<()> {
+    let script = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../scripts/make-certificates.sh"
+    );
+    run(Command::new(script).arg(folder).args(hosts)).map(drop)
+}

@@ -212,7 +212,15 @@ fn health_readiness_and_version_answer() {
 /// The alert rules and the dashboard may use only metrics that the page has.
 #[tokio::test]
 async fn all_metrics_of_the_alerts_and_the_dashboard_exist() {
-    let broker = Broker::start(&[]).unwrap();
+    // The second listener has a certificate, so that its metrics exist.
+    let files = tempfile::tempdir().unwrap();
+    tool::make_certificates(files.path(), &[]).unwrap();
+    let keystore = format!("ssl.keystore.location={}/node.pem", files.path().display());
+    let broker = Broker::start(&[
+        "listeners=PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0",
+        &keystore,
+    ])
+    .unwrap();
     client::create_topic(&broker.kafka, "t", &[]).await.unwrap();
     let producer = client::producer(&broker.kafka, Duration::from_secs(10)).unwrap();
     let later = tool::now_ms() + 3_600_000;

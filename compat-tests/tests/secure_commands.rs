@@ -28,11 +28,7 @@ struct Files(TempDir);
 impl Files {
     fn new() -> anyhow::Result<Self> {
         let folder = TempDir::new()?;
-        let script = concat!(
-            env!("CARGO_MANIFEST_DIR"),
-            "/../scripts/make-certificates.sh"
-        );
-        tool::run(Command::new(script).arg(folder.path()))?;
+        tool::make_certificates(folder.path(), &[])?;
         Ok(Self(folder))
     }
 
@@ -361,6 +357,8 @@ fn a_token_in_a_file_is_a_login() -> anyhow::Result<()> {
         &format!("sasl.oauthbearer.jwks.endpoint.url=file:{keys}"),
         "sasl.oauthbearer.expected.issuer=tests",
         "sasl.oauthbearer.expected.audience=chronos",
+        // The first user is a super user only with its password.
+        "super.users=User:admin",
     ];
     let node = files.start("SASL_PLAINTEXT", &settings)?;
     let settings = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=OAUTHBEARER\nsasl.oauthbearer.token.file=token";

@@ -287,8 +287,13 @@ mod tests {
             received / 600.0
         };
         let (small, large) = tokio::join!(consume(1_000.0), consume(200_000.0));
+        // Each gets a response at least every 30 seconds.
         assert!(
-            small > 100.0 && large > 4_000.0 && small + large < 12_000.0,
+            small > 1_000.0 / 30.0 && large > 200_000.0 / 30.0,
+            "{small} {large}"
+        );
+        assert!(
+            (9_000.0..11_000.0).contains(&(small + large)),
             "{small} {large}"
         );
     }

@@ -38,8 +38,7 @@ impl Files {
     /// Makes a certificate for localhost and `hosts`.
     fn new(protocol: &'static str, hosts: &[String]) -> Self {
         let folder = TempDir::new().unwrap();
-        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scripts/make-certificates.sh");
-        tool::run(Command::new(script).arg(folder.path()).args(hosts)).unwrap();
+        tool::make_certificates(folder.path(), hosts).unwrap();
         Self { folder, protocol }
     }
 

@@ -3,7 +3,7 @@
 from checks import check, equal, equal_lists, now_ms
 from driver import Record
 
-DELAY_MS = 500
+DELAY_MS = 1500
 
 
 def fired_record(driver):

@@ -328,9 +328,9 @@ class Ledger:
         return Counter(self.outcome.values())
 
 
-def transactional(bootstrap, name, timeout_ms):
+def transactional(bootstrap, name, timeout_ms, **settings):
     base = {"bootstrap.servers": bootstrap, "transactional.id": name, "transaction.timeout.ms": timeout_ms, "linger.ms": 1}
-    return Producer({**base, "retry.backoff.ms": 20, "retry.backoff.max.ms": 100, **QUICK, **QUIET}, logger=SILENT)
+    return Producer({**base, "retry.backoff.ms": 20, "retry.backoff.max.ms": 100, **QUICK, **QUIET, **settings}, logger=SILENT)
 
 
 def retried(step):

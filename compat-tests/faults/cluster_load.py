@@ -199,7 +199,8 @@ class Copier(Part):
 
     def copy_some(self) -> bool:
         """Copies until an abort. Returns whether this is the end."""
-        p = transactional(self.bootstrap, self.GROUP, 10_000)
+        # With the default strategy, librdkafka hangs in send_offsets_to_transaction after all nodes were down; see docs/transactions.md.
+        p = transactional(self.bootstrap, self.GROUP, 10_000, **{"metadata.recovery.strategy": "none"})
         c = consumer(self.bootstrap, **READ_COMMITTED, **{"group.id": self.GROUP, "enable.partition.eof": False, "socket.timeout.ms": 5000})
         try:
             # This ends what the last producer has left open.

@@ -67,16 +67,25 @@ async fn a_topic_refuses_held_records_over_its_limit() {
             .await
             .unwrap();
     }
-    let (_, page) = tool::http_get(&broker.http, "/metrics").unwrap();
-    for line in [
-        "chronos_schedule_pending_messages{topic=\"few\"} 3",
-        "chronos_schedule_overdue_messages 0",
-        "chronos_schedule_oldest_overdue_seconds 0",
-        "chronos_schedule_timers_in_memory 6",
-    ] {
-        assert!(page.contains(line), "{line}: {page}");
-    }
-    assert!(page.contains("chronos_schedule_pending_bytes{topic=\"small\"} 1"));
+    tool::eventually(PATIENCE, || {
+        let (_, page) = tool::http_get(&broker.http, "/metrics")?;
+        let lines = page.lines();
+        let found: Vec<_> = lines
+            .filter(|l| l.starts_with("chronos_schedule_"))
+            .collect();
+        for line in [
+            "chronos_schedule_pending_messages{topic=\"few\"} 3",
+            "chronos_schedule_pending_bytes{topic=\"small\"} 1",
+            "chronos_schedule_overdue_messages 0",
+            "chronos_schedule_oldest_overdue_seconds 0",
+            "chronos_schedule_timers_in_memory 6",
+        ] {
+            ensure!(page.contains(line), "{line}: {found:#?}");
+        }
+        Ok(())
+    })
+    .await
+    .unwrap();
 }
 
 /// A held record must be delivered unchanged even if the topic does not accept such large records any more, also after

@@ -64,10 +64,12 @@ impl HeldRecords {
         let mut state = self.lock();
         let next = state.timers.next_deadline()?;
         let taken_out = state.in_hand.iter().chain(state.unreadable.values());
+        let not_committed = state.uncommitted.iter().chain(state.transactional.iter());
+        let outside_store = not_committed.count() + state.in_hand.len();
         let mut backlog = Backlog {
             due: (state.in_hand.len() + state.unreadable.len()) as u64,
             since: taken_out.map(|entry| entry.key.due).min(),
-            timers_in_memory: state.timers.in_memory() + state.in_hand.len(),
+            timers_in_memory: state.timers.in_memory() + outside_store,
         };
         // The next due time is usually in memory. A scan would open the timer files.
         if next.is_none_or(|next| next.0 > now.0) {

@@ -9,6 +9,8 @@ use crate::metadata::MetadataError;
 pub(crate) fn of_append(error: &AppendError) -> Kafka {
     match error {
         AppendError::OutOfOrderSequence { .. } => Kafka::OutOfOrderSequenceNumber,
+        // All producers retry after this code. Kafka uses it in the same way for a transaction that it cannot verify yet.
+        AppendError::SequenceGap { .. } => Kafka::NotEnoughReplicas,
         AppendError::InvalidProducerEpoch { .. } => Kafka::InvalidProducerEpoch,
         AppendError::InvalidTxnState { .. } => Kafka::InvalidTxnState,
         AppendError::CoordinatorFenced { .. } => Kafka::TransactionCoordinatorFenced,

@@ -18,7 +18,7 @@ use super::{
     withheld,
 };
 use crate::{
-    batch::HEADER_LEN,
+    batch::{BatchHeader, HEADER_LEN},
     units::{LeaderEpoch, Offset},
 };
 
@@ -65,7 +65,7 @@ impl Log {
             base_offset,
             next_offset,
             timestamp,
-        } = writer.state.producers.judge(&first.header, origin)?
+        } = writer.judge(&first.header, origin)?
         {
             return Ok(Appended::Duplicate {
                 base_offset,
@@ -186,6 +186,16 @@ impl Log {
 }
 
 impl Writer {
+    /// Checks whether a unit can be appended, by the header of its first frame.
+    fn judge(&mut self, header: &BatchHeader, origin: Origin) -> Result<Verdict, AppendError> {
+        let producers = &self.state.producers;
+        let verdict = producers.judge(header, origin);
+        if let (Some(gaps), Origin::Client { .. }) = (&mut self.sequence_gaps, origin) {
+            gaps.check(producers, header, &verdict)?;
+        }
+        verdict
+    }
+
     /// Applies a unit that was written to the active segment.
     fn apply(&mut self, unit: &Unit, oldest: Option<i64>, config: &LogConfig, now_ms: i64) {
         let Some(first) = unit.frames.first() else {

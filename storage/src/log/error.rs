@@ -25,6 +25,16 @@ pub enum AppendError {
         /// The sequence that would have followed.
         expected: i32,
     },
+    /// A batch skips sequences after a change of the leader. The producer should send its batches again, in order.
+    #[error(
+        "producer {producer_id} sent sequence {sequence} to a new leader that lacks the batches before it"
+    )]
+    SequenceGap {
+        /// Id of the producer.
+        producer_id: i64,
+        /// The sequence that it sent.
+        sequence: i32,
+    },
     /// The producer's epoch is older than the one that the log knows.
     #[error("producer {producer_id} has epoch {current}, {epoch} is older")]
     InvalidProducerEpoch {

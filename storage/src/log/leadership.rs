@@ -9,6 +9,7 @@ use super::{
     error::AppendError,
     log::{Log, Status, Writer},
     offsets::Offsets,
+    sequence_gaps::SequenceGaps,
 };
 use crate::units::{LeaderEpoch, Offset};
 
@@ -35,6 +36,8 @@ impl Log {
             _ => {}
         }
         writer.epoch = Some((epoch, role));
+        let is_new_leader = role == Role::Leader && epoch.0 > 0;
+        writer.sequence_gaps = is_new_leader.then(|| SequenceGaps::new(writer.state.log_end));
         let high_watermark = self.committed().high_watermark;
         writer.progress.limit(high_watermark);
         if role == Role::Follower {

@@ -27,6 +27,7 @@ use super::{
     producer_state::{ProducerInfo, Verdict},
     progress::Progress,
     segment::SEGMENT_HEADER_LEN,
+    sequence_gaps::SequenceGaps,
     state::LogState,
     syncer::Syncer,
     tail_copies::TailCopies,
@@ -124,6 +125,8 @@ pub(super) struct Writer {
     pub(super) status: Status,
     /// The leader epoch and the role in it; `None` on a single node, which takes appends of any epoch.
     pub(super) epoch: Option<(LeaderEpoch, Role)>,
+    /// `None` unless this node leads in a cluster, and the partition had an earlier leader epoch.
+    pub(super) sequence_gaps: Option<SequenceGaps>,
 }
 
 /// The file of a removed segment.

@@ -66,6 +66,7 @@ mod scrub;
 mod segment;
 mod segment_files;
 mod segment_index;
+mod sequence_gaps;
 mod start_anew;
 mod state;
 mod stored_hold;

@@ -80,6 +80,7 @@ impl Opened {
             copies: TailCopies::default(),
             active,
             disk_full: false,
+            sequence_gaps: None,
             unindexed,
             append_times: AppendTimes::open(
                 LogFiles {

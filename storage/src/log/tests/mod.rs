@@ -28,6 +28,7 @@ mod replica;
 mod retention;
 mod scrub;
 mod segments;
+mod sequence_gaps;
 mod start_anew;
 mod state;
 mod torn_tail;

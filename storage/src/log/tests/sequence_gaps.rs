@@ -1,0 +1,66 @@
+//! Tests of batches that reach a new leader before earlier batches of their producer.
+
+use super::*;
+use crate::log::{AppendError, Role};
+
+/// Returns a log that leads in `epoch`, and has the batches of producer 1 with these sequences from epoch 0.
+fn leader_with(epoch: i32, sequences: &[i32]) -> Arc<Log> {
+    let log = open(&empty_disk());
+    log.begin_epoch(LeaderEpoch(0), Role::Leader).unwrap();
+    for sequence in sequences {
+        assert_eq!(send(&log, &[*sequence]), ["new"]);
+    }
+    log.begin_epoch(LeaderEpoch(epoch), Role::Leader).unwrap();
+    log
+}
+
+/// Sends batches of one record each, and returns what became of them.
+fn send(log: &Log, sequences: &[i32]) -> Vec<&'static str> {
+    let epoch = log.offsets().epoch;
+    let send = |sequence: &i32| match log.append(idempotent(1, *sequence, &["a"]), epoch, NOW_MS) {
+        Ok(Appended::New { .. }) => "new",
+        Ok(Appended::Duplicate { .. }) => "duplicate",
+        Err(AppendError::SequenceGap { .. }) => "retry",
+        Err(AppendError::OutOfOrderSequence { .. }) => "out of order",
+        Err(other) => panic!("{other:?}"),
+    };
+    sequences.iter().map(send).collect()
+}
+
+#[test]
+fn the_first_batch_of_a_producer_is_not_lost_if_later_ones_arrive_before_it() {
+    let log = leader_with(1, &[]);
+    assert_eq!(send(&log, &[1, 2]), ["retry", "retry"]);
+    assert_eq!(send(&log, &[0, 1, 2]), ["new", "new", "new"]);
+}
+
+#[test]
+fn a_producer_keeps_its_epoch_if_a_batch_arrives_before_one_that_was_not_copied() {
+    let log = leader_with(1, &[0, 1]);
+    assert_eq!(send(&log, &[3]), ["retry"]);
+    assert_eq!(send(&log, &[1, 2, 3]), ["duplicate", "new", "new"]);
+}
+
+#[test]
+fn a_gap_that_the_producer_does_not_close_is_treated_as_in_kafka() {
+    let expired = leader_with(1, &[]);
+    assert_eq!(send(&expired, &[7, 8]), ["retry", "retry"]);
+    assert_eq!(send(&expired, &[7, 8, 9]), ["new", "new", "new"]);
+    let known = leader_with(1, &[0]);
+    assert_eq!(
+        send(&known, &[5, 5, 5]),
+        ["retry", "out of order", "out of order"]
+    );
+}
+
+#[test]
+fn without_a_change_of_the_leader_all_is_as_in_kafka() {
+    assert_eq!(send(&leader_with(0, &[]), &[7, 9]), ["new", "out of order"]);
+    assert_eq!(
+        send(&leader_with(1, &[0]), &[1, 3]),
+        ["new", "out of order"]
+    );
+    let alone = open(&empty_disk());
+    let appended = alone.append(idempotent(1, 7, &["a"]), EPOCH, NOW_MS);
+    assert!(matches!(appended, Ok(Appended::New { .. })));
+}

@@ -175,6 +175,8 @@ pub fn not_ready_because(broker: &Broker) -> Vec<Problem> {
             None => "the metadata log has no leader; restart the node",
         };
         found.push(problem(Reason::NoLeader, "", why));
+    } else if broker.member.as_ref().is_some_and(|m| !m.has_started()) {
+        found.push(problem(Reason::NodeLost, "", "the node is starting"));
     }
     for offline in broker.registry.offline() {
         let Offline { partition, why } = offline;

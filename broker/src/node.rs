@@ -163,7 +163,7 @@ impl Node {
             replicas.clone(),
         );
         let reconcile = tokio::spawn(tasks.failed().watch("opening partitions", follow));
-        cluster::take_part(member.as_ref(), &registry, &mut tasks, stopped);
+        cluster::take_part(member.as_ref(), &registry, &mut tasks, stopped).await;
         Ok(Self {
             kafka: at.kafka,
             http: at.http,

@@ -10,7 +10,10 @@ use std::{
 
 use parking_lot::Mutex;
 use replication::{election::CandidateLog, fencing::Fencing, registration};
-use tokio::{sync::watch, time::Instant};
+use tokio::{
+    sync::watch,
+    time::{Instant, timeout},
+};
 use tracing::{info, warn};
 
 use super::{
@@ -30,6 +33,8 @@ const TICK: Duration = Duration::from_millis(250);
 const RESIGN_EVERY: Duration = Duration::from_secs(10);
 /// How long the other node may take.
 const RESIGN_MAX: Duration = Duration::from_secs(2);
+/// How long the response to a node that is ready waits for a change of the voters.
+const VOTERS_MAX: Duration = Duration::from_secs(2);
 /// The interval at which leaders are balanced.
 const BALANCE_EVERY: Duration = Duration::from_secs(30);
 
@@ -96,7 +101,12 @@ impl Controller {
                     }
                 };
                 self.heard(node, broker_epoch, false);
-                self.decide(ready).await.into()
+                let decided = self.decide(ready).await;
+                if decided.is_ok() {
+                    // Nodes that report to be ready must survive the loss of this one. If this takes too long, `run` completes it.
+                    let _ = timeout(VOTERS_MAX, self.change_voters()).await;
+                }
+                decided.into()
             }
             ControlRequest::Refuses {
                 node,
@@ -460,11 +470,11 @@ impl Controller {
     }
 
     async fn change_voters(&self) {
+        let _only_one = self.changing_members.lock().await;
         let live = live_logs(&self.metadata.image());
         let Some(change) = voters::next_change(&self.metadata.members(), &live) else {
             return;
         };
-        let _only_one = self.changing_members.lock().await;
         let count = change.voters.len();
         match self
             .metadata

@@ -1,7 +1,6 @@
-//! This node as a member of a cluster: it answers the other nodes, registers, and tells that it is ready.
+//! This node as a member of a cluster: its state, its tasks, and its requests to the controller.
 
 use std::{
-    collections::BTreeSet,
     path::Path,
     sync::{
         Arc, OnceLock,
@@ -11,8 +10,6 @@ use std::{
 };
 
 use anyhow::bail;
-use bytes::Bytes;
-use futures::future::BoxFuture;
 use parking_lot::{Mutex, RwLock};
 use security::tls::Stream;
 use storage::units::{Offset, PartitionKey};
@@ -31,23 +28,23 @@ use super::{
     decisions::PartitionId,
     founding::Status,
     heartbeats::{self, Heartbeat},
-    join::{self, JoinRequest, Joined},
-    log_reports,
+    join, log_reports,
     lost_nodes::LostNodes,
     member_file::MemberFile,
+    node_calls::CallHandler,
     outsiders::RefusedStarts,
     registration::registered,
 };
 use crate::{
     metadata::{Broker, Image, Metadata},
     partition::Registry,
-    peers::{self, Caller, ClusterName, Handler, Identity, Kind, Payload, Peers, Transport, json},
+    peers::{self, ClusterName, Identity, Kind, Peers, Transport, json},
     replicas::ReplicaManager,
     settings::ClusterConfig,
 };
 
 /// How long the controller may take for a request.
-const PATIENCE: Duration = Duration::from_secs(5);
+pub(super) const PATIENCE: Duration = Duration::from_secs(5);
 /// How long a node that stops waits for the others.
 const HAND_OVER_MAX: Duration = Duration::from_secs(2);
 /// How long the tasks of a node that stops may take.
@@ -56,9 +53,6 @@ const STOP_MAX: Duration = Duration::from_millis(500);
 pub(super) const QUIET: Duration = Duration::from_secs(3);
 /// The pause before a request to the controller is repeated.
 pub(super) const RETRY_AFTER: Duration = Duration::from_millis(100);
-
-/// New connections that wait for the gRPC server.
-const GRPC_CONNECTIONS_MAX: usize = 64;
 
 /// This node as a member of a cluster.
 pub struct ClusterMember {
@@ -72,22 +66,20 @@ pub struct ClusterMember {
     pub(super) refused_starts: RefusedStarts,
     process: u64,
     /// The cluster that this node belongs to, or whose data it has.
-    cluster: RwLock<Option<ClusterName>>,
+    pub(super) cluster: RwLock<Option<ClusterName>>,
     waits_for: RwLock<String>,
     /// Whether the node knows which data it has. Until then, others must not take it for an empty one.
-    knows_data: AtomicBool,
+    pub(super) knows_data: AtomicBool,
     state: OnceLock<State>,
+    /// Whether the controller has counted this start of the node as alive.
+    pub(super) has_started: watch::Sender<bool>,
     pub(super) file: Mutex<Option<MemberFile>>,
     /// Copies partitions, as soon as they are open.
     replicas: OnceLock<Arc<ReplicaManager>>,
-    calls: OnceLock<CallHandler>,
+    pub(super) calls: OnceLock<CallHandler>,
     /// The gRPC server, which gets the connections of other nodes.
-    grpc: OnceLock<mpsc::Sender<Stream>>,
+    pub(super) grpc: OnceLock<mpsc::Sender<Stream>>,
 }
-
-/// Answers calls of other nodes that are not about the cluster itself: [`Kind::Transaction`], [`Kind::ReplayJob`] and [`Kind::Report`].
-pub(crate) type CallHandler =
-    Box<dyn Fn(Kind, Bytes) -> BoxFuture<'static, Result<Payload, String>> + Send + Sync>;
 
 impl std::fmt::Debug for ClusterMember {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -98,20 +90,11 @@ impl std::fmt::Debug for ClusterMember {
     }
 }
 
-/// Partitions whose log may lack committed records after the start.
-#[derive(Debug, Default)]
-struct Lacking {
-    /// Their folders are missing.
-    damaged: BTreeSet<PartitionId>,
-    /// They were not synced when the machine lost power.
-    maybe_shorter: BTreeSet<PartitionId>,
-}
-
 /// The parts of a node that has joined.
 #[derive(Debug)]
-struct State {
-    metadata: Metadata,
-    controller: Controller,
+pub(super) struct State {
+    pub(super) metadata: Metadata,
+    pub(super) controller: Controller,
 }
 
 impl ClusterMember {
@@ -146,6 +129,7 @@ impl ClusterMember {
             waits_for: RwLock::default(),
             knows_data: AtomicBool::new(false),
             state: OnceLock::new(),
+            has_started: watch::Sender::new(false),
             file: Mutex::default(),
             replicas: OnceLock::new(),
             calls: OnceLock::new(),
@@ -162,18 +146,6 @@ impl ClusterMember {
         let (metadata, file) = join::open(self, dir).await?;
         *self.file.lock() = Some(file);
         Ok(metadata)
-    }
-
-    /// Begins to answer calls that need the partitions of this node.
-    pub fn answer_calls(&self, handler: CallHandler) {
-        let _only_once = self.calls.set(handler);
-    }
-
-    /// Returns the connections on which other nodes call the gRPC API. They are refused until this is called.
-    pub fn grpc_connections(&self) -> mpsc::Receiver<Stream> {
-        let (sender, connections) = mpsc::channel(GRPC_CONNECTIONS_MAX);
-        let _only_once = self.grpc.set(sender);
-        connections
     }
 
     /// Begins to copy partitions to and from other nodes.
@@ -280,7 +252,7 @@ impl ClusterMember {
         Ok(&self.state()?.metadata)
     }
 
-    fn state(&self) -> Result<&State, String> {
+    pub(super) fn state(&self) -> Result<&State, String> {
         let none = || "this node does not belong to a cluster yet".to_owned();
         self.state.get().ok_or_else(none)
     }
@@ -325,23 +297,10 @@ impl ClusterMember {
         ask.await.unwrap_or_else(ControlResponse::NotAgreed)
     }
 
-    /// Keeps the node alive for the others, and does the controller's work if this node is the controller. `damaged` has the partitions whose log may lack
-    /// committed records.
+    /// Keeps the node alive for the others, and does the controller's work if this node is the controller.
     pub async fn run(self: Arc<Self>, registry: Arc<Registry>, stopped: watch::Receiver<bool>) {
         let Ok(state) = self.state() else { return };
-        let lost_power = {
-            let file = self.file.lock();
-            file.as_ref()
-                .is_some_and(|file| file.content.may_lack_records)
-        };
-        let lacking = Lacking {
-            damaged: registry.take_damaged(),
-            maybe_shorter: if lost_power {
-                registry.synced_late()
-            } else {
-                BTreeSet::new()
-            },
-        };
+        let lacking = self.find_lacking(&registry);
         let mut stop = stopped.clone();
         let tasks = async {
             tokio::join!(
@@ -387,63 +346,6 @@ impl ClusterMember {
         }
     }
 
-    /// Tells the controller that this node serves clients, also after it was fenced by mistake.
-    async fn stay_ready(
-        &self,
-        metadata: &Metadata,
-        mut lacking: Lacking,
-        mut stopped: watch::Receiver<bool>,
-    ) {
-        let mut images = metadata.watch();
-        loop {
-            let broker_epoch = {
-                let image = images.borrow_and_update();
-                let broker = image.brokers.get(&self.node_id);
-                let member = broker.and_then(|broker| broker.member.as_ref());
-                member
-                    .filter(|member| member.fenced)
-                    .map(|member| member.broker_epoch)
-            };
-            let Some(broker_epoch) = broker_epoch else {
-                tokio::select! {
-                    biased;
-                    _ = stopped.wait_for(|stop| *stop) => return,
-                    changed = images.changed() => if changed.is_err() { return },
-                }
-                continue;
-            };
-            let request = ControlRequest::Ready {
-                node: self.node_id,
-                broker_epoch,
-                damaged: lacking.damaged.clone(),
-                maybe_shorter: lacking.maybe_shorter.clone(),
-            };
-            if let ControlResponse::Done { version } = self.control(request).await {
-                metadata.applied(version).await;
-                self.note_ready();
-                // If the node is fenced later, its logs are as they were.
-                lacking = Lacking::default();
-            } else {
-                tokio::select! {
-                    biased;
-                    _ = stopped.wait_for(|stop| *stop) => return,
-                    () = tokio::time::sleep(RETRY_AFTER) => {}
-                }
-            }
-        }
-    }
-
-    fn note_ready(&self) {
-        if let Some(file) = self.file.lock().as_mut()
-            && file.content.may_lack_records
-        {
-            file.content.may_lack_records = false;
-            if let Err(error) = file.write() {
-                warn!(%error, "cluster.json cannot be written");
-            }
-        }
-    }
-
     /// Lets other nodes lead the partitions and the metadata of this one, before it stops.
     pub async fn hand_over(&self) {
         let (Ok(state), Ok(replicas)) = (self.state(), self.replicas()) else {
@@ -478,30 +380,6 @@ impl ClusterMember {
         }
     }
 
-    async fn join(&self, payload: Bytes) -> Result<Payload, String> {
-        let state = self.state()?;
-        if !state.metadata.is_leader() {
-            let answer = state
-                .metadata
-                .call_leader(Kind::Join, payload.into(), PATIENCE);
-            return answer
-                .await
-                .map(Into::into)
-                .map_err(|error| error.to_string());
-        }
-        let JoinRequest { node_id, address } =
-            serde_json::from_slice(&payload).map_err(|error| error.to_string())?;
-        let raft_id = state.controller.admit(node_id, &address).await?;
-        let cluster = self.cluster.read().clone();
-        let cluster = cluster.ok_or("this node does not belong to a cluster yet")?;
-        json(&Joined { cluster, raft_id })
-    }
-
-    async fn handle_control(&self, payload: &[u8]) -> Result<Payload, String> {
-        let request = serde_json::from_slice(payload).map_err(|error| error.to_string())?;
-        json(&self.state()?.controller.handle(request).await)
-    }
-
     /// Notes a sign of life of another node.
     pub(super) fn heard(&self, heartbeat: &Heartbeat) {
         if let Ok(state) = self.state() {
@@ -515,59 +393,6 @@ impl ClusterMember {
                 self.clock.heard(node, wall_ms);
             }
             state.controller.heard(node, broker_epoch, leads_last);
-        }
-    }
-}
-
-impl Handler for ClusterMember {
-    fn serve_grpc(&self, connection: Stream) {
-        if let Some(server) = self.grpc.get() {
-            // If the server is stopping, the connection is closed.
-            let _ = server.try_send(connection);
-        }
-    }
-
-    async fn handle(&self, caller: Caller, kind: Kind, payload: Bytes) -> Result<Payload, String> {
-        match kind {
-            Kind::Status if !self.knows_data.load(Ordering::Acquire) => {
-                Err(format!("node {} is starting", self.node_id))
-            }
-            Kind::Status => {
-                if let (true, false, Ok(metadata)) =
-                    (caller.is_member, payload.is_empty(), self.metadata())
-                {
-                    let why = String::from_utf8_lossy(&payload).into_owned();
-                    self.refused_starts
-                        .note(&metadata.image(), caller.node_id, why);
-                }
-                json(&self.status())
-            }
-            Kind::Join => self.join(payload).await,
-            _ if !caller.is_member => Err(format!(
-                "node {} does not belong to this cluster",
-                caller.node_id
-            )),
-            Kind::AppendEntries
-            | Kind::Vote
-            | Kind::PreVote
-            | Kind::Snapshot
-            | Kind::TransferLeader => self.state()?.metadata.handle_raft(kind, payload).await,
-            Kind::Propose => self.state()?.metadata.handle_proposal(payload).await,
-            Kind::Control => self.handle_control(&payload).await,
-            Kind::Heartbeat => {
-                let heartbeat = serde_json::from_slice(&payload);
-                self.heard(&heartbeat.map_err(|error| error.to_string())?);
-                Ok(Payload::default())
-            }
-            Kind::Fetch => self.replicas()?.handle_fetch(&payload).await,
-            Kind::Transaction | Kind::ReplayJob | Kind::Report => {
-                let handler = self.calls.get();
-                handler.ok_or("this node is starting")?(kind, payload).await
-            }
-            Kind::Ack => {
-                self.replicas()?.handle_ack(&payload)?;
-                Ok(Payload::default())
-            }
         }
     }
 }

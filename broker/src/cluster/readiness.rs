@@ -1,0 +1,113 @@
+//! Tells the controller that this node serves clients, and which of its logs may lack records.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use tokio::{sync::watch, time::timeout};
+use tracing::warn;
+
+use super::{
+    control::{ControlRequest, ControlResponse},
+    decisions::PartitionId,
+    member::{ClusterMember, RETRY_AFTER},
+};
+use crate::{metadata::Metadata, partition::Registry};
+
+/// How long the start waits for the controller. Without one, the node keeps asking, and `/readyz` reports that.
+const START_MAX: Duration = Duration::from_secs(5);
+
+/// Partitions whose log may lack committed records after the start.
+#[derive(Debug, Default)]
+pub(super) struct Lacking {
+    /// Their folders are missing.
+    damaged: BTreeSet<PartitionId>,
+    /// They were not synced when the machine lost power.
+    maybe_shorter: BTreeSet<PartitionId>,
+}
+
+impl ClusterMember {
+    /// Returns whether the controller has counted this node as alive after its start. If the node is to vote on the metadata, it then does.
+    pub fn has_started(&self) -> bool {
+        *self.has_started.borrow()
+    }
+
+    /// Waits until [`Self::has_started`], for a few seconds at most.
+    pub async fn wait_until_started(&self) {
+        let mut started = self.has_started.subscribe();
+        let _ = timeout(START_MAX, started.wait_for(|started| *started)).await;
+    }
+
+    /// Returns the partitions whose log may lack committed records.
+    pub(super) fn find_lacking(&self, registry: &Registry) -> Lacking {
+        let lost_power = {
+            let file = self.file.lock();
+            file.as_ref()
+                .is_some_and(|file| file.content.may_lack_records)
+        };
+        Lacking {
+            damaged: registry.take_damaged(),
+            maybe_shorter: if lost_power {
+                registry.synced_late()
+            } else {
+                BTreeSet::new()
+            },
+        }
+    }
+
+    /// Tells the controller that this node serves clients, also after it was fenced by mistake.
+    pub(super) async fn stay_ready(
+        &self,
+        metadata: &Metadata,
+        mut lacking: Lacking,
+        mut stopped: watch::Receiver<bool>,
+    ) {
+        let mut images = metadata.watch();
+        loop {
+            let broker_epoch = {
+                let image = images.borrow_and_update();
+                let broker = image.brokers.get(&self.node_id);
+                let member = broker.and_then(|broker| broker.member.as_ref());
+                member
+                    .filter(|member| member.fenced)
+                    .map(|member| member.broker_epoch)
+            };
+            let Some(broker_epoch) = broker_epoch else {
+                self.has_started.send_replace(true);
+                tokio::select! {
+                    biased;
+                    _ = stopped.wait_for(|stop| *stop) => return,
+                    changed = images.changed() => if changed.is_err() { return },
+                }
+                continue;
+            };
+            let request = ControlRequest::Ready {
+                node: self.node_id,
+                broker_epoch,
+                damaged: lacking.damaged.clone(),
+                maybe_shorter: lacking.maybe_shorter.clone(),
+            };
+            if let ControlResponse::Done { version } = self.control(request).await {
+                metadata.applied(version).await;
+                self.note_ready();
+                // If the node is fenced later, its logs are as they were.
+                lacking = Lacking::default();
+            } else {
+                tokio::select! {
+                    biased;
+                    _ = stopped.wait_for(|stop| *stop) => return,
+                    () = tokio::time::sleep(RETRY_AFTER) => {}
+                }
+            }
+        }
+    }
+
+    fn note_ready(&self) {
+        if let Some(file) = self.file.lock().as_mut()
+            && file.content.may_lack_records
+        {
+            file.content.may_lack_records = false;
+            if let Err(error) = file.write() {
+                warn!(%error, "cluster.json cannot be written");
+            }
+        }
+    }
+}

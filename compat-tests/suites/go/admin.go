@@ -45,7 +45,8 @@ func grown(s *suite) {
 	do(s.grow(topic, 5))
 	waitUntil("5 partitions", func() bool { return s.partitions(topic) == 5 })
 	after := record{value: []byte("after"), partition: 4}
-	equalLists("offsets", s.write(topic, []record{after}, writing{}), []int64{0})
+	// A new producer may ask a node that does not know the new partitions yet.
+	waitUntil("a record in partition 4", func() bool { return s.produce(topic, []record{after}, writing{})[0].err == nil })
 	r := s.read(topic, reading{partitions: 5, start: earliest})
 	defer r.close()
 	found := take(r, 2)

@@ -1,12 +1,17 @@
 //! Accepts connections, limits their number, and closes them when the node stops.
 
-use std::{collections::HashMap, net::IpAddr, sync::Arc, time::Duration};
+use std::{
+    collections::HashMap,
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
 
 use futures::future::join_all;
 use parking_lot::Mutex;
 use security::Listener;
 use tokio::{
-    net::TcpListener,
+    net::{TcpListener, TcpStream},
     sync::{OwnedSemaphorePermit, Semaphore, watch},
 };
 use tracing::{debug, warn};
@@ -56,18 +61,10 @@ async fn accept<S: Service>(
     mut shutdown: watch::Receiver<bool>,
 ) {
     loop {
-        let accepted = tokio::select! {
+        let (stream, peer) = tokio::select! {
             biased;
             _ = shutdown.wait_for(|stop| *stop) => return,
-            accepted = listener.accept() => accepted,
-        };
-        let (stream, peer) = match accepted {
-            Ok(accepted) => accepted,
-            Err(error) => {
-                warn!(%error, "accepting a connection failed");
-                tokio::time::sleep(ACCEPT_PAUSE).await;
-                continue;
-            }
+            accepted = next_connection(&listener, &shared.listener.name) => accepted,
         };
         let ip = peer.ip().to_canonical();
         let Some(counted) = open.count(service, ip) else {
@@ -85,6 +82,17 @@ async fn accept<S: Service>(
             }
             connection::run(stream, peer, service, &shared, shutdown).await;
         });
+    }
+}
+
+/// Waits for the next connection. If accepting fails, logs that with the name of the listener, and tries again after a pause.
+pub async fn next_connection(port: &TcpListener, listener: &str) -> (TcpStream, SocketAddr) {
+    loop {
+        match port.accept().await {
+            Ok(accepted) => return accepted,
+            Err(error) => warn!(listener, %error, "accepting a connection failed"),
+        }
+        tokio::time::sleep(ACCEPT_PAUSE).await;
     }
 }
 

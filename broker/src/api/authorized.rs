@@ -10,33 +10,10 @@ pub(super) const NOT_ASKED: i32 = i32::MIN;
 
 /// Returns the operations that the client may use, if it has asked for them.
 pub(super) fn operations(caller: &Caller, resource: Resource<'_>, asked: bool) -> i32 {
-    use Operation::{
-        Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs,
-        IdempotentWrite, Read, Write,
-    };
-    let all: &[Operation] = match resource.kind {
+    let all = match resource.kind {
         _ if !asked => return NOT_ASKED,
-        ResourceType::Topic => &[
-            Read,
-            Write,
-            Create,
-            Delete,
-            Alter,
-            Describe,
-            DescribeConfigs,
-            AlterConfigs,
-        ],
-        ResourceType::Group => &[Read, Delete, Describe, DescribeConfigs, AlterConfigs],
-        _ if !caller.may(Describe, resource) => &[],
-        _ => &[
-            Create,
-            Alter,
-            Describe,
-            ClusterAction,
-            DescribeConfigs,
-            AlterConfigs,
-            IdempotentWrite,
-        ],
+        ResourceType::Cluster if !caller.may(Operation::Describe, resource) => &[],
+        kind => kind.operations(),
     };
     let allowed = all
         .iter()

@@ -1,17 +1,14 @@
 //! Accepts connections for gRPC and HTTP. TLS handshakes run beside each other, so that a slow client delays no other.
 
-use std::{io, net::SocketAddr, sync::Arc, time::Duration};
+use std::{io, net::SocketAddr, sync::Arc};
 
-use kafka_compat::error_log::ErrorLog;
+use kafka_compat::{error_log::ErrorLog, server::next_connection};
 use security::{
     Listener, Session,
     tls::{HandshakeError, Stream},
 };
 use tokio::{net::TcpListener, task::JoinSet};
-use tracing::warn;
 
-/// The pause after a failed accept, for example because there are too many open files.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// The most handshakes at the same time. Further connections wait in the kernel.
 const HANDSHAKES_MAX: usize = 1024;
 /// The advice for clients of gRPC and HTTP, which have no `security.protocol`.
@@ -39,20 +36,12 @@ impl Acceptor {
     /// Returns the next connection. No connection is lost if the future is dropped.
     pub async fn next(&mut self) -> (Stream, Session) {
         loop {
-            let accepted = tokio::select! {
+            let (socket, peer) = tokio::select! {
                 Some(done) = self.handshakes.join_next() => match done {
                     Ok(Some(connection)) => return connection,
                     _ => continue,
                 },
-                accepted = self.port.accept(), if self.handshakes.len() < HANDSHAKES_MAX => accepted,
-            };
-            let (socket, peer) = match accepted {
-                Ok(accepted) => accepted,
-                Err(error) => {
-                    warn!(listener = &*self.shared.0.name, %error, "accepting a connection failed");
-                    tokio::time::sleep(ACCEPT_PAUSE).await;
-                    continue;
-                }
+                accepted = next_connection(&self.port, &self.shared.0.name), if self.handshakes.len() < HANDSHAKES_MAX => accepted,
             };
             // Small responses are sent at once.
             let _ = socket.set_nodelay(true);

@@ -3,6 +3,7 @@
 use std::{future::Future, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use kafka_compat::server::next_connection;
 use security::tls::{self, Stream, WriteHalf};
 use tokio::{
     net::{TcpListener, TcpStream},
@@ -22,8 +23,7 @@ use super::{
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Connections whose handshake is not complete. More are closed at once, so that strangers cannot take all open files.
 const HANDSHAKES_MAX: usize = 64;
-/// The pause after a failed accept, for example when there are too many open files.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
 /// Responses that wait to be written.
 const QUEUE_LEN: usize = 1024;
 
@@ -59,18 +59,10 @@ pub async fn serve<H: Handler>(
 ) {
     let handshakes = Arc::new(Semaphore::new(HANDSHAKES_MAX));
     loop {
-        let accepted = tokio::select! {
+        let (stream, address) = tokio::select! {
             biased;
             _ = stopped.wait_for(|stop| *stop) => return,
-            accepted = listener.accept() => accepted,
-        };
-        let (stream, address) = match accepted {
-            Ok(accepted) => accepted,
-            Err(error) => {
-                warn!(%error, "accepting a connection of another node failed");
-                tokio::time::sleep(ACCEPT_PAUSE).await;
-                continue;
-            }
+            accepted = next_connection(&listener, "cluster.listen") => accepted,
         };
         let Ok(permit) = Arc::clone(&handshakes).try_acquire_owned() else {
             debug!(%address, "too many connections without a handshake; this one is closed");

@@ -118,6 +118,41 @@ coded! {
     }
 }
 
+impl ResourceType {
+    /// Returns the operations on this kind of resource, without `All`. Source: Apache Kafka, `AclEntry.supportedOperations`.
+    pub const fn operations(self) -> &'static [Operation] {
+        use Operation::{
+            Alter, AlterConfigs, ClusterAction, Create, CreateTokens, Delete, Describe,
+            DescribeConfigs, DescribeTokens, IdempotentWrite, Read, TwoPhaseCommit, Write,
+        };
+        match self {
+            Self::Topic => &[
+                Read,
+                Write,
+                Create,
+                Delete,
+                Alter,
+                Describe,
+                DescribeConfigs,
+                AlterConfigs,
+            ],
+            Self::Group => &[Read, Delete, Describe, DescribeConfigs, AlterConfigs],
+            Self::Cluster => &[
+                Create,
+                Alter,
+                Describe,
+                DescribeConfigs,
+                AlterConfigs,
+                ClusterAction,
+                IdempotentWrite,
+            ],
+            Self::TransactionalId => &[Write, Describe, TwoPhaseCommit],
+            Self::DelegationToken => &[Describe],
+            Self::User => &[CreateTokens, DescribeTokens],
+        }
+    }
+}
+
 impl Operation {
     /// Returns whether the permission for this operation includes the one for `other`.
     const fn implies(self, other: Self) -> bool {

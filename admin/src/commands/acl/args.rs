@@ -83,39 +83,12 @@ fn host(text: &str) -> Result<String, String> {
     }
 }
 
-/// Returns the operations that requests ask for on a kind of resource. Source: Apache Kafka, `AclEntry.supportedOperations`.
-fn operations_of(kind: ResourceType) -> &'static [Operation] {
-    use Operation::{
-        All, Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs,
-        IdempotentWrite, Read, TwoPhaseCommit, Write,
-    };
-    match kind {
-        ResourceType::Topic => &[
-            Read,
-            Write,
-            Create,
-            Delete,
-            Alter,
-            Describe,
-            DescribeConfigs,
-            AlterConfigs,
-            All,
-        ],
-        ResourceType::Group => &[Read, Delete, Describe, DescribeConfigs, AlterConfigs, All],
-        ResourceType::TransactionalId => &[Write, Describe, TwoPhaseCommit, All],
-        // Kafka's broker also accepts Delete on the cluster, for deleting any topic.
-        _ => &[
-            Create,
-            Delete,
-            Alter,
-            Describe,
-            DescribeConfigs,
-            AlterConfigs,
-            ClusterAction,
-            IdempotentWrite,
-            All,
-        ],
-    }
+/// Returns the operations that an ACL can name for a kind of resource.
+fn operations_of(kind: ResourceType) -> Vec<Operation> {
+    // Kafka's broker also accepts Delete on the cluster, for deleting any topic.
+    let delete = (kind == ResourceType::Cluster).then_some(Operation::Delete);
+    let known = kind.operations().iter().copied();
+    known.chain(delete).chain([Operation::All]).collect()
 }
 
 impl Selection {

@@ -133,6 +133,14 @@ fn run(config: &LiveConfig) -> anyhow::Result<()> {
                 return Ok(());
             }
         };
+        tokio::select! {
+            biased;
+            () = node.wait_for_cluster() => {}
+            () = first(&mut terminate, &mut interrupt) => {
+                node.stop().await;
+                return Ok(());
+            }
+        }
         announce(&node, &config.get());
         service_manager::notify(service_manager::READY);
         tokio::spawn(unused_code_pages::release_regularly());

@@ -163,7 +163,7 @@ impl Node {
             replicas.clone(),
         );
         let reconcile = tokio::spawn(tasks.failed().watch("opening partitions", follow));
-        cluster::take_part(member.as_ref(), &registry, &mut tasks, stopped).await;
+        cluster::take_part(member.as_ref(), &registry, &mut tasks, stopped);
         Ok(Self {
             kafka: at.kafka,
             http: at.http,
@@ -179,6 +179,13 @@ impl Node {
             replicas,
             _data_dir: data_dir,
         })
+    }
+
+    /// Waits until the other nodes of a cluster count on this one, for a few seconds at most.
+    pub async fn wait_for_cluster(&self) {
+        if let Some(member) = &self.member {
+            member.wait_until_started().await;
+        }
     }
 
     /// Stops the node: first the listeners, then the logs are closed.

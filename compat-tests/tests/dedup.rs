@@ -13,7 +13,7 @@ use compat_tests::{
     client,
     cluster::Broker,
     ctl, tool,
-    wire::{Reaction, frame, produce_answer, produce_body, send, send_within},
+    wire::{Reaction, frame, produce_answer, produce_body, produce_error, send, send_within},
 };
 use kafka_compat::protocol::{
     indexmap::IndexMap,
@@ -29,6 +29,8 @@ use rdkafka::{
 
 const PATIENCE: Duration = Duration::from_secs(10);
 const INVALID_RECORD: i16 = 87;
+const REQUEST_TIMED_OUT: i16 = 7;
+const OUT_OF_ORDER_SEQUENCE_NUMBER: i16 = 45;
 
 /// The id, the epoch and the next sequence number of a producer.
 type ProducerState = Option<(i64, i16, i32)>;
@@ -419,6 +421,30 @@ fn send_in(producer: &BaseProducer, value: &str, id: &str) {
     let record = BaseRecord::<(), _>::to("t").payload(value).headers(headers);
     producer.send(record).map_err(|(error, _)| error).unwrap();
     producer.flush(PATIENCE).unwrap();
+}
+
+/// If the second batch were appended, librdkafka would report the first one as delivered.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_first_batch_that_waits_in_vain_for_a_transaction_is_not_overtaken() {
+    let broker = Broker::start(&[]).unwrap();
+    client::create_topic(&broker.kafka, "t", &[]).await.unwrap();
+    let producer = transactional(&broker, "tx");
+    producer.begin_transaction().unwrap();
+    send_in(&producer, "aborted", "x");
+    let send = |sequence, record| {
+        let batch = batch(Some((777, 0, sequence)), &[record], Compression::None);
+        let request = frame(0, 7, &produce_body("t", &batch));
+        match send_within(&broker.kafka, &request, 3 * PATIENCE).unwrap() {
+            Reaction::Answered(answer) => produce_error("t", &answer),
+            _ => None,
+        }
+    };
+    let (first, second) = (("first", Some("x"), None), ("second", None, None));
+    assert_eq!(send(0, first), Some(REQUEST_TIMED_OUT));
+    assert_eq!(send(1, second), Some(OUT_OF_ORDER_SEQUENCE_NUMBER));
+    producer.abort_transaction(PATIENCE).unwrap();
+    assert_eq!([send(0, first), send(1, second)], [Some(0), Some(0)]);
+    assert_eq!(values(&broker, "t"), pairs(&[(2, "first"), (3, "second")]));
 }
 
 /// While a transaction is open, a record of another producer with one of its message ids must wait. The end of the

@@ -139,8 +139,8 @@ pub(super) fn answer_calls(member: Option<&Arc<ClusterMember>>, broker: &Arc<Bro
     }));
 }
 
-/// Takes part in the cluster, after the partitions were opened. Returns when the other nodes count on this one.
-pub(super) async fn take_part(
+/// Takes part in the cluster, after the partitions were opened.
+pub(super) fn take_part(
     member: Option<&Arc<ClusterMember>>,
     registry: &Arc<Registry>,
     tasks: &mut Tasks,
@@ -149,6 +149,5 @@ pub(super) async fn take_part(
     if let Some(member) = member {
         let run = Arc::clone(member).run(Arc::clone(registry), stopped);
         tasks.spawn("taking part in the cluster", run);
-        member.wait_until_started().await;
     }
 }

@@ -190,8 +190,8 @@ impl Writer {
     fn judge(&mut self, header: &BatchHeader, origin: Origin) -> Result<Verdict, AppendError> {
         let producers = &self.state.producers;
         let verdict = producers.judge(header, origin);
-        if let (Some(gaps), Origin::Client { .. }) = (&mut self.sequence_gaps, origin) {
-            gaps.check(producers, header, &verdict)?;
+        if matches!(origin, Origin::Client { .. }) {
+            self.sequence_gaps.check(producers, header, &verdict)?;
         }
         verdict
     }

@@ -25,9 +25,9 @@ pub enum AppendError {
         /// The sequence that would have followed.
         expected: i32,
     },
-    /// A batch skips sequences after a change of the leader. The producer should send its batches again, in order.
+    /// A batch skips sequences, and its producer has appended nothing in this leader epoch. The producer should send its batches again, in order.
     #[error(
-        "producer {producer_id} sent sequence {sequence} to a new leader that lacks the batches before it"
+        "producer {producer_id} sent sequence {sequence} to a leader that lacks the batches before it"
     )]
     SequenceGap {
         /// Id of the producer.

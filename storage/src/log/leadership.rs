@@ -36,8 +36,7 @@ impl Log {
             _ => {}
         }
         writer.epoch = Some((epoch, role));
-        let is_new_leader = role == Role::Leader && epoch.0 > 0;
-        writer.sequence_gaps = is_new_leader.then(|| SequenceGaps::new(writer.state.log_end));
+        writer.sequence_gaps = SequenceGaps::new(writer.state.log_end);
         let high_watermark = self.committed().high_watermark;
         writer.progress.limit(high_watermark);
         if role == Role::Follower {

@@ -125,8 +125,7 @@ pub(super) struct Writer {
     pub(super) status: Status,
     /// The leader epoch and the role in it; `None` on a single node, which takes appends of any epoch.
     pub(super) epoch: Option<(LeaderEpoch, Role)>,
-    /// `None` unless this node leads in a cluster, and the partition had an earlier leader epoch.
-    pub(super) sequence_gaps: Option<SequenceGaps>,
+    pub(super) sequence_gaps: SequenceGaps,
 }
 
 /// The file of a removed segment.
@@ -203,6 +202,14 @@ impl Log {
     pub fn has(&self, header: &BatchHeader) -> bool {
         let verdict = self.writer().state.producers.judge(header, Origin::CLIENT);
         matches!(verdict, Ok(Verdict::Duplicate { .. }))
+    }
+
+    /// Notes that a batch was refused with an error after which its producer sends it again. Later batches of the producer must not be appended before it.
+    pub fn expect_retry(&self, header: &BatchHeader) {
+        let writer = &mut *self.writer();
+        writer
+            .sequence_gaps
+            .expect_retry(&writer.state.producers, header);
     }
 
     /// Returns a guard for a producer's first batch of a transaction; `None` if a transaction of this epoch is already open here. The caller then

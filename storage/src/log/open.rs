@@ -19,6 +19,7 @@ use super::{
     progress::Progress,
     recovery::{self, Recovered, RecoveryReport},
     segment::SEGMENT_HEADER_LEN,
+    sequence_gaps::SequenceGaps,
     tail_copies::TailCopies,
     transactions::TransactionStart,
 };
@@ -80,7 +81,7 @@ impl Opened {
             copies: TailCopies::default(),
             active,
             disk_full: false,
-            sequence_gaps: None,
+            sequence_gaps: SequenceGaps::default(),
             unindexed,
             append_times: AppendTimes::open(
                 LogFiles {

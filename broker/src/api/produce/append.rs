@@ -10,7 +10,7 @@ use kafka_compat::{
     records::{self, Checked, HeldBatch, MessageIds, RecordRules, Refusal},
 };
 use storage::{
-    batch::BatchView,
+    batch::{BatchHeader, BatchView},
     log::{AppendError, Guard, Origin},
     units::{Offset, TimestampMs},
 };
@@ -54,6 +54,17 @@ enum Refused {
     Other(Kafka, Option<String>),
 }
 
+impl Refused {
+    /// Returns whether the batch is right, and the node only cannot append it at this moment.
+    fn is_temporary(&self) -> bool {
+        match self {
+            Self::Records(_) | Self::Log(AppendError::SequenceGap { .. }) => false,
+            Self::Log(error) => error_code::of_append(error).is_retriable(),
+            Self::Other(code, _) => code.is_retriable(),
+        }
+    }
+}
+
 impl From<AppendError> for Refused {
     fn from(error: AppendError) -> Self {
         Self::Log(error)
@@ -91,7 +102,15 @@ pub(super) async fn append(
         Ok(partition) => partition,
         Err(code) => return Outcome::error(index, code),
     };
+    let expect_retry = {
+        let header = records
+            .as_ref()
+            .and_then(|records| BatchHeader::parse(records).ok());
+        let log = partition.log();
+        move || header.iter().for_each(|header| log.expect_retry(header))
+    };
     if partition.is_leaving() {
+        expect_retry();
         return Outcome::error(index, Kafka::NotLeaderOrFollower);
     }
     let config = partition.config();
@@ -100,6 +119,7 @@ pub(super) async fn append(
         .and_then(|i| topic.partitions.get(i));
     let is_short = replicas.is_some_and(|r| lacks_replicas(r, config.min_insync_replicas));
     if acks == ACKS_ALL && (is_short || !partition.has_enough_replicas()) {
+        expect_retry();
         return Outcome::error(index, Kafka::NotEnoughReplicas);
     }
     let now = broker.now();
@@ -150,6 +170,9 @@ pub(super) async fn append(
             Outcome { answer, wait }
         }
         Err(refused) => {
+            if refused.is_temporary() {
+                expect_retry();
+            }
             let outcome = refused_by(&partition, index, refused);
             if let Some(why) = outcome.reason() {
                 broker.error_log.refused(&topic.name, index, why);

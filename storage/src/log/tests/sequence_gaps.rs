@@ -1,4 +1,4 @@
-//! Tests of batches that reach a new leader before earlier batches of their producer.
+//! Tests of batches that reach a leader before earlier batches of their producer.
 
 use super::*;
 use crate::log::{AppendError, Role};
@@ -29,9 +29,11 @@ fn send(log: &Log, sequences: &[i32]) -> Vec<&'static str> {
 
 #[test]
 fn the_first_batch_of_a_producer_is_not_lost_if_later_ones_arrive_before_it() {
-    let log = leader_with(1, &[]);
-    assert_eq!(send(&log, &[1, 2]), ["retry", "retry"]);
-    assert_eq!(send(&log, &[0, 1, 2]), ["new", "new", "new"]);
+    for epoch in [0, 1] {
+        let log = leader_with(epoch, &[]);
+        assert_eq!(send(&log, &[1, 2]), ["retry", "retry"]);
+        assert_eq!(send(&log, &[0, 1, 2]), ["new", "new", "new"]);
+    }
 }
 
 #[test]
@@ -54,13 +56,20 @@ fn a_gap_that_the_producer_does_not_close_is_treated_as_in_kafka() {
 }
 
 #[test]
-fn without_a_change_of_the_leader_all_is_as_in_kafka() {
-    assert_eq!(send(&leader_with(0, &[]), &[7, 9]), ["new", "out of order"]);
+fn a_producer_that_has_appended_under_this_leader_is_treated_as_in_kafka() {
     assert_eq!(
         send(&leader_with(1, &[0]), &[1, 3]),
         ["new", "out of order"]
     );
-    let alone = open(&empty_disk());
-    let appended = alone.append(idempotent(1, 7, &["a"]), EPOCH, NOW_MS);
-    assert!(matches!(appended, Ok(Appended::New { .. })));
+}
+
+#[test]
+fn a_single_node_accepts_any_first_sequence_unless_it_has_refused_an_earlier_one() {
+    assert_eq!(send(&open(&empty_disk()), &[7, 9]), ["new", "out of order"]);
+    let log = open(&empty_disk());
+    for refused in [0, 1] {
+        log.expect_retry(&idempotent(1, refused, &["a"]).frames[0].header);
+    }
+    assert_eq!(send(&log, &[2, 1]), ["out of order", "out of order"]);
+    assert_eq!(send(&log, &[0, 1, 2]), ["new", "new", "new"]);
 }

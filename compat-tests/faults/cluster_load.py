@@ -40,7 +40,7 @@ class Records(Part):
         """`early_ms` is how early held records may be delivered, because clocks of nodes differ."""
         super().__init__(bootstrap, rng)
         self.early_ms = early_ms
-        self.acked: list[dict[str, int]] = [{} for _ in range(self.PARTITIONS)]
+        self.acked: list[dict[str, int | None]] = [{} for _ in range(self.PARTITIONS)]
         self.acked_at = [time.monotonic()] * self.PARTITIONS
         self.followed: dict[tuple[int, int], str] = {}
         self.followed_all = threading.Event()
@@ -127,7 +127,8 @@ class Records(Part):
         if numbers != sorted(numbers):
             first = next(i for i, (a, b) in enumerate(zip(numbers, numbers[1:], strict=False)) if a > b)
             self.wrong(f"partition {partition} is not in order: {plain[first : first + 2]}")
-        if moved := [(value, offset, acked[value]) for offset, value in plain if acked.get(value, offset) not in (offset, -1)]:
+        # librdkafka has no offset for a record that only the ack of a later batch confirms.
+        if moved := [(value, offset, acked[value]) for offset, value in plain if acked.get(value, offset) not in (offset, -1, None)]:
             self.wrong(f"{len(moved)} records of partition {partition} are not at the acked offset: {moved[:3]}")
         there = dict(records)
         if gone := [(o, v) for (p, o), v in self.followed.items() if p == partition and there.get(o) != v]:

@@ -49,11 +49,11 @@ LISTED = [
         "there are no delegation tokens": (38, 39, 40, 41),
         SHARES: (76, 77, 78, 79, 88, 89, 90, 91, 92),
         "Kafka's brokers keep the state of share groups with each other": (83, 84, 85, 86, 87),
-        "one node: there is no other to remove, and no voter to add": (64, 80, 81),
+        "voters are chosen automatically, and `chronosctl cluster remove` removes a node": (64, 80, 81),
     }.items() for key in keys),
     *(Difference("ApiVersions", "*", f"*.{where}.{feature}", reason, "{*", "<absent>") for feature, reason in (
         ("share.version", SHARES), ("streams.version", SHARES),
-        ("eligible.leader.replicas.version", "one node: there are no other replicas to be eligible")) for where in ("SupportedFeatures", "FinalizedFeatures")),
+        ("eligible.leader.replicas.version", "there are no eligible leader replicas (KIP-966)")) for where in ("SupportedFeatures", "FinalizedFeatures")),
     *(Difference("JoinGroup", f"new-member-with-{what}", "2", KAFKA_FAILS, "'silent'") for what in ("one-protocol-twice", "endless-subscription")),
     Difference("JoinGroup", "member-joins-again-while-it-waits", "2", STALE_JOIN, "'silent'"),
     Difference("Produce", "records-null", "1", KAFKA_FAILS, "'silent'"),

@@ -21,6 +21,35 @@ async fn is_reported(node: &Broker, text: &str) {
         .unwrap_or_else(|error| panic!("{error}\n{}", node.log()));
 }
 
+fn copy_folder(from: &Path, to: &Path) {
+    let copied = Command::new("cp").arg("-a").args([from, to]).status();
+    assert!(copied.is_ok_and(|status| status.success()));
+}
+
+/// Waits until `/readyz` of a node succeeds.
+async fn is_ready(node: &Broker) {
+    let ready = tool::eventually(PATIENCE, || {
+        let (_, page) = tool::http_get(&node.http, "/readyz")?;
+        let page: Value = serde_json::from_str(&page)?;
+        anyhow::ensure!(page.get("ready") == Some(&Value::Bool(true)), "{page}");
+        Ok(())
+    });
+    ready
+        .await
+        .unwrap_or_else(|error| panic!("{error}\n{}", node.log()));
+}
+
+/// Returns a cluster whose first node has run alone with the topic `old`. Folder 4 has a backup from that time.
+async fn grown() -> anyhow::Result<Nodes> {
+    let mut cluster = Nodes::new(&[])?;
+    let mut alone = Broker::start_with_data(&cluster.data_dir(1), &["node.id=1"])?;
+    client::create_topic(&alone.kafka, "old", &[]).await?;
+    alone.stop()?;
+    copy_folder(&cluster.data_dir(1), &cluster.data_dir(4));
+    cluster.start_all()?;
+    Ok(cluster)
+}
+
 /// Starts a node of a cluster with more settings, and does not wait until it is ready.
 fn begin(cluster: &Nodes, id: usize, data: &Path, more: &[&str]) -> anyhow::Result<Broker> {
     let settings = cluster.settings_of(id);
@@ -115,8 +144,7 @@ async fn a_running_cluster_reports_why_a_node_stays_outside() {
     let mut cluster = Nodes::start(&["cluster.secret=one"]).unwrap();
     let (data, copy) = (cluster.data_dir(3), cluster.data_dir(4));
     cluster.brokers[2].stop().unwrap();
-    let copied = Command::new("cp").arg("-a").args([&data, &copy]).status();
-    assert!(copied.unwrap().success());
+    copy_folder(&data, &copy);
     cluster.brokers[2].restart().unwrap();
     cluster.brokers[2].stop().unwrap();
 
@@ -148,4 +176,53 @@ async fn a_running_cluster_reports_why_a_node_stays_outside() {
         _ => Ok(()),
     };
     tool::eventually(PATIENCE, is_back).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_grown_cluster_starts_with_the_first_node_and_one_that_knows_more() {
+    let mut cluster = grown().await.unwrap();
+    cluster.brokers[0].stop().unwrap();
+    let create = || ctl::text(&cluster.brokers[1], &["topic", "create", "new"]);
+    tool::eventually(PATIENCE, create).await.unwrap();
+    for node in &mut cluster.brokers[1..] {
+        node.kill().unwrap();
+    }
+    let nodes = [1, 2].map(|id| begin(&cluster, id, &cluster.data_dir(id), &[]).unwrap());
+    for node in &nodes {
+        is_ready(node).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_wrong_folder_does_not_replace_that_of_the_first_node() {
+    let mut cluster = grown().await.unwrap();
+    cluster.brokers[0].stop().unwrap();
+    let (backup, empty) = (cluster.data_dir(4), cluster.data_dir(5));
+    for (data, why) in [
+        (&backup, "a backup from before the cluster"),
+        (&empty, "node 1 has the only replica of topic old"),
+    ] {
+        waits_for(&begin(&cluster, 1, data, &[]).unwrap(), why).await;
+    }
+    cluster.brokers[0].restart().unwrap();
+    cluster.in_sync().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_gets_a_new_address_when_it_no_longer_runs_at_the_old_one() {
+    let mut cluster = Nodes::start(&[]).unwrap();
+    let pid = cluster.brokers[2].pid().to_string();
+    let signal = |name| {
+        Command::new("kill")
+            .args([name, pid.as_str()])
+            .status()
+            .unwrap()
+    };
+    signal("-STOP");
+    copy_folder(&cluster.data_dir(3), &cluster.data_dir(4));
+    signal("-CONT");
+    let moved = begin(&cluster, 4, &cluster.data_dir(4), &["node.id=3"]).unwrap();
+    waits_for(&moved, "has node.id 3, too").await;
+    cluster.brokers[2].kill().unwrap();
+    is_ready(&moved).await;
 }

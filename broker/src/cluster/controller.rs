@@ -3,10 +3,9 @@
 //! Each node has this, but only the leader of the metadata log decides. It decides one event after the other, each from the image that has all changes
 //! before, so that no decision is made from outdated metadata.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+mod membership;
+
+use std::{collections::BTreeSet, time::Duration};
 
 use parking_lot::Mutex;
 use replication::{election::CandidateLog, fencing::Fencing, registration};
@@ -20,11 +19,9 @@ use super::{
     candidates::Candidates,
     control::{ControlRequest, ControlResponse, RegisterNode},
     decisions::Draft,
-    layout, voters,
+    layout,
 };
-use crate::metadata::{
-    Broker, ClusterChange, Command, Image, Member, Metadata, MetadataError, RaftNode,
-};
+use crate::metadata::{Broker, ClusterChange, Command, Image, Member, Metadata, MetadataError};
 
 /// The interval at which silent nodes are searched.
 const TICK: Duration = Duration::from_millis(250);
@@ -334,29 +331,6 @@ impl Controller {
         Ok(())
     }
 
-    /// Adds a node with an empty data folder to the cluster. Returns the id of its metadata log, or why it may not join.
-    pub(super) async fn admit(&self, node: i32, address: &str) -> Result<u64, String> {
-        let image = self.metadata.image();
-        let known = image.brokers.get(&node).and_then(|b| b.member.as_ref());
-        if let Some(alive) = known.filter(|member| !member.fenced) {
-            return Err(format!(
-                "node {node} is alive at {}; give each node its own node.id",
-                alive.address
-            ));
-        }
-        let _only_one = self.changing_members.lock().await;
-        let add = async {
-            let raft_id = self.metadata.new_raft_id().await?;
-            let node = RaftNode {
-                broker: Some(node),
-                address: address.to_owned(),
-            };
-            self.metadata.add_learner(raft_id, node).await?;
-            Ok(raft_id)
-        };
-        add.await.map_err(|error: MetadataError| error.to_string())
-    }
-
     /// Fences silent nodes, and decides which nodes vote, until the node stops.
     pub(super) async fn run(&self, mut stopped: watch::Receiver<bool>) {
         let mut balanced_at = Instant::now();
@@ -438,60 +412,6 @@ impl Controller {
             warn!(?response, "the leaders could not be balanced now");
         }
     }
-
-    /// Removes a node that is stopped and has no replicas from the cluster.
-    async fn remove(&self, node: i32) -> ControlResponse {
-        let live = live_logs(&self.metadata.image());
-        if live.contains_key(&node) {
-            return ControlResponse::NotAgreed(format!("node {node} is alive"));
-        }
-        let removed = {
-            let _only_one = self.changing_members.lock().await;
-            match voters::without_node(&self.metadata.members(), &live, node) {
-                Some(change) => {
-                    let changed = self.metadata.change_members(change.voters, change.removed);
-                    changed.await
-                }
-                None => Ok(()),
-            }
-        };
-        if let Err(error) = removed {
-            return ControlResponse::NotAgreed(error.to_string());
-        }
-        let remove = |draft: &mut Draft<'_>, image: &Image| {
-            let partitions = image.topics.values().flat_map(|topic| &topic.partitions);
-            let is_unused = partitions.clone().all(|p| !p.replicas.contains(&node));
-            if is_unused {
-                draft.remove_broker(node);
-            }
-        };
-        info!(node, "a node is removed from the cluster");
-        self.decide_from(remove).await.into()
-    }
-
-    async fn change_voters(&self) {
-        let _only_one = self.changing_members.lock().await;
-        let live = live_logs(&self.metadata.image());
-        let Some(change) = voters::next_change(&self.metadata.members(), &live) else {
-            return;
-        };
-        let count = change.voters.len();
-        match self
-            .metadata
-            .change_members(change.voters, change.removed)
-            .await
-        {
-            Ok(()) => info!(voters = count, "the voters of the metadata have changed"),
-            Err(error) => warn!(%error, "the voters of the metadata could not be changed yet"),
-        }
-    }
-}
-
-/// Returns the nodes that are alive, each with the id of its metadata log.
-fn live_logs(image: &Image) -> BTreeMap<i32, u64> {
-    let live = image.live_brokers();
-    live.filter_map(|(id, broker)| Some((id, broker.member.as_ref()?.raft_id)))
-        .collect()
 }
 
 impl<T> From<Result<(u64, T), Self>> for ControlResponse {

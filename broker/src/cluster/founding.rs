@@ -38,6 +38,11 @@ pub(super) enum Step {
     Wait(String),
 }
 
+/// Returns why a node waits whose id another process has.
+pub(super) fn same_id(address: &str, node_id: i32) -> String {
+    format!("the node at {address} has node.id {node_id}, too; give each node its own")
+}
+
 /// Decides from what the seeds have said. One of them can be this node.
 pub(super) fn next_step(own: &Status, seeds: &[(String, Result<Status, CallError>)]) -> Step {
     let answered = || {
@@ -47,10 +52,7 @@ pub(super) fn next_step(own: &Status, seeds: &[(String, Result<Status, CallError
     };
     let others = || answered().filter(|(_, other)| other.process != own.process);
     if let Some((at, _)) = others().find(|(_, other)| other.node_id == own.node_id) {
-        return Step::Wait(format!(
-            "the node at {at} has node.id {}, too; give each node its own",
-            own.node_id
-        ));
+        return Step::Wait(same_id(at, own.node_id));
     }
     let mut refused = seeds.iter().filter_map(|(_, said)| said.as_ref().err());
     if let Some(refused) = refused
@@ -60,7 +62,13 @@ pub(super) fn next_step(own: &Status, seeds: &[(String, Result<Status, CallError
         return Step::Wait(refused.to_string());
     }
     if own.cluster.is_some() {
-        return Step::Found;
+        // This node has run alone, so no other one can have its cluster's id.
+        return match others().find(|(_, other)| other.cluster == own.cluster) {
+            Some((at, _)) => Step::Wait(format!(
+                "the data folder is a copy of an earlier state of the cluster at {at}; start the node with an empty data folder"
+            )),
+            None => Step::Found,
+        };
     }
     let members: Vec<_> = others()
         .filter_map(|(at, other)| Some((at, other.cluster.as_ref()?)))
@@ -134,6 +142,13 @@ mod tests {
         let seeds = [Some(a.clone()), Some(b.clone()), None];
         assert_eq!(decide(&b, &seeds), Step::Found);
         assert_eq!(decide(&a, &seeds), Step::Join(vec!["1".into()]));
+    }
+
+    #[test]
+    fn a_backup_from_before_the_cluster_forms_no_second_one() {
+        let (backup, member) = (status(1, Some("c")), status(2, Some("c")));
+        let step = decide(&backup, &[Some(backup.clone()), Some(member)]);
+        assert!(matches!(step, Step::Wait(why) if why.contains("a copy of an earlier state")));
     }
 
     #[test]

@@ -1,6 +1,12 @@
 //! Opens the metadata of a node that belongs to a cluster, forms one, or joins one.
 
-use std::{collections::HashMap, io, path::Path, sync::Arc, time::Duration};
+use std::{
+    collections::HashMap,
+    io,
+    path::Path,
+    sync::Arc,
+    time::{Duration, UNIX_EPOCH},
+};
 
 use anyhow::Context;
 use serde::{Deserialize, Serialize};
@@ -8,10 +14,10 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use super::{
-    founding::{Status, Step, next_step},
+    founding::{Status, Step, next_step, same_id},
     member::{ClusterMember, QUIET},
     member_file::MemberFile,
-    registration::is_old_copy,
+    registration::{RegisteredStart, is_old_copy},
 };
 use crate::{
     metadata::{Image, MemberOptions, Metadata, RaftNode},
@@ -88,7 +94,12 @@ pub(super) async fn open(
     loop {
         let seeds = ask_seeds(member, "").await;
         let waits_for = match next_step(&member.status(), &seeds) {
-            Step::Found => return found(member, dir).await,
+            Step::Found => {
+                for error in seeds.iter().filter_map(|(_, status)| status.as_ref().err()) {
+                    warn!(%error, "the cluster is formed without this seed; start its node, or correct cluster.seeds");
+                }
+                return found(member, dir).await;
+            }
             Step::Join(addresses) => match join(member, &addresses).await {
                 Ok(Joined { cluster, raft_id }) => {
                     let mut file = MemberFile::create(dir, cluster, raft_id, true)?;
@@ -130,6 +141,17 @@ pub(super) async fn ask_seeds(
     futures::future::join_all(member.config.seeds.iter().map(ask)).await
 }
 
+/// Returns the last start of a node, as each of the seeds knows it.
+pub(super) fn known_starts(
+    seeds: &[(String, Result<Status, CallError>)],
+    node_id: i32,
+) -> Vec<RegisteredStart> {
+    let statuses = seeds.iter().filter_map(|(_, status)| status.as_ref().ok());
+    statuses
+        .filter_map(|status| status.registered.get(&node_id).copied())
+        .collect()
+}
+
 async fn join(member: &ClusterMember, addresses: &[String]) -> Result<Joined, CallError> {
     let request = JoinRequest {
         node_id: member.node_id,
@@ -159,9 +181,10 @@ async fn join(member: &ClusterMember, addresses: &[String]) -> Result<Joined, Ca
 async fn found(member: &ClusterMember, dir: &Path) -> anyhow::Result<(Metadata, MemberFile)> {
     let raft_id = u64::from(member.node_id.unsigned_abs());
     let metadata = Metadata::found(dir, options(member, raft_id)).await?;
+    let now = UNIX_EPOCH.elapsed().unwrap_or_default();
     let cluster = ClusterName {
         id: metadata.image().cluster_id.clone(),
-        generation: 0,
+        generation: u32::try_from(now.as_secs()).unwrap_or(u32::MAX),
     };
     let file = MemberFile::create(dir, cluster.clone(), raft_id, false)?;
     info!(cluster = cluster.id, "formed the cluster");
@@ -183,10 +206,27 @@ async fn continue_membership(
     let content = &file.content;
     member.set_cluster(Some(content.cluster.clone()));
     // A node that votes with an old copy of its metadata could undo what the cluster has decided.
-    let statuses = ask_seeds(member, "").await.into_iter();
-    let known = statuses.filter_map(|(_, status)| status.ok()?.registered.remove(&member.node_id));
-    if is_old_copy(content, &known.collect::<Vec<_>>()) {
-        return Err(member.refuse_old_copy().await);
+    loop {
+        let seeds = ask_seeds(member, "").await;
+        if is_old_copy(content, &known_starts(&seeds, member.node_id)) {
+            return Err(member.refuse_old_copy().await);
+        }
+        // A copy must not take the place of the running original.
+        let own = member.status();
+        let is_original =
+            |other: &Status| other.node_id == own.node_id && !other.registered.is_empty();
+        let Some((at, _)) = seeds
+            .iter()
+            .find(|(_, status)| status.as_ref().is_ok_and(is_original))
+        else {
+            break;
+        };
+        let why = same_id(at, own.node_id);
+        if why != own.waits_for {
+            warn!(why, "waiting for the other nodes");
+            member.set_waits_for(&why);
+        }
+        tokio::time::sleep(ASK_EVERY).await;
     }
     let metadata = Metadata::open_member(dir, options(member, content.raft_id)).await?;
     member.set_member(content.cluster.clone(), &metadata);

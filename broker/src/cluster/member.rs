@@ -240,11 +240,11 @@ impl ClusterMember {
 
     /// Begins to take part in a cluster.
     pub(super) fn set_member(&self, cluster: ClusterName, metadata: &Metadata) {
+        self.set_cluster(Some(cluster));
         let _only_once = self.state.set(State {
             metadata: metadata.clone(),
             controller: Controller::new(metadata.clone()),
         });
-        self.set_cluster(Some(cluster));
         self.set_waits_for("");
     }
 
@@ -391,6 +391,7 @@ impl ClusterMember {
             } = *heartbeat;
             if node != self.node_id {
                 self.clock.heard(node, wall_ms);
+                self.refused_starts.forget(node);
             }
             state.controller.heard(node, broker_epoch, leads_last);
         }

@@ -10,6 +10,7 @@
 //! For operators, [`layout`] plans how replicas move, [`stop_check`] finds what the stop of a node would interrupt, and [`operator`] asks the controller.
 
 mod address;
+mod admission;
 mod candidates;
 mod client_address;
 mod client_requests;

@@ -27,6 +27,11 @@ impl RefusedStarts {
         }
     }
 
+    /// Notes that a node is alive. A start that was refused before was that of a copy.
+    pub(super) fn forget(&self, node: i32) {
+        self.0.lock().remove(&node);
+    }
+
     /// Returns the nodes that have not registered again.
     fn current(&self, image: &Image) -> Vec<Outsider> {
         let mut refused = self.0.lock();

@@ -11,7 +11,7 @@ use tracing::warn;
 use super::{
     client_address::ClientAddress,
     control::{ControlRequest, ControlResponse, RegisterNode},
-    join::{ask_seeds, other_members},
+    join::{ask_seeds, known_starts, other_members},
     member::{ClusterMember, QUIET, RETRY_AFTER},
     member_file::Membership,
 };
@@ -82,6 +82,7 @@ impl ClusterMember {
         };
         let mut said = String::new();
         let began = Instant::now();
+        let mut known_to_seeds = Vec::new();
         loop {
             let image = metadata.image();
             let known = registered(&image).remove(&self.node_id);
@@ -92,7 +93,15 @@ impl ClusterMember {
                 }
                 return Ok(());
             }
-            let known = known.map(|known| known.start);
+            let known = known.iter().chain(&known_to_seeds);
+            let known = known
+                .max_by_key(|known| known.broker_epoch)
+                .map(|known| known.start);
+            if known == Some(start) {
+                // The start is registered, and the metadata of this node does not have it yet.
+                tokio::time::sleep(RETRY_AFTER).await;
+                continue;
+            }
             // No start from this disk is known: what the cluster knows is a start from an earlier disk.
             let is_first = !was_registered && known.is_none_or(|known| !earlier.contains(&known));
             let registration = Registration {
@@ -125,7 +134,13 @@ impl ClusterMember {
                 ControlResponse::RegistrationRefused(RegistrationRefusal::NodeIsAlive) => {
                     format!("another process with node.id {} is alive", self.node_id)
                 }
-                ControlResponse::RegistrationRefused(RegistrationRefusal::Stale) => String::new(),
+                ControlResponse::RegistrationRefused(RegistrationRefusal::Stale) => {
+                    // A node with a new address gets no metadata until it has registered.
+                    if began.elapsed() > QUIET {
+                        known_to_seeds = known_starts(&ask_seeds(self, "").await, self.node_id);
+                    }
+                    String::new()
+                }
                 ControlResponse::NotAgreed(why) => why,
                 _ => "no node leads the metadata; most of the voters must be running".to_owned(),
             };

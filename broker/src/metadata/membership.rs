@@ -93,6 +93,27 @@ impl Metadata {
         Ok(())
     }
 
+    /// Writes the addresses with which nodes have registered to the membership, where they differ. After a restart, a node has the membership at once, but
+    /// the registrations only when there is a leader again. A node that has run alone has no address in the membership.
+    pub async fn update_addresses(&self) -> Result<(), MetadataError> {
+        let metrics = self.raft.metrics().borrow_watched().clone();
+        let membership = &metrics.membership_config;
+        let changed = membership.nodes().filter_map(|(id, node)| {
+            let address = self.network.address(*id, node);
+            let broker = Some(node.broker_id(*id));
+            (address != node.address).then_some((*id, RaftNode { broker, address }))
+        });
+        let changed: BTreeMap<_, _> = changed.collect();
+        if !changed.is_empty() && membership.get_joint_config().len() == 1 {
+            let change = ChangeMembers::SetNodes(changed);
+            self.raft
+                .change_membership(change, true)
+                .await
+                .map_err(not_agreed)?;
+        }
+        Ok(())
+    }
+
     /// Waits until the metadata log ends, because of an error or because the node stops.
     pub async fn ended(&self) {
         let mut metrics = self.raft.metrics();

@@ -34,7 +34,8 @@ const HANDSHAKE_BYTES_MAX: usize = 4096;
 pub struct ClusterName {
     /// The id of the cluster.
     pub id: String,
-    /// Rises when the cluster is recovered from a lost majority. Nodes of an older generation may not return.
+    /// Tells clusters apart that were formed from copies of the same single node: the time of the founding, in seconds. It is 0 for a node that has run
+    /// alone, and for a cluster that an earlier release has formed.
     pub generation: u32,
 }
 
@@ -126,8 +127,8 @@ impl Identity {
         }
         (own.generation != theirs.generation).then(|| {
             format!(
-                "the cluster was recovered without node {}; let it join again with an empty data folder",
-                if theirs.generation < own.generation { other.node_id } else { self.node_id }
+                "nodes {} and {} have different copies of the same data; start the node that has a backup from before the cluster with an empty data folder",
+                self.node_id, other.node_id
             )
         })
     }

@@ -3,14 +3,14 @@
 use std::{future::Future, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use kafka_compat::server::next_connection;
+use kafka_compat::{error_log::ErrorLog, server::next_connection};
 use security::tls::{self, Stream, WriteHalf};
 use tokio::{
     net::{TcpListener, TcpStream},
     sync::{Semaphore, mpsc, watch},
     time::timeout,
 };
-use tracing::{debug, warn};
+use tracing::debug;
 
 use super::{
     connection::write_messages,
@@ -19,6 +19,8 @@ use super::{
     peer::Purpose,
 };
 
+/// The name of this listener in the log.
+const LISTENER: &str = "cluster.listen";
 /// How long a handshake may take.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Connections whose handshake is not complete. More are closed at once, so that strangers cannot take all open files.
@@ -58,21 +60,24 @@ pub async fn serve<H: Handler>(
     mut stopped: watch::Receiver<bool>,
 ) {
     let handshakes = Arc::new(Semaphore::new(HANDSHAKES_MAX));
+    let error_log = Arc::new(ErrorLog::default());
     loop {
         let (stream, address) = tokio::select! {
             biased;
             _ = stopped.wait_for(|stop| *stop) => return,
-            accepted = next_connection(&listener, "cluster.listen") => accepted,
+            accepted = next_connection(&listener, LISTENER) => accepted,
         };
         let Ok(permit) = Arc::clone(&handshakes).try_acquire_owned() else {
             debug!(%address, "too many connections without a handshake; this one is closed");
             continue;
         };
         let (identity, handler) = (Arc::clone(&identity), Arc::clone(&handler));
+        let error_log = Arc::clone(&error_log);
         let mut stopped = stopped.clone();
         tokio::spawn(async move {
             let serve = async {
-                let Some((hello, reader, writer)) = greet(stream, &identity).await else {
+                let Some((hello, reader, writer)) = greet(stream, &identity, &error_log).await
+                else {
                     return;
                 };
                 drop(permit);
@@ -98,7 +103,11 @@ pub async fn serve<H: Handler>(
 
 type ReadHalf = Reader<tls::ReadHalf>;
 
-async fn greet(socket: TcpStream, identity: &Identity) -> Option<(Hello, ReadHalf, WriteHalf)> {
+async fn greet(
+    socket: TcpStream,
+    identity: &Identity,
+    error_log: &ErrorLog,
+) -> Option<(Hello, ReadHalf, WriteHalf)> {
     let address = socket.peer_addr().ok()?;
     let greeted = async {
         let stream = identity.transport.accept(socket).await?;
@@ -112,7 +121,7 @@ async fn greet(socket: TcpStream, identity: &Identity) -> Option<(Hello, ReadHal
     match timeout(HANDSHAKE_TIMEOUT, greeted).await {
         Ok(Ok(greeted)) => Some(greeted),
         Ok(Err(HandshakeError::Refused(why))) => {
-            warn!(%address, why, "refused a connection to cluster.listen");
+            error_log.closed(LISTENER, address, &why);
             None
         }
         Ok(Err(HandshakeError::Io(_))) | Err(_) => None,

@@ -97,7 +97,11 @@ async fn nodes_refuse_each_other_with_the_reason() {
     for (secret, name, expected) in [
         ("other", None, "cluster.secret"),
         ("secret", Some(cluster("b", 1)), "belongs to cluster b"),
-        ("secret", Some(cluster("a", 0)), "recovered without node 2"),
+        (
+            "secret",
+            Some(cluster("a", 0)),
+            "different copies of the same data",
+        ),
     ] {
         let calling = Identity::new(2, secret, Transport::default());
         if let Some(name) = name {

@@ -67,6 +67,9 @@ pub(super) async fn replicate(
     let begun = response.map_err(grpc::to_error)?.into_inner().reassignments;
     if begun.is_empty() {
         output::note(format, "each topic has as many replicas as it can have");
+    } else if begun.iter().any(|moved| moved.replicas.len() < 3) {
+        let note = "fewer than three nodes can take replicas; run this again when all nodes are alive and none is drained";
+        output::note(format, note);
     }
     follow(client, format, &begun, wait).await?;
     report(format, begun, wait)

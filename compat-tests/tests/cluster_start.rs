@@ -209,20 +209,15 @@ async fn a_wrong_folder_does_not_replace_that_of_the_first_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_gets_a_new_address_when_it_no_longer_runs_at_the_old_one() {
+async fn the_controller_gets_a_new_address_when_it_no_longer_runs_at_the_old_one() {
     let mut cluster = Nodes::start(&[]).unwrap();
-    let pid = cluster.brokers[2].pid().to_string();
-    let signal = |name| {
-        Command::new("kill")
-            .args([name, pid.as_str()])
-            .status()
-            .unwrap()
-    };
-    signal("-STOP");
-    copy_folder(&cluster.data_dir(3), &cluster.data_dir(4));
-    signal("-CONT");
-    let moved = begin(&cluster, 4, &cluster.data_dir(4), &["node.id=3"]).unwrap();
-    waits_for(&moved, "has node.id 3, too").await;
-    cluster.brokers[2].kill().unwrap();
+    let pid = cluster.brokers[0].pid().to_string();
+    let signal = |name| Command::new("kill").args([name, pid.as_str()]).status();
+    assert!(signal("-STOP").unwrap().success());
+    copy_folder(&cluster.data_dir(1), &cluster.data_dir(4));
+    assert!(signal("-CONT").unwrap().success());
+    let moved = begin(&cluster, 4, &cluster.data_dir(4), &["node.id=1"]).unwrap();
+    waits_for(&moved, "has node.id 1, too").await;
+    cluster.brokers[0].kill().unwrap();
     is_ready(&moved).await;
 }

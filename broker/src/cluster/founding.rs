@@ -74,8 +74,11 @@ pub(super) fn next_step(own: &Status, seeds: &[(String, Result<Status, CallError
         .filter_map(|(at, other)| Some((at, other.cluster.as_ref()?)))
         .collect();
     if let Some((first, cluster)) = members.first() {
-        let other = members.iter().find(|(_, name)| name.id != cluster.id);
+        let other = members.iter().find(|(_, name)| name != cluster);
         return match other {
+            Some((at, other)) if other.id == cluster.id => Step::Wait(format!(
+                "{first} and {at} have different copies of the same data; start the node that has a backup from before the cluster with an empty data folder"
+            )),
             Some((at, other)) => Step::Wait(format!(
                 "{first} has data of cluster {}, and {at} of cluster {}; empty the data folder of one of them, or remove it from cluster.seeds",
                 cluster.id, other.id

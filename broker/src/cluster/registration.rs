@@ -1,6 +1,9 @@
 //! Registers a start of this node at the controller, and finds out that the data folder is an old copy.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use anyhow::{Context, anyhow};
 use replication::registration::{Registration, RegistrationRefusal};
@@ -93,7 +96,9 @@ impl ClusterMember {
                 }
                 return Ok(());
             }
-            let known = known.iter().chain(&known_to_seeds);
+            // A seed can be wrong, too, so each other attempt goes without them.
+            let of_seeds = std::mem::take(&mut known_to_seeds);
+            let known = known.iter().chain(&of_seeds);
             let known = known
                 .max_by_key(|known| known.broker_epoch)
                 .map(|known| known.start);
@@ -136,7 +141,7 @@ impl ClusterMember {
                 }
                 ControlResponse::RegistrationRefused(RegistrationRefusal::Stale) => {
                     // A node with a new address gets no metadata until it has registered.
-                    if began.elapsed() > QUIET {
+                    if began.elapsed() > QUIET && of_seeds.is_empty() {
                         known_to_seeds = known_starts(&ask_seeds(self, "").await, self.node_id);
                     }
                     String::new()
@@ -155,7 +160,7 @@ impl ClusterMember {
         }
     }
 
-    /// Sends a registration to the controller. A node that was removed from the cluster does not learn which node that is, so it asks each one.
+    /// Sends a registration to the controller. A node that was removed or has a new address does not learn which node that is, so it asks each one.
     pub(super) async fn ask_to_register(
         &self,
         metadata: &Metadata,
@@ -169,7 +174,11 @@ impl ClusterMember {
         if has_controller {
             return response;
         }
-        for (address, _) in other_members(&metadata.image(), self.node_id).into_values() {
+        let members = other_members(&metadata.image(), self.node_id).into_values();
+        let members = members.map(|(address, _)| address);
+        let mut addresses: BTreeSet<_> = members.chain(self.config.seeds.clone()).collect();
+        addresses.remove(&self.address);
+        for address in addresses {
             let Ok(payload) = json(&request) else { break };
             let peer = self.peers().get(&address, Purpose::Control);
             let answer = peer.call(Kind::Control, payload, PATIENCE).await;

@@ -161,6 +161,7 @@ impl Metadata {
             own: id,
             peers,
             images: images.subscribe(),
+            first_version: images.borrow().version,
         };
         let raft = Raft::new(id, config, network.clone(), log, machine)
             .await

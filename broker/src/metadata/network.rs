@@ -34,12 +34,18 @@ pub(super) struct Network {
     pub(super) peers: Option<Arc<Peers>>,
     /// The metadata, which has the current addresses.
     pub(super) images: watch::Receiver<Arc<Image>>,
+    /// The version of the snapshot with which the node has started.
+    pub(super) first_version: u64,
 }
 
 impl Network {
-    /// Returns the address of a node: the one with which it has registered, or else the one with which it has joined.
+    /// Returns the address of a node: the one with which it has registered, or else the one in the membership.
     pub(super) fn address(&self, id: NodeId, node: &RaftNode) -> String {
         let image = self.images.borrow();
+        // Until there is a leader, the image is the last snapshot, and the membership can be newer.
+        if image.version == self.first_version && !node.address.is_empty() {
+            return node.address.clone();
+        }
         let mut members = image.brokers.values().filter_map(|b| b.member.as_ref());
         let registered = members.find(|member| member.raft_id == id);
         registered.map_or_else(|| node.address.clone(), |member| member.address.clone())

@@ -12,7 +12,7 @@ use kafka_compat::{
 use storage::{
     batch::{BatchHeader, BatchView},
     log::{AppendError, Guard, Origin},
-    units::{Offset, PartitionKey, TimestampMs},
+    units::{Offset, TimestampMs},
 };
 use tokio::time::{Instant, timeout_at};
 
@@ -24,7 +24,7 @@ use crate::{
     held::accept::{self, Accepted, PendingSize},
     message_ids::{Crowded, Found},
     metadata::{PartitionState, Topic},
-    partition::{AppendedUnit, NotAppended, Once, Partition, Slot},
+    partition::{AppendedUnit, NotAppended, Once, Partition},
     settings::TopicConfig,
 };
 
@@ -98,7 +98,7 @@ pub(super) async fn append(
     if topic.internal {
         return Outcome::error(index, Kafka::InvalidTopicException);
     }
-    let partition = match led_partition(request, topic, index).await {
+    let partition = match lookup::partition(broker, topic, index, -1) {
         Ok(partition) => partition,
         Err(code) => return Outcome::error(index, code),
     };
@@ -179,38 +179,6 @@ pub(super) async fn append(
             }
             outcome
         }
-    }
-}
-
-/// Returns a partition that this node leads. Waits while it is being opened: if the batch were refused, the producer's next one could overtake it.
-async fn led_partition(
-    request: Request<'_>,
-    topic: &Topic,
-    index: i32,
-) -> Result<Arc<Partition>, Kafka> {
-    let Request {
-        broker, deadline, ..
-    } = request;
-    let find = || lookup::partition(broker, topic, index, -1);
-    let is_being_opened = || {
-        let known = usize::try_from(index)
-            .ok()
-            .and_then(|i| topic.partitions.get(i));
-        let key = PartitionKey {
-            topic: topic.id,
-            index,
-        };
-        let slot = broker.registry.get(key);
-        known.is_some_and(|known| known.leader == broker.node_id)
-            && !matches!(slot, Some(Slot::Following(_)))
-    };
-    match find() {
-        Err(Kafka::NotLeaderOrFollower) if is_being_opened() => {
-            let version = broker.metadata.image().version;
-            let _ = timeout_at(deadline, broker.registry.reconciled_to(version)).await;
-            find()
-        }
-        found => found,
     }
 }
 

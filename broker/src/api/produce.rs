@@ -77,6 +77,13 @@ pub(super) async fn handle(
     let acks = request.acks;
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let image = broker.metadata.image();
+    let begun = Instant::now();
+    let shared = append::Request {
+        broker,
+        version,
+        acks,
+        deadline: begun + timeout,
+    };
     let (refused, mut parts) = match transaction_of(caller, &request) {
         Err(code) => (Some(code), Parts::default()),
         Ok(None) => (refusal_of_all(&request), Parts::default()),
@@ -84,17 +91,10 @@ pub(super) async fn handle(
             let refused = refusal_of_all(&request);
             let parts = match refused {
                 Some(_) => Parts::default(),
-                None => take_part(broker, caller, &image, version, &request, &transaction).await,
+                None => take_part(shared, caller, &image, &request, &transaction).await,
             };
             (refused, parts)
         }
-    };
-    let begun = Instant::now();
-    let shared = append::Request {
-        broker,
-        version,
-        acks,
-        deadline: begun + timeout,
     };
     let mut topics = Vec::with_capacity(request.topic_data.len());
     for data in request.topic_data {
@@ -198,6 +198,15 @@ struct Refused {
     message: Option<String>,
 }
 
+impl From<Kafka> for Refused {
+    fn from(code: Kafka) -> Self {
+        Self {
+            code,
+            message: None,
+        }
+    }
+}
+
 /// Returns the transaction that a request writes in, if any.
 fn transaction_of(caller: &Caller, request: &ProduceRequest) -> Result<Option<Transaction>, Kafka> {
     let batches = || {
@@ -233,16 +242,19 @@ fn producer_of(header: &BatchHeader) -> Option<Producer> {
 
 /// Asks the coordinator about all partitions in which the transaction is not open yet.
 async fn take_part(
-    broker: &Broker,
+    shared: append::Request<'_>,
     caller: &Caller,
     image: &Image,
-    version: i16,
     request: &ProduceRequest,
     transaction: &Transaction,
 ) -> Parts {
+    let append::Request {
+        broker, version, ..
+    } = shared;
     let Transaction { id, producer } = transaction;
     let support = Support::of(version, ABORTABLE, ADDED);
     let now_ms = broker.now().0;
+    let mut parts = Parts::default();
     let mut guards = HashMap::new();
     let mut places = Vec::new();
     for data in &request.topic_data {
@@ -260,8 +272,14 @@ async fn take_part(
             let Some(header) = header.filter(|header| producer_of(header).is_some()) else {
                 continue;
             };
-            let Ok(partition) = lookup::partition(broker, topic, p.index, -1) else {
-                continue;
+            let partition = match append::led_partition(shared, topic, p.index).await {
+                Ok(partition) => partition,
+                Err(_) if topic.internal => continue,
+                // The node may lead the partition a moment later. Without a guard, the batch would then end the transaction.
+                Err(code) => {
+                    parts.insert((topic.id, p.index), Err(code.into()));
+                    continue;
+                }
             };
             let first = FirstBatch {
                 producer_id: producer.id,
@@ -276,10 +294,9 @@ async fn take_part(
         }
     }
     if places.is_empty() {
-        return Parts::default();
+        return parts;
     }
     let each = transactional::take_part(broker, id, *producer, places, support).await;
-    let mut parts = Parts::default();
     for (place, takes_part) in each {
         let Some((partition, guard)) = guards.remove(&place) else {
             continue;
@@ -313,10 +330,7 @@ fn refused(code: Kafka, support: Support) -> Refused {
             code,
             message: Some("Partition was not added to the transaction".to_owned()),
         },
-        code => Refused {
-            code,
-            message: None,
-        },
+        code => code.into(),
     }
 }
 

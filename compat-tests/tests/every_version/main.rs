@@ -7,6 +7,7 @@
 )]
 
 mod behavior;
+mod new_partitions;
 mod transactions;
 
 use std::time::Duration;

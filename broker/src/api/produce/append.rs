@@ -12,7 +12,7 @@ use kafka_compat::{
 use storage::{
     batch::{BatchHeader, BatchView},
     log::{AppendError, Guard, Origin},
-    units::{Offset, TimestampMs},
+    units::{Offset, PartitionKey, TimestampMs},
 };
 use tokio::time::{Instant, timeout_at};
 
@@ -34,7 +34,7 @@ pub(super) struct Request<'a> {
     pub(super) broker: &'a Broker,
     pub(super) version: i16,
     pub(super) acks: i16,
-    /// How long the request may wait until it is known whether a record is a duplicate.
+    /// How long the request may wait until a partition is open, or until it is known whether a record is a duplicate.
     pub(super) deadline: Instant,
 }
 
@@ -98,7 +98,7 @@ pub(super) async fn append(
     if topic.internal {
         return Outcome::error(index, Kafka::InvalidTopicException);
     }
-    let partition = match lookup::partition(broker, topic, index, -1) {
+    let partition = match led_partition(request, topic, index).await {
         Ok(partition) => partition,
         Err(code) => return Outcome::error(index, code),
     };
@@ -179,6 +179,30 @@ pub(super) async fn append(
             }
             outcome
         }
+    }
+}
+
+/// Returns a partition that this node leads. Waits while a new one is being opened: if the batch were refused, the producer's next one
+/// could overtake it (ADR 14).
+pub(super) async fn led_partition(
+    Request {
+        broker, deadline, ..
+    }: Request<'_>,
+    topic: &Topic,
+    index: i32,
+) -> Result<Arc<Partition>, Kafka> {
+    let find = || lookup::partition(broker, topic, index, lookup::NO_EPOCH);
+    let leader = || Some(topic.partitions.get(usize::try_from(index).ok()?)?.leader);
+    match find() {
+        Err(Kafka::NotLeaderOrFollower) if leader() == Some(broker.node_id) => {
+            let topic = topic.id;
+            if broker.registry.get(PartitionKey { topic, index }).is_none() {
+                let version = broker.metadata.image().version;
+                let _ = timeout_at(deadline, broker.registry.reconciled_to(version)).await;
+            }
+            find()
+        }
+        found => found,
     }
 }
 

@@ -9,23 +9,25 @@
 //!
 //! One mutex is enough for the whole disk, since the disks of tests are small.
 
+mod content;
+mod file;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     ffi::OsStr,
-    fmt,
-    fs::File,
-    io::{self, IoSlice},
-    ops::Range,
+    fmt, io,
     path::{Component, Path, PathBuf},
     sync::Arc,
 };
 
 use parking_lot::Mutex;
 
-use super::{Disk, DiskFile, DiskSpace, OpenMode};
+use self::{
+    content::{Choice, Content, Survivors},
+    file::CrashFile,
+};
+use super::{Disk, DiskFile, OpenMode};
 
-/// A device writes a sector completely or not at all.
-const SECTOR_BYTES: usize = 512;
 const ROOT: usize = 0;
 
 /// A simulated disk. Clones use the same files.
@@ -90,16 +92,6 @@ enum Node {
 struct Folder {
     live: BTreeMap<String, Node>,
     durable: BTreeMap<String, Node>,
-}
-
-#[derive(Clone, Debug, Default)]
-struct Content {
-    live: Vec<u8>,
-    durable: Vec<u8>,
-    /// The range in which both can differ.
-    dirty: Option<Range<usize>>,
-    /// End of the preallocated blocks; 0 if there are none.
-    allocated: usize,
 }
 
 impl Default for CrashDisk {
@@ -385,227 +377,11 @@ impl Disk for CrashDisk {
     }
 }
 
-#[derive(Debug)]
-struct CrashFile {
-    disk: CrashDisk,
-    file: usize,
-    writable: bool,
-}
-
-impl DiskFile for CrashFile {
-    fn read_exact_at(&self, buf: &mut [u8], position: u64) -> io::Result<()> {
-        let mut state = self.disk.0.lock();
-        state.counters.reads += 1;
-        state.counters.bytes_read += buf.len() as u64;
-        if fails_now(&mut state.read_to_fail) {
-            return Err(io::ErrorKind::TimedOut.into());
-        }
-        let from = index(position)?;
-        let live = &state.file_mut(self.file)?.live;
-        match live.get(from..from.saturating_add(buf.len())) {
-            Some(bytes) => buf.copy_from_slice(bytes),
-            None => return Err(io::ErrorKind::UnexpectedEof.into()),
-        }
-        Ok(())
-    }
-
-    fn write_all_at(&self, slices: &mut [IoSlice<'_>], position: u64) -> io::Result<()> {
-        self.check_writable()?;
-        let mut bytes = Vec::new();
-        for slice in &*slices {
-            bytes.extend_from_slice(slice);
-        }
-        let from = index(position)?;
-        let mut state = self.disk.0.lock();
-        let was_gone = state.gone;
-        if let Err(gone) = state.change() {
-            let content = state.file_mut(self.file)?;
-            let end = from + bytes.len();
-            let is_in_a_sector = end <= content.live.len()
-                && from / SECTOR_BYTES == end.saturating_sub(1) / SECTOR_BYTES;
-            if !was_gone && !is_in_a_sector {
-                let (half, _) = bytes.split_at(bytes.len() / 2);
-                content.write(half, from);
-            }
-            return Err(gone);
-        }
-        let room = state.room();
-        let content = state.file_mut(self.file)?;
-        let growth = (from + bytes.len()).saturating_sub(content.taken());
-        let missing = growth.saturating_sub(room);
-        let (fits, _) = bytes.split_at(bytes.len().saturating_sub(missing));
-        content.write(fits, from);
-        if missing > 0 {
-            return Err(io::ErrorKind::StorageFull.into());
-        }
-        Ok(())
-    }
-
-    fn sync_data(&self) -> io::Result<()> {
-        let hook = self.disk.0.lock().before_sync.clone();
-        if let Some(Hook(wait)) = hook {
-            wait();
-        }
-        let mut state = self.disk.0.lock();
-        state.change()?;
-        state.counters.syncs += 1;
-        if fails_now(&mut state.sync_to_fail) {
-            // Like Linux, marks the pages as written although they were not, so that a later sync does not write them.
-            state.file_mut(self.file)?.dirty = None;
-            return Err(io::Error::other("EIO"));
-        }
-        state.file_mut(self.file)?.sync();
-        Ok(())
-    }
-
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.check_writable()?;
-        let len = index(len)?;
-        let mut state = self.disk.0.lock();
-        state.change()?;
-        let room = state.room();
-        let content = state.file_mut(self.file)?;
-        if len.saturating_sub(content.taken()) > room {
-            return Err(io::ErrorKind::StorageFull.into());
-        }
-        content.set_len(len);
-        Ok(())
-    }
-
-    /// If the free space is too small, allocates all of it and fails, like ext4.
-    fn allocate(&self, position: u64, len: u64) -> io::Result<()> {
-        self.check_writable()?;
-        let end = index(position + len)?;
-        let mut state = self.disk.0.lock();
-        state.change()?;
-        let room = state.room();
-        let content = state.file_mut(self.file)?;
-        let missing = end.saturating_sub(content.taken());
-        content.allocated = content.taken() + missing.min(room);
-        if missing > room {
-            return Err(io::ErrorKind::StorageFull.into());
-        }
-        Ok(())
-    }
-
-    fn disk_space(&self) -> Option<DiskSpace> {
-        let state = self.disk.0.lock();
-        let total = state.capacity_bytes?;
-        let free = total.saturating_sub(state.used_bytes());
-        Some(DiskSpace { total, free })
-    }
-
-    fn len(&self) -> io::Result<u64> {
-        Ok(self.disk.0.lock().file_mut(self.file)?.live.len() as u64)
-    }
-
-    fn as_std(&self) -> Option<&File> {
-        None
-    }
-}
-
-impl CrashFile {
-    fn check_writable(&self) -> io::Result<()> {
-        if self.writable {
-            Ok(())
-        } else {
-            Err(io::ErrorKind::PermissionDenied.into())
-        }
-    }
-}
-
 /// Counts one operation, and returns whether it is the one that fails.
 fn fails_now(left: &mut Option<u64>) -> bool {
     let is_now = *left == Some(1);
     *left = left.filter(|_| !is_now).map(|n| n - 1);
     is_now
-}
-
-impl Content {
-    /// Returns a content that is durable.
-    fn synced(bytes: Vec<u8>) -> Self {
-        Self {
-            live: bytes.clone(),
-            durable: bytes,
-            dirty: None,
-            allocated: 0,
-        }
-    }
-
-    /// Returns the end of its blocks.
-    fn taken(&self) -> usize {
-        self.allocated.max(self.live.len())
-    }
-
-    fn write(&mut self, bytes: &[u8], from: usize) {
-        let end = from + bytes.len();
-        if self.live.len() < end {
-            self.touch(self.live.len()..end);
-            self.live.resize(end, 0);
-        }
-        if let Some(place) = self.live.get_mut(from..end) {
-            place.copy_from_slice(bytes);
-        }
-        self.touch(from..end);
-    }
-
-    fn set_len(&mut self, len: usize) {
-        let before = self.live.len();
-        self.live.resize(len, 0);
-        self.allocated = 0;
-        self.touch(before.min(len)..before.max(len));
-    }
-
-    fn touch(&mut self, range: Range<usize>) {
-        self.dirty = Some(match self.dirty.take() {
-            Some(dirty) => dirty.start.min(range.start)..dirty.end.max(range.end),
-            None => range,
-        });
-    }
-
-    fn sync(&mut self) {
-        let Some(dirty) = self.dirty.take() else {
-            return;
-        };
-        self.durable.resize(self.live.len(), 0);
-        let range = dirty.start.min(self.live.len())..dirty.end.min(self.live.len());
-        if let (Some(to), Some(from)) = (self.durable.get_mut(range.clone()), self.live.get(range))
-        {
-            to.copy_from_slice(from);
-        }
-    }
-
-    /// Returns the bytes after a power loss.
-    fn torn(&self, choice: &mut Choice) -> Vec<u8> {
-        let Some(dirty) = self.dirty.clone().filter(|_| choice.seed != 0) else {
-            return self.durable.clone();
-        };
-        let (short, long) = (
-            self.live.len().min(self.durable.len()),
-            self.live.len().max(self.durable.len()),
-        );
-        let len = match choice.below(3) {
-            0 => self.durable.len(),
-            1 => self.live.len(),
-            _ => short + choice.below(long - short + 1),
-        };
-        let mut left = self.durable.clone();
-        left.resize(long, 0);
-        let odds = 1 + choice.below(7);
-        for sector in dirty.start / SECTOR_BYTES..dirty.end.div_ceil(SECTOR_BYTES) {
-            if choice.below(8) >= odds {
-                continue;
-            }
-            let from = sector * SECTOR_BYTES;
-            let written = self.live.get(from..).unwrap_or_default();
-            let place = left.get_mut(from..).unwrap_or_default();
-            for (to, byte) in place.iter_mut().zip(written).take(SECTOR_BYTES) {
-                *to = *byte;
-            }
-        }
-        left.truncate(len);
-        left
-    }
 }
 
 impl State {
@@ -716,61 +492,6 @@ impl State {
             }
         }
         place
-    }
-}
-
-/// The part of a disk that survives.
-enum Survivors<'a> {
-    All,
-    Some(&'a mut Choice),
-}
-
-impl Survivors<'_> {
-    fn name(&mut self, live: Option<&Node>, durable: Option<&Node>) -> Option<Node> {
-        match self {
-            Self::All => live.copied(),
-            Self::Some(choice) => {
-                let unsynced = live != durable && choice.seed != 0;
-                let kept = if unsynced && choice.below(2) == 0 {
-                    live
-                } else {
-                    durable
-                };
-                kept.copied()
-            }
-        }
-    }
-
-    fn bytes(&mut self, content: &Content) -> Vec<u8> {
-        match self {
-            Self::All => content.live.clone(),
-            Self::Some(choice) => content.torn(choice),
-        }
-    }
-}
-
-/// Random choices that depend only on a seed (`SplitMix64`).
-struct Choice {
-    seed: u64,
-    state: u64,
-}
-
-impl Choice {
-    fn new(seed: u64) -> Self {
-        Self { seed, state: seed }
-    }
-
-    fn next(&mut self) -> u64 {
-        self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.state;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
-    }
-
-    fn below(&mut self, bound: usize) -> usize {
-        let bound = bound.max(1) as u64;
-        usize::try_from(self.next() % bound).unwrap_or(0)
     }
 }
 

@@ -21,6 +21,9 @@ const POLL: Duration = Duration::from_millis(500);
 /// How long the command stays when all replicas wait for something, such as a lost node.
 const WAITING_MAX: Duration = Duration::from_secs(10);
 
+/// The number of replicas that `replicate` gives a topic if there are enough nodes.
+const REPLICAS: usize = 3;
+
 /// Reads a partition as users write it: `orders-3`.
 pub(super) fn partition(text: &str) -> Result<Place, String> {
     let parts = text.rsplit_once('-');
@@ -67,7 +70,7 @@ pub(super) async fn replicate(
     let begun = response.map_err(grpc::to_error)?.into_inner().reassignments;
     if begun.is_empty() {
         output::note(format, "each topic has as many replicas as it can have");
-    } else if begun.iter().any(|moved| moved.replicas.len() < 3) {
+    } else if begun.iter().any(|moved| moved.replicas.len() < REPLICAS) {
         let note = "fewer than three nodes can take replicas; run this again when all nodes are alive and none is drained";
         output::note(format, note);
     }

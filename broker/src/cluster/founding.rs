@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::registration::RegisteredStart;
-use crate::peers::{CallError, ClusterName};
+use crate::peers::{CallError, ClusterName, DIFFERENT_COPIES};
 
 /// The state of a node, as it tells the others.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,7 +39,7 @@ pub(super) enum Step {
 }
 
 /// Returns why a node waits whose id another process has.
-pub(super) fn same_id(address: &str, node_id: i32) -> String {
+fn same_id(address: &str, node_id: i32) -> String {
     format!("the node at {address} has node.id {node_id}, too; give each node its own")
 }
 
@@ -62,7 +62,8 @@ pub(super) fn next_step(own: &Status, seeds: &[(String, Result<Status, CallError
         return Step::Wait(refused.to_string());
     }
     if own.cluster.is_some() {
-        // This node has run alone, so no other one can have its cluster's id.
+        // This node has run alone, so a seed with its cluster's id was formed from this data. The handshake refuses such a seed, unless its
+        // cluster has generation 0.
         return match others().find(|(_, other)| other.cluster == own.cluster) {
             Some((at, _)) => Step::Wait(format!(
                 "the data folder is a copy of an earlier state of the cluster at {at}; start the node with an empty data folder"
@@ -76,9 +77,9 @@ pub(super) fn next_step(own: &Status, seeds: &[(String, Result<Status, CallError
     if let Some((first, cluster)) = members.first() {
         let other = members.iter().find(|(_, name)| name != cluster);
         return match other {
-            Some((at, other)) if other.id == cluster.id => Step::Wait(format!(
-                "{first} and {at} have different copies of the same data; start the node that has a backup from before the cluster with an empty data folder"
-            )),
+            Some((at, other)) if other.id == cluster.id => {
+                Step::Wait(format!("{first} and {at} {DIFFERENT_COPIES}"))
+            }
             Some((at, other)) => Step::Wait(format!(
                 "{first} has data of cluster {}, and {at} of cluster {}; empty the data folder of one of them, or remove it from cluster.seeds",
                 cluster.id, other.id
@@ -95,6 +96,31 @@ pub(super) fn next_step(own: &Status, seeds: &[(String, Result<Status, CallError
         Some((at, _)) => Step::Wait(format!("the node at {at} forms the cluster")),
         None => Step::Found,
     }
+}
+
+/// Returns why a node that belongs to a cluster does not continue in it yet.
+pub(super) fn why_member_waits(
+    own: &Status,
+    seeds: &[(String, Result<Status, CallError>)],
+) -> Option<String> {
+    let mut others = seeds
+        .iter()
+        .filter_map(|(at, said)| Some((at, said.as_ref().ok()?)));
+    // A copy must not take the place of the running original.
+    let is_original = |other: &Status| other.node_id == own.node_id && !other.registered.is_empty();
+    if let Some((at, _)) = others.clone().find(|(_, other)| is_original(other)) {
+        return Some(same_id(at, own.node_id));
+    }
+    if others.any(|(_, other)| other.process != own.process) {
+        return None;
+    }
+    // One foreign node among the seeds must not stop the others. If most of them refuse this node, it is the foreign one.
+    let errors = seeds.iter().filter_map(|(_, said)| said.as_ref().err());
+    let refusals: Vec<_> = errors
+        .filter(|error| matches!(error, CallError::Refused { .. }))
+        .collect();
+    let first = refusals.first()?;
+    (refusals.len() * 2 > seeds.len()).then(|| first.to_string())
 }
 
 #[cfg(test)]
@@ -152,6 +178,26 @@ mod tests {
         let (backup, member) = (status(1, Some("c")), status(2, Some("c")));
         let step = decide(&backup, &[Some(backup.clone()), Some(member)]);
         assert!(matches!(step, Step::Wait(why) if why.contains("a copy of an earlier state")));
+    }
+
+    #[test]
+    fn a_member_waits_only_if_most_seeds_refuse_it() {
+        let own = status(1, Some("c"));
+        let address = || "x:1".to_owned();
+        let refuses = || {
+            Err(CallError::Refused {
+                address: address(),
+                why: "another cluster".into(),
+            })
+        };
+        let silent = || Err(CallError::TimedOut { address: address() });
+        let why = |seeds: [Result<Status, CallError>; 3]| {
+            why_member_waits(&own, &seeds.map(|said| (address(), said)))
+        };
+        let reason = why([Ok(own.clone()), refuses(), refuses()]);
+        assert_eq!(reason.as_deref(), Some("x:1: another cluster"));
+        assert_eq!(why([Ok(own.clone()), refuses(), silent()]), None);
+        assert_eq!(why([Ok(status(2, Some("c"))), refuses(), refuses()]), None);
     }
 
     #[test]

@@ -10,14 +10,15 @@ use std::{
 
 use anyhow::Context;
 use serde::{Deserialize, Serialize};
-use tokio::time::Instant;
+
 use tracing::{info, warn};
 
 use super::{
-    founding::{Status, Step, next_step, same_id},
-    member::{ClusterMember, QUIET},
+    founding::{Status, Step, next_step, why_member_waits},
+    member::ClusterMember,
     member_file::MemberFile,
     registration::{RegisteredStart, is_old_copy},
+    waiting::Waiting,
 };
 use crate::{
     metadata::{Image, MemberOptions, Metadata, RaftNode},
@@ -30,6 +31,8 @@ const ASK_EVERY: Duration = Duration::from_millis(500);
 const PATIENCE: Duration = Duration::from_secs(2);
 /// How long the leader may take to add this node.
 const JOIN_PATIENCE: Duration = Duration::from_secs(15);
+/// The log message of a node that cannot take part in a cluster yet.
+const WAITING: &str = "waiting for the other nodes";
 /// The folders and files of a node that has no data of users.
 const OWN_STATE: [&str; 7] = [
     "kv",
@@ -89,8 +92,7 @@ pub(super) async fn open(
     }
     let cluster = own_data(dir, member.node_id).await?;
     member.set_cluster(cluster);
-    let mut logged = String::new();
-    let began = Instant::now();
+    let mut waiting = Waiting::new(member, WAITING);
     loop {
         let seeds = ask_seeds(member, "").await;
         let waits_for = match next_step(&member.status(), &seeds) {
@@ -111,11 +113,7 @@ pub(super) async fn open(
             },
             Step::Wait(why) => why,
         };
-        member.set_waits_for(&waits_for);
-        if logged != waits_for && began.elapsed() > QUIET {
-            warn!(why = waits_for, "waiting for the other nodes");
-            logged.clone_from(&waits_for);
-        }
+        waiting.report(waits_for);
         tokio::time::sleep(ASK_EVERY).await;
     }
 }
@@ -205,27 +203,17 @@ async fn continue_membership(
     }
     let content = &file.content;
     member.set_cluster(Some(content.cluster.clone()));
+    let mut waiting = Waiting::new(member, WAITING);
     // A node that votes with an old copy of its metadata could undo what the cluster has decided.
     loop {
         let seeds = ask_seeds(member, "").await;
         if is_old_copy(content, &known_starts(&seeds, member.node_id)) {
             return Err(member.refuse_old_copy().await);
         }
-        // A copy must not take the place of the running original.
-        let own = member.status();
-        let is_original =
-            |other: &Status| other.node_id == own.node_id && !other.registered.is_empty();
-        let Some((at, _)) = seeds
-            .iter()
-            .find(|(_, status)| status.as_ref().is_ok_and(is_original))
-        else {
+        let Some(why) = why_member_waits(&member.status(), &seeds) else {
             break;
         };
-        let why = same_id(at, own.node_id);
-        if why != own.waits_for {
-            warn!(why, "waiting for the other nodes");
-            member.set_waits_for(&why);
-        }
+        waiting.report(why);
         tokio::time::sleep(ASK_EVERY).await;
     }
     let metadata = Metadata::open_member(dir, options(member, content.raft_id)).await?;

@@ -49,8 +49,6 @@ pub(super) const PATIENCE: Duration = Duration::from_secs(5);
 const HAND_OVER_MAX: Duration = Duration::from_secs(2);
 /// How long the tasks of a node that stops may take.
 const STOP_MAX: Duration = Duration::from_millis(500);
-/// Nodes that start together wait for each other a little. That is not logged.
-pub(super) const QUIET: Duration = Duration::from_secs(3);
 /// The pause before a request to the controller is repeated.
 pub(super) const RETRY_AFTER: Duration = Duration::from_millis(100);
 

@@ -34,6 +34,7 @@ mod readiness;
 mod registration;
 pub mod stop_check;
 mod voters;
+mod waiting;
 
 pub use client_address::{ClientAddress, join_address};
 pub use client_requests::Election;

@@ -8,15 +8,15 @@ use std::{
 use anyhow::{Context, anyhow};
 use replication::registration::{Registration, RegistrationRefusal};
 use serde::{Deserialize, Serialize};
-use tokio::time::Instant;
-use tracing::warn;
+use tokio::time::timeout;
 
 use super::{
     client_address::ClientAddress,
     control::{ControlRequest, ControlResponse, RegisterNode},
     join::{ask_seeds, known_starts, other_members},
-    member::{ClusterMember, QUIET, RETRY_AFTER},
+    member::{ClusterMember, RETRY_AFTER},
     member_file::Membership,
+    waiting::Waiting,
 };
 use crate::{
     metadata::{Image, Metadata},
@@ -83,11 +83,11 @@ impl ClusterMember {
             let start = file.begin_start()?;
             (start, earlier, file.content.raft_id, was_registered)
         };
-        let mut said = String::new();
-        let began = Instant::now();
+        let mut waiting = Waiting::new(self, "the node cannot register yet");
+        let mut images = metadata.watch();
         let mut known_to_seeds = Vec::new();
         loop {
-            let image = metadata.image();
+            let image = images.borrow_and_update().clone();
             let known = registered(&image).remove(&self.node_id);
             if let Some(known) = known.filter(|known| known.start == start) {
                 self.set_waits_for("");
@@ -104,7 +104,7 @@ impl ClusterMember {
                 .map(|known| known.start);
             if known == Some(start) {
                 // The start is registered, and the metadata of this node does not have it yet.
-                tokio::time::sleep(RETRY_AFTER).await;
+                let _ = timeout(PATIENCE, images.changed()).await;
                 continue;
             }
             // No start from this disk is known: what the cluster knows is a start from an earlier disk.
@@ -141,7 +141,7 @@ impl ClusterMember {
                 }
                 ControlResponse::RegistrationRefused(RegistrationRefusal::Stale) => {
                     // A node with a new address gets no metadata until it has registered.
-                    if began.elapsed() > QUIET && of_seeds.is_empty() {
+                    if waiting.is_long() && of_seeds.is_empty() {
                         known_to_seeds = known_starts(&ask_seeds(self, "").await, self.node_id);
                     }
                     String::new()
@@ -150,11 +150,7 @@ impl ClusterMember {
                 _ => "no node leads the metadata; most of the voters must be running".to_owned(),
             };
             if !why.is_empty() {
-                self.set_waits_for(&why);
-                if why != said && began.elapsed() > QUIET {
-                    warn!(why, "the node cannot register yet");
-                    said = why;
-                }
+                waiting.report(why);
             }
             tokio::time::sleep(RETRY_AFTER).await;
         }

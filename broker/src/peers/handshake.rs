@@ -127,7 +127,7 @@ impl Identity {
         }
         (own.generation != theirs.generation).then(|| {
             format!(
-                "nodes {} and {} have different copies of the same data; start the node that has a backup from before the cluster with an empty data folder",
+                "nodes {} and {} {DIFFERENT_COPIES}",
                 self.node_id, other.node_id
             )
         })
@@ -136,6 +136,9 @@ impl Identity {
 
 /// A secret that only the two ends of a TLS connection have; `None` without TLS.
 pub(super) type Binding = Option<[u8; 32]>;
+
+/// The end of the message about two nodes whose clusters were formed from copies of one single node.
+pub const DIFFERENT_COPIES: &str = "have different copies of the same data; start the node that has a backup from before the cluster with an empty data folder";
 
 const WRONG_SECRET: &str = "the nodes have different values of cluster.secret";
 

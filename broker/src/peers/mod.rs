@@ -17,7 +17,7 @@ mod message;
 mod peer;
 mod transport;
 
-pub use handshake::{ClusterName, Identity};
+pub use handshake::{ClusterName, DIFFERENT_COPIES, Identity};
 pub use listener::{Caller, Handler, serve};
 pub use message::{Kind, Payload, json, split_head, with_head};
 pub use peer::{CallError, Peer, Peers, Purpose};

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # cluster.sh N...: starts these nodes of a cluster of three, on 127.0.0.1 to 127.0.0.3, with data under ./data-1 to ./data-3. Ctrl-C stops them.
 set -euo pipefail
+(($#)) || { echo "cluster.sh: name the node: make cluster-node N=2" >&2; exit 2; }
 for n in "$@"; do
   [[ $n =~ ^[123]$ ]] || { echo "cluster.sh: there is no node '$n'; the nodes are 1, 2 and 3" >&2; exit 2; }
 done

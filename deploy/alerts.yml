@@ -109,14 +109,13 @@ groups:
 
   - name: chronosdb-metadata
     rules:
-      # This rule is for a single node. In a cluster only the leader has 1, so use `sum without (instance)` there.
       - alert: ChronosRaftNoLeader
-        expr: chronos_raft_is_leader == 0
+        expr: chronos_raft_has_leader == 0
         for: 1m
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.instance }} has no Raft leader and cannot change metadata"
-          description: "Topics, settings and replay jobs cannot be changed, and new producers may get no id. Open partitions can still be read and written. Search the log for `openraft`, then restart the node. docs/troubleshooting.md#chronosraftnoleader"
+          description: "In a cluster, this node does not reach most of the voters: start the nodes that `chronosctl cluster health` names. A single node still serves its open partitions: search its log for `openraft`, then restart it. docs/troubleshooting.md#chronosraftnoleader"
       # Fires for many entries, and for a few that are never applied: after a failed write, the node applies no more entries.
       - alert: ChronosRaftApplyLags
         expr: >-
@@ -128,6 +127,30 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has not applied {{ $value }} entries of the metadata log"
           description: "Changes of topics and settings time out and do not take effect. If `applied` in `chronosctl cluster raft` grows, the disk is slow. Otherwise a write has failed (`a metadata change failed` in the log): free disk space and restart the node. docs/troubleshooting.md#chronosraftapplylags"
+
+  - name: chronosdb-cluster
+    rules:
+      - alert: ChronosPartitionLeaderless
+        expr: max without (instance) (chronos_cluster_leaderless_partitions) > 0
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $value }} partitions have no leader: they cannot be read or written"
+          description: "`chronosctl cluster health` names the partitions, and the nodes that have their records. Start one of these nodes. docs/troubleshooting.md#chronospartitionleaderless"
+      - alert: ChronosUnderMinIsr
+        expr: chronos_cluster_under_min_isr_partitions > 0
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $value }} partitions of {{ $labels.instance }} have fewer replicas in sync than min.insync.replicas"
+          description: "Producers with acks=all are refused, and held records wait. `chronosctl cluster health` names the nodes that are lost or behind. docs/troubleshooting.md#chronosunderminisr"
+      - alert: ChronosUnderReplicated
+        expr: chronos_cluster_under_replicated_partitions > 0
+        for: 15m
+        labels: { severity: warn }
+        annotations:
+          summary: "{{ $value }} partitions of {{ $labels.instance }} have a replica that is not in sync"
+          description: "Clients notice nothing, but the loss of another node can stop these partitions. `chronosctl cluster health` names the nodes that are lost or behind. docs/troubleshooting.md#chronosunderreplicated"
 
   - name: chronosdb-held-records
     rules:

@@ -363,10 +363,10 @@ tests:
       - eval_time: 60m
         alertname: ChronosDiskFillsUp
         exp_alerts: []
-  # ChronosRaftNoLeader fires if a node has not been the leader for more than a minute.
+  # ChronosRaftNoLeader fires if a node has had no leader for more than a minute.
   - interval: 1m
     input_series:
-      - series: 'chronos_raft_is_leader{instance="n1:9644"}'
+      - series: 'chronos_raft_has_leader{instance="n1:9644"}'
         values: "1 0 0 0"
     alert_rule_test:
       - eval_time: 3m
@@ -375,18 +375,66 @@ tests:
           - exp_labels: { severity: "page", instance: "n1:9644" }
             exp_annotations:
               summary: "n1:9644 has no Raft leader and cannot change metadata"
-              description: "Topics, settings and replay jobs cannot be changed, and new producers may get no id. Open partitions can still be read and written. Search the log for `openraft`, then restart the node. docs/troubleshooting.md#chronosraftnoleader"
-  # ChronosRaftNoLeader is silent if a node becomes the leader within a minute after its start.
+              description: "In a cluster, this node does not reach most of the voters: start the nodes that `chronosctl cluster health` names. A single node still serves its open partitions: search its log for `openraft`, then restart it. docs/troubleshooting.md#chronosraftnoleader"
+  # ChronosRaftNoLeader is silent if a node has a leader within a minute after its start.
   - interval: 1m
     input_series:
-      - series: 'chronos_raft_is_leader{instance="n1:9644"}'
+      - series: 'chronos_raft_has_leader{instance="n1:9644"}'
         values: "0 1 1 1"
-      - series: 'chronos_raft_is_leader{instance="n2:9644"}'
+      - series: 'chronos_raft_has_leader{instance="n2:9644"}'
         values: "1 1 1 0"
     alert_rule_test:
       - eval_time: 3m
         alertname: ChronosRaftNoLeader
         exp_alerts: []
+  # ChronosPartitionLeaderless is silent at first, and fires if the partitions stay so for a minute.
+  - interval: 1m
+    input_series:
+      - series: 'chronos_cluster_leaderless_partitions{instance="n1:9644"}'
+        values: "0 4x3"
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: ChronosPartitionLeaderless
+        exp_alerts: []
+      - eval_time: 3m
+        alertname: ChronosPartitionLeaderless
+        exp_alerts:
+          - exp_labels: { severity: "page" }
+            exp_annotations:
+              summary: "4 partitions have no leader: they cannot be read or written"
+              description: "`chronosctl cluster health` names the partitions, and the nodes that have their records. Start one of these nodes. docs/troubleshooting.md#chronospartitionleaderless"
+  # ChronosUnderMinIsr is silent at first, and fires if the partitions stay so for a minute.
+  - interval: 1m
+    input_series:
+      - series: 'chronos_cluster_under_min_isr_partitions{instance="n1:9644"}'
+        values: "0 4x3"
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: ChronosUnderMinIsr
+        exp_alerts: []
+      - eval_time: 3m
+        alertname: ChronosUnderMinIsr
+        exp_alerts:
+          - exp_labels: { severity: "page", instance: "n1:9644" }
+            exp_annotations:
+              summary: "4 partitions of n1:9644 have fewer replicas in sync than min.insync.replicas"
+              description: "Producers with acks=all are refused, and held records wait. `chronosctl cluster health` names the nodes that are lost or behind. docs/troubleshooting.md#chronosunderminisr"
+  # ChronosUnderReplicated is silent at first, and fires if the partitions stay so for 15 minutes.
+  - interval: 1m
+    input_series:
+      - series: 'chronos_cluster_under_replicated_partitions{instance="n1:9644"}'
+        values: "0 4x17"
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: ChronosUnderReplicated
+        exp_alerts: []
+      - eval_time: 17m
+        alertname: ChronosUnderReplicated
+        exp_alerts:
+          - exp_labels: { severity: "warn", instance: "n1:9644" }
+            exp_annotations:
+              summary: "4 partitions of n1:9644 have a replica that is not in sync"
+              description: "Clients notice nothing, but the loss of another node can stop these partitions. `chronosctl cluster health` names the nodes that are lost or behind. docs/troubleshooting.md#chronosunderreplicated"
   # ChronosRaftApplyLags fires if 500 entries are not applied, or if the same two entries are not applied for more than five minutes.
   - interval: 1m
     input_series:

@@ -166,10 +166,17 @@ impl FailedTasks {
     }
 }
 
+/// Returns whether the metadata log has a leader that can commit changes, as far as this node can tell.
+pub fn has_metadata_leader(broker: &Broker) -> bool {
+    let quorum = broker.metadata.quorum();
+    let member = broker.member.as_ref();
+    quorum.leader >= 0 && member.is_none_or(|member| member.reaches_most_of(&quorum.voters))
+}
+
 /// Returns the problems because of which `/readyz` reports that the node is not ready.
 pub fn not_ready_because(broker: &Broker) -> Vec<Problem> {
     let mut found = broker.failed_tasks.problems();
-    if broker.metadata.quorum().leader < 0 {
+    if !has_metadata_leader(broker) {
         let why = match broker.member {
             Some(_) => "no node leads the metadata; most of the voters must be running",
             None => "the metadata log has no leader; restart the node",

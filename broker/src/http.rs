@@ -145,6 +145,8 @@ pub fn scrape(broker: &Broker) -> Result<Vec<u8>, prometheus::Error> {
         partitions: (served, broker.registry.offline().len()),
         disk: broker.registry.disk_bytes(),
         quorum: broker.metadata.quorum(),
+        has_leader: health::has_metadata_leader(broker),
+        image: &broker.metadata.image(),
         node_id: broker.node_id,
         started_ms: now.0.saturating_sub(uptime_ms),
         jobs: &broker.replay_jobs.list(),

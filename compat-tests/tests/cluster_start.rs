@@ -201,6 +201,26 @@ async fn a_member_that_the_others_refuse_waits_and_says_why() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_is_left_alone_is_not_ready_until_another_returns() {
+    // The first node leads the metadata of a new cluster, and the second one follows.
+    for left in [0, 1] {
+        let mut cluster = Nodes::start(&[]).unwrap();
+        for lost in [1 - left, 2] {
+            cluster.brokers[lost].kill().unwrap();
+        }
+        let has_leader = |node: &Broker| {
+            let (_, metrics) = tool::http_get(&node.http, "/metrics").unwrap();
+            metrics.contains("\nchronos_raft_has_leader 1")
+        };
+        waits_for(&cluster.brokers[left], "most of the voters must be running").await;
+        assert!(!has_leader(&cluster.brokers[left]));
+        cluster.brokers[2].restart().unwrap();
+        is_ready(&cluster.brokers[left]).await;
+        assert!(has_leader(&cluster.brokers[left]));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_grown_cluster_starts_with_the_first_node_and_one_that_knows_more() {
     let mut cluster = grown().await.unwrap();
     cluster.brokers[0].stop().unwrap();

@@ -112,6 +112,7 @@ async fn beat(member: &ClusterMember, metadata: &Metadata, target: &Target) {
                 CallError::ConnectionRefused { .. } | CallError::Unreachable { .. }
             ),
         };
+        member.silent_nodes.note(target.node, sent.is_ok());
         member.suspect(target.node, is_lost);
         let is_fenced = || {
             let image = metadata.image();

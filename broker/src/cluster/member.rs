@@ -34,6 +34,7 @@ use super::{
     node_calls::CallHandler,
     outsiders::RefusedStarts,
     registration::registered,
+    silent_nodes::SilentNodes,
 };
 use crate::{
     metadata::{Broker, Image, Metadata},
@@ -61,6 +62,7 @@ pub struct ClusterMember {
     pub(super) peers: Arc<Peers>,
     clock: Arc<ClusterClock>,
     lost_nodes: LostNodes,
+    pub(super) silent_nodes: SilentNodes,
     pub(super) refused_starts: RefusedStarts,
     process: u64,
     /// The cluster that this node belongs to, or whose data it has.
@@ -121,6 +123,7 @@ impl ClusterMember {
             peers: Arc::new(Peers::new(Arc::clone(&identity))),
             clock,
             lost_nodes: LostNodes::default(),
+            silent_nodes: SilentNodes::default(),
             refused_starts: RefusedStarts::default(),
             process: rand::random(),
             cluster: RwLock::default(),
@@ -180,6 +183,11 @@ impl ClusterMember {
     /// Notes whether a node has closed its connection.
     pub(super) fn suspect(&self, node: i32, is_lost: bool) {
         self.lost_nodes.suspect(node, is_lost);
+    }
+
+    /// Returns whether more than half of these nodes respond to this one.
+    pub fn reaches_most_of(&self, voters: &[i32]) -> bool {
+        self.silent_nodes.leave_majority_of(voters)
     }
 
     /// Waits for the next leaders while a node is being lost, for a second at most.

@@ -32,6 +32,7 @@ mod outsiders;
 pub mod placement;
 mod readiness;
 mod registration;
+mod silent_nodes;
 pub mod stop_check;
 mod voters;
 mod waiting;

@@ -10,6 +10,7 @@ mod node_metrics;
 mod process;
 mod recent_lines;
 mod register;
+mod replica_metrics;
 mod rpc_metrics;
 mod schedule_metrics;
 mod security_metrics;

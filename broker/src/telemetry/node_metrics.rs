@@ -5,8 +5,8 @@ use std::collections::HashMap;
 use parking_lot::Mutex;
 use prometheus::{GaugeVec, IntCounter, IntGauge, IntGaugeVec};
 
-use super::register::Register;
-use crate::metadata::{JobState, Quorum, ReplayJob};
+use super::{register::Register, replica_metrics::ReplicaMetrics};
+use crate::metadata::{Image, JobState, Quorum, ReplayJob};
 
 /// The states of replay jobs.
 const STATES: [&str; 5] = ["running", "paused", "completed", "cancelled", "failed"];
@@ -20,6 +20,10 @@ pub struct NodeFacts<'a> {
     pub partitions: (usize, usize),
     /// The state of the metadata log.
     pub quorum: Quorum,
+    /// Whether the metadata log has a leader, and this node reaches most of its voters.
+    pub has_leader: bool,
+    /// The metadata.
+    pub image: &'a Image,
     /// The id of this node.
     pub node_id: i32,
     /// When the node started, in milliseconds of wall time.
@@ -34,6 +38,8 @@ pub(super) struct NodeMetrics {
     disk_free: IntGauge,
     partitions: IntGaugeVec,
     is_leader: IntGauge,
+    has_leader: IntGauge,
+    replicas: ReplicaMetrics,
     term: IntGauge,
     entries: IntGauge,
     apply_lag: IntGauge,
@@ -65,6 +71,11 @@ impl NodeMetrics {
                 "chronos_raft_is_leader",
                 "1 if this node is the leader of the metadata log.",
             )?,
+            has_leader: r.gauge(
+                "chronos_raft_has_leader",
+                "1 if the metadata log has a leader, and this node reaches most of its voters.",
+            )?,
+            replicas: ReplicaMetrics::new(r)?,
             term: r.gauge(
                 "chronos_raft_term",
                 "Term of the metadata log. Each new leader increases it.",
@@ -106,9 +117,11 @@ impl NodeMetrics {
             let count = i64::try_from(count).unwrap_or(i64::MAX);
             self.partitions.with_label_values(&[state]).set(count);
         }
+        self.replicas.update(facts.image, facts.node_id);
         let quorum = &facts.quorum;
         self.is_leader
             .set(i64::from(quorum.leader == facts.node_id));
+        self.has_leader.set(i64::from(facts.has_leader));
         self.term.set(i64::from(quorum.term));
         self.entries.set(quorum.log_end);
         self.apply_lag.set((quorum.log_end - quorum.applied).max(0));

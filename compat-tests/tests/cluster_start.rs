@@ -1,7 +1,7 @@
 //! Forms clusters from nodes with and without data, and starts nodes that do not fit.
 #![expect(clippy::panic, reason = "a test that cannot go on has failed")]
 
-use std::{path::Path, process::Command, time::Duration};
+use std::{net::TcpListener, path::Path, process::Command, time::Duration};
 
 use compat_tests::{client, cluster::Broker, ctl, nodes::Nodes, tool};
 use serde_json::Value;
@@ -218,6 +218,32 @@ async fn a_node_that_is_left_alone_is_not_ready_until_another_returns() {
         is_ready(&cluster.brokers[left]).await;
         assert!(has_leader(&cluster.brokers[left]));
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_nodes_start_again_while_the_third_is_silent() {
+    let mut cluster = Nodes::start(&[]).unwrap();
+    ctl::text(
+        &cluster.brokers[0],
+        &["topic", "create", "t", "--partitions", "3"],
+    )
+    .unwrap();
+    cluster.in_sync().await.unwrap();
+    for node in &mut cluster.brokers {
+        node.kill().unwrap();
+    }
+    // A machine that is off does not refuse connections.
+    let _silent = TcpListener::bind(format!("{}:9093", cluster.address(3))).unwrap();
+    let nodes = [1, 2].map(|id| begin(&cluster, id, &cluster.data_dir(id), &[]).unwrap());
+    let is_led_by_the_two = tool::eventually(PATIENCE, || {
+        let rows = ctl::rows(&nodes[0], &["cluster", "leaders"])?;
+        let led = rows
+            .iter()
+            .filter(|row| matches!(row["leader"].as_i64(), Some(1 | 2)));
+        anyhow::ensure!(led.count() == 3, "{rows:?}");
+        Ok(())
+    });
+    is_led_by_the_two.await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

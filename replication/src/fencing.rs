@@ -22,14 +22,21 @@ pub struct Fencing {
 }
 
 impl Fencing {
-    /// Begins to watch `nodes`. Each one has [`SILENCE_MS_MAX`] for its first heartbeat, also if it dies before.
+    /// Begins to watch `nodes`, see [`Self::watch`].
     pub fn new(nodes: impl Iterator<Item = NodeId>, now: Millis) -> Self {
-        let signs = Signs {
-            heard_at: now,
-            ..Signs::default()
-        };
-        let nodes = nodes.map(|node| (node, signs.clone())).collect();
-        Self { nodes }
+        let mut fencing = Self::default();
+        fencing.watch(nodes, now);
+        fencing
+    }
+
+    /// Begins to watch those of `nodes` that are not watched yet. Each one has [`SILENCE_MS_MAX`] for its first heartbeat, also if it dies before.
+    pub fn watch(&mut self, nodes: impl Iterator<Item = NodeId>, now: Millis) {
+        for node in nodes {
+            self.nodes.entry(node).or_insert_with(|| Signs {
+                heard_at: now,
+                ..Signs::default()
+            });
+        }
     }
 
     /// Notes a heartbeat. One of an earlier start of the node changes nothing.

@@ -51,11 +51,10 @@ pub(super) struct Controller {
 
 impl Controller {
     pub(super) fn new(metadata: Metadata) -> Self {
-        let nodes: Vec<i32> = metadata.image().brokers.keys().copied().collect();
         Self {
             metadata,
             deciding: tokio::sync::Mutex::default(),
-            fencing: Mutex::new(Fencing::new(nodes.into_iter(), 0)),
+            fencing: Mutex::default(),
             last_choice: Mutex::default(),
             candidates: Mutex::default(),
             changing_members: tokio::sync::Mutex::default(),
@@ -341,6 +340,10 @@ impl Controller {
                 _ = stopped.wait_for(|stop| *stop) => return,
                 () = tokio::time::sleep(TICK) => {}
             }
+            // After a start, the image learns of nodes only when the log is applied again. One of them may never send a heartbeat.
+            let image = self.metadata.image();
+            let nodes = image.brokers.keys().copied();
+            self.fencing.lock().watch(nodes, self.now_ms());
             if !self.metadata.is_leader() {
                 continue;
             }
@@ -358,7 +361,6 @@ impl Controller {
                 .silent(self.now_ms())
                 .into_iter()
                 .collect();
-            let image = self.metadata.image();
             let is_live = |node: &i32| {
                 let member = image.brokers.get(node).and_then(|b| b.member.as_ref());
                 member.is_some_and(|member| !member.fenced)

@@ -242,8 +242,11 @@ impl Producers {
         producer.coordinator_epoch = producer.coordinator_epoch.max(marker.coordinator_epoch);
         producer.last_timestamp = Some(header.max_timestamp);
         producer.last_ms = now_ms;
-        self.transactions
-            .end(id, at, marker.kind == MarkerKind::Abort)
+        self.transactions.end(
+            (id, header.producer_epoch),
+            at,
+            marker.kind == MarkerKind::Abort,
+        )
     }
 
     /// Whether a producer has an open transaction in this epoch.

@@ -95,6 +95,7 @@ const CROWDED_MS: i64 = 60_000;
 struct PendingVerification {
     token: u64,
     epoch: i16,
+    epoch_per_transaction: bool,
     /// The lowest sequence of the batches that the producer has sent. Clients send several batches at a time, and send some again if the coordinator
     /// was busy. If a later batch were appended first, the earlier one would be out of order forever. Source: Apache Kafka, `VerificationStateEntry`.
     lowest_sequence: i32,
@@ -136,12 +137,16 @@ impl Transactions {
         let new = PendingVerification {
             token: self.tokens,
             epoch: batch.epoch,
+            epoch_per_transaction: batch.epoch_per_transaction,
             lowest_sequence: batch.sequence,
             asked_ms: now_ms,
         };
         let guarded = self.guards.entry(batch.producer_id).or_insert(new);
         if batch.epoch > guarded.epoch {
-            (guarded.epoch, guarded.lowest_sequence) = (batch.epoch, batch.sequence);
+            *guarded = PendingVerification {
+                token: guarded.token,
+                ..new
+            };
         } else if batch.epoch == guarded.epoch {
             guarded.lowest_sequence = guarded.lowest_sequence.min(batch.sequence);
         }
@@ -203,13 +208,19 @@ impl Transactions {
             .insert(began.offset.0, OpenTransaction { producer_id, began });
     }
 
+    /// Notes a marker of this producer epoch. Returns the transaction that it ends.
     pub(super) fn end(
         &mut self,
-        producer_id: i64,
+        (producer_id, epoch): (i64, i16),
         marker: Offset,
         aborted: bool,
     ) -> Option<EndedTransaction> {
-        self.guards.remove(&producer_id);
+        // If each transaction has an epoch of its own, a marker has that of the next one, whose guard stays. Source: Apache Kafka, `UnifiedLog`.
+        let is_of_next =
+            |guarded: &PendingVerification| guarded.epoch_per_transaction && guarded.epoch == epoch;
+        if !self.guards.get(&producer_id).is_some_and(is_of_next) {
+            self.guards.remove(&producer_id);
+        }
         let start = self.by_producer.remove(&producer_id)?;
         let open = self.open.remove(&start)?;
         self.ending.push((marker, open.began));

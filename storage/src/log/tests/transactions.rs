@@ -152,6 +152,30 @@ fn the_first_batch_of_a_transaction_must_be_verified() {
 }
 
 #[test]
+fn a_marker_keeps_the_guard_of_the_next_transaction() {
+    let log = open(&empty_disk());
+    let unit = |epoch| {
+        keyed_in(
+            1,
+            Sender { epoch, sequence: 0 },
+            &[("k".into(), "v".into())],
+        )
+    };
+    send(&log, 1, unit(0)).unwrap();
+    // The producer begins its next transaction before the marker of the last one arrives.
+    let next = FirstBatch {
+        epoch_per_transaction: true,
+        ..first(1, 1, 0)
+    };
+    let guard = log.guard(&next, NOW_MS);
+    end(&log, 1, 1, MarkerKind::Commit).unwrap();
+    let origin = Origin::Client { guard };
+    log.append_produced(unit(1), Noted::default(), EPOCH, NOW_MS, origin)
+        .unwrap();
+    assert_eq!(log.producers()[0].transaction_start, Some(Offset(2)));
+}
+
+#[test]
 fn a_late_marker_does_not_end_a_later_transaction() {
     let log = open(&empty_disk());
     let unit = |epoch| {

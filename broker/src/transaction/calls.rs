@@ -76,7 +76,14 @@ impl TransactionCall {
         node: i32,
     ) -> Result<T, String> {
         let called = metadata.call_broker(node, Kind::Transaction, json(self)?, PATIENCE);
-        let response = called.await.map_err(|error| error.to_string())?;
+        // A node that stands still does not close its connection. Once it is fenced, another one has its work.
+        let mut images = metadata.watch();
+        let is_fenced = images.wait_for(|image| image.live_brokers().all(|(id, _)| id != node));
+        let response = tokio::select! {
+            biased;
+            response = called => response.map_err(|error| error.to_string())?,
+            _ = is_fenced => return Err(format!("node {node} is lost")),
+        };
         serde_json::from_slice(&response).map_err(|error| error.to_string())
     }
 }

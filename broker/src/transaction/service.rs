@@ -271,14 +271,16 @@ impl Transactions {
             return;
         };
         let mut left = ending.partitions.clone();
-        while self.0.coordinator.leader_epoch(shard).ok() == Some(epoch) {
+        let is_current = || self.0.coordinator.leader_epoch(shard).ok() == Some(epoch);
+        while is_current() {
             let marker = Marker {
                 kind: ending.kind,
                 coordinator_epoch: epoch,
                 transaction_version: ending.version,
             };
             left = self.write_markers(&ending, left, marker).await;
-            if left.is_empty() {
+            // In a later epoch, the producer may already be ending its next transaction.
+            if left.is_empty() && is_current() {
                 let complete = |s: &mut TransactionShard, now| s.complete(&ending, now);
                 match self.0.coordinator.write(shard, complete).await {
                     Ok(()) => break,

@@ -47,10 +47,10 @@ pub(crate) async fn handle(
                 version >= BY_ID,
             )
         });
-        let name = existing.map_or("", |existing| &existing.name);
+
         let partitions = topic.partitions.iter().map(|partition| {
             offset_commits::commit(
-                name,
+                existing.ok(),
                 partition.partition_index,
                 (partition.committed_offset, partition.committed_leader_epoch),
                 partition.committed_metadata.as_ref(),

@@ -9,20 +9,21 @@ use super::{
     error_code::Kafka,
     partitions_by_topic::{PartitionCode, PartitionsByTopic},
 };
-use crate::group::Commit;
+use crate::{group::Commit, metadata::Topic};
 
 /// The offsets of a request.
 pub(super) type OffsetCommits<T> = PartitionsByTopic<T, Commit>;
 
-/// Returns an offset of a request, for [`OffsetCommits::add`].
+/// Returns an offset of a request, for [`OffsetCommits::add`]. That drops the offsets of a topic that does not exist.
 pub(super) fn commit(
-    topic: &str,
+    topic: Option<&Topic>,
     partition: i32,
     (offset, leader_epoch): (i64, i32),
     metadata: Option<&StrBytes>,
 ) -> (i32, Commit) {
     let commit = Commit {
-        topic: topic.to_owned(),
+        topic: topic.map(|topic| topic.name.clone()).unwrap_or_default(),
+        topic_id: topic.map(|topic| topic.id).unwrap_or_default(),
         partition,
         offset,
         leader_epoch,

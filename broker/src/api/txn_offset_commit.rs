@@ -50,7 +50,7 @@ pub(super) async fn handle(
             .and_then(|()| lookup::topic_by_name(&image, (&caller, Operation::Read), &topic.name));
         let partitions = topic.partitions.iter().map(|partition| {
             offset_commits::commit(
-                &topic.name,
+                existing.ok(),
                 partition.partition_index,
                 (partition.committed_offset, partition.committed_leader_epoch),
                 partition.committed_metadata.as_ref(),

@@ -89,7 +89,9 @@ impl<S: Shard> Coordinator<S> {
         }
         for hosted in self.hosted_shards() {
             if let Some(shard) = blocking::lock_in_place(&hosted.shard).as_mut() {
-                hosted.forget_topics(shard, &|name| gone.contains(name));
+                // Under the lock, the image has each topic for which the shard has accepted an offset.
+                let image = self.options.metadata.image();
+                hosted.forget_topics(shard, &image, &|name| gone.contains(name));
             }
         }
     }
@@ -240,7 +242,7 @@ impl<S: Shard> Coordinator<S> {
                 }
                 // Topics may have been deleted while the node was down.
                 let image = self.options.metadata.image();
-                hosted.forget_topics(&mut shard, &|name| !image.topics.contains_key(name));
+                hosted.forget_topics(&mut shard, &image, &|name| !image.topics.contains_key(name));
                 *blocking::lock_in_place(&hosted.shard) = Some(shard);
                 true
             }
@@ -282,9 +284,13 @@ impl<S: Shard> Coordinator<S> {
 }
 
 impl<S: Shard> HostedShard<S> {
-    /// Removes the offsets of deleted topics from a shard's state, and notes the records that must be written for it.
-    fn forget_topics(&self, shard: &mut S, is_gone: &dyn Fn(&str) -> bool) {
-        let removals = shard.removals_of_topics(is_gone);
+    /// Removes the offsets of deleted topics from a shard's state, and notes the records that must be written for it. `is_name_gone` decides
+    /// about offsets without a topic id.
+    fn forget_topics(&self, shard: &mut S, image: &Image, is_name_gone: &dyn Fn(&str) -> bool) {
+        let removals = shard.removals_of_topics(&|name, id| match id {
+            Some(id) => image.topic_by_id(id).is_none(),
+            None => is_name_gone(name),
+        });
         for removal in &removals {
             shard.replay(removal);
         }

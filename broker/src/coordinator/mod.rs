@@ -20,7 +20,7 @@ pub(crate) mod testing;
 pub use deadlines::Deadlines;
 pub use error::CoordinatorError;
 pub use runtime::{Coordinator, CoordinatorOptions};
-pub use shard::{Decided, Now, Shard};
+pub use shard::{Decided, IsGone, Now, Shard};
 
 use bytes::Bytes;
 use storage::units::PartitionKey;

@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use storage::{control::MarkerKind, units::TimestampMs};
+use storage::{
+    control::MarkerKind,
+    units::{TimestampMs, TopicId},
+};
 
 use super::KeyValue;
 
@@ -14,6 +17,9 @@ pub struct Now {
     /// Milliseconds since the node started.
     pub steady: i64,
 }
+
+/// Tells whether the topic with this name, and with this id if that is known, was deleted.
+pub type IsGone<'a> = &'a dyn Fn(&str, Option<TopicId>) -> bool;
 
 /// The state of one partition.
 pub trait Shard: Send + 'static {
@@ -35,7 +41,7 @@ pub trait Shard: Send + 'static {
     /// Handles one deadline that is over; `None` if there is none.
     fn on_deadline(&mut self, now: Now) -> Option<Decided<(), Self::AfterCommit>>;
     /// Returns the records that remove what the shard knows of deleted topics.
-    fn removals_of_topics(&self, _is_gone: &dyn Fn(&str) -> bool) -> Vec<KeyValue> {
+    fn removals_of_topics(&self, _is_gone: IsGone<'_>) -> Vec<KeyValue> {
         Vec::new()
     }
     /// Continues after records were committed, or after they failed.

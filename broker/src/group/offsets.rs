@@ -2,6 +2,8 @@
 
 use std::collections::HashSet;
 
+use storage::units::TopicId;
+
 use super::{by_partition::ByPartition, record::OffsetValue};
 
 /// An offset to commit.
@@ -9,6 +11,8 @@ use super::{by_partition::ByPartition, record::OffsetValue};
 pub struct Commit {
     /// The topic.
     pub topic: String,
+    /// The id of the topic.
+    pub topic_id: TopicId,
     /// The partition.
     pub partition: i32,
     /// The offset from which the group continues.

@@ -3,15 +3,16 @@
 //!
 //! ```text
 //! key    i16 kind: 0, 1 OffsetCommit: group, topic strings, partition i32 | 2 GroupMetadata: group string
-//! value  OffsetCommit  i16 3 | offset i64 | leader epoch i32 | metadata string | commit time i64
+//! value  OffsetCommit  i16 3 | offset i64 | leader epoch i32 | metadata string | commit time i64 | topic id 16 bytes
 //!        GroupMetadata i16 3 | protocol type string | generation i32 | protocol, leader nullable strings | state since i64
 //!                      | count i32, each member: id string | instance nullable string | client id, host strings
 //!                        | rebalance timeout, session timeout i32 | subscription, assignment bytes
 //! ```
-//! Older versions of the values are read too.
+//! Older versions of the values are read too. The topic id follows Kafka's fields, where readers that do not know it ignore it; it may be missing.
 
 use bytes::Bytes;
 use kafka_compat::fields::{FieldReader, FieldWriter};
+use storage::units::TopicId;
 
 use crate::coordinator::KeyValue;
 
@@ -48,6 +49,8 @@ pub(super) struct OffsetValue {
     pub(super) committed_ms: i64,
     /// When the offset expires, if an old client has set that; else -1.
     pub(super) expires_ms: i64,
+    /// Tells a topic from a later one with the same name; `None` in records of earlier releases.
+    pub(super) topic_id: Option<TopicId>,
 }
 
 /// A group of the classic protocol, as it is between two rebalances.
@@ -100,6 +103,9 @@ pub(super) fn offset(
         out = out.string(&value.metadata).i64(value.committed_ms);
         if version == 1 {
             out = out.i64(value.expires_ms);
+        }
+        if let Some((high, low)) = value.topic_id.map(|id| id.as_u64_pair()) {
+            out = out.i64(high.cast_signed()).i64(low.cast_signed());
         }
         out.finish()
     });
@@ -172,7 +178,16 @@ fn read_offset(value: &mut FieldReader) -> Option<OffsetValue> {
         metadata: value.string()?,
         committed_ms: value.i64()?,
         expires_ms: if version == 1 { value.i64()? } else { -1 },
+        topic_id: read_topic_id(value),
     })
+}
+
+fn read_topic_id(value: &mut FieldReader) -> Option<TopicId> {
+    let (high, low) = (value.i64()?, value.i64()?);
+    Some(TopicId::from_u64_pair(
+        high.cast_unsigned(),
+        low.cast_unsigned(),
+    ))
 }
 
 fn read_group(value: &mut FieldReader) -> Option<GroupValue> {
@@ -225,6 +240,7 @@ mod tests {
             metadata: "why".into(),
             committed_ms: 1_000,
             expires_ms: -1,
+            topic_id: None,
         }
     }
 
@@ -260,7 +276,11 @@ mod tests {
             expires_ms: 9_000,
             ..offset_value()
         };
-        for value in [None, Some(offset_value()), Some(expiring)] {
+        let with_id = OffsetValue {
+            topic_id: Some(TopicId::from_u128(u128::MAX - 7)),
+            ..offset_value()
+        };
+        for value in [None, Some(offset_value()), Some(expiring), Some(with_id)] {
             let said = DecodedRecord::Offset {
                 group: "g".into(),
                 topic: "t".into(),

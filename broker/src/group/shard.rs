@@ -15,7 +15,6 @@ use kafka_compat::protocol::{
 use storage::{control::MarkerKind, units::TimestampMs};
 use tokio::sync::oneshot;
 
-use self::offsets::removals;
 use super::{
     Images,
     classic::{
@@ -30,7 +29,7 @@ use super::{
     transactional_offsets::{GroupPartition, TransactionalOffsets},
 };
 use crate::{
-    coordinator::{Deadlines, Decided, KeyValue, Now, Shard},
+    coordinator::{Deadlines, Decided, IsGone, KeyValue, Now, Shard},
     settings::{GroupConfig, LiveConfig},
 };
 
@@ -415,13 +414,11 @@ impl Shard for GroupShard {
         Some(self.on(deadline, now))
     }
 
-    fn removals_of_topics(&self, is_gone: &dyn Fn(&str) -> bool) -> Vec<KeyValue> {
-        let mut records = Vec::new();
-        for group in self.groups.keys().chain(self.consumers.keys()) {
-            let places = self.all_partitions(group, is_gone);
-            records.extend(removals(group, &places));
-        }
-        records
+    fn removals_of_topics(&self, is_gone: IsGone<'_>) -> Vec<KeyValue> {
+        let groups = self.groups.keys().chain(self.consumers.keys());
+        groups
+            .flat_map(|group| self.removals_of_deleted(group, is_gone))
+            .collect()
     }
 
     fn after_commit(&mut self, task: AfterCommit, committed: bool, now: Now) -> Decision<()> {

@@ -206,6 +206,7 @@ impl World {
     fn commit(&mut self, who: &Identity, generation: i32, offset: i64) -> Result<(), Kafka> {
         let commit = Commit {
             topic: "t".into(),
+            topic_id: storage::units::TopicId::from_u128(1),
             partition: 0,
             offset,
             leader_epoch: -1,

@@ -116,6 +116,15 @@ impl TransactionalOffsets {
         self.pending.get(group, topic, partition).is_some()
     }
 
+    /// Returns the last offset of a partition that takes effect if its transaction is committed.
+    pub(super) fn last(&self, group: &str, topic: &str, partition: i32) -> Option<&OffsetValue> {
+        let pending = self.pending.get(group, topic, partition)?;
+        pending
+            .iter()
+            .rev()
+            .find_map(|pending| pending.value.as_ref())
+    }
+
     /// Returns whether an open transaction commits offsets for a group.
     pub(super) fn has_group(&self, group: &str) -> bool {
         self.pending.has_group(group)

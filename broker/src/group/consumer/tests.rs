@@ -191,6 +191,7 @@ impl World {
     fn commit(&mut self, member: &str, epoch: i32, partition: i32) -> Result<(), Kafka> {
         let commit = Commit {
             topic: "t".into(),
+            topic_id: TopicId::from_u128(1),
             partition,
             offset: 5,
             leader_epoch: -1,

@@ -7,7 +7,7 @@ use storage::units::TimestampMs;
 
 use super::{Decision, GroupShard};
 use crate::{
-    coordinator::{Decided, KeyValue, Now},
+    coordinator::{Decided, IsGone, KeyValue, Now},
     group::{
         classic::{CONSUMER, ClassicGroup, Identity, State},
         consumer::ConsumerGroup,
@@ -96,23 +96,29 @@ impl GroupShard {
     }
 
     /// Returns the partitions that a group committed offsets for, including open transactions.
-    pub(super) fn all_partitions(
-        &self,
-        id: &str,
-        is_wanted: impl Fn(&str) -> bool,
-    ) -> Vec<(String, i32)> {
+    fn all_partitions(&self, id: &str) -> Vec<(String, i32)> {
         let committed = self.offsets.partitions(id);
         let pending = self.transactional_offsets.partitions(id);
-        let partitions = committed.chain(pending);
-        let mut partitions: Vec<_> = partitions.filter(|(topic, _)| is_wanted(topic)).collect();
+        let mut partitions: Vec<_> = committed.chain(pending).collect();
         partitions.sort_unstable();
         partitions.dedup();
         partitions
     }
 
+    /// Returns the records that remove the offsets that a group has committed for deleted topics.
+    pub(super) fn removals_of_deleted(&self, id: &str, is_gone: IsGone<'_>) -> Vec<KeyValue> {
+        let mut partitions = self.all_partitions(id);
+        partitions.retain(|(topic, partition)| {
+            let last = self.transactional_offsets.last(id, topic, *partition);
+            let last = last.or_else(|| self.offsets.get(id, topic, *partition));
+            is_gone(topic, last.and_then(|value| value.topic_id))
+        });
+        removals(id, &partitions)
+    }
+
     /// Returns the records that remove all committed offsets of a group, including those of open transactions.
     pub(in crate::group) fn removals_of_all(&self, id: &str) -> Vec<KeyValue> {
-        removals(id, &self.all_partitions(id, |_| true))
+        removals(id, &self.all_partitions(id))
     }
 
     /// Deletes the committed offsets of partitions, unless the group is subscribed to their topic. The reply has a result for each.
@@ -216,13 +222,14 @@ fn commit_records(group: &str, commits: &[Commit], expires_ms: i64, now: Now) ->
             metadata: commit.metadata.clone(),
             committed_ms: now.wall.0,
             expires_ms,
+            topic_id: Some(commit.topic_id),
         };
         record::offset(group, &commit.topic, commit.partition, Some(&value))
     });
     records.collect()
 }
 
-pub(super) fn removals(group: &str, places: &[(String, i32)]) -> Vec<KeyValue> {
+fn removals(group: &str, places: &[(String, i32)]) -> Vec<KeyValue> {
     let places = places.iter();
     places
         .map(|(topic, partition)| record::offset(group, topic, *partition, None))

@@ -15,6 +15,7 @@ impl World {
     fn send_offset(&mut self, producer_id: i64, offset: i64) -> Vec<Entry> {
         let commit = Commit {
             topic: "t".into(),
+            topic_id: storage::units::TopicId::from_u128(1),
             partition: 0,
             offset,
             leader_epoch: -1,
@@ -79,9 +80,24 @@ fn an_aborted_transaction_invalidates_no_offset() {
 fn deleting_a_topic_removes_the_offsets_of_open_transactions() {
     let mut world = World::new();
     world.send_offset(1, 500);
-    let removals = world.shard.removals_of_topics(&|topic| topic == "t");
+    let removals = world.shard.removals_of_topics(&|topic, _| topic == "t");
     world.perform(Decided::write(removals, ()));
     // Before the transaction ends, a new topic with this name is created.
     world.read(Entry::Marker(1, Committed));
     assert_eq!(world.committed(), None);
+}
+
+#[test]
+fn an_offset_knows_the_id_of_its_topic_after_a_restart() {
+    let mut world = World::new();
+    world.commit(&Identity::default(), -1, 100).unwrap();
+    let world = world.restarted();
+    let removals = |current: u128| {
+        let current = storage::units::TopicId::from_u128(current);
+        world
+            .shard
+            .removals_of_topics(&|_, id| id != Some(current))
+            .len()
+    };
+    assert_eq!((removals(1), removals(2)), (0, 1));
 }

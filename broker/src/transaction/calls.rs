@@ -14,7 +14,7 @@ use storage::{
 use super::markers::{Failed, Place};
 use crate::{
     metadata::Metadata,
-    peers::{Kind, json},
+    peers::{CallError, Kind, json},
 };
 
 /// How long another node may take.
@@ -76,14 +76,22 @@ impl TransactionCall {
         node: i32,
     ) -> Result<T, String> {
         let called = metadata.call_broker(node, Kind::Transaction, json(self)?, PATIENCE);
-        // A node that stands still does not close its connection. Once it is fenced, another one has its work.
-        let mut images = metadata.watch();
-        let is_fenced = images.wait_for(|image| image.live_brokers().all(|(id, _)| id != node));
-        let response = tokio::select! {
-            biased;
-            response = called => response.map_err(|error| error.to_string())?,
-            _ = is_fenced => return Err(format!("node {node} is lost")),
-        };
+        let response = unless_fenced(metadata, node, called).await?;
         serde_json::from_slice(&response).map_err(|error| error.to_string())
+    }
+}
+
+/// Waits for a call until its node is fenced: a node that stands still does not close its connection, and another one has its work then.
+async fn unless_fenced<T>(
+    metadata: &Metadata,
+    node: i32,
+    call: impl Future<Output = Result<T, CallError>>,
+) -> Result<T, String> {
+    let mut images = metadata.watch();
+    let is_fenced = images.wait_for(|image| image.live_brokers().all(|(id, _)| id != node));
+    tokio::select! {
+        biased;
+        response = call => response.map_err(|error| error.to_string()),
+        _ = is_fenced => Err(format!("node {node} is lost")),
     }
 }

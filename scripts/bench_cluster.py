@@ -137,7 +137,8 @@ def session_idle(broker: Cluster, _wanted: set[str]) -> Measured:
 
 def session_many(broker: Cluster, _wanted: set[str]) -> Measured:
     """Kills a node that leads a third of many partitions."""
-    partitions = scaled(10_000, 30)
+    # Kafka refuses 10,000 partitions in one request, and so does a node that may open only 20,000 files.
+    partitions = scaled(9_900, 30)
     broker.create("many", partitions)
     probe = Probe(broker.address, "many", partitions)
     probe.in_sync()

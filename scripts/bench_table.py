@@ -78,7 +78,7 @@ ROWS = {
     "stop_errors": ("records refused meanwhile", "", 1, LOW, Own(0)),
     "cluster_idle_cpu": ("1,000 idle partitions with 3 replicas: share of a core", "%", 100, LOW, Own(3)),
     "cluster_idle_rss": ("memory for each of their replicas", "KB", 1e-3, LOW, Own(20)),
-    "cluster_many": ("10,000 partitions, a leader killed: all are led again", "s", 1, LOW, Own(2)),
+    "cluster_many": ("9,900 partitions, a leader killed: all are led again", "s", 1, LOW, Own(2)),
     "cluster_held": ("leader of 10 million held records and message ids killed: first ack and read", "s", 1, LOW, Own(2)),
     "cluster_copy": ("a node returns and lacks 1 GB: in sync", "s", 1, LOW, Own(15)),
 }

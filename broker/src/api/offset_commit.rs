@@ -47,7 +47,6 @@ pub(crate) async fn handle(
                 version >= BY_ID,
             )
         });
-
         let partitions = topic.partitions.iter().map(|partition| {
             offset_commits::commit(
                 existing.ok(),

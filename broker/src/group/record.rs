@@ -104,8 +104,8 @@ pub(super) fn offset(
         if version == 1 {
             out = out.i64(value.expires_ms);
         }
-        if let Some((high, low)) = value.topic_id.map(|id| id.as_u64_pair()) {
-            out = out.i64(high.cast_signed()).i64(low.cast_signed());
+        if let Some(id) = value.topic_id {
+            out = out.uuid(id);
         }
         out.finish()
     });
@@ -178,16 +178,8 @@ fn read_offset(value: &mut FieldReader) -> Option<OffsetValue> {
         metadata: value.string()?,
         committed_ms: value.i64()?,
         expires_ms: if version == 1 { value.i64()? } else { -1 },
-        topic_id: read_topic_id(value),
+        topic_id: value.uuid(),
     })
-}
-
-fn read_topic_id(value: &mut FieldReader) -> Option<TopicId> {
-    let (high, low) = (value.i64()?, value.i64()?);
-    Some(TopicId::from_u64_pair(
-        high.cast_unsigned(),
-        low.cast_unsigned(),
-    ))
 }
 
 fn read_group(value: &mut FieldReader) -> Option<GroupValue> {

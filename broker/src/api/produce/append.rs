@@ -1,5 +1,7 @@
 //! Appends the batch of one partition: checks it, and leaves out records whose message ids are already in the log.
 
+mod limits;
+
 use std::{pin::pin, sync::Arc};
 
 use kafka_compat::{
@@ -21,7 +23,7 @@ use super::{
     ACKS_ALL, Outcome,
 };
 use crate::{
-    held::accept::{self, Accepted, PendingSize},
+    held::accept::{self, Accepted},
     message_ids::{Crowded, Found},
     metadata::{PartitionState, Topic},
     partition::{AppendedUnit, NotAppended, Once, Partition},
@@ -397,55 +399,6 @@ impl Batch<'_> {
             Err(NotAppended::Log(error)) => Err(Refused::Log(error).into()),
             Err(stopped) => Err(Stopped::Not(stopped)),
         }
-    }
-
-    /// Returns why a batch is refused by the topic's limits of held records or by the disk's reserve; `None` if it fits.
-    fn lacks_room(&self, accepted: &Accepted) -> Result<Option<Refused>, Stopped> {
-        if let Some(why) = self.over_the_limit(accepted)? {
-            return Ok(Some(Refused::Other(Kafka::PolicyViolation, Some(why))));
-        }
-        // Cancelling frees space, and a batch that has only duplicates takes a hundred bytes: both are allowed on a full disk.
-        let adds_records = accepted.held() > 0 || accepted.has_ordinary();
-        let is_full = adds_records
-            && accepted.cancels.is_empty()
-            && self.broker.registry.lacks_room(self.now);
-        Ok(is_full.then_some(Refused::Log(AppendError::StorageFull)))
-    }
-
-    /// Returns why the batch exceeds the topic's limits of held records. Records that other requests add at the same moment are not
-    /// counted.
-    fn over_the_limit(&self, accepted: &Accepted) -> Result<Option<String>, Stopped> {
-        let config = self.config;
-        let (records, bytes) = (config.max_pending_records, config.max_pending_bytes);
-        if accepted.held() == 0 || (records.is_none() && bytes.is_none()) {
-            return Ok(None);
-        }
-        let exceeded = |after: PendingSize| {
-            let limits = [
-                (
-                    "chronos.schedule.max.pending.records",
-                    records,
-                    after.records,
-                ),
-                ("chronos.schedule.max.pending.bytes", bytes, after.bytes),
-            ];
-            limits.into_iter().find_map(|(name, limit, after)| {
-                let limit = limit.filter(|limit| after > *limit)?;
-                Some(format!("{after} would be held, and {name} is {limit}"))
-            })
-        };
-        let mut after = self.broker.registry.pending_size(self.topic.id) + accepted.held_size();
-        if exceeded(after).is_none() {
-            return Ok(None);
-        }
-        let settled = self
-            .partition
-            .held()
-            .size_settled_by(accepted)
-            .map_err(Refused::Log)?;
-        after.records = after.records.saturating_sub(settled.records);
-        after.bytes = after.bytes.saturating_sub(settled.bytes);
-        Ok(exceeded(after))
     }
 }
 

@@ -1,4 +1,4 @@
-use std::io::IoSlice;
+use std::{collections::BTreeSet, io::IoSlice};
 
 use super::*;
 

@@ -2,7 +2,7 @@
 """Checks the relative links of the Markdown pages: the file must exist, and so must the heading behind `#`. Rust files that a page names in
 code, such as `api/fetch.rs`, must exist as well; `src/` may be left out.
 
-    scripts/check_links.py            every tracked page except third_party
+    scripts/check_links.py            every tracked page
     scripts/check_links.py FILE...    only these pages
 
 Prints `file:line: reason` for each broken link and the number of checked links. The exit code is 1 if a link is broken. Links to other
@@ -20,7 +20,6 @@ from pathlib import Path
 from urllib.parse import unquote
 
 ROOT = Path(__file__).resolve().parent.parent
-LEFT_OUT = "third_party"
 
 FENCE = re.compile(r"^(?:[ >]*(?:[-*+]|\d+[.)])?[ >]*)(`{3,}|~{3,})(.*)$")
 HEADING = re.compile(r"^ {0,3}(#{1,6})(?:[ \t]+(.*?))?(?:[ \t]+#+)?[ \t]*$")
@@ -50,7 +49,7 @@ def tracked(pattern):
 def pages():
     """Returns the paths of the tracked pages."""
     names = tracked("*.md")
-    return [ROOT / name for name in names if LEFT_OUT not in Path(name).parts and (ROOT / name).exists()]
+    return [ROOT / name for name in names if (ROOT / name).exists()]
 
 
 def blank(match):

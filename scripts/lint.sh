@@ -9,7 +9,7 @@ PATH="$PATH:/usr/local/go/bin"
 
 if [ "${1:-}" != clients ]; then
   ruff check --quiet .
-  git ls-files | grep -v '^third_party/' | xargs -r awk 'FNR == 1 { if (/^#!.*(bash|sh)$/ || /shellcheck shell=/) print FILENAME; nextfile }' \
+  git ls-files | xargs -r awk 'FNR == 1 { if (/^#!.*(bash|sh)$/ || /shellcheck shell=/) print FILENAME; nextfile }' \
     | xargs shellcheck
   exit
 fi

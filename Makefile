@@ -18,7 +18,10 @@ packages: ## install the build's system packages where they are missing
 build: packages ## build the release binaries
 	$(call timed,build,cargo build --release --locked --package broker --package admin)
 
-dist: build ## pack the binaries into dist/: an archive, a Debian package and a container image
+build-dist: packages ## build the binaries of packages and benchmarks, with link-time optimization: ten minutes more
+	$(call timed,build,cargo build --profile dist --locked --package broker --package admin)
+
+dist: build-dist ## pack the binaries into dist/: an archive, a Debian package and a container image
 	@scripts/packages.sh dist
 	$(call timed,dist,scripts/dist.sh)
 
@@ -74,7 +77,7 @@ forward-soak: build ## a million held records forwarded to Apache Kafka, while i
 	@scripts/packages.sh tests
 	$(call timed,forward-soak,env CHRONOS_FORWARD_RECORDS=1000000 CHRONOS_FORWARD_NODE_KILLS=10 CHRONOSDB_BIN="$$(realpath "$${CARGO_TARGET_DIR:-target}")/release/chronosdb" cargo test --release --locked --package compat-tests --test forward_held -- --nocapture)
 
-bench-forward: build ## forwarding to Apache Kafka, and MirrorMaker 2 beside it: lateness, rate, CPU
+bench-forward: build-dist ## forwarding to Apache Kafka, and MirrorMaker 2 beside it: lateness, rate, CPU
 	@scripts/packages.sh tests
 	$(call timed,bench-forward,scripts/bench_forward.sh)
 
@@ -92,21 +95,21 @@ docs: packages ## make the reference pages of docs/ anew from what they describe
 	$(call timed,build,cargo build --locked --package broker --package admin)
 	@$(ENV) for program in chronosdb chronosctl; do "$${CARGO_TARGET_DIR:-target}/debug/$$program" docs docs/reference; done
 
-bench: build ## us and Apache Kafka 4.3.1 in turn, three rounds: rates, latencies, CPU, memory and their ratios
+bench: build-dist ## us and Apache Kafka 4.3.1 in turn, three rounds: rates, latencies, CPU, memory and their ratios
 	@scripts/packages.sh tests
 	$(call timed,bench,scripts/bench.sh)
 
-bench-held: build ## held records: lateness, herds, memory of what waits, and NATS JetStream beside them
+bench-held: build-dist ## held records: lateness, herds, memory of what waits, and NATS JetStream beside them
 	$(call timed,bench-held,scripts/bench_held.sh)
 
-bench-native: build ## message ids with a window of 100 million, and replay of 20 GB: rates, memory, times
+bench-native: build-dist ## message ids with a window of 100 million, and replay of 20 GB: rates, memory, times
 	$(call timed,bench-native,scripts/bench_native.sh)
 
-bench-groups: build ## groups, transactions and compaction, us and Apache Kafka 4.3.1 in turn: joins, commits, loads, CPU, memory
+bench-groups: build-dist ## groups, transactions and compaction, us and Apache Kafka 4.3.1 in turn: joins, commits, loads, CPU, memory
 	@scripts/packages.sh tests
 	$(call timed,bench-groups,scripts/bench_groups.sh)
 
-bench-cluster: build ## three nodes of ours and of Apache Kafka 4.3.1 in turn: rates, CPU, and how long they are away after faults
+bench-cluster: build-dist ## three nodes of ours and of Apache Kafka 4.3.1 in turn: rates, CPU, and how long they are away after faults
 	@scripts/packages.sh tests
 	@$(ENV) scripts/clients.sh
 	$(call timed,bench-cluster,scripts/bench_cluster.sh)
@@ -123,4 +126,4 @@ fix: ## format, and let clippy mend what it can
 clean: ## remove what was built here; RocksDB's build outside the checkout stays
 	cargo clean
 
-.PHONY: help packages build dist run cluster cluster-node secure demo verify test test-cluster simulate soak oracle docs forward-soak bench bench-forward bench-held bench-native bench-groups bench-cluster fuzz-smoke fuzz fix clean chaos-single
+.PHONY: help packages build build-dist dist run cluster cluster-node secure demo verify test test-cluster simulate soak oracle docs forward-soak bench bench-forward bench-held bench-native bench-groups bench-cluster fuzz-smoke fuzz fix clean chaos-single

@@ -202,7 +202,7 @@ class Broker:
 
 
 class Chronos(Broker):
-    """The release build of this repository."""
+    """The optimized build of this repository."""
 
     name = "ChronosDB"
 

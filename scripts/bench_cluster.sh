@@ -7,7 +7,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 target=${CARGO_TARGET_DIR:-target}
-export CHRONOSDB_BIN=${CHRONOSDB_BIN:-$target/release/chronosdb} CHRONOSCTL_BIN=${CHRONOSCTL_BIN:-$target/release/chronosctl}
+export CHRONOSDB_BIN=${CHRONOSDB_BIN:-$target/dist/chronosdb} CHRONOSCTL_BIN=${CHRONOSCTL_BIN:-$target/dist/chronosctl}
 export RESULTS=${RESULTS:-$target/bench-cluster-results.jsonl} PYTHONDONTWRITEBYTECODE=1 ROUNDS=${ROUNDS:-1} WARM_MB=${WARM_MB:-1000}
 if [ "${1:-}" = table ]; then exec python3 scripts/bench_table.py "${2:-$RESULTS}"; fi
 exec python3 scripts/bench_cluster.py "$@"

@@ -5,7 +5,7 @@
 #   debian    chronosdb_VERSION_ARCH.deb
 #   image     chronosdb-VERSION-image-ARCH.tar for `docker load` and `podman load`
 #
-#   BINARIES  the folder with chronosdb and chronosctl (default: those of `make build`)
+#   BINARIES  the folder with chronosdb and chronosctl (default: those of `make build-dist`)
 #   DIST      where the files go (default: dist)
 #   VERSION   default: that of the programs
 set -euo pipefail
@@ -13,7 +13,7 @@ set -euo pipefail
 [ -z "${BINARIES:-}" ] || BINARIES=$(realpath "$BINARIES")
 [ -z "${DIST:-}" ] || DIST=$(realpath -m "$DIST")
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-binaries=${BINARIES:-${CARGO_TARGET_DIR:-target}/release}
+binaries=${BINARIES:-${CARGO_TARGET_DIR:-target}/dist}
 dist=$(realpath -m "${DIST:-dist}")
 version=${VERSION:-$("$binaries/chronosdb" --version | cut -d' ' -f2)}
 machine=$(uname -m)

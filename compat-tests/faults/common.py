@@ -95,11 +95,11 @@ class Broker:
         self.settings, self.wrapper = list(settings), list(wrapper)
         self.port, self.http_port = free_port(), free_port()
         self.kafka, self.http = f"127.0.0.1:{self.port}", f"127.0.0.1:{self.http_port}"
-        self.process = None
+        self.binary, self.process = binary(), None
 
     def launch(self):
         """Starts it and waits for nothing."""
-        command = [*self.wrapper, binary(), "--data-dir", str(self.data), "--listen", self.kafka]
+        command = [*self.wrapper, self.binary, "--data-dir", str(self.data), "--listen", self.kafka]
         command += ["--http-listen", self.http, "--grpc-listen", self.grpc]
         for setting in self.settings:
             command += ["--set", setting]

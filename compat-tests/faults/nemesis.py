@@ -15,7 +15,6 @@ import argparse
 import faulthandler
 import os
 import random
-import shutil
 import signal
 import subprocess
 import sys
@@ -27,7 +26,7 @@ from pathlib import Path
 from chaos_single import Part
 from cluster_load import Copier, FewGroups, FewTransactions, Records
 from common import REQUIRED, DidNotStart
-from scenarios import SCENARIOS, Run, Scenario
+from scenarios import SCENARIOS, Run
 
 # A scenario takes less than a minute on an idle machine.
 PATIENCE_S = 600
@@ -38,7 +37,7 @@ APIS = {68: 1}
 PARTS: dict[str, Callable[..., Part]] = {"groups": lambda *places: FewGroups(*places, APIS), "transactions": FewTransactions, "copier": Copier}
 
 
-def run_parts(run: Run, scenario: Scenario, names: list[str]) -> list[str]:
+def run_parts(run: Run, scenario: Callable[[Run], None], names: list[str]) -> list[str]:
     """Starts the clients, runs the scenario, and returns what went wrong."""
     cluster = run.cluster
     run.parts = [run.records, *(PARTS[name](cluster.bootstrap, run.rng) for name in names)]
@@ -47,7 +46,7 @@ def run_parts(run: Run, scenario: Scenario, names: list[str]) -> list[str]:
     cluster.in_sync()
     run.records.resumed()
     try:
-        scenario.function(run)
+        scenario(run)
         cluster.heal()
         cluster.in_sync()
         run.records.resumed(ACK_S)
@@ -67,25 +66,35 @@ def run_alone(name: str, options: argparse.Namespace) -> bool:
     with tempfile.TemporaryDirectory(prefix="nemesis-") as folder, scenario.cluster(Path(folder)) as cluster:
         rng = random.Random(options.seed)
         run = Run(cluster, Records(cluster.bootstrap, rng, scenario.early_ms), rng, options.rounds)
-        wrong = run_parts(run, scenario, [name for name in options.parts.split(",") if name])
-        for node in cluster.nodes:
-            wrong += [f"node {node.number}: {line}" for line in node.log_since(0, "panicked")]
+        wrong = run_parts(run, scenario.function, [name for name in options.parts.split(",") if name])
+        wrong += cluster.panics()
         counts = ", ".join(f"{part.name}: {' '.join(f'{what} {n}' for what, n in sorted(part.counts.items()))}" for part in run.parts)
         print(f"{name}: {counts}; {'; '.join(run.notes)}")
         if wrong:
             faulthandler.dump_traceback()
         if wrong and options.logs:
-            kept = Path(options.logs) / f"{name}-{options.seed}"
-            kept.mkdir(parents=True, exist_ok=True)
-            for node in cluster.nodes:
-                shutil.copy(node.log_path, kept)
+            cluster.keep_logs(Path(options.logs) / f"{name}-{options.seed}")
         elif wrong:
-            for node in cluster.nodes:
-                print(f"== node {node.number}\n" + "\n".join(node.log_since(0, "^(?!.*openraft)")[-15:]))
+            print(cluster.log_tails())
     for what in wrong[:20]:
         print(f"  {what}")
     print(f"{name}: {'FAILED' if wrong else 'ok'}, {time.monotonic() - started:.0f} s, seed {options.seed}", flush=True)
     return not wrong
+
+
+def run_to_end(name: str, command: list[object], seconds: float) -> int:
+    """Runs a command that has nodes of its own, and ends it after `seconds`. Returns its exit status."""
+    process = subprocess.Popen([str(word) for word in command], stdin=subprocess.DEVNULL)
+    try:
+        return process.wait(seconds)
+    except subprocess.TimeoutExpired:
+        print(f"{name}: FAILED, it does not end", flush=True)
+        return 1
+    finally:
+        if process.poll() is None:
+            # It ends its nodes itself.
+            process.send_signal(signal.SIGTERM)
+            process.wait(60)
 
 
 def run_in_process(name: str, options: argparse.Namespace) -> str:
@@ -93,18 +102,7 @@ def run_in_process(name: str, options: argparse.Namespace) -> str:
     command = [sys.executable, "-B", __file__, "--alone", name, "--rounds", options.rounds, "--seed", options.seed, "--parts", options.parts]
     if options.logs:
         command += ["--logs", options.logs]
-    process = subprocess.Popen([str(word) for word in command], stdin=subprocess.DEVNULL)
-    try:
-        status = process.wait(PATIENCE_S * options.rounds)
-    except subprocess.TimeoutExpired:
-        print(f"{name}: FAILED, it does not end", flush=True)
-        status = 1
-    finally:
-        if process.poll() is None:
-            # It ends its nodes itself.
-            process.send_signal(signal.SIGTERM)
-            process.wait(60)
-    return {0: "ok", 3: "skipped"}.get(status, "failed")
+    return {0: "ok", 3: "skipped"}.get(run_to_end(name, command, PATIENCE_S * options.rounds), "failed")
 
 
 def main() -> None:

@@ -1,9 +1,10 @@
-"""A cluster of three nodes on loopback addresses, whose processes, clocks and connections can be disturbed."""
+"""A cluster of three nodes on loopback addresses, whose processes, clocks, disks and connections can be disturbed."""
 
 from __future__ import annotations
 
 import json
 import os
+import shutil
 import signal
 import struct
 import subprocess
@@ -12,10 +13,11 @@ import time
 import urllib.error
 import urllib.request
 from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from common import QUICK, QUIET, AdminClient, Broker, run, wait_until
+from common import QUICK, QUIET, AdminClient, Broker, binary, run, wait_until
 from confluent_kafka import KafkaException
 
 # The nodes have the addresses .1 to .3 of it.
@@ -27,6 +29,28 @@ READY_S, IN_SYNC_S = 120, 120
 # Few partitions, because all nodes share the cores of one machine.
 SETTINGS = ["group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=4", "transaction.state.log.num.partitions=4"]
 HERE = Path(__file__).parent
+CTL_S = 60
+SYNCS = "fsync,fdatasync,syncfs"
+
+
+@dataclass(frozen=True)
+class Speed:
+    """How slow the links between the nodes and their disks are. With 0, they are as fast as the machine."""
+
+    mbit: int = 0
+    round_trip_ms: int = 0
+    sync_ms: int = 0
+
+    def wrapper(self) -> list[str]:
+        """Returns the command that delays the syncs of a node. A preloaded library would miss `syncfs`, which the node calls without libc."""
+        if not self.sync_ms:
+            return []
+        delay = f"inject={SYNCS}:delay_exit={self.sync_ms * 1000}"
+        # With -D, the node keeps the process id of the command.
+        return ["strace", "-D", "-f", "--seccomp-bpf", "-qq", "-o", os.devnull, "-e", f"trace={SYNCS}", "-e", delay]
+
+
+FULL_SPEED = Speed()
 
 
 class Node(Broker):
@@ -36,8 +60,8 @@ class Node(Broker):
         seeds = ",".join(f"{NETWORK}.{n}:9093" for n in NODES)
         own = [f"node.id={number}", f"cluster.seeds={seeds}", f"cluster.listen={NETWORK}.{number}:9093"]
         super().__init__(data, log, [*own, *settings], wrapper)
-        self.number, self.is_frozen = number, False
-        self.kafka, self.http, self.grpc = (f"{NETWORK}.{number}:{port}" for port in (9092, 9644, 9094))
+        self.number, self.host, self.is_frozen = number, f"{NETWORK}.{number}", False
+        self.kafka, self.http, self.grpc = (f"{self.host}:{port}" for port in (9092, 9644, 9095))
 
     @property
     def pid(self) -> int:
@@ -60,12 +84,27 @@ class Node(Broker):
             os.kill(self.pid, signal.SIGCONT)
         self.is_frozen = False
 
+    def readiness(self) -> int | None:
+        """Returns the HTTP status of /readyz, or None if the node does not respond."""
+        try:
+            return urllib.request.urlopen(f"http://{self.http}/readyz", timeout=2).status
+        except urllib.error.HTTPError as error:
+            return error.code
+        except OSError:
+            return None
+
     def is_ready(self) -> bool:
         """Returns whether the node says that it serves clients."""
-        try:
-            return urllib.request.urlopen(f"http://{self.http}/readyz", timeout=2).status == 200
-        except urllib.error.URLError:
-            return False
+        return self.readiness() == 200
+
+    def ctl(self, *arguments: str) -> subprocess.CompletedProcess[str]:
+        """Runs the chronosctl of the build under test against this node, whether it succeeds or fails."""
+        command = [str(Path(binary()).with_name("chronosctl")), "--bootstrap", self.kafka, "--admin", self.grpc, *arguments]
+        return subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=CTL_S, check=False)
+
+    def rows(self, *arguments: str) -> list[dict[str, Any]]:
+        """Returns the JSON output of a command of chronosctl."""
+        return [json.loads(line) for line in self.ctl(*arguments, "-o", "json").stdout.splitlines()]
 
     def kill(self) -> None:
         """Kills the node, frozen or not."""
@@ -76,8 +115,8 @@ class Node(Broker):
 class Links:
     """The process that passes on the connections between the nodes: links.py."""
 
-    def __init__(self) -> None:
-        command = [sys.executable, "-B", str(HERE / "links.py"), NETWORK]
+    def __init__(self, speed: Speed) -> None:
+        command = [sys.executable, "-B", str(HERE / "links.py"), NETWORK, str(speed.mbit), str(speed.round_trip_ms)]
         self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, process_group=0)
         self.expect("ready")
 
@@ -101,7 +140,8 @@ class Links:
 class Cluster:
     """Three nodes. With `cuttable`, their connections can be cut. `ahead_s` has how far the clock of each node is ahead.
 
-    `disks` has the file system of each node, if they have their own.
+    `disks` has the file system of each node, if they have their own. With `own_sources`, each node calls the others from its own address, so that
+    the rules of a firewall can name it.
     """
 
     def __init__(
@@ -112,22 +152,26 @@ class Cluster:
         cuttable: bool = False,
         ahead_s: Sequence[int] = (0, 0, 0),
         disks: dict[int, Any] | None = None,
+        speed: Speed = FULL_SPEED,
+        own_sources: bool = False,
     ) -> None:
         self.scratch, self.disks = scratch, disks or {}
         self.links: Links | None = None
         libraries = []
         if any(ahead_s):
             libraries.append(self.library("clock"))
-        if cuttable:
+        if cuttable or speed.mbit or speed.round_trip_ms:
             libraries.append(self.library("peer_proxy"))
-            self.links = Links()
+            self.links = Links(speed)
+        elif own_sources:
+            libraries.append(self.library("own_source"))
         self.nodes = []
         for number, ahead in zip(NODES, ahead_s, strict=True):
             clock = scratch / f"clock-{number}"
             clock.write_bytes(struct.pack("=q", ahead))
-            wrapper = ["env", f"LD_PRELOAD={':'.join(libraries)}", f"CLOCK_OFFSET={clock}"] if libraries else []
+            wrapper = ["env", f"LD_PRELOAD={':'.join(libraries)}", f"CLOCK_OFFSET={clock}", f"OWN_SOURCE={NETWORK}.{number}"] if libraries else []
             folder = self.disks[number].path / "data" if self.disks else scratch / f"data-{number}"
-            self.nodes.append(Node(number, folder, scratch / f"node-{number}.log", [*SETTINGS, *settings], wrapper))
+            self.nodes.append(Node(number, folder, scratch / f"node-{number}.log", [*SETTINGS, *settings], [*speed.wrapper(), *wrapper]))
         self.bootstrap = ",".join(node.kafka for node in self.nodes)
         self.admin = AdminClient({"bootstrap.servers": self.bootstrap, "socket.timeout.ms": 3000, **QUICK, **QUIET})
 
@@ -155,6 +199,25 @@ class Cluster:
         started = [node.launch() for node in self.nodes if not node.running()]
         for node in started:
             node.wait_ready()
+
+    def formed(self) -> None:
+        """Waits until all nodes of a new cluster have joined it and vote."""
+        wait_until("all nodes have joined", lambda: len(self.metadata().brokers) == len(NODES), READY_S)
+        wait_until("all nodes vote", lambda: any(len(raft["voters"]) == len(NODES) for raft in self.nodes[0].rows("cluster", "raft")), READY_S, 0.2)
+
+    def keep_logs(self, folder: Path) -> None:
+        """Copies the logs of the nodes into a folder."""
+        folder.mkdir(parents=True, exist_ok=True)
+        for node in self.nodes:
+            shutil.copy(node.log_path, folder)
+
+    def log_tails(self) -> str:
+        """Returns the last lines of each log, without those of openraft, which repeats each failed call."""
+        return "\n".join(f"== node {node.number}\n" + "\n".join(node.log_since(0, "^(?!.*openraft)")[-15:]) for node in self.nodes)
+
+    def panics(self) -> list[str]:
+        """Returns the panics that the nodes have logged."""
+        return [f"node {node.number}: {line}" for node in self.nodes for line in node.log_since(0, "panicked")]
 
     def cut(self, *links: tuple[int, int, str]) -> None:
         """Cuts exactly these links, (FROM, TO, PURPOSE) each."""

@@ -12,6 +12,9 @@ use tonic::{Code, Request, Response, Status};
 use super::{conversions, errors::status, pages};
 use crate::{api::Broker, health, metadata, report};
 
+/// The only level that this release has.
+const LEVEL: i32 = 1;
+
 /// The service.
 #[derive(Clone, Debug)]
 pub(super) struct Service {
@@ -49,6 +52,7 @@ impl ClusterService for Service {
             topic_count: number(image.topics.len()),
             partition_count: number(partitions.sum()),
             metadata_version: conversions::to_i64(image.version),
+            level: LEVEL,
         }))
     }
 
@@ -211,5 +215,15 @@ impl ClusterService for Service {
         let node = request.into_inner().node_id;
         let response = operations::remove(&self.broker, node).await?;
         Ok(Response::new(response))
+    }
+
+    async fn finish_upgrade(
+        &self,
+        _: Request<pb::FinishUpgradeRequest>,
+    ) -> Result<Response<pb::FinishUpgradeResponse>, Status> {
+        Ok(Response::new(pb::FinishUpgradeResponse {
+            level: LEVEL,
+            previous_level: LEVEL,
+        }))
     }
 }

@@ -26,7 +26,7 @@ const ROWS: &[(&[&str], &str)] = &[
     ),
     (
         &["alter --cluster"],
-        "ReplicateTopics MovePartition Rebalance DrainNode RemoveNode CreateForwardJob PauseForwardJob ResumeForwardJob DeleteForwardJob CreateSupportBundle",
+        "ReplicateTopics MovePartition Rebalance DrainNode RemoveNode FinishUpgrade CreateForwardJob PauseForwardJob ResumeForwardJob DeleteForwardJob CreateSupportBundle",
     ),
     (&["cluster-action --cluster"], "ReportForwardProgress"),
     (&["describe-configs --cluster"], "GetConfig ListLogLevels"),

@@ -227,6 +227,7 @@ fn of_cluster(call: &Call, method: &str) -> Row {
         "Rebalance" => alters_cluster::<pb::RebalanceRequest>(call),
         "DrainNode" => alters_cluster::<pb::DrainNodeRequest>(call),
         "RemoveNode" => alters_cluster::<pb::RemoveNodeRequest>(call),
+        "FinishUpgrade" => alters_cluster::<pb::FinishUpgradeRequest>(call),
         _ => None,
     }
 }

@@ -18,14 +18,17 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use parking_lot::Mutex;
 use rustix::fs::{Access, access};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use crate::{checkpoint, disk::RealDisk};
 
-/// The format of data folders that this release reads and writes.
-pub const FORMAT: u32 = 1;
+/// The latest format of data folders that this release reads and writes.
+pub const FORMAT: u32 = 2;
+/// The format of a new data folder. It stays until [`DataDir::raise_format`], so that earlier releases can open the folder.
+const FIRST_FORMAT: u32 = 1;
 
 /// Why a data folder cannot be used.
 #[derive(Debug, Error)]
@@ -98,10 +101,18 @@ struct NodeFile {
     node_id: i32,
 }
 
+impl NodeFile {
+    /// Replaces the file. It is durable when this returns.
+    fn write(&self, path: &Path) -> io::Result<()> {
+        checkpoint::replace(&RealDisk, path, &serde_json::to_vec_pretty(self)?)
+    }
+}
+
 /// A locked data folder. It is unlocked when this is dropped.
 #[derive(Debug)]
 pub struct DataDir {
     path: PathBuf,
+    node: Mutex<NodeFile>,
     _lock: File,
 }
 
@@ -130,21 +141,38 @@ impl DataDir {
             check_writable(&path.join(metadata)).map_err(|(file, e)| io(&file)(e))?;
         }
         let node_file = path.join("node.json");
-        if node_file.exists() {
+        let node = if node_file.exists() {
             let bytes = std::fs::read(&node_file).map_err(io(&node_file))?;
-            check_node_file(&node_file, &bytes, node_id)?;
+            check_node_file(&node_file, &bytes, node_id)?
         } else {
             let node = NodeFile {
-                format: FORMAT,
+                format: FIRST_FORMAT,
                 node_id,
             };
-            let json = serde_json::to_vec_pretty(&node).map_err(|e| DataDirError::Foreign {
-                path: node_file.clone(),
-                why: e.to_string(),
-            })?;
-            checkpoint::replace(&RealDisk, &node_file, &json).map_err(io(&node_file))?;
+            node.write(&node_file).map_err(io(&node_file))?;
+            node
+        };
+        Ok(Self {
+            path,
+            node: Mutex::new(node),
+            _lock: lock,
+        })
+    }
+
+    /// Returns the format of the folder.
+    pub fn format(&self) -> u32 {
+        self.node.lock().format
+    }
+
+    /// Raises the format of the folder, so that releases without this format refuse it. Never lowers it. Blocks on the disk.
+    pub fn raise_format(&self, format: u32) -> io::Result<()> {
+        let mut node = self.node.lock();
+        if format > node.format {
+            let raised = NodeFile { format, ..*node };
+            raised.write(&self.path.join("node.json"))?;
+            *node = raised;
         }
-        Ok(Self { path, _lock: lock })
+        Ok(())
     }
 
     /// Returns the node's folder, `<data>/<node>`.
@@ -209,15 +237,15 @@ fn lock(data: &Path, dir: &Path) -> Result<File, DataDirError> {
     Ok(file)
 }
 
-fn check_node_file(path: &Path, bytes: &[u8], node_id: i32) -> Result<(), DataDirError> {
+fn check_node_file(path: &Path, bytes: &[u8], node_id: i32) -> Result<NodeFile, DataDirError> {
     let foreign = |why: String| DataDirError::Foreign {
         path: path.to_path_buf(),
         why,
     };
     let node: NodeFile = serde_json::from_slice(bytes).map_err(|e| foreign(e.to_string()))?;
-    if node.format != FORMAT {
+    if !(FIRST_FORMAT..=FORMAT).contains(&node.format) {
         return Err(foreign(format!(
-            "format {} is not {FORMAT}, the one this release reads",
+            "the folder has format {}, and this release reads {FIRST_FORMAT} to {FORMAT}; start the node with the release that has written it, or a later one",
             node.format
         )));
     }
@@ -227,7 +255,7 @@ fn check_node_file(path: &Path, bytes: &[u8], node_id: i32) -> Result<(), DataDi
             node.node_id
         )));
     }
-    Ok(())
+    Ok(node)
 }
 
 #[cfg(test)]
@@ -286,20 +314,31 @@ mod tests {
     }
 
     #[test]
+    fn the_format_only_rises_and_survives_a_start() {
+        let dir = tempfile::tempdir().unwrap();
+        let folder = DataDir::open(dir.path(), 1).unwrap();
+        assert_eq!(folder.format(), 1);
+        folder.raise_format(2).unwrap();
+        folder.raise_format(1).unwrap();
+        drop(folder);
+        assert_eq!(DataDir::open(dir.path(), 1).unwrap().format(), 2);
+    }
+
+    #[test]
     fn a_later_format_is_refused_and_left_as_it_is() {
         let dir = tempfile::tempdir().unwrap();
         drop(DataDir::open(dir.path(), 1).unwrap());
         let file = dir.path().join("1/node.json");
-        std::fs::write(&file, r#"{"format":2,"node_id":1}"#).unwrap();
+        std::fs::write(&file, r#"{"format":3,"node_id":1}"#).unwrap();
         assert!(
             DataDir::open(dir.path(), 1)
                 .unwrap_err()
                 .to_string()
-                .contains("format 2")
+                .contains("format 3")
         );
         assert_eq!(
             std::fs::read_to_string(&file).unwrap(),
-            r#"{"format":2,"node_id":1}"#
+            r#"{"format":3,"node_id":1}"#
         );
     }
 

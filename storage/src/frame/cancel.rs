@@ -2,9 +2,7 @@
 
 use bytes::{Buf, BufMut, Bytes};
 
-use super::{
-    CANCEL_VERSION, CANCEL_VERSION_1, FrameError, KIND_CANCEL, alone, kind, narrow, put_kind,
-};
+use super::{FrameError, FrameFormat, alone, narrow, put_format, read_format};
 use crate::{
     batch::{BatchHeader, BatchView},
     units::{DueTime, ScheduleId, TimestampMs},
@@ -57,11 +55,11 @@ impl CancelFrame {
             return Ok(None);
         }
         let mut b = view.records();
-        let version = b.get(1).copied();
-        if kind(&mut b)? != KIND_CANCEL {
-            return Ok(None);
-        }
-        let has_due = version != Some(CANCEL_VERSION_1);
+        let has_due = match read_format(&mut b)? {
+            FrameFormat::Cancel1 => false,
+            FrameFormat::Cancel2 => true,
+            FrameFormat::Hold1 | FrameFormat::Forget1 => return Ok(None),
+        };
         let entry_len = if has_due {
             CANCEL_ENTRY_LEN
         } else {
@@ -103,12 +101,12 @@ impl CancelFrame {
     pub fn encode(&self) -> Bytes {
         let mut body = Vec::new();
         let has_due = self.entries.iter().all(|entry| entry.due.is_some());
-        let version = if has_due {
-            CANCEL_VERSION
+        let format = if has_due {
+            FrameFormat::Cancel2
         } else {
-            CANCEL_VERSION_1
+            FrameFormat::Cancel1
         };
-        put_kind(&mut body, KIND_CANCEL, version);
+        put_format(&mut body, format);
         body.put_u16(u16::try_from(self.request_id.len()).unwrap_or(u16::MAX));
         body.put_slice(&self.request_id);
         body.put_u32(narrow(self.entries.len()));

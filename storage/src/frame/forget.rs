@@ -2,7 +2,7 @@
 
 use bytes::{Buf, BufMut, Bytes};
 
-use super::{FORGET_VERSION, FrameError, KIND_FORGET, alone, kind, narrow, put_kind};
+use super::{FrameError, FrameFormat, KIND_FORGET, alone, kind, narrow, put_format};
 use crate::{
     batch::{BatchHeader, BatchView},
     units::TimestampMs,
@@ -51,7 +51,7 @@ impl ForgetFrame {
 
     fn encode(&self) -> Bytes {
         let mut body = Vec::new();
-        put_kind(&mut body, KIND_FORGET, FORGET_VERSION);
+        put_format(&mut body, FrameFormat::Forget1);
         put_sized(&mut body, &self.request_id);
         body.put_u32(narrow(self.message_ids.len()));
         for id in &self.message_ids {

@@ -5,12 +5,12 @@ use std::{collections::HashSet, ops::Range};
 use bytes::{BufMut, Bytes};
 
 use super::{
-    HOLD_VERSION, KIND_HOLD, alone,
+    FrameFormat, alone,
     hold::{
         ANSWERS_EARLIER, BLOCK_HEAD_LEN, ENTRY_LEN, HAS_KEYS, HAS_REPLACED, HOLD_HEAD_LEN,
         ID_BASE_OWN, NEVER,
     },
-    narrow, put_kind,
+    narrow, put_format,
 };
 use crate::{
     batch::{ATTR_HIDDEN, ATTR_TRANSACTIONAL, BatchHeader, seal_header},
@@ -144,7 +144,7 @@ impl Holds {
                 + blocks.len() * BLOCK_HEAD_LEN
                 + self.bytes.len(),
         );
-        put_kind(&mut body, KIND_HOLD, HOLD_VERSION);
+        put_format(&mut body, FrameFormat::Hold1);
         let mut entries = self.entries.iter();
         let has_keys = entries.any(|(hold, _)| hold.schedule_key.is_some());
         if let Some(flags) = body.last_mut() {

@@ -69,10 +69,33 @@ use crate::{
 const KIND_HOLD: u8 = 1;
 const KIND_CANCEL: u8 = 2;
 const KIND_FORGET: u8 = 3;
-const HOLD_VERSION: u8 = 1;
-const CANCEL_VERSION: u8 = 2;
-const CANCEL_VERSION_1: u8 = 1;
-const FORGET_VERSION: u8 = 1;
+
+/// The kind and the version of a hidden frame.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FrameFormat {
+    /// HOLD, version 1.
+    Hold1,
+    /// CANCEL, version 1: without due times.
+    Cancel1,
+    /// CANCEL, version 2.
+    Cancel2,
+    /// FORGET, version 1.
+    Forget1,
+}
+
+impl FrameFormat {
+    /// The formats that this release reads.
+    pub const ALL: [Self; 4] = [Self::Hold1, Self::Cancel1, Self::Cancel2, Self::Forget1];
+
+    const fn kind_and_version(self) -> (u8, u8) {
+        match self {
+            Self::Hold1 => (KIND_HOLD, 1),
+            Self::Cancel1 => (KIND_CANCEL, 1),
+            Self::Cancel2 => (KIND_CANCEL, 2),
+            Self::Forget1 => (KIND_FORGET, 1),
+        }
+    }
+}
 
 /// Why a hidden frame cannot be read.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
@@ -144,21 +167,23 @@ pub(crate) fn is_hold(b: &mut impl Buf) -> Result<bool, FrameError> {
 }
 
 fn kind(b: &mut impl Buf) -> Result<u8, FrameError> {
+    Ok(read_format(b)?.kind_and_version().0)
+}
+
+fn read_format(b: &mut impl Buf) -> Result<FrameFormat, FrameError> {
     if b.remaining() < 4 {
         return Err(FrameError::Cut);
     }
     let kind = b.get_u8();
     let version = b.get_u8();
     b.advance(2);
-    match (kind, version) {
-        (KIND_HOLD, HOLD_VERSION)
-        | (KIND_CANCEL, CANCEL_VERSION_1 | CANCEL_VERSION)
-        | (KIND_FORGET, FORGET_VERSION) => Ok(kind),
-        _ => Err(FrameError::Unknown { kind, version }),
-    }
+    let mut known = FrameFormat::ALL.into_iter();
+    let format = known.find(|format| format.kind_and_version() == (kind, version));
+    format.ok_or(FrameError::Unknown { kind, version })
 }
 
-fn put_kind(body: &mut Vec<u8>, kind: u8, version: u8) {
+fn put_format(body: &mut Vec<u8>, format: FrameFormat) {
+    let (kind, version) = format.kind_and_version();
     body.put_u8(kind);
     body.put_u8(version);
     body.put_u16(0);

@@ -25,7 +25,7 @@ pub(super) fn open(
     let log_end = log.offsets().log_end;
     let range = Range {
         end: None,
-        // Another leader has appended the end of the log. Until that is committed, its HOLD frames cannot be read.
+        // Another leader has appended the end of the log. Until that is committed, its held records must not fire.
         uncommitted: has_replicas(log).then(|| log.offsets().high_watermark.plus(1)),
     };
     let PartitionKeys { index, partition } = *keys;

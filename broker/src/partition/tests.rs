@@ -10,7 +10,7 @@ use storage::{
 
 use super::{DedupState, Partition, message_id_flush::flush};
 use crate::{
-    firing::tests::world::{HOUR, T0, World, new_disk, small_timers},
+    firing::tests::world::{HOUR, T0, World, log_options, new_disk, small_timers},
     held::{HeldError, HeldRecords},
     message_ids::{self, MessageIdIndex, Seen},
     telemetry::Metrics,
@@ -157,12 +157,54 @@ async fn a_new_leader_knows_the_log_up_to_its_end() {
     take_over(&mut world, &log, THIRD);
     let offsets = world.partition.offsets();
     assert!(offsets.high_watermark.0 <= id);
-    assert!(held(&world).is_empty(), "it cannot be read yet");
+    assert!(held(&world).is_empty(), "it is not committed");
     replicate(&world, THIRD);
     let now = world.now();
     world.partition.held().promote_committed(now).unwrap();
     assert_eq!(held(&world), [id]);
     assert!(matches!(seen(&world, "uncommitted"), Seen::Taken(_)));
+}
+
+/// The checkpoint of the timers is newer than that of the log, which has the high watermark that a start begins with.
+#[tokio::test]
+async fn a_leader_that_was_killed_finds_held_records_above_its_high_watermark() {
+    let mut world = leading();
+    let with_key = |world: &World, due: i64| {
+        let headers = vec![
+            ("chronos-deliver-at", due.to_string()),
+            ("chronos-schedule-key", "key".to_owned()),
+        ];
+        world.produce(&[(headers, "v")]).unwrap().base_offset.0
+    };
+    let overdue = world.hold(T0 + 10);
+    let cancelled = world.hold(T0 + HOUR);
+    let replaced = with_key(&world, T0 + HOUR);
+    replicate(&world, FIRST);
+    world.tick(T0);
+    let now = world.now();
+    assert!(world.partition.held().checkpoint_timers(1, now).unwrap());
+
+    // A restart of the world opens the indexes again, but its log is that of a single node.
+    let mut world = world.restarted(T0);
+    world.disk = world.disk.kill();
+    world.partition.close();
+    let (topic, config) = (world.partition.key.topic, world.partition.config());
+    let options = log_options(&world.disk, topic, T0, &config);
+    let (log, _) = Log::open_replica(options, Offset(0)).unwrap();
+    take_over(&mut world, &log, SECOND);
+    assert!(log.offsets().high_watermark.0 <= overdue);
+    assert_eq!(held(&world), [overdue, cancelled, replaced]);
+
+    let found = world.partition.held().find(ScheduleId(cancelled));
+    assert!(found.unwrap().is_some());
+    let cancel = vec![("chronos-cancel", cancelled.to_string())];
+    world.produce(&[(cancel, "")]).unwrap();
+    let replacement = with_key(&world, T0 + 2 * HOUR);
+    world.tick(T0 + 10);
+    replicate(&world, SECOND);
+    world.tick(T0 + 10);
+    assert_eq!(world.delivered_ids(), [overdue]);
+    assert_eq!(held(&world), [replacement]);
 }
 
 /// Trap 2: a record was acknowledged because another leader had committed other records at its offset.

@@ -266,38 +266,38 @@ impl Log {
     }
 
     /// Returns the frame that has `offset`, visible or hidden. If several frames of a unit have it, returns the HOLD.
+    ///
+    /// Frames above the high watermark are found, too. After a kill, a replica begins with the high watermark of its last checkpoint, and
+    /// frames above it can be committed.
     pub fn batch_at(&self, offset: Offset) -> Result<Option<BatchView>, ReadError> {
-        let committed = self.committed();
-        for segment in self.segments_from(offset).iter() {
-            let Some(limit) = limit(segment, &committed) else {
-                break;
-            };
-            if let Some((position, header)) = find(segment, offset, limit, ReadUpTo::All)? {
-                return if header.base_offset <= offset.0 {
-                    load(segment, position, &header).map(Some)
-                } else {
-                    Ok(None)
-                };
-            }
-        }
-        Ok(None)
+        self.with_frame_at(offset, |segment, position, header| {
+            load(segment, position, &header)
+        })
     }
 
     /// Returns the frame that has `offset`, like [`Self::batch_at`], but reads only its header.
     pub fn frame_at(&self, offset: Offset) -> Result<Option<StoredFrame>, ReadError> {
-        let committed = self.committed();
+        self.with_frame_at(offset, |segment, position, header| {
+            Ok(StoredFrame {
+                header,
+                position,
+                segment: Arc::downgrade(segment),
+                segment_first_offset: segment.first_offset,
+            })
+        })
+    }
+
+    /// Calls `read` with the segment, the position and the header of the frame that has `offset`.
+    fn with_frame_at<T>(
+        &self,
+        offset: Offset,
+        read: impl FnOnce(&Arc<Segment>, u64, BatchHeader) -> Result<T, ReadError>,
+    ) -> Result<Option<T>, ReadError> {
         for segment in self.segments_from(offset).iter() {
-            let Some(limit) = limit(segment, &committed) else {
-                break;
-            };
-            if let Some((position, header)) = find(segment, offset, limit, ReadUpTo::All)? {
+            let size = segment.index.read().size;
+            if let Some((position, header)) = find(segment, offset, size, ReadUpTo::All)? {
                 let covers = header.base_offset <= offset.0;
-                return Ok(covers.then(|| StoredFrame {
-                    header,
-                    position,
-                    segment: Arc::downgrade(segment),
-                    segment_first_offset: segment.first_offset,
-                }));
+                return covers.then(|| read(segment, position, header)).transpose();
             }
         }
         Ok(None)

@@ -72,6 +72,24 @@ fn topic_config(settings: &[(&str, &str)]) -> Arc<TopicConfig> {
     Arc::new(TopicConfig::resolve(&own, &broker))
 }
 
+/// Returns the options to open a partition's log.
+pub(crate) fn log_options(
+    disk: &CrashDisk,
+    topic: TopicId,
+    now: i64,
+    config: &TopicConfig,
+) -> LogOptions {
+    LogOptions {
+        dir: PathBuf::from("/data/t-0"),
+        topic_id: topic,
+        partition: 0,
+        config: config.log_config(),
+        disk: Arc::new(disk.clone()),
+        syncer: Syncer::start(SyncerOptions::default()).unwrap(),
+        now_ms: now,
+    }
+}
+
 /// Opens a partition's log and finds its held records, as a start of the node does.
 pub(crate) fn open_held(
     disk: &CrashDisk,
@@ -80,16 +98,7 @@ pub(crate) fn open_held(
     config: &TopicConfig,
     keys: Arc<KeyIndex>,
 ) -> Option<HeldRecords> {
-    let (log, _) = Log::open(LogOptions {
-        dir: PathBuf::from("/data/t-0"),
-        topic_id: topic,
-        partition: 0,
-        config: config.log_config(),
-        disk: Arc::new(disk.clone()),
-        syncer: Syncer::start(SyncerOptions::default()).unwrap(),
-        now_ms: now,
-    })
-    .ok()?;
+    let (log, _) = Log::open(log_options(disk, topic, now, config)).ok()?;
     let timers = small_timers("/data/t-0/timers", disk);
     let key = PartitionKey { topic, index: 0 };
     HeldRecords::open(key, "t".into(), log, timers, keys, TimestampMs(now)).ok()

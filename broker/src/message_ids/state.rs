@@ -227,7 +227,8 @@ impl RecentIds {
             match seen {
                 Seen::Taken(taken) => {
                     found.copies.push((*delta, taken.offset));
-                    found.of_recent |= stored.is_none();
+                    // The index can have an earlier record with this id, which has expired or was forgotten.
+                    found.of_recent |= self.has(*id);
                 }
                 Seen::Open {
                     producer_id: whose,

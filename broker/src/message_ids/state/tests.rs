@@ -43,6 +43,34 @@ fn an_outdated_lookup_in_the_index_is_rejected() {
     assert_eq!(copies(&recent), None);
 }
 
+/// The index has an expired record with the id. The original of the duplicate is in memory, and may be uncommitted.
+#[test]
+fn a_duplicate_waits_for_its_original_until_the_index_has_it() {
+    let mut recent = RecentIds::default();
+    let id = 7 << 64;
+    let taken = |offset, at_ms| Taken {
+        offset: Offset(offset),
+        at_ms,
+    };
+    let (expired, original) = (taken(0, 0), taken(1, 1_000));
+    let waits = |recent: &RecentIds, in_index| {
+        let stored = Stored {
+            taken: vec![Some(in_index)],
+            generation: recent.generation(),
+        };
+        let found = recent.look(&[(0, id)], &stored, None, 1_000, WINDOW_MS);
+        let found = found.unwrap();
+        assert_eq!(found.copies, [(0, original.offset)]);
+        found.of_recent
+    };
+    recent.take(id, original, None);
+    assert!(waits(&recent, expired));
+    let leaving = recent.leave(Offset(2));
+    assert!(waits(&recent, expired));
+    recent.left(Owner(1), leaving.covers_to);
+    assert!(!waits(&recent, original));
+}
+
 #[derive(Clone, Debug)]
 enum Step {
     /// Appends a batch with these ids, in the transaction of a producer or in none.

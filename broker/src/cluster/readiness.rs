@@ -10,18 +10,31 @@ use super::{
     decisions::PartitionId,
     member::{ClusterMember, RETRY_AFTER},
 };
-use crate::{metadata::Metadata, partition::Registry};
+use crate::{
+    metadata::{Image, Metadata},
+    partition::Registry,
+};
 
 /// How long the start waits for the controller. Without one, the node keeps asking, and `/readyz` reports that.
 const START_MAX: Duration = Duration::from_secs(5);
 
-/// Partitions whose log may lack committed records after the start.
-#[derive(Debug, Default)]
+/// Partitions whose log may lack committed records.
+#[derive(Debug)]
 pub(super) struct Lacking {
     /// Their folders are missing.
-    damaged: BTreeSet<PartitionId>,
+    damaged: watch::Receiver<BTreeSet<PartitionId>>,
     /// They were not synced when the machine lost power.
     maybe_shorter: BTreeSet<PartitionId>,
+}
+
+impl Lacking {
+    /// Returns the partitions whose folder is missing, and whose ISR has the node.
+    fn damaged_in_isr(&mut self, image: &Image, node: i32) -> BTreeSet<PartitionId> {
+        let is_in_isr =
+            |id: &PartitionId| image.partition(*id).is_some_and(|p| p.isr.contains(&node));
+        let damaged = self.damaged.borrow_and_update();
+        damaged.iter().copied().filter(is_in_isr).collect()
+    }
 }
 
 impl ClusterMember {
@@ -44,16 +57,16 @@ impl ClusterMember {
                 .is_some_and(|file| file.content.may_lack_records)
         };
         Lacking {
-            damaged: registry.take_damaged(),
-            maybe_shorter: if lost_power {
-                registry.synced_late()
-            } else {
-                BTreeSet::new()
+            damaged: registry.damaged(),
+            maybe_shorter: match self.metadata() {
+                Ok(metadata) if lost_power => registry.synced_late(&metadata.image()),
+                _ => BTreeSet::new(),
             },
         }
     }
 
-    /// Tells the controller that this node serves clients, also after it was fenced by mistake.
+    /// Tells the controller that this node serves clients, also after it was fenced by mistake. The same request takes replicas without a folder
+    /// out of their ISR.
     pub(super) async fn stay_ready(
         &self,
         metadata: &Metadata,
@@ -62,13 +75,13 @@ impl ClusterMember {
     ) {
         let mut images = metadata.watch();
         loop {
-            let broker_epoch = {
-                let image = images.borrow_and_update();
+            let (broker_epoch, damaged) = {
+                let image = images.borrow_and_update().clone();
+                let damaged = lacking.damaged_in_isr(&image, self.node_id);
                 let broker = image.brokers.get(&self.node_id);
                 let member = broker.and_then(|broker| broker.member.as_ref());
-                member
-                    .filter(|member| member.fenced)
-                    .map(|member| member.broker_epoch)
+                let member = member.filter(|member| member.fenced || !damaged.is_empty());
+                (member.map(|member| member.broker_epoch), damaged)
             };
             let Some(broker_epoch) = broker_epoch else {
                 self.has_started.send_replace(true);
@@ -76,20 +89,21 @@ impl ClusterMember {
                     biased;
                     _ = stopped.wait_for(|stop| *stop) => return,
                     changed = images.changed() => if changed.is_err() { return },
+                    Ok(()) = lacking.damaged.changed() => {}
                 }
                 continue;
             };
             let request = ControlRequest::Ready {
                 node: self.node_id,
                 broker_epoch,
-                damaged: lacking.damaged.clone(),
+                damaged,
                 maybe_shorter: lacking.maybe_shorter.clone(),
             };
             if let ControlResponse::Done { version } = self.control(request).await {
                 metadata.applied(version).await;
                 self.note_ready();
                 // If the node is fenced later, its logs are as they were.
-                lacking = Lacking::default();
+                lacking.maybe_shorter.clear();
             } else {
                 tokio::select! {
                     biased;

@@ -17,6 +17,7 @@ mod leadership;
 mod message_id_flush;
 pub mod message_id_task;
 mod message_ids;
+mod missing_folder;
 mod parallel;
 #[expect(
     clippy::module_inception,
@@ -26,6 +27,7 @@ mod partition;
 pub mod prepare;
 mod reconcile;
 mod registry;
+mod removal;
 mod replica;
 mod reserve;
 #[cfg(test)]
@@ -34,6 +36,7 @@ mod tests;
 pub use crate::offset_and_epoch::OffsetAndEpoch;
 pub use leadership::AppendedUnit;
 pub use message_ids::{DedupState, NotAppended, Once};
+pub use missing_folder::{how_to_give_up, waits_for_replica};
 pub use partition::{Ended, Partition};
 pub use registry::{BUSY_LOG_BYTES, Offline, Registry, RegistryOptions, Slot, UNSYNCED_BYTES};
 pub use replica::Replica;

@@ -1,12 +1,11 @@
 //! Opens and removes partitions, so that this node has those of the metadata image.
 //!
-//! A folder is made when the image has the partition, and removed only if the image says that its topic was deleted. A folder that the image does
-//! not know stays, with a warning: lost metadata must not cost the data. In a cluster, a folder is also removed if the image says that other nodes have the
-//! replica, or that a new topic has the folder's name.
+//! A folder is made when the image has the partition. [`super::missing_folder`] decides about folders that were lost, and [`super::removal`]
+//! removes folders.
 
 use std::{
+    collections::BTreeSet,
     io,
-    path::{Path, PathBuf},
     sync::{Arc, atomic::Ordering},
 };
 
@@ -19,8 +18,9 @@ use thiserror::Error;
 use tracing::{error, info, warn};
 
 use super::{
-    folder_owner::{belongs_to, claim, has_owner, owner},
+    folder_owner::claim,
     message_ids::DedupState,
+    missing_folder::MissingFolder,
     parallel::for_each_parallel,
     partition::Partition,
     registry::{BUSY_LOG_BYTES, Registry, Slot},
@@ -48,6 +48,8 @@ struct Missing<'a> {
     /// The node that leads; `None` while there is no leader.
     leader: Option<i32>,
     config: Arc<TopicConfig>,
+    /// Why no new log may be made in the place of a lost one; `None` if the log can be opened.
+    lost: Option<MissingFolder>,
 }
 
 /// Why a partition is offline.
@@ -59,8 +61,8 @@ enum OpenFailed {
     Epoch(#[from] AppendError),
     #[error("writing partition.json: {0}")]
     Claim(#[from] io::Error),
-    #[error("{0} is missing, though it was made; restore it, nothing was changed")]
-    Missing(PathBuf),
+    #[error(transparent)]
+    Missing(MissingFolder),
     #[error(transparent)]
     Held(#[from] RecoveryError),
     #[error(transparent)]
@@ -77,8 +79,7 @@ impl OpenFailed {
             }
             // The next image has a later epoch.
             Self::Claim(_) | Self::Epoch(_) => true,
-            // Only an administrator can restore the folder.
-            Self::Missing(_) => false,
+            Self::Missing(folder) => folder.is_passing(),
             Self::Held(error) => error.is_passing(),
             Self::MessageIds(error) => error.is_passing(),
         }
@@ -88,27 +89,7 @@ impl OpenFailed {
 impl Registry {
     /// Opens and removes partitions so that this node has those of the image. Returns the deleted topics whose folders are gone. Blocks on the disk.
     pub fn reconcile(&self, image: &Image) -> Vec<TopicId> {
-        self.removal_failed.store(false, Ordering::Relaxed);
-        let removed: Vec<TopicId> = image
-            .deleting
-            .values()
-            // Other nodes may need longer than this one.
-            .filter(|topic| self.has_folders(topic))
-            .filter(|topic| match self.remove_topic(topic) {
-                Ok(()) => {
-                    if !image.topics.contains_key(&topic.name) {
-                        self.options.metrics.forget_topic(&topic.name);
-                    }
-                    true
-                }
-                Err(error) => {
-                    error!(topic = topic.name, %error, "a deleted topic's folders cannot be removed yet");
-                    self.removal_failed.store(true, Ordering::Relaxed);
-                    false
-                }
-            })
-            .map(|topic| topic.id)
-            .collect();
+        let removed = self.remove_deleted(image);
         self.options.config.follow(&image.broker_configs);
         self.open_topics(image);
         self.reconciled.send_replace(image.version);
@@ -121,63 +102,6 @@ impl Registry {
         self.removal_failed.load(Ordering::Relaxed) || self.slots.read().values().any(passing)
     }
 
-    /// Removes folders of deleted topics that the last run did not finish removing. In a cluster it also removes what changed while this node was
-    /// down: folders of replicas that other nodes have, and those of which a new topic has the name. Logs folders that belong to no topic. Called once at start.
-    pub fn sweep(&self, image: &Image) {
-        self.deleted.sweep();
-        let Ok(folders) = self
-            .options
-            .disk
-            .list(&self.options.data_dir.partitions_dir())
-        else {
-            return;
-        };
-        for (name, is_dir) in folders {
-            if !is_dir || name.starts_with('.') {
-                continue;
-            }
-            let dir = self.options.data_dir.partitions_dir().join(&name);
-            let outdated = self.options.is_member.then(|| owner(&dir)).flatten();
-            let outdated = outdated.filter(|key| self.is_outdated(image, *key, &name));
-            if let Some(key) = outdated {
-                match self.remove_outdated(&dir, key) {
-                    Ok(()) => info!(
-                        folder = name,
-                        "removed a replica that this node does not have any more"
-                    ),
-                    Err(error) => {
-                        warn!(folder = name, %error, "a replica that this node does not have any more cannot be removed");
-                    }
-                }
-            } else if !has_owner(image, &name) {
-                warn!(
-                    folder = name,
-                    "no topic owns this partition folder; it is left as it is"
-                );
-            }
-        }
-    }
-
-    /// Returns whether other nodes have the replica of a folder, or a new topic needs the folder.
-    fn is_outdated(&self, image: &Image, key: PartitionKey, folder: &str) -> bool {
-        if image.deleting.contains_key(&key.topic) {
-            return false;
-        }
-        match image.partition((key.topic, key.index)) {
-            Some(state) => !state.replicas.contains(&self.options.node_id),
-            None => has_owner(image, folder),
-        }
-    }
-
-    /// Removes the folder of a replica, and all that was derived from its log.
-    fn remove_outdated(&self, dir: &Path, key: PartitionKey) -> anyhow::Result<()> {
-        let PartitionKey { topic, index } = key;
-        self.deleted.take(dir, &format!("{topic}-{index}"))?;
-        self.forget_keys(key)?;
-        let _one = self.options.dedup.running.lock();
-        Ok(self.options.dedup.disown(key)?)
-    }
-
     fn open_topics(&self, image: &Image) {
         let retry = self.wants_retry();
         let config = self.options.config.get();
@@ -186,26 +110,42 @@ impl Registry {
             .config
             .as_deref()
             .is_some_and(|c| c.is_same_as(&config));
-        followed
-            .topics
-            .retain(|id, _| image.topic_by_id(*id).is_some());
         let mut work = Vec::new();
         for topic in image.topics.values() {
             let before = followed.topics.insert(topic.id, Arc::clone(topic));
             let unchanged = before.is_some_and(|before| Arc::ptr_eq(&before, topic));
             if retry || !same_config || !unchanged {
-                self.follow_topic(topic, &config, &mut work);
+                self.follow_topic(image, topic, &config, &mut work);
             }
         }
         followed.config = Some(config);
+        self.note_damaged(&work);
         for_each_parallel(OPEN_THREADS, &work, |missing| self.open_missing(missing));
         for topic in work.iter().map(|missing| missing.topic) {
             self.record_created(topic);
         }
     }
 
+    /// Publishes which replicas must leave the ISR. They are offline until then, so each reconcile has them in `work`.
+    fn note_damaged(&self, work: &[Missing<'_>]) {
+        let damaged: BTreeSet<_> = work
+            .iter()
+            .filter(|missing| matches!(missing.lost, Some(MissingFolder::InSync(_))))
+            .map(|missing| (missing.key.topic, missing.key.index))
+            .collect();
+        if *self.damaged.borrow() != damaged {
+            self.damaged.send_replace(damaged);
+        }
+    }
+
     /// Gives the topic's settings to its open partitions, and adds the partitions that are not open to `work`.
-    fn follow_topic<'a>(&self, topic: &'a Topic, broker: &Config, work: &mut Vec<Missing<'a>>) {
+    fn follow_topic<'a>(
+        &self,
+        image: &Image,
+        topic: &'a Topic,
+        broker: &Config,
+        work: &mut Vec<Missing<'a>>,
+    ) {
         let config = Arc::new(TopicConfig::resolve(&topic.configs, broker));
         for (index, replica) in (0i32..).zip(&topic.partitions) {
             let key = PartitionKey {
@@ -222,7 +162,7 @@ impl Registry {
             }
             let leader = (replica.leader >= 0).then_some(replica.leader);
             let leads = !self.options.is_member || leader == Some(self.options.node_id);
-            match self.get(key) {
+            let lost = match self.get(key) {
                 Some(Slot::Online(partition))
                     if leads && partition.leader_epoch().0 == replica.leader_epoch =>
                 {
@@ -240,14 +180,18 @@ impl Registry {
                     continue;
                 }
                 Some(Slot::Offline { passing: false, .. }) => continue,
-                Some(Slot::Online(_) | Slot::Following(_) | Slot::Offline { .. }) | None => {}
-            }
+                Some(Slot::Online(_) | Slot::Following(_)) => None,
+                Some(Slot::Offline { .. }) | None => {
+                    self.missing_folder(image, topic, index, replica)
+                }
+            };
             work.push(Missing {
                 topic,
                 key,
                 epoch: LeaderEpoch(replica.leader_epoch),
                 leader,
                 config: Arc::clone(&config),
+                lost,
             });
         }
     }
@@ -280,11 +224,15 @@ impl Registry {
             Ok(slot) => slot,
             Err(error) => {
                 let passing = error.is_passing();
-                error!(topic = topic.name, partition = key.index, %error, passing,
-                       "partition is offline");
+                let why: Arc<str> = error.to_string().into();
+                let is_logged = matches!(self.get(*key), Some(Slot::Offline { why: before, .. }) if before == why);
+                if !is_logged {
+                    error!(topic = topic.name, partition = key.index, %error, passing,
+                           "partition is offline");
+                }
                 Slot::Offline {
                     topic: topic.name.as_str().into(),
-                    why: error.to_string().into(),
+                    why,
                     passing,
                 }
             }
@@ -300,6 +248,7 @@ impl Registry {
             epoch,
             leader,
             config,
+            ..
         } = missing;
         let leads = *leader == Some(self.options.node_id);
         let log = match self.get(*key) {
@@ -345,19 +294,8 @@ impl Registry {
         } = missing;
         let o = &self.options;
         let dir = o.data_dir.partition_dir(&topic.name, key.index);
-        if key.index < self.created.count(topic.id) && !o.disk.exists(&dir) {
-            if !o.is_member {
-                return Err(OpenFailed::Missing(dir));
-            }
-            // Another replica has the records. This one must not count as in sync before it has them again.
-            if let Some(damaged) = self.damaged.lock().as_mut() {
-                warn!(
-                    topic = topic.name,
-                    partition = key.index,
-                    "the partition's folder is missing; its records are copied from another node"
-                );
-                damaged.insert((key.topic, key.index));
-            }
+        if let Some(folder) = &missing.lost {
+            return Err(OpenFailed::Missing(folder.clone()));
         }
         let options = LogOptions {
             dir: dir.clone(),
@@ -443,51 +381,5 @@ impl Registry {
             o.fire.watch(&partition);
         }
         Ok(partition)
-    }
-
-    /// Returns whether this node has, or may have, folders of a deleted topic.
-    fn has_folders(&self, topic: &Topic) -> bool {
-        let mut partitions = topic.partitions.iter();
-        partitions.any(|partition| partition.replicas.contains(&self.options.node_id))
-    }
-
-    /// Closes a partition, and removes its folder.
-    fn remove_partition(&self, topic: &Topic, index: i32) -> io::Result<()> {
-        let key = PartitionKey {
-            topic: topic.id,
-            index,
-        };
-        let slot = self.slots.write().remove(&key);
-        match slot {
-            Some(Slot::Online(partition)) => {
-                partition.close();
-                // The fire loop drops the partition then, and with it the open files.
-                self.options.fire.watch(&partition);
-            }
-            Some(Slot::Following(replica)) => {
-                replica.preparation.stop();
-                replica.log.abandon();
-            }
-            Some(Slot::Offline { .. }) | None => {}
-        }
-        let dir = self.options.data_dir.partition_dir(&topic.name, index);
-        let disk = &*self.options.disk;
-        if disk.exists(&dir) && belongs_to(disk, &dir, topic.id)? {
-            self.deleted.take(&dir, &format!("{}-{index}", topic.id))?;
-        }
-        Ok(())
-    }
-
-    fn remove_topic(&self, topic: &Topic) -> io::Result<()> {
-        for index in (0i32..).take(topic.partitions.len()) {
-            self.remove_partition(topic, index)?;
-        }
-        self.slots.write().shrink_to_fit();
-        let o = &self.options;
-        o.keys.remove_topic(topic.id).map_err(io::Error::other)?;
-        o.dedup.remove_topic(topic.id).map_err(io::Error::other)?;
-        self.created.forget(topic.id)?;
-        info!(topic = topic.name, topic_id = %topic.id, "deleted topic's folders are gone");
-        Ok(())
     }
 }

@@ -30,7 +30,7 @@ use crate::{
     firing::fire_loop::FireHandle,
     held::{accept::PendingSize, key_index::KeyIndex},
     message_ids::MessageIdIndex,
-    metadata::Topic,
+    metadata::{Image, Topic},
     settings::{Config, LiveConfig, TopicConfig},
     telemetry::Metrics,
 };
@@ -102,8 +102,8 @@ pub struct Registry {
     /// Whether the last reconcile could not remove the folders of a deleted topic.
     pub(super) removal_failed: AtomicBool,
     reserve: Reserve,
-    /// The partitions whose folder was missing when the node started; `None` after the start.
-    pub(super) damaged: Mutex<Option<BTreeSet<(TopicId, i32)>>>,
+    /// The partitions whose folder is missing, and whose ISR this node must leave.
+    pub(super) damaged: watch::Sender<BTreeSet<(TopicId, i32)>>,
     /// The version of the last image.
     pub(super) reconciled: watch::Sender<u64>,
 }
@@ -139,7 +139,7 @@ impl Registry {
             followed: Mutex::default(),
             removal_failed: AtomicBool::new(false),
             reserve: Reserve::default(),
-            damaged: Mutex::new(Some(BTreeSet::new())),
+            damaged: watch::Sender::default(),
             reconciled: watch::Sender::new(0),
         }
     }
@@ -221,19 +221,24 @@ impl Registry {
         failed.map(|(key, _)| (key.topic, key.index)).collect()
     }
 
-    /// Returns the partitions whose log may have lost committed records in a power loss.
-    pub fn synced_late(&self) -> BTreeSet<(TopicId, i32)> {
-        let is_late = |config: &TopicConfig| config.log_config().flush_policy != FlushPolicy::Ack;
-        let following = self.following().into_iter();
-        following
-            .filter(|replica| is_late(&replica.config))
-            .map(|replica| (replica.key.topic, replica.key.index))
-            .collect()
+    /// Returns the partitions whose log may have lost committed records in a power loss, also those that are not open.
+    pub fn synced_late(&self, image: &Image) -> BTreeSet<(TopicId, i32)> {
+        let defaults = self.options.config.get();
+        let mut late = BTreeSet::new();
+        for topic in image.topics.values() {
+            let config = TopicConfig::resolve(&topic.configs, &defaults);
+            if config.log_config().flush_policy != FlushPolicy::Ack {
+                let partitions = (0i32..).zip(&topic.partitions);
+                let here = partitions.filter(|(_, p)| p.replicas.contains(&self.options.node_id));
+                late.extend(here.map(|(index, _)| (topic.id, index)));
+            }
+        }
+        late
     }
 
-    /// Ends the start. Returns the partitions whose log may lack committed records.
-    pub fn take_damaged(&self) -> BTreeSet<(TopicId, i32)> {
-        self.damaged.lock().take().unwrap_or_default()
+    /// Returns a receiver for the partitions whose folder is missing. Each gets a new log when this node has left its ISR.
+    pub fn damaged(&self) -> watch::Receiver<BTreeSet<(TopicId, i32)>> {
+        self.damaged.subscribe()
     }
 
     /// Replaces the log of a partition that another node leads, because it was copied anew. Returns the partition with the new log.
@@ -438,3 +443,6 @@ fn checkpoint_timers_of(partition: &Partition, changes: u64, now: TimestampMs) {
               "the timers' checkpoint failed; the next start replays more of the log");
     }
 }
+
+#[cfg(test)]
+mod tests;

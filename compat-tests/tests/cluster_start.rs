@@ -268,7 +268,7 @@ async fn a_wrong_folder_does_not_replace_that_of_the_first_node() {
     let (backup, empty) = (cluster.data_dir(4), cluster.data_dir(5));
     for (data, why) in [
         (&backup, "a backup from before the cluster"),
-        (&empty, "node 1 has the only replica of topic old"),
+        (&empty, "node 1 has the only replica in sync of topic old"),
     ] {
         waits_for(&begin(&cluster, 1, data, &[]).unwrap(), why).await;
     }

@@ -1,6 +1,12 @@
 //! Decides whether a node with an empty data folder may join.
 
-use crate::metadata::Image;
+use crate::{
+    metadata::{Image, Topic},
+    partition::{how_to_give_up, waits_for_replica},
+};
+
+/// The most topics that a refusal names.
+const NAMED_MAX: usize = 10;
 
 /// Returns why the node may not join yet.
 pub(super) fn check(image: &Image, node: i32) -> Result<(), String> {
@@ -11,19 +17,117 @@ pub(super) fn check(image: &Image, node: i32) -> Result<(), String> {
             alive.address
         ));
     }
-    // The disk may only not be mounted. After the node has joined, its real folder would be refused as an old copy.
-    let topics = image.topics.values().filter(|topic| !topic.internal);
-    let mut only_here =
-        topics.filter(|topic| topic.partitions.iter().any(|p| p.replicas == [node]));
-    let Some(first) = only_here.next() else {
-        return Ok(());
+    check_replicas(image, node)
+}
+
+/// Returns why the node may not replace its data folder by an empty one: partitions wait for its replicas.
+///
+/// The disk may only not be mounted. After the node has registered, its real folder would be refused as an old copy.
+pub(super) fn check_replicas(image: &Image, node: i32) -> Result<(), String> {
+    let waits = |topic: &Topic| {
+        let mut partitions = topic.partitions.iter();
+        partitions.any(|partition| waits_for_replica(image, topic, partition, node))
     };
-    let others = match only_here.count() {
-        0 => String::new(),
-        count => format!(" and of {count} more"),
+    let waiting = image.topics.values().filter(|topic| waits(topic));
+    let mut names = waiting.map(|topic| topic.name.as_str());
+    let named: Vec<&str> = names.by_ref().take(NAMED_MAX).collect();
+    let (topics, name) = match (named.as_slice(), names.count()) {
+        ([], _) => return Ok(()),
+        ([only], _) => (format!("topic {only}"), *only),
+        (_, 0) => (format!("the topics {}", named.join(", ")), "TOPIC"),
+        (_, more) => (
+            format!("the topics {} and {more} more", named.join(", ")),
+            "TOPIC",
+        ),
     };
     Err(format!(
-        "the data folder is empty, and node {node} has the only replica of topic {}{others}; start the node with its data folder, or delete such topics if its disk is lost",
-        first.name
+        "the data folder is empty, and node {node} has the only replica in sync of {topics}; start the node with its data folder; if its disk is lost, {}",
+        how_to_give_up(name)
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{collections::BTreeSet, sync::Arc};
+
+    use storage::units::TopicId;
+
+    use super::*;
+    use crate::{
+        cluster::decisions::Draft,
+        metadata::{CONSUMER_OFFSETS, Command},
+    };
+
+    const UNCLEAN: &str = "unclean.leader.election.enable";
+
+    /// Returns the metadata of topics with these replicas, after nodes were lost in this order.
+    fn after_losing(lost: &[i32], names: &[&str], replicas: &[i32]) -> Image {
+        let mut image = Image::of_three_nodes(&[]);
+        for (id, name) in (1..).zip(names) {
+            image.apply(Command::CreateTopic {
+                name: (*name).into(),
+                topic_id: TopicId::from_u128(id),
+                assignments: vec![replicas.to_vec()],
+                configs: [].into(),
+            });
+        }
+        for node in lost {
+            let mut draft = Draft::new(&image, &[]);
+            draft.set_fenced(*node, true);
+            draft.leave_leaderships(&BTreeSet::from([*node]));
+            let change = draft.finish();
+            image.apply(Command::ChangeCluster(change));
+        }
+        image
+    }
+
+    fn allow_for_topic(image: &mut Image, name: &str) {
+        let topic = Arc::make_mut(image.topics.get_mut(name).unwrap());
+        topic.configs.insert(UNCLEAN.into(), "true".into());
+    }
+
+    #[test]
+    fn a_node_joins_at_once_if_other_replicas_are_in_sync() {
+        for replicas in [&[2, 3][..], &[2, 3, 1], &[3]] {
+            let image = after_losing(&[2], &["t", CONSUMER_OFFSETS], replicas);
+            assert_eq!(check(&image, 2), Ok(()), "{replicas:?}");
+        }
+        let alive = check(&after_losing(&[], &[], &[]), 2).unwrap_err();
+        assert!(alive.contains("node 2 is alive"), "{alive}");
+    }
+
+    #[test]
+    fn the_last_replica_in_sync_waits_until_its_records_are_given_up() {
+        for name in ["t", CONSUMER_OFFSETS] {
+            for replicas in [&[2, 3][..], &[2]] {
+                let mut image = after_losing(&[3, 2], &[name], replicas);
+                let why = check(&image, 2).unwrap_err();
+                let advice = format!("topic alter {name} -c {UNCLEAN}=true");
+                assert!(why.contains(&advice), "{why}");
+                assert_eq!(check(&image, 3), Ok(()));
+                allow_for_topic(&mut image, name);
+                assert_eq!(check(&image, 2), Ok(()));
+            }
+        }
+    }
+
+    #[test]
+    fn a_default_of_the_cluster_does_not_give_up_the_only_replica() {
+        for (replicas, may_join) in [(&[2, 3][..], true), (&[2], false)] {
+            let mut image = after_losing(&[3, 2], &["t"], replicas);
+            image.apply(Command::AlterBrokerConfig {
+                broker: String::new(),
+                changes: [(UNCLEAN.into(), Some("true".into()))].into(),
+            });
+            assert_eq!(check(&image, 2).is_ok(), may_join, "{replicas:?}");
+        }
+    }
+
+    #[test]
+    fn a_refusal_names_the_first_topics() {
+        let names: Vec<&str> = "a b c d e f g h i j k l".split(' ').collect();
+        let why = |count| check(&after_losing(&[2], &names[..count], &[2]), 2).unwrap_err();
+        assert!(why(2).contains("of the topics a, b; "), "{}", why(2));
+        assert!(why(12).contains("i, j and 2 more; "), "{}", why(12));
+    }
 }

@@ -153,6 +153,34 @@ fn reason(status: &Status) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn large_headers_take_little_memory_and_larger_ones_are_refused() {
+    const RECORDS: i64 = 5_000;
+    let broker = Broker::start(&[]).unwrap();
+    for topic in ["source", "target"] {
+        let created = client::create_topic(&broker.kafka, topic, &[]);
+        created.await.unwrap();
+    }
+    fill(&broker, "source", 1, RECORDS, base_ms()).await;
+    let start = |bytes: usize| {
+        let header = format!("note={}", "x".repeat(bytes));
+        let command = "replay start source --into target --job j --set-header";
+        let arguments: Vec<&str> = command.split(' ').chain([header.as_str()]).collect();
+        ctl::text(&broker, &arguments)
+    };
+    let refused = start(17_000).unwrap_err().to_string();
+    assert!(refused.contains("may have 16384 bytes together"));
+
+    let before = broker.peak_bytes();
+    start(16_000).unwrap();
+    let job = ended(&mut connect(&broker).await, "j").await;
+    assert_eq!(job.state(), pb::ReplayJobState::Completed, "{job:?}");
+    assert_eq!(job.records, RECORDS);
+    // The headers of all records have 80 MB.
+    let grown = broker.peak_bytes() - before;
+    assert!(grown < 40 << 20, "{grown} bytes");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_job_appends_the_requested_records() {
     let broker = Broker::start(&[]).unwrap();
     let base = base_ms();

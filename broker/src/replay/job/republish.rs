@@ -32,8 +32,18 @@ pub(super) fn payload_bytes(record: &Record) -> u64 {
     (len(&record.key) + len(&record.value)) as u64
 }
 
-/// Gives a record the headers that it has in the target.
-pub(super) fn rewrite(spec: &JobSpec, replayed: &mut Replayed) {
+/// The name and the value of a header.
+pub(super) type Header = (Bytes, Option<Bytes>);
+
+/// Returns the headers that a job sets. All its records share their memory.
+pub(super) fn set_headers(spec: &JobSpec) -> Vec<Header> {
+    let headers = spec.set_headers.iter().cloned();
+    let shared = headers.map(|(name, value)| (name.into(), value.map(Bytes::from)));
+    shared.collect()
+}
+
+/// Gives a record the headers that it has in the target. `set` is the result of [`set_headers`].
+pub(super) fn rewrite(spec: &JobSpec, set: &[Header], replayed: &mut Replayed) {
     let timestamp = replayed.timestamp;
     let record = &mut replayed.record;
     let goes = |name: &[u8]| {
@@ -44,10 +54,7 @@ pub(super) fn rewrite(spec: &JobSpec, replayed: &mut Replayed) {
             || spec.set_headers.iter().any(|(named, _)| is_named(named))
     };
     record.headers.retain(|(name, _)| !goes(name));
-    for (name, value) in &spec.set_headers {
-        let value = value.as_ref().map(|value| Bytes::copy_from_slice(value));
-        record.headers.push((name.clone().into(), value));
-    }
+    record.headers.extend_from_slice(set);
     if let Some(deliver) = &spec.deliver {
         let due = due_ms(deliver, timestamp).to_string();
         // The record's old delivery headers would contradict the new time.
@@ -224,7 +231,7 @@ mod tests {
         let names = |spec: &JobSpec| {
             let headers = ["a", "chronos-message-id", "b", DELIVER_AFTER, "a"];
             let mut replayed = replayed(None, &headers);
-            rewrite(spec, &mut replayed);
+            rewrite(spec, &set_headers(spec), &mut replayed);
             let named = replayed.record.headers.iter().map(|(name, value)| {
                 let value = value.as_deref().unwrap_or_default();
                 let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();

@@ -19,9 +19,9 @@ use super::{
     calls::{AppendRequest, BeginRequest, Begun, ReadRequest, Session},
     error::JobError,
     partitions::Partitions,
-    republish::{self, payload_bytes},
+    republish::{self, Header, payload_bytes},
 };
-use crate::metadata::{JobProgress, ReplayJob};
+use crate::metadata::{JobProgress, JobSpec, ReplayJob};
 
 /// After this many records of one source, the next source is read.
 const SOURCE_RECORDS_MAX: usize = 10_000;
@@ -44,10 +44,10 @@ impl RoundLimits {
     fn less(self, round: &Round) -> Self {
         let done = |count: u64| usize::try_from(count).unwrap_or(usize::MAX);
         let records = self.records.min(ROUND_RECORDS_MAX);
-        let bytes = self.bytes.min(ROUND_BYTES_MAX);
+        let bytes = self.bytes.saturating_sub(done(round.bytes));
         Self {
             records: records.saturating_sub(done(round.records)),
-            bytes: bytes.saturating_sub(done(round.bytes)),
+            bytes: bytes.min(ROUND_BYTES_MAX.saturating_sub(round.memory)),
         }
     }
 }
@@ -55,6 +55,7 @@ impl RoundLimits {
 /// The work of a running job.
 pub(super) struct Runner {
     job: Arc<ReplayJob>,
+    set_headers: Vec<Header>,
     partitions: Partitions,
     sources: Vec<Source>,
     /// The index of the source with which the next round begins.
@@ -101,7 +102,10 @@ type Groups = BTreeMap<usize, Group>;
 #[derive(Debug, Default)]
 pub(super) struct Round {
     pub(super) records: u64,
+    /// The size of the keys and values. The progress and the rate of a job count these bytes.
     pub(super) bytes: u64,
+    /// The size of the records with the headers that they have in the target.
+    memory: usize,
     /// The number and size of records that were appended before a restart but are not counted yet.
     skipped_records: u64,
     skipped_bytes: u64,
@@ -111,6 +115,20 @@ pub(super) struct Round {
     pub(super) has_more: bool,
     /// Whether all records of the job are appended.
     pub(super) is_over: bool,
+}
+
+impl Round {
+    /// Gives a record the headers that it has in the target, and counts it. Returns its size with these headers.
+    fn add(&mut self, spec: &JobSpec, set_headers: &[Header], replayed: &mut Replayed) -> usize {
+        republish::rewrite(spec, set_headers, replayed);
+        let record = &replayed.record;
+        // A short header takes many times more memory than it has bytes in a batch.
+        let size = record.encoded_len() + size_of_val(record.headers.as_slice());
+        self.records += 1;
+        self.bytes += payload_bytes(record);
+        self.memory += size;
+        size
+    }
 }
 
 impl Runner {
@@ -154,6 +172,7 @@ impl Runner {
         });
         let begun = try_join_all(begins).await?;
         Ok(Self {
+            set_headers: republish::set_headers(spec),
             sources: sources(&job, &begun),
             targets: begun
                 .into_iter()
@@ -235,19 +254,15 @@ impl Runner {
                 break;
             }
             let to = republish::partition_of(spec, &replayed, self.targets.len());
-            let payload = payload_bytes(&replayed.record);
             // The target already has the record: the job was interrupted before the progress was saved.
             let written = source.written.get(&to);
             if written.is_some_and(|last| replayed.offset.0 <= *last) {
                 round.skipped_records += 1;
-                round.skipped_bytes += payload;
+                round.skipped_bytes += payload_bytes(&replayed.record);
                 continue;
             }
             records += 1;
-            bytes += replayed.record.encoded_len();
-            round.records += 1;
-            round.bytes += payload;
-            republish::rewrite(spec, &mut replayed);
+            bytes += round.add(spec, &self.set_headers, &mut replayed);
             groups
                 .entry(to)
                 .or_default()
@@ -362,4 +377,50 @@ fn sources(job: &ReplayJob, begun: &[(PartitionKey, Begun)]) -> Vec<Source> {
         }
     });
     sources.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use storage::{record::Record, units::Offset};
+
+    use super::*;
+
+    /// Returns the records of one round of a job that sets these headers. The source has only empty records.
+    fn full_round(set_headers: Vec<(String, Option<Vec<u8>>)>) -> Vec<Record> {
+        let spec = JobSpec {
+            set_headers,
+            ..JobSpec::default()
+        };
+        let set_headers = republish::set_headers(&spec);
+        let unlimited = RoundLimits {
+            records: usize::MAX,
+            bytes: usize::MAX,
+        };
+        let (mut round, mut records) = (Round::default(), Vec::new());
+        while unlimited.less(&round).records > 0 && unlimited.less(&round).bytes > 0 {
+            let mut replayed = Replayed {
+                partition: 0,
+                offset: Offset(0),
+                timestamp: 0,
+                record: Record::default(),
+                is_pending: false,
+            };
+            round.add(&spec, &set_headers, &mut replayed);
+            records.push(replayed.record);
+        }
+        assert_eq!(round.bytes, 0, "headers do not count for the progress");
+        records
+    }
+
+    /// The metadata can have jobs with larger headers than a new job may have.
+    #[test]
+    fn the_headers_that_a_job_sets_count_for_the_size_of_a_round() {
+        assert_eq!(full_round(Vec::new()).len(), ROUND_RECORDS_MAX);
+        let large = full_round(vec![("note".into(), Some(vec![0; 120_000]))]);
+        assert_eq!(large.len(), ROUND_BYTES_MAX.div_ceil(120_000));
+        let value = |record: &Record| record.headers[0].1.as_ref().unwrap().as_ptr();
+        assert!(large.iter().all(|record| value(record) == value(&large[0])));
+        let many = full_round(vec![(String::new(), None); 100]);
+        assert!(many.len() * 100 * size_of::<Header>() <= ROUND_BYTES_MAX);
+    }
 }

@@ -22,6 +22,8 @@ pub(super) async fn handle(
     version: i16,
     request: AlterPartitionReassignmentsRequest,
 ) -> AlterPartitionReassignmentsResponse {
+    let is_known = |image: &Image| has_partitions(image, &request);
+    broker.catch_up_unless(is_known).await;
     let image = broker.metadata.image();
     let denied = caller.check(Operation::Alter, Resource::CLUSTER).err();
     let message = denied
@@ -77,6 +79,17 @@ pub(super) async fn handle(
         return response;
     }
     response.with_allow_replication_factor_change(request.allow_replication_factor_change)
+}
+
+/// Returns whether the image has all partitions of a request, and the moves that it cancels.
+fn has_partitions(image: &Image, request: &AlterPartitionReassignmentsRequest) -> bool {
+    request.topics.iter().all(|asked| {
+        let topic = image.topics.get(asked.name.0.as_str());
+        asked.partitions.iter().all(|asked| {
+            let state = topic.and_then(|topic| image.partition((topic.id, asked.partition_index)));
+            state.is_some_and(|state| asked.replicas.is_some() || state.reassignment.is_some())
+        })
+    })
 }
 
 /// Why a partition is not moved.

@@ -1,10 +1,11 @@
 //! The state that all handlers of Kafka and gRPC requests share.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use kafka_compat::error_log::ErrorLog;
 use scheduler::Clock;
 use storage::units::TimestampMs;
+use tokio::time::timeout;
 
 use super::FetchSessions;
 use crate::{
@@ -23,6 +24,9 @@ use crate::{
     telemetry::{Loggers, Metrics},
     transaction::Transactions,
 };
+
+/// How long a request waits for the latest metadata. A controller on a slow link needs a few round trips.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The shared state of all request handlers. Each field locks what it has to by itself.
 #[derive(Debug)]
@@ -90,6 +94,17 @@ impl Broker {
         match &self.member {
             Some(member) => member.clock().for_new_records(),
             None => self.clock.wall(),
+        }
+    }
+
+    /// Gets the latest metadata from the controller, unless the image has all that an admin request names. Another node may have created a
+    /// topic a moment ago. If no controller responds, the request is decided from the image that this node has.
+    pub(crate) async fn catch_up_unless(&self, is_known: impl FnOnce(&Image) -> bool) {
+        if let Some(member) = &self.member
+            && !is_known(&self.metadata.image())
+        {
+            // The box keeps the futures of all requests small.
+            let _ = Box::pin(timeout(CATCH_UP_TIMEOUT, member.catch_up())).await;
         }
     }
 

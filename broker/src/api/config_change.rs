@@ -16,7 +16,7 @@ use super::{
     topic_name,
 };
 use crate::{
-    metadata::{Command, Outcome, Topic, alter},
+    metadata::{Command, Image, Outcome, Topic, alter},
     settings::{Config, Kind, find_key, topic_config},
 };
 
@@ -46,6 +46,31 @@ pub(super) fn authorize(
     caller
         .check(operation, resource)
         .map_err(authorized::refused)
+}
+
+/// Checks whether the client may control forward jobs, if it changes a setting of a broker that defines one. Such a job can send all topics and
+/// the files of the node to any address.
+fn authorize_forward_job(
+    caller: &Caller,
+    before: &BTreeMap<String, String>,
+    changes: &Changes,
+) -> Result<(), Refused> {
+    let defines_job =
+        |key: &str| key.starts_with("forward.") && !key.starts_with("forward.retention.");
+    // AlterConfigs has to repeat the settings that it keeps.
+    let mut changed = changes
+        .iter()
+        .filter(|(key, new)| before.get(*key) != new.as_ref());
+    let Some((key, _)) = changed.find(|(key, _)| defines_job(key)) else {
+        return Ok(());
+    };
+    let allowed = caller.check(Operation::Alter, Resource::CLUSTER);
+    allowed.map_err(|code| {
+        let why = format!(
+            "Cluster authorization failed: {key} defines a forward job, so setting or deleting it needs the permission Alter on the cluster."
+        );
+        (code, why)
+    })
 }
 
 /// A resource whose settings are changed.
@@ -205,6 +230,11 @@ pub(super) async fn change_all<R>(
     validate_only: bool,
     decide: impl Fn(&R, &Target) -> Result<Changes, Refused>,
 ) -> Vec<(i16, Option<StrBytes>)> {
+    let has_topics = |image: &Image| {
+        let mut names = resources.iter().map(name);
+        names.all(|(kind, name)| kind != TOPIC || image.topics.contains_key(name))
+    };
+    broker.catch_up_unless(has_topics).await;
     let repeated = repeated(resources.iter().map(name));
     let mut results = Vec::with_capacity(resources.len());
     for resource in resources {
@@ -214,7 +244,14 @@ pub(super) async fn change_all<R>(
             Err((Kafka::InvalidRequest, why))
         } else {
             let decide = |target: &Target| decide(resource, target);
-            change(broker, caller, name, validate_only, decide).await
+            loop {
+                let changed = change(broker, caller, name, validate_only, &decide).await;
+                // A topic that another node has deleted and created again has a new id.
+                let is_unknown = matches!(changed, Err((Kafka::UnknownTopicOrPartition, _)));
+                if !is_unknown || !broker.metadata.image().topics.contains_key(name.1) {
+                    break changed;
+                }
+            }
         };
         results.push(match changed {
             Ok(()) => (0, None),
@@ -235,11 +272,14 @@ async fn change(
     let _locked = broker.metadata.lock_settings().await;
     let target = Target::find(broker, resource_type, name)?;
     let changes = decide(&target)?;
+    let before = target.own(broker);
+    if matches!(target, Target::Broker(_)) {
+        authorize_forward_job(caller, &before, &changes)?;
+    }
     target.check(broker, &changes)?;
     if validate_only {
         return Ok(());
     }
-    let before = target.own(broker);
     let described = changes.iter().map(|(key, new)| {
         let is_secret = find_key(key).is_some_and(|key| matches!(key.kind, Kind::Secret));
         let shown = |value: Option<&String>| {

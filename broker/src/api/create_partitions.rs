@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     cluster::placement::NewPartitions,
-    metadata::{Command, Outcome},
+    metadata::{Command, Image, Outcome},
 };
 
 /// The first version whose clients know `THROTTLING_QUOTA_EXCEEDED`.
@@ -31,6 +31,11 @@ pub(crate) async fn handle(
     version: i16,
     request: CreatePartitionsRequest,
 ) -> CreatePartitionsResponse {
+    let has_topics = |image: &Image| {
+        let mut topics = request.topics.iter();
+        topics.all(|topic| image.topics.contains_key(topic.name.0.as_str()))
+    };
+    broker.catch_up_unless(has_topics).await;
     let mut results = Vec::with_capacity(request.topics.len());
     let twice = repeated(request.topics.iter().map(|t| t.name.0.as_str()));
     // Each repeated topic is refused once.
@@ -85,9 +90,8 @@ async fn grow(
             existing: Some(existing),
         };
         match broker.change_metadata(command).await {
-            // Another client added partitions at the same time, so the request is checked again.
-            Ok(Outcome::OtherPartitions) => {}
-            Ok(Outcome::NoSuchTopic) => return Err(unknown()),
+            // Another client has added partitions, or has deleted the topic and may have created it again. The request is checked again.
+            Ok(Outcome::OtherPartitions | Outcome::NoSuchTopic) => {}
             Ok(_) => return Ok(()),
             Err(error) => return Err((error_code::of_metadata(&error), error.to_string())),
         }

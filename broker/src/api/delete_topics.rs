@@ -39,6 +39,13 @@ pub(crate) async fn handle(
             .map(|name| DeleteTopicState::default().with_name(Some(name)))
             .collect()
     };
+    let has_topics = |image: &Image| {
+        asked.iter().all(|topic| match &topic.name {
+            Some(name) => image.topics.contains_key(name.0.as_str()),
+            None => image.topic_by_id(topic.topic_id).is_some(),
+        })
+    };
+    broker.catch_up_unless(has_topics).await;
     let image = broker.metadata.image();
     let (doomed, mut responses) = judge(&image, caller, &asked);
     for topic in doomed {

@@ -19,12 +19,14 @@ use super::{
 };
 use crate::{
     api::Broker,
-    metadata::{JobDeliver, JobSpan, JobSpec, JobState, ReplayJob},
+    metadata::{Image, JobDeliver, JobSpan, JobSpec, JobState, ReplayJob},
     replay::job::{self, JobError},
 };
 
 const ID_MAX: usize = 100;
 const HEADERS_MAX: usize = 100;
+/// The most bytes of a job's filter and headers together. Each node keeps them in its metadata until the job is deleted.
+const FILTER_AND_HEADERS_BYTES_MAX: usize = 16 << 10;
 /// The longest time between two responses about a watched job, even if it made no progress.
 const REPORT_EVERY: Duration = Duration::from_secs(1);
 const SPEED_MAX: f64 = 1_000_000.0;
@@ -41,6 +43,11 @@ pub(super) async fn create(
         let why = format!("must have 1 to {ID_MAX} characters of a-z, A-Z, 0-9, '.', '_' and '-'");
         return Err(invalid("job_id", why));
     }
+    let has_topics = |image: &Image| {
+        image.topics.contains_key(&request.topic)
+            && image.topics.contains_key(&request.target_topic)
+    };
+    broker.catch_up_unless(has_topics).await;
     let target_id = target(broker, &request.target_topic)?;
     let sources = match found {
         Some(_) => Vec::new(),
@@ -133,7 +140,7 @@ fn spec(
         }
     };
     let headers = request.set_headers.iter();
-    Ok(JobSpec {
+    let spec = JobSpec {
         source: request.topic.clone(),
         source_id: source.id,
         target: request.target_topic.clone(),
@@ -158,7 +165,30 @@ fn spec(
         bytes_per_second: rate("bytes_per_second", request.bytes_per_second)?,
         speed_milli: milli("speed", request.speed)?,
         deliver,
-    })
+    };
+    check_size(&spec)?;
+    Ok(spec)
+}
+
+/// Fails if the filter and the headers of a job are too large. The error names the largest of them.
+fn check_size(spec: &JobSpec) -> Result<(), Status> {
+    let header =
+        |(name, value): &(String, Option<Vec<u8>>)| name.len() + value.as_ref().map_or(0, Vec::len);
+    let filter = spec.key.as_ref().map_or(0, Vec::len)
+        + spec.header.as_ref().map_or(0, header)
+        + spec.message_id.as_ref().map_or(0, String::len);
+    let set: usize = spec.set_headers.iter().map(header).sum();
+    let removed: usize = spec.removed_headers.iter().map(String::len).sum();
+    let bytes = filter + set + removed;
+    if bytes <= FILTER_AND_HEADERS_BYTES_MAX {
+        return Ok(());
+    }
+    let largest = (filter, "filter").max((set, "set_headers"));
+    let (_, field) = largest.max((removed, "remove_headers"));
+    let why = format!(
+        "the filter and the headers of a job may have {FILTER_AND_HEADERS_BYTES_MAX} bytes together, but they have {bytes}; shorten them"
+    );
+    Err(invalid(field, why))
 }
 
 #[expect(
@@ -326,6 +356,32 @@ pub(super) fn job_status(error: &JobError) -> Status {
 mod tests {
     use super::*;
     use crate::metadata::JobProgress;
+
+    #[test]
+    fn the_filter_and_the_headers_have_one_limit() {
+        let text = |len: usize| "x".repeat(len);
+        let bytes = |len: usize| Some(text(len).into_bytes());
+        let at_limit = JobSpec {
+            key: bytes(1 << 10),
+            header: Some((text(1 << 10), bytes(1 << 10))),
+            message_id: Some(text(1 << 10)),
+            removed_headers: vec![text(1 << 10); 2],
+            set_headers: vec![(text(1 << 10), bytes(4 << 10)); 2],
+            ..JobSpec::default()
+        };
+        assert!(check_size(&at_limit).is_ok());
+        let above = JobSpec {
+            key: bytes((1 << 10) + 1),
+            ..at_limit
+        };
+        let refused = check_size(&above).unwrap_err();
+        assert_eq!(refused.code(), Code::InvalidArgument);
+        let why = refused.message();
+        assert!(
+            why.contains("set_headers") && why.contains("16385"),
+            "{why}"
+        );
+    }
 
     /// Lists a thousand jobs that each read a thousand partitions.
     #[test]

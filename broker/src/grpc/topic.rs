@@ -30,7 +30,7 @@ use crate::{
     api::{self, Broker},
     auth::Caller,
     error_code::Kafka,
-    metadata::Topic,
+    metadata::{Image, Topic},
     partition::Slot,
     settings::topic_config,
 };
@@ -61,6 +61,15 @@ impl Service {
             created: Arc::default(),
             deleted: Arc::default(),
         }
+    }
+
+    /// Gets the latest metadata if this node does not know a topic, or one of these partitions.
+    async fn catch_up(&self, name: &str, partitions: &[i32]) {
+        let is_known = |image: &Image| {
+            let count = image.topics.get(name).map(|topic| count(topic));
+            count.is_some_and(|count| partitions.iter().all(|index| *index < count))
+        };
+        self.broker.catch_up_unless(is_known).await;
     }
 
     fn find(&self, name: &str) -> Result<Arc<Topic>, Status> {
@@ -234,6 +243,7 @@ impl Service {
         self,
         request: pb::DeleteTopicRequest,
     ) -> Result<pb::DeleteTopicResponse, Status> {
+        self.catch_up(&request.topic, &[]).await;
         let topic = self.find(&request.topic)?;
         let id = request.topic_id.as_str();
         let wanted = if id.is_empty() {
@@ -312,7 +322,9 @@ impl TopicService for Service {
         request: Request<pb::GetTopicRequest>,
     ) -> Result<Response<pb::GetTopicResponse>, Status> {
         let caller = caller_of(&request);
-        let topic = self.find(&request.into_inner().topic)?;
+        let request = request.into_inner();
+        self.catch_up(&request.topic, &[]).await;
+        let topic = self.find(&request.topic)?;
         let topic = Some(self.to_proto(&topic));
         Ok(Response::new(pb::GetTopicResponse {
             topic: topic.map(|topic| shown(&caller, topic)),
@@ -423,6 +435,7 @@ impl TopicService for Service {
         request: Request<pb::ListPartitionsRequest>,
     ) -> Result<Response<pb::ListPartitionsResponse>, Status> {
         let request = request.into_inner();
+        self.catch_up(&request.topic, &[]).await;
         let topic = self.find(&request.topic)?;
         let (partitions, next_page_token) = pages::page(
             0..count(&topic),
@@ -442,6 +455,7 @@ impl TopicService for Service {
         request: Request<pb::GetPartitionRequest>,
     ) -> Result<Response<pb::GetPartitionResponse>, Status> {
         let request = request.into_inner();
+        self.catch_up(&request.topic, &[request.partition]).await;
         let topic = self.find(&request.topic)?;
         let partition = self.partition(&topic, request.partition);
         let partition = partition.ok_or_else(|| {
@@ -463,6 +477,7 @@ impl TopicService for Service {
         let time = request.time.as_ref();
         let time = time.ok_or_else(|| invalid("time", "this field is required"))?;
         let time = conversions::to_ms("time", time)?;
+        self.catch_up(&request.topic, &request.partitions).await;
         let partitions = lookup::partitions(&self.broker, &request.topic, &request.partitions)?;
         let asked = partitions.iter().map(|partition| {
             ListOffsetsPartition::default()
@@ -496,6 +511,7 @@ impl TopicService for Service {
         request: Request<pb::TruncatePartitionRequest>,
     ) -> Result<Response<pb::TruncatePartitionResponse>, Status> {
         let request = request.into_inner();
+        self.catch_up(&request.topic, &[request.partition]).await;
         let checked =
             api::delete_records::deletable(&self.broker, &request.topic, request.partition);
         let partition = checked.map_err(|error| kafka::error_status(error, None))?;

@@ -6,6 +6,7 @@
 )]
 
 mod cluster;
+mod forward_settings;
 mod grpc;
 mod start;
 

@@ -3,6 +3,7 @@
 //! | task or lock | how many | is responsible for | gets | ends |
 //! |---|---|---|---|---|
 //! | openraft's core, log and state-machine tasks (in `metadata`) | 1 each | the metadata log, the next image | `propose` | `Metadata::stop` |
+//! | `metadata-log` thread (in `metadata`) | 1 | syncing entries and votes | changes from openraft's core | with that core |
 //! | `node::follow` | 1 | opening and removing partitions | metadata images | with the node |
 //! | `firing::fire_loop` | 1 for each core, 4 at most | deadlines, firing | `FireHandle::watch`, commits, `timerfd` | shutdown |
 //! | `firing::show_loop` | 1 | fired records that are not due yet | fire loops, `timerfd` | after the fire loops, when all records are visible |

@@ -80,6 +80,7 @@ mod tests {
             secret: Secret(String::new()),
             clock_skew_max: Duration::ZERO,
             replica_lag_time_max: Duration::ZERO,
+            timeouts: crate::settings::ClusterTimeouts::default(),
         }
     }
 

@@ -13,12 +13,13 @@ use super::{
     hard_state::HardStateFile,
     image::Image,
     log_store::LogStore,
+    log_writer::SaveTimes,
     network::Network,
     quorum::Quorum,
     raft_types::{NodeId, RaftNode, Types},
     state_machine::StateMachine,
 };
-use crate::peers::Peers;
+use crate::{peers::Peers, settings::ClusterTimeouts};
 
 /// The number of applied entries after which a snapshot replaces them. It limits the log and the time of a start.
 const SNAPSHOT_EVERY: u64 = 500;
@@ -26,11 +27,7 @@ const SNAPSHOT_EVERY: u64 = 500;
 const ENTRIES_KEPT: u64 = 100;
 /// The interval at which a single node, which always leads, checks its timers.
 const HEARTBEAT_ALONE_MS: u64 = 250;
-/// The interval between heartbeats of the leader.
-const HEARTBEAT_MS: u64 = 100;
-/// An election begins after a time between these without a heartbeat. Disks can stall for 100 ms.
-const ELECTION_TIMEOUT_MS: (u64, u64) = (300, 500);
-/// How long the metadata may take to reach a node that lacks more than the log has.
+/// How long a node that lacks more than the log has may take to install the metadata. The time for sending it is added.
 const SNAPSHOT_TIMEOUT_MS: u64 = 30_000;
 /// The start fails if this node has not become the leader within this time. With one voter this takes milliseconds.
 const START_PATIENCE: Duration = Duration::from_secs(30);
@@ -69,6 +66,7 @@ pub struct Metadata {
     images: watch::Sender<Arc<Image>>,
     dir: Arc<Path>,
     settings: Arc<Mutex<()>>,
+    pub(super) save_times: SaveTimes,
 }
 
 impl Metadata {
@@ -156,13 +154,14 @@ impl Metadata {
         let store = Arc::clone(&kv);
         let machine = StateMachine::open(kv)?;
         let images = machine.images();
-        let config = Arc::new(raft_config(peers.is_some())?);
+        let config = Arc::new(raft_config(peers.as_deref().map(Peers::timeouts))?);
         let network = Network {
             own: id,
             peers,
             images: images.subscribe(),
             first_version: images.borrow().version,
         };
+        let save_times = log.save_times();
         let raft = Raft::new(id, config, network.clone(), log, machine)
             .await
             .map_err(not_agreed)?;
@@ -172,6 +171,7 @@ impl Metadata {
             images,
             dir: dir.into(),
             settings: Arc::default(),
+            save_times,
         };
         Ok((metadata, store))
     }
@@ -204,8 +204,8 @@ impl Metadata {
         if free_bytes(&self.dir).is_some_and(|free| free < FREE_BYTES_MIN) {
             return Err(MetadataError::StorageFull);
         }
-        if self.network.peers.is_some() {
-            return self.propose_anywhere(command).await;
+        if let Some(peers) = &self.network.peers {
+            return self.propose_anywhere(peers, command).await;
         }
         match self.raft.client_write(command).await {
             Ok(written) => Ok(written.data),
@@ -280,7 +280,7 @@ fn has_partitions(dir: &Path) -> bool {
         .is_ok_and(|mut entries| entries.any(|e| e.is_ok_and(|e| e.path().is_dir())))
 }
 
-fn raft_config(is_member: bool) -> Result<Config, MetadataError> {
+fn raft_config(timeouts: Option<ClusterTimeouts>) -> Result<Config, MetadataError> {
     let alone = Config {
         cluster_name: "chronosdb".into(),
         heartbeat_interval: HEARTBEAT_ALONE_MS,
@@ -290,11 +290,13 @@ fn raft_config(is_member: bool) -> Result<Config, MetadataError> {
         max_in_snapshot_log_to_keep: ENTRIES_KEPT,
         ..Config::default()
     };
-    let config = if is_member {
+    let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+    let config = if let Some(timeouts) = timeouts {
         Config {
-            heartbeat_interval: HEARTBEAT_MS,
-            election_timeout_min: ELECTION_TIMEOUT_MS.0,
-            election_timeout_max: ELECTION_TIMEOUT_MS.1,
+            // openraft waits only this long for the answer to a heartbeat. `Metadata::send_heartbeats` sends them more often.
+            heartbeat_interval: millis(timeouts.round_trip_max()),
+            election_timeout_min: millis(timeouts.election),
+            election_timeout_max: millis(timeouts.lease()),
             install_snapshot_timeout: SNAPSHOT_TIMEOUT_MS,
             enable_pre_vote: Some(true),
             // A restarted leader could have an old image, so it asks for votes again.

@@ -87,19 +87,12 @@ impl HardStateFile {
         &self.state
     }
 
-    /// Saves a vote. It is durable when this returns.
-    pub(super) fn save_vote(&mut self, vote: Vote) -> io::Result<()> {
+    /// Saves the vote and the id of the last entry. They are durable when this returns.
+    pub(super) fn save(&mut self, vote: Option<Vote>, last_log: Option<LogId>) -> io::Result<()> {
         self.replace(HardState {
-            vote: Some(vote),
-            ..self.state.clone()
-        })
-    }
-
-    /// Saves the id of the last entry. It is durable when this returns.
-    pub(super) fn save_last_log(&mut self, last_log: Option<LogId>) -> io::Result<()> {
-        self.replace(HardState {
+            version: self.state.version,
+            vote,
             last_log,
-            ..self.state.clone()
         })
     }
 
@@ -151,7 +144,7 @@ mod tests {
         // A crash left a part of a longer version.
         fs::write(dir.path().join(NEXT), [b'x'; 2_000]).unwrap();
         file.create().unwrap();
-        file.save_last_log(None).unwrap();
+        file.save(None, None).unwrap();
         let next = fs::metadata(dir.path().join(NEXT)).unwrap();
         assert!(next.blocks() * 512 >= NEXT_BYTES, "{}", next.blocks());
         assert_eq!(next.len(), 0);

@@ -10,7 +10,12 @@
 //! An entry is synced first, then the hard state file, then the entry is acked. A start reads every entry. It refuses a log with a
 //! gap, with a damaged value, or that ends before the last acked entry, and changes nothing: otherwise acked changes would be lost.
 
-use std::{fmt::Debug, io, ops::RangeBounds, sync::Arc};
+use std::{
+    fmt::Debug,
+    io,
+    ops::{Bound, Range, RangeBounds},
+    sync::Arc,
+};
 
 use openraft::{
     LogState, OptionalSend, RaftLogReader,
@@ -18,25 +23,33 @@ use openraft::{
     storage::{IOFlushed, RaftLogStorage},
 };
 use parking_lot::Mutex;
-use storage::kv::{Kv, Writes};
+use storage::kv::Kv;
 
 use super::{
     error::MetadataError,
     hard_state::HardStateFile,
-    raft_types::{Entry, LogId, Types, Vote, blocking},
+    log_writer::{Change, ENTRY, LogWriter, PURGED, SaveTimes, Submitted, entry_key},
+    raft_types::{Entry, LogId, Types, Vote},
     state_machine::StoredSnapshot,
 };
 
-const ENTRY: u8 = b'l';
-const PURGED: &[u8] = b"p";
+/// The most bytes of entries in one call to another node, except for a larger entry.
+pub(super) const PAYLOAD_BYTES_MAX: usize = 256 << 10;
 
-/// The metadata log. All clones share the same store.
-#[derive(Clone, Debug)]
+/// The metadata log.
+#[derive(Debug)]
 pub(super) struct LogStore {
-    kv: Arc<Kv>,
-    hard_state: Arc<Mutex<HardStateFile>>,
-    /// The position of the log. Only the writer's clone updates it; readers do not use it.
+    reader: LogReader,
+    writer: LogWriter,
+    /// The position of the log, with the changes that are not durable yet.
     state: LogState<Types>,
+}
+
+/// Reads the metadata log, with the changes that are not durable yet.
+#[derive(Clone, Debug)]
+pub(super) struct LogReader {
+    kv: Arc<Kv>,
+    submitted: Arc<Mutex<Submitted>>,
 }
 
 impl LogStore {
@@ -57,7 +70,8 @@ impl LogStore {
             ));
         }
         let mut last = purged;
-        let mut next = purged.map_or(0, |id| id.index + 1);
+        let first = purged.map_or(0, |id| id.index + 1);
+        let mut next = first;
         for (key, json) in kv.scan(&[ENTRY], &[ENTRY + 1])? {
             if key != entry_key(next) {
                 return Err(lost(&format!("entry {next} is missing")));
@@ -82,75 +96,107 @@ impl LogStore {
             last_purged_log_id: purged,
             last_log_id: last,
         };
+        let writer = LogWriter::start(Arc::clone(&kv), hard_state, first);
+        let writer = writer.map_err(|error| lost(&format!("cannot start its thread: {error}")))?;
+        let submitted = Arc::clone(&writer.submitted);
         let store = Self {
-            kv,
-            hard_state: Arc::new(Mutex::new(hard_state)),
+            reader: LogReader { kv, submitted },
+            writer,
             state,
         };
         Ok((store, is_new))
     }
 
-    /// Syncs `writes`, and saves in the hard state file that the log ends at `last`.
-    async fn write(&self, writes: Writes, last: Option<LogId>) -> io::Result<()> {
-        let (kv, hard_state) = (Arc::clone(&self.kv), Arc::clone(&self.hard_state));
-        blocking(move || {
-            let mut hard_state = hard_state.lock();
-            // If the log gets shorter, the file is saved first: it must never name an entry that does not exist.
-            if hard_state.get().last_log > last {
-                hard_state.save_last_log(last)?;
-                return kv.write(writes).map_err(io::Error::other);
-            }
-            kv.write(writes).map_err(io::Error::other)?;
-            if hard_state.get().last_log == last {
-                return Ok(());
-            }
-            hard_state.save_last_log(last)
-        })
-        .await
+    /// Returns how long the last saves of the hard state have taken.
+    pub(super) fn save_times(&self) -> SaveTimes {
+        self.writer.save_times.clone()
     }
 }
 
-impl RaftLogReader<Types> for LogStore {
+impl LogReader {
+    /// Returns the JSON of the entries in a range.
+    fn read(&self, range: Range<u64>) -> io::Result<Vec<Arc<[u8]>>> {
+        // The writer removes an entry from memory after it is in the store, so memory is read first.
+        let (stored, in_memory) = {
+            let submitted = self.submitted.lock();
+            let start = range.start.max(submitted.first).min(range.end);
+            let in_memory = submitted.entries.range(start..range.end);
+            let first = in_memory.clone().next();
+            let stored_end = first.map_or(range.end, |(index, _)| *index);
+            let in_memory: Vec<_> = in_memory.map(|(_, json)| Arc::clone(json)).collect();
+            (start..stored_end, in_memory)
+        };
+        let count = usize::try_from(stored.end - stored.start).unwrap_or(usize::MAX);
+        let (from, to) = (entry_key(stored.start), entry_key(stored.end));
+        let stored = self.kv.scan_some(&from, &to, count);
+        let stored = stored.map_err(io::Error::other)?.into_iter();
+        Ok(stored
+            .map(|(_, json)| json.into())
+            .chain(in_memory)
+            .collect())
+    }
+}
+
+impl RaftLogReader<Types> for LogReader {
     async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: RB,
     ) -> Result<Vec<Entry>, io::Error> {
-        let from = match range.start_bound() {
-            std::ops::Bound::Included(n) => entry_key(*n),
-            std::ops::Bound::Excluded(n) => entry_key(n.saturating_add(1)),
-            std::ops::Bound::Unbounded => vec![ENTRY],
+        let start = match range.start_bound() {
+            Bound::Included(n) => *n,
+            Bound::Excluded(n) => n.saturating_add(1),
+            Bound::Unbounded => 0,
         };
-        let to = match range.end_bound() {
-            std::ops::Bound::Included(n) => entry_key(n.saturating_add(1)),
-            std::ops::Bound::Excluded(n) => entry_key(*n),
-            std::ops::Bound::Unbounded => vec![ENTRY + 1],
+        let end = match range.end_bound() {
+            Bound::Included(n) => n.saturating_add(1),
+            Bound::Excluded(n) => *n,
+            Bound::Unbounded => u64::MAX,
         };
-        let found = self.kv.scan(&from, &to).map_err(io::Error::other)?;
+        let found = self.read(start..end)?;
         found
             .iter()
-            .map(|(_, json)| serde_json::from_slice(json).map_err(io::Error::other))
+            .map(|json| Ok(serde_json::from_slice(json)?))
             .collect()
     }
 
+    async fn limited_get_log_entries(
+        &mut self,
+        start: u64,
+        end: u64,
+    ) -> Result<Vec<Entry>, io::Error> {
+        let (mut entries, mut bytes) = (Vec::new(), 0);
+        for index in start..end {
+            let Some(json) = self.read(index..index + 1)?.pop() else {
+                break;
+            };
+            bytes += json.len();
+            if bytes > PAYLOAD_BYTES_MAX && !entries.is_empty() {
+                break;
+            }
+            entries.push(serde_json::from_slice(&json)?);
+        }
+        Ok(entries)
+    }
+
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
-        Ok(self.hard_state.lock().get().vote)
+        Ok(self.submitted.lock().vote)
     }
 }
 
 impl RaftLogStorage<Types> for LogStore {
-    type LogReader = Self;
+    type LogReader = LogReader;
 
     async fn get_log_state(&mut self) -> Result<LogState<Types>, io::Error> {
         Ok(self.state.clone())
     }
 
-    async fn get_log_reader(&mut self) -> Self {
-        self.clone()
+    async fn get_log_reader(&mut self) -> LogReader {
+        self.reader.clone()
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
-        let (hard_state, vote) = (Arc::clone(&self.hard_state), *vote);
-        blocking(move || hard_state.lock().save_vote(vote)).await
+        let last = self.state.last_log_id;
+        self.writer.write(Change::Vote(*vote), last).await
     }
 
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<Types>) -> Result<(), io::Error>
@@ -158,50 +204,31 @@ impl RaftLogStorage<Types> for LogStore {
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let mut writes = Writes::default();
-        let mut last = self.state.last_log_id;
+        let mut appended = Vec::new();
         for entry in entries {
-            let json = serde_json::to_vec(&entry).map_err(io::Error::other)?;
-            writes.put(&entry_key(entry.index()), &json);
-            last = Some(entry.log_id);
+            appended.push((entry.index(), serde_json::to_vec(&entry)?.into()));
+            self.state.last_log_id = Some(entry.log_id);
         }
-        self.write(writes, last).await?;
-        self.state.last_log_id = last;
-        callback.io_completed(Ok(()));
-        Ok(())
+        let (change, last) = (Change::Append(appended), self.state.last_log_id);
+        self.writer
+            .submit(change, last, |result| callback.io_completed(result))
     }
 
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> Result<(), io::Error> {
-        let mut writes = Writes::default();
-        let first_gone = last_log_id.map_or(0, |id| id.index + 1);
-        writes.delete_range(&entry_key(first_gone), &[ENTRY + 1]);
-        let last = self.state.last_log_id.min(last_log_id);
-        self.write(writes, last).await?;
-        self.state.last_log_id = last;
-        Ok(())
+        let change = Change::Truncate(last_log_id.map_or(0, |id| id.index + 1));
+        self.state.last_log_id = self.state.last_log_id.min(last_log_id);
+        self.writer.write(change, self.state.last_log_id).await
     }
 
     async fn purge(&mut self, log_id: LogId) -> Result<(), io::Error> {
-        let mut writes = Writes::default();
-        writes.put(
-            PURGED,
-            &serde_json::to_vec(&log_id).map_err(io::Error::other)?,
-        );
-        writes.delete_range(&[ENTRY], &entry_key(log_id.index + 1));
-        let last = self.state.last_log_id.max(Some(log_id));
-        self.write(writes, last).await?;
         self.state = LogState {
             last_purged_log_id: Some(log_id),
-            last_log_id: last,
+            last_log_id: self.state.last_log_id.max(Some(log_id)),
         };
-        Ok(())
+        // The snapshot is durable already. If this write fails, so does the next one.
+        self.writer
+            .submit(Change::Purge(log_id), self.state.last_log_id, drop)
     }
-}
-
-fn entry_key(index: u64) -> Vec<u8> {
-    let mut key = vec![ENTRY];
-    key.extend_from_slice(&index.to_be_bytes());
-    key
 }
 
 fn lost(why: &str) -> MetadataError {

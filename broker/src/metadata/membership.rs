@@ -5,12 +5,12 @@ use std::{
     time::Duration,
 };
 
-use openraft::{ChangeMembers, async_runtime::watch::WatchReceiver};
+use openraft::{ChangeMembers, Instant, async_runtime::watch::WatchReceiver};
 
 use super::{
     error::MetadataError,
     handle::{Metadata, not_agreed},
-    raft_types::{NodeId, RaftNode, Types},
+    raft_types::{NodeId, RaftNode},
 };
 
 /// Ids of logs that join a cluster begin here. Those of single nodes are their broker ids, which are smaller.
@@ -124,27 +124,38 @@ impl Metadata {
         }
     }
 
-    /// Makes another voter the leader, if this node leads. Waits for that up to `patience`.
-    pub async fn transfer_leadership(&self, patience: Duration) {
+    /// Makes another voter the leader, if this node leads and one responds. Waits for that up to `timeout`. Returns whether it was tried.
+    pub async fn transfer_leadership(&self, timeout: Duration) -> bool {
         let metrics = self.raft.metrics().borrow_watched().clone();
         let voters: BTreeSet<NodeId> = metrics.membership_config.voter_ids().collect();
-        let progress = metrics.replication.unwrap_or_default();
-        let others = progress
-            .into_iter()
-            .filter(|(id, _)| *id != metrics.id && voters.contains(id));
+        let responded = metrics.heartbeat.unwrap_or_default();
+        // A transfer cannot be taken back, so that one to a lost node would end in an election.
+        let responds = |id: &NodeId| {
+            let at = responded.get(id).and_then(Option::as_ref);
+            at.is_some_and(|at| at.elapsed() < timeout / 2)
+        };
+        let others = metrics.replication.unwrap_or_default().into_iter();
+        let others =
+            others.filter(|(id, _)| *id != metrics.id && voters.contains(id) && responds(id));
         // The one with the longest log is elected at once.
         let Some((target, _)) = others.max_by_key(|(_, matching)| *matching) else {
-            return;
+            return false;
         };
         if self.raft.trigger().transfer_leader(target).await.is_ok() {
-            let changed = self.raft.wait(Some(patience));
-            let is_other = |metrics: &openraft::RaftMetrics<Types>| {
-                metrics
-                    .current_leader
-                    .is_some_and(|leader| leader != metrics.id)
-            };
-            // If it takes longer, the others notice that this node has stopped.
-            let _ = changed.metrics(is_other, "another leader").await;
+            // If it takes longer, the others elect a leader by themselves.
+            let _ = tokio::time::timeout(timeout, self.leader_is_replaced(metrics.id)).await;
+        }
+        true
+    }
+
+    /// Sends a heartbeat of Raft at each interval in which this node leads. Never returns.
+    pub async fn send_heartbeats(&self, interval: Duration) {
+        loop {
+            tokio::time::sleep(interval).await;
+            if self.is_leader() {
+                // An error means that this node stops.
+                let _ = self.raft.trigger().heartbeat().await;
+            }
         }
     }
 

@@ -1,7 +1,7 @@
 //! Keeps the cluster metadata (topics, partitions, brokers, settings) as a Raft state machine.
 //!
 //! ```text
-//! handlers ── propose(Command) ──> handle ──> openraft ──> log_store: entry synced, hard state synced ── agreed
+//! handlers ── propose(Command) ──> handle ──> openraft ──> log_store ──> log_writer: entry synced, hard state synced ── agreed
 //!                                                │
 //!                                                └──> state_machine ── Image::apply (pure) ──> Image ── watch ──> all
 //! ```
@@ -21,6 +21,7 @@ mod hard_state;
 mod image;
 mod internal_topics;
 mod log_store;
+mod log_writer;
 mod membership;
 mod network;
 mod partition_state;

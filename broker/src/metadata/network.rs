@@ -75,29 +75,29 @@ impl RaftNetworkFactory<Types> for Network {
 impl RaftPeer {
     async fn call<A: DeserializeOwned>(
         &self,
-        kind: Kind,
+        (purpose, kind): (Purpose, Kind),
         payload: Payload,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<A, Unreachable<Types>> {
         let unreachable = |why: &dyn Display| Unreachable::from_string(why);
         let peers = self.network.peers.as_ref();
         let peers = peers.ok_or_else(|| unreachable(&"this node has no cluster"))?;
         let address = self.network.address(self.id, &self.node);
-        let peer = peers.get(&address, Purpose::Raft);
-        let answer = peer.call(kind, payload, patience).await;
+        let peer = peers.get(&address, purpose);
+        let answer = peer.call(kind, payload, timeout).await;
         let answer = answer.map_err(|error| unreachable(&error))?;
         serde_json::from_slice(&answer).map_err(|error| unreachable(&error))
     }
 
     async fn call_json<A: DeserializeOwned>(
         &self,
-        kind: Kind,
+        route: (Purpose, Kind),
         request: &impl Serialize,
-        option: &RPCOption,
+        timeout: Duration,
     ) -> Result<A, RPCError<Types>> {
         let payload =
             json(&(self.id, request)).map_err(|error| Unreachable::from_string(&error))?;
-        Ok(self.call(kind, payload, option.soft_ttl()).await?)
+        Ok(self.call(route, payload, timeout).await?)
     }
 }
 
@@ -109,7 +109,16 @@ impl RaftNetworkV2<Types> for RaftPeer {
         rpc: AppendEntriesRequest<Types>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
-        self.call_json(Kind::AppendEntries, &rpc, &option).await
+        let purpose = if rpc.entries.is_empty() {
+            Purpose::Raft
+        } else {
+            Purpose::RaftEntries
+        };
+        // openraft suggests the timeout of a heartbeat, which it enforces by itself. Entries must also be synced.
+        let peers = self.network.peers.as_ref();
+        let timeout = peers.map_or(option.hard_ttl(), |peers| peers.timeouts().request());
+        self.call_json((purpose, Kind::AppendEntries), &rpc, timeout)
+            .await
     }
 
     async fn vote(
@@ -117,7 +126,8 @@ impl RaftNetworkV2<Types> for RaftPeer {
         rpc: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        self.call_json(Kind::Vote, &rpc, &option).await
+        self.call_json((Purpose::Raft, Kind::Vote), &rpc, option.hard_ttl())
+            .await
     }
 
     async fn pre_vote(
@@ -125,7 +135,8 @@ impl RaftNetworkV2<Types> for RaftPeer {
         rpc: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        self.call_json(Kind::PreVote, &rpc, &option).await
+        self.call_json((Purpose::Raft, Kind::PreVote), &rpc, option.hard_ttl())
+            .await
     }
 
     async fn full_snapshot(
@@ -137,9 +148,10 @@ impl RaftNetworkV2<Types> for RaftPeer {
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
         let payload = with_head(&(self.id, (vote, snapshot.meta)), snapshot.snapshot.into());
         let payload = payload.map_err(|error| Unreachable::from_string(&error))?;
+        let route = (Purpose::RaftEntries, Kind::Snapshot);
         tokio::select! {
             closed = cancel => Err(closed.into()),
-            sent = self.call(Kind::Snapshot, payload, option.hard_ttl()) => Ok(sent?),
+            sent = self.call(route, payload, option.hard_ttl()) => Ok(sent?),
         }
     }
 
@@ -148,8 +160,12 @@ impl RaftNetworkV2<Types> for RaftPeer {
         request: TransferLeaderRequest<Types>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
-        self.call_json(Kind::TransferLeader, &request, &option)
-            .await
+        self.call_json(
+            (Purpose::Raft, Kind::TransferLeader),
+            &request,
+            option.hard_ttl(),
+        )
+        .await
     }
 
     fn backoff(&self) -> Option<Backoff> {
@@ -196,4 +212,41 @@ impl Metadata {
 
 fn reply(result: Result<impl Serialize, impl Display>) -> Result<Payload, String> {
     json(&result.map_err(|error| error.to_string())?)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+    use storage::stored_form::assert_stored_form;
+
+    use super::*;
+
+    /// Nodes of two releases exchange these messages. openraft 0.10.2 has other types for the answer to AppendEntries and for the flag of a transfer.
+    #[test]
+    fn the_json_of_messages_does_not_change() {
+        let vote = json!({"leader_id": {"term": 2, "node_id": 1}, "committed": true});
+        let log_id = json!({"leader_id": {"term": 2, "node_id": 1}, "index": 5});
+        let entry = json!({"log_id": log_id, "payload": "Blank"});
+        assert_stored_form::<AppendEntriesRequest<Types>>(
+            &json!({"vote": vote, "prev_log_id": log_id, "entries": [entry], "leader_commit": log_id}),
+        );
+        for answer in [
+            json!("Success"),
+            json!("Conflict"),
+            json!({"HigherVote": vote}),
+        ] {
+            assert_stored_form::<AppendEntriesResponse<Types>>(&answer);
+        }
+        assert_stored_form::<VoteRequest<Types>>(
+            &json!({"vote": vote, "last_log_id": log_id, "leadership_transfer": true}),
+        );
+        assert_stored_form::<VoteResponse<Types>>(
+            &json!({"vote": vote, "vote_granted": true, "last_log_id": log_id}),
+        );
+        assert_stored_form::<SnapshotResponse<Types>>(&json!({"vote": vote}));
+        assert_stored_form::<TransferLeaderRequest<Types>>(
+            &json!({"from_leader": vote, "to_node_id": 3, "last_log_id": log_id}),
+        );
+        assert_stored_form::<TransferLeaderResponse<Types>>(&json!({"Ok": null}));
+    }
 }

@@ -3,20 +3,23 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use openraft::errors::{ClientWriteError, ForwardToLeader, RaftError};
+use openraft::{
+    async_runtime::watch::WatchReceiver,
+    errors::{ClientWriteError, ForwardToLeader, RaftError},
+};
 use serde::{Deserialize, Serialize};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{
     command::{Command, Outcome},
     error::MetadataError,
     handle::{Metadata, not_agreed},
-    raft_types::Types,
+    raft_types::{NodeId, Types},
 };
-use crate::peers::{CallError, Kind, Payload, Purpose, json};
+use crate::peers::{CallError, Kind, Payload, Peers, Purpose, json};
 
-/// How long a command waits for a leader. An election takes about a second.
-const PATIENCE: Duration = Duration::from_secs(15);
+/// A command may take this many times the timeout of a request: it can wait for an election, and for earlier commands.
+const REQUESTS_PER_COMMAND: u32 = 3;
 /// The pause before another attempt.
 const RETRY_AFTER: Duration = Duration::from_millis(50);
 
@@ -40,26 +43,27 @@ impl Metadata {
     /// Proposes a command to the leader, wherever it is. Returns when the metadata of this node has the change.
     pub(super) async fn propose_anywhere(
         &self,
+        peers: &Peers,
         command: Command,
     ) -> Result<Outcome, MetadataError> {
         let started = Instant::now();
+        let limit = peers.timeouts().request() * REQUESTS_PER_COMMAND;
         loop {
-            let refused = match self.propose_here(command.clone()).await {
-                Err(Refused::NotLeader) => self.propose_to_leader(&command).await,
-                taken => taken,
+            let refused = match timeout(limit, self.propose_here(command.clone())).await {
+                Ok(Err(Refused::NotLeader)) => self.propose_to_leader(&command, limit).await,
+                Ok(taken) => taken,
+                Err(_late) => return Err(not_agreed("most of the voters do not respond")),
             };
             match refused {
                 Ok(Proposed { outcome, version }) => {
                     // A node that stops gets no metadata any more, and its tasks must end.
-                    let applied = tokio::time::timeout(PATIENCE, self.applied(version)).await;
+                    let applied = timeout(limit, self.applied(version)).await;
                     applied.map_err(|_| {
                         not_agreed("the change is agreed, but this node has not received it")
                     })?;
                     return Ok(outcome);
                 }
-                Err(Refused::NotLeader) if started.elapsed() < PATIENCE => {
-                    tokio::time::sleep(RETRY_AFTER).await;
-                }
+                Err(Refused::NotLeader) if started.elapsed() < limit => sleep(RETRY_AFTER).await,
                 Err(Refused::NotLeader) => {
                     let why = "no node leads the metadata log; most of the voters must be running";
                     return Err(not_agreed(why));
@@ -100,9 +104,13 @@ impl Metadata {
         }
     }
 
-    async fn propose_to_leader(&self, command: &Command) -> Result<Proposed, Refused> {
+    async fn propose_to_leader(
+        &self,
+        command: &Command,
+        limit: Duration,
+    ) -> Result<Proposed, Refused> {
         let payload = json(command).map_err(Refused::NotAgreed)?;
-        let answer = self.call_leader(Kind::Propose, payload, PATIENCE).await;
+        let answer = self.call_leader(Kind::Propose, payload, limit).await;
         let answer = match answer {
             Ok(answer) => answer,
             // The command did not reach the node.
@@ -137,7 +145,8 @@ impl Metadata {
         peer.call(kind, payload, patience).await
     }
 
-    /// Calls the leader of the metadata log. Returns [`CallError::Refused`] if this node knows none, or leads itself.
+    /// Calls the leader of the metadata log. Returns [`CallError::Refused`] if this node knows none, or leads itself. The call ends
+    /// soon after another node is elected, because a leader that stands still does not close its connection.
     pub async fn call_leader(
         &self,
         kind: Kind,
@@ -159,7 +168,27 @@ impl Metadata {
         };
         let address = self.network.address(id, &node);
         let leader = peers.get(&address, Purpose::Control);
-        leader.call(kind, payload, patience).await
+        let replaced = async {
+            self.leader_is_replaced(id).await;
+            // A leader that has handed over still answers the calls that it has.
+            sleep(peers.timeouts().lease()).await;
+        };
+        tokio::select! {
+            biased;
+            answer = leader.call(kind, payload, patience) => answer,
+            () = replaced => Err(CallError::TimedOut { address }),
+        }
+    }
+
+    /// Waits until another node than `leader` leads, or this node stops.
+    pub(super) async fn leader_is_replaced(&self, leader: NodeId) {
+        let mut metrics = self.raft.server_metrics();
+        loop {
+            let current = metrics.borrow_watched().current_leader;
+            if current.is_some_and(|id| id != leader) || metrics.changed().await.is_err() {
+                return;
+            }
+        }
     }
 
     fn leader(&self) -> ForwardToLeader<Types> {

@@ -1,5 +1,7 @@
 //! The state of the Raft quorum that agrees on metadata.
 
+use std::time::Duration;
+
 use openraft::{Instant, async_runtime::watch::WatchReceiver};
 use serde::{Deserialize, Serialize};
 
@@ -34,6 +36,21 @@ pub struct QuorumReplica {
 }
 
 impl Metadata {
+    /// Returns whether this node leads, but most voters have not answered its heartbeats for `time`. It then refuses all changes.
+    pub fn is_stalled_for(&self, time: Duration) -> bool {
+        let metrics = self.raft.metrics().borrow_watched().clone();
+        let has_others = metrics.membership_config.voter_ids().nth(1).is_some();
+        has_others
+            && metrics
+                .last_quorum_acked
+                .is_some_and(|at| at.elapsed() >= time)
+    }
+
+    /// Returns how long this node needs at least to save a vote, by its last writes; zero if that is not known.
+    pub fn time_to_vote(&self) -> Duration {
+        self.save_times.shortest()
+    }
+
     /// Returns the nodes that have a copy of the metadata log. Only the leader knows how far the others are.
     pub fn quorum_replicas(&self) -> Vec<QuorumReplica> {
         let metrics = self.raft.metrics().borrow_watched().clone();

@@ -12,6 +12,7 @@ use openraft::{
     EntryPayload, OptionalSend,
     storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine},
 };
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use storage::kv::{Kv, Writes};
 use tokio::sync::watch;
@@ -54,9 +55,20 @@ impl StoredSnapshot {
         }
         Ok(Some(stored))
     }
+}
 
-    async fn write(kv: Arc<Kv>, meta: SnapshotMeta, image: Image) -> io::Result<()> {
-        let stored = Self {
+/// Writes snapshots. openraft builds one while it installs another. All clones share the store.
+#[derive(Clone, Debug)]
+struct SnapshotStore {
+    kv: Arc<Kv>,
+    /// The last entry of the stored snapshot. It is locked during a write.
+    covered: Arc<Mutex<Option<LogId>>>,
+}
+
+impl SnapshotStore {
+    /// Replaces the stored snapshot, unless that is newer: the log may be purged up to its last entry.
+    async fn write(&self, meta: SnapshotMeta, image: Image) -> io::Result<()> {
+        let stored = StoredSnapshot {
             version: if image.access.is_unused() {
                 VERSION
             } else {
@@ -65,11 +77,18 @@ impl StoredSnapshot {
             meta,
             image,
         };
+        let Self { kv, covered } = self.clone();
         blocking(move || {
+            let mut covered = covered.lock();
+            if stored.meta.last_log_id < *covered {
+                return Ok(());
+            }
             let mut writes = Writes::default();
             let json = serde_json::to_vec(&stored).map_err(io::Error::other)?;
             writes.put(SNAPSHOT, &json);
-            kv.write(writes).map_err(io::Error::other)
+            kv.write(writes).map_err(io::Error::other)?;
+            *covered = stored.meta.last_log_id;
+            Ok(())
         })
         .await
     }
@@ -78,7 +97,7 @@ impl StoredSnapshot {
 /// Creates all images of the metadata.
 #[derive(Debug)]
 pub(super) struct StateMachine {
-    kv: Arc<Kv>,
+    snapshots: SnapshotStore,
     image: watch::Sender<Arc<Image>>,
     last_applied: Option<LogId>,
     membership: StoredMembership,
@@ -91,8 +110,9 @@ impl StateMachine {
             Some(stored) => (stored.image.restored(), stored.meta),
             None => (Image::default(), SnapshotMeta::default()),
         };
+        let covered = Arc::new(Mutex::new(meta.last_log_id));
         Ok(Self {
-            kv,
+            snapshots: SnapshotStore { kv, covered },
             image: watch::Sender::new(Arc::new(image)),
             last_applied: meta.last_log_id,
             membership: meta.last_membership,
@@ -141,7 +161,7 @@ impl RaftStateMachine<Types> for StateMachine {
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
         SnapshotBuilder {
-            kv: Arc::clone(&self.kv),
+            snapshots: self.snapshots.clone(),
             image: Arc::clone(&self.image.borrow()),
             meta: SnapshotMeta {
                 last_log_id: self.last_applied,
@@ -156,7 +176,7 @@ impl RaftStateMachine<Types> for StateMachine {
         snapshot: Vec<u8>,
     ) -> Result<(), io::Error> {
         let image: Image = serde_json::from_slice(&snapshot).map_err(io::Error::other)?;
-        StoredSnapshot::write(Arc::clone(&self.kv), meta.clone(), image.clone()).await?;
+        self.snapshots.write(meta.clone(), image.clone()).await?;
         self.last_applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
         self.image.send_replace(Arc::new(image.restored()));
@@ -164,7 +184,8 @@ impl RaftStateMachine<Types> for StateMachine {
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, io::Error> {
-        let Some(stored) = StoredSnapshot::read(&self.kv).map_err(io::Error::other)? else {
+        let Some(stored) = StoredSnapshot::read(&self.snapshots.kv).map_err(io::Error::other)?
+        else {
             return Ok(None);
         };
         Ok(Some(Snapshot {
@@ -177,7 +198,7 @@ impl RaftStateMachine<Types> for StateMachine {
 /// Writes the image of one moment as a snapshot.
 #[derive(Debug)]
 pub(super) struct SnapshotBuilder {
-    kv: Arc<Kv>,
+    snapshots: SnapshotStore,
     image: Arc<Image>,
     meta: SnapshotMeta,
 }
@@ -187,8 +208,8 @@ impl RaftSnapshotBuilder<Types> for SnapshotBuilder {
 
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
         let snapshot = serde_json::to_vec(&*self.image).map_err(io::Error::other)?;
-        let (kv, image) = (Arc::clone(&self.kv), Image::clone(&self.image));
-        StoredSnapshot::write(kv, self.meta.clone(), image).await?;
+        let image = Image::clone(&self.image);
+        self.snapshots.write(self.meta.clone(), image).await?;
         Ok(Snapshot {
             meta: self.meta.clone(),
             snapshot,
@@ -202,6 +223,24 @@ mod tests {
     use storage::stored_form::assert_stored_form;
 
     use super::*;
+
+    #[tokio::test]
+    async fn a_snapshot_that_was_built_slowly_does_not_replace_an_installed_one() {
+        let dir = tempfile::tempdir().unwrap();
+        let kv = Arc::new(Kv::open(&dir.path().join("kv")).unwrap());
+        let mut machine = StateMachine::open(Arc::clone(&kv)).unwrap();
+        let mut builder = machine.get_snapshot_builder().await;
+        let last = json!({"leader_id": {"term": 1, "node_id": 1}, "index": 700});
+        let installed = SnapshotMeta {
+            last_log_id: Some(serde_json::from_value(last).unwrap()),
+            ..SnapshotMeta::default()
+        };
+        let image = serde_json::to_vec(&Image::default()).unwrap();
+        machine.install_snapshot(&installed, image).await.unwrap();
+        builder.build_snapshot().await.unwrap();
+        let stored = StoredSnapshot::read(&kv).unwrap().unwrap();
+        assert_eq!(stored.meta.last_log_id, installed.last_log_id);
+    }
 
     #[test]
     fn stored_names_do_not_change() {

@@ -11,7 +11,8 @@ use std::{
 };
 
 use openraft::{
-    StorageError,
+    RaftLogReader, StorageError,
+    storage::{RaftLogStorage, RaftLogStorageExt},
     testing::log::{StoreBuilder, Suite},
 };
 use storage::{kv::Kv, units::TopicId};
@@ -38,6 +39,28 @@ impl StoreBuilder<Types, LogStore, StateMachine, TempDir> for Builder {
 #[tokio::test]
 async fn log_and_state_machine_keep_openrafts_contract() {
     Suite::test_all(Builder).await.unwrap();
+}
+
+#[tokio::test]
+async fn entries_for_another_node_are_limited_in_bytes() {
+    let (_dir, mut log, _machine) = Builder.build().await.unwrap();
+    let name = |index| match index {
+        0 => "t".repeat(log_store::PAYLOAD_BYTES_MAX),
+        _ => "t".repeat(log_store::PAYLOAD_BYTES_MAX / 4),
+    };
+    let entry = |index: u64| {
+        let log_id = serde_json::json!({"leader_id": {"term": 1, "node_id": 1}, "index": index});
+        let payload = serde_json::json!({"Normal": create(&name(index), 1)});
+        let entry = serde_json::json!({"log_id": log_id, "payload": payload});
+        serde_json::from_value::<raft_types::Entry>(entry).unwrap()
+    };
+    let entries: Vec<_> = (0..10).map(entry).collect();
+    log.blocking_append(entries).await.unwrap();
+    let mut reader = log.get_log_reader().await;
+    for (start, count) in [(0, 1), (1, 3), (8, 2)] {
+        let entries = reader.limited_get_log_entries(start, 10).await.unwrap();
+        assert_eq!((entries[0].log_id.index, entries.len()), (start, count));
+    }
 }
 
 fn options() -> MetadataOptions {

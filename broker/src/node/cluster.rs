@@ -64,6 +64,7 @@ pub(super) async fn listen(
     let transport = Transport::new(
         listeners.cluster.clone(),
         config.listeners.requires_cluster_tls,
+        cluster.timeouts,
     )
     .map_err(anyhow::Error::msg)?;
     let member = ClusterMember::listen(

@@ -5,7 +5,7 @@ use std::{
     io,
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicU64, AtomicUsize, Ordering},
     },
 };
 
@@ -33,6 +33,8 @@ pub(super) struct Connection {
     outgoing: mpsc::Sender<Outgoing>,
     waiting: Waiting,
     next_call: AtomicU64,
+    /// The number of bytes in all responses so far.
+    received: Arc<AtomicUsize>,
 }
 
 impl Connection {
@@ -45,9 +47,11 @@ impl Connection {
         let (outgoing, queue) = mpsc::channel(QUEUE_LEN);
         let waiting: Waiting = Arc::new(Mutex::new(Some(HashMap::new())));
         let responses = Arc::clone(&waiting);
+        let received = Arc::new(AtomicUsize::new(0));
+        let counter = Arc::clone(&received);
         tokio::spawn(async move {
             tokio::select! {
-                () = read_responses(&mut reader, &responses) => {}
+                () = read_responses(&mut reader, &responses, &counter) => {}
                 _ended = write_messages(writer, queue) => {}
             }
             // Without this, calls would wait for responses that never come.
@@ -58,7 +62,13 @@ impl Connection {
             outgoing,
             waiting,
             next_call: AtomicU64::new(1),
+            received,
         })
+    }
+
+    /// Returns the number of bytes in all responses so far.
+    pub(super) fn received_bytes(&self) -> usize {
+        self.received.load(Ordering::Relaxed)
     }
 
     /// Returns whether the connection has ended.
@@ -104,8 +114,13 @@ impl Drop for Entry<'_> {
     }
 }
 
-async fn read_responses(reader: &mut Reader<impl AsyncRead + Unpin>, waiting: &Waiting) {
+async fn read_responses(
+    reader: &mut Reader<impl AsyncRead + Unpin>,
+    waiting: &Waiting,
+    received: &AtomicUsize,
+) {
     while let Ok(Some(message)) = reader.next().await {
+        received.fetch_add(message.payload.len(), Ordering::Relaxed);
         let caller = waiting
             .lock()
             .as_mut()

@@ -1,6 +1,6 @@
 //! Serves calls of other nodes.
 
-use std::{future::Future, sync::Arc, time::Duration};
+use std::{future::Future, sync::Arc};
 
 use bytes::Bytes;
 use kafka_compat::{error_log::ErrorLog, server::next_connection};
@@ -21,8 +21,6 @@ use super::{
 
 /// The name of this listener in the log.
 const LISTENER: &str = "cluster.listen";
-/// How long a handshake may take.
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Connections whose handshake is not complete. More are closed at once, so that strangers cannot take all open files.
 const HANDSHAKES_MAX: usize = 64;
 
@@ -118,7 +116,7 @@ async fn greet(
         identity.transport.count_accepted(binding.is_some());
         Ok((hello, reader, writer))
     };
-    match timeout(HANDSHAKE_TIMEOUT, greeted).await {
+    match timeout(identity.transport.timeouts.request(), greeted).await {
         Ok(Ok(greeted)) => Some(greeted),
         Ok(Err(HandshakeError::Refused(why))) => {
             error_log.closed(LISTENER, address, &why);

@@ -3,18 +3,20 @@
 use std::{
     collections::HashMap,
     io::{self, Cursor},
+    pin::pin,
     sync::Arc,
     time::Duration,
 };
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use security::tls::{ReadHalf, WriteHalf};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, join},
-    sync::{Mutex, Notify},
-    time::timeout,
+    sync::{Notify, watch},
+    time::{Instant, timeout, timeout_at},
 };
 
 use super::{
@@ -22,15 +24,16 @@ use super::{
     handshake::{self, ClusterName, HandshakeError, Identity},
     message::{Kind, Payload, Reader},
 };
+use crate::settings::ClusterTimeouts;
 
-/// How long a new connection may take.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// The time that each byte adds to the timeout of a call. That is the rate of a link of 8 Mbit/s.
+const TIME_PER_BYTE: Duration = Duration::from_micros(1);
 
 /// The purpose of a connection. Each purpose has a connection of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Purpose {
-    /// The metadata log.
+    /// Heartbeats and votes of the metadata log.
     Raft,
     /// Membership, heartbeats and changes of the metadata.
     Control,
@@ -40,6 +43,9 @@ pub enum Purpose {
     ReplayJobs,
     /// Calls of the gRPC API. After the handshake, the connection carries HTTP/2.
     Grpc,
+    /// Entries and snapshots of the metadata log, which must not delay its heartbeats. For the other node, it is a second connection of Raft.
+    #[serde(rename(serialize = "raft"), skip_deserializing)]
+    RaftEntries,
 }
 
 /// Why a call has no result.
@@ -84,19 +90,24 @@ pub enum CallError {
 #[derive(Debug)]
 pub struct Peers {
     identity: Arc<Identity>,
-    peers: parking_lot::Mutex<HashMap<(String, Purpose), Arc<Peer>>>,
+    peers: Mutex<HashMap<(String, Purpose), Arc<Peer>>>,
 }
 
 impl Peers {
     /// Returns an empty list, to which nodes are added when they are first called.
     pub fn new(identity: Arc<Identity>) -> Self {
-        let peers = parking_lot::Mutex::default();
+        let peers = Mutex::default();
         Self { identity, peers }
     }
 
     /// Returns who this node is.
     pub fn identity(&self) -> &Arc<Identity> {
         &self.identity
+    }
+
+    /// Returns the times after which other nodes are given up.
+    pub fn timeouts(&self) -> ClusterTimeouts {
+        self.identity.transport.timeouts
     }
 
     /// Returns the node at `address` (HOST:PORT).
@@ -120,11 +131,15 @@ impl Peers {
     }
 }
 
-/// An open connection, and the cluster that this node belonged to when it was opened. The other node treats it accordingly.
-#[derive(Debug)]
-struct Opened {
-    connection: Arc<Connection>,
-    cluster: Option<ClusterName>,
+/// The state of the connection to a node.
+#[derive(Debug, Default)]
+enum Link {
+    #[default]
+    Closed,
+    /// One task opens the connection, and all callers wait for it. It sends its error, or closes the channel.
+    Opening(watch::Receiver<Option<CallError>>),
+    /// An open connection, and the cluster that this node belonged to when it was opened. The other node treats it accordingly.
+    Open(Arc<Connection>, Option<ClusterName>),
 }
 
 /// Another node. Its connection is opened by the first call, and again after it broke.
@@ -133,7 +148,7 @@ pub struct Peer {
     address: String,
     purpose: Purpose,
     identity: Arc<Identity>,
-    connection: Mutex<Option<Opened>>,
+    link: Mutex<Link>,
     broken: Arc<Notify>,
 }
 
@@ -144,7 +159,7 @@ impl Peer {
             address: address.to_owned(),
             purpose,
             identity: Arc::clone(identity),
-            connection: Mutex::default(),
+            link: Mutex::default(),
             broken: Arc::default(),
         }
     }
@@ -159,25 +174,44 @@ impl Peer {
         self.broken.notified().await;
     }
 
-    /// Calls the node, and waits up to `patience` for its response.
+    /// Calls the node, and waits up to `timeout` for its response. The time that a slow link needs for the payload is added.
     pub async fn call(
         self: &Arc<Self>,
         kind: Kind,
         payload: impl Into<Payload>,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Bytes, CallError> {
-        let address = || self.address.clone();
-        let call = async {
-            let connection = self.connection().await?;
-            let response = connection.call(kind as u8, payload.into()).await;
-            let response = response.ok_or_else(|| CallError::Unreachable {
-                address: address(),
-                why: "the connection broke".into(),
-            })?;
-            response.map_err(CallError::Failed)
-        };
-        let response = timeout(patience, call).await;
-        response.unwrap_or_else(|_late| Err(CallError::TimedOut { address: address() }))
+        let payload = payload.into();
+        let mut deadline = Instant::now() + timeout + time_for(payload.len());
+        let connection = timeout_at(deadline, self.connection()).await;
+        let connection = connection.map_err(|_late| self.timed_out())??;
+        let mut received = connection.received_bytes();
+        let mut response = pin!(connection.call(kind as u8, payload));
+        loop {
+            if let Ok(response) = timeout_at(deadline, &mut response).await {
+                return response
+                    .ok_or_else(|| self.broke())?
+                    .map_err(CallError::Failed);
+            }
+            // The records of all partitions share a connection. If a response behind them were given up, it would only be sent again.
+            let before = std::mem::replace(&mut received, connection.received_bytes());
+            if self.purpose != Purpose::Replication || received == before {
+                return Err(self.timed_out());
+            }
+            deadline += time_for(received.wrapping_sub(before));
+        }
+    }
+
+    fn timed_out(&self) -> CallError {
+        let address = self.address.clone();
+        CallError::TimedOut { address }
+    }
+
+    fn broke(&self) -> CallError {
+        CallError::Unreachable {
+            address: self.address.clone(),
+            why: "the connection broke".into(),
+        }
     }
 
     /// Sends a message that has no response. It may get lost with the connection.
@@ -188,58 +222,64 @@ impl Peer {
     ) -> Result<(), CallError> {
         let connection = self.connection().await?;
         let sent = connection.notify(kind as u8, payload.into()).await;
-        sent.ok_or_else(|| CallError::Unreachable {
-            address: self.address.clone(),
-            why: "the connection broke".into(),
-        })
+        sent.ok_or_else(|| self.broke())
     }
 
     /// Returns the open connection, or opens one.
     async fn connection(self: &Arc<Self>) -> Result<Arc<Connection>, CallError> {
-        if let Ok(current) = self.connection.try_lock()
-            && let Some(open) = self.usable(current.as_ref())
-        {
-            return Ok(open);
+        let mut has_waited = false;
+        loop {
+            let mut attempt = {
+                let mut link = self.link.lock();
+                match &*link {
+                    // A connection that ends at once is not opened again by the same call.
+                    Link::Open(connection, cluster)
+                        if *cluster == self.identity.cluster()
+                            && (has_waited || !connection.has_ended()) =>
+                    {
+                        return Ok(Arc::clone(connection));
+                    }
+                    Link::Opening(attempt) => attempt.clone(),
+                    Link::Open(..) | Link::Closed => {
+                        let (error, attempt) = watch::channel(None);
+                        *link = Link::Opening(attempt.clone());
+                        // A caller can wait for something else before it polls this again, and would stop all others.
+                        tokio::spawn(Arc::clone(self).reconnect(error));
+                        attempt
+                    }
+                }
+            };
+            // An error means that the task has ended.
+            let _ = attempt.changed().await;
+            if let Some(error) = attempt.borrow().clone() {
+                return Err(error);
+            }
+            if has_waited && matches!(*self.link.lock(), Link::Opening(_)) {
+                return Err(self.broke());
+            }
+            has_waited = true;
         }
-        // A task of its own waits for the lock and the other node. A caller can wait for something else before it polls this again, and would stop all others.
-        let peer = Arc::clone(self);
-        let opened = tokio::spawn(async move { peer.reconnect().await }).await;
-        opened.unwrap_or_else(|error| {
-            Err(CallError::Unreachable {
-                address: self.address.clone(),
-                why: error.to_string(),
-            })
-        })
     }
 
-    fn usable(&self, current: Option<&Opened>) -> Option<Arc<Connection>> {
-        let open = current?;
-        let is_usable = !open.connection.has_ended() && open.cluster == self.identity.cluster();
-        is_usable.then(|| Arc::clone(&open.connection))
-    }
-
-    async fn reconnect(&self) -> Result<Arc<Connection>, CallError> {
-        let mut connection = self.connection.lock().await;
-        if let Some(open) = self.usable(connection.as_ref()) {
-            return Ok(open);
-        }
+    async fn reconnect(self: Arc<Self>, error: watch::Sender<Option<CallError>>) {
         let cluster = self.identity.cluster();
-        let (reader, writer) = self.open().await?;
-        let broken = Arc::clone(&self.broken);
-        let opened = connection.insert(Opened {
-            connection: Connection::start(reader, writer, move || broken.notify_waiters()),
-            cluster,
-        });
-        Ok(Arc::clone(&opened.connection))
+        match self.open().await {
+            Ok((reader, writer)) => {
+                let broken = Arc::clone(&self.broken);
+                let connection = Connection::start(reader, writer, move || broken.notify_waiters());
+                *self.link.lock() = Link::Open(connection, cluster);
+            }
+            Err(why) => {
+                *self.link.lock() = Link::Closed;
+                error.send_replace(Some(why));
+            }
+        }
     }
 
     async fn open(&self) -> Result<(Reader<ReadHalf>, WriteHalf), CallError> {
-        let opened = timeout(CONNECT_TIMEOUT, self.connect()).await;
-        opened.unwrap_or_else(|_late| {
-            Err(CallError::TimedOut {
-                address: self.address.clone(),
-            })
-        })
+        let limit = self.identity.transport.timeouts.session / 2;
+        let opened = timeout(limit, self.connect()).await;
+        opened.unwrap_or_else(|_late| Err(self.timed_out()))
     }
 
     async fn connect(&self) -> Result<(Reader<ReadHalf>, WriteHalf), CallError> {
@@ -277,4 +317,9 @@ impl Peer {
             }
         }
     }
+}
+
+/// Returns the time that a slow link needs for so many bytes.
+fn time_for(bytes: usize) -> Duration {
+    TIME_PER_BYTE * u32::try_from(bytes).unwrap_or(u32::MAX)
 }

@@ -12,8 +12,11 @@ use super::{
     CallError, Caller, ClusterName, Handler, Identity, Kind, Payload, Peer, Purpose, Transport,
     serve,
 };
+use crate::settings::ClusterTimeouts;
 
 const PATIENCE: Duration = Duration::from_secs(10);
+/// The time that a call of the kind `Snapshot` takes.
+const SLOW: Duration = Duration::from_millis(200);
 
 /// Returns the payload, and says whether the caller is a member.
 struct Echo;
@@ -23,6 +26,10 @@ impl Handler for Echo {
         match kind {
             Kind::Status => Ok(caller.is_member.to_string().into_bytes().into()),
             Kind::Fetch => std::future::pending().await,
+            Kind::Snapshot => {
+                tokio::time::sleep(SLOW).await;
+                Ok(Payload::default())
+            }
             Kind::Join => Err(format!("node {} may not join", caller.node_id)),
             _ => Ok(payload.into()),
         }
@@ -50,6 +57,42 @@ async fn start(identity: &Arc<Identity>) -> (SocketAddr, watch::Sender<bool>) {
 fn peer(identity: &Arc<Identity>, address: SocketAddr) -> Arc<Peer> {
     let peer = Peer::new(identity, &address.to_string(), Purpose::Control);
     Arc::new(peer)
+}
+
+#[tokio::test]
+async fn calls_to_a_silent_node_share_one_attempt_to_connect() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let identity = Identity::new(1, "secret", Transport::default());
+    let peer = peer(&identity, listener.local_addr().unwrap());
+    for _ in 0..50 {
+        let call = peer.call(Kind::Vote, vec![], Duration::from_millis(1));
+        assert!(matches!(call.await, Err(CallError::TimedOut { .. })));
+    }
+    let tasks = tokio::runtime::Handle::current()
+        .metrics()
+        .num_alive_tasks();
+    assert!(tasks <= 1, "{tasks} tasks");
+}
+
+#[tokio::test]
+async fn a_large_call_gets_more_time() {
+    let identity = Identity::new(1, "", Transport::default());
+    let (address, _stop) = start(&identity).await;
+    let peer = peer(&identity, address);
+    let small = peer.call(Kind::Snapshot, vec![], SLOW / 100).await;
+    assert!(matches!(small, Err(CallError::TimedOut { .. })));
+    let large = peer.call(Kind::Snapshot, vec![0; 10 << 20], SLOW / 100);
+    large.await.unwrap();
+}
+
+#[test]
+fn an_earlier_release_knows_the_purpose_of_the_connection_for_entries() {
+    let sent = serde_json::to_string(&Purpose::RaftEntries).unwrap();
+    assert_eq!(sent, r#""raft""#);
+    assert_eq!(
+        serde_json::from_str::<Purpose>(&sent).unwrap(),
+        Purpose::Raft
+    );
 }
 
 /// A caller can wait for something else, and then for another call, before it polls the first one again.
@@ -187,7 +230,7 @@ fn with_tls(node: i32) -> Arc<Identity> {
     Identity::new(
         node,
         "secret",
-        Transport::new(Some(certificate()), false).unwrap(),
+        Transport::new(Some(certificate()), false, ClusterTimeouts::default()).unwrap(),
     )
 }
 

@@ -10,13 +10,14 @@ use security::tls::{self, ClientTls, ServerTls, Stream, begins_with_tls};
 use tokio::net::TcpStream;
 
 use super::handshake::HandshakeError;
-
-/// A connection breaks when sent bytes are not acked for this time. Otherwise it would stay silent for minutes after the network was cut.
-const UNACKED_MS_MAX: u32 = 2_000;
+use crate::settings::ClusterTimeouts;
 
 /// How this node protects its connections to others.
-#[derive(Debug, Default)]
+#[derive(Debug)]
+#[cfg_attr(test, derive(Default))]
 pub struct Transport {
+    /// The times after which other nodes are given up.
+    pub(super) timeouts: ClusterTimeouts,
     /// `None` if the node has no certificate.
     tls: Option<(Arc<ServerTls>, ClientTls)>,
     /// Whether nodes without TLS are refused.
@@ -27,12 +28,18 @@ pub struct Transport {
 
 impl Transport {
     /// Returns the transport of a node that has this certificate.
-    pub fn new(server: Option<Arc<ServerTls>>, is_required: bool) -> Result<Self, String> {
+    pub fn new(
+        server: Option<Arc<ServerTls>>,
+        is_required: bool,
+        timeouts: ClusterTimeouts,
+    ) -> Result<Self, String> {
         let tls = server.map(|server| Ok::<_, String>((server, ClientTls::for_channel_binding()?)));
         Ok(Self {
             tls: tls.transpose()?,
             is_required,
-            ..Self::default()
+            timeouts,
+            accepted_plain: AtomicU64::new(0),
+            accepted_encrypted: AtomicU64::new(0),
         })
     }
 
@@ -63,7 +70,7 @@ impl Transport {
 
     /// Does the TLS handshake if the other node begins one.
     pub(super) async fn accept(&self, socket: TcpStream) -> Result<Stream, HandshakeError> {
-        set_options(&socket)?;
+        self.set_options(&socket)?;
         match (&self.tls, begins_with_tls(&socket).await?) {
             (_, false) => Ok(Stream::Plain(socket)),
             (Some((server, _)), true) => server.accept(socket).await.map_err(|error| match error {
@@ -78,22 +85,24 @@ impl Transport {
     /// Opens a connection, with TLS if both nodes have it. If it lacks TLS although they do, their greetings show that.
     pub(super) async fn connect(&self, address: &str) -> std::io::Result<Stream> {
         if let Some((_, client)) = &self.tls
-            && let Ok(stream) = client.connect("node", open(address).await?).await
+            && let Ok(stream) = client.connect("node", self.open(address).await?).await
         {
             return Ok(stream);
         }
-        Ok(Stream::Plain(open(address).await?))
+        Ok(Stream::Plain(self.open(address).await?))
     }
-}
 
-async fn open(address: &str) -> std::io::Result<TcpStream> {
-    // The name is resolved for each connection, because the address of a node can change.
-    let socket = TcpStream::connect(address).await?;
-    set_options(&socket)?;
-    Ok(socket)
-}
+    async fn open(&self, address: &str) -> std::io::Result<TcpStream> {
+        // The name is resolved for each connection, because the address of a node can change.
+        let socket = TcpStream::connect(address).await?;
+        self.set_options(&socket)?;
+        Ok(socket)
+    }
 
-fn set_options(socket: &TcpStream) -> std::io::Result<()> {
-    socket.set_nodelay(true)?;
-    Ok(set_tcp_user_timeout(socket, UNACKED_MS_MAX)?)
+    fn set_options(&self, socket: &TcpStream) -> std::io::Result<()> {
+        socket.set_nodelay(true)?;
+        // The connection breaks when sent bytes are not acked. Otherwise it would stay silent for minutes after the network was cut.
+        let unacked_ms = u32::try_from(self.timeouts.session.as_millis()).unwrap_or(u32::MAX);
+        Ok(set_tcp_user_timeout(socket, unacked_ms)?)
+    }
 }

@@ -2,7 +2,7 @@
 
 use std::{fmt, net::SocketAddr, time::Duration};
 
-use super::{ConfigError, Loaded, address, list_items};
+use super::{ClusterTimeouts, ConfigError, Loaded, address, list_items};
 
 /// The settings with which a node takes part in a cluster.
 #[derive(Clone, Debug)]
@@ -17,6 +17,8 @@ pub struct ClusterConfig {
     pub clock_skew_max: Duration,
     /// `replica.lag.time.max.ms`
     pub replica_lag_time_max: Duration,
+    /// The times after which nodes give up on each other.
+    pub timeouts: ClusterTimeouts,
 }
 
 /// A secret, which is never printed.
@@ -56,6 +58,7 @@ impl ClusterConfig {
             secret: Secret(l.text("cluster.secret").to_owned()),
             clock_skew_max: l.millis("cluster.clock.skew.max.ms")?,
             replica_lag_time_max: l.millis("replica.lag.time.max.ms")?,
+            timeouts: ClusterTimeouts::read(l)?,
         }))
     }
 }

@@ -3,7 +3,7 @@
 use super::key::{Key, key};
 use crate::settings::kind::{I64, Kind};
 
-pub(super) const KEYS: [Key; 6] = [
+pub(super) const KEYS: [Key; 9] = [
     key(
         "cluster.seeds",
         Kind::Text,
@@ -27,6 +27,24 @@ pub(super) const KEYS: [Key; 6] = [
         Kind::Long(1, I64),
         "1000",
         "How far the clock of a node may be from those of the others, in milliseconds. Beyond that, the node leads only if no other can.",
+    ),
+    key(
+        "cluster.heartbeat.interval.ms",
+        Kind::Long(10, 10_000),
+        "100",
+        "Interval of the controller's heartbeats to the other voters, in milliseconds. At most half of cluster.election.timeout.ms.",
+    ),
+    key(
+        "cluster.election.timeout.ms",
+        Kind::Long(100, 60_000),
+        "300",
+        "Time for one round of an election of the controller, in milliseconds. It must be longer than a round trip and two syncs together.",
+    ),
+    key(
+        "cluster.session.timeout.ms",
+        Kind::Long(2_000, 300_000),
+        "2000",
+        "Silence in either direction after which a node is lost, and after which a node without a majority stops serving clients, in milliseconds.",
     ),
     key(
         "replica.lag.time.max.ms",

@@ -1,6 +1,7 @@
 //! Finds the problems of a node, and those of a cluster.
 
 mod cluster;
+mod links;
 
 use std::{fmt, panic::AssertUnwindSafe, sync::Arc};
 
@@ -9,10 +10,11 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tracing::error;
 
-pub use self::cluster::problems_of_cluster;
+pub use self::{cluster::problems_of_cluster, links::problems_of_links};
 
 use crate::{
     api::Broker,
+    cluster::{ClusterMember, Excluded, NotServing},
     metadata::JobState,
     partition::{Offline, Partition},
 };
@@ -26,6 +28,8 @@ const FREE_BYTES_MIN: i64 = 1 << 30;
 /// A disk with less free space than this is reported if it is also less than a twentieth of the disk.
 const FREE_BYTES_LOW: i64 = 10 << 30;
 const FREE_SHARE_LOW: i64 = 20;
+/// The problem of a node that reaches most voters, while none of them can change the metadata.
+const NO_CONTROLLER: &str = "no node leads the metadata; if this lasts, links or disks are too slow for cluster.election.timeout.ms";
 
 /// The severity of a problem.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -65,6 +69,10 @@ pub enum Reason {
     OneReplica,
     /// The clock of a node is too far from those of the others.
     ClockDiffers,
+    /// Calls between two running nodes do not arrive.
+    LinkBlocked,
+    /// A link or a disk is too slow for the timeouts of the cluster.
+    TooSlow,
 }
 
 impl Reason {
@@ -84,6 +92,8 @@ impl Reason {
             Self::NotInSync => "NOT_IN_SYNC",
             Self::OneReplica => "ONE_REPLICA",
             Self::ClockDiffers => "CLOCK_DIFFERS",
+            Self::LinkBlocked => "LINK_BLOCKED",
+            Self::TooSlow => "TOO_SLOW",
         }
     }
 
@@ -101,6 +111,8 @@ impl Reason {
             | Self::NodeLost
             | Self::NotInSync
             | Self::OneReplica
+            | Self::LinkBlocked
+            | Self::TooSlow
             | Self::ClockDiffers => Gravity::Degraded,
         }
     }
@@ -168,22 +180,34 @@ impl FailedTasks {
 
 /// Returns whether the metadata log has a leader that can commit changes, as far as this node can tell.
 pub fn has_metadata_leader(broker: &Broker) -> bool {
-    let quorum = broker.metadata.quorum();
-    let member = broker.member.as_ref();
-    quorum.leader >= 0 && member.is_none_or(|member| member.reaches_most_of(&quorum.voters))
+    match &broker.member {
+        Some(member) => member.has_controller(),
+        None => broker.metadata.quorum().leader >= 0,
+    }
+}
+
+/// Returns why a node of a cluster is not ready.
+fn of_member(broker: &Broker, member: &ClusterMember) -> Option<Problem> {
+    let image = broker.metadata.image();
+    let (reason, why) = match member.not_serving() {
+        Some(why @ NotServing::NoAnswers) => (Reason::NoLeader, why.to_string()),
+        Some(why) => (Reason::NodeLost, why.to_string()),
+        None if !member.has_controller() => (Reason::NoLeader, NO_CONTROLLER.to_owned()),
+        None if !member.has_started() => (Reason::NodeLost, "the node is starting".to_owned()),
+        None if image.live_brokers().any(|(id, _)| id == broker.node_id) => return None,
+        None => (Reason::NodeLost, Excluded::Fenced.to_string()),
+    };
+    Some(problem(reason, "", why))
 }
 
 /// Returns the problems because of which `/readyz` reports that the node is not ready.
 pub fn not_ready_because(broker: &Broker) -> Vec<Problem> {
     let mut found = broker.failed_tasks.problems();
-    if !has_metadata_leader(broker) {
-        let why = match broker.member {
-            Some(_) => "no node leads the metadata; most of the voters must be running",
-            None => "the metadata log has no leader; restart the node",
-        };
+    if let Some(member) = &broker.member {
+        found.extend(of_member(broker, member));
+    } else if !has_metadata_leader(broker) {
+        let why = "the metadata log has no leader; restart the node";
         found.push(problem(Reason::NoLeader, "", why));
-    } else if broker.member.as_ref().is_some_and(|m| !m.has_started()) {
-        found.push(problem(Reason::NodeLost, "", "the node is starting"));
     }
     for offline in broker.registry.offline() {
         let Offline { partition, why } = offline;

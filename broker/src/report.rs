@@ -9,6 +9,7 @@ use storage::units::TopicId;
 use crate::{
     api::Broker,
     build,
+    cluster::LinkReport,
     health::{self, Problem},
     metadata::Image,
     partition::Partition,
@@ -49,6 +50,8 @@ pub struct NodeReport {
     pub behind: Vec<ReplicaBehind>,
     /// Whether the release of the node can read users, ACLs and quotas in the metadata.
     pub knows_access: bool,
+    /// The links of the node to the others.
+    pub links: LinkReport,
 }
 
 /// A replica that lacks records of its leader.
@@ -104,6 +107,9 @@ pub fn own(broker: &Broker) -> NodeReport {
         offline_partitions: broker.registry.offline().len(),
         clock_is_off: member.is_some_and(|member| member.clock_is_off()),
         knows_access: true,
+        links: member
+            .map(|member| member.link_report())
+            .unwrap_or_default(),
         problems: health::problems(broker),
         behind: member.map_or_else(Vec::new, |member| member.replicas_behind()),
     }

@@ -96,6 +96,7 @@ pub(crate) async fn run<S: Service>(
     tokio::select! {
         biased;
         _ = shutdown.wait_for(|stop| *stop) => {}
+        () = service.interrupted() => return write.abort(),
         why = read_requests(reader, peer, login, &service, shared, &responses, &idle) => {
             if let Some(why) = why {
                 debug!(%peer, why, "connection closed");

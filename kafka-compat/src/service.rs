@@ -50,6 +50,10 @@ pub trait Service: Send + Sync + 'static {
     /// Handles a request. The requests of a connection take effect in order: a call begins after the previous one has
     /// returned.
     fn call(&self, request: Request) -> impl Future<Output = Reply> + Send;
+    /// Waits until the connections that are open must be closed, without the responses that they wait for.
+    fn interrupted(&self) -> impl Future<Output = ()> + Send {
+        std::future::pending()
+    }
     /// Returns the current limits of connections.
     fn limits(&self) -> Limits;
     /// Returns how many connections from one address may be open at once.

@@ -4,9 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{BrokerEpoch, Millis, NodeId};
 
-/// How long a node may be silent before it is fenced.
-pub const SILENCE_MS_MAX: Millis = 2_000;
-
 /// The nodes that report refused connections to a node, and the time of its last heartbeat.
 #[derive(Clone, Debug, Default)]
 struct Signs {
@@ -29,7 +26,7 @@ impl Fencing {
         fencing
     }
 
-    /// Begins to watch those of `nodes` that are not watched yet. Each one has [`SILENCE_MS_MAX`] for its first heartbeat, also if it dies before.
+    /// Begins to watch those of `nodes` that are not watched yet. Each one has the whole timeout for its first heartbeat, also if it dies before.
     pub fn watch(&mut self, nodes: impl Iterator<Item = NodeId>, now: Millis) {
         for node in nodes {
             self.nodes.entry(node).or_insert_with(|| Signs {
@@ -64,11 +61,11 @@ impl Fencing {
         signs.refused_to.len() >= 2
     }
 
-    /// Returns the nodes that have been silent for too long.
+    /// Returns the nodes that have been silent for `timeout`.
     ///
     /// A new controller begins with the silence that it knows of from the last one, so a dead node gets no second delay.
-    pub fn silent(&self, now: Millis) -> Vec<NodeId> {
-        let is_silent = |signs: &Signs| now - signs.heard_at >= SILENCE_MS_MAX;
+    pub fn silent(&self, now: Millis, timeout: Millis) -> Vec<NodeId> {
+        let is_silent = |signs: &Signs| now - signs.heard_at >= timeout;
         let silent = self.nodes.iter().filter(|(_, signs)| is_silent(signs));
         silent.map(|(node, _)| *node).collect()
     }
@@ -81,8 +78,8 @@ mod tests {
     #[test]
     fn a_node_that_dies_before_its_first_heartbeat_is_fenced() {
         let fencing = Fencing::new([1, 2].into_iter(), 500);
-        assert!(fencing.silent(2_499).is_empty());
-        assert_eq!(fencing.silent(2_500), [1, 2]);
+        assert!(fencing.silent(2_499, 2_000).is_empty());
+        assert_eq!(fencing.silent(2_500, 2_000), [1, 2]);
     }
 
     #[test]
@@ -90,8 +87,8 @@ mod tests {
         let mut fencing = Fencing::default();
         fencing.heard(1, 5, 1_000);
         fencing.heard(2, 6, 2_500);
-        assert!(fencing.silent(2_999).is_empty());
-        assert_eq!(fencing.silent(3_000), [1]);
+        assert!(fencing.silent(2_999, 2_000).is_empty());
+        assert_eq!(fencing.silent(3_000, 2_000), [1]);
     }
 
     #[test]
@@ -99,7 +96,7 @@ mod tests {
         let mut earlier = Fencing::default();
         earlier.heard(1, 5, 0);
         let taken_over = earlier.clone();
-        assert_eq!(taken_over.silent(2_000), [1]);
+        assert_eq!(taken_over.silent(2_000, 2_000), [1]);
     }
 
     #[test]

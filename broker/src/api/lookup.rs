@@ -68,6 +68,9 @@ pub(super) fn partition(
     if epoch > known.leader_epoch {
         return Err(Kafka::UnknownLeaderEpoch);
     }
+    if !broker.registry.lease().is_valid() {
+        return Err(Kafka::NotLeaderOrFollower);
+    }
     match broker.registry.get(PartitionKey {
         topic: topic.id,
         index,

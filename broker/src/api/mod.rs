@@ -113,6 +113,15 @@ async fn dispatch(broker: Arc<Broker>, caller: Caller, request: Request) -> Repl
             return later(write_txn_markers::handle(broker, caller, body));
         }
     };
+    if asks_for_nodes(&body)
+        && broker
+            .member
+            .as_ref()
+            .is_some_and(|m| m.not_serving().is_some())
+    {
+        // No error code makes a client ask another node.
+        return Reply::Close;
+    }
     match body {
         RequestKind::Produce(body) => produce::handle(&broker, &caller, version, body).await,
         RequestKind::Fetch(body) => later(fetch::handle(broker, caller, version, body)),
@@ -237,6 +246,17 @@ async fn dispatch(broker: Arc<Broker>, caller: Caller, request: Request) -> Repl
     }
 }
 
+/// Returns whether clients choose the nodes for their next requests by the response.
+fn asks_for_nodes(request: &RequestKind) -> bool {
+    matches!(
+        request,
+        RequestKind::Metadata(_)
+            | RequestKind::FindCoordinator(_)
+            | RequestKind::DescribeCluster(_)
+            | RequestKind::DescribeTopicPartitions(_)
+    )
+}
+
 impl Service for KafkaService {
     async fn call(&self, request: Request) -> Reply {
         let broker = Arc::clone(&self.0);
@@ -248,6 +268,14 @@ impl Service for KafkaService {
                     .apply(Box::pin(dispatch(broker, caller, request)))
                     .await
             }
+        }
+    }
+
+    async fn interrupted(&self) {
+        match &self.0.member {
+            // An error is impossible: the member has the sender.
+            Some(member) => drop(member.interruptions().changed().await),
+            None => std::future::pending().await,
         }
     }
 

@@ -4,8 +4,9 @@
 //! before, so that no decision is made from outdated metadata.
 
 mod membership;
+mod silence;
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use replication::{election::CandidateLog, fencing::Fencing, registration};
@@ -15,23 +16,24 @@ use tokio::{
 };
 use tracing::{info, warn};
 
+use self::silence::Verdict;
 use super::{
     candidates::Candidates,
     control::{ControlRequest, ControlResponse, RegisterNode},
     decisions::Draft,
     layout,
+    liveness::Liveness,
 };
-use crate::metadata::{Broker, ClusterChange, Command, Image, Member, Metadata, MetadataError};
+use crate::{
+    metadata::{Broker, ClusterChange, Command, Image, Member, Metadata, MetadataError},
+    settings::ClusterTimeouts,
+};
 
 /// The interval at which silent nodes are searched.
 const TICK: Duration = Duration::from_millis(250);
 
 /// The interval at which a controller that should not decide asks another node to take over.
 const RESIGN_EVERY: Duration = Duration::from_secs(10);
-/// How long the other node may take.
-const RESIGN_MAX: Duration = Duration::from_secs(2);
-/// How long the response to a node that is ready waits for a change of the voters.
-const VOTERS_MAX: Duration = Duration::from_secs(2);
 /// The interval at which leaders are balanced.
 const BALANCE_EVERY: Duration = Duration::from_secs(30);
 
@@ -41,7 +43,11 @@ pub(super) struct Controller {
     metadata: Metadata,
     /// The election of this node from which on the image has all changes of earlier controllers. Held while a decision is made.
     deciding: tokio::sync::Mutex<Option<i32>>,
+    timeouts: ClusterTimeouts,
+    /// The heartbeats of other nodes.
     fencing: Mutex<Fencing>,
+    /// Their answers to the heartbeats of this node.
+    liveness: Arc<Mutex<Liveness>>,
     last_choice: Mutex<BTreeSet<i32>>,
     candidates: Mutex<Candidates>,
     /// Held while the nodes of the metadata log change. Only one change can be under way.
@@ -50,11 +56,17 @@ pub(super) struct Controller {
 }
 
 impl Controller {
-    pub(super) fn new(metadata: Metadata) -> Self {
+    pub(super) fn new(
+        metadata: Metadata,
+        timeouts: ClusterTimeouts,
+        liveness: Arc<Mutex<Liveness>>,
+    ) -> Self {
         Self {
             metadata,
             deciding: tokio::sync::Mutex::default(),
+            timeouts,
             fencing: Mutex::default(),
+            liveness,
             last_choice: Mutex::default(),
             candidates: Mutex::default(),
             changing_members: tokio::sync::Mutex::default(),
@@ -82,6 +94,10 @@ impl Controller {
     pub(super) async fn handle(&self, request: ControlRequest) -> ControlResponse {
         match request {
             ControlRequest::Register(node) => self.register(*node).await,
+            // The other nodes could not copy the partitions that it would lead.
+            ControlRequest::Ready { node, .. } if self.liveness.lock().has_failed(node) => {
+                ControlResponse::NotAgreed(format!("the controller cannot call node {node}"))
+            }
             ControlRequest::Ready {
                 node,
                 broker_epoch,
@@ -100,7 +116,7 @@ impl Controller {
                 let decided = self.decide(ready).await;
                 if decided.is_ok() {
                     // Nodes that report to be ready must survive the loss of this one. If this takes too long, `run` completes it.
-                    let _ = timeout(VOTERS_MAX, self.change_voters()).await;
+                    let _ = timeout(self.timeouts.session, self.change_voters()).await;
                 }
                 decided.into()
             }
@@ -335,6 +351,7 @@ impl Controller {
         let mut balanced_at = Instant::now();
         let mut resigned_at: Option<Instant> = None;
         loop {
+            let slept_at = Instant::now();
             tokio::select! {
                 biased;
                 _ = stopped.wait_for(|stop| *stop) => return,
@@ -344,28 +361,26 @@ impl Controller {
             let image = self.metadata.image();
             let nodes = image.brokers.keys().copied();
             self.fencing.lock().watch(nodes, self.now_ms());
-            if !self.metadata.is_leader() {
+            // If this process was paused, the heartbeats of the others are not read yet.
+            if !self.metadata.is_leader() || slept_at.elapsed() > 2 * TICK {
                 continue;
             }
-            if resigned_at.is_none_or(|at| at.elapsed() >= RESIGN_EVERY) && self.should_resign() {
+            let verdict = self.verdict(&image);
+            if resigned_at.is_none_or(|at| at.elapsed() >= RESIGN_EVERY)
+                && let Some(why) = self.why_resign(&verdict)
+                && self
+                    .metadata
+                    .transfer_leadership(self.timeouts.session)
+                    .await
+            {
                 resigned_at = Some(Instant::now());
-                warn!(
-                    "the clock of this node is wrong or its disk is full; another node decides about the cluster"
-                );
-                self.metadata.transfer_leadership(RESIGN_MAX).await;
+                warn!("{why}; another node decides about the cluster");
                 continue;
             }
-            let silent: BTreeSet<i32> = self
-                .fencing
-                .lock()
-                .silent(self.now_ms())
-                .into_iter()
-                .collect();
-            let is_live = |node: &i32| {
-                let member = image.brokers.get(node).and_then(|b| b.member.as_ref());
-                member.is_some_and(|member| !member.fenced)
+            let Verdict::Fence(silent) = verdict else {
+                continue;
             };
-            if silent.iter().any(is_live) {
+            if image.live_brokers().any(|(id, _)| silent.contains(&id)) {
                 self.fence(silent, "it does not respond").await;
             }
             if let Err(response) = self.relieve_last_choices().await {
@@ -379,13 +394,17 @@ impl Controller {
         }
     }
 
-    /// Returns whether another node should be the controller. With a full disk, this one can decide nothing.
-    fn should_resign(&self) -> bool {
+    /// Returns why another node should be the controller. With a full disk, this one can decide nothing.
+    fn why_resign(&self, verdict: &Verdict) -> Option<&'static str> {
+        if *verdict == Verdict::Resign {
+            return Some("most voters cannot call this node");
+        }
         let own = self.metadata.quorum().leader;
         let image = self.metadata.image();
         let last_choice = self.last_choice.lock();
         let mut live = image.live_brokers().map(|(id, _)| id);
-        last_choice.contains(&own) && live.any(|id| !last_choice.contains(&id))
+        (last_choice.contains(&own) && live.any(|id| !last_choice.contains(&id)))
+            .then_some("the clock of this node is wrong or its disk is full")
     }
 
     /// Lets other nodes lead the partitions of those that should not lead.

@@ -4,7 +4,7 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use scheduler::{Clock, SystemClock};
 use serde::{Deserialize, Serialize};
-use tokio::{sync::watch, task::JoinSet};
+use tokio::{sync::watch, task::JoinSet, time::Instant};
 
 use super::{control::ControlRequest, join::other_members, member::ClusterMember};
 use crate::{
@@ -12,11 +12,10 @@ use crate::{
     peers::{CallError, Kind, Purpose, json},
 };
 
-/// The interval of heartbeats. A node is fenced after four missing ones.
+/// The interval of heartbeats. It is no setting, so that nodes with different session timeouts work together.
 const INTERVAL: Duration = Duration::from_millis(500);
 /// The interval while a node refuses connections, until it is fenced.
 const REFUSED_INTERVAL: Duration = Duration::from_millis(50);
-const PATIENCE: Duration = Duration::from_secs(1);
 
 /// A sign of life.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -98,21 +97,20 @@ async fn beat(member: &ClusterMember, metadata: &Metadata, target: &Target) {
     let peer = member.peers.get(&target.address, Purpose::Control);
     loop {
         let heartbeat = own_heartbeat(member, metadata);
-        let sent = match heartbeat.and_then(|heartbeat| json(&heartbeat).ok()) {
-            Some(payload) => peer
-                .call(Kind::Heartbeat, payload, PATIENCE)
-                .await
-                .map(|_| ()),
-            None => Ok(()),
+        let Some(payload) = heartbeat.and_then(|heartbeat| json(&heartbeat).ok()) else {
+            // The metadata says that this node was removed.
+            return;
         };
-        let is_lost = match &sent {
-            Ok(()) => false,
-            Err(error) => matches!(
-                error,
-                CallError::ConnectionRefused { .. } | CallError::Unreachable { .. }
-            ),
-        };
-        member.silent_nodes.note(target.node, sent.is_ok());
+        let sent_at = Instant::now();
+        let timeout = member.config.timeouts.session / 2;
+        let sent = peer.call(Kind::Heartbeat, payload, timeout).await;
+        let is_lost = matches!(
+            sent,
+            Err(CallError::ConnectionRefused { .. } | CallError::Unreachable { .. })
+        );
+        let answer = sent.as_ref().ok();
+        let answer = answer.map(|json| serde_json::from_slice(json).unwrap_or_default());
+        member.on_answer(target.node, answer, sent_at);
         member.suspect(target.node, is_lost);
         let is_fenced = || {
             let image = metadata.image();
@@ -141,7 +139,7 @@ async fn beat(member: &ClusterMember, metadata: &Metadata, target: &Target) {
             INTERVAL
         };
         tokio::select! {
-            () = tokio::time::sleep(pause) => {}
+            () = tokio::time::sleep_until(sent_at + pause) => {}
             // The process may have ended. The next call finds out.
             () = peer.broken() => member.suspect(target.node, true),
         }

@@ -15,8 +15,8 @@ use security::tls::Stream;
 use storage::units::{Offset, PartitionKey};
 use tokio::{
     net::TcpListener,
-    sync::{mpsc, watch},
-    time::timeout,
+    sync::{Notify, mpsc, watch},
+    time::{Instant, timeout},
 };
 use tracing::{error, info, warn};
 
@@ -28,13 +28,14 @@ use super::{
     decisions::PartitionId,
     founding::Status,
     heartbeats::{self, Heartbeat},
-    join, log_reports,
+    join,
+    liveness::{HeartbeatAnswer, Liveness},
+    log_reports,
     lost_nodes::LostNodes,
     member_file::MemberFile,
     node_calls::CallHandler,
     outsiders::RefusedStarts,
     registration::registered,
-    silent_nodes::SilentNodes,
 };
 use crate::{
     metadata::{Broker, Image, Metadata},
@@ -44,10 +45,6 @@ use crate::{
     settings::ClusterConfig,
 };
 
-/// How long the controller may take for a request.
-pub(super) const PATIENCE: Duration = Duration::from_secs(5);
-/// How long a node that stops waits for the others.
-const HAND_OVER_MAX: Duration = Duration::from_secs(2);
 /// How long the tasks of a node that stops may take.
 const STOP_MAX: Duration = Duration::from_millis(500);
 /// The pause before a request to the controller is repeated.
@@ -62,7 +59,11 @@ pub struct ClusterMember {
     pub(super) peers: Arc<Peers>,
     clock: Arc<ClusterClock>,
     lost_nodes: LostNodes,
-    pub(super) silent_nodes: SilentNodes,
+    pub(super) liveness: Arc<Mutex<Liveness>>,
+    /// Notified when another node has answered a heartbeat.
+    pub(super) answered: Notify,
+    /// Changes each time this node stops serving clients.
+    pub(super) interruptions: watch::Sender<()>,
     pub(super) refused_starts: RefusedStarts,
     process: u64,
     /// The cluster that this node belongs to, or whose data it has.
@@ -116,6 +117,7 @@ impl ClusterMember {
         let listener = bind(own.listen)?;
         let identity = Identity::new(node_id, &config.secret.0, transport);
         let clock = Arc::new(ClusterClock::new(config.clock_skew_max));
+        let liveness = Arc::new(Mutex::new(Liveness::new(config.timeouts.session)));
         let member = Arc::new(Self {
             node_id,
             config,
@@ -123,7 +125,9 @@ impl ClusterMember {
             peers: Arc::new(Peers::new(Arc::clone(&identity))),
             clock,
             lost_nodes: LostNodes::default(),
-            silent_nodes: SilentNodes::default(),
+            liveness,
+            answered: Notify::new(),
+            interruptions: watch::Sender::new(()),
             refused_starts: RefusedStarts::default(),
             process: rand::random(),
             cluster: RwLock::default(),
@@ -178,6 +182,9 @@ impl ClusterMember {
         self.clock
             .set_peers(live.filter(|id| *id != self.node_id).collect());
         self.lost_nodes.update(image);
+        let others = image.brokers.keys().filter(|id| **id != self.node_id);
+        let others = others.copied().collect();
+        self.liveness.lock().watch(&others, Instant::now());
     }
 
     /// Notes whether a node has closed its connection.
@@ -185,9 +192,11 @@ impl ClusterMember {
         self.lost_nodes.suspect(node, is_lost);
     }
 
-    /// Returns whether more than half of these nodes respond to this one.
-    pub fn reaches_most_of(&self, voters: &[i32]) -> bool {
-        self.silent_nodes.leave_majority_of(voters)
+    /// Notes the result of a heartbeat to another node.
+    pub(super) fn on_answer(&self, node: i32, answer: Option<HeartbeatAnswer>, sent_at: Instant) {
+        let now = Instant::now();
+        self.liveness.lock().on_answer(node, answer, sent_at, now);
+        self.answered.notify_one();
     }
 
     /// Waits for the next leaders while a node is being lost, for a second at most.
@@ -249,7 +258,11 @@ impl ClusterMember {
         self.set_cluster(Some(cluster));
         let _only_once = self.state.set(State {
             metadata: metadata.clone(),
-            controller: Controller::new(metadata.clone()),
+            controller: Controller::new(
+                metadata.clone(),
+                self.config.timeouts,
+                Arc::clone(&self.liveness),
+            ),
         });
         self.set_waits_for("");
     }
@@ -275,8 +288,10 @@ impl ClusterMember {
     pub(super) async fn change(&self, request: ControlRequest) -> Result<(), String> {
         match self.control(request).await {
             ControlResponse::Done { version } => {
-                self.state()?.metadata.applied(version).await;
-                Ok(())
+                let applied = self.state()?.metadata.applied(version);
+                let why = "the controller has made the change, but cannot reach this node; ask another node";
+                let applied = timeout(self.config.timeouts.request(), applied).await;
+                applied.map_err(|_late| why.to_owned())
             }
             ControlResponse::NotAgreed(why) => Err(why),
             _ => Err("no node leads the metadata; most of the voters must be running".into()),
@@ -295,7 +310,7 @@ impl ClusterMember {
             let payload = json(&request)?;
             let answer = state
                 .metadata
-                .call_leader(Kind::Control, payload, PATIENCE)
+                .call_leader(Kind::Control, payload, self.config.timeouts.request())
                 .await
                 .map_err(|error| error.to_string())?;
             serde_json::from_slice(&answer).map_err(|error| error.to_string())
@@ -326,6 +341,8 @@ impl ClusterMember {
         tokio::select! {
             _ = tasks => {}
             () = too_long => {}
+            () = self.renew_lease(&state.metadata, &registry) => {}
+            () = state.metadata.send_heartbeats(self.config.timeouts.heartbeat_interval) => {}
         }
     }
 
@@ -357,6 +374,7 @@ impl ClusterMember {
         let (Ok(state), Ok(replicas)) = (self.state(), self.replicas()) else {
             return;
         };
+        let session = self.config.timeouts.session;
         let partitions = replicas.drain().await.into_iter();
         let partitions: Vec<_> = partitions
             .map(|(key, epoch, next)| ((key.topic, key.index), epoch, next))
@@ -364,7 +382,7 @@ impl ClusterMember {
         if !partitions.is_empty() {
             let count = partitions.len();
             let request = self.control(ControlRequest::HandOver(partitions));
-            if let Ok(ControlResponse::Done { .. }) = timeout(HAND_OVER_MAX, request).await {
+            if let Ok(ControlResponse::Done { .. }) = timeout(session, request).await {
                 info!(
                     partitions = count,
                     "other nodes lead the partitions of this one"
@@ -372,7 +390,7 @@ impl ClusterMember {
             }
         }
         if state.metadata.is_leader() {
-            state.metadata.transfer_leadership(HAND_OVER_MAX).await;
+            state.metadata.transfer_leadership(session).await;
         }
     }
 

@@ -6,6 +6,7 @@
 //! heartbeats ── signs of life ──▶ controller ── ClusterChange ─┘
 //! ```
 //! The [`controller`] is the node that leads the metadata log. The crate `replication` has its rules; [`decisions`] applies them to the metadata.
+//! The answers to heartbeats tell each node whether it may serve clients: [`liveness`] decides that, and [`serving`] acts on it.
 //! [`placement`] decides which nodes get the replicas of new partitions, and [`voters`] which nodes vote on the metadata.
 //! For operators, [`layout`] plans how replicas move, [`stop_check`] finds what the stop of a node would interrupt, and [`operator`] asks the controller.
 
@@ -22,6 +23,8 @@ mod founding;
 mod heartbeats;
 mod join;
 pub mod layout;
+mod link_report;
+mod liveness;
 mod log_reports;
 mod lost_nodes;
 mod member;
@@ -32,7 +35,7 @@ mod outsiders;
 pub mod placement;
 mod readiness;
 mod registration;
-mod silent_nodes;
+mod serving;
 pub mod stop_check;
 mod voters;
 mod waiting;
@@ -41,6 +44,8 @@ pub use client_address::{ClientAddress, join_address};
 pub use client_requests::Election;
 pub use clock::ClusterClock;
 pub use decisions::PartitionId;
+pub use link_report::LinkReport;
+pub use liveness::{Excluded, NotServing};
 pub use member::ClusterMember;
 pub use member_file::is_member;
 pub use outsiders::Outsider;

@@ -8,8 +8,9 @@ use security::tls::Stream;
 use tokio::sync::mpsc;
 
 use super::{
+    heartbeats::Heartbeat,
     join::{JoinRequest, Joined},
-    member::{ClusterMember, PATIENCE},
+    member::ClusterMember,
 };
 use crate::peers::{Caller, Handler, Kind, Payload, json};
 
@@ -36,9 +37,11 @@ impl ClusterMember {
     async fn join(&self, payload: Bytes) -> Result<Payload, String> {
         let state = self.state()?;
         if !state.metadata.is_leader() {
-            let answer = state
-                .metadata
-                .call_leader(Kind::Join, payload.into(), PATIENCE);
+            let answer = state.metadata.call_leader(
+                Kind::Join,
+                payload.into(),
+                self.config.timeouts.request(),
+            );
             return answer
                 .await
                 .map(Into::into)
@@ -94,9 +97,10 @@ impl Handler for ClusterMember {
             Kind::Propose => self.state()?.metadata.handle_proposal(payload).await,
             Kind::Control => self.handle_control(&payload).await,
             Kind::Heartbeat => {
-                let heartbeat = serde_json::from_slice(&payload);
-                self.heard(&heartbeat.map_err(|error| error.to_string())?);
-                Ok(Payload::default())
+                let heartbeat: Heartbeat =
+                    serde_json::from_slice(&payload).map_err(|error| error.to_string())?;
+                self.heard(&heartbeat);
+                json(&self.answer_heartbeat(heartbeat.node, heartbeat.broker_epoch))
             }
             Kind::Fetch => self.replicas()?.handle_fetch(&payload).await,
             Kind::Transaction | Kind::ReplayJob | Kind::Report => {

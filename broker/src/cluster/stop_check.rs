@@ -1,5 +1,7 @@
 //! Finds what would not work while a node is stopped.
 
+use std::collections::BTreeSet;
+
 use crate::metadata::{Image, Members};
 
 /// A reason not to stop a node.
@@ -11,9 +13,17 @@ pub struct Obstacle {
     pub message: String,
 }
 
-/// Returns the reasons not to stop a node. What does not work already is none.
-pub fn obstacles(image: &Image, members: &Members, node: i32) -> Vec<Obstacle> {
-    let mut found: Vec<Obstacle> = of_metadata(image, members, node).into_iter().collect();
+/// Returns the reasons not to stop a node. A partition that does not work already is none. `impaired` are the nodes that could not help to elect a
+/// controller, because their links are blocked or too slow.
+pub fn obstacles(
+    image: &Image,
+    members: &Members,
+    impaired: &BTreeSet<i32>,
+    node: i32,
+) -> Vec<Obstacle> {
+    let mut found: Vec<Obstacle> = of_metadata(image, members, impaired, node)
+        .into_iter()
+        .collect();
     let nodes = image.nodes();
     for topic in image.topics.values() {
         let min_insync = image.min_insync_replicas(&topic.configs);
@@ -45,10 +55,21 @@ pub fn obstacles(image: &Image, members: &Members, node: i32) -> Vec<Obstacle> {
     found
 }
 
-fn of_metadata(image: &Image, members: &Members, node: i32) -> Option<Obstacle> {
+fn of_metadata(
+    image: &Image,
+    members: &Members,
+    impaired: &BTreeSet<i32>,
+    node: i32,
+) -> Option<Obstacle> {
     let is_live = |id: &&i32| image.live_brokers().any(|(live, _)| live == **id);
     let live = members.voters.values().filter(is_live);
-    let left = live.filter(|id| **id != node).count();
+    let others: Vec<&i32> = live.filter(|id| **id != node).collect();
+    let left = others.iter().filter(|id| !impaired.contains(id)).count();
+    let state = if left < others.len() {
+        "work together; chronosctl cluster health says why"
+    } else {
+        "be alive"
+    };
     let (all, votes) = (
         members.voters.len(),
         members.voters.values().any(|id| *id == node),
@@ -56,7 +77,7 @@ fn of_metadata(image: &Image, members: &Members, node: i32) -> Option<Obstacle> 
     (votes && left <= all / 2).then(|| Obstacle {
         subject: String::new(),
         message: format!(
-            "no topic could be created or get another leader: {left} of the {all} nodes that vote on the metadata would be alive"
+            "no topic could be created or get another leader: {left} of the {all} nodes that vote on the metadata would {state}"
         ),
     })
 }
@@ -83,11 +104,15 @@ mod tests {
     }
 
     fn subjects(image: &Image, node: i32) -> Vec<String> {
+        subjects_with(image, &BTreeSet::new(), node)
+    }
+
+    fn subjects_with(image: &Image, impaired: &BTreeSet<i32>, node: i32) -> Vec<String> {
         let members = Members {
             voters: BTreeMap::from([(1, 1), (2, 2), (3, 3)]),
             ..Members::default()
         };
-        let found = obstacles(image, &members, node).into_iter();
+        let found = obstacles(image, &members, impaired, node).into_iter();
         found.map(|obstacle| obstacle.subject).collect()
     }
 
@@ -95,6 +120,13 @@ mod tests {
     fn one_of_three_nodes_can_stop() {
         assert_eq!(subjects(&image(0, vec![1, 2, 3]), 1), [""; 0]);
         assert_eq!(subjects(&image(0, vec![1]), 2), [""; 0]);
+    }
+
+    #[test]
+    fn a_voter_that_lags_does_not_count_for_the_majority() {
+        let image = image(0, vec![1, 2, 3]);
+        assert_eq!(subjects_with(&image, &[3].into(), 2), [""]);
+        assert_eq!(subjects_with(&image, &[3].into(), 3), [""; 0]);
     }
 
     #[test]

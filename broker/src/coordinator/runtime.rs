@@ -155,6 +155,9 @@ impl<S: Shard> Coordinator<S> {
 
     fn hosted(&self, index: i32) -> Result<Arc<HostedShard<S>>, CoordinatorError> {
         let (topic, _) = self.topic().ok_or(CoordinatorError::NotHere)?;
+        if !self.options.registry.lease().is_valid() {
+            return Err(CoordinatorError::NotHere);
+        }
         let key = PartitionKey { topic, index };
         let hosted = self.shards.lock().get(&key).map(Arc::clone);
         if let Some(hosted) = hosted.filter(|hosted| hosted.is_current()) {

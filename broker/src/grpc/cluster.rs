@@ -119,15 +119,17 @@ impl ClusterService for Service {
         _: Request<pb::GetHealthRequest>,
     ) -> Result<Response<pb::GetHealthResponse>, Status> {
         let image = self.broker.metadata.image();
-        let outsiders = async {
+        let of_member = async {
             match &self.broker.member {
-                Some(member) => member.outsiders(&image).await,
-                None => Vec::new(),
+                Some(member) => {
+                    tokio::join!(member.outsiders(&image), member.lagging_voters(&image))
+                }
+                None => Default::default(),
             }
         };
-        let (reports, outsiders) =
-            tokio::join!(report::of_nodes(&self.broker, &image, None), outsiders);
-        let problems = health::problems_of_cluster(&image, reports, outsiders);
+        let (reports, (outsiders, lagging)) =
+            tokio::join!(report::of_nodes(&self.broker, &image, None), of_member);
+        let problems = health::problems_of_cluster(&image, reports, outsiders, &lagging);
         let worst = problems
             .iter()
             .map(|problem| problem.reason.gravity())

@@ -31,6 +31,7 @@ pub(super) fn partitions_or_all(
     topic: &str,
     only: &[i32],
 ) -> Result<(Vec<Arc<Partition>>, i32), Status> {
+    check_lease(broker)?;
     if !topic.is_empty() {
         return Ok((partitions(broker, topic, only)?, 0));
     }
@@ -90,6 +91,7 @@ pub(super) fn partitions(
         let why = format!("there is no topic '{topic}'");
         return Err(status(Code::NotFound, "TOPIC_NOT_FOUND", why));
     };
+    check_lease(broker)?;
     let count = i32::try_from(found.partitions.len()).unwrap_or(i32::MAX);
     let mut wanted = if only.is_empty() {
         (0..count).collect()
@@ -138,4 +140,16 @@ pub(super) fn partitions(
         }
     };
     wanted.into_iter().map(open).collect()
+}
+
+/// Fails if other nodes may lead the partitions of this one.
+fn check_lease(broker: &Broker) -> Result<(), Status> {
+    if broker.registry.lease().is_valid() {
+        return Ok(());
+    }
+    let node = broker.node_id;
+    let why = format!(
+        "node {node} is cut off from its cluster; ask another node, or run chronosctl cluster health"
+    );
+    Err(not_leader(why))
 }

@@ -8,7 +8,7 @@ use std::{
 use replication::partition::Nodes;
 use storage::units::TopicId;
 
-use super::{PROBLEMS_MAX, Problem, Reason, problem};
+use super::{PROBLEMS_MAX, Problem, Reason, problem, problems_of_links};
 use crate::{
     cluster::{Outsider, layout::without_node},
     metadata::{Image, PartitionState, Topic},
@@ -26,6 +26,7 @@ pub fn problems_of_cluster(
     image: &Image,
     reports: Reports,
     outsiders: Vec<Outsider>,
+    lagging: &BTreeSet<i32>,
 ) -> Vec<Problem> {
     let mut behind = Behind::new();
     for replica in reports.values().flatten().flat_map(|r| &r.behind) {
@@ -35,6 +36,18 @@ pub fn problems_of_cluster(
     let mut found = lost_nodes(image, &reports);
     // The cause is more useful than the fact that the node does not respond.
     found.retain(|lost| outsiders.iter().all(|outsider| outsider.node != lost.node));
+    for cause in problems_of_links(image, &reports, lagging, None) {
+        if outsiders.iter().any(|outsider| outsider.node == cause.node) {
+            continue;
+        }
+        let is_blocked = cause.reason == Reason::LinkBlocked;
+        match found.iter_mut().find(|known| {
+            is_blocked && known.reason == Reason::NodeLost && known.node == cause.node
+        }) {
+            Some(lost) => lost.message = cause.message,
+            None => found.push(cause),
+        }
+    }
     found.extend(outsiders.into_iter().map(|Outsider { node, why }| Problem {
         node,
         ..problem(Reason::NodeLost, "", why)
@@ -233,7 +246,8 @@ mod tests {
     }
 
     fn found(image: &Image, reports: Reports) -> Vec<(Reason, String)> {
-        let problems = problems_of_cluster(image, reports, Vec::new()).into_iter();
+        let problems =
+            problems_of_cluster(image, reports, Vec::new(), &BTreeSet::new()).into_iter();
         problems.map(|p| (p.reason, p.subject)).collect()
     }
 
@@ -272,7 +286,12 @@ mod tests {
             clock_is_off: true,
             ..NodeReport::default()
         };
-        let problems = problems_of_cluster(&image, Reports::from([(1, Ok(report))]), Vec::new());
+        let problems = problems_of_cluster(
+            &image,
+            Reports::from([(1, Ok(report))]),
+            Vec::new(),
+            &BTreeSet::new(),
+        );
         let lacks = problems.iter().find(|p| p.reason == Reason::NotInSync);
         let lacks = lacks.unwrap();
         assert_eq!((lacks.node, lacks.subject.as_str()), (Some(2), "t-0"));

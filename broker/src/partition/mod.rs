@@ -14,6 +14,7 @@ mod created_partitions;
 mod deleted;
 mod folder_owner;
 mod leadership;
+mod lease;
 mod message_id_flush;
 pub mod message_id_task;
 mod message_ids;
@@ -35,6 +36,7 @@ mod tests;
 
 pub use crate::offset_and_epoch::OffsetAndEpoch;
 pub use leadership::AppendedUnit;
+pub use lease::Lease;
 pub use message_ids::{DedupState, NotAppended, Once};
 pub use missing_folder::{how_to_give_up, waits_for_replica};
 pub use partition::{Ended, Partition};

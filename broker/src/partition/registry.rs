@@ -18,6 +18,7 @@ use tokio::sync::watch;
 use tracing::{error, info, warn};
 
 use super::{
+    Lease,
     created_partitions::CreatedPartitions,
     deleted::DeletedFolders,
     message_id_flush::flush_all,
@@ -102,6 +103,7 @@ pub struct Registry {
     /// Whether the last reconcile could not remove the folders of a deleted topic.
     pub(super) removal_failed: AtomicBool,
     reserve: Reserve,
+    lease: Lease,
     /// The partitions whose folder is missing, and whose ISR this node must leave.
     pub(super) damaged: watch::Sender<BTreeSet<(TopicId, i32)>>,
     /// The version of the last image.
@@ -139,9 +141,15 @@ impl Registry {
             followed: Mutex::default(),
             removal_failed: AtomicBool::new(false),
             reserve: Reserve::default(),
+            lease: Lease::default(),
             damaged: watch::Sender::default(),
             reconciled: watch::Sender::new(0),
         }
+    }
+
+    /// Returns the time until which this node may answer as a leader.
+    pub fn lease(&self) -> &Lease {
+        &self.lease
     }
 
     /// Returns this node's id.

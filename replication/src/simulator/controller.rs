@@ -12,6 +12,9 @@ use crate::partition::{Nodes, PartitionState, is_live};
 use crate::registration::{self, Registration, RegistrationRefusal};
 use crate::{BrokerEpoch, LeaderEpoch, Millis, NodeId};
 
+/// The default of `cluster.session.timeout.ms`.
+const SESSION_TIMEOUT_MS: crate::Millis = 2_000;
+
 /// How long a partition waits for a member of its ISR before an unclean election, where those are allowed.
 const UNCLEAN_AFTER_MS: Millis = 3_000;
 
@@ -210,7 +213,7 @@ impl Controller {
     }
 
     pub(super) fn tick<S>(&mut self, env: &mut Env<S>) {
-        for node in self.fencing.silent(env.now) {
+        for node in self.fencing.silent(env.now, SESSION_TIMEOUT_MS) {
             self.fence(env, node);
         }
         let may_wait = env.now - self.without_leader_since < UNCLEAN_AFTER_MS;

@@ -15,6 +15,7 @@ use crate::{
         stop_check,
     },
     grpc::errors::{invalid, status, unavailable},
+    health,
     metadata::{Command, Image, Topic},
     report::{self, NodeReport},
 };
@@ -174,7 +175,7 @@ pub(super) async fn rebalance(broker: &Broker) -> Result<pb::RebalanceResponse, 
 }
 
 pub(super) async fn check_stop(
-    broker: &Broker,
+    broker: &Arc<Broker>,
     node: i32,
 ) -> Result<Vec<pb::StopObstacle>, Status> {
     if broker.member.is_none() {
@@ -184,10 +185,17 @@ pub(super) async fn check_stop(
             message: "this node runs alone, so clients must wait until it starts again".into(),
         }]);
     }
-    member(broker).await?;
+    let member = member(broker).await?;
     let image = broker.metadata.image();
     check_node(&image, node)?;
-    let obstacles = stop_check::obstacles(&image, &broker.metadata.members(), node);
+    let (reports, lagging) = tokio::join!(
+        report::of_nodes(broker, &image, None),
+        member.lagging_voters(&image)
+    );
+    let links = health::problems_of_links(&image, &reports, &lagging, Some(node));
+    let impaired = links.iter().filter_map(|problem| problem.node);
+    let impaired = impaired.chain(lagging).collect();
+    let obstacles = stop_check::obstacles(&image, &broker.metadata.members(), &impaired, node);
     let to_proto = |obstacle: stop_check::Obstacle| pb::StopObstacle {
         subject: obstacle.subject,
         message: obstacle.message,

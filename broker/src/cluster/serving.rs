@@ -1,0 +1,155 @@
+//! Stops and resumes serving clients, as [`super::liveness`] decides.
+//!
+//! A node that does not serve refuses requests for its partitions and groups, and closes connections that ask for leaders. So clients turn to other nodes.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep, sleep_until},
+};
+use tracing::{info, warn};
+
+use super::{
+    liveness::{Excluded, HeartbeatAnswer, NotServing},
+    member::ClusterMember,
+};
+use crate::{
+    metadata::{Image, Metadata},
+    partition::Registry,
+};
+
+/// Newer metadata usually arrives a moment after another node has mentioned it. Clients are not disconnected for that.
+const DISCONNECT_AFTER: Duration = Duration::from_millis(100);
+
+impl ClusterMember {
+    /// Returns why this node does not serve clients; `None` if it does.
+    pub fn not_serving(&self) -> Option<NotServing> {
+        let metadata = self.metadata().ok()?;
+        self.serves_until(metadata, metadata.image().version).err()
+    }
+
+    /// Returns whether the controller is reachable and can change the metadata, as far as this node can tell.
+    pub fn has_controller(&self) -> bool {
+        let Ok(metadata) = self.metadata() else {
+            return false;
+        };
+        let (controller, voters) = (metadata.quorum().leader, voters(metadata));
+        let is_stalled = metadata.is_stalled_for(self.config.timeouts.session);
+        let (liveness, now) = (self.liveness.lock(), Instant::now());
+        controller >= 0
+            && !is_stalled
+            && !liveness.is_stalled(controller)
+            && liveness.majority_until(self.node_id, &voters, now).is_ok()
+    }
+
+    /// Returns a receiver that changes each time this node stops serving clients.
+    pub fn interruptions(&self) -> watch::Receiver<()> {
+        self.interruptions.subscribe()
+    }
+
+    /// Returns until when this node may act on a version of the metadata; `None` if there is no limit.
+    fn serves_until(
+        &self,
+        metadata: &Metadata,
+        version: u64,
+    ) -> Result<Option<Instant>, NotServing> {
+        let voters = voters(metadata);
+        let liveness = self.liveness.lock();
+        let until = liveness.majority_until(self.node_id, &voters, Instant::now())?;
+        let outdated = liveness.outdates(version);
+        outdated.map_or(Ok(until), |why| Err(NotServing::Excluded(why)))
+    }
+
+    /// Returns the answer to a heartbeat of a start of another node.
+    pub(super) fn answer_heartbeat(&self, node: i32, broker_epoch: i64) -> HeartbeatAnswer {
+        let Ok(metadata) = self.metadata() else {
+            return HeartbeatAnswer::default();
+        };
+        let image = metadata.image();
+        let unanswered = self.liveness.lock().unanswered(Instant::now());
+        HeartbeatAnswer {
+            version: image.version,
+            excluded: excluded(&image, node, broker_epoch),
+            cannot_call: unanswered.contains(&node),
+            is_stalled: metadata.is_stalled_for(self.config.timeouts.session),
+        }
+    }
+
+    /// Renews the lease of the partitions, and disconnects the clients when the node stops serving them. Never returns.
+    pub(super) async fn renew_lease(&self, metadata: &Metadata, registry: &Registry) {
+        let (mut images, mut reconciled) = (metadata.watch(), registry.watch());
+        let mut is_interrupted = false;
+        loop {
+            let image = images.borrow_and_update().clone();
+            if !image.live_brokers().any(|(id, _)| id == self.node_id) {
+                self.liveness
+                    .lock()
+                    .exclude(image.version, Excluded::Fenced);
+            }
+            // The partitions follow the metadata a little later, and must not lead meanwhile.
+            let version = *reconciled.borrow_and_update();
+            let until = self.serves_until(metadata, version);
+            let end = until.clone().unwrap_or_else(|_| Some(Instant::now()));
+            registry.lease().set_end(end);
+            match (self.not_serving(), is_interrupted) {
+                (Some(_), false) => {
+                    sleep(DISCONNECT_AFTER).await;
+                    if let Some(why) = self.not_serving() {
+                        warn!(%why, "this node stops serving clients");
+                        self.interruptions.send_replace(());
+                        is_interrupted = true;
+                    }
+                    continue;
+                }
+                (None, true) => {
+                    info!("this node serves clients again");
+                    is_interrupted = false;
+                }
+                _ => {}
+            }
+            let runs_out = async {
+                match until {
+                    Ok(Some(end)) => sleep_until(end).await,
+                    _ => std::future::pending().await,
+                }
+            };
+            tokio::select! {
+                () = self.answered.notified() => {}
+                Ok(()) = images.changed() => {}
+                Ok(()) = reconciled.changed() => {}
+                () = runs_out => {}
+            }
+        }
+    }
+}
+
+/// Returns the nodes that vote.
+pub(super) fn voters(metadata: &Metadata) -> BTreeSet<i32> {
+    metadata.members().voters.into_values().collect()
+}
+
+/// Returns why the metadata does not let a start of a node serve clients.
+fn excluded(image: &Image, node: i32, broker_epoch: i64) -> Option<Excluded> {
+    let member = image.brokers.get(&node).and_then(|b| b.member.as_ref());
+    match member {
+        Some(member) if member.broker_epoch <= broker_epoch => {
+            member.fenced.then_some(Excluded::Fenced)
+        }
+        _ => Some(Excluded::Removed),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fenced_removed_and_replaced_nodes_are_excluded() {
+        let image = Image::of_three_nodes(&[2]);
+        assert_eq!(excluded(&image, 1, 1), None);
+        assert_eq!(excluded(&image, 2, 2), Some(Excluded::Fenced));
+        assert_eq!(excluded(&image, 4, 4), Some(Excluded::Removed));
+        assert_eq!(excluded(&image, 3, 2), Some(Excluded::Removed));
+    }
+}

@@ -41,6 +41,7 @@ pub(crate) fn of_metadata(error: &MetadataError) -> Kafka {
     tracing::warn!(%error, "a metadata change failed");
     match error {
         MetadataError::StorageFull => Kafka::KafkaStorageError,
+        MetadataError::Level(_) => Kafka::UnsupportedVersion,
         _ => Kafka::RequestTimedOut,
     }
 }

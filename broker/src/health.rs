@@ -1,6 +1,8 @@
 //! Finds the problems of a node, and those of a cluster.
 
+mod agreement;
 mod cluster;
+mod few_replicas;
 mod links;
 
 use std::{fmt, panic::AssertUnwindSafe, sync::Arc};
@@ -10,7 +12,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tracing::error;
 
-pub use self::{cluster::problems_of_cluster, links::problems_of_links};
+pub use self::{agreement::check_upgrade, cluster::problems_of_cluster, links::problems_of_links};
 
 use crate::{
     api::Broker,
@@ -40,7 +42,7 @@ pub enum Gravity {
     Unhealthy,
 }
 
-/// The kind of a problem.
+/// The kind of a problem. A node drops a whole report that has a kind which it does not know, so only [`problems_of_cluster`] may find new kinds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Reason {
     /// A partition is offline.
@@ -73,6 +75,12 @@ pub enum Reason {
     LinkBlocked,
     /// A link or a disk is too slow for the timeouts of the cluster.
     TooSlow,
+    /// A topic has two replicas, and could have three.
+    TwoReplicas,
+    /// Nodes have different values of a setting that must be the same.
+    SettingsDiffer,
+    /// All nodes run a release above the level of the cluster.
+    UpgradeNotFinished,
 }
 
 impl Reason {
@@ -94,6 +102,9 @@ impl Reason {
             Self::ClockDiffers => "CLOCK_DIFFERS",
             Self::LinkBlocked => "LINK_BLOCKED",
             Self::TooSlow => "TOO_SLOW",
+            Self::TwoReplicas => "TWO_REPLICAS",
+            Self::SettingsDiffer => "SETTINGS_DIFFER",
+            Self::UpgradeNotFinished => "UPGRADE_NOT_FINISHED",
         }
     }
 
@@ -113,6 +124,9 @@ impl Reason {
             | Self::OneReplica
             | Self::LinkBlocked
             | Self::TooSlow
+            | Self::TwoReplicas
+            | Self::SettingsDiffer
+            | Self::UpgradeNotFinished
             | Self::ClockDiffers => Gravity::Degraded,
         }
     }

@@ -5,6 +5,7 @@
 //! | openraft's core, log and state-machine tasks (in `metadata`) | 1 each | the metadata log, the next image | `propose` | `Metadata::stop` |
 //! | `metadata-log` thread (in `metadata`) | 1 | syncing entries and votes | changes from openraft's core | with that core |
 //! | `node::follow` | 1 | opening and removing partitions | metadata images | with the node |
+//! | `node::shared` | 1 in a cluster | the level of the folder and of connections, this node's settings in the metadata | metadata images, reloads | shutdown |
 //! | `firing::fire_loop` | 1 for each core, 4 at most | deadlines, firing | `FireHandle::watch`, commits, `timerfd` | shutdown |
 //! | `firing::show_loop` | 1 | fired records that are not due yet | fire loops, `timerfd` | after the fire loops, when all records are visible |
 //! | log writer (mutex in `storage`) | per partition | the log's end, producer state | appends | topic deleted |
@@ -45,6 +46,7 @@ pub mod health;
 pub mod held;
 pub mod http;
 pub mod ids;
+pub mod level;
 pub mod message_ids;
 pub mod metadata;
 pub mod node;

@@ -10,6 +10,7 @@ mod follow;
 mod listener;
 mod open;
 mod serve;
+mod shared;
 mod tasks;
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
@@ -163,7 +164,7 @@ impl Node {
             replicas.clone(),
         );
         let reconcile = tokio::spawn(tasks.failed().watch("opening partitions", follow));
-        cluster::take_part(member.as_ref(), &registry, &mut tasks, stopped);
+        cluster::take_part(&broker, &data_dir, &mut tasks, stopped);
         Ok(Self {
             kafka: at.kafka,
             http: at.http,

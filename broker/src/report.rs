@@ -11,9 +11,11 @@ use crate::{
     build,
     cluster::LinkReport,
     health::{self, Problem},
+    level::Level,
     metadata::Image,
     partition::Partition,
     peers::{CallError, Kind, Payload, json},
+    settings::SettingValues,
     telemetry::Usage,
 };
 
@@ -52,6 +54,12 @@ pub struct NodeReport {
     pub knows_access: bool,
     /// The links of the node to the others.
     pub links: LinkReport,
+    /// The level of the node's release.
+    pub level: Level,
+    /// The defaults of topics in the node's settings file. Releases of the first level send none.
+    pub shared_settings: SettingValues,
+    /// The settings of the node that decide what clients may do. Releases of the first level send none.
+    pub access_settings: SettingValues,
 }
 
 /// A replica that lacks records of its leader.
@@ -94,6 +102,7 @@ pub fn own(broker: &Broker) -> NodeReport {
     let following = broker.registry.following();
     let copied = following.iter().map(|replica| replica.log.size_bytes());
     let member = broker.member.as_ref();
+    let file = broker.config.of_file();
     NodeReport {
         version: build::VERSION.into(),
         uptime_ms: i64::try_from(broker.metrics.uptime().as_millis()).unwrap_or(i64::MAX),
@@ -110,6 +119,9 @@ pub fn own(broker: &Broker) -> NodeReport {
         links: member
             .map(|member| member.link_report())
             .unwrap_or_default(),
+        level: Level::LATEST,
+        shared_settings: file.shared_values(),
+        access_settings: file.access_values(),
         problems: health::problems(broker),
         behind: member.map_or_else(Vec::new, |member| member.replicas_behind()),
     }

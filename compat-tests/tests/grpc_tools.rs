@@ -577,6 +577,7 @@ fn operations(caller: &Caller<'_>) {
         ("Rebalance", json!({})),
         ("DrainNode", node.clone()),
         ("RemoveNode", node),
+        ("FinishUpgrade", json!({})),
     ] {
         let method = format!("ClusterService/{method}");
         caller.refused(&method, request, "RUNS_ALONE");

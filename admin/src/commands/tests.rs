@@ -69,6 +69,7 @@ cluster drain | node undo | | 1
 cluster move | partition to no-wait | | t-0 --to 1
 cluster rebalance | no-wait | |
 cluster remove | node no-wait | | 1
+cluster finish-upgrade | | |
 cluster doctor | | |
 user add | name | | u
 user list | | |

@@ -17,7 +17,7 @@ use crate::{
         placement::{self, Candidate, NewPartitions},
     },
     metadata::{Command, Image, Outcome},
-    settings::Layer,
+    settings::{DEFAULT_REPLICAS, Layer, MIN_INSYNC},
 };
 
 /// A topic to create, with defaults filled in.
@@ -142,13 +142,11 @@ pub(super) fn refuse_replicas(image: &Image, replicas: &[i32], first: usize) -> 
     })
 }
 
-pub(crate) const MIN_INSYNC: &str = "min.insync.replicas";
-
 /// Returns the replication factor of topics without one: that of the settings, or else three as soon as there are three nodes.
 pub(super) fn default_factor(broker: &Broker) -> i16 {
     let config = broker.config.get();
     let image = broker.metadata.image();
-    let (_, layer) = config.text("default.replication.factor");
+    let (_, layer) = config.text(DEFAULT_REPLICAS);
     if layer != Layer::Default || !image.has_members() {
         return config.default_replication_factor;
     }
@@ -194,7 +192,8 @@ pub(super) fn check_files(image: &Image, added: i32) -> Result<(), Refused> {
     Err((Kafka::InvalidPartitions, why))
 }
 
-/// Returns the `min.insync.replicas` that a topic with so many replicas gets in a cluster. `None` if it needs no value of its own.
+/// Returns the `min.insync.replicas` that a topic with so many replicas gets in a cluster that does not share its settings. `None` if it needs no value
+/// of its own.
 pub(crate) fn min_insync(broker: &Broker, replicas: usize) -> Option<String> {
     let config = broker.config.get();
     // The leader and the controller must use the same value, and the settings files of nodes can differ.
@@ -204,7 +203,8 @@ pub(crate) fn min_insync(broker: &Broker, replicas: usize) -> Option<String> {
         (_, Layer::Default) if replicas >= REPLICAS => Some("2"),
         _ => None,
     };
-    let value = value.filter(|_| broker.metadata.image().has_members());
+    let image = broker.metadata.image();
+    let value = value.filter(|_| image.has_members() && !image.shares_settings());
     value.map(ToOwned::to_owned)
 }
 

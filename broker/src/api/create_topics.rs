@@ -188,7 +188,8 @@ fn describe(
     if version < WITH_CONFIGS {
         return result;
     }
-    let configs = topic_config::describe(&made.configs, &broker.config.get())
+    let replicas = usize::try_from(made.replication_factor).unwrap_or(1);
+    let configs = super::topic_settings::describe(broker, &made.configs, replicas)
         .into_iter()
         .map(|entry| {
             CreatableTopicConfigs::default()

@@ -22,10 +22,11 @@ use super::{
     auto_create::Refused,
     broker_logger, client_metrics_config,
     config_change::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC, authorize},
+    describe_topic,
     error_code::Kafka,
     group_config, topic_name,
 };
-use crate::settings::{ConfigEntry, Layer, source, topic_config};
+use crate::settings::{ConfigEntry, Layer, source};
 
 /// Describing more resources takes milliseconds; the thread's other tasks then move to another thread.
 const INLINE_MAX: usize = 100;
@@ -121,7 +122,7 @@ fn given(broker: &Broker, resource: &DescribeConfigsResource) -> Result<Vec<Conf
                     "This server does not host this topic-partition.".to_owned(),
                 )
             })?;
-            Ok(topic_config::describe(&topic.configs, &broker.config.get()))
+            Ok(describe_topic(broker, topic))
         }
         // The resource of all brokers has only settings that were changed for all.
         BROKER if name.is_empty() => {

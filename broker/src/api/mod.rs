@@ -76,14 +76,16 @@ mod repeated;
 mod reply;
 mod sync_group;
 mod topic_name;
+mod topic_settings;
 pub(crate) mod transactional;
 mod txn_offset_commit;
 mod update_features;
 mod write_txn_markers;
 
-pub(crate) use auto_create::{MIN_INSYNC, min_insync};
+pub(crate) use auto_create::min_insync;
 pub use broker::Broker;
 pub use fetch_session::FetchSessions;
+pub(crate) use topic_settings::describe_topic;
 
 use reply::{ErrorCodes, later, now};
 

@@ -10,7 +10,10 @@ use replication::{
 use serde::{Deserialize, Serialize};
 
 use super::decisions::PartitionId;
-use crate::metadata::{Quorum, QuorumReplica};
+use crate::{
+    level::Level,
+    metadata::{Quorum, QuorumReplica},
+};
 
 /// A request to the controller.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -68,6 +71,25 @@ pub(super) enum ControlRequest {
     },
     /// Returns how far the nodes have copied the metadata log.
     DescribeQuorum,
+}
+
+impl ControlRequest {
+    /// Returns the level from which on any controller knows the request.
+    pub(super) fn level(&self) -> Level {
+        match self {
+            Self::Register(_)
+            | Self::Ready { .. }
+            | Self::Refuses { .. }
+            | Self::ChangeIsr(_)
+            | Self::HandOver(_)
+            | Self::Reassign(_)
+            | Self::SetDrained { .. }
+            | Self::Remove(_)
+            | Self::SetOffline { .. }
+            | Self::ReportLogs { .. }
+            | Self::DescribeQuorum => Level::FIRST,
+        }
+    }
 }
 
 /// The log of a partition without a leader.

@@ -5,6 +5,7 @@
 
 mod membership;
 mod silence;
+mod upgrade;
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -92,6 +93,10 @@ impl Controller {
 
     /// Handles a request, if this node is the controller.
     pub(super) async fn handle(&self, request: ControlRequest) -> ControlResponse {
+        let level = self.metadata.image().level;
+        if let Err(refusal) = level.require(request.level(), &request) {
+            return ControlResponse::NotAgreed(refusal.to_string());
+        }
         match request {
             ControlRequest::Register(node) => self.register(*node).await,
             // The other nodes could not copy the partitions that it would lead.

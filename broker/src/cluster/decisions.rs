@@ -265,8 +265,7 @@ impl<'a> Draft<'a> {
     ) {
         let drafted = self.partitions.get(&id).map(|change| &change.state);
         let before = drafted.unwrap_or(stored);
-        let min_insync = self.image.min_insync_replicas(&topic.configs);
-        let mut partition = before.rules(min_insync);
+        let mut partition = self.image.rules(topic, before);
         rule(&mut partition, &self.nodes, self.last_choice);
         isr_change::complete_reassignment(&mut partition);
         election::elect(&mut partition, &self.nodes, self.last_choice);

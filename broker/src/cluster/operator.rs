@@ -3,7 +3,9 @@
 use super::{control::ControlRequest, decisions::PartitionId, member::ClusterMember};
 use crate::{
     metadata::{Image, Metadata},
+    peers::Levels,
     report::ReplicaBehind,
+    settings::SettingValues,
 };
 
 impl ClusterMember {
@@ -46,6 +48,29 @@ impl ClusterMember {
     pub async fn set_drained(&self, node: i32, drained: bool) -> Result<(), String> {
         let request = ControlRequest::SetDrained { node, drained };
         self.change(request).await
+    }
+
+    /// Returns the levels of the cluster and of the other nodes.
+    pub fn levels(&self) -> &Levels {
+        &self.peers.identity().levels
+    }
+
+    /// Chooses the level of a cluster that this node has just formed. `settings` are the shared settings of this node.
+    pub async fn choose_first_level(&self, settings: SettingValues) -> Result<(), String> {
+        let controller = &self.state()?.controller;
+        controller.choose_first_level(self.levels(), settings).await
+    }
+
+    /// Raises the level of the cluster, if this node is the controller. All nodes of `checked` have that level, and these shared `settings`.
+    pub async fn finish_upgrade(
+        &self,
+        checked: &Image,
+        settings: SettingValues,
+    ) -> Result<(), String> {
+        let controller = &self.state()?.controller;
+        controller
+            .finish_upgrade(checked, self.levels(), settings)
+            .await
     }
 
     /// Removes a node that is stopped and has no replicas from the cluster.

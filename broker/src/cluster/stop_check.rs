@@ -26,9 +26,8 @@ pub fn obstacles(
         .collect();
     let nodes = image.nodes();
     for topic in image.topics.values() {
-        let min_insync = image.min_insync_replicas(&topic.configs);
         for (index, partition) in (0i32..).zip(&topic.partitions) {
-            let rules = partition.rules(min_insync);
+            let rules = image.rules(topic, partition);
             let live = rules.live_isr(&nodes);
             if !live.contains(&node) {
                 continue;

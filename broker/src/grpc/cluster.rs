@@ -3,6 +3,7 @@
 mod nodes;
 mod operations;
 mod reassignments;
+mod upgrade;
 
 use std::sync::Arc;
 
@@ -11,9 +12,6 @@ use tonic::{Code, Request, Response, Status};
 
 use super::{conversions, errors::status, pages};
 use crate::{api::Broker, health, metadata, report};
-
-/// The only level that this release has.
-const LEVEL: i32 = 1;
 
 /// The service.
 #[derive(Clone, Debug)]
@@ -52,7 +50,7 @@ impl ClusterService for Service {
             topic_count: number(image.topics.len()),
             partition_count: number(partitions.sum()),
             metadata_version: conversions::to_i64(image.version),
-            level: LEVEL,
+            level: upgrade::to_proto(image.level),
         }))
     }
 
@@ -223,9 +221,6 @@ impl ClusterService for Service {
         &self,
         _: Request<pb::FinishUpgradeRequest>,
     ) -> Result<Response<pb::FinishUpgradeResponse>, Status> {
-        Ok(Response::new(pb::FinishUpgradeResponse {
-            level: LEVEL,
-            previous_level: LEVEL,
-        }))
+        Ok(Response::new(upgrade::finish(&self.broker).await?))
     }
 }

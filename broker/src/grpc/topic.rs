@@ -32,7 +32,6 @@ use crate::{
     error_code::Kafka,
     metadata::{Image, Topic},
     partition::Slot,
-    settings::topic_config,
 };
 
 /// The versions of the requests that are sent to the handlers.
@@ -92,8 +91,7 @@ impl Service {
     }
 
     fn with(&self, topic: &Topic, is_listed: impl Fn(&str) -> bool) -> pb::Topic {
-        let config = self.broker.config.get();
-        let all = topic_config::describe(&topic.configs, &config).into_iter();
+        let all = api::describe_topic(&self.broker, topic).into_iter();
         let all = all.filter(|entry| is_listed(&entry.name));
         let mut message = pb::Topic {
             name: topic.name.clone(),

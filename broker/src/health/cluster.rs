@@ -8,7 +8,7 @@ use std::{
 use replication::partition::Nodes;
 use storage::units::TopicId;
 
-use super::{PROBLEMS_MAX, Problem, Reason, problem, problems_of_links};
+use super::{PROBLEMS_MAX, Problem, Reason, agreement, few_replicas, problem, problems_of_links};
 use crate::{
     cluster::{Outsider, layout::without_node},
     metadata::{Image, PartitionState, Topic},
@@ -54,18 +54,18 @@ pub fn problems_of_cluster(
     }));
     let nodes = image.nodes();
     for topic in image.topics.values() {
-        found.extend(one_replica(image, topic));
-        let min_insync = image.min_insync_replicas(&topic.configs);
+        found.extend(few_replicas::problem_of(image, &reports, topic));
         for (index, partition) in (0i32..).zip(&topic.partitions) {
             let cluster = Cluster {
                 nodes: &nodes,
                 behind: &behind,
-                min_insync,
+                image,
             };
             found.extend(cluster.problems(topic, index, partition));
         }
     }
     count_replicas(&mut found);
+    found.extend(agreement::problems(image, &reports));
     found.extend(of_single_nodes(reports, &found));
     found.sort_by_key(|problem| Reverse(problem.reason.gravity()));
     found.truncate(PROBLEMS_MAX);
@@ -146,27 +146,16 @@ fn lost_nodes(image: &Image, reports: &Reports) -> Vec<Problem> {
     image.brokers.iter().filter_map(problem).collect()
 }
 
-/// Reports a topic that is lost with a node, although there are other nodes.
-fn one_replica(image: &Image, topic: &Topic) -> Option<Problem> {
-    let is_alone = |p: &PartitionState| p.replicas.len() == 1 && p.reassignment.is_none();
-    // Internal topics get their replicas automatically.
-    let is_alone = !topic.internal && topic.partitions.iter().any(is_alone);
-    let name = topic.name.as_str();
-    let why = format!("it is on one node only; run chronosctl cluster replicate {name}");
-    (is_alone && image.live_brokers().nth(1).is_some())
-        .then(|| problem(Reason::OneReplica, name, why))
-}
-
 /// The state of a partition, from which its problems follow.
 struct Cluster<'a> {
     nodes: &'a Nodes,
     behind: &'a Behind,
-    min_insync: usize,
+    image: &'a Image,
 }
 
 impl Cluster<'_> {
     fn problems(&self, topic: &Topic, index: i32, partition: &PartitionState) -> Vec<Problem> {
-        let rules = partition.rules(self.min_insync);
+        let rules = self.image.rules(topic, partition);
         let live = rules.live_isr(self.nodes);
         let name = format!("{}-{index}", topic.name);
         if !live.contains(&partition.leader) {

@@ -5,12 +5,16 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use replication::partition::{NodeState, Nodes};
+use replication::partition::{NodeState, Nodes, PartitionState as Rules};
 use security::Protocol;
 use serde::{Deserialize, Serialize};
 use storage::units::TopicId;
 
-use super::{command::Outcome, image::Image, partition_state::PartitionState};
+use super::{
+    command::Outcome,
+    image::{Image, Topic},
+    partition_state::PartitionState,
+};
 
 /// The host and the port that clients of each listener connect to, by the name of the listener. It is empty for a broker whose only
 /// listener is `PLAINTEXT`.
@@ -103,6 +107,9 @@ impl ClusterChange {
     pub(super) fn apply(self, image: &mut Image) -> Outcome {
         image.brokers.extend(self.brokers);
         image.brokers.retain(|id, _| !self.removed.contains(id));
+        if !self.removed.is_empty() {
+            image.agree_on_settings();
+        }
         for change in self.partitions {
             let name = image.topic_by_id(change.topic_id).map(|t| t.name.clone());
             let topic = name.and_then(|name| image.topics.get_mut(&name));
@@ -120,11 +127,6 @@ impl ClusterChange {
         Outcome::Done
     }
 }
-
-/// The setting that decides how many replicas must have a record.
-const MIN_INSYNC: &str = "min.insync.replicas";
-/// The setting that allows leaders which may lack committed records.
-const UNCLEAN_ELECTIONS: &str = "unclean.leader.election.enable";
 
 impl Image {
     /// Returns a partition by its topic's id and its index.
@@ -200,26 +202,9 @@ impl Image {
         self.brokers.values().any(|broker| broker.member.is_some())
     }
 
-    /// Returns `min.insync.replicas` of a topic.
-    pub fn min_insync_replicas(&self, configs: &BTreeMap<String, String>) -> usize {
-        let value = self.cluster_value(configs, MIN_INSYNC);
-        value.and_then(|text| text.trim().parse().ok()).unwrap_or(1)
-    }
-
-    /// Returns whether a replica that may lack committed records can lead a topic's partition.
-    pub fn allows_unclean_elections(&self, configs: &BTreeMap<String, String>) -> bool {
-        let value = self.cluster_value(configs, UNCLEAN_ELECTIONS);
-        value.is_some_and(|text| text.trim().eq_ignore_ascii_case("true"))
-    }
-
-    /// Returns a topic's setting or that of the cluster. All nodes must use the same value, so those of settings files do not count.
-    fn cluster_value<'a>(
-        &'a self,
-        configs: &'a BTreeMap<String, String>,
-        key: &str,
-    ) -> Option<&'a String> {
-        let of_cluster = || self.broker_configs.get("")?.get(key);
-        configs.get(key).or_else(of_cluster)
+    /// Returns a partition of a topic for the rules of replication.
+    pub fn rules(&self, topic: &Topic, partition: &PartitionState) -> Rules {
+        partition.rules(self.min_insync_replicas(&topic.configs, partition.replica_count()))
     }
 }
 

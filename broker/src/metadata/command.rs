@@ -10,8 +10,10 @@ use super::{
     access::AccessCommand,
     cluster_change::{ClusterChange, Endpoints},
     forward_job::ForwardCommand,
+    internal_topics::InternalTopic,
     replay_job::JobCommand,
 };
+use crate::{level::Level, settings::SettingValues};
 
 /// A change of the metadata.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -112,6 +114,65 @@ pub enum Command {
     ForwardJob(ForwardCommand),
     /// Changes users, ACLs or quotas.
     Access(AccessCommand),
+    /// Raises the level of the cluster. Only `Metadata::raise_level` proposes it.
+    RaiseLevel {
+        /// The new level.
+        #[serde(deserialize_with = "Level::deserialize_supported")]
+        level: Level,
+        /// The shared settings, as the files of all nodes have them.
+        settings: SettingValues,
+    },
+    /// Notes the shared settings that the settings file of a node has.
+    DeclareSettings {
+        /// The id of the node.
+        node: i32,
+        /// The values of its file.
+        settings: SettingValues,
+    },
+}
+
+impl Command {
+    /// Returns the level from which on all nodes can apply the command.
+    pub(super) fn level(&self) -> Level {
+        match self {
+            Self::InitCluster { .. }
+            | Self::RegisterBroker { .. }
+            | Self::DeleteTopic { .. }
+            | Self::TopicFilesRemoved { .. }
+            | Self::CreatePartitions { .. }
+            | Self::AlterTopicConfig { .. }
+            | Self::AlterBrokerConfig { .. }
+            | Self::AlterGroupConfig { .. }
+            | Self::AlterClientMetricsConfig { .. }
+            | Self::AllocateProducerIds { .. }
+            | Self::ChangeCluster(_)
+            | Self::ReplayJob(
+                JobCommand::Create { .. }
+                | JobCommand::SetState { .. }
+                | JobCommand::Advance { .. }
+                | JobCommand::Remove { .. },
+            )
+            | Self::ForwardJob(
+                ForwardCommand::Create { .. }
+                | ForwardCommand::Define { .. }
+                | ForwardCommand::SetPaused { .. }
+                | ForwardCommand::Advance { .. }
+                | ForwardCommand::Remove { .. },
+            )
+            | Self::Access(
+                AccessCommand::AddUser { .. }
+                | AccessCommand::AlterCredentials { .. }
+                | AccessCommand::CreateAcls { .. }
+                | AccessCommand::DeleteAcls(_)
+                | AccessCommand::AlterQuotas(_),
+            ) => Level::FIRST,
+            Self::CreateTopic { name, .. } => {
+                InternalTopic::named(name).map_or(Level::FIRST, InternalTopic::level)
+            }
+            Self::RaiseLevel { level, .. } => *level,
+            Self::DeclareSettings { .. } => Level::SHARED_SETTINGS,
+        }
+    }
 }
 
 impl fmt::Display for Command {
@@ -145,6 +206,8 @@ impl fmt::Display for Command {
             Self::ReplayJob(command) => write!(f, "replay job: {command}"),
             Self::ForwardJob(command) => write!(f, "forward job: {command}"),
             Self::Access(command) => command.fmt(f),
+            Self::RaiseLevel { level, .. } => write!(f, "raise the level to {level}"),
+            Self::DeclareSettings { node, .. } => write!(f, "declare the settings of node {node}"),
         }
     }
 }

@@ -6,6 +6,7 @@ use storage::kv::KvError;
 use thiserror::Error;
 
 use super::command::Outcome;
+use crate::level::LevelTooLow;
 
 /// An error while reading or changing the cluster metadata.
 #[derive(Debug, Error)]
@@ -38,6 +39,9 @@ pub enum MetadataError {
     /// Raft did not confirm the change: it may or may not take effect.
     #[error("the metadata change was not agreed: {0}")]
     NotAgreed(String),
+    /// The level of the cluster does not allow the change. Nothing has changed.
+    #[error(transparent)]
+    Level(#[from] LevelTooLow),
     /// The disk has too little space for a change.
     #[error("no space left on the disk for metadata")]
     StorageFull,

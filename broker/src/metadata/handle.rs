@@ -199,6 +199,7 @@ impl Metadata {
     /// After [`MetadataError::StorageFull`] nothing has changed. After [`MetadataError::NotAgreed`] the change may or
     /// may not take effect.
     pub async fn propose(&self, command: Command) -> Result<Outcome, MetadataError> {
+        self.image().check_level(&command)?;
         // The free space is checked before, because a key-value store that fails on a full disk in the middle of a
         // write must be reopened.
         if free_bytes(&self.dir).is_some_and(|free| free < FREE_BYTES_MIN) {

@@ -13,7 +13,9 @@ use super::{
     internal_topics::is_internal,
     partition_state::PartitionState,
     replay_job::ReplayJob,
+    shared_settings::SharedSettings,
 };
+use crate::level::{Level, LevelTooLow};
 
 /// The cluster metadata of one moment.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,6 +52,16 @@ pub struct Image {
     /// The users, ACLs and quotas.
     #[serde(default, skip_serializing_if = "Access::is_unused")]
     pub access: Arc<Access>,
+    /// The level of the cluster.
+    #[serde(
+        default,
+        skip_serializing_if = "Level::is_first",
+        deserialize_with = "Level::deserialize_supported"
+    )]
+    pub level: Level,
+    /// The settings that all nodes use. Empty below [`Level::SHARED_SETTINGS`].
+    #[serde(default, skip_serializing_if = "SharedSettings::is_empty")]
+    pub shared_settings: Arc<SharedSettings>,
     /// The names of `topics` by id. Derived, not stored.
     #[serde(skip)]
     names: BTreeMap<TopicId, String>,
@@ -89,6 +101,12 @@ impl Image {
         let names = self.topics.values().map(|t| (t.id, t.name.clone()));
         self.names = names.collect();
         self
+    }
+
+    /// Fails if the level of the cluster does not allow a command.
+    pub(super) fn check_level(&self, command: &Command) -> Result<(), LevelTooLow> {
+        self.level
+            .require(command.level(), format_args!("the change '{command}'"))
     }
 
     /// Applies one command. This is deterministic: the same commands result in the same image on every node.
@@ -185,6 +203,8 @@ impl Image {
             Command::ReplayJob(command) => command.apply(&mut self.replay_jobs),
             Command::ForwardJob(command) => command.apply(&mut self.forward_jobs),
             Command::Access(command) => command.apply(Arc::make_mut(&mut self.access)),
+            Command::RaiseLevel { level, settings } => self.raise_level(level, settings),
+            Command::DeclareSettings { node, settings } => self.declare_settings(node, settings),
         }
     }
 

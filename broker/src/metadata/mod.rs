@@ -29,6 +29,7 @@ mod proposing;
 mod quorum;
 mod raft_types;
 mod replay_job;
+mod shared_settings;
 mod state_machine;
 #[cfg(test)]
 mod tests;
@@ -50,3 +51,4 @@ pub use partition_state::PartitionState;
 pub use quorum::{Quorum, QuorumReplica};
 pub use raft_types::RaftNode;
 pub use replay_job::{JobCommand, JobDeliver, JobProgress, JobSpan, JobSpec, JobState, ReplayJob};
+pub use shared_settings::SharedSettings;

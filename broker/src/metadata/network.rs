@@ -12,7 +12,10 @@ use openraft::{
         TransferLeaderResponse, VoteRequest, VoteResponse,
     },
 };
-use serde::{Serialize, de::DeserializeOwned};
+use serde::{
+    Serialize,
+    de::{DeserializeOwned, IgnoredAny},
+};
 use tokio::sync::watch;
 
 use super::{
@@ -178,7 +181,10 @@ impl Metadata {
     pub async fn handle_raft(&self, kind: Kind, payload: Bytes) -> Result<Payload, String> {
         let raft = &self.raft;
         match kind {
-            Kind::AppendEntries => reply(raft.append_entries(self.parse(&payload)?).await),
+            Kind::AppendEntries => {
+                let request = self.parse_entries(&payload).await?;
+                reply(raft.append_entries(request).await)
+            }
             Kind::Vote => reply(raft.vote(self.parse(&payload)?).await),
             Kind::PreVote => reply(raft.pre_vote(self.parse(&payload)?).await),
             Kind::TransferLeader => reply(raft.handle_transfer_leader(self.parse(&payload)?).await),
@@ -198,6 +204,21 @@ impl Metadata {
     fn parse<T: DeserializeOwned>(&self, payload: &[u8]) -> Result<T, String> {
         let request = serde_json::from_slice(payload).map_err(|error| error.to_string())?;
         self.check_target(request)
+    }
+
+    /// Parses a call that has entries. If they cannot be read, the metadata log ends, and with it the process: its metadata would stand still for good.
+    async fn parse_entries<T: DeserializeOwned>(&self, payload: &[u8]) -> Result<T, String> {
+        let why = match self.parse(payload) {
+            Ok(request) => return Ok(request),
+            Err(why) => why,
+        };
+        self.parse::<IgnoredAny>(payload)?;
+        tracing::error!(
+            why,
+            "cannot read an entry of the metadata log; start the node with the release of the other nodes"
+        );
+        self.stop().await;
+        Err(why)
     }
 
     /// Refuses a call for another log. A node that has lost its disk has a new log at the same address, which lacks what the old one has acked.

@@ -44,6 +44,12 @@ impl PartitionState {
         }
     }
 
+    /// Returns the number of replicas; during a move, that before the move.
+    pub fn replica_count(&self) -> usize {
+        let moved = self.reassignment.as_ref();
+        moved.map_or(self.replicas.len(), |(before, _)| before.len())
+    }
+
     /// Returns the partition for the rules of replication.
     pub fn rules(&self, min_insync_replicas: usize) -> Rules {
         let reassignment = self.reassignment.clone();

@@ -16,7 +16,11 @@ use super::{
     handle::{Metadata, not_agreed},
     raft_types::{NodeId, Types},
 };
-use crate::peers::{CallError, Kind, Payload, Peers, Purpose, json};
+use crate::{
+    level::Level,
+    peers::{CallError, Kind, Payload, Peers, Purpose, json},
+    settings::SettingValues,
+};
 
 /// A command may take this many times the timeout of a request: it can wait for an election, and for earlier commands.
 const REQUESTS_PER_COMMAND: u32 = 3;
@@ -91,7 +95,24 @@ impl Metadata {
         }
     }
 
+    /// Raises the level of the cluster to that of this release, if this node leads. The caller has checked that all nodes have that level.
+    pub async fn raise_level(&self, settings: SettingValues) -> Result<(), MetadataError> {
+        let level = Level::LATEST;
+        let written = self
+            .raft
+            .client_write(Command::RaiseLevel { level, settings });
+        written.await.map_err(not_agreed)?;
+        tracing::info!(
+            cluster_level = level.0,
+            "the level of the cluster is raised"
+        );
+        Ok(())
+    }
+
     async fn propose_here(&self, command: Command) -> Result<Proposed, Refused> {
+        if let Err(refusal) = self.image().check_level(&command) {
+            return Err(Refused::NotAgreed(refusal.to_string()));
+        }
         match self.raft.client_write(command).await {
             Ok(written) => Ok(Proposed {
                 outcome: written.data,

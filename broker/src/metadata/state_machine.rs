@@ -29,6 +29,8 @@ const SNAPSHOT: &[u8] = b"s";
 const VERSION: u32 = 1;
 /// The version of a snapshot with users, ACLs or quotas. A release without them refuses it; otherwise it would drop them.
 const VERSION_WITH_ACCESS: u32 = 2;
+/// The version of a snapshot above level 1. A release without levels refuses it; later ones check the level of the image.
+const VERSION_WITH_LEVEL: u32 = 3;
 
 /// A snapshot in its stored form.
 #[derive(Debug, Serialize, Deserialize)]
@@ -44,11 +46,11 @@ impl StoredSnapshot {
             return Ok(None);
         };
         let stored: Self = parse("snapshot", &json)?;
-        if ![VERSION, VERSION_WITH_ACCESS].contains(&stored.version) {
+        if !(VERSION..=VERSION_WITH_LEVEL).contains(&stored.version) {
             return Err(MetadataError::Unreadable {
                 what: "snapshot".into(),
                 why: format!(
-                    "version {} is not {VERSION} or {VERSION_WITH_ACCESS}",
+                    "version {} is not {VERSION} to {VERSION_WITH_LEVEL}",
                     stored.version
                 ),
             });
@@ -69,7 +71,9 @@ impl SnapshotStore {
     /// Replaces the stored snapshot, unless that is newer: the log may be purged up to its last entry.
     async fn write(&self, meta: SnapshotMeta, image: Image) -> io::Result<()> {
         let stored = StoredSnapshot {
-            version: if image.access.is_unused() {
+            version: if !image.level.is_first() {
+                VERSION_WITH_LEVEL
+            } else if image.access.is_unused() {
                 VERSION
             } else {
                 VERSION_WITH_ACCESS
@@ -175,7 +179,10 @@ impl RaftStateMachine<Types> for StateMachine {
         meta: &SnapshotMeta,
         snapshot: Vec<u8>,
     ) -> Result<(), io::Error> {
-        let image: Image = serde_json::from_slice(&snapshot).map_err(io::Error::other)?;
+        let image: Image = parse("snapshot", &snapshot).map_err(|error| {
+            tracing::error!(%error, "cannot read a snapshot of the metadata; start the node with the release of the other nodes");
+            io::Error::other(error)
+        })?;
         self.snapshots.write(meta.clone(), image.clone()).await?;
         self.last_applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();

@@ -2,6 +2,7 @@
 //! openraft's own storage tests, opens the metadata again and again across snapshots, and changes, cuts off and removes
 //! every file of `kv/` and `raft/`.
 
+mod levels;
 mod stored_form;
 
 use std::{

@@ -9,13 +9,12 @@ use security::Listener;
 use storage::data_dir::DataDir;
 use tokio::{net::TcpListener, sync::watch, task::JoinHandle};
 
-use super::{listener::Port, tasks::Tasks};
+use super::{listener::Port, shared::Shared, tasks::Tasks};
 use crate::{
     api::{Broker, transactional},
     auth::{Acceptor, OpenListeners},
     cluster::{self, ClusterMember},
     grpc, http,
-    partition::Registry,
     peers::{Kind, Transport},
     report,
     settings::Config,
@@ -142,13 +141,15 @@ pub(super) fn answer_calls(member: Option<&Arc<ClusterMember>>, broker: &Arc<Bro
 
 /// Takes part in the cluster, after the partitions were opened.
 pub(super) fn take_part(
-    member: Option<&Arc<ClusterMember>>,
-    registry: &Arc<Registry>,
+    broker: &Broker,
+    data_dir: &Arc<DataDir>,
     tasks: &mut Tasks,
     stopped: watch::Receiver<bool>,
 ) {
-    if let Some(member) = member {
-        let run = Arc::clone(member).run(Arc::clone(registry), stopped);
+    if let Some(member) = &broker.member {
+        let shared = Shared::new(member, &broker.metadata, &broker.config, data_dir);
+        tasks.spawn("sharing settings", shared.run(stopped.clone()));
+        let run = Arc::clone(member).run(Arc::clone(&broker.registry), stopped);
         tasks.spawn("taking part in the cluster", run);
     }
 }

@@ -16,10 +16,12 @@ use storage::{
 use tokio::runtime::Handle;
 use tracing::info;
 
+use super::shared::Shared;
 use crate::{
     cluster::{ClientAddress, ClusterMember},
     firing::fire_loop::FireHandle,
     held::key_index::KeyIndex,
+    level::Level,
     message_ids::MessageIdIndex,
     metadata::{Metadata, MetadataOptions},
     partition::{Registry, RegistryOptions},
@@ -59,8 +61,11 @@ pub(super) async fn open(
     let metrics = Arc::new(Metrics::new()?);
     let clock: Arc<dyn Clock> = Arc::new(SystemClock);
     let metadata = if let Some(member) = member {
+        // The metadata has the level only after a leader is elected.
+        member.levels().raise_cluster(Level(data_dir.format()));
         let metadata = member.open_metadata(data_dir.path()).await?;
-        member.register(&clients).await?;
+        let shared = Shared::new(member, &metadata, live, data_dir);
+        shared.register(&clients).await?;
         metadata
     } else {
         let options = MetadataOptions {

@@ -90,7 +90,9 @@ impl Registry {
     /// Opens and removes partitions so that this node has those of the image. Returns the deleted topics whose folders are gone. Blocks on the disk.
     pub fn reconcile(&self, image: &Image) -> Vec<TopicId> {
         let removed = self.remove_deleted(image);
-        self.options.config.follow(&image.broker_configs);
+        self.options
+            .config
+            .follow(&image.broker_configs, &image.shared_settings.agreed);
         self.open_topics(image);
         self.reconciled.send_replace(image.version);
         removed

@@ -18,13 +18,14 @@ use sha2::Sha256;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::{
+    levels::Levels,
     message::{DONE, FAILED, Outgoing, Reader, Received, flush, write},
     peer::Purpose,
     transport::Transport,
 };
+use crate::level::Level;
 
-/// The version of the messages between nodes. A node speaks with nodes of the version before and after its own, so that a cluster can be upgraded
-/// node by node.
+/// The version of the handshake. A node speaks with nodes of the version before and after its own. New calls get a [`Level`] instead.
 const VERSION: u32 = 1;
 /// The first messages are small. Whoever sends more is no node.
 const HANDSHAKE_BYTES_MAX: usize = 4096;
@@ -46,6 +47,10 @@ pub struct Identity {
     pub node_id: i32,
     /// The TLS of this node.
     pub transport: Transport,
+    /// The levels of the cluster and of the other nodes.
+    pub levels: Levels,
+    /// The level of this node's release.
+    pub(super) release: Level,
     secret: Vec<u8>,
     cluster: RwLock<Option<ClusterName>>,
 }
@@ -56,6 +61,8 @@ impl Identity {
         Arc::new(Self {
             node_id,
             transport,
+            levels: Levels::default(),
+            release: Level::LATEST,
             secret: secret.as_bytes().to_vec(),
             cluster: RwLock::default(),
         })
@@ -79,6 +86,7 @@ impl Identity {
             purpose,
             number: rand::random::<u128>().to_string(),
             has_tls: self.transport.has_tls(),
+            level: self.release,
         }
     }
 
@@ -118,6 +126,12 @@ impl Identity {
                 other.node_id, other.version, self.node_id
             ));
         }
+        let too_early = || self.levels.refuse_release(other.node_id, other.level);
+        self.refuse_cluster(other).or_else(too_early)
+    }
+
+    /// Returns why the other node belongs to another cluster.
+    fn refuse_cluster(&self, other: &Hello) -> Option<String> {
         let (own, theirs) = (self.cluster()?, other.cluster.as_ref()?);
         if own.id != theirs.id {
             return Some(format!(
@@ -154,6 +168,9 @@ pub(super) struct Hello {
     /// Whether the node has a certificate.
     #[serde(default)]
     has_tls: bool,
+    /// The level of the node's release.
+    #[serde(default)]
+    pub(super) level: Level,
 }
 
 /// Why a connection is not used.
@@ -222,14 +239,14 @@ async fn receive(
     }
 }
 
-/// Greets the node at the other end of a new connection. Returns its id.
+/// Greets the node at the other end of a new connection. Returns the level of its release.
 pub(super) async fn call(
     identity: &Identity,
     purpose: Purpose,
     binding: Binding,
     reader: &mut Reader<impl AsyncRead + Unpin>,
     writer: &mut (impl AsyncWrite + Unpin),
-) -> Result<i32, HandshakeError> {
+) -> Result<Level, HandshakeError> {
     let own = serde_json::to_vec(&identity.hello(purpose)).map_err(std::io::Error::other)?;
     send(writer, DONE, own.clone()).await?;
     let theirs = receive(reader).await?;
@@ -248,7 +265,8 @@ pub(super) async fn call(
     )
     .await?;
     receive(reader).await?;
-    Ok(hello.node_id)
+    identity.levels.note_release(hello.node_id, hello.level);
+    Ok(hello.level)
 }
 
 /// Answers the greeting of a node that has connected. Returns its greeting.
@@ -277,6 +295,7 @@ pub(super) async fn answer(
         send(writer, FAILED, WRONG_SECRET.into()).await?;
         return Err(HandshakeError::Refused(WRONG_SECRET.into()));
     }
+    identity.levels.note_release(hello.node_id, hello.level);
     send(writer, DONE, Vec::new()).await?;
     Ok(hello)
 }

@@ -137,6 +137,10 @@ async fn serve_connection<H: Handler>(
     let (responses, queue) = mpsc::channel(QUEUE_LEN);
     let read = async {
         while let Ok(Some(message)) = reader.next().await {
+            // The cluster may have raised its level since the handshake. The next handshake names the reason.
+            if !identity.levels.allows_release(hello.level) {
+                return;
+            }
             // This node may have joined the cluster since the handshake.
             let is_member = hello.cluster.is_some() && hello.cluster == identity.cluster();
             let caller = Caller {

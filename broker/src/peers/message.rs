@@ -11,6 +11,8 @@ use bytes::{Buf, Bytes, BytesMut};
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
+use crate::level::Level;
+
 /// The number of a message that has no response.
 pub(super) const WITHOUT_RESPONSE: u64 = 0;
 /// The kind of a response whose payload is the result.
@@ -63,6 +65,27 @@ pub enum Kind {
 }
 
 impl Kind {
+    /// Returns the level from which on all nodes know the call.
+    pub(super) fn level(self) -> Level {
+        match self {
+            Self::Status
+            | Self::Join
+            | Self::AppendEntries
+            | Self::Vote
+            | Self::PreVote
+            | Self::Snapshot
+            | Self::TransferLeader
+            | Self::Propose
+            | Self::Control
+            | Self::Heartbeat
+            | Self::Report
+            | Self::Fetch
+            | Self::Ack
+            | Self::Transaction
+            | Self::ReplayJob => Level::FIRST,
+        }
+    }
+
     pub(super) fn of(number: u8) -> Option<Self> {
         const ALL: [Kind; 15] = [
             Kind::Status,

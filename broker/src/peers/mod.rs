@@ -12,12 +12,14 @@
 
 mod connection;
 mod handshake;
+mod levels;
 mod listener;
 mod message;
 mod peer;
 mod transport;
 
 pub use handshake::{ClusterName, DIFFERENT_COPIES, Identity};
+pub use levels::Levels;
 pub use listener::{Caller, Handler, serve};
 pub use message::{Kind, Payload, json, split_head, with_head};
 pub use peer::{CallError, Peer, Peers, Purpose};

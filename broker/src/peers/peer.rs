@@ -24,7 +24,7 @@ use super::{
     handshake::{self, ClusterName, HandshakeError, Identity},
     message::{Kind, Payload, Reader},
 };
-use crate::settings::ClusterTimeouts;
+use crate::{level::Level, settings::ClusterTimeouts};
 
 /// The time that each byte adds to the timeout of a call. That is the rate of a link of 8 Mbit/s.
 const TIME_PER_BYTE: Duration = Duration::from_micros(1);
@@ -125,7 +125,7 @@ impl Peers {
         address: &str,
     ) -> Result<impl AsyncRead + AsyncWrite + Send + Unpin + use<>, CallError> {
         let peer = Peer::new(&self.identity, address, Purpose::Grpc);
-        let (reader, writer) = peer.open().await?;
+        let (reader, writer, _) = peer.open().await?;
         let (reader, received) = reader.into_parts();
         Ok(join(Cursor::new(received).chain(reader), writer))
     }
@@ -138,8 +138,13 @@ enum Link {
     Closed,
     /// One task opens the connection, and all callers wait for it. It sends its error, or closes the channel.
     Opening(watch::Receiver<Option<CallError>>),
-    /// An open connection, and the cluster that this node belonged to when it was opened. The other node treats it accordingly.
-    Open(Arc<Connection>, Option<ClusterName>),
+    Open {
+        connection: Arc<Connection>,
+        /// The cluster that this node belonged to when the connection was opened. The other node treats it accordingly.
+        cluster: Option<ClusterName>,
+        /// The level of the other node's release.
+        release: Level,
+    },
 }
 
 /// Another node. Its connection is opened by the first call, and again after it broke.
@@ -181,6 +186,10 @@ impl Peer {
         payload: impl Into<Payload>,
         timeout: Duration,
     ) -> Result<Bytes, CallError> {
+        self.identity
+            .levels
+            .check_call(kind)
+            .map_err(CallError::Failed)?;
         let payload = payload.into();
         let mut deadline = Instant::now() + timeout + time_for(payload.len());
         let connection = timeout_at(deadline, self.connection()).await;
@@ -220,6 +229,10 @@ impl Peer {
         kind: Kind,
         payload: impl Into<Payload>,
     ) -> Result<(), CallError> {
+        self.identity
+            .levels
+            .check_call(kind)
+            .map_err(CallError::Failed)?;
         let connection = self.connection().await?;
         let sent = connection.notify(kind as u8, payload.into()).await;
         sent.ok_or_else(|| self.broke())
@@ -233,14 +246,18 @@ impl Peer {
                 let mut link = self.link.lock();
                 match &*link {
                     // A connection that ends at once is not opened again by the same call.
-                    Link::Open(connection, cluster)
-                        if *cluster == self.identity.cluster()
-                            && (has_waited || !connection.has_ended()) =>
+                    Link::Open {
+                        connection,
+                        cluster,
+                        release,
+                    } if *cluster == self.identity.cluster()
+                        && self.identity.levels.allows_release(*release)
+                        && (has_waited || !connection.has_ended()) =>
                     {
                         return Ok(Arc::clone(connection));
                     }
                     Link::Opening(attempt) => attempt.clone(),
-                    Link::Open(..) | Link::Closed => {
+                    Link::Open { .. } | Link::Closed => {
                         let (error, attempt) = watch::channel(None);
                         *link = Link::Opening(attempt.clone());
                         // A caller can wait for something else before it polls this again, and would stop all others.
@@ -264,10 +281,14 @@ impl Peer {
     async fn reconnect(self: Arc<Self>, error: watch::Sender<Option<CallError>>) {
         let cluster = self.identity.cluster();
         match self.open().await {
-            Ok((reader, writer)) => {
+            Ok((reader, writer, release)) => {
                 let broken = Arc::clone(&self.broken);
                 let connection = Connection::start(reader, writer, move || broken.notify_waiters());
-                *self.link.lock() = Link::Open(connection, cluster);
+                *self.link.lock() = Link::Open {
+                    connection,
+                    cluster,
+                    release,
+                };
             }
             Err(why) => {
                 *self.link.lock() = Link::Closed;
@@ -276,13 +297,13 @@ impl Peer {
         }
     }
 
-    async fn open(&self) -> Result<(Reader<ReadHalf>, WriteHalf), CallError> {
+    async fn open(&self) -> Result<(Reader<ReadHalf>, WriteHalf, Level), CallError> {
         let limit = self.identity.transport.timeouts.session / 2;
         let opened = timeout(limit, self.connect()).await;
         opened.unwrap_or_else(|_late| Err(self.timed_out()))
     }
 
-    async fn connect(&self) -> Result<(Reader<ReadHalf>, WriteHalf), CallError> {
+    async fn connect(&self) -> Result<(Reader<ReadHalf>, WriteHalf, Level), CallError> {
         let unreachable = |error: io::Error| {
             let (address, why) = (self.address.clone(), error.to_string());
             match error.kind() {
@@ -309,7 +330,7 @@ impl Peer {
             &mut writer,
         );
         match greeted.await {
-            Ok(_node) => Ok((reader, writer)),
+            Ok(release) => Ok((reader, writer, release)),
             Err(HandshakeError::Io(error)) => Err(unreachable(error)),
             Err(HandshakeError::Refused(why)) => {
                 let address = self.address.clone();

@@ -12,7 +12,7 @@ use super::{
     CallError, Caller, ClusterName, Handler, Identity, Kind, Payload, Peer, Purpose, Transport,
     serve,
 };
-use crate::settings::ClusterTimeouts;
+use crate::{level::Level, settings::ClusterTimeouts};
 
 const PATIENCE: Duration = Duration::from_secs(10);
 /// The time that a call of the kind `Snapshot` takes.
@@ -130,6 +130,29 @@ async fn each_call_gets_its_own_response() {
     futures::future::join_all(calls).await;
     let failed = peer.call(Kind::Join, vec![], PATIENCE).await.unwrap_err();
     assert_eq!(failed.to_string(), "node 2 may not join");
+}
+
+#[tokio::test]
+async fn an_earlier_release_is_refused_in_both_directions_once_the_level_is_raised() {
+    let new = Identity::new(1, "secret", Transport::default());
+    let mut old = Identity::new(2, "secret", Transport::default());
+    Arc::get_mut(&mut old).unwrap().release = Level::FIRST;
+    let ((new_at, _stop_new), (old_at, _stop_old)) = (start(&new).await, start(&old).await);
+    let (to_old, to_new) = (peer(&new, old_at), peer(&old, new_at));
+    for peer in [&to_old, &to_new] {
+        peer.call(Kind::Vote, vec![1], PATIENCE).await.unwrap();
+    }
+    assert_eq!(new.levels.earlier_releases(), [2]);
+    new.levels.raise_cluster(Level::LATEST);
+    // The open connection ends with its next call.
+    let broken = to_new.call(Kind::Vote, vec![1], PATIENCE).await;
+    broken.unwrap_err();
+    for peer in [&to_old, &to_new] {
+        let refused = peer.call(Kind::Vote, vec![1], PATIENCE).await.unwrap_err();
+        assert!(matches!(refused, CallError::Refused { .. }), "{refused}");
+        let why = refused.to_string();
+        assert!(why.contains("node 2 runs a release of level 1"), "{why}");
+    }
 }
 
 #[tokio::test]

@@ -375,5 +375,5 @@ fn partition_of(image: &Image, key: PartitionKey) -> Option<&PartitionState> {
 fn rules_of(image: &Image, key: PartitionKey) -> Option<Rules> {
     let topic = image.topic_by_id(key.topic)?;
     let state = partition_of(image, key)?;
-    Some(state.rules(image.min_insync_replicas(&topic.configs)))
+    Some(image.rules(topic, state))
 }

@@ -1,13 +1,15 @@
 //! The settings of the node, typed.
 
-use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, path::PathBuf, str::FromStr, sync::Arc, time::Duration};
 
 use kafka_compat::record_headers::Alias;
 
 use super::{
     AccessConfig, CleanerConfig, ClusterConfig, ConfigEntry, ConfigError, ForwardConfig,
     GroupConfig, Key, Kind, Layer, Listeners, Loaded, Overrides, Synonym, TransactionConfig,
-    find_key, keys, source,
+    find_key, keys,
+    shared::{DEFAULT_REPLICAS, NUM_PARTITIONS, RETENTION_MS, ROLL_MS, SettingValues},
+    source,
 };
 
 /// The settings of the node, parsed and checked. The comment of each field names the setting.
@@ -86,6 +88,8 @@ pub struct Config {
     /// `schedule.header.aliases`
     pub schedule_header_aliases: Arc<[Alias]>,
     loaded: Loaded,
+    /// The agreed values of the cluster that differ from those of this node.
+    agreed: SettingValues,
 }
 
 impl Config {
@@ -133,6 +137,7 @@ impl Config {
             cluster: ClusterConfig::read(l)?,
             rack: Some(l.text("broker.rack").to_owned()).filter(|rack| !rack.is_empty()),
             loaded,
+            agreed: SettingValues::new(),
         })
     }
 
@@ -150,9 +155,42 @@ impl Config {
         Self::new(self.loaded.with_dynamic(all, this))
     }
 
+    /// Returns these settings with the `agreed` values of the cluster in place of those of the node's `file`.
+    pub(super) fn with_agreed(mut self, file: &Self, agreed: &SettingValues) -> Self {
+        let own = file.shared_values();
+        self.agreed.clone_from(agreed);
+        self.agreed
+            .retain(|name, value| own.get(name).is_some_and(|own| own != value));
+        self.retention_ms = self.parsed(RETENTION_MS).unwrap_or(self.retention_ms);
+        self.segment_ms = self.parsed(ROLL_MS).unwrap_or(self.segment_ms);
+        self.num_partitions = self.parsed(NUM_PARTITIONS).unwrap_or(self.num_partitions);
+        self.default_replication_factor = self
+            .parsed(DEFAULT_REPLICAS)
+            .unwrap_or(self.default_replication_factor);
+        self
+    }
+
+    fn parsed<T: FromStr>(&self, key: &str) -> Option<T> {
+        self.text(key).0.parse().ok()
+    }
+
+    /// Returns all values of a setting as they were given. The first one is in force.
+    fn layers(&self, key: &str) -> Vec<(&str, Layer)> {
+        let mut layers: Vec<_> = self.loaded.layers(key).collect();
+        if let Some(agreed) = self.agreed.get(key) {
+            layers.retain(|(_, layer)| !matches!(layer, Layer::File | Layer::Env | Layer::Flag));
+            let is_list = find_key(key).is_some_and(|key| matches!(key.kind, Kind::ListOf(_)));
+            if is_list || !agreed.is_empty() {
+                let above_default = layers.len().saturating_sub(1);
+                layers.insert(above_default, (agreed.as_str(), Layer::File));
+            }
+        }
+        layers
+    }
+
     /// Returns whether all settings have the same values.
     pub fn is_same_as(&self, other: &Self) -> bool {
-        self.loaded.iter().eq(other.loaded.iter())
+        self.loaded.iter().eq(other.loaded.iter()) && self.agreed == other.agreed
     }
 
     /// Returns all settings for DescribeConfigs.
@@ -172,8 +210,8 @@ impl Config {
             let unset = value.is_empty() && matches!(key.kind, Kind::LongOrUnset(..));
             (!unset && !sensitive).then(|| value.to_owned())
         };
-        let (value, layer) = self.loaded.get(name);
-        let synonyms = self.loaded.layers(name).filter_map(|(value, layer)| {
+        let (value, layer) = self.text(name);
+        let synonyms = self.layers(name).into_iter().filter_map(|(value, layer)| {
             shown(value).map(|value| Synonym {
                 name: name.to_owned(),
                 value: Some(value),
@@ -199,7 +237,11 @@ impl Config {
 
     /// Returns the value in force of a setting as text, and its source.
     pub fn text(&self, key: &str) -> (&str, Layer) {
-        self.loaded.get(key)
+        let own = self.loaded.get(key);
+        if own.1 >= Layer::DynamicDefault || !self.agreed.contains_key(key) {
+            return own;
+        }
+        self.layers(key).first().copied().unwrap_or(own)
     }
 }
 

@@ -6,7 +6,10 @@ use std::{collections::BTreeMap, sync::Arc};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 
-use super::{Change, Config, ConfigError, Layer, Loaded, Sources, altered::check_together};
+use super::{
+    Change, Config, ConfigError, Layer, Loaded, OF_CONTROLLER, SettingValues, Sources,
+    altered::check_together,
+};
 
 /// Settings that clients changed, by the id of the node; "" for all nodes.
 type Changed = BTreeMap<String, BTreeMap<String, String>>;
@@ -18,10 +21,26 @@ pub struct LiveConfig(Arc<Inner>);
 #[derive(Debug)]
 struct Inner {
     sources: Sources,
-    /// The settings without changes by clients, and these changes.
-    parts: Mutex<(Arc<Config>, Changed)>,
+    parts: Mutex<Parts>,
     now: RwLock<Arc<Config>>,
     reloads: watch::Sender<u64>,
+}
+
+/// The parts of which the settings in force are made.
+#[derive(Debug)]
+struct Parts {
+    /// The settings of the node's file, environment and command line.
+    file: Arc<Config>,
+    changed: Changed,
+    /// The agreed values of the cluster; empty if it has none.
+    agreed: SettingValues,
+}
+
+impl Parts {
+    /// Returns the settings in force if the node has this file.
+    fn in_force(&self, file: &Config) -> Result<Config, ConfigError> {
+        Ok(with_what_holds(file, &self.changed, &[])?.with_agreed(file, &self.agreed))
+    }
 }
 
 impl LiveConfig {
@@ -35,7 +54,11 @@ impl LiveConfig {
         let start = Arc::new(config);
         Self(Arc::new(Inner {
             sources,
-            parts: Mutex::new((Arc::clone(&start), Changed::new())),
+            parts: Mutex::new(Parts {
+                file: Arc::clone(&start),
+                changed: Changed::new(),
+                agreed: SettingValues::new(),
+            }),
             now: RwLock::new(start),
             reloads: watch::Sender::new(0),
         }))
@@ -44,6 +67,11 @@ impl LiveConfig {
     /// Returns the settings in force.
     pub fn get(&self) -> Arc<Config> {
         Arc::clone(&self.0.now.read())
+    }
+
+    /// Returns the settings of the node's file, environment and command line, without values from the metadata.
+    pub fn of_file(&self) -> Arc<Config> {
+        Arc::clone(&self.0.parts.lock().file)
     }
 
     /// Returns the sources that the settings were read from.
@@ -62,16 +90,27 @@ impl LiveConfig {
     /// # Errors
     /// Says which of the new changes is not valid.
     pub fn check(&self, changed: &Changed, names: &[&str]) -> Result<(), ConfigError> {
-        let config = with_what_holds(&self.0.parts.lock().0, changed, names)?;
+        let parts = self.0.parts.lock();
+        let config = with_what_holds(&parts.file, changed, names)?;
+        let is_for_one_node =
+            |name: &&str| names.contains(name) && config.text(name).1 == Layer::DynamicBroker;
+        if let Some(name) = OF_CONTROLLER.into_iter().find(is_for_one_node)
+            && !parts.agreed.is_empty()
+        {
+            let why =
+                "all nodes of a cluster use the same value; set it for all brokers, or for a topic";
+            return Err(config.effective().invalid(name, why));
+        }
         check_together(&config, names)
     }
 
-    /// Applies the changes by clients, for all nodes and for this one.
-    pub fn follow(&self, changed: &Changed) {
+    /// Applies the changes by clients, for all nodes and for this one, and the values on which the cluster has agreed.
+    pub fn follow(&self, changed: &Changed, agreed: &SettingValues) {
         let mut parts = self.0.parts.lock();
-        if parts.1 != *changed {
-            parts.1.clone_from(changed);
-            match with_what_holds(&parts.0, changed, &[]) {
+        if parts.changed != *changed || parts.agreed != *agreed {
+            parts.changed.clone_from(changed);
+            parts.agreed.clone_from(agreed);
+            match parts.in_force(&parts.file) {
                 Ok(config) => {
                     config.effective().warn_of_earlier();
                     *self.0.now.write() = Arc::new(config);
@@ -93,8 +132,8 @@ impl LiveConfig {
         let fresh = self.0.sources.read()?;
         // Settings that a node could not start with are not applied in part either.
         Config::new(fresh.clone())?;
-        let (start, mut changes) = with_reloadable(&parts.0, &fresh)?;
-        let now = with_what_holds(&start, &parts.1, &[])?;
+        let (start, mut changes) = with_reloadable(&parts.file, &fresh)?;
+        let now = parts.in_force(&start)?;
         for change in &mut changes {
             let layer = now.effective().get(&change.name).1;
             change.overridden = layer >= Layer::DynamicDefault;
@@ -103,7 +142,7 @@ impl LiveConfig {
             return Ok(changes);
         }
         now.effective().warn_of_earlier();
-        parts.0 = Arc::new(start);
+        parts.file = Arc::new(start);
         *self.0.now.write() = Arc::new(now);
         drop(parts);
         self.0.reloads.send_modify(|count| *count += 1);
@@ -261,7 +300,10 @@ mod tests {
             ("message.max.bytes", "777"),
         ];
         let own = changes.map(|(key, value)| (key.to_owned(), value.to_owned()));
-        live.follow(&Changed::from([(String::new(), BTreeMap::from(own))]));
+        live.follow(
+            &Changed::from([(String::new(), BTreeMap::from(own))]),
+            &SettingValues::new(),
+        );
         assert_eq!(live.get().text("message.max.bytes").0, "777");
         assert_eq!(live.get().text("max.connections.per.ip.overrides").0, "");
     }
@@ -315,7 +357,10 @@ mod tests {
         let level = || live.get().text("compression.gzip.level").0.to_owned();
         assert_eq!(level(), "-1");
         let own = BTreeMap::from([("compression.gzip.level".to_owned(), "0".to_owned())]);
-        live.follow(&Changed::from([(String::new(), own)]));
+        live.follow(
+            &Changed::from([(String::new(), own)]),
+            &SettingValues::new(),
+        );
         assert_eq!(level(), "-1");
     }
 
@@ -326,12 +371,15 @@ mod tests {
         std::fs::write(&file, "").unwrap();
         let live = live(&file);
         let own = BTreeMap::from([("log.retention.ms".to_owned(), "7000".to_owned())]);
-        live.follow(&Changed::from([("3".to_owned(), own)]));
+        live.follow(
+            &Changed::from([("3".to_owned(), own)]),
+            &SettingValues::new(),
+        );
         std::fs::write(&file, "log.retention.ms = 9000\n").unwrap();
         let changes = live.reload(false).unwrap();
         assert!(changes.iter().all(|c| c.overridden), "{changes:?}");
         assert_eq!(live.get().retention_ms, 7_000);
-        live.follow(&Changed::new());
+        live.follow(&Changed::new(), &SettingValues::new());
         assert_eq!(live.get().retention_ms, 9_000);
     }
 }

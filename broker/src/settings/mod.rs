@@ -6,6 +6,7 @@
 //! ```
 //! If several sources have a value for a setting, the last of them is in force. Settings have Kafka's names where Kafka has the setting; in the
 //! environment, `a.b` is `CHRONOS_A_B`. The node does not start if a setting is unknown, or if settings contradict each other.
+//! In a cluster, the defaults of topics on which the nodes have agreed replace those of the node's file, environment and `--set`.
 //!
 //! [`keys()`] returns the table of all settings of the node. [`topic_config`] has the table of topic settings.
 
@@ -28,6 +29,7 @@ mod live;
 mod load;
 mod overrides;
 mod protection;
+mod shared;
 mod suggest;
 #[cfg(test)]
 mod tests;
@@ -51,5 +53,6 @@ pub use live::LiveConfig;
 pub use load::{Change, ConfigError, Layer, Loaded, Sources, load, warn_of_unknown_variables};
 pub use overrides::Overrides;
 pub use protection::{Protection, SaslConfig};
+pub use shared::{DEFAULT_REPLICAS, MIN_INSYNC, OF_CONTROLLER, SettingValues, UNCLEAN_ELECTIONS};
 pub use topic_config::TopicConfig;
 pub use transactions::TransactionConfig;

@@ -51,16 +51,13 @@ impl Counts {
         let nodes = image.nodes();
         let mut counts = Self::default();
         for topic in image.topics.values() {
-            let min_insync = image.min_insync_replicas(&topic.configs);
             for partition in &topic.partitions {
-                let rules = partition.rules(min_insync);
+                let rules = image.rules(topic, partition);
                 let in_sync = rules.live_isr(&nodes);
                 if !in_sync.contains(&partition.leader) {
                     counts.without_leader += 1;
                 } else if partition.leader == node {
-                    let moved = partition.reassignment.as_ref();
-                    let replicas = moved.map_or(&partition.replicas, |(before, _)| before);
-                    counts.under_replicated += i64::from(in_sync.len() < replicas.len());
+                    counts.under_replicated += i64::from(in_sync.len() < partition.replica_count());
                     counts.under_min_isr += i64::from(in_sync.len() < rules.min_isr());
                 }
             }

@@ -5,6 +5,7 @@ mod health;
 mod nodes;
 mod replicas;
 mod stop;
+mod upgrade;
 
 use std::{process::ExitCode, time::Duration};
 
@@ -25,7 +26,7 @@ const PAGE: i32 = 1_000;
 /// A command about the cluster.
 #[derive(Debug, Subcommand)]
 pub enum ClusterCommand {
-    /// Show the cluster id, the controller, and the number of nodes, topics and partitions
+    /// Show the cluster id, the controller, the level, and the number of nodes, topics and partitions
     Info,
     /// List the nodes
     Nodes,
@@ -91,6 +92,8 @@ pub enum ClusterCommand {
         #[arg(long)]
         no_wait: bool,
     },
+    /// Raise the cluster's level after all nodes were upgraded; then no node can go back to the earlier release
+    FinishUpgrade,
     /// Follow a client's way to each node, and name the setting to change
     Doctor,
 }
@@ -103,6 +106,7 @@ struct ClusterRow {
     topics: i32,
     partitions: i32,
     metadata_version: i64,
+    level: i32,
 }
 
 #[derive(Serialize)]
@@ -146,6 +150,8 @@ pub(super) async fn run(
                 topics: told.topic_count,
                 partitions: told.partition_count,
                 metadata_version: told.metadata_version,
+                // A release without levels sends none.
+                level: told.level.max(1),
             };
             output::rows(format, &[row])?;
         }
@@ -183,6 +189,7 @@ pub(super) async fn run(
         ClusterCommand::Remove { node, no_wait } => {
             replicas::remove(client, format, node, !no_wait).await?;
         }
+        ClusterCommand::FinishUpgrade => upgrade::finish(client, format).await?,
         ClusterCommand::Doctor => {}
     }
     Ok(ExitCode::SUCCESS)

@@ -35,7 +35,7 @@ admin/src/commands/bench/txn.rs: bench ..args ..cost transaction commit waits
 admin/src/commands/cluster/doctor.rs: step node address ok needed problem setting
 admin/src/commands/cluster/health.rs: reason subject node message
 admin/src/commands/cluster/health.rs: status problems
-admin/src/commands/cluster/mod.rs: cluster controller nodes topics partitions metadata_version
+admin/src/commands/cluster/mod.rs: cluster controller nodes topics partitions metadata_version level
 admin/src/commands/cluster/mod.rs: topic partition leader epoch replicas isr
 admin/src/commands/cluster/mod.rs: leader term log_end applied voters
 admin/src/commands/cluster/nodes.rs: node host port rack controller version up uptime_ms resident_bytes cpu_ms disk_bytes disk_free_bytes log_bytes online offline state leads replicas not_in_sync
@@ -45,6 +45,7 @@ admin/src/commands/cluster/replicas.rs: node removed moving
 admin/src/commands/cluster/stop.rs: node can_stop reasons
 admin/src/commands/cluster/stop.rs: subject message
 admin/src/commands/cluster/stop.rs: node drained still_leads
+admin/src/commands/cluster/upgrade.rs: level previous_level
 admin/src/commands/config.rs: setting value source read_only what?
 admin/src/commands/config.rs: setting before after needs_restart overridden
 admin/src/commands/consume.rs: topic partition offset timestamp ..content

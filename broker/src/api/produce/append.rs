@@ -119,7 +119,7 @@ pub(super) async fn append(
     let replicas = usize::try_from(index)
         .ok()
         .and_then(|i| topic.partitions.get(i));
-    let is_short = replicas.is_some_and(|r| lacks_replicas(r, config.min_insync_replicas));
+    let is_short = replicas.is_some_and(|r| lacks_replicas(broker, topic, r, &config));
     if acks == ACKS_ALL && (is_short || !partition.has_enough_replicas()) {
         expect_retry();
         return Outcome::error(index, Kafka::NotEnoughReplicas);
@@ -448,7 +448,19 @@ fn one_after_another(found: &Found) -> Option<Offset> {
 }
 
 /// Returns whether too few replicas are in sync. A partition cannot need more than it has (KIP-966).
-fn lacks_replicas(partition: &PartitionState, min_insync: i32) -> bool {
-    let wanted = usize::try_from(min_insync).unwrap_or(0);
-    partition.isr.len() < wanted.min(partition.replicas.len())
+fn lacks_replicas(
+    broker: &Broker,
+    topic: &Topic,
+    partition: &PartitionState,
+    config: &TopicConfig,
+) -> bool {
+    let in_sync = partition.isr.len();
+    if in_sync >= partition.replicas.len() {
+        return false;
+    }
+    let image = broker.metadata.image();
+    if image.shares_settings() {
+        return in_sync < image.rules(topic, partition).min_isr();
+    }
+    in_sync < usize::try_from(config.min_insync_replicas).unwrap_or(0)
 }

@@ -16,6 +16,9 @@ impl Controller {
         if self.metadata.catch_up().await.is_err() {
             return Err("no node leads the metadata; most of the voters must be running".into());
         }
+        if !self.metadata.image().has_members() {
+            return Err("the node that has formed the cluster is still starting".into());
+        }
         admission::check(&self.metadata.image(), node)?;
         let _only_one = self.changing_members.lock().await;
         let add = async {

@@ -8,7 +8,7 @@ use tonic::{Code, Status};
 
 use super::reassignments::under_way;
 use crate::{
-    api::{Broker, MIN_INSYNC, min_insync},
+    api::{Broker, min_insync},
     cluster::{
         ClusterMember, PartitionId,
         layout::{self, Moves},
@@ -18,6 +18,7 @@ use crate::{
     health,
     metadata::{Command, Image, Topic},
     report::{self, NodeReport},
+    settings::MIN_INSYNC,
 };
 
 /// How long to wait for another controller.
@@ -30,7 +31,7 @@ const DRAIN_MAX: Duration = Duration::from_secs(3);
 const FREE_BYTES_MIN: i64 = 1 << 30;
 
 /// Returns this node as a member of the cluster, with current metadata.
-async fn member(broker: &Broker) -> Result<&Arc<ClusterMember>, Status> {
+pub(super) async fn member(broker: &Broker) -> Result<&Arc<ClusterMember>, Status> {
     let alone = || {
         let why = "this node runs alone; to add nodes, set cluster.seeds";
         status(Code::FailedPrecondition, "RUNS_ALONE", why)
@@ -46,7 +47,7 @@ async fn member(broker: &Broker) -> Result<&Arc<ClusterMember>, Status> {
     }
 }
 
-fn not_agreed(why: String) -> Status {
+pub(super) fn not_agreed(why: String) -> Status {
     unavailable("NOT_AGREED", why)
 }
 

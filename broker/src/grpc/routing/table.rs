@@ -23,8 +23,19 @@ impl Cluster {
             "GroupService" => self.respond_group(method, &call).await,
             // The controller runs the workers of forward jobs.
             "ForwardService" => self.relay_to_controller(&call).await,
+            "ClusterService" if method == "FinishUpgrade" => self.finish_upgrade(&call).await,
             _ => self.respond_here(&call).await,
         }
+    }
+
+    /// Lets the controller respond. If it runs an earlier release, which may lack the method, this node names the nodes to upgrade.
+    async fn finish_upgrade(&self, call: &Call) -> http::Response<Body> {
+        let broker = &self.nodes.broker;
+        self.relay(call, |image| {
+            let earlier = broker.member.as_ref()?.levels().earlier_releases();
+            Some(broker.controller(image)).filter(|node| !earlier.contains(node))
+        })
+        .await
     }
 
     pub(super) async fn respond_here(&self, call: &Call) -> http::Response<Body> {

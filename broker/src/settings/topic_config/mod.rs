@@ -71,6 +71,15 @@ pub fn describe(own: &BTreeMap<String, String>, broker: &Config) -> Vec<ConfigEn
         .collect()
 }
 
+/// Returns the names of the broker settings that are defaults of topic settings, and can have several values.
+pub(super) fn broker_defaults() -> impl Iterator<Item = &'static str> {
+    let keys = TOPIC_KEYS.iter().filter(|key| !key.fixed);
+    keys.filter_map(|key| match key.default {
+        Fallback::Broker(name) | Fallback::BrokerOr(name, _) => Some(name),
+        Fallback::Value(_) => None,
+    })
+}
+
 /// A row of the reference page of topic settings.
 #[derive(Clone, Debug)]
 pub struct TableRow {

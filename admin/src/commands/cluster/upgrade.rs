@@ -1,0 +1,48 @@
+//! `chronosctl cluster finish-upgrade`.
+
+use anyhow::anyhow;
+use output::Format;
+use proto::admin::v1 as pb;
+use serde::Serialize;
+use tonic::Code;
+
+use super::Client;
+use crate::grpc;
+
+#[derive(Serialize)]
+struct UpgradeRow {
+    level: i32,
+    previous_level: i32,
+}
+
+/// Raises the level of the cluster to that of its nodes.
+pub(super) async fn finish(client: &mut Client, format: Format) -> anyhow::Result<()> {
+    let response = client.finish_upgrade(pb::FinishUpgradeRequest {}).await;
+    let response = response.map_err(|status| match status.code() {
+        Code::Unimplemented => {
+            anyhow!("the node runs a release without cluster levels; upgrade all nodes first")
+        }
+        _ => grpc::to_error(status),
+    })?;
+    let pb::FinishUpgradeResponse {
+        level,
+        previous_level,
+    } = response.into_inner();
+    if !format.is_for_people() {
+        return output::rows(
+            format,
+            &[UpgradeRow {
+                level,
+                previous_level,
+            }],
+        );
+    }
+    output::text(&if level == previous_level {
+        format!("the cluster has level {level} already")
+    } else {
+        format!(
+            "the cluster has level {level} now; no node can go back to a release of level {previous_level}"
+        )
+    });
+    Ok(())
+}

@@ -1,0 +1,37 @@
+//! Describes the settings of a topic, with the values that the leader and the controller use.
+
+use std::collections::BTreeMap;
+
+use super::Broker;
+use crate::{
+    metadata::{PartitionState, Topic},
+    settings::{ConfigEntry, MIN_INSYNC, source, topic_config},
+};
+
+/// Returns all settings of a topic. If its partitions have different numbers of replicas, the smallest counts.
+pub(crate) fn describe_topic(broker: &Broker, topic: &Topic) -> Vec<ConfigEntry> {
+    let replicas = topic.partitions.iter().map(PartitionState::replica_count);
+    describe(broker, &topic.configs, replicas.min().unwrap_or(1))
+}
+
+/// Returns all settings of a topic that has these settings of its own, and so many replicas.
+pub(super) fn describe(
+    broker: &Broker,
+    own: &BTreeMap<String, String>,
+    replicas: usize,
+) -> Vec<ConfigEntry> {
+    let mut entries = topic_config::describe(own, &broker.config.get());
+    let image = broker.metadata.image();
+    let entry = entries.iter_mut().find(|entry| entry.name == MIN_INSYNC);
+    if let Some(entry) = entry.filter(|_| image.shares_settings()) {
+        entry.value = Some(image.min_insync_replicas(own, replicas).to_string());
+        if let Some(default) = entry
+            .synonyms
+            .first_mut()
+            .filter(|first| first.source == source::DEFAULT)
+        {
+            default.value.clone_from(&entry.value);
+        }
+    }
+    entries
+}

@@ -1,0 +1,63 @@
+//! The level of the cluster, and the levels of the releases that other nodes run.
+
+use std::{
+    collections::BTreeMap,
+    sync::atomic::{AtomicU32, Ordering},
+};
+
+use parking_lot::Mutex;
+
+use super::message::Kind;
+use crate::level::Level;
+
+/// The levels that decide which nodes and calls are allowed.
+#[derive(Debug, Default)]
+pub struct Levels {
+    /// The level of the cluster; 0 until it is known.
+    cluster: AtomicU32,
+    /// The level of each node's release at its last handshake.
+    releases: Mutex<BTreeMap<i32, Level>>,
+}
+
+impl Levels {
+    /// Notes the level of the cluster. From then on, nodes below it are refused, also on open connections.
+    pub fn raise_cluster(&self, level: Level) {
+        self.cluster.fetch_max(level.0, Ordering::AcqRel);
+    }
+
+    /// Returns the nodes that ran a release below the level of this one at their last handshake.
+    pub fn earlier_releases(&self) -> Vec<i32> {
+        let releases = self.releases.lock();
+        let earlier = releases.iter().filter(|(_, level)| **level < Level::LATEST);
+        earlier.map(|(node, _)| *node).collect()
+    }
+
+    pub(super) fn note_release(&self, node: i32, level: Level) {
+        self.releases.lock().insert(node, level);
+    }
+
+    fn cluster(&self) -> Level {
+        Level(self.cluster.load(Ordering::Acquire)).max(Level::FIRST)
+    }
+
+    /// Returns whether a release of this level can take part in the cluster.
+    pub(super) fn allows_release(&self, level: Level) -> bool {
+        level >= self.cluster()
+    }
+
+    /// Returns why a node with a release of this level cannot take part in the cluster.
+    pub(super) fn refuse_release(&self, node: i32, level: Level) -> Option<String> {
+        (!self.allows_release(level)).then(|| {
+            format!(
+                "node {node} runs a release of level {level}, and the cluster has level {}; start node {node} with the release of the other nodes",
+                self.cluster()
+            )
+        })
+    }
+
+    /// Fails if the level of the cluster does not allow a call.
+    pub(super) fn check_call(&self, kind: Kind) -> Result<(), String> {
+        let allowed = self.cluster().require(kind.level(), kind);
+        allowed.map_err(|refusal| refusal.to_string())
+    }
+}

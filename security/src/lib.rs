@@ -13,6 +13,7 @@ pub mod oauth;
 pub mod quota;
 pub mod sasl;
 pub mod scram;
+pub mod secret;
 mod session;
 pub mod tls;
 pub mod users;

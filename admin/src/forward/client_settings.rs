@@ -1,8 +1,8 @@
 //! Settings for the clients of the target: security, and whatever else librdkafka offers.
 
-use std::{fmt, fs};
+use std::fmt;
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{anyhow, bail, ensure};
 use rdkafka::{ClientConfig, config::RDKafkaLogLevel, error::KafkaError, types::RDKafkaConfRes};
 
 use crate::command_config::default_to_system_authorities;
@@ -42,19 +42,8 @@ impl ClientSettings {
         let mut settings = Vec::with_capacity(given.len());
         for (key, value) in given {
             check_key(key)?;
-            let value = if let Some(path) = value.strip_prefix("file:") {
-                let text = fs::read_to_string(path)
-                    .with_context(|| format!("-c {key}: cannot read {path}"))?;
-                // Editors end a file with a line break, which is not part of a password.
-                text.trim_end_matches(['\r', '\n']).to_owned()
-            } else if let Some(name) = value.strip_prefix("env:") {
-                let value = environment(name);
-                value.with_context(|| {
-                    format!("-c {key}: the environment variable {name} is not set")
-                })?
-            } else {
-                value.clone()
-            };
+            let value = security::secret::read(value, &environment);
+            let value = value.map_err(|why| anyhow!("-c {key}: {why}"))?;
             ensure!(
                 !value.contains('\0'),
                 "-c {key}: the value contains a zero byte"
@@ -171,7 +160,7 @@ mod tests {
     fn secrets_are_read_from_files_and_variables_and_never_shown() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("password");
-        fs::write(&path, "hunter2\n").unwrap();
+        std::fs::write(&path, "\u{feff}hunter2\r\n").unwrap();
         for value in ["hunter2", "env:SECRET", &format!("file:{}", path.display())] {
             let settings = read("sasl.password", value).unwrap();
             assert_eq!(settings.0[0].1, "hunter2");

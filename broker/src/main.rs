@@ -10,7 +10,7 @@ use broker::{
     allocator,
     auth::{OpenListeners, bootstrap::Bootstrap, user_file},
     cli::{Cli, Command, ConfigCommand, Settings, UserCommand},
-    cluster::join_address,
+    cluster::{self, WaitReason, join_address},
     node::Node,
     reference,
     settings::{Config, ConfigError, LiveConfig, Sources},
@@ -53,6 +53,10 @@ fn main() -> ExitCode {
                     ConfigCommand::Validate => {
                         OpenListeners::open(&config)?;
                         Bootstrap::read(&config.access)?;
+                        config.cluster.iter().try_for_each(cluster::validate)?;
+                        for warning in config.effective().cluster_warnings() {
+                            say_error(&format!("warning: {warning}"));
+                        }
                     }
                 }
                 Ok(())
@@ -83,18 +87,18 @@ fn with_config(
     settings: &Settings,
     command: impl FnOnce(&LiveConfig) -> anyhow::Result<()>,
 ) -> ExitCode {
-    match read_config(settings) {
-        Ok(config) => command(&config).map_or_else(|error| fail(&error), |()| ExitCode::SUCCESS),
-        Err(error) => {
-            say_error(&error.to_string());
-            ExitCode::from(EXIT_CONFIG)
-        }
-    }
+    let config = read_config(settings).map_err(anyhow::Error::from);
+    let result = config.and_then(|config| command(&config));
+    result.map_or_else(|error| fail(&error), |()| ExitCode::SUCCESS)
 }
 
 fn fail(error: &anyhow::Error) -> ExitCode {
     say_error(&format!("{error:#}"));
-    ExitCode::FAILURE
+    if error.is::<ConfigError>() {
+        ExitCode::from(EXIT_CONFIG)
+    } else {
+        ExitCode::FAILURE
+    }
 }
 
 fn read_config(settings: &Settings) -> Result<LiveConfig, ConfigError> {
@@ -114,6 +118,9 @@ fn run(config: &LiveConfig) -> anyhow::Result<()> {
     let loggers = Loggers::start(config.get().text("log.format").0 == "json");
     config.get().effective().warn_of_earlier();
     broker::settings::warn_of_unknown_variables();
+    for warning in config.get().effective().cluster_warnings() {
+        tracing::warn!("{warning}");
+    }
     raise_file_limit();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
@@ -126,8 +133,10 @@ fn run(config: &LiveConfig) -> anyhow::Result<()> {
         let mut interrupt = signal(SignalKind::interrupt()).context("cannot receive SIGINT")?;
         let mut hangup = signal(SignalKind::hangup()).context("cannot receive SIGHUP")?;
         // A node of a cluster can wait for the others for long.
+        let waits_for = WaitReason::default();
+        tokio::spawn(service_manager::report_status(waits_for.subscribe()));
         let node = tokio::select! {
-            node = Node::start(config.clone(), loggers) => node?,
+            node = Node::start(config.clone(), loggers, waits_for) => node?,
             () = first(&mut terminate, &mut interrupt), if config.get().cluster.is_some() => {
                 tracing::info!("stopped while starting; the next start continues");
                 return Ok(());

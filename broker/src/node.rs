@@ -26,7 +26,7 @@ use crate::{
     allocator,
     api::{Broker, FetchSessions},
     auth::{Auth, OpenListeners, bootstrap::Bootstrap},
-    cluster::ClusterMember,
+    cluster::{ClusterMember, WaitReason},
     compaction,
     coordinator::CoordinatorOptions,
     firing::fire_loop::FireHandle,
@@ -79,8 +79,12 @@ pub struct Node {
 }
 
 impl Node {
-    /// Starts a node. Clients are served when this returns.
-    pub async fn start(live: LiveConfig, loggers: Loggers) -> anyhow::Result<Self> {
+    /// Starts a node. Clients are served when this returns. Until then, `waits_for` says why a node of a cluster waits.
+    pub async fn start(
+        live: LiveConfig,
+        loggers: Loggers,
+        waits_for: WaitReason,
+    ) -> anyhow::Result<Self> {
         let config = live.get();
         // A mistake in one of these files changes nothing.
         let (listeners, bootstrap) = (
@@ -93,9 +97,8 @@ impl Node {
         let log_dir = std::path::absolute(&config.data_dir)?;
         info!(folder = %log_dir.display(), node = config.node_id, "data folder");
         let (shutdown, stopped) = watch::channel(false);
-        let member = cluster::listen(&config, &listeners, &data_dir, &stopped).await?;
-        let (ports, opened) =
-            serve::open_with_ports(&live, &listeners, &data_dir, member.as_ref()).await?;
+        let (ports, opened, member) =
+            serve::open_with_ports(&live, &listeners, &data_dir, waits_for, &stopped).await?;
         let at = ports.addresses()?;
         let Opened {
             metrics,

@@ -1,5 +1,5 @@
 //! Tells systemd the state of the node, as `sd_notify` does. The unit has `Type=notify`, so `systemctl start` returns
-//! when clients can connect. Without systemd, nothing happens.
+//! when clients can connect, and `systemctl status` shows why a node of a cluster waits. Without systemd, nothing happens.
 
 use std::{
     ffi::OsStr,
@@ -13,6 +13,8 @@ use std::{
     },
 };
 
+use tokio::sync::watch;
+
 /// Clients can connect.
 pub(crate) const READY: &str = "READY=1";
 /// The node is stopping.
@@ -25,6 +27,15 @@ pub(crate) fn notify(state: &str) {
     };
     if let Err(error) = send(&socket, state) {
         tracing::warn!(%error, state, socket = %socket.display(), "cannot tell systemd the state of the node");
+    }
+}
+
+/// Sends each new text as the status of the service.
+pub(crate) async fn report_status(mut status: watch::Receiver<String>) {
+    while status.changed().await.is_ok() {
+        // A line break would begin another state.
+        let text = status.borrow_and_update().replace('\n', " ");
+        notify(&format!("STATUS={text}"));
     }
 }
 

@@ -123,7 +123,18 @@ impl Broker {
 
     /// Starts a node at this address of the machine that may wait for others. Does not wait until it is ready.
     pub fn begin_on(address: &str, data: &Path, settings: &[&str]) -> anyhow::Result<Self> {
+        Self::begin_by(&[], address, data, settings)
+    }
+
+    /// Starts a node as [`Self::begin_on`] does, with a wrapper program as in [`Self::start_by`].
+    pub fn begin_by(
+        wrapper: &[&str],
+        address: &str,
+        data: &Path,
+        settings: &[&str],
+    ) -> anyhow::Result<Self> {
         let mut broker = Self::at(address, data, settings)?;
+        broker.wrapper = wrapper.iter().map(|word| (*word).to_owned()).collect();
         broker.child = Some(broker.spawn()?);
         Ok(broker)
     }

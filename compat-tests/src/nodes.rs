@@ -71,6 +71,14 @@ impl Nodes {
         Ok(())
     }
 
+    /// Starts a node with more settings. Does not wait until it is ready.
+    pub fn begin(&self, id: usize, more: &[&str]) -> anyhow::Result<Broker> {
+        let settings = self.settings_of(id);
+        let settings = settings.iter().map(String::as_str);
+        let settings: Vec<&str> = settings.chain(more.iter().copied()).collect();
+        Broker::begin_on(&self.address(id), &self.data_dir(id), &settings)
+    }
+
     /// Returns the address of a node without its port.
     pub fn address(&self, id: usize) -> String {
         let (network, first) = self.network.rsplit_once('.').unwrap_or_default();

@@ -1,13 +1,22 @@
 //! Decides whether a node forms a cluster or joins one.
 //!
-//! One node forms the cluster, and the others join it: the node that has data, or else the one with the lowest `node.id`, once every seed has said that it is
+//! One node forms the cluster, and the others join it: the node that has data, or else the seed with the lowest `node.id`, once every seed has said that it is
 //! empty. So two halves of a network never form two clusters.
+//!
+//! Nodes can find different seeds: their settings differ, or the addresses of a name appear one by one. So each node reports all nodes that it has seen, and
+//! an empty node forms the cluster only if each seed has seen it, and all nodes that a seed has seen answer. Of two nodes with a seed in common, one then
+//! knows of the other.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use super::registration::RegisteredStart;
+use super::{
+    layout::REPLICAS,
+    registration::RegisteredStart,
+    seeds::{SeedAnswer, other_nodes},
+};
 use crate::peers::{CallError, ClusterName, DIFFERENT_COPIES};
 
 /// The state of a node, as it tells the others.
@@ -25,15 +34,48 @@ pub(super) struct Status {
     /// Why the node does not take part in a cluster yet; empty if it does.
     #[serde(default)]
     pub(super) waits_for: String,
+    /// The address for other nodes. Release 0.1 does not send it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) address: Option<String>,
+    /// The nodes that this one has seen among its seeds while it belonged to no cluster. Release 0.1 does not send them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) seen: Option<BTreeSet<i32>>,
+    /// How many nodes must join before the cluster serves clients; `None` if it is established.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) awaited_nodes: Option<usize>,
+}
+
+/// The `node.id` that has answered last at each address of a seed. An address that a name loses is kept.
+#[derive(Debug, Default)]
+pub(super) struct SeenNodes(Mutex<BTreeMap<String, i32>>);
+
+impl SeenNodes {
+    /// Adds the nodes that have answered.
+    pub(super) fn observe(&self, seeds: &[SeedAnswer]) {
+        let answered = seeds.iter().filter_map(|seed| {
+            let status = seed.status.as_ref().ok()?;
+            let address = status.address.as_ref().unwrap_or(&seed.address);
+            Some((address.clone(), status.node_id))
+        });
+        self.0.lock().extend(answered);
+    }
+
+    /// Returns the ids of the nodes.
+    pub(super) fn ids(&self) -> BTreeSet<i32> {
+        self.0.lock().values().copied().collect()
+    }
 }
 
 /// The next step of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Step {
-    /// It forms the cluster.
-    Found,
-    /// It asks one of these nodes to join.
-    Join(Vec<String>),
+    /// It forms the cluster, which may await a number of nodes.
+    Found { awaited_nodes: Option<usize> },
+    /// It asks one of these nodes to join their cluster, which may await a number of nodes.
+    Join {
+        addresses: Vec<String>,
+        awaited_nodes: Option<usize>,
+    },
     /// It asks all seeds again later, for this reason.
     Wait(String),
 }
@@ -43,178 +85,155 @@ fn same_id(address: &str, node_id: i32) -> String {
     format!("the node at {address} has node.id {node_id}, too; give each node its own")
 }
 
+fn errors(seeds: &[SeedAnswer]) -> impl Iterator<Item = &CallError> {
+    seeds.iter().filter_map(|seed| seed.status.as_ref().err())
+}
+
+fn refusals(seeds: &[SeedAnswer]) -> impl Iterator<Item = &CallError> {
+    errors(seeds).filter(|error| matches!(error, CallError::Refused { .. }))
+}
+
+/// Returns whether all seeds have answered, and none of them is this node.
+fn is_no_seed(own: &Status, seeds: &[SeedAnswer]) -> bool {
+    other_nodes(own, seeds).count() == seeds.len()
+}
+
 /// Decides from what the seeds have said. One of them can be this node.
-pub(super) fn next_step(own: &Status, seeds: &[(String, Result<Status, CallError>)]) -> Step {
-    let answered = || {
-        seeds
-            .iter()
-            .filter_map(|(at, said)| Some((at, said.as_ref().ok()?)))
-    };
-    let others = || answered().filter(|(_, other)| other.process != own.process);
+pub(super) fn next_step(own: &Status, seeds: &[SeedAnswer]) -> Step {
+    let others = || other_nodes(own, seeds);
     if let Some((at, _)) = others().find(|(_, other)| other.node_id == own.node_id) {
         return Step::Wait(same_id(at, own.node_id));
     }
-    let mut refused = seeds.iter().filter_map(|(_, said)| said.as_ref().err());
-    if let Some(refused) = refused
-        .clone()
-        .find(|error| matches!(error, CallError::Refused { .. }))
-    {
-        return Step::Wait(refused.to_string());
+    if let Some(refusal) = refusals(seeds).next() {
+        return Step::Wait(refusal.to_string());
+    }
+    for seed in seeds {
+        if let Ok(other) = &seed.status
+            && other.process != own.process
+            && own.address.as_ref() == Some(&seed.seed)
+        {
+            return Step::Wait(format!(
+                "{} is the address of this node, but leads to node {}; set cluster.advertised to an address that only this node has",
+                seed.seed, other.node_id
+            ));
+        }
     }
     if own.cluster.is_some() {
-        // This node has run alone, so a seed with its cluster's id was formed from this data. The handshake refuses such a seed, unless its
-        // cluster has generation 0.
-        return match others().find(|(_, other)| other.cluster == own.cluster) {
-            Some((at, _)) => Step::Wait(format!(
-                "the data folder is a copy of an earlier state of the cluster at {at}; start the node with an empty data folder"
-            )),
-            None => Step::Found,
-        };
+        return with_data(own, seeds);
     }
     let members: Vec<_> = others()
         .filter_map(|(at, other)| Some((at, other.cluster.as_ref()?)))
         .collect();
-    if let Some((first, cluster)) = members.first() {
-        let other = members.iter().find(|(_, name)| name != cluster);
-        return match other {
-            Some((at, other)) if other.id == cluster.id => {
-                Step::Wait(format!("{first} and {at} {DIFFERENT_COPIES}"))
+    let Some((first, cluster)) = members.first() else {
+        return among_empty_nodes(own, seeds);
+    };
+    match members.iter().find(|(_, name)| name != cluster) {
+        Some((at, other)) if other.id == cluster.id => {
+            Step::Wait(format!("{first} and {at} {DIFFERENT_COPIES}"))
+        }
+        Some((at, other)) => Step::Wait(format!(
+            "{first} has data of cluster {}, and {at} of cluster {}; empty the data folder of one of them, or remove it from cluster.seeds",
+            cluster.id, other.id
+        )),
+        None => {
+            // The cluster is established if one of its members knows that.
+            let members_only = others().filter(|(_, other)| other.cluster.is_some());
+            let awaited = members_only.map(|(_, member)| member.awaited_nodes);
+            Step::Join {
+                addresses: members.iter().map(|(at, _)| (*at).to_owned()).collect(),
+                awaited_nodes: awaited.min().flatten(),
             }
-            Some((at, other)) => Step::Wait(format!(
-                "{first} has data of cluster {}, and {at} of cluster {}; empty the data folder of one of them, or remove it from cluster.seeds",
-                cluster.id, other.id
-            )),
-            None => Step::Join(members.iter().map(|(at, _)| (*at).clone()).collect()),
-        };
+        }
     }
-    if let Some(error) = refused.next_back() {
+}
+
+/// Decides for a node that has run alone and has data.
+fn with_data(own: &Status, seeds: &[SeedAnswer]) -> Step {
+    // A seed with the id of this node's cluster was formed from this data. The handshake refuses such a seed, unless its cluster has generation 0.
+    if let Some((at, _)) = other_nodes(own, seeds).find(|(_, other)| other.cluster == own.cluster) {
+        return Step::Wait(format!(
+            "the data folder is a copy of an earlier state of the cluster at {at}; start the node with an empty data folder"
+        ));
+    }
+    if is_no_seed(own, seeds) {
+        let why = "this node has data but is not one of cluster.seeds, so they would form another cluster; add it to cluster.seeds on all nodes";
+        return Step::Wait(why.to_owned());
+    }
+    Step::Found {
+        awaited_nodes: None,
+    }
+}
+
+/// Decides for an empty node that has found no cluster.
+fn among_empty_nodes(own: &Status, seeds: &[SeedAnswer]) -> Step {
+    if let Some(error) = errors(seeds).last() {
         return Step::Wait(format!(
             "{error}; a new cluster is formed when all of cluster.seeds respond"
         ));
     }
-    match others().find(|(_, other)| other.node_id < own.node_id) {
-        Some((at, _)) => Step::Wait(format!("the node at {at} forms the cluster")),
-        None => Step::Found,
+    if is_no_seed(own, seeds) {
+        let why =
+            "this node is not one of cluster.seeds; it joins when they have formed the cluster";
+        return Step::Wait(why.to_owned());
     }
+    let others = || other_nodes(own, seeds);
+    let processes: BTreeSet<u64> = others().map(|(_, other)| other.process).collect();
+    let nodes = processes.len() + 1;
+    // The number of seeds does not tell how many nodes a name stands for.
+    let is_alone = nodes == 1 && seeds.iter().all(|s| own.address.as_ref() != Some(&s.seed));
+    let is_shared = |seed: &&SeedAnswer| {
+        is_alone || seeds.iter().filter(|other| other.seed == seed.seed).count() > 1
+    };
+    if let Some(SeedAnswer { seed, .. }) = seeds.iter().find(is_shared)
+        && nodes < REPLICAS
+    {
+        return Step::Wait(format!(
+            "{seed} can stand for several nodes, so a new cluster is formed when {REPLICAS} nodes respond, not {nodes}; for a smaller one, list each node in cluster.seeds, and set cluster.advertised to its entry"
+        ));
+    }
+    if let Some((at, _)) = others().find(|(_, other)| other.node_id < own.node_id) {
+        return Step::Wait(format!("the node at {at} forms the cluster"));
+    }
+    match why_seeds_differ(own, seeds) {
+        Some(why) => Step::Wait(why),
+        None => Step::Found {
+            awaited_nodes: Some(nodes.min(REPLICAS)),
+        },
+    }
+}
+
+/// Returns why another node could form a cluster, too.
+fn why_seeds_differ(own: &Status, seeds: &[SeedAnswer]) -> Option<String> {
+    let others = || other_nodes(own, seeds).map(|(_, other)| other);
+    let answered: BTreeSet<i32> = others().chain([own]).map(|node| node.node_id).collect();
+    others().chain([own]).find_map(|node| {
+        let (id, seen) = (node.node_id, node.seen.as_ref()?);
+        if !seen.contains(&own.node_id) {
+            return Some(format!(
+                "node {id} has not reached this node yet; it needs the same cluster.seeds, and a connection to this node"
+            ));
+        }
+        let missing = seen.difference(&answered).next()?;
+        Some(format!(
+            "node {id} has seen node {missing}, which is not among the seeds of this node; set the same cluster.seeds on all nodes, or restart node {id} if node {missing} is gone"
+        ))
+    })
 }
 
 /// Returns why a node that belongs to a cluster does not continue in it yet.
-pub(super) fn why_member_waits(
-    own: &Status,
-    seeds: &[(String, Result<Status, CallError>)],
-) -> Option<String> {
-    let mut others = seeds
-        .iter()
-        .filter_map(|(at, said)| Some((at, said.as_ref().ok()?)));
+pub(super) fn why_member_waits(own: &Status, seeds: &[SeedAnswer]) -> Option<String> {
     // A copy must not take the place of the running original.
     let is_original = |other: &Status| other.node_id == own.node_id && !other.registered.is_empty();
-    if let Some((at, _)) = others.clone().find(|(_, other)| is_original(other)) {
+    if let Some((at, _)) = other_nodes(own, seeds).find(|(_, other)| is_original(other)) {
         return Some(same_id(at, own.node_id));
     }
-    if others.any(|(_, other)| other.process != own.process) {
+    if other_nodes(own, seeds).next().is_some() {
         return None;
     }
     // One foreign node among the seeds must not stop the others. If most of them refuse this node, it is the foreign one.
-    let errors = seeds.iter().filter_map(|(_, said)| said.as_ref().err());
-    let refusals: Vec<_> = errors
-        .filter(|error| matches!(error, CallError::Refused { .. }))
-        .collect();
-    let first = refusals.first()?;
-    (refusals.len() * 2 > seeds.len()).then(|| first.to_string())
+    let first = refusals(seeds).next()?;
+    (refusals(seeds).count() * 2 > seeds.len()).then(|| first.to_string())
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn status(node_id: i32, cluster: Option<&str>) -> Status {
-        let name = |id: &str| ClusterName {
-            id: id.to_owned(),
-            generation: 0,
-        };
-        Status {
-            node_id,
-            process: u64::try_from(node_id).unwrap(),
-            cluster: cluster.map(name),
-            registered: BTreeMap::new(),
-            waits_for: String::new(),
-        }
-    }
-
-    fn decide(own: &Status, others: &[Option<Status>]) -> Step {
-        let silent = || CallError::TimedOut {
-            address: "x:1".into(),
-        };
-        let said = |(at, status): (usize, &Option<Status>)| {
-            (format!("{at}"), status.clone().ok_or_else(silent))
-        };
-        let seeds: Vec<_> = others.iter().enumerate().map(said).collect();
-        next_step(own, &seeds)
-    }
-
-    #[test]
-    fn the_lowest_of_empty_nodes_forms_the_cluster_when_all_respond() {
-        let (a, b, c) = (status(1, None), status(2, None), status(3, None));
-        let all = [Some(a.clone()), Some(b.clone()), Some(c)];
-        assert_eq!(decide(&a, &all), Step::Found);
-        assert!(matches!(decide(&b, &all), Step::Wait(_)));
-        let one_is_silent = [Some(a.clone()), Some(b), None];
-        let Step::Wait(why) = decide(&a, &one_is_silent) else {
-            panic!("a cluster was formed without one of the seeds");
-        };
-        assert!(why.contains("x:1 does not respond"), "{why}");
-    }
-
-    #[test]
-    fn a_node_with_data_forms_the_cluster_and_the_others_join_it() {
-        let (a, b) = (status(1, None), status(2, Some("c")));
-        let seeds = [Some(a.clone()), Some(b.clone()), None];
-        assert_eq!(decide(&b, &seeds), Step::Found);
-        assert_eq!(decide(&a, &seeds), Step::Join(vec!["1".into()]));
-    }
-
-    #[test]
-    fn a_backup_from_before_the_cluster_forms_no_second_one() {
-        let (backup, member) = (status(1, Some("c")), status(2, Some("c")));
-        let step = decide(&backup, &[Some(backup.clone()), Some(member)]);
-        assert!(matches!(step, Step::Wait(why) if why.contains("a copy of an earlier state")));
-    }
-
-    #[test]
-    fn a_member_waits_only_if_most_seeds_refuse_it() {
-        let own = status(1, Some("c"));
-        let address = || "x:1".to_owned();
-        let refuses = || {
-            Err(CallError::Refused {
-                address: address(),
-                why: "another cluster".into(),
-            })
-        };
-        let silent = || Err(CallError::TimedOut { address: address() });
-        let why = |seeds: [Result<Status, CallError>; 3]| {
-            why_member_waits(&own, &seeds.map(|said| (address(), said)))
-        };
-        let reason = why([Ok(own.clone()), refuses(), refuses()]);
-        assert_eq!(reason.as_deref(), Some("x:1: another cluster"));
-        assert_eq!(why([Ok(own.clone()), refuses(), silent()]), None);
-        assert_eq!(why([Ok(status(2, Some("c"))), refuses(), refuses()]), None);
-    }
-
-    #[test]
-    fn nothing_is_decided_between_two_clusters_or_equal_ids() {
-        let own = status(3, None);
-        let two = [Some(status(1, Some("c"))), Some(status(2, Some("d")))];
-        let Step::Wait(why) = decide(&own, &two) else {
-            panic!("the node has joined one of two clusters");
-        };
-        assert!(
-            why.contains("cluster c") && why.contains("cluster d"),
-            "{why}"
-        );
-        let mut same_id = status(3, Some("c"));
-        same_id.process = 9;
-        assert!(
-            matches!(decide(&own, &[Some(same_id)]), Step::Wait(why) if why.contains("node.id 3"))
-        );
-    }
-}
+pub(super) mod tests;

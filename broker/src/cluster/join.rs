@@ -1,12 +1,6 @@
 //! Opens the metadata of a node that belongs to a cluster, forms one, or joins one.
 
-use std::{
-    collections::HashMap,
-    io,
-    path::Path,
-    sync::Arc,
-    time::{Duration, UNIX_EPOCH},
-};
+use std::{collections::HashMap, io, path::Path, sync::Arc, time::UNIX_EPOCH};
 
 use anyhow::Context;
 use serde::{Deserialize, Serialize};
@@ -14,10 +8,11 @@ use serde::{Deserialize, Serialize};
 use tracing::{info, warn};
 
 use super::{
-    founding::{Status, Step, next_step, why_member_waits},
+    founding::{Step, next_step, why_member_waits},
     member::ClusterMember,
     member_file::MemberFile,
     registration::{RegisteredStart, is_old_copy},
+    seeds::{SeedAnswer, ask_seeds},
     waiting::Waiting,
 };
 use crate::{
@@ -25,12 +20,6 @@ use crate::{
     peers::{CallError, ClusterName, Kind, Peer, Purpose, json},
 };
 
-/// The interval at which the seeds are asked.
-const ASK_EVERY: Duration = Duration::from_millis(500);
-/// How long a seed may take for its response.
-const PATIENCE: Duration = Duration::from_secs(2);
-/// How long the leader may take to add this node.
-const JOIN_PATIENCE: Duration = Duration::from_secs(15);
 /// The log message of a node that cannot take part in a cluster yet.
 const WAITING: &str = "waiting for the other nodes";
 /// The folders and files of a node that has no data of users.
@@ -59,7 +48,7 @@ pub(super) struct Joined {
 }
 
 /// Returns whether somebody would miss the data of this node: a topic that a user has made, a setting that a client has changed, or users, ACLs and quotas.
-fn has_data(image: &Image) -> bool {
+pub(super) fn has_data(image: &Image) -> bool {
     image.topics.values().any(|topic| !topic.internal)
         || !image.broker_configs.is_empty()
         || !image.group_configs.is_empty()
@@ -87,23 +76,30 @@ pub(super) async fn open(
     dir: &Path,
 ) -> anyhow::Result<(Metadata, MemberFile)> {
     if let Some(mut file) = MemberFile::open(dir)? {
+        member.awaited_nodes.load(dir)?;
         let metadata = continue_membership(member, dir, &mut file).await?;
         return Ok((metadata, file));
     }
     let cluster = own_data(dir, member.node_id).await?;
     member.set_cluster(cluster);
-    let mut waiting = Waiting::new(member, WAITING);
+    let mut waiting = Waiting::new(&member.waits_for, WAITING);
     loop {
         let seeds = ask_seeds(member, "").await;
+        member.seen_nodes.observe(&seeds);
         let waits_for = match next_step(&member.status(), &seeds) {
-            Step::Found => {
-                for error in seeds.iter().filter_map(|(_, status)| status.as_ref().err()) {
+            Step::Found { awaited_nodes } => {
+                for error in seeds.iter().filter_map(|seed| seed.status.as_ref().err()) {
                     warn!(%error, "the cluster is formed without this seed; start its node, or correct cluster.seeds");
                 }
+                member.awaited_nodes.store(dir, awaited_nodes)?;
                 return found(member, dir).await;
             }
-            Step::Join(addresses) => match join(member, &addresses).await {
+            Step::Join {
+                addresses,
+                awaited_nodes,
+            } => match join(member, &addresses).await {
                 Ok(Joined { cluster, raft_id }) => {
+                    member.awaited_nodes.store(dir, awaited_nodes)?;
                     let mut file = MemberFile::create(dir, cluster, raft_id, true)?;
                     let metadata = continue_membership(member, dir, &mut file).await?;
                     info!(cluster = file.content.cluster.id, "joined the cluster");
@@ -114,37 +110,13 @@ pub(super) async fn open(
             Step::Wait(why) => why,
         };
         waiting.report(waits_for);
-        tokio::time::sleep(ASK_EVERY).await;
+        waiting.pause().await;
     }
 }
 
-/// Asks all seeds for their state, at the same time. A node whose start is refused sends the `refusal`, so that they can report it.
-pub(super) async fn ask_seeds(
-    member: &ClusterMember,
-    refusal: &str,
-) -> Vec<(String, Result<Status, CallError>)> {
-    let ask = |seed: &String| {
-        let (seed, peer) = (seed.clone(), member.peers.get(seed, Purpose::Control));
-        async move {
-            let answer = peer
-                .call(Kind::Status, refusal.as_bytes().to_vec(), PATIENCE)
-                .await;
-            let status = answer.and_then(|json| {
-                let status = serde_json::from_slice(&json);
-                status.map_err(|error| CallError::Failed(error.to_string()))
-            });
-            (seed, status)
-        }
-    };
-    futures::future::join_all(member.config.seeds.iter().map(ask)).await
-}
-
 /// Returns the last start of a node, as each of the seeds knows it.
-pub(super) fn known_starts(
-    seeds: &[(String, Result<Status, CallError>)],
-    node_id: i32,
-) -> Vec<RegisteredStart> {
-    let statuses = seeds.iter().filter_map(|(_, status)| status.as_ref().ok());
+pub(super) fn known_starts(seeds: &[SeedAnswer], node_id: i32) -> Vec<RegisteredStart> {
+    let statuses = seeds.iter().filter_map(|seed| seed.status.as_ref().ok());
     statuses
         .filter_map(|status| status.registered.get(&node_id).copied())
         .collect()
@@ -156,6 +128,8 @@ async fn join(member: &ClusterMember, addresses: &[String]) -> Result<Joined, Ca
         address: member.address.clone(),
     };
     let request = json(&request).map_err(CallError::Failed)?;
+    // The leader checks that it leads, and writes two entries.
+    let timeout = member.config.timeouts.request() * 3;
     let mut last = CallError::Failed("no node of the cluster responds".into());
     for address in addresses {
         // The connections of members are opened after this node knows its cluster.
@@ -164,7 +138,7 @@ async fn join(member: &ClusterMember, addresses: &[String]) -> Result<Joined, Ca
             address,
             Purpose::Control,
         ));
-        match peer.call(Kind::Join, request.clone(), JOIN_PATIENCE).await {
+        match peer.call(Kind::Join, request.clone(), timeout).await {
             Ok(answer) => {
                 return serde_json::from_slice(&answer)
                     .map_err(|error| CallError::Failed(error.to_string()));
@@ -203,7 +177,7 @@ async fn continue_membership(
     }
     let content = &file.content;
     member.set_cluster(Some(content.cluster.clone()));
-    let mut waiting = Waiting::new(member, WAITING);
+    let mut waiting = Waiting::new(&member.waits_for, WAITING);
     // A node that votes with an old copy of its metadata could undo what the cluster has decided.
     loop {
         let seeds = ask_seeds(member, "").await;
@@ -214,7 +188,7 @@ async fn continue_membership(
             break;
         };
         waiting.report(why);
-        tokio::time::sleep(ASK_EVERY).await;
+        waiting.pause().await;
     }
     let metadata = Metadata::open_member(dir, options(member, content.raft_id)).await?;
     member.set_member(content.cluster.clone(), &metadata);

@@ -9,7 +9,6 @@ use std::{
     time::Duration,
 };
 
-use anyhow::bail;
 use parking_lot::{Mutex, RwLock};
 use security::tls::Stream;
 use storage::units::{Offset, PartitionKey};
@@ -26,16 +25,19 @@ use super::{
     control::{ControlRequest, ControlResponse},
     controller::Controller,
     decisions::PartitionId,
-    founding::Status,
+    founding::{SeenNodes, Status},
     heartbeats::{self, Heartbeat},
     join,
     liveness::{HeartbeatAnswer, Liveness},
     log_reports,
     lost_nodes::LostNodes,
     member_file::MemberFile,
+    moved_nodes,
+    new_cluster::AwaitedNodes,
     node_calls::CallHandler,
     outsiders::RefusedStarts,
     registration::registered,
+    waiting::WaitReason,
 };
 use crate::{
     metadata::{Broker, Image, Metadata},
@@ -68,7 +70,9 @@ pub struct ClusterMember {
     process: u64,
     /// The cluster that this node belongs to, or whose data it has.
     pub(super) cluster: RwLock<Option<ClusterName>>,
-    waits_for: RwLock<String>,
+    pub(super) waits_for: WaitReason,
+    pub(super) seen_nodes: SeenNodes,
+    pub(super) awaited_nodes: AwaitedNodes,
     /// Whether the node knows which data it has. Until then, others must not take it for an empty one.
     pub(super) knows_data: AtomicBool,
     state: OnceLock<State>,
@@ -99,23 +103,20 @@ pub(super) struct State {
 }
 
 impl ClusterMember {
-    /// Begins to listen for other nodes.
+    /// Begins to listen for other nodes. Waits until the name of this node resolves.
     pub async fn listen(
         node_id: i32,
         config: ClusterConfig,
         transport: Transport,
         bind: impl FnOnce(std::net::SocketAddr) -> anyhow::Result<TcpListener>,
+        waits_for: WaitReason,
         stopped: watch::Receiver<bool>,
     ) -> anyhow::Result<Arc<Self>> {
-        let own = address::find(&config).await?;
-        if config.secret.0.is_empty() && !own.listen.ip().is_loopback() {
-            bail!(
-                "cluster.secret: needed, because other machines can reach {}; set the same text on all nodes",
-                own.listen
-            );
-        }
+        let secret = config.read_secret()?;
+        let own = address::find(&config, &waits_for).await?;
+        config.check_secret(own.listen)?;
         let listener = bind(own.listen)?;
-        let identity = Identity::new(node_id, &config.secret.0, transport);
+        let identity = Identity::new(node_id, &secret.0, transport);
         let clock = Arc::new(ClusterClock::new(config.clock_skew_max));
         let liveness = Arc::new(Mutex::new(Liveness::new(config.timeouts.session)));
         let member = Arc::new(Self {
@@ -131,7 +132,9 @@ impl ClusterMember {
             refused_starts: RefusedStarts::default(),
             process: rand::random(),
             cluster: RwLock::default(),
-            waits_for: RwLock::default(),
+            waits_for,
+            seen_nodes: SeenNodes::default(),
+            awaited_nodes: AwaitedNodes::default(),
             knows_data: AtomicBool::new(false),
             state: OnceLock::new(),
             has_started: watch::Sender::new(false),
@@ -140,7 +143,8 @@ impl ClusterMember {
             calls: OnceLock::new(),
             grpc: OnceLock::new(),
         });
-        info!(address = member.address, "listening for other nodes");
+        info!(address = member.address, listen = %own.listen, "listening for other nodes");
+        tokio::spawn(moved_nodes::run(Arc::clone(&member), stopped.clone()));
         let handler = Arc::clone(&member);
         tokio::spawn(peers::serve(listener, identity, handler, stopped));
         Ok(member)
@@ -221,21 +225,15 @@ impl ClusterMember {
         &self.clock
     }
 
-    /// Returns why the node does not belong to a cluster yet; empty if it does.
-    pub fn waits_for(&self) -> String {
-        self.waits_for.read().clone()
-    }
-
-    pub(super) fn set_waits_for(&self, why: &str) {
-        why.clone_into(&mut self.waits_for.write());
-    }
-
     pub(super) fn status(&self) -> Status {
         Status {
             node_id: self.node_id,
             process: self.process,
             cluster: self.cluster.read().clone(),
-            waits_for: self.waits_for(),
+            waits_for: self.waits_for.get(),
+            address: Some(self.address.clone()),
+            seen: Some(self.seen_nodes.ids()),
+            awaited_nodes: self.awaited_nodes.count(),
             registered: self
                 .state
                 .get()
@@ -264,7 +262,6 @@ impl ClusterMember {
                 Arc::clone(&self.liveness),
             ),
         });
-        self.set_waits_for("");
     }
 
     pub(super) fn metadata(&self) -> Result<&Metadata, String> {

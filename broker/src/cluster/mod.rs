@@ -8,6 +8,7 @@
 //! The [`controller`] is the node that leads the metadata log. The crate `replication` has its rules; [`decisions`] applies them to the metadata.
 //! The answers to heartbeats tell each node whether it may serve clients: [`liveness`] decides that, and [`serving`] acts on it.
 //! [`placement`] decides which nodes get the replicas of new partitions, and [`voters`] which nodes vote on the metadata.
+//! [`address`] finds the address of this node, [`seeds`] asks the seeds, [`new_cluster`] awaits the first nodes, and [`moved_nodes`] finds nodes at new addresses.
 //! For operators, [`layout`] plans how replicas move, [`stop_check`] finds what the stop of a node would interrupt, and [`operator`] asks the controller.
 
 mod address;
@@ -29,17 +30,21 @@ mod log_reports;
 mod lost_nodes;
 mod member;
 mod member_file;
+mod moved_nodes;
+mod new_cluster;
 mod node_calls;
 mod operator;
 mod outsiders;
 pub mod placement;
 mod readiness;
 mod registration;
+mod seeds;
 mod serving;
 pub mod stop_check;
 mod voters;
 mod waiting;
 
+pub use address::validate;
 pub use client_address::{ClientAddress, join_address};
 pub use client_requests::Election;
 pub use clock::ClusterClock;
@@ -49,3 +54,4 @@ pub use liveness::{Excluded, NotServing};
 pub use member::ClusterMember;
 pub use member_file::is_member;
 pub use outsiders::Outsider;
+pub use waiting::WaitReason;

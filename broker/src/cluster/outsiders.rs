@@ -4,7 +4,11 @@ use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
 
-use super::{founding::Status, join::ask_seeds, layout::REPLICAS, member::ClusterMember};
+use super::{
+    layout::REPLICAS,
+    member::ClusterMember,
+    seeds::{SeedAnswer, ask_seeds},
+};
 use crate::{metadata::Image, peers::CallError};
 
 /// A node that does not take part in the cluster.
@@ -55,19 +59,20 @@ impl ClusterMember {
         let count = seeds.len();
         let seeds = seeds
             .into_iter()
-            .filter_map(|(seed, status)| of_seed(image, &seed, status, count));
+            .filter_map(|answer| of_seed(image, answer, count));
         seeds.chain(self.refused_starts.current(image)).collect()
     }
 }
 
-fn of_seed(
-    image: &Image,
-    seed: &str,
-    status: Result<Status, CallError>,
-    seeds: usize,
-) -> Option<Outsider> {
+fn of_seed(image: &Image, answer: SeedAnswer, seeds: usize) -> Option<Outsider> {
+    let SeedAnswer {
+        seed,
+        address,
+        status,
+    } = answer;
     let is_at_seed = |broker: &crate::metadata::Broker| {
-        broker.member.as_ref().is_some_and(|m| m.address == seed)
+        let member = broker.member.as_ref();
+        member.is_some_and(|member| member.address == seed || member.address == address)
     };
     let node = image.brokers.iter().find(|(_, broker)| is_at_seed(broker));
     let node = node.map(|(id, _)| *id);
@@ -75,7 +80,7 @@ fn of_seed(
     let is_missed = node.is_none() && image.brokers.len() < seeds.min(REPLICAS);
     let why = match status {
         Ok(status) if !status.waits_for.is_empty() => {
-            format!("the node at {seed} waits: {}", status.waits_for)
+            format!("the node at {address} waits: {}", status.waits_for)
         }
         Err(error @ CallError::Refused { .. }) => error.to_string(),
         Err(CallError::Failed(_)) | Ok(_) => return None,

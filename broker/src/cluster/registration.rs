@@ -1,11 +1,9 @@
 //! Registers a start of this node at the controller, and finds out that the data folder is an old copy.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, anyhow};
+use futures::future::join_all;
 use replication::registration::{Registration, RegistrationRefusal};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
@@ -13,18 +11,16 @@ use tokio::time::timeout;
 use super::{
     client_address::ClientAddress,
     control::{ControlRequest, ControlResponse, RegisterNode},
-    join::{ask_seeds, known_starts, other_members},
+    join::{known_starts, other_members},
     member::{ClusterMember, RETRY_AFTER},
     member_file::Membership,
+    seeds::{addresses_of, ask_seeds},
     waiting::Waiting,
 };
 use crate::{
     metadata::{Image, Metadata},
     peers::{Kind, Purpose, json},
 };
-
-/// How long another node may take to respond to a registration.
-const PATIENCE: Duration = Duration::from_secs(2);
 
 /// The last start of a node that the cluster knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -72,9 +68,18 @@ impl ClusterMember {
         anyhow!(why)
     }
 
-    /// Registers this start of the node. The metadata is current when this returns, and the node leads nothing.
+    /// Registers this start of the node. In a new cluster, waits for its first nodes. The metadata is current when this returns, and the node leads nothing.
     pub async fn register(&self, client: &ClientAddress) -> anyhow::Result<()> {
         let metadata = self.metadata().map_err(anyhow::Error::msg)?;
+        self.register_start(metadata, client).await?;
+        self.wait_for_first_nodes(metadata).await
+    }
+
+    async fn register_start(
+        &self,
+        metadata: &Metadata,
+        client: &ClientAddress,
+    ) -> anyhow::Result<()> {
         let (start, earlier, raft_id, was_registered) = {
             let mut file = self.file.lock();
             let file = file.as_mut().context("the node has not joined")?;
@@ -83,14 +88,13 @@ impl ClusterMember {
             let start = file.begin_start()?;
             (start, earlier, file.content.raft_id, was_registered)
         };
-        let mut waiting = Waiting::new(self, "the node cannot register yet");
+        let mut waiting = Waiting::new(&self.waits_for, "the node cannot register yet");
         let mut images = metadata.watch();
         let mut known_to_seeds = Vec::new();
         loop {
             let image = images.borrow_and_update().clone();
             let known = registered(&image).remove(&self.node_id);
             if let Some(known) = known.filter(|known| known.start == start) {
-                self.set_waits_for("");
                 if let Some(file) = self.file.lock().as_mut() {
                     file.registered(known)?;
                 }
@@ -104,7 +108,7 @@ impl ClusterMember {
                 .map(|known| known.start);
             if known == Some(start) {
                 // The start is registered, and the metadata of this node does not have it yet.
-                let _ = timeout(PATIENCE, images.changed()).await;
+                let _ = timeout(self.config.timeouts.session, images.changed()).await;
                 continue;
             }
             // No start from this disk is known: what the cluster knows is a start from an earlier disk.
@@ -130,8 +134,17 @@ impl ClusterMember {
             }));
             let why = match self.ask_to_register(metadata, request).await {
                 ControlResponse::Done { version } => {
-                    metadata.applied(version).await;
-                    continue;
+                    let applied = metadata.applied(version);
+                    if timeout(self.config.timeouts.request(), applied)
+                        .await
+                        .is_ok()
+                    {
+                        continue;
+                    }
+                    format!(
+                        "the metadata has not arrived; the other nodes must reach this one at {}, or else set cluster.advertised",
+                        self.address
+                    )
                 }
                 ControlResponse::RegistrationRefused(RegistrationRefusal::RestoredCopy) => {
                     return Err(self.refuse_old_copy().await);
@@ -172,12 +185,15 @@ impl ClusterMember {
         }
         let members = other_members(&metadata.image(), self.node_id).into_values();
         let members = members.map(|(address, _)| address);
-        let mut addresses: BTreeSet<_> = members.chain(self.config.seeds.clone()).collect();
+        let seeds = join_all(self.config.seeds.iter().map(|seed| addresses_of(seed))).await;
+        let mut addresses: BTreeSet<_> = members.chain(seeds.into_iter().flatten()).collect();
         addresses.remove(&self.address);
         for address in addresses {
             let Ok(payload) = json(&request) else { break };
             let peer = self.peers().get(&address, Purpose::Control);
-            let answer = peer.call(Kind::Control, payload, PATIENCE).await;
+            let answer = peer
+                .call(Kind::Control, payload, self.config.timeouts.session)
+                .await;
             let answer = answer.map(|answer| serde_json::from_slice(&answer));
             match answer {
                 Ok(Ok(ControlResponse::NotController) | Err(_)) | Err(_) => {}

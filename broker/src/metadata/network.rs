@@ -42,8 +42,17 @@ pub(super) struct Network {
 }
 
 impl Network {
-    /// Returns the address of a node: the one with which it has registered, or else the one in the membership.
+    /// Returns the address of a node: the stored one, unless the node was found at another.
     pub(super) fn address(&self, id: NodeId, node: &RaftNode) -> String {
+        let moved = self
+            .peers
+            .as_ref()
+            .and_then(|peers| peers.moved.address(id));
+        moved.unwrap_or_else(|| self.stored_address(id, node))
+    }
+
+    /// Returns the address with which a node has registered, or else the one in the membership.
+    pub(super) fn stored_address(&self, id: NodeId, node: &RaftNode) -> String {
         let image = self.images.borrow();
         // Until there is a leader, the image is the last snapshot, and the membership can be newer.
         if image.version == self.first_version && !node.address.is_empty() {

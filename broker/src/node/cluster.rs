@@ -1,6 +1,6 @@
 //! The start of a node that belongs to a cluster.
 
-use std::sync::Arc;
+use std::{net::SocketAddr, sync::Arc};
 
 use anyhow::bail;
 use futures::{FutureExt, future::join};
@@ -13,11 +13,11 @@ use super::{listener::Port, shared::Shared, tasks::Tasks};
 use crate::{
     api::{Broker, transactional},
     auth::{Acceptor, OpenListeners},
-    cluster::{self, ClusterMember},
+    cluster::{self, ClusterMember, WaitReason},
     grpc, http,
     peers::{Kind, Transport},
     report,
-    settings::Config,
+    settings::{ClusterConfig, Config},
 };
 
 /// Refuses to start an empty single node in the data folder of a node of a cluster, whose `node.id` and `cluster.seeds` were forgotten.
@@ -42,24 +42,39 @@ pub(super) fn check_node_id(config: &Config) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Begins to listen for the other nodes. Returns `None` if the node runs alone.
+/// Refuses to run alone in the data folder of a node of a cluster.
+pub(super) fn check_seeds(config: &Config, data_dir: &DataDir) -> anyhow::Result<()> {
+    if config.cluster.is_none() && cluster::is_member(data_dir.path()) {
+        bail!(
+            "cluster.seeds: needed, because {} belongs to a cluster of several nodes; name the addresses of the nodes, as on the others",
+            data_dir.path().display()
+        );
+    }
+    Ok(())
+}
+
+/// Begins to listen for the other nodes. The ports at `kafka_at` are bound, but do not listen yet.
 pub(super) async fn listen(
     config: &Config,
+    cluster: &ClusterConfig,
     listeners: &OpenListeners,
-    data_dir: &DataDir,
+    kafka_at: &[SocketAddr],
+    waits_for: WaitReason,
     stopped: &watch::Receiver<bool>,
-) -> anyhow::Result<Option<Arc<ClusterMember>>> {
-    let Some(cluster) = &config.cluster else {
-        if cluster::is_member(data_dir.path()) {
+) -> anyhow::Result<Arc<ClusterMember>> {
+    let bind = |address: SocketAddr| {
+        // The system would notice this only when clients are served, after the node has joined.
+        let overlaps = |kafka: &SocketAddr| {
+            let is_wildcard = kafka.ip().is_unspecified() || address.ip().is_unspecified();
+            kafka.port() == address.port() && (is_wildcard || kafka.ip() == address.ip())
+        };
+        if kafka_at.iter().any(overlaps) {
             bail!(
-                "cluster.seeds: needed, because {} belongs to a cluster of several nodes; name the addresses of the nodes, as on the others",
-                data_dir.path().display()
+                "listeners: {address} is the address for the other nodes; name another port for clients"
             );
         }
-        return Ok(None);
+        Port::bind(address, "cluster.listen", config.listen_backlog)?.listen()
     };
-    let backlog = config.listen_backlog;
-    let bind = |address| Port::bind(address, "cluster.listen", backlog)?.listen();
     let transport = Transport::new(
         listeners.cluster.clone(),
         config.listeners.requires_cluster_tls,
@@ -71,9 +86,10 @@ pub(super) async fn listen(
         cluster.clone(),
         transport,
         bind,
+        waits_for,
         stopped.clone(),
     );
-    member.await.map(Some)
+    member.await
 }
 
 /// Reports over HTTP and gRPC why the node does not serve clients yet, until this is dropped.
@@ -87,7 +103,7 @@ impl Drop for StartReport {
 
 /// Answers `/readyz` and gRPC calls on copies of the listeners while the node starts. It can wait for other nodes for long.
 pub(super) fn report_start(
-    member: &Arc<ClusterMember>,
+    waits_for: &WaitReason,
     listeners: &OpenListeners,
     http: &TcpListener,
     grpc: &TcpListener,
@@ -98,8 +114,8 @@ pub(super) fn report_start(
     };
     // Nobody can log in yet, and the reason has addresses of nodes.
     let why = |listener: &Listener| {
-        let (member, is_public) = (Arc::clone(member), !listener.requires_login);
-        move || match member.waits_for() {
+        let (waits_for, is_public) = (waits_for.clone(), !listener.requires_login);
+        move || match waits_for.get() {
             why if why.is_empty() => "the node is starting".to_owned(),
             why if is_public => why,
             _ => "the node waits for other nodes; its log says why".to_owned(),

@@ -17,7 +17,7 @@ use super::{
 use crate::{
     api::{Broker, KafkaService},
     auth::OpenListeners,
-    cluster::ClusterMember,
+    cluster::{ClusterMember, WaitReason},
     firing::lead_time::AHEAD_MS_MAX,
     http,
     partition::Registry,
@@ -30,9 +30,12 @@ pub(super) async fn open_with_ports(
     live: &LiveConfig,
     listeners: &OpenListeners,
     data_dir: &Arc<DataDir>,
-    member: Option<&Arc<ClusterMember>>,
-) -> anyhow::Result<(Ports<TcpListener>, Opened)> {
-    let Ports { kafka, http, grpc } = Ports::bind(&live.get())?;
+    waits_for: WaitReason,
+    stopped: &watch::Receiver<bool>,
+) -> anyhow::Result<(Ports<TcpListener>, Opened, Option<Arc<ClusterMember>>)> {
+    let config = live.get();
+    cluster::check_seeds(&config, data_dir)?;
+    let Ports { kafka, http, grpc } = Ports::bind(&config)?;
     let kafka_at: Vec<SocketAddr> = kafka.iter().map(Port::address).collect::<Result<_, _>>()?;
     let listen = |ports: Vec<Port>| {
         ports
@@ -41,14 +44,16 @@ pub(super) async fn open_with_ports(
             .collect::<Result<_, _>>()
     };
     let (http, grpc) = (http.listen()?, grpc.listen()?);
-    let Some(member) = member else {
+    let Some(settings) = &config.cluster else {
         let kafka = listen(kafka)?;
         let opened = open::open(live, data_dir, &kafka_at, None).await?;
         tokio::time::sleep(time_until_fired_are_due(&opened.registry)).await;
-        return Ok((Ports { kafka, http, grpc }, opened));
+        return Ok((Ports { kafka, http, grpc }, opened, None));
     };
-    let report = cluster::report_start(member, listeners, &http, &grpc)?;
-    let opened = open::open(live, data_dir, &kafka_at, Some(member)).await?;
+    let report = cluster::report_start(&waits_for, listeners, &http, &grpc)?;
+    let member =
+        cluster::listen(&config, settings, listeners, &kafka_at, waits_for, stopped).await?;
+    let opened = open::open(live, data_dir, &kafka_at, Some(&member)).await?;
     drop(report);
     Ok((
         Ports {
@@ -57,6 +62,7 @@ pub(super) async fn open_with_ports(
             grpc,
         },
         opened,
+        Some(member),
     ))
 }
 

@@ -15,6 +15,7 @@ mod handshake;
 mod levels;
 mod listener;
 mod message;
+mod moved;
 mod peer;
 mod transport;
 
@@ -22,6 +23,7 @@ pub use handshake::{ClusterName, DIFFERENT_COPIES, Identity};
 pub use levels::Levels;
 pub use listener::{Caller, Handler, serve};
 pub use message::{Kind, Payload, json, split_head, with_head};
+pub use moved::MovedNodes;
 pub use peer::{CallError, Peer, Peers, Purpose};
 pub use transport::Transport;
 

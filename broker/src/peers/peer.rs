@@ -23,6 +23,7 @@ use super::{
     connection::Connection,
     handshake::{self, ClusterName, HandshakeError, Identity},
     message::{Kind, Payload, Reader},
+    moved::MovedNodes,
 };
 use crate::{level::Level, settings::ClusterTimeouts};
 
@@ -90,14 +91,19 @@ pub enum CallError {
 #[derive(Debug)]
 pub struct Peers {
     identity: Arc<Identity>,
-    peers: Mutex<HashMap<(String, Purpose), Arc<Peer>>>,
+    by_address: Mutex<HashMap<(String, Purpose), Arc<Peer>>>,
+    /// The nodes that were found through the seeds.
+    pub moved: MovedNodes,
 }
 
 impl Peers {
     /// Returns an empty list, to which nodes are added when they are first called.
     pub fn new(identity: Arc<Identity>) -> Self {
-        let peers = Mutex::default();
-        Self { identity, peers }
+        Self {
+            identity,
+            by_address: Mutex::default(),
+            moved: MovedNodes::default(),
+        }
     }
 
     /// Returns who this node is.
@@ -112,7 +118,7 @@ impl Peers {
 
     /// Returns the node at `address` (HOST:PORT).
     pub fn get(&self, address: &str, purpose: Purpose) -> Arc<Peer> {
-        let mut peers = self.peers.lock();
+        let mut peers = self.by_address.lock();
         let peer = peers
             .entry((address.to_owned(), purpose))
             .or_insert_with(|| Arc::new(Peer::new(&self.identity, address, purpose)));

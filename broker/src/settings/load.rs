@@ -17,10 +17,10 @@ use super::{
     forward::{client_part, client_part_of_env},
     keys::{find_key, keys, listener_key_of_env, split_listener},
     kind::Kind,
-    suggest::{nearest, replacement},
+    suggest::{ignored_variable, nearest, replacement},
 };
 
-const ENV_PREFIX: &str = "CHRONOS_";
+pub(super) const ENV_PREFIX: &str = "CHRONOS_";
 /// Stands for a secret.
 const HIDDEN: &str = "…";
 
@@ -92,7 +92,7 @@ pub enum ConfigError {
     },
 }
 
-fn hint(suggestion: Option<&str>) -> String {
+pub(super) fn hint(suggestion: Option<&str>) -> String {
     suggestion.map_or_else(
         || "`chronosdb config print` lists all settings".to_owned(),
         |key| format!("did you mean {key}?"),
@@ -197,32 +197,20 @@ pub fn load(
 
 /// Returns the setting that an environment variable is for, such as `node.id` for `CHRONOS_NODE_ID`. Variables with the prefix that name no
 /// setting belong to other programs.
-fn env_key(name: &str) -> Option<String> {
+pub(super) fn env_key(name: &str) -> Option<String> {
     let rest = name.strip_prefix(ENV_PREFIX)?;
     let key = keys().find(|key| key.name.replace('.', "_").eq_ignore_ascii_case(rest));
     key.map(|key| key.name.to_owned())
         .or_else(|| listener_key_of_env(rest))
 }
 
-/// Logs a warning for each environment variable that looks like a setting of security, but is none. The node would run without it.
+/// Logs a warning for each environment variable that looks like a setting, but is none. The node would run without it.
 pub fn warn_of_unknown_variables() {
-    const AREAS: [&str; 6] = [
-        "SSL_",
-        "SASL_",
-        "LISTENER",
-        "AUTHORIZER",
-        "SUPER_",
-        "BOOTSTRAP_",
-    ];
     for name in std::env::vars_os().filter_map(|(name, _)| name.into_string().ok()) {
-        let Some(rest) = name.strip_prefix(ENV_PREFIX) else {
-            continue;
-        };
-        if AREAS.iter().any(|area| rest.starts_with(area)) && env_key(&name).is_none() {
+        if let Some(hint) = ignored_variable(&name) {
             tracing::warn!(
                 name,
-                "an environment variable names no setting, and is ignored; {}",
-                hint(nearest(rest))
+                "an environment variable names no setting, and is ignored; {hint}"
             );
         }
     }

@@ -3,12 +3,12 @@
 use super::key::{Key, key};
 use crate::settings::kind::{I64, Kind};
 
-pub(super) const KEYS: [Key; 9] = [
+pub(super) const KEYS: [Key; 10] = [
     key(
         "cluster.seeds",
         Kind::Text,
         "",
-        "Addresses of the nodes that form the cluster: HOST:PORT, separated by commas, the same on each node. Without them, the node runs alone.",
+        "Addresses of the nodes that form the cluster: HOST:PORT, separated by commas, the same on each node. One name can stand for all nodes. Without them, the node runs alone.",
     ),
     key(
         "cluster.listen",
@@ -17,10 +17,16 @@ pub(super) const KEYS: [Key; 9] = [
         "Address for the other nodes: ADDRESS:PORT. Needed if it does not follow from cluster.seeds, because several or none of them belong to this machine.",
     ),
     key(
+        "cluster.advertised",
+        Kind::Text,
+        "",
+        "Address at which the other nodes reach this one: HOST:PORT. By default it is the seed of this node, or else cluster.listen. Needed behind NAT.",
+    ),
+    key(
         "cluster.secret",
         Kind::Secret,
         "",
-        "Secret that all nodes of the cluster know. Needed if cluster.listen is not a loopback address.",
+        "Secret that all nodes of the cluster know, or file:PATH or env:NAME to read it from there. Needed if cluster.listen or cluster.advertised is not a loopback address.",
     ),
     key(
         "cluster.clock.skew.max.ms",

@@ -33,6 +33,7 @@ impl Level {
     pub const LATEST: Self = Self::SHARED_SETTINGS;
 
     /// Returns whether this is [`Self::FIRST`], which is left out of stored metadata.
+    #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde calls it so")]
     pub fn is_first(&self) -> bool {
         *self == Self::FIRST
     }

@@ -5,28 +5,26 @@
 
 mod membership;
 mod silence;
+mod starts;
 mod upgrade;
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
-use replication::{election::CandidateLog, fencing::Fencing, registration};
-use tokio::{
-    sync::watch,
-    time::{Instant, timeout},
-};
-use tracing::{info, warn};
+use replication::{election::CandidateLog, fencing::Fencing};
+use tokio::{sync::watch, time::Instant};
+use tracing::warn;
 
 use self::silence::Verdict;
 use super::{
     candidates::Candidates,
-    control::{ControlRequest, ControlResponse, RegisterNode},
+    control::{ControlRequest, ControlResponse},
     decisions::Draft,
     layout,
     liveness::Liveness,
 };
 use crate::{
-    metadata::{Broker, ClusterChange, Command, Image, Member, Metadata, MetadataError},
+    metadata::{Broker, ClusterChange, Command, Image, Metadata, MetadataError},
     settings::ClusterTimeouts,
 };
 
@@ -99,31 +97,14 @@ impl Controller {
         }
         match request {
             ControlRequest::Register(node) => self.register(*node).await,
-            // The other nodes could not copy the partitions that it would lead.
-            ControlRequest::Ready { node, .. } if self.liveness.lock().has_failed(node) => {
-                ControlResponse::NotAgreed(format!("the controller cannot call node {node}"))
-            }
             ControlRequest::Ready {
                 node,
                 broker_epoch,
                 damaged,
                 maybe_shorter,
             } => {
-                let ready = |draft: &mut Draft<'_>| {
-                    if draft.nodes().get(&node).map(|n| n.broker_epoch) == Some(broker_epoch) {
-                        draft.leave_isr(node, Some(&damaged));
-                        draft.leave_isr_of_others(node, &maybe_shorter);
-                        draft.set_fenced(node, false);
-                        draft.elect_for(node);
-                    }
-                };
-                self.heard(node, broker_epoch, false);
-                let decided = self.decide(ready).await;
-                if decided.is_ok() {
-                    // Nodes that report to be ready must survive the loss of this one. If this takes too long, `run` completes it.
-                    let _ = timeout(self.timeouts.session, self.change_voters()).await;
-                }
-                decided.into()
+                self.unfence(node, broker_epoch, &damaged, &maybe_shorter)
+                    .await
             }
             ControlRequest::Refuses {
                 node,
@@ -224,55 +205,6 @@ impl Controller {
                 }
                 ControlResponse::Done { version }
             }
-            Err(response) => response,
-        }
-    }
-
-    async fn register(&self, node: RegisterNode) -> ControlResponse {
-        let id = node.registration.node;
-        if self.metadata.is_leader() && !self.metadata.members().has(node.raft_id) {
-            let why = "the node was removed from the cluster; start it with an empty data folder";
-            return ControlResponse::NotAgreed(why.into());
-        }
-        let register = |draft: &mut Draft<'_>, image: &Image| {
-            let mut nodes = draft.nodes().clone();
-            // The node that forms the cluster may have run alone before, with all that it has.
-            let ran_alone = image.brokers.get(&id).is_some_and(|b| b.member.is_none());
-            if ran_alone {
-                nodes.remove(&id);
-            }
-            // Each registration changes the metadata, so that no two have the same version.
-            let broker_epoch = i64::try_from(image.version).unwrap_or(i64::MAX);
-            let is_empty = registration::register(&mut nodes, &node.registration, broker_epoch)?;
-            let member = Member {
-                address: node.address.clone(),
-                raft_id: node.raft_id,
-                start: node.registration.start,
-                broker_epoch,
-                fenced: true,
-                drained: false,
-            };
-            let broker = Broker {
-                host: node.host.clone(),
-                port: node.port,
-                rack: node.rack.clone(),
-                listeners: node.listeners.clone(),
-                member: Some(member),
-            };
-            draft.set_broker(id, broker);
-            if is_empty && !ran_alone {
-                draft.leave_isr(id, None);
-            }
-            draft.leave_leaderships(&BTreeSet::from([id]));
-            Ok(broker_epoch)
-        };
-        match self.decide_from(register).await {
-            Ok((version, Ok(broker_epoch))) => {
-                self.heard(id, broker_epoch, false);
-                info!(node = id, "a node has registered");
-                ControlResponse::Done { version }
-            }
-            Ok((_, Err(refusal))) => ControlResponse::RegistrationRefused(refusal),
             Err(response) => response,
         }
     }

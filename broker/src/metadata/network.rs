@@ -251,7 +251,7 @@ mod tests {
 
     use super::*;
 
-    /// Nodes of two releases exchange these messages. openraft 0.10.2 has other types for the answer to AppendEntries and for the flag of a transfer.
+    /// Nodes of two releases exchange these messages. openraft 0.10.2 has other types for the answer to `AppendEntries` and for the flag of a transfer.
     #[test]
     fn the_json_of_messages_does_not_change() {
         let vote = json!({"leader_id": {"term": 2, "node_id": 1}, "committed": true});

@@ -8,9 +8,10 @@ use std::path::PathBuf;
 use thiserror::Error;
 
 use super::Registry;
-use crate::metadata::{Image, PartitionState, Topic};
-
-const UNCLEAN_ELECTIONS: &str = "unclean.leader.election.enable";
+use crate::{
+    metadata::{Image, PartitionState, Topic},
+    settings::UNCLEAN_ELECTIONS,
+};
 
 /// Why no new log is made in the place of a lost one.
 #[derive(Clone, Debug, Error)]

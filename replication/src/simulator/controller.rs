@@ -13,7 +13,7 @@ use crate::registration::{self, Registration, RegistrationRefusal};
 use crate::{BrokerEpoch, LeaderEpoch, Millis, NodeId};
 
 /// The default of `cluster.session.timeout.ms`.
-const SESSION_TIMEOUT_MS: crate::Millis = 2_000;
+const SESSION_TIMEOUT_MS: Millis = 2_000;
 
 /// How long a partition waits for a member of its ISR before an unclean election, where those are allowed.
 const UNCLEAN_AFTER_MS: Millis = 3_000;

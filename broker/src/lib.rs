@@ -4,6 +4,8 @@
 //! |---|---|---|---|---|
 //! | openraft's core, log and state-machine tasks (in `metadata`) | 1 each | the metadata log, the next image | `propose` | `Metadata::stop` |
 //! | `metadata-log` thread (in `metadata`) | 1 | syncing entries and votes | changes from openraft's core | with that core |
+//! | `cluster::member` | 1 in a cluster, and 1 for each other node | heartbeats, the lease, the controller's decisions | metadata images, answers, timers | shutdown |
+//! | `node::shared` | 1 in a cluster | the level, the declared settings | metadata images, reloads | shutdown |
 //! | `node::follow` | 1 | opening and removing partitions | metadata images | with the node |
 //! | `node::shared` | 1 in a cluster | the level of the folder and of connections, this node's settings in the metadata | metadata images, reloads | shutdown |
 //! | `firing::fire_loop` | 1 for each core, 4 at most | deadlines, firing | `FireHandle::watch`, commits, `timerfd` | shutdown |

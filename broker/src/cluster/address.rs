@@ -10,7 +10,7 @@ use futures::future::join_all;
 use tracing::warn;
 
 use super::{
-    seeds::{family, resolve, resolve_blocking},
+    names::{family, resolve, resolve_blocking},
     waiting::{WaitReason, Waiting},
 };
 use crate::settings::ClusterConfig;

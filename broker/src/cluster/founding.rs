@@ -12,11 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use super::{
-    layout::REPLICAS,
-    registration::RegisteredStart,
-    seeds::{SeedAnswer, other_nodes},
-};
+use super::{layout::REPLICAS, member_file::RegisteredStart};
 use crate::peers::{CallError, ClusterName, DIFFERENT_COPIES};
 
 /// The state of a node, as it tells the others.
@@ -43,6 +39,37 @@ pub(super) struct Status {
     /// How many nodes must join before the cluster serves clients; `None` if it is established.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) awaited_nodes: Option<usize>,
+}
+
+/// The result of asking one address of a seed.
+#[derive(Clone, Debug)]
+pub(super) struct SeedAnswer {
+    /// The entry of `cluster.seeds`.
+    pub(super) seed: String,
+    /// The address that was asked: the seed itself, unless it has several addresses.
+    pub(super) address: String,
+    pub(super) status: Result<Status, CallError>,
+}
+
+impl SeedAnswer {
+    /// Returns whether a process has responded, if only with a refusal.
+    pub(super) fn has_responded(&self) -> bool {
+        matches!(
+            self.status,
+            Ok(_) | Err(CallError::Refused { .. } | CallError::Failed(_))
+        )
+    }
+}
+
+/// Returns the address and the state of the seeds that have answered, without this node.
+pub(super) fn other_nodes<'a>(
+    own: &'a Status,
+    seeds: &'a [SeedAnswer],
+) -> impl Iterator<Item = (&'a str, &'a Status)> {
+    let answered = seeds
+        .iter()
+        .filter_map(|seed| Some((seed.address.as_str(), seed.status.as_ref().ok()?)));
+    answered.filter(|(_, other)| other.process != own.process)
 }
 
 /// The `node.id` that has answered last at each address of a seed. An address that a name loses is kept.

@@ -8,11 +8,11 @@ use serde::{Deserialize, Serialize};
 use tracing::{info, warn};
 
 use super::{
-    founding::{Step, next_step, why_member_waits},
+    founding::{SeedAnswer, Step, next_step, why_member_waits},
     member::ClusterMember,
-    member_file::MemberFile,
-    registration::{RegisteredStart, is_old_copy},
-    seeds::{SeedAnswer, ask_seeds},
+    member_file::{MemberFile, RegisteredStart},
+    registration::is_old_copy,
+    seeds::ask_seeds,
     waiting::Waiting,
 };
 use crate::{

@@ -10,10 +10,8 @@ use std::{
 use storage::units::TopicId;
 
 use super::decisions::PartitionId;
+pub use super::placement::REPLICAS;
 use crate::metadata::{Image, PartitionState, Topic};
-
-/// The number of replicas that a topic gets.
-pub const REPLICAS: usize = 3;
 
 /// Partitions, each with the nodes that will have its replicas. The first one leads.
 pub type Moves = Vec<(PartitionId, Vec<i32>)>;

@@ -8,7 +8,6 @@ use std::{
 use serde::{Deserialize, Serialize};
 use storage::{checkpoint, disk::RealDisk, sealed};
 
-use super::registration::RegisteredStart;
 use crate::peers::ClusterName;
 
 const FILE: &str = "cluster.json";
@@ -17,6 +16,15 @@ const VERSION: u32 = 1;
 /// Returns whether the folder belongs to a node of a cluster of several nodes.
 pub fn is_member(dir: &Path) -> bool {
     dir.join(FILE).exists()
+}
+
+/// The last start of a node that the cluster knows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct RegisteredStart {
+    /// The random number of the start.
+    pub(super) start: u64,
+    /// The broker epoch that the node got. Later starts have higher ones.
+    pub(super) broker_epoch: i64,
 }
 
 /// The content of the file.

@@ -31,6 +31,7 @@ mod lost_nodes;
 mod member;
 mod member_file;
 mod moved_nodes;
+mod names;
 mod new_cluster;
 mod node_calls;
 mod operator;

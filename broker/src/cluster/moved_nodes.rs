@@ -9,9 +9,9 @@ use tokio::sync::watch;
 use tracing::info;
 
 use super::{
-    founding::Status,
+    founding::{SeedAnswer, Status, other_nodes},
     member::ClusterMember,
-    seeds::{SeedAnswer, ask, ask_seeds, other_nodes},
+    seeds::{ask, ask_seeds},
 };
 use crate::metadata::Metadata;
 

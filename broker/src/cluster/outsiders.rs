@@ -4,11 +4,7 @@ use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
 
-use super::{
-    layout::REPLICAS,
-    member::ClusterMember,
-    seeds::{SeedAnswer, ask_seeds},
-};
+use super::{founding::SeedAnswer, layout::REPLICAS, member::ClusterMember, seeds::ask_seeds};
 use crate::{metadata::Image, peers::CallError};
 
 /// A node that does not take part in the cluster.

@@ -6,6 +6,8 @@
 use storage::units::TopicId;
 use twox_hash::XxHash3_64;
 
+/// The number of replicas that a topic gets.
+pub const REPLICAS: usize = 3;
 /// The number of places of each node.
 const PLACES: u32 = 64;
 

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Context, anyhow};
 use futures::future::join_all;
 use replication::registration::{Registration, RegistrationRefusal};
-use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
 use super::{
@@ -13,23 +12,15 @@ use super::{
     control::{ControlRequest, ControlResponse, RegisterNode},
     join::{known_starts, other_members},
     member::{ClusterMember, RETRY_AFTER},
-    member_file::Membership,
-    seeds::{addresses_of, ask_seeds},
+    member_file::{Membership, RegisteredStart},
+    names::addresses_of,
+    seeds::ask_seeds,
     waiting::Waiting,
 };
 use crate::{
     metadata::{Image, Metadata},
     peers::{Kind, Purpose, json},
 };
-
-/// The last start of a node that the cluster knows.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct RegisteredStart {
-    /// The random number of the start.
-    pub(super) start: u64,
-    /// The broker epoch that the node got. Later starts have higher ones.
-    pub(super) broker_epoch: i64,
-}
 
 /// Returns the last start of each node.
 pub(super) fn registered(image: &Image) -> BTreeMap<i32, RegisteredStart> {

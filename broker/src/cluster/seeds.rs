@@ -1,82 +1,15 @@
 //! Asks the seeds for their state. A seed can be a name with several addresses: of one node, or of several.
 
-use std::{
-    cmp::Reverse,
-    collections::BTreeSet,
-    net::{SocketAddr, ToSocketAddrs},
-    time::Duration,
-};
+use std::{cmp::Reverse, collections::BTreeSet};
 
 use futures::future::join_all;
-use tokio::{task::spawn_blocking, time::timeout};
 
-use super::{founding::Status, member::ClusterMember};
+use super::{
+    founding::{SeedAnswer, Status},
+    member::ClusterMember,
+    names::{addresses_of, family},
+};
 use crate::peers::{CallError, Kind, Purpose};
-
-/// How long the addresses of a seed may take.
-const RESOLVE_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// The result of asking one address of a seed.
-#[derive(Clone, Debug)]
-pub(super) struct SeedAnswer {
-    /// The entry of `cluster.seeds`.
-    pub(super) seed: String,
-    /// The address that was asked: the seed itself, unless it has several addresses.
-    pub(super) address: String,
-    pub(super) status: Result<Status, CallError>,
-}
-
-impl SeedAnswer {
-    /// Returns whether a process has responded, if only with a refusal.
-    fn has_responded(&self) -> bool {
-        matches!(
-            self.status,
-            Ok(_) | Err(CallError::Refused { .. } | CallError::Failed(_))
-        )
-    }
-}
-
-/// Returns the address and the state of the seeds that have answered, without this node.
-pub(super) fn other_nodes<'a>(
-    own: &'a Status,
-    seeds: &'a [SeedAnswer],
-) -> impl Iterator<Item = (&'a str, &'a Status)> {
-    let answered = seeds
-        .iter()
-        .filter_map(|seed| Some((seed.address.as_str(), seed.status.as_ref().ok()?)));
-    answered.filter(|(_, other)| other.process != own.process)
-}
-
-/// Returns the addresses of HOST:PORT; none if the name does not resolve. Blocks on the resolver.
-pub(super) fn resolve_blocking(name: &str) -> Vec<SocketAddr> {
-    let mut known = BTreeSet::new();
-    let addresses = name.to_socket_addrs().into_iter().flatten();
-    addresses.filter(|address| known.insert(*address)).collect()
-}
-
-/// Returns the addresses of HOST:PORT; none if the name does not resolve.
-pub(super) async fn resolve(name: &str) -> Vec<SocketAddr> {
-    if let Ok(address) = name.parse() {
-        return vec![address];
-    }
-    let name = name.to_owned();
-    let addresses = spawn_blocking(move || resolve_blocking(&name)).await;
-    addresses.unwrap_or_default()
-}
-
-/// Returns the family of an address: IPv4 or IPv6, on loopback or not. A name can have an address of the same node in each family.
-pub(super) fn family(address: SocketAddr) -> (bool, bool) {
-    (address.is_ipv4(), address.ip().is_loopback())
-}
-
-/// Returns the addresses at which a seed is called.
-pub(super) async fn addresses_of(seed: &str) -> Vec<String> {
-    match timeout(RESOLVE_TIMEOUT, resolve(seed)).await {
-        Ok(addresses) if addresses.len() > 1 => addresses.iter().map(ToString::to_string).collect(),
-        // Errors then have the name, and an open connection is used while the resolver fails.
-        _ => vec![seed.to_owned()],
-    }
-}
 
 /// Asks the node at an address for its state.
 pub(super) async fn ask(

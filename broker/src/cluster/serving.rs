@@ -2,7 +2,7 @@
 //!
 //! A node that does not serve refuses requests for its partitions and groups, and closes connections that ask for leaders. So clients turn to other nodes.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::time::Duration;
 
 use tokio::{
     sync::watch,
@@ -34,7 +34,7 @@ impl ClusterMember {
         let Ok(metadata) = self.metadata() else {
             return false;
         };
-        let (controller, voters) = (metadata.quorum().leader, voters(metadata));
+        let (controller, voters) = (metadata.quorum().leader, metadata.voting_nodes());
         let is_stalled = metadata.is_stalled_for(self.config.timeouts.session);
         let (liveness, now) = (self.liveness.lock(), Instant::now());
         controller >= 0
@@ -54,7 +54,7 @@ impl ClusterMember {
         metadata: &Metadata,
         version: u64,
     ) -> Result<Option<Instant>, NotServing> {
-        let voters = voters(metadata);
+        let voters = metadata.voting_nodes();
         let liveness = self.liveness.lock();
         let until = liveness.majority_until(self.node_id, &voters, Instant::now())?;
         let outdated = liveness.outdates(version);
@@ -122,11 +122,6 @@ impl ClusterMember {
             }
         }
     }
-}
-
-/// Returns the nodes that vote.
-pub(super) fn voters(metadata: &Metadata) -> BTreeSet<i32> {
-    metadata.members().voters.into_values().collect()
 }
 
 /// Returns why the metadata does not let a start of a node serve clients.

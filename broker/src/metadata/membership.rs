@@ -49,6 +49,11 @@ impl Metadata {
         }
     }
 
+    /// Returns the `node.id` of each node that votes.
+    pub fn voting_nodes(&self) -> BTreeSet<i32> {
+        self.members().voters.into_values().collect()
+    }
+
     /// Returns whether this node leads the metadata log, and has all agreed changes.
     pub fn is_leader(&self) -> bool {
         self.raft.is_leader()

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{command::Outcome, image::Image};
 use crate::{
-    cluster::layout::REPLICAS,
+    cluster::placement::REPLICAS,
     level::Level,
     settings::{MIN_INSYNC, SettingValues, UNCLEAN_ELECTIONS},
 };

@@ -8,7 +8,7 @@ use super::{
     AccessConfig, CleanerConfig, ClusterConfig, ConfigEntry, ConfigError, ForwardConfig,
     GroupConfig, Key, Kind, Layer, Listeners, Loaded, Overrides, Synonym, TransactionConfig,
     find_key, keys,
-    shared::{DEFAULT_REPLICAS, NUM_PARTITIONS, RETENTION_MS, ROLL_MS, SettingValues},
+    shared_names::{DEFAULT_REPLICAS, NUM_PARTITIONS, RETENTION_MS, ROLL_MS, SettingValues},
     source,
 };
 

@@ -30,6 +30,7 @@ mod load;
 mod overrides;
 mod protection;
 mod shared;
+mod shared_names;
 mod suggest;
 #[cfg(test)]
 mod tests;
@@ -53,6 +54,8 @@ pub use live::LiveConfig;
 pub use load::{Change, ConfigError, Layer, Loaded, Sources, load, warn_of_unknown_variables};
 pub use overrides::Overrides;
 pub use protection::{Protection, SaslConfig};
-pub use shared::{DEFAULT_REPLICAS, MIN_INSYNC, OF_CONTROLLER, SettingValues, UNCLEAN_ELECTIONS};
+pub use shared_names::{
+    DEFAULT_REPLICAS, MIN_INSYNC, OF_CONTROLLER, SettingValues, UNCLEAN_ELECTIONS,
+};
 pub use topic_config::TopicConfig;
 pub use transactions::TransactionConfig;

@@ -1,26 +1,14 @@
 //! The settings that must be the same on all nodes of a cluster, in a form in which nodes can compare them.
 
-use std::collections::BTreeMap;
-
 use sha2::{Digest, Sha256};
 
-use super::{Config, Kind, Layer, find_key, topic_config};
-
-/// Values of settings by name. An empty value means that the setting is not set, or is an empty list.
-pub type SettingValues = BTreeMap<String, String>;
-
-/// The setting that decides how many replicas must have a record.
-pub const MIN_INSYNC: &str = "min.insync.replicas";
-/// The setting that allows leaders which may lack committed records.
-pub const UNCLEAN_ELECTIONS: &str = "unclean.leader.election.enable";
-/// The setting for the number of replicas of a new topic.
-pub const DEFAULT_REPLICAS: &str = "default.replication.factor";
-/// The settings that the controller uses. A value for one node has no meaning for them.
-pub const OF_CONTROLLER: [&str; 2] = [MIN_INSYNC, UNCLEAN_ELECTIONS];
-
-pub(super) const NUM_PARTITIONS: &str = "num.partitions";
-pub(super) const RETENTION_MS: &str = "log.retention.ms";
-pub(super) const ROLL_MS: &str = "log.roll.ms";
+use super::{
+    Config, Kind, Layer, find_key,
+    shared_names::{
+        DEFAULT_REPLICAS, MIN_INSYNC, NUM_PARTITIONS, RETENTION_MS, ROLL_MS, SettingValues,
+    },
+    topic_config,
+};
 
 impl Config {
     /// Returns the defaults of topics, on which a cluster agrees. Times in hours or minutes count as the setting in milliseconds.
@@ -68,6 +56,8 @@ impl Config {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use super::*;
     use crate::settings::{LiveConfig, TopicConfig, load};
 

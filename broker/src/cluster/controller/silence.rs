@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, time::Duration};
 use tokio::time::Instant;
 
 use super::Controller;
-use crate::{cluster::serving::voters, metadata::Image};
+use crate::metadata::Image;
 
 /// What the controller does about silent nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,7 +35,7 @@ impl Controller {
     pub(super) fn verdict(&self, image: &Image) -> Verdict {
         let timeout = self.timeouts.session;
         let (silent, quiet) = (self.silent(image, timeout), self.silent(image, timeout / 2));
-        decide(&voters(&self.metadata), silent, &quiet)
+        decide(&self.metadata.voting_nodes(), silent, &quiet)
     }
 
     /// Returns the other nodes whose link to this one has not worked for `time`, in one of the directions.

@@ -1,0 +1,19 @@
+//! The names of the settings that the metadata and the controller use.
+
+use std::collections::BTreeMap;
+
+/// Values of settings by name. An empty value means that the setting is not set, or is an empty list.
+pub type SettingValues = BTreeMap<String, String>;
+
+/// The setting that decides how many replicas must have a record.
+pub const MIN_INSYNC: &str = "min.insync.replicas";
+/// The setting that allows leaders which may lack committed records.
+pub const UNCLEAN_ELECTIONS: &str = "unclean.leader.election.enable";
+/// The setting for the number of replicas of a new topic.
+pub const DEFAULT_REPLICAS: &str = "default.replication.factor";
+/// The settings that the controller uses. A value for one node has no meaning for them.
+pub const OF_CONTROLLER: [&str; 2] = [MIN_INSYNC, UNCLEAN_ELECTIONS];
+
+pub(super) const NUM_PARTITIONS: &str = "num.partitions";
+pub(super) const RETENTION_MS: &str = "log.retention.ms";
+pub(super) const ROLL_MS: &str = "log.roll.ms";

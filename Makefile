@@ -7,7 +7,10 @@ DATA ?= ./data
 SEEDS ?= 10000
 KILLS ?= 100
 LOG ?= memory
+CASES ?=
 timed = @$(ENV) scripts/timed.sh '$(1)' $(2)
+test_links = $(call timed,links and disks,env CHRONOSDB_BIN="$${CARGO_TARGET_DIR:-target}/release/chronosdb" python3 -B compat-tests/faults/links_and_disks.py $(foreach case,$(CASES),'$(case)'))
+test_upgrade = $(call timed,upgrade,env CHRONOSDB_BIN="$${CARGO_TARGET_DIR:-target}/release/chronosdb" python3 -B compat-tests/faults/upgrade.py "$$(scripts/released.sh)")
 
 help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  make \1\t\2/p' $(MAKEFILE_LIST) | expand -t 18
@@ -66,12 +69,24 @@ soak: build ## the same fault tests with long rounds (an hour or so)
 	@$(ENV) scripts/clients.sh
 	$(call timed,soak,scripts/soak.sh)
 
-test-cluster: build ## KILLS=100: nodes of a cluster are killed, paused and cut off under load: acked records lost, doubled or early = 0; then all clients and tools
+test-cluster: build ## KILLS=100: nodes of a cluster are killed, paused and cut off under load: acked records lost, doubled or early = 0; then test-links, test-upgrade, all clients and tools
 	@scripts/packages.sh tests
 	@$(ENV) scripts/clients.sh
 	$(call timed,test-cluster,env CHRONOS_CLUSTER_KILLS=$(KILLS) CHRONOSDB_BIN="$$(realpath "$${CARGO_TARGET_DIR:-target}")/release/chronosdb" cargo test --locked --workspace --test three_nodes -- --nocapture)
 	$(call timed,faults of a cluster,env CHRONOSDB_BIN="$${CARGO_TARGET_DIR:-target}/release/chronosdb" python3 -B compat-tests/faults/nemesis.py)
+	$(test_links)
+	$(test_upgrade)
 	$(call timed,clients of a cluster,env CHRONOS_CLUSTER_ALL=1 CHRONOSDB_BIN="$$(realpath "$${CARGO_TARGET_DIR:-target}")/release/chronosdb" cargo test --locked --workspace --test cluster_clients -- --nocapture --test-threads 1)
+
+test-links: build ## CASES=...: three nodes on slow links, with slow disks and behind a firewall: times to create a topic and to fail over, and what health says
+	@scripts/packages.sh tests
+	@$(ENV) scripts/clients.sh
+	$(test_links)
+
+test-upgrade: build ## three nodes of the last release are upgraded under load, one goes back and forth, and the upgrade is finished: errors at clients = 0
+	@scripts/packages.sh tests
+	@$(ENV) scripts/clients.sh
+	$(test_upgrade)
 
 forward-soak: build ## a million held records forwarded to Apache Kafka, while it and the node are killed ten times each
 	@scripts/packages.sh tests
@@ -126,4 +141,4 @@ fix: ## format, and let clippy mend what it can
 clean: ## remove what was built here; RocksDB's build outside the checkout stays
 	cargo clean
 
-.PHONY: help packages build build-dist dist run cluster cluster-node secure demo verify test test-cluster simulate soak oracle docs forward-soak bench bench-forward bench-held bench-native bench-groups bench-cluster fuzz-smoke fuzz fix clean chaos-single
+.PHONY: help packages build build-dist dist run cluster cluster-node secure demo verify test test-cluster test-links test-upgrade simulate soak oracle docs forward-soak bench bench-forward bench-held bench-native bench-groups bench-cluster fuzz-smoke fuzz fix clean chaos-single

@@ -385,6 +385,10 @@ class Transactions(Part):
                 self.counts["producers replaced"] += 1
                 self.counts[f"({error.args[0].name()})"] += 1
 
+    def abort(self, p: Producer) -> None:
+        """Aborts a transaction, whose records may still be on their way."""
+        retried(p.abort_transaction)
+
     def transaction(self, p, who, number, rng):
         key = who, number
         p.begin_transaction()
@@ -396,7 +400,7 @@ class Transactions(Part):
                     p.produce(self.TOPIC, f"{who} {number} {index}".encode(), partition=partition)
                 p.poll(rng.choice([0, 0, 0.02]))
             if rng.random() < 0.3:
-                retried(p.abort_transaction)
+                self.abort(p)
                 self.ledger.outcome[key] = ABORTED
                 return
             retried(p.commit_transaction)

@@ -46,7 +46,7 @@ from common import REQUIRED, DidNotStart, binary, run
 from confluent_kafka import KafkaException
 from link_cases import CASES, SLOW_SETTINGS, Case, Row, Trial
 from nemesis import run_parts, run_to_end
-from nodes import Cluster
+from nodes import READY_S, Cluster
 from probes import Acks
 from scenarios import Run
 
@@ -88,8 +88,10 @@ def run_alone(name: str, options: argparse.Namespace) -> Row:
                 load = Run(cluster, Records(cluster.bootstrap, rng), rng, 1)
                 wrong = run_parts(load, lambda _: case.function(Trial(load, row, acks, options.kills, options.block)), [])
                 row.broken += wrong or acks.lost()
-        except (TimeoutError, DidNotStart, KafkaException, subprocess.TimeoutExpired) as error:
-            row.broken.append(f"{type(error).__name__}: {str(error).splitlines()[0]}")
+        except DidNotStart as error:
+            row.broken.append(f"a node has ended at its first start, or was killed because it was not ready within {READY_S} s: {error}")
+        except (TimeoutError, KafkaException, subprocess.TimeoutExpired) as error:
+            row.broken.append(f"{type(error).__name__}: {error}")
         row.broken += cluster.panics()
         if row.broken and options.logs:
             cluster.keep_logs(Path(options.logs) / name)

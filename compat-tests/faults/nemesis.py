@@ -37,10 +37,10 @@ APIS = {68: 1}
 PARTS: dict[str, Callable[..., Part]] = {"groups": lambda *places: FewGroups(*places, APIS), "transactions": FewTransactions, "copier": Copier}
 
 
-def run_parts(run: Run, scenario: Callable[[Run], None], names: list[str]) -> list[str]:
+def run_parts(run: Run, scenario: Callable[[Run], None], parts: list[Callable[..., Part]]) -> list[str]:
     """Starts the clients, runs the scenario, and returns what went wrong."""
     cluster = run.cluster
-    run.parts = [run.records, *(PARTS[name](cluster.bootstrap, run.rng) for name in names)]
+    run.parts = [run.records, *(part(cluster.bootstrap, run.rng) for part in parts)]
     for part in run.parts:
         part.start()
     cluster.in_sync()
@@ -66,7 +66,7 @@ def run_alone(name: str, options: argparse.Namespace) -> bool:
     with tempfile.TemporaryDirectory(prefix="nemesis-") as folder, scenario.cluster(Path(folder)) as cluster:
         rng = random.Random(options.seed)
         run = Run(cluster, Records(cluster.bootstrap, rng, scenario.early_ms), rng, options.rounds)
-        wrong = run_parts(run, scenario.function, [name for name in options.parts.split(",") if name])
+        wrong = run_parts(run, scenario.function, [PARTS[name] for name in options.parts.split(",") if name])
         wrong += cluster.panics()
         counts = ", ".join(f"{part.name}: {' '.join(f'{what} {n}' for what, n in sorted(part.counts.items()))}" for part in run.parts)
         print(f"{name}: {counts}; {'; '.join(run.notes)}")

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import functools
-import re
 import statistics
 import threading
 import time
@@ -18,7 +17,7 @@ from nodes import FULL_SPEED, IN_SYNC_S, Cluster, Node, Speed
 from probes import CHANGE_S, PARTITIONS, Acks
 from scenarios import Run
 
-# The seconds after a block within which the other nodes ack, `health` names the node, and the node stops serving.
+# The seconds after a block within which the other nodes ack, `health` names the node and the cause, and the node stops serving.
 ACKS_S, HEALTH_S, STOPS_S = 5, 10, 3
 # The machine may be busy. A time above its promise is marked with "!", and fails the case only if it is this many times as long.
 SLACK = 4
@@ -80,20 +79,20 @@ class Trial:
         self.run.records.resumed(seconds)
         return time.monotonic()
 
-    def named_by_health(self, node: Node, seconds: float) -> float:
-        """Waits until `health` on another node reports a problem of this whole node, and notes the reason. Returns that time."""
+    def named_by_health(self, node: Node, cause: str, seconds: float) -> float:
+        """Waits until `health` on another node reports a problem of this whole node, with `cause` in its message. Returns that time."""
 
         def is_named() -> bool:
             status, problems = probes.health(self.cluster.others(node)[0])
             of_nodes = [problem for problem in problems if not problem["subject"]]
-            named = [problem for problem in of_nodes if problem["node"] == node.number or re.search(rf"\bnode {node.number}\b", problem["message"])]
+            named = [problem for problem in of_nodes if problem["node"] == node.number and cause in problem["message"]]
             reasons = sorted({f"{problem['reason']} of node {problem['node']}" for problem in named or of_nodes} or {p["reason"] for p in problems})
             self.row.health = ", ".join([status, *reasons])
             if named and (note := f"health: {named[0]['message']}") not in self.row.notes:
                 self.row.notes.append(note)
             return bool(named)
 
-        wait_until(f"health names node {node.number}", is_named, seconds, 0.5)
+        wait_until(f"health says '{cause}' about node {node.number}", is_named, seconds, 0.5)
         return time.monotonic()
 
     def recovered(self) -> float:
@@ -141,7 +140,7 @@ def kill(trial: Trial, choose: Callable[[], Node], rounds: int = 1) -> None:
             note("failover", trial.acked_without(node, topic, CHANGE_S) - killed)
             note("client", client.result() - killed)
         # `health` is asked only now, because its process would slow the failover down.
-        named = trial.named_by_health(node, CHANGE_S)
+        named = trial.named_by_health(node, "does not respond", CHANGE_S)
         row.health += f" after {named - killed:.1f}"
         started = time.monotonic()
         node.start()
@@ -266,7 +265,7 @@ def block_peer_port(is_controller: bool, direction: str, trial: Trial) -> None:
         began = time.monotonic()
         watching = pool.submit(serving.watch)
         try:
-            health = pool.submit(trial.timed, began, HEALTH_S, functools.partial(trial.named_by_health, node))
+            health = pool.submit(trial.timed, began, HEALTH_S, functools.partial(trial.named_by_health, node, "firewall"))
             row.failover = trial.timed(began, ACKS_S, functools.partial(trial.acked_without, node, topic))
             # The producer waits for its own timeout of 4 s at most.
             row.client = trial.timed(began, ACKS_S + 4, trial.client_acked)

@@ -1,17 +1,15 @@
 //! Sends admin requests to a node of a cluster that does not know their topic yet.
-#![expect(
-    clippy::unwrap_used,
-    clippy::panic,
-    reason = "a test that cannot go on has failed"
-)]
+#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 use std::{io::Write, net::TcpStream, process::Command, time::Duration};
 
+use anyhow::Context;
 use bytes::{Bytes, BytesMut};
 use compat_tests::{
     cluster::Broker,
     ctl,
     nodes::Nodes,
+    tool,
     wire::{self, Reaction},
 };
 use kafka_protocol::{
@@ -32,8 +30,8 @@ const PATIENCE: Duration = Duration::from_secs(30);
 const TOPIC: i8 = 2;
 const UNKNOWN: i16 = 3;
 
-/// Sends a request in its oldest version. Returns a function that waits for the response.
-fn send<R: Request>(node: &Broker, request: &R) -> impl FnOnce() -> R::Response + use<R> {
+/// Sends a request in its oldest version. Returns a function that waits for the response; `None` if none comes.
+fn send<R: Request>(node: &Broker, request: &R) -> impl FnOnce() -> Option<R::Response> + use<R> {
     let version = R::VERSIONS.min;
     let mut body = BytesMut::new();
     if R::header_version(version) > 1 {
@@ -47,11 +45,11 @@ fn send<R: Request>(node: &Broker, request: &R) -> impl FnOnce() -> R::Response 
     stream.write_all(&frame).unwrap();
     move || {
         let Reaction::Answered(response) = wire::ask(&mut stream, &[]).unwrap() else {
-            panic!("no response to API {}", R::KEY);
+            return None;
         };
         let mut response = Bytes::from(response);
         ResponseHeader::decode(&mut response, R::Response::header_version(version)).unwrap();
-        R::Response::decode(&mut response, version).unwrap()
+        Some(R::Response::decode(&mut response, version).unwrap())
     }
 }
 
@@ -73,7 +71,7 @@ fn create(node: &Broker, names: &[TopicName]) {
             .with_replication_factor(1)
     });
     let request = CreateTopicsRequest::default().with_topics(topics.collect());
-    let created = send(node, &request)().topics;
+    let created = send(node, &request)().unwrap().topics;
     assert!(created.iter().all(|t| t.error_code == 0), "{created:?}");
 }
 
@@ -122,20 +120,22 @@ async fn a_node_knows_the_topics_that_another_has_just_created() {
         signal(behind, "-CONT");
 
         let codes = [
-            altered().responses[0].error_code,
-            grown().results[0].error_code,
-            moved().responses[0].partitions[0].error_code,
-            deleted().responses[0].error_code,
+            altered().unwrap().responses[0].error_code,
+            grown().unwrap().results[0].error_code,
+            moved().unwrap().responses[0].partitions[0].error_code,
+            deleted().unwrap().responses[0].error_code,
         ];
         assert_eq!(codes, [0; 4], "{}", cluster.logs());
         described.await.unwrap().unwrap();
     }
 
     // A request about a topic that does not exist gets its response, also without a controller.
-    let unknown = |node: &Broker| send(node, &deletion(name("none")))().responses[0].error_code;
-    assert_eq!(unknown(behind), UNKNOWN);
+    let delete = || send(behind, &deletion(name("none")))().context("no response");
+    assert_eq!(delete().unwrap().responses[0].error_code, UNKNOWN);
     for node in &cluster.brokers[..2] {
         signal(node, "-STOP");
     }
-    assert_eq!(unknown(behind), UNKNOWN);
+    // The node disconnects its clients once, when it finds that it is cut off.
+    let refused = tool::eventually(PATIENCE, delete).await.unwrap();
+    assert_eq!(refused.responses[0].error_code, UNKNOWN);
 }

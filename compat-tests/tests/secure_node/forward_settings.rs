@@ -4,17 +4,14 @@ use compat_tests::cluster::Broker;
 use rdkafka::{
     ClientConfig,
     admin::{AdminClient, AdminOptions, AlterConfig, ResourceSpecifier},
-    types::RDKafkaErrorCode,
 };
 
 use super::{Files, PASSWORD};
 
-/// Replaces all settings that clients have given the node.
-async fn replace(
-    node: &Broker,
-    user: &str,
-    settings: &[(&str, &str)],
-) -> Result<(), RDKafkaErrorCode> {
+/// Replaces all settings that clients have given the node. Returns whether the settings have changed: this client drops the error codes.
+async fn replace(files: &Files, node: &Broker, user: &str, settings: &[(&str, &str)]) -> bool {
+    let current = || files.run(node, "admin", "config get --changed").unwrap();
+    let before = current();
     let admin: AdminClient<_> = ClientConfig::new()
         .set("bootstrap.servers", &node.kafka)
         .set("security.protocol", "SASL_PLAINTEXT")
@@ -26,8 +23,8 @@ async fn replace(
     let mut change = AlterConfig::new(ResourceSpecifier::Broker(1));
     change.entries.extend(settings.iter().copied());
     let results = admin.alter_configs([&change], &AdminOptions::new()).await;
-    let result = results.unwrap().remove(0);
-    result.map(drop).map_err(|(_, code)| code)
+    results.unwrap();
+    current() != before
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -46,7 +43,7 @@ async fn settings_define_a_forward_job_only_with_the_permission_to_alter_the_clu
         ("forward.topic.prefix", "a-"),
         ("forward.retention.ms", "5"),
     );
-    assert_eq!(replace(&node, "admin", &[prefix]).await, Ok(()));
+    assert!(replace(&files, &node, "admin", &[prefix]).await);
 
     let target = ("forward.bootstrap.servers", node.kafka.as_str());
     for (what, settings) in [
@@ -55,11 +52,10 @@ async fn settings_define_a_forward_job_only_with_the_permission_to_alter_the_clu
         ("another value", &[("forward.topic.prefix", "b-")]),
         ("a setting that is left out", &[tuned]),
     ] {
-        let refused = Err(RDKafkaErrorCode::ClusterAuthorizationFailed);
-        assert_eq!(replace(&node, "tuner", settings).await, refused, "{what}");
+        assert!(!replace(&files, &node, "tuner", settings).await, "{what}");
     }
-    assert_eq!(replace(&node, "tuner", &[prefix, tuned]).await, Ok(()));
+    assert!(replace(&files, &node, "tuner", &[prefix, tuned]).await);
 
     allow("alter");
-    assert_eq!(replace(&node, "tuner", &[tuned]).await, Ok(()));
+    assert!(replace(&files, &node, "tuner", &[tuned]).await);
 }

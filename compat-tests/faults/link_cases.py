@@ -260,12 +260,14 @@ def block_peer_port(is_controller: bool, direction: str, trial: Trial) -> None:
     node = choose(cluster, is_controller)
     peers = [peer.host for peer in ([cluster.controller()] if direction == "controller" else cluster.others(node))]
     inward, outward = firewall.rule(peers, [node.host], PEER_PORT), firewall.rule([node.host], peers, PEER_PORT)
+    # If no packet passes, nobody can tell the node from one whose machine is off.
+    cause = "does not respond" if direction == "both" else "firewall"
     serving = Serving(node, topic)
     with firewall.dropping({"in": [inward], "out": [outward]}.get(direction, [inward, outward])), ThreadPoolExecutor() as pool:
         began = time.monotonic()
         watching = pool.submit(serving.watch)
         try:
-            health = pool.submit(trial.timed, began, HEALTH_S, functools.partial(trial.named_by_health, node, "firewall"))
+            health = pool.submit(trial.timed, began, HEALTH_S, functools.partial(trial.named_by_health, node, cause))
             row.failover = trial.timed(began, ACKS_S, functools.partial(trial.acked_without, node, topic))
             # The producer waits for its own timeout of 4 s at most.
             row.client = trial.timed(began, ACKS_S + 4, trial.client_acked)

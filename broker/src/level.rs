@@ -8,7 +8,7 @@
 //! | metadata commands | `Command::level` | `Metadata::propose`, and again on the leader |
 //! | internal topics | `InternalTopic::level` | the command that creates the topic |
 //! | calls between nodes | `Kind::level` | `Peer::call`, `Peer::notify` |
-//! | requests to the controller | `ControlRequest::level` | `Controller::handle` |
+//! | requests to the controller | `ControlRequest::level` | `ClusterMember::control` |
 //! | hidden frames | [`of_frame`] | the build |
 //!
 //! An optional field needs no level if an earlier release may drop it.

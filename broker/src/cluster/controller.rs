@@ -91,10 +91,6 @@ impl Controller {
 
     /// Handles a request, if this node is the controller.
     pub(super) async fn handle(&self, request: ControlRequest) -> ControlResponse {
-        let level = self.metadata.image().level;
-        if let Err(refusal) = level.require(request.level(), &request) {
-            return ControlResponse::NotAgreed(refusal.to_string());
-        }
         match request {
             ControlRequest::Register(node) => self.register(*node).await,
             ControlRequest::Ready {

@@ -300,6 +300,10 @@ impl ClusterMember {
         let Ok(state) = self.state() else {
             return ControlResponse::NotController;
         };
+        let level = state.metadata.image().level;
+        if let Err(refusal) = level.require(request.level(), &request) {
+            return ControlResponse::NotAgreed(refusal.to_string());
+        }
         if state.metadata.is_leader() {
             return state.controller.handle(request).await;
         }

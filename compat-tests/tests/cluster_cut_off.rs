@@ -9,6 +9,7 @@ use std::{net::TcpStream, process::Command, time::Duration};
 
 use anyhow::{Context, ensure};
 use compat_tests::{
+    client,
     cluster::Broker,
     ctl,
     nodes::Nodes,
@@ -16,6 +17,10 @@ use compat_tests::{
     wire::{Reaction, ask, fetch_body, frame, send_within},
 };
 use kafka_compat::protocol::error::ResponseError;
+use rdkafka::{
+    ClientConfig,
+    producer::{BaseProducer, BaseRecord, Producer},
+};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 const TOPIC: &str = "t";
@@ -144,4 +149,44 @@ async fn a_proposal_to_a_paused_controller_ends_with_the_next_election() {
         Ok(())
     });
     has_id.await.with_context(|| cluster.logs()).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_transaction_that_times_out_without_a_majority_is_aborted_afterwards() {
+    let cluster = Nodes::start(&["transaction.state.log.num.partitions=1"]).unwrap();
+    // The controller is not fenced when the others return, and keeps its partitions.
+    let index = controller(&cluster);
+    let [node, others @ ..] = [0, 1, 2].map(|n| &cluster.brokers[(index + n) % 3]);
+    for other in [1, 2].map(|n| ((index + n) % 3 + 1).to_string()) {
+        ctl::text(node, &["cluster", "drain", &other]).unwrap();
+    }
+    ctl::text(node, &["topic", "create", TOPIC]).unwrap();
+    let producer: BaseProducer = ClientConfig::new()
+        .set("bootstrap.servers", &node.kafka)
+        .set("transactional.id", "late")
+        .set("transaction.timeout.ms", "3000")
+        .create()
+        .unwrap();
+    producer.init_transactions(TIMEOUT).unwrap();
+    producer.begin_transaction().unwrap();
+    let record = BaseRecord::<(), _>::to(TOPIC).payload("aborted");
+    producer.send(record).unwrap();
+    producer.flush(TIMEOUT).unwrap();
+    for other in others {
+        signal(other, "-STOP");
+    }
+    until_readyz(&cluster, node, 503, "most of the voters").await;
+    // The timeout of the transaction passes. No request can show that, because the node answers none.
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    for other in others {
+        signal(other, "-CONT");
+    }
+    let aborted = tool::eventually(TIMEOUT, || {
+        let listed = ctl::text(node, &["txn", "list"])?;
+        ensure!(listed.contains("CompleteAbort"), "{listed}");
+        Ok(())
+    });
+    aborted.await.with_context(|| cluster.logs()).unwrap();
+    let read = || client::read_all(&node.kafka, TOPIC, TIMEOUT);
+    assert!(tool::eventually(TIMEOUT, read).await.unwrap().is_empty());
 }

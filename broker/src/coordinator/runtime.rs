@@ -153,11 +153,17 @@ impl<S: Shard> Coordinator<S> {
         Some((topic.id, partitions))
     }
 
+    /// Returns a shard for which this node may answer.
     fn hosted(&self, index: i32) -> Result<Arc<HostedShard<S>>, CoordinatorError> {
-        let (topic, _) = self.topic().ok_or(CoordinatorError::NotHere)?;
         if !self.options.registry.lease().is_valid() {
             return Err(CoordinatorError::NotHere);
         }
+        self.led(index)
+    }
+
+    /// Returns a shard whose partition this node leads.
+    fn led(&self, index: i32) -> Result<Arc<HostedShard<S>>, CoordinatorError> {
+        let (topic, _) = self.topic().ok_or(CoordinatorError::NotHere)?;
         let key = PartitionKey { topic, index };
         let hosted = self.shards.lock().get(&key).map(Arc::clone);
         if let Some(hosted) = hosted.filter(|hosted| hosted.is_current()) {
@@ -342,9 +348,9 @@ impl<S: Shard> Coordinator<S> {
         Ok((Arc::clone(&hosted.partition), appended.committed_at))
     }
 
-    /// Returns the leader epoch of a partition.
+    /// Returns the leader epoch of a partition, also while the node has no lease: it may get one again in the same epoch.
     pub fn leader_epoch(&self, index: i32) -> Result<i32, CoordinatorError> {
-        Ok(self.hosted(index)?.partition.leader_epoch().0)
+        Ok(self.led(index)?.partition.leader_epoch().0)
     }
 
     /// Wakes the task if the shard's next deadline is earlier than the end of its sleep.

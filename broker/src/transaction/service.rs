@@ -284,7 +284,8 @@ impl Transactions {
                 let complete = |s: &mut TransactionShard, now| s.complete(&ending, now);
                 match self.0.coordinator.write(shard, complete).await {
                     Ok(()) => break,
-                    Err(CoordinatorError::NotHere) => return,
+                    // The node has no lease, or is handing the partition over. Both can end in this epoch.
+                    Err(CoordinatorError::NotHere) => {}
                     Err(error) => {
                         error!(transactional_id = ending.id, %error, "a transaction's end could not be written");
                     }

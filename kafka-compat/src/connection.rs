@@ -428,7 +428,8 @@ async fn handle<S: Service>(
             service.on_request_done(row.key, received.elapsed(), None);
             Ok(None)
         }
-        Reply::Close => Err(format!("{:?} without acks failed", row.key)),
+        Reply::Close if row.key == ApiKey::Produce => Err("Produce without acks failed".into()),
+        Reply::Close => Err(format!("this node does not answer {:?} now", row.key)),
         reply => started(version, reply),
     }
 }

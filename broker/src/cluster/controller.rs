@@ -283,6 +283,7 @@ impl Controller {
     pub(super) async fn run(&self, mut stopped: watch::Receiver<bool>) {
         let mut balanced_at = Instant::now();
         let mut resigned_at: Option<Instant> = None;
+        let mut cut_off_at: Option<Instant> = None;
         loop {
             let slept_at = Instant::now();
             tokio::select! {
@@ -294,11 +295,14 @@ impl Controller {
             let image = self.metadata.image();
             let nodes = image.brokers.keys().copied();
             self.fencing.lock().watch(nodes, self.now_ms());
+            let verdict = self.verdict(&image);
+            if verdict == Verdict::Resign {
+                cut_off_at = Some(Instant::now());
+            }
             // If this process was paused, the heartbeats of the others are not read yet.
             if !self.metadata.is_leader() || slept_at.elapsed() > 2 * TICK {
                 continue;
             }
-            let verdict = self.verdict(&image);
             if resigned_at.is_none_or(|at| at.elapsed() >= RESIGN_EVERY)
                 && let Some(why) = self.why_resign(&verdict)
                 && self
@@ -313,7 +317,9 @@ impl Controller {
             let Verdict::Fence(silent) = verdict else {
                 continue;
             };
-            if image.live_brokers().any(|(id, _)| silent.contains(&id)) {
+            // After an outage, the links do not return at the same moment.
+            let has_settled = cut_off_at.is_none_or(|at| at.elapsed() >= self.timeouts.session);
+            if has_settled && image.live_brokers().any(|(id, _)| silent.contains(&id)) {
                 self.fence(silent, "it does not respond").await;
             }
             if let Err(response) = self.relieve_last_choices().await {
@@ -337,7 +343,7 @@ impl Controller {
         let last_choice = self.last_choice.lock();
         let mut live = image.live_brokers().map(|(id, _)| id);
         (last_choice.contains(&own) && live.any(|id| !last_choice.contains(&id)))
-            .then_some("the clock of this node is wrong or its disk is full")
+            .then_some("the clock of this node is wrong or its disk is full or hangs")
     }
 
     /// Lets other nodes lead the partitions of those that should not lead.

@@ -21,8 +21,10 @@ pub struct LinkReport {
     pub heard: BTreeSet<i32>,
     /// The round trips that are too long for its election timeout, by node.
     pub slow_links: BTreeMap<i32, Duration>,
-    /// The time that it needs to save a vote, if that is too long for its election timeout.
+    /// The time of a vote, which is a round trip and a save, if that is too long for its election timeout.
     pub slow_vote: Option<Duration>,
+    /// The time for which its disk has not finished a write, if that is longer than a request may take.
+    pub hanging_write: Option<Duration>,
 }
 
 impl ClusterMember {
@@ -36,10 +38,11 @@ impl ClusterMember {
         let unheard = state.controller.unheard(timeouts.session / 2);
         let image = state.metadata.image();
         let others = image.brokers.keys().filter(|id| **id != self.node_id);
-        let time_to_vote = state.metadata.time_to_vote();
         let votes = state.metadata.quorum().voters;
         let must_vote = votes.len() > 1 && votes.contains(&self.node_id);
         let liveness = self.liveness.lock();
+        let round_trip = liveness.round_trips().map(|(_, time)| time).max();
+        let time_to_vote = state.metadata.time_to_vote() + round_trip.unwrap_or_default();
         let slow = liveness.round_trips();
         let slow = slow.filter(|(_, time)| *time > timeouts.round_trip_max());
         LinkReport {
@@ -47,7 +50,14 @@ impl ClusterMember {
             heard: others.filter(|id| !unheard.contains(id)).copied().collect(),
             slow_links: slow.collect(),
             slow_vote: (must_vote && time_to_vote > timeouts.election).then_some(time_to_vote),
+            hanging_write: self.hanging_write(),
         }
+    }
+
+    /// Returns for how long the disk has not finished a write to the metadata log, if that is longer than a request may take.
+    pub(super) fn hanging_write(&self) -> Option<Duration> {
+        let time = self.metadata().ok()?.time_in_write();
+        (time > self.config.timeouts.request()).then_some(time)
     }
 
     /// Returns the voters that are alive, but do not confirm the controller's entries or heartbeats. They do not count for a majority.

@@ -25,8 +25,19 @@ pub(super) struct HeartbeatAnswer {
     pub(super) excluded: Option<Excluded>,
     /// Whether the sender does not answer the heartbeats of the answering node.
     pub(super) cannot_call: bool,
-    /// Whether the answering node is the controller, and cannot change the metadata.
-    pub(super) is_stalled: bool,
+    /// The state of the answering node, if it is the controller.
+    pub(super) controller: Option<ControllerState>,
+}
+
+/// Whether a controller can change the metadata.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum ControllerState {
+    /// Most voters have just answered it, so that no other node is the controller.
+    Confirmed,
+    /// Their answers are late.
+    Waiting,
+    /// They have not answered for the whole session timeout.
+    Stalled,
 }
 
 /// Why the metadata does not let a node serve clients.
@@ -155,7 +166,7 @@ impl Liveness {
     /// Returns whether a node says that it is a controller which cannot change the metadata.
     pub(super) fn is_stalled(&self, node: i32) -> bool {
         let link = self.links.get(&node);
-        link.is_some_and(|link| link.answer.is_stalled)
+        link.is_some_and(|link| link.answer.controller == Some(ControllerState::Stalled))
     }
 
     /// Returns the shortest of the last round trips to each node that answers.
@@ -166,7 +177,8 @@ impl Liveness {
         links.filter_map(|(node, link)| Some((*node, *link.round_trips.iter().min()?)))
     }
 
-    /// Returns until when this node is connected to a majority of the voters, unless further answers arrive; `None` if it is the majority.
+    /// Returns until when this node is connected to a majority of the voters, unless further answers arrive; `None` if it is the majority. A controller
+    /// that the majority has confirmed stands for it: that controller does not fence this node, so no other node would lead its partitions.
     pub(super) fn majority_until(
         &self,
         own: i32,
@@ -187,8 +199,14 @@ impl Liveness {
         let both_ways = answering.iter().filter(|(_, can_call)| *can_call);
         let mut ends: Vec<Instant> = both_ways.map(|(end, _)| *end).collect();
         ends.sort_unstable_by(|a, b| b.cmp(a));
-        match ends.get(last_needed) {
-            Some(end) => Ok(Some(*end)),
+        let is_confirmed = |link: &&Link| {
+            link.answer.controller == Some(ControllerState::Confirmed) && !link.answer.cannot_call
+        };
+        let by_controller = self.links.values().filter(is_confirmed);
+        let by_controller = by_controller.map(|link| link.answered_at + self.timeout);
+        let by_controller = by_controller.max().filter(|end| *end > now);
+        match ends.get(last_needed).copied().max(by_controller) {
+            Some(end) => Ok(Some(end)),
             None if answering.len() >= needed => Err(NotServing::NotCallable),
             None => Err(NotServing::NoAnswers),
         }
@@ -204,7 +222,7 @@ mod tests {
         version: 0,
         excluded: None,
         cannot_call: false,
-        is_stalled: false,
+        controller: None,
     };
 
     /// Returns node 1, which has called the nodes 2 to 4 since `start`.
@@ -231,6 +249,23 @@ mod tests {
         assert_eq!(node.majority_until(1, &[1].into(), later), Ok(None));
         let as_learner = node.majority_until(1, &[2, 3, 5].into(), later + TIMEOUT);
         assert_eq!(as_learner, Err(NotServing::NoAnswers));
+    }
+
+    #[test]
+    fn a_confirmed_controller_stands_for_the_majority() {
+        let start = Instant::now();
+        let (mut node, later) = (node(start), start + TIMEOUT);
+        for (state, expected) in [
+            (ControllerState::Confirmed, Ok(Some(later + TIMEOUT))),
+            (ControllerState::Waiting, Err(NotServing::NoAnswers)),
+        ] {
+            let answer = HeartbeatAnswer {
+                controller: Some(state),
+                ..WELL
+            };
+            node.on_answer(2, Some(answer), later, later);
+            assert_eq!(node.majority_until(1, &[2, 3, 4].into(), later), expected);
+        }
     }
 
     #[test]

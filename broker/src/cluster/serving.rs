@@ -11,7 +11,7 @@ use tokio::{
 use tracing::{info, warn};
 
 use super::{
-    liveness::{Excluded, HeartbeatAnswer, NotServing},
+    liveness::{ControllerState, Excluded, HeartbeatAnswer, NotServing},
     member::ClusterMember,
 };
 use crate::{
@@ -35,12 +35,25 @@ impl ClusterMember {
             return false;
         };
         let (controller, voters) = (metadata.quorum().leader, metadata.voting_nodes());
-        let is_stalled = metadata.is_stalled_for(self.config.timeouts.session);
+        let is_stalled = self.controller_state(metadata) == Some(ControllerState::Stalled);
         let (liveness, now) = (self.liveness.lock(), Instant::now());
         controller >= 0
             && !is_stalled
             && !liveness.is_stalled(controller)
+            && !liveness.unanswered(now).contains(&controller)
             && liveness.majority_until(self.node_id, &voters, now).is_ok()
+    }
+
+    /// Returns the state of this node as the controller; `None` if it is not.
+    fn controller_state(&self, metadata: &Metadata) -> Option<ControllerState> {
+        let (time, timeouts) = (metadata.time_since_majority()?, self.config.timeouts);
+        Some(if time < timeouts.lease() {
+            ControllerState::Confirmed
+        } else if time < timeouts.session {
+            ControllerState::Waiting
+        } else {
+            ControllerState::Stalled
+        })
     }
 
     /// Returns a receiver that changes each time this node stops serving clients.
@@ -72,7 +85,7 @@ impl ClusterMember {
             version: image.version,
             excluded: excluded(&image, node, broker_epoch),
             cannot_call: unanswered.contains(&node),
-            is_stalled: metadata.is_stalled_for(self.config.timeouts.session),
+            controller: self.controller_state(metadata),
         }
     }
 

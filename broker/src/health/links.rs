@@ -33,9 +33,16 @@ pub fn problems_of_links(
             let why =
                 format!("a round trip to node {other} takes {ms} ms, so that {RAISE_TIMEOUT}");
             found.push(of_node(Reason::TooSlow, *node, why));
+        } else if let Some(ms) = links.slow_vote.map(|time| time.as_millis()) {
+            let why = format!(
+                "a round trip and the syncs of a vote take {ms} ms, so that {RAISE_TIMEOUT}"
+            );
+            found.push(of_node(Reason::TooSlow, *node, why));
         }
-        if let Some(ms) = links.slow_vote.map(|time| time.as_millis()) {
-            let why = format!("its disk needs {ms} ms to save a vote, so that {RAISE_TIMEOUT}");
+        if let Some(seconds) = links.hanging_write.map(|time| time.as_secs()) {
+            let why = format!(
+                "its disk has not finished a write for {seconds} s, so other nodes lead if they can; check the disk"
+            );
             found.push(of_node(Reason::TooSlow, *node, why));
         }
     }
@@ -161,6 +168,9 @@ mod tests {
         assert_eq!(found(&all, &[], None), []);
         all[0].slow_links.insert(2, Duration::from_millis(400));
         all[1].slow_vote = Some(Duration::from_millis(600));
+        all[2].hanging_write = Some(Duration::from_secs(9));
+        assert_eq!(found(&all, &[], None).len(), 3);
+        all[2].hanging_write = None;
         let slow = [1, 2, 3].map(|node| (Reason::TooSlow, node));
         assert_eq!(found(&all, &[2, 3], None), slow);
     }

@@ -61,20 +61,29 @@ pub(super) struct Submitted {
 
 /// How long the last saves of the hard state have taken. Each vote is such a save. All clones share the times.
 #[derive(Clone, Debug, Default)]
-pub(super) struct SaveTimes(Arc<Mutex<VecDeque<Duration>>>);
+pub(super) struct SaveTimes {
+    last: Arc<Mutex<VecDeque<Duration>>>,
+    /// When the write began that is under way.
+    began: Arc<Mutex<Option<Instant>>>,
+}
 
 impl SaveTimes {
     fn note(&self, took: Duration) {
-        let mut times = self.0.lock();
+        let mut times = self.last.lock();
         times.push_front(took);
         times.truncate(SAVES_COMPARED);
     }
 
     /// Returns the shortest of the last saves; zero if there were too few.
     pub(super) fn shortest(&self) -> Duration {
-        let times = self.0.lock();
+        let times = self.last.lock();
         let shortest = times.iter().min().filter(|_| times.len() == SAVES_COMPARED);
         shortest.copied().unwrap_or_default()
+    }
+
+    /// Returns how long the write under way has taken; zero if there is none.
+    pub(super) fn current(&self) -> Duration {
+        self.began.lock().map_or(Duration::ZERO, |at| at.elapsed())
     }
 }
 
@@ -172,7 +181,9 @@ impl Files {
     fn run(mut self, queue: &mpsc::Receiver<Job>) {
         while let Some(first) = self.next_job(queue) {
             let jobs: Vec<Job> = std::iter::once(first).chain(queue.try_iter()).collect();
+            *self.save_times.began.lock() = Some(Instant::now());
             let written = self.write(&jobs).map_err(|error| error.to_string());
+            *self.save_times.began.lock() = None;
             for job in jobs {
                 (job.on_durable)(written.clone().map_err(io::Error::other));
             }

@@ -36,14 +36,18 @@ pub struct QuorumReplica {
 }
 
 impl Metadata {
-    /// Returns whether this node leads, but most voters have not answered its heartbeats for `time`. It then refuses all changes.
-    pub fn is_stalled_for(&self, time: Duration) -> bool {
+    /// Returns how long ago most voters have answered this node's heartbeats; `None` unless it leads. It refuses changes if that is too long.
+    pub fn time_since_majority(&self) -> Option<Duration> {
         let metrics = self.raft.metrics().borrow_watched().clone();
-        let has_others = metrics.membership_config.voter_ids().nth(1).is_some();
-        has_others
-            && metrics
-                .last_quorum_acked
-                .is_some_and(|at| at.elapsed() >= time)
+        if metrics.membership_config.voter_ids().eq([metrics.id]) {
+            return Some(Duration::ZERO);
+        }
+        metrics.last_quorum_acked.map(|at| at.elapsed())
+    }
+
+    /// Returns how long the current write to the metadata log has taken so far.
+    pub fn time_in_write(&self) -> Duration {
+        self.save_times.current()
     }
 
     /// Returns how long this node needs at least to save a vote, by its last writes; zero if that is not known.

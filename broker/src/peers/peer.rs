@@ -304,7 +304,8 @@ impl Peer {
     }
 
     async fn open(&self) -> Result<(Reader<ReadHalf>, WriteHalf, Level), CallError> {
-        let limit = self.identity.transport.timeouts.session / 2;
+        // With TLS, this takes four round trips.
+        let limit = self.identity.transport.timeouts.session;
         let opened = timeout(limit, self.connect()).await;
         opened.unwrap_or_else(|_late| Err(self.timed_out()))
     }

@@ -45,7 +45,9 @@ impl Controller {
         // A node that starts is fenced, and sends its first heartbeat when its partitions are open.
         let live = image.live_brokers().map(|(id, _)| id);
         silent.extend(live.filter(|id| unheard.contains(id)));
-        silent.remove(&self.metadata.quorum().leader);
+        if self.metadata.is_leader() {
+            silent.remove(&self.metadata.quorum().leader);
+        }
         silent
     }
 

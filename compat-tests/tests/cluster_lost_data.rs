@@ -157,3 +157,25 @@ async fn a_replica_whose_folder_is_lost_does_not_lead_with_an_empty_log() {
     cluster.in_sync().await.unwrap();
     run(&cluster, &["produce one -v new"]).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_whose_folder_is_emptied_does_not_lead_with_an_empty_log() {
+    let mut cluster = start();
+    let commands = [
+        "topic create t -p 1 -r 2 -c min.insync.replicas=2",
+        "cluster move t-0 --to 2,3",
+        "produce t -v early",
+    ];
+    run(&cluster, &commands).await;
+    for node in &mut cluster.brokers[1..] {
+        node.stop().unwrap();
+    }
+    let folder = cluster.data_dir(2).join("2/partitions/t-0");
+    fs::remove_dir_all(&folder).unwrap();
+    fs::create_dir(&folder).unwrap();
+    for node in &mut cluster.brokers[1..] {
+        node.restart().unwrap();
+    }
+    cluster.in_sync().await.unwrap();
+    assert_eq!(values(&cluster).await, ["early"]);
+}

@@ -1,5 +1,8 @@
 //! Decides whether a node with an empty data folder may join.
 
+use std::collections::BTreeSet;
+
+use super::decisions::PartitionId;
 use crate::{
     metadata::{Image, Topic},
     partition::{how_to_give_up, waits_for_replica},
@@ -46,9 +49,22 @@ pub(super) fn check_replicas(image: &Image, node: i32) -> Result<(), String> {
     ))
 }
 
+/// Returns those partitions of a node with lost folders that do not wait for its replica. Other replicas may have left the ISR since the node has looked.
+pub(super) fn may_leave_isr(
+    image: &Image,
+    node: i32,
+    lost: &BTreeSet<PartitionId>,
+) -> BTreeSet<PartitionId> {
+    let may_leave = |id: &PartitionId| {
+        let found = image.topic_by_id(id.0).zip(image.partition(*id));
+        found.is_some_and(|(topic, partition)| !waits_for_replica(image, topic, partition, node))
+    };
+    lost.iter().copied().filter(may_leave).collect()
+}
+
 #[cfg(test)]
 mod tests {
-    use std::{collections::BTreeSet, sync::Arc};
+    use std::sync::Arc;
 
     use storage::units::TopicId;
 
@@ -121,6 +137,15 @@ mod tests {
             });
             assert_eq!(check(&image, 2).is_ok(), may_join, "{replicas:?}");
         }
+    }
+
+    #[test]
+    fn the_last_replica_in_sync_stays_in_the_isr_without_its_folder() {
+        let lost = BTreeSet::from([(TopicId::from_u128(1), 0)]);
+        let both_in_sync = after_losing(&[], &["t"], &[2, 3]);
+        assert_eq!(may_leave_isr(&both_in_sync, 2, &lost), lost);
+        let last = after_losing(&[3], &["t"], &[2, 3]);
+        assert_eq!(may_leave_isr(&last, 2, &lost), BTreeSet::new());
     }
 
     #[test]

@@ -161,7 +161,9 @@ impl Cluster<'_> {
         if !live.contains(&partition.leader) {
             let why = match list(&partition.isr) {
                 isr if isr.is_empty() => "it has no leader, and no replica has all records".into(),
-                isr => format!("it has no leader until node {isr} is alive"),
+                isr => format!(
+                    "it has no leader until node {isr} is alive and has its log; /readyz of a running node says what it lacks"
+                ),
             };
             return vec![problem(Reason::PartitionOffline, name, why)];
         }

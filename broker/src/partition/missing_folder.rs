@@ -1,9 +1,9 @@
-//! Decides what happens to a replica whose folder was lost.
+//! Decides what happens to a replica whose folder was lost or emptied.
 //!
 //! No new log is made while the metadata counts the replica as in sync. The missing folder is the only sign of the loss, so it has to stay
 //! missing until the controller has taken the replica out of the ISR. After a kill at any moment, the next start finds the same sign.
 
-use std::path::PathBuf;
+use std::{io, path::PathBuf};
 
 use thiserror::Error;
 
@@ -69,7 +69,16 @@ impl Registry {
     ) -> Option<MissingFolder> {
         let o = &self.options;
         let dir = o.data_dir.partition_dir(&topic.name, index);
-        if index >= self.created.count(topic.id) || o.disk.exists(&dir) {
+        // In a cluster, an empty log in the place of a lost one would make the other replicas drop their records.
+        let has_log = || {
+            o.disk.list(&dir.join("segments")).map_or_else(
+                |error| error.kind() != io::ErrorKind::NotFound,
+                |files| !files.is_empty(),
+            )
+        };
+        if index >= self.created.count(topic.id)
+            || o.disk.exists(&dir) && (!o.is_member || has_log())
+        {
             None
         } else if !o.is_member {
             Some(MissingFolder::Alone(dir))

@@ -83,16 +83,16 @@ impl Controller {
             // The other nodes could not copy the partitions that it would lead.
             return ControlResponse::NotAgreed(format!("the controller cannot call node {node}"));
         }
-        let ready = |draft: &mut Draft<'_>| {
+        let ready = |draft: &mut Draft<'_>, image: &Image| {
             if draft.nodes().get(&node).map(|n| n.broker_epoch) == Some(broker_epoch) {
-                draft.leave_isr(node, Some(damaged));
+                draft.leave_isr(node, Some(&admission::may_leave_isr(image, node, damaged)));
                 draft.leave_isr_of_others(node, maybe_shorter);
                 draft.set_fenced(node, false);
                 draft.elect_for(node);
             }
         };
         self.heard(node, broker_epoch, false);
-        let decided = self.decide(ready).await;
+        let decided = self.decide_from(ready).await;
         if decided.is_ok() {
             // Nodes that report to be ready must survive the loss of this one. If this takes too long, `run` completes it.
             let _ = timeout(self.timeouts.session, self.change_voters()).await;

@@ -13,6 +13,7 @@ use crate::{
 /// Returns the settings that differ, and a reminder if the level of the cluster could be higher.
 pub(super) fn problems(image: &Image, reports: &Reports) -> Vec<Problem> {
     let mut found = differing_settings(image, reports);
+    found.extend(set_for_one_node(image));
     let level_of = |node: &i32| reports.get(node)?.as_ref().ok().map(|report| report.level);
     let lowest = image.brokers.keys().map(level_of).min().flatten();
     if let Some(lowest) = lowest.filter(|lowest| *lowest > image.level && image.has_members()) {
@@ -23,6 +24,19 @@ pub(super) fn problems(image: &Image, reports: &Reports) -> Vec<Problem> {
         found.push(problem(Reason::UpgradeNotFinished, "", why));
     }
     found
+}
+
+/// Returns the defaults of topics that clients have set for single nodes. Their topics change with the leader.
+fn set_for_one_node(image: &Image) -> impl Iterator<Item = Problem> {
+    let nodes = image.brokers.keys().filter(|_| image.brokers.len() > 1);
+    nodes.flat_map(|node| {
+        let set = image.broker_configs.get(&node.to_string()).into_iter().flatten();
+        let shared = set.filter(|(name, _)| image.shared_settings.agreed.contains_key(*name));
+        shared.map(move |(name, value)| {
+            let why = format!("it is {value} only while node {node} leads; with kafka-configs, delete it there, and set it for all brokers");
+            problem(Reason::SettingsDiffer, name, why)
+        })
+    })
 }
 
 /// Checks whether the cluster can get the level of this release. Returns the shared settings of all nodes, or all reasons against it.

@@ -68,6 +68,9 @@ impl Image {
     pub(super) fn raise_level(&mut self, level: Level, settings: SettingValues) -> Outcome {
         if level > self.level {
             self.level = level;
+            if !self.has_members() {
+                self.share_settings_of_founder(&settings);
+            }
             let files = self.brokers.keys().map(|node| (*node, settings.clone()));
             self.shared_settings = Arc::new(SharedSettings {
                 files: files.collect(),
@@ -75,6 +78,22 @@ impl Image {
             });
         }
         Outcome::Done
+    }
+
+    /// Gives all nodes the values that clients have set for the founder while it ran alone. They have applied to all of its topics.
+    fn share_settings_of_founder(&mut self, shared: &SettingValues) {
+        let founder = self.controller.to_string();
+        let Some(of_founder) = self.broker_configs.get_mut(&founder) else {
+            return;
+        };
+        let moved: SettingValues = of_founder
+            .extract_if(.., |name, _| shared.contains_key(name))
+            .collect();
+        self.broker_configs
+            .entry(String::new())
+            .or_default()
+            .extend(moved);
+        self.broker_configs.retain(|_, set| !set.is_empty());
     }
 
     pub(super) fn declare_settings(&mut self, node: i32, settings: SettingValues) -> Outcome {
@@ -153,6 +172,24 @@ mod tests {
             ..ClusterChange::default()
         }));
         assert_eq!(image.shared_settings.agreed[RETENTION], "5");
+    }
+
+    #[test]
+    fn a_value_that_a_client_has_set_for_the_founder_applies_to_all_nodes() {
+        let (retention, own) = (
+            values(&[(RETENTION, "-1")]),
+            values(&[("max.connections", "5")]),
+        );
+        let mut image = Image::default();
+        image.controller = 1;
+        let both = retention.clone().into_iter().chain(own.clone());
+        image.broker_configs.insert("1".into(), both.collect());
+        image.apply(Command::RaiseLevel {
+            level: Level::SHARED_SETTINGS,
+            settings: values(&[(RETENTION, "5")]),
+        });
+        let expected = [(String::new(), retention), ("1".into(), own)];
+        assert_eq!(image.broker_configs, expected.into());
     }
 
     #[test]

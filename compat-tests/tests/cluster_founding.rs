@@ -197,3 +197,18 @@ fn validate_reports_mistakes_in_the_settings_of_a_cluster() {
         );
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_only_seed_forms_no_second_cluster_when_its_disk_is_lost() {
+    let cluster = Nodes::new(&[]).unwrap();
+    let only = seeds(&cluster, &[1]);
+    let nodes = [1, 2, 3].map(|id| cluster.begin(id, &[&only]).unwrap());
+    serve_together(&nodes).await.unwrap();
+    let [first, _second, _third] = nodes;
+    drop(first);
+    std::fs::remove_dir_all(cluster.data_dir(1)).unwrap();
+    let empty = cluster.begin(1, &[&only]).unwrap();
+    readyz(&empty, 503, "add its nodes to cluster.seeds")
+        .await
+        .unwrap();
+}

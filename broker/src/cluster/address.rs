@@ -145,7 +145,12 @@ fn search(
     }
     // A name can stand for all nodes. If there is no other seed, their addresses may not have appeared yet.
     let in_family = |other: &&SocketAddr| family(**other) == family(address);
-    let is_shared = name.addresses.iter().filter(in_family).count() > 1 || own.len() == names.len();
+    // A machine in two networks has two addresses of its own, and the other nodes may reach only one of them.
+    let is_other_node = |other: &SocketAddr| {
+        other.ip() != address.ip() && (other.ip().is_loopback() || !is_local(*other))
+    };
+    let is_shared =
+        name.addresses.iter().filter(in_family).any(is_other_node) || own.len() == names.len();
     let listen = config.listen.unwrap_or(address);
     let is_reachable = listen.ip().is_loopback() || !address.ip().is_loopback();
     let prefers_ip = is_shared && is_reachable && name.is_dynamic() && config.advertised.is_none();

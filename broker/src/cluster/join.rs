@@ -1,6 +1,12 @@
 //! Opens the metadata of a node that belongs to a cluster, forms one, or joins one.
 
-use std::{collections::HashMap, io, path::Path, sync::Arc, time::UNIX_EPOCH};
+use std::{
+    collections::HashMap,
+    io,
+    path::Path,
+    sync::Arc,
+    time::{Duration, UNIX_EPOCH},
+};
 
 use anyhow::Context;
 use serde::{Deserialize, Serialize};
@@ -87,6 +93,9 @@ pub(super) async fn open(
         let seeds = ask_seeds(member, "").await;
         member.seen_nodes.observe(&seeds);
         let waits_for = match next_step(&member.status(), &seeds) {
+            Step::Found {
+                awaited_nodes: Some(nodes),
+            } if let Some(why) = why_cluster_may_exist(member, nodes, waiting.elapsed()) => why,
             Step::Found { awaited_nodes } => {
                 for error in seeds.iter().filter_map(|seed| seed.status.as_ref().err()) {
                     warn!(%error, "the cluster is formed without this seed; start its node, or correct cluster.seeds");
@@ -111,6 +120,19 @@ pub(super) async fn open(
         };
         waiting.report(waits_for);
         waiting.pause().await;
+    }
+}
+
+/// Returns why an empty node does not form a cluster of so many seeds yet. If the seeds have lost their disks, only the heartbeats of other nodes show
+/// that a cluster exists. A single seed has asked nobody, so it listens for a while.
+fn why_cluster_may_exist(member: &ClusterMember, seeds: usize, waited: Duration) -> Option<String> {
+    let session = member.config.timeouts.session;
+    match *member.foreign_heartbeat.lock() {
+        Some((node, at)) if at.elapsed() < session => Some(format!(
+            "node {node} of an existing cluster calls this node; to join that cluster, add its nodes to cluster.seeds"
+        )),
+        _ => (seeds == 1 && waited < session / 2)
+            .then(|| "listening for nodes of an existing cluster".to_owned()),
     }
 }
 

@@ -73,6 +73,8 @@ pub struct ClusterMember {
     pub(super) waits_for: WaitReason,
     pub(super) seen_nodes: SeenNodes,
     pub(super) awaited_nodes: AwaitedNodes,
+    /// The last node that has sent a heartbeat although this one does not belong to its cluster, and when.
+    pub(super) foreign_heartbeat: Mutex<Option<(i32, Instant)>>,
     /// Whether the node knows which data it has. Until then, others must not take it for an empty one.
     pub(super) knows_data: AtomicBool,
     state: OnceLock<State>,
@@ -135,6 +137,7 @@ impl ClusterMember {
             waits_for,
             seen_nodes: SeenNodes::default(),
             awaited_nodes: AwaitedNodes::default(),
+            foreign_heartbeat: Mutex::default(),
             knows_data: AtomicBool::new(false),
             state: OnceLock::new(),
             has_started: watch::Sender::new(false),

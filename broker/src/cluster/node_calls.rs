@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use security::tls::Stream;
-use tokio::sync::mpsc;
+use tokio::{sync::mpsc, time::Instant};
 
 use super::{
     heartbeats::Heartbeat,
@@ -85,10 +85,13 @@ impl Handler for ClusterMember {
                 json(&self.status())
             }
             Kind::Join => self.join(payload).await,
-            _ if !caller.is_member => Err(format!(
-                "node {} does not belong to this cluster",
-                caller.node_id
-            )),
+            _ if !caller.is_member => {
+                let node = caller.node_id;
+                if kind == Kind::Heartbeat {
+                    *self.foreign_heartbeat.lock() = Some((node, Instant::now()));
+                }
+                Err(format!("node {node} does not belong to this cluster"))
+            }
             Kind::AppendEntries
             | Kind::Vote
             | Kind::PreVote

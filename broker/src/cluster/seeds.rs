@@ -58,6 +58,14 @@ fn answers_that_count(own: &Status, mut answers: Vec<SeedAnswer>) -> Vec<SeedAns
             answer.status = Ok(own.clone());
         }
     }
+    // A node that advertises the name has it for itself, so that nothing else listens at its other addresses.
+    let has_name = |answer: &SeedAnswer| {
+        let status = answer.status.as_ref();
+        status.is_ok_and(|status| status.address.as_ref() == Some(&answer.seed))
+    };
+    if answers.iter().any(has_name) {
+        answers.retain(SeedAnswer::has_responded);
+    }
     let mut processes = BTreeSet::new();
     answers.retain(|answer| match &answer.status {
         Ok(status) => processes.insert(status.process),
@@ -107,6 +115,12 @@ mod tests {
             ("192.0.2.3:1", Some(3)),
         ];
         assert_eq!(nodes("all:1", &addresses), [Some(1), None, Some(3)]);
+    }
+
+    #[test]
+    fn a_node_need_not_listen_at_each_address_of_its_name() {
+        let addresses = [("198.51.100.2:1", None), ("192.0.2.2:1", Some(2))];
+        assert_eq!(nodes("n2:1", &addresses), [Some(2)]);
     }
 
     #[test]

@@ -167,10 +167,27 @@ impl LiveConfig {
     }
 }
 
+/// Returns the times in milliseconds that `fresh` replaces by a time in another unit, which needs a restart. Without them, the old value of that other
+/// setting would apply meanwhile: a retention that no file has asked for.
+fn awaiting_their_fallback(start: &Loaded, fresh: &Loaded) -> Vec<String> {
+    let times: [(&str, &[&str]); 2] = [
+        (
+            "log.retention.ms",
+            &["log.retention.minutes", "log.retention.hours"],
+        ),
+        ("log.roll.ms", &["log.roll.hours"]),
+    ];
+    let differs = |name: &&str| start.text(name) != fresh.text(name);
+    let awaiting = times
+        .into_iter()
+        .filter(|(name, fallbacks)| fresh.given(name).is_none() && fallbacks.iter().any(differs));
+    awaiting.map(|(name, _)| name.to_owned()).collect()
+}
+
 /// Returns the settings with the values of `fresh` that can change while the node runs, and what differs. If a value is valid only together
 /// with a setting that needs a restart, it needs the restart, too.
 fn with_reloadable(start: &Config, fresh: &Loaded) -> Result<(Config, Vec<Change>), ConfigError> {
-    let mut left_out = Vec::new();
+    let mut left_out = awaiting_their_fallback(start.effective(), fresh);
     loop {
         let (with, changes) = start.effective().reloaded(fresh, &left_out);
         let error = match Config::new(with) {
@@ -275,6 +292,18 @@ mod tests {
         );
         assert_eq!(live.get().retention_ms, 5);
         assert_eq!(live.get().text(interval).0, "1000");
+    }
+
+    #[test]
+    fn a_retention_stays_until_the_restart_that_applies_it_in_hours() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("c.toml");
+        std::fs::write(&file, "log.retention.ms = -1\n").unwrap();
+        let live = live(&file);
+        std::fs::write(&file, "log.retention.hours = 8760\n").unwrap();
+        let changes = live.reload(false).unwrap();
+        assert_eq!(live.get().retention_ms, -1);
+        assert_eq!(changes.iter().filter(|c| c.needs_restart).count(), 2);
     }
 
     #[test]

@@ -133,7 +133,7 @@ impl ClusterMember {
                         continue;
                     }
                     format!(
-                        "the metadata has not arrived; the other nodes must reach this one at {}, or else set cluster.advertised",
+                        "the metadata has not arrived; the other nodes must reach this one at {}; check the firewall and cluster.advertised",
                         self.address
                     )
                 }

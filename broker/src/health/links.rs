@@ -48,7 +48,7 @@ pub fn problems_of_links(
     }
     for node in lagging.iter().filter(|node| counts(node)) {
         let is_unexplained = found.iter().all(|problem| problem.node != Some(*node));
-        if is_unexplained && running.contains(node) {
+        if is_unexplained && links.contains_key(node) {
             let why = "it does not confirm changes of the metadata in time, and does not count for a majority; check its link to the controller, and its disk";
             found.push(of_node(Reason::TooSlow, *node, why.into()));
         }

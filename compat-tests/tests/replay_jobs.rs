@@ -176,7 +176,7 @@ async fn large_headers_take_little_memory_and_larger_ones_are_refused() {
     assert_eq!(job.state(), pb::ReplayJobState::Completed, "{job:?}");
     assert_eq!(job.records, RECORDS);
     // The headers of all records have 80 MB.
-    let grown = broker.peak_bytes() - before;
+    let grown = broker.peak_bytes().saturating_sub(before);
     assert!(grown < 40 << 20, "{grown} bytes");
 }
 

@@ -221,6 +221,9 @@ class Groups(Part):
                 floor = floors.pop(p, None)
                 if floor is not None and offset < floor:
                     self.wrong(f"{group} starts partition {p} at {offset}, {floor} was committed")
+                if offset and offset - 1 not in self.processed[group][p]:
+                    when = "after its assignment" if floor is not None else "while it reads"
+                    self.wrong(f"{group} skips offset {offset - 1} of partition {p} {when}, at {time.strftime('%T', time.gmtime())} UTC")
                 self.processed[group][p].add(offset)
                 pending[p] = offset + 1
             if pending and time.monotonic() > committed + 0.1:

@@ -249,7 +249,7 @@ def main() -> None:
     if not old.exists():
         sys.exit(f"there is no {old}; scripts/released.sh builds the last release and prints its folder")
     os.environ["RUST_LOG"] = LOG_LEVELS
-    with tempfile.TemporaryDirectory(prefix="upgrade-") as folder:
+    with tempfile.TemporaryDirectory(prefix="nodes-") as folder:
         cluster = Cluster(Path(folder), cuttable=True)
         for node in cluster.nodes:
             node.binary = str(old)

@@ -100,9 +100,11 @@ fn check(log: &Log, model: &Model) -> Result<(), TestCaseError> {
         prop_assert_eq!(read.first().map(bytes), visible, "from {}", from);
         let any = model.frames().find(is_from).map(bytes);
         let read = batches(read_bytes(log, from, 1, ReadUpTo::All));
-        prop_assert_eq!(read.first().map(bytes), any.clone(), "all from {}", from);
+        prop_assert_eq!(read.first().map(bytes), any, "all from {}", from);
+        let mut appended = model.units.iter().flat_map(|(_, frames)| frames);
+        let appended = appended.find(is_from).map(bytes);
         let at = log.batch_at(Offset(from)).unwrap();
-        prop_assert_eq!(at.as_ref().map(bytes), any, "at {}", from);
+        prop_assert_eq!(at.as_ref().map(bytes), appended, "at {}", from);
     }
     let after = |t: i64| model.visible().find(|b| b.header.max_timestamp >= t);
     for t in 0..20 {

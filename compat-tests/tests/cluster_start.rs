@@ -180,14 +180,15 @@ async fn a_running_cluster_reports_why_a_node_stays_outside() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_the_others_refuse_waits_and_says_why() {
-    let mut cluster = Nodes::start(&["cluster.secret=one"]).unwrap();
-    cluster.brokers[2].stop().unwrap();
+    let mut cluster = Nodes::new(&["cluster.secret=one"]).unwrap();
     let (data, foreign) = (cluster.data_dir(3), cluster.data_dir(4));
     // This node is the only voter of its cluster, so it needs no other one to serve its data.
     let own_seed = format!("cluster.seeds={}:9093", cluster.address(3));
     let mut alone = begin(&cluster, 3, &foreign, &[&own_seed]).unwrap();
     is_ready(&alone).await;
     alone.stop().unwrap();
+    cluster.start_all().unwrap();
+    cluster.brokers[2].stop().unwrap();
     for (data, settings, why) in [
         (&foreign, &[][..], "belongs to cluster"),
         (

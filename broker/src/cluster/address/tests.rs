@@ -12,7 +12,7 @@ fn config(settings: &[&str]) -> ClusterConfig {
     config.cluster.unwrap()
 }
 
-/// Describes the result on a machine with the addresses 192.0.2.1, 203.0.113.1 and `2001:db8::1`, whose resolver knows these hosts.
+/// Describes the result on a machine with the addresses 192.0.2.1, 192.0.2.101 and `2001:db8::1`, whose resolver knows these hosts.
 fn result(settings: &[&str], hosts: &[(&str, &str)]) -> String {
     let config = config(settings);
     let names = candidates(&config).iter().map(|name| {
@@ -29,7 +29,7 @@ fn result(settings: &[&str], hosts: &[(&str, &str)]) -> String {
     let is_local = |address: SocketAddr| {
         let ip = address.ip();
         ip.is_loopback()
-            || ["192.0.2.1", "203.0.113.1", "2001:db8::1"].contains(&ip.to_string().as_str())
+            || ["192.0.2.1", "192.0.2.101", "2001:db8::1"].contains(&ip.to_string().as_str())
     };
     match search(&config, &names.collect::<Vec<_>>(), is_local) {
         Ok(Search::Found(own)) => format!("{} as {}", own.listen, own.advertised),
@@ -155,7 +155,7 @@ fn the_advertised_address_need_not_belong_to_the_machine() {
 
 #[test]
 fn a_machine_in_two_networks_advertises_its_name() {
-    let hosts = [("a", "203.0.113.1"), OWN, OTHERS[0], OTHERS[1]];
+    let hosts = [("a", "192.0.2.101"), OWN, OTHERS[0], OTHERS[1]];
     let found = result(&[ABC, "cluster.listen=0.0.0.0:1"], &hosts);
     assert_eq!(found, "0.0.0.0:1 as a:1");
 }

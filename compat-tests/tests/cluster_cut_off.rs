@@ -168,6 +168,13 @@ async fn a_transaction_that_times_out_without_a_majority_is_aborted_afterwards()
         .create()
         .unwrap();
     producer.init_transactions(TIMEOUT).unwrap();
+    // With one replica, the abort is committed without the other nodes.
+    let own = (index + 1).to_string();
+    ctl::text(
+        node,
+        &["cluster", "move", "__transaction_state-0", "--to", &own],
+    )
+    .unwrap();
     producer.begin_transaction().unwrap();
     let record = BaseRecord::<(), _>::to(TOPIC).payload("aborted");
     producer.send(record).unwrap();

@@ -1,5 +1,8 @@
 //! Starts `chronosdb`: reads the settings, starts the node, and waits for a signal.
 
+// The compiler needs this depth for the layout of futures that call the controller.
+#![recursion_limit = "256"]
+
 mod preloaded_clock;
 mod service_manager;
 

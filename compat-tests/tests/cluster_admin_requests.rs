@@ -25,7 +25,7 @@ use kafka_protocol::{
 };
 use proto::admin::v1::{self as pb, topic_service_client::TopicServiceClient};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// Kafka's numbers of a resource type, and of `UNKNOWN_TOPIC_OR_PARTITION`.
 const TOPIC: i8 = 2;
 const UNKNOWN: i16 = 3;
@@ -40,7 +40,7 @@ fn send<R: Request>(node: &Broker, request: &R) -> impl FnOnce() -> Option<R::Re
     }
     request.encode(&mut body, version).unwrap();
     let mut stream = TcpStream::connect(&node.kafka).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     let frame = wire::frame(R::KEY, version, &body);
     stream.write_all(&frame).unwrap();
     move || {
@@ -136,6 +136,6 @@ async fn a_node_knows_the_topics_that_another_has_just_created() {
         signal(node, "-STOP");
     }
     // The node disconnects its clients once, when it finds that it is cut off.
-    let refused = tool::eventually(PATIENCE, delete).await.unwrap();
+    let refused = tool::eventually(TIMEOUT, delete).await.unwrap();
     assert_eq!(refused.responses[0].error_code, UNKNOWN);
 }

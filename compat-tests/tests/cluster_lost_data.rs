@@ -10,7 +10,7 @@ use std::{fs, path::Path, time::Duration};
 
 use compat_tests::{client, cluster::Broker, ctl, nodes::Nodes, tool};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const OFFSETS: &str = "__consumer_offsets";
 const COMMIT: &str = "group seek g -t t --to latest";
 
@@ -20,7 +20,7 @@ fn start() -> Nodes {
 
 /// Waits until an attempt succeeds.
 async fn until<T>(cluster: &Nodes, attempt: impl FnMut() -> anyhow::Result<T>) -> T {
-    let done = tool::eventually(PATIENCE, attempt).await;
+    let done = tool::eventually(TIMEOUT, attempt).await;
     done.unwrap_or_else(|error| panic!("{error}\n{}", cluster.logs()))
 }
 
@@ -34,7 +34,7 @@ async fn run(cluster: &Nodes, commands: &[&str]) {
 
 /// Returns the values of the topic `t`.
 async fn values(cluster: &Nodes) -> Vec<String> {
-    let read = || client::read_all(&cluster.brokers[0].kafka, "t", PATIENCE);
+    let read = || client::read_all(&cluster.brokers[0].kafka, "t", TIMEOUT);
     let found = until(cluster, read).await;
     found.into_iter().map(|record| record.value).collect()
 }

@@ -1,4 +1,4 @@
-//! What the answers to this node's heartbeats say: which nodes it is connected to, and whether it may serve clients.
+//! Decides from the answers to this node's heartbeats which nodes it is connected to, and whether it may serve clients.
 //!
 //! Raft does not say so. With pre-vote, a node that cannot win an election keeps the name of the last leader, and a node that the controller does not
 //! reach never gets the entry that fences it.

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use super::Controller;
 use crate::metadata::Image;
 
-/// What the controller does about silent nodes.
+/// The decision of the controller about silent nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     /// It fences these nodes.

@@ -208,7 +208,7 @@ fn of_member(broker: &Broker, member: &ClusterMember) -> Option<Problem> {
         Some(why) => (Reason::NodeLost, why.to_string()),
         None if !member.has_controller() => (Reason::NoLeader, NO_CONTROLLER.to_owned()),
         None if !member.has_started() => (Reason::NodeLost, "the node is starting".to_owned()),
-        None if image.live_brokers().any(|(id, _)| id == broker.node_id) => return None,
+        None if image.is_live(broker.node_id) => return None,
         None => (Reason::NodeLost, Excluded::Fenced.to_string()),
     };
     Some(problem(reason, "", why))

@@ -15,15 +15,20 @@ use compat_tests::{
 use kafka_protocol::{
     messages::{
         AlterPartitionReassignmentsRequest, BrokerId, CreatePartitionsRequest, CreateTopicsRequest,
-        DeleteTopicsRequest, IncrementalAlterConfigsRequest, ResponseHeader, TopicName,
+        DeleteTopicsRequest, ElectLeadersRequest, IncrementalAlterConfigsRequest, ResponseHeader,
+        TopicName,
         alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic},
         create_partitions_request::CreatePartitionsTopic,
         create_topics_request::CreatableTopic,
+        elect_leaders_request::TopicPartitions,
         incremental_alter_configs_request::AlterConfigsResource,
     },
     protocol::{Decodable, HeaderVersion, Request, StrBytes},
 };
-use proto::admin::v1::{self as pb, topic_service_client::TopicServiceClient};
+use proto::admin::v1::{
+    self as pb, schedule_service_client::ScheduleServiceClient,
+    topic_service_client::TopicServiceClient,
+};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// Kafka's numbers of a resource type, and of `UNKNOWN_TOPIC_OR_PARTITION`.
@@ -89,6 +94,8 @@ async fn a_node_knows_the_topics_that_another_has_just_created() {
     let (controller, behind) = (&cluster.brokers[0], &cluster.brokers[2]);
     let grpc = TopicServiceClient::connect(format!("http://{}", behind.grpc));
     let grpc = grpc.await.unwrap();
+    let schedule = ScheduleServiceClient::connect(format!("http://{}", behind.grpc));
+    let schedule = schedule.await.unwrap();
     for round in 0..3 {
         let names = ["altered", "grown", "moved", "deleted", "described"];
         let names = names.map(|what| name(&format!("{what}-{round}")));
@@ -96,6 +103,17 @@ async fn a_node_knows_the_topics_that_another_has_just_created() {
         create(controller, &names);
         let [altered, grown, moved, deleted, described] = names;
 
+        let topic = TopicPartitions::default()
+            .with_topic(described.clone())
+            .with_partitions(vec![0]);
+        let request = ElectLeadersRequest::default().with_topic_partitions(Some(vec![topic]));
+        let elected = send(behind, &request);
+        let (mut schedule, topic) = (schedule.clone(), described.0.to_string());
+        let request = pb::GetScheduleStatsRequest {
+            topic,
+            ..Default::default()
+        };
+        let counted = tokio::spawn(async move { schedule.get_schedule_stats(request).await });
         let (mut grpc, topic) = (grpc.clone(), described.0.to_string());
         let described = async move { grpc.get_topic(pb::GetTopicRequest { topic }).await };
         let described = tokio::spawn(described);
@@ -127,6 +145,12 @@ async fn a_node_knows_the_topics_that_another_has_just_created() {
         ];
         assert_eq!(codes, [0; 4], "{}", cluster.logs());
         described.await.unwrap().unwrap();
+        let elected = elected().unwrap().replica_election_results;
+        assert_ne!(elected[0].partition_result[0].error_code, UNKNOWN);
+        // The leader may still be opening the partition.
+        if let Err(status) = counted.await.unwrap() {
+            assert_eq!(status.code(), tonic::Code::Unavailable, "{status}");
+        }
     }
 
     // A request about a topic that does not exist gets its response, also without a controller.

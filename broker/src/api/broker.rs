@@ -97,14 +97,18 @@ impl Broker {
         }
     }
 
-    /// Gets the latest metadata from the controller, unless the image has all that an admin request names. Another node may have created a
-    /// topic a moment ago. If no controller responds, the request is decided from the image that this node has.
-    pub(crate) async fn catch_up_unless(&self, is_known: impl FnOnce(&Image) -> bool) {
-        if let Some(member) = &self.member
-            && !is_known(&self.metadata.image())
-        {
+    /// Gets the latest metadata from the controller. If none responds, this node continues with the image that it has.
+    pub(crate) async fn catch_up(&self) {
+        if let Some(member) = &self.member {
             // The box keeps the futures of all requests small.
             let _ = Box::pin(timeout(CATCH_UP_TIMEOUT, member.catch_up())).await;
+        }
+    }
+
+    /// Gets the latest metadata, unless the image has all that an admin request names. Another node may have created a topic a moment ago.
+    pub(super) async fn catch_up_unless(&self, is_known: impl FnOnce(&Image) -> bool) {
+        if !is_known(&self.metadata.image()) {
+            self.catch_up().await;
         }
     }
 

@@ -16,7 +16,7 @@ use super::{
     topic_name,
 };
 use crate::{
-    metadata::{Command, Image, Outcome, Topic, alter},
+    metadata::{Command, Outcome, Topic, alter},
     settings::{Config, Kind, find_key, topic_config},
 };
 
@@ -230,11 +230,10 @@ pub(super) async fn change_all<R>(
     validate_only: bool,
     decide: impl Fn(&R, &Target) -> Result<Changes, Refused>,
 ) -> Vec<(i16, Option<StrBytes>)> {
-    let has_topics = |image: &Image| {
-        let mut names = resources.iter().map(name);
-        names.all(|(kind, name)| kind != TOPIC || image.topics.contains_key(name))
-    };
-    broker.catch_up_unless(has_topics).await;
+    // APPEND, SUBTRACT and the checks start from the current values, which another node may have changed a moment ago.
+    if resources.iter().any(|r| name(r).0 != BROKER_LOGGER) {
+        broker.catch_up().await;
+    }
     let repeated = repeated(resources.iter().map(name));
     let mut results = Vec::with_capacity(resources.len());
     for resource in resources {

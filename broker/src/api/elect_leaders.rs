@@ -42,6 +42,7 @@ pub(super) async fn handle(
     } else {
         response.with_error_code(Kafka::InvalidRequest.code())
     };
+    broker.catch_up().await;
     let image = broker.metadata.image();
     let are_all = request.topic_partitions.is_none();
     let asked = request

@@ -38,7 +38,7 @@ impl ClusterMember {
         let unheard = state.controller.unheard(timeouts.session / 2);
         let image = state.metadata.image();
         let others = image.brokers.keys().filter(|id| **id != self.node_id);
-        let votes = state.metadata.quorum().voters;
+        let votes = state.metadata.voting_nodes();
         let must_vote = votes.len() > 1 && votes.contains(&self.node_id);
         let liveness = self.liveness.lock();
         let round_trip = liveness.round_trips().map(|(_, time)| time).max();
@@ -86,7 +86,7 @@ impl ClusterMember {
 fn lags(image: &Image, replica: &QuorumReplica, log_end: i64, session: Duration) -> bool {
     let is_recent = |ms: i64| Duration::from_millis(ms.unsigned_abs()) < session;
     let is_current = replica.log_end >= log_end && replica.responded_ms_ago.is_some_and(is_recent);
-    replica.is_voter && !is_current && image.live_brokers().any(|(id, _)| id == replica.node)
+    replica.is_voter && !is_current && image.is_live(replica.node)
 }
 
 #[cfg(test)]

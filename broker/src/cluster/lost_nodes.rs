@@ -70,7 +70,7 @@ impl LostNodes {
         for (id, _) in image.live_brokers() {
             nodes.insert(id, None);
         }
-        let is_fenced = |id: &i32| image.live_brokers().all(|(live, _)| live != *id);
+        let is_fenced = |id: &i32| !image.is_live(*id);
         for (_, lost_at) in nodes.iter_mut().filter(|(id, _)| is_fenced(id)) {
             lost_at.get_or_insert_with(Instant::now);
         }

@@ -73,9 +73,7 @@ fn of_seed(image: &Image, answer: SeedAnswer, seeds: usize) -> Option<Outsider> 
     let node = image.brokers.iter().find(|(_, broker)| is_at_seed(broker));
     // A node with a wrong `cluster.advertised` has registered another address.
     let answering = status.as_ref().ok().map(|status| status.node_id);
-    let is_lost = |id: &i32| {
-        image.brokers.contains_key(id) && image.live_brokers().all(|(live, _)| live != *id)
-    };
+    let is_lost = |id: &i32| image.brokers.contains_key(id) && !image.is_live(*id);
     let node = node.map(|(id, _)| *id).or(answering.filter(is_lost));
     // The seeds of a cluster with enough nodes may name nodes that were removed.
     let is_missed = node.is_none() && image.brokers.len() < seeds.min(REPLICAS);

@@ -95,7 +95,7 @@ impl ClusterMember {
         let mut is_interrupted = false;
         loop {
             let image = images.borrow_and_update().clone();
-            if !image.live_brokers().any(|(id, _)| id == self.node_id) {
+            if !image.is_live(self.node_id) {
                 self.liveness
                     .lock()
                     .exclude(image.version, Excluded::Fenced);

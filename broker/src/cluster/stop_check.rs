@@ -60,7 +60,7 @@ fn of_metadata(
     impaired: &BTreeSet<i32>,
     node: i32,
 ) -> Option<Obstacle> {
-    let is_live = |id: &&i32| image.live_brokers().any(|(live, _)| live == **id);
+    let is_live = |id: &&i32| image.is_live(**id);
     let live = members.voters.values().filter(is_live);
     let others: Vec<&i32> = live.filter(|id| **id != node).collect();
     let left = others.iter().filter(|id| !impaired.contains(id)).count();

@@ -10,7 +10,11 @@ use std::sync::Arc;
 use proto::admin::v1::{self as pb, cluster_service_server::ClusterService};
 use tonic::{Code, Request, Response, Status};
 
-use super::{conversions, errors::status, pages};
+use super::{
+    conversions,
+    errors::{status, topic_not_found},
+    pages,
+};
 use crate::{api::Broker, health, metadata, report};
 
 /// The service.
@@ -83,7 +87,7 @@ impl ClusterService for Service {
         let image = self.broker.metadata.image();
         if !request.topic.is_empty() && !image.topics.contains_key(&request.topic) {
             let why = format!("there is no topic '{}'", request.topic);
-            return Err(status(Code::NotFound, "TOPIC_NOT_FOUND", why));
+            return Err(topic_not_found(why));
         }
         let wanted =
             |topic: &metadata::Topic| request.topic.is_empty() || topic.name == request.topic;

@@ -10,6 +10,7 @@ use crate::held::HeldError;
 
 const DOMAIN: &str = "chronos";
 const NOT_LEADER: &str = "NOT_LEADER";
+const TOPIC_NOT_FOUND: &str = "TOPIC_NOT_FOUND";
 /// Kafka's name of the error while a coordinator loads its groups.
 const LOADING: &str = "COORDINATOR_LOAD_IN_PROGRESS";
 /// How long a client should wait before it tries again.
@@ -60,6 +61,16 @@ pub(super) fn is_not_leader(status: &Status) -> bool {
     status.code() == Code::Unavailable
         && (status.get_details_error_info())
             .is_some_and(|info| [NOT_LEADER, LOADING].contains(&info.reason.as_str()))
+}
+
+/// Returns the status for a topic or a partition that does not exist.
+pub(super) fn topic_not_found(message: impl Into<String>) -> Status {
+    status(Code::NotFound, TOPIC_NOT_FOUND, message)
+}
+
+/// Returns whether a call had no effect because the node does not know a topic or a partition.
+pub(super) fn is_topic_not_found(status: &Status) -> bool {
+    (status.get_details_error_info()).is_some_and(|info| info.reason == TOPIC_NOT_FOUND)
 }
 
 fn retry(code: Code, reason: &str, message: impl Into<String>) -> Status {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use storage::units::PartitionKey;
 use tonic::{Code, Status};
 
-use super::errors::{self, invalid, not_leader, status};
+use super::errors::{self, invalid, not_leader, status, topic_not_found};
 use crate::{
     api::Broker,
     partition::{Partition, Slot},
@@ -20,7 +20,7 @@ pub(super) fn partition(
     let found = partitions(broker, topic, &[index])?;
     found.into_iter().next().ok_or_else(|| {
         let why = format!("there is no partition {topic}-{index}");
-        status(Code::NotFound, "TOPIC_NOT_FOUND", why)
+        topic_not_found(why)
     })
 }
 
@@ -89,7 +89,7 @@ pub(super) fn partitions(
     let image = broker.metadata.image();
     let Some(found) = image.topics.get(topic) else {
         let why = format!("there is no topic '{topic}'");
-        return Err(status(Code::NotFound, "TOPIC_NOT_FOUND", why));
+        return Err(topic_not_found(why));
     };
     check_lease(broker)?;
     let count = i32::try_from(found.partitions.len()).unwrap_or(i32::MAX);
@@ -135,7 +135,7 @@ pub(super) fn partitions(
             }
             None => {
                 let why = format!("topic '{topic}' has no partition {index}");
-                Err(status(Code::NotFound, "TOPIC_NOT_FOUND", why))
+                Err(topic_not_found(why))
             }
         }
     };

@@ -27,7 +27,7 @@ use super::{
     conversions::{self, to_i64},
     data::{Body, SocketState},
     encoded,
-    errors::{self, held_status, invalid, status, stopping},
+    errors::{self, held_status, invalid, status, stopping, topic_not_found},
     lookup, replay_estimate, replay_jobs,
     replay_range::{spans, wanted},
     throttle::ReplayThrottle,
@@ -386,7 +386,7 @@ pub(super) fn replay_status(error: &ReplayError) -> Status {
             )
         }
         ReplayError::Held(error) => held_status(error),
-        ReplayError::Deleted => status(Code::NotFound, "TOPIC_NOT_FOUND", message),
+        ReplayError::Deleted => topic_not_found(message),
         ReplayError::Token | ReplayError::OldToken => invalid("resume_token", message),
         ReplayError::Read(_, ReadError::Corrupt { .. }) | ReplayError::Damaged { .. } => {
             status(Code::DataLoss, "STORAGE", message)

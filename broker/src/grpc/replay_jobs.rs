@@ -11,7 +11,7 @@ use tonic::{Code, Status};
 
 use super::{
     conversions,
-    errors::{self, invalid, status},
+    errors::{self, invalid, status, topic_not_found},
     lookup,
     pages::{self, PAGE_BYTES_MAX},
     replay::replay_status,
@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     api::Broker,
-    metadata::{Image, JobDeliver, JobSpan, JobSpec, JobState, ReplayJob},
+    metadata::{JobDeliver, JobSpan, JobSpec, JobState, ReplayJob},
     replay::job::{self, JobError},
 };
 
@@ -43,11 +43,6 @@ pub(super) async fn create(
         let why = format!("must have 1 to {ID_MAX} characters of a-z, A-Z, 0-9, '.', '_' and '-'");
         return Err(invalid("job_id", why));
     }
-    let has_topics = |image: &Image| {
-        image.topics.contains_key(&request.topic)
-            && image.topics.contains_key(&request.target_topic)
-    };
-    broker.catch_up_unless(has_topics).await;
     let target_id = target(broker, &request.target_topic)?;
     let sources = match found {
         Some(_) => Vec::new(),
@@ -91,7 +86,7 @@ fn target(broker: &Broker, name: &str) -> Result<TopicId, Status> {
     let image = broker.metadata.image();
     let Some(topic) = image.topics.get(name) else {
         let why = format!("there is no topic '{name}' to write to; create it first");
-        return Err(status(Code::NotFound, "TOPIC_NOT_FOUND", why));
+        return Err(topic_not_found(why));
     };
     if topic.internal {
         return Err(invalid(
@@ -344,7 +339,7 @@ pub(super) fn job_status(error: &JobError) -> Status {
         JobError::NotEnded => status(Code::FailedPrecondition, "JOB_NOT_ENDED", message),
         JobError::TooMany => status(Code::ResourceExhausted, "TOO_MANY_JOBS", message),
         JobError::Source(error) => replay_status(error),
-        JobError::Gone(_) => status(Code::NotFound, "TOPIC_NOT_FOUND", message),
+        JobError::Gone(_) => topic_not_found(message),
         JobError::Passing(_) => errors::unavailable("PARTITION_OFFLINE", message),
         JobError::Refused(_) | JobError::Elsewhere(_) | JobError::Metadata(_) => {
             status(Code::Internal, "STORAGE", message)

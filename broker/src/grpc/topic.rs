@@ -21,7 +21,7 @@ use tonic::{Code, Request, Response, Status};
 use super::{
     access::caller_of,
     conversions,
-    errors::{invalid, status},
+    errors::{invalid, status, topic_not_found},
     idempotency::RequestCache,
     kafka::{self, only, text},
     lookup, pages, settings,
@@ -30,7 +30,7 @@ use crate::{
     api::{self, Broker},
     auth::Caller,
     error_code::Kafka,
-    metadata::{Image, Topic},
+    metadata::Topic,
     partition::Slot,
 };
 
@@ -62,21 +62,12 @@ impl Service {
         }
     }
 
-    /// Gets the latest metadata if this node does not know a topic, or one of these partitions.
-    async fn catch_up(&self, name: &str, partitions: &[i32]) {
-        let is_known = |image: &Image| {
-            let count = image.topics.get(name).map(|topic| count(topic));
-            count.is_some_and(|count| partitions.iter().all(|index| *index < count))
-        };
-        self.broker.catch_up_unless(is_known).await;
-    }
-
     fn find(&self, name: &str) -> Result<Arc<Topic>, Status> {
         let image = self.broker.metadata.image();
         let topic = image.topics.get(name).cloned();
         topic.ok_or_else(|| {
             let why = format!("there is no topic '{name}'");
-            status(Code::NotFound, "TOPIC_NOT_FOUND", why)
+            topic_not_found(why)
         })
     }
 
@@ -241,7 +232,6 @@ impl Service {
         self,
         request: pb::DeleteTopicRequest,
     ) -> Result<pb::DeleteTopicResponse, Status> {
-        self.catch_up(&request.topic, &[]).await;
         let topic = self.find(&request.topic)?;
         let id = request.topic_id.as_str();
         let wanted = if id.is_empty() {
@@ -321,7 +311,6 @@ impl TopicService for Service {
     ) -> Result<Response<pb::GetTopicResponse>, Status> {
         let caller = caller_of(&request);
         let request = request.into_inner();
-        self.catch_up(&request.topic, &[]).await;
         let topic = self.find(&request.topic)?;
         let topic = Some(self.to_proto(&topic));
         Ok(Response::new(pb::GetTopicResponse {
@@ -433,7 +422,6 @@ impl TopicService for Service {
         request: Request<pb::ListPartitionsRequest>,
     ) -> Result<Response<pb::ListPartitionsResponse>, Status> {
         let request = request.into_inner();
-        self.catch_up(&request.topic, &[]).await;
         let topic = self.find(&request.topic)?;
         let (partitions, next_page_token) = pages::page(
             0..count(&topic),
@@ -453,7 +441,6 @@ impl TopicService for Service {
         request: Request<pb::GetPartitionRequest>,
     ) -> Result<Response<pb::GetPartitionResponse>, Status> {
         let request = request.into_inner();
-        self.catch_up(&request.topic, &[request.partition]).await;
         let topic = self.find(&request.topic)?;
         let partition = self.partition(&topic, request.partition);
         let partition = partition.ok_or_else(|| {
@@ -461,7 +448,7 @@ impl TopicService for Service {
                 "topic '{}' has no partition {}",
                 topic.name, request.partition
             );
-            status(Code::NotFound, "TOPIC_NOT_FOUND", why)
+            topic_not_found(why)
         })?;
         let partition = Some(partition);
         Ok(Response::new(pb::GetPartitionResponse { partition }))
@@ -475,7 +462,6 @@ impl TopicService for Service {
         let time = request.time.as_ref();
         let time = time.ok_or_else(|| invalid("time", "this field is required"))?;
         let time = conversions::to_ms("time", time)?;
-        self.catch_up(&request.topic, &request.partitions).await;
         let partitions = lookup::partitions(&self.broker, &request.topic, &request.partitions)?;
         let asked = partitions.iter().map(|partition| {
             ListOffsetsPartition::default()
@@ -509,7 +495,6 @@ impl TopicService for Service {
         request: Request<pb::TruncatePartitionRequest>,
     ) -> Result<Response<pb::TruncatePartitionResponse>, Status> {
         let request = request.into_inner();
-        self.catch_up(&request.topic, &[request.partition]).await;
         let checked =
             api::delete_records::deletable(&self.broker, &request.topic, request.partition);
         let partition = checked.map_err(|error| kafka::error_status(error, None))?;

@@ -149,14 +149,16 @@ impl Image {
         brokers.map(|(id, broker)| (*id, state(broker))).collect()
     }
 
+    /// Returns whether a broker is registered and not fenced.
+    pub fn is_live(&self, id: i32) -> bool {
+        let broker = self.brokers.get(&id);
+        broker.is_some_and(|broker| broker.member.as_ref().is_none_or(|m| !m.fenced))
+    }
+
     /// Returns the brokers that are alive.
     pub fn live_brokers(&self) -> impl Iterator<Item = (i32, &Broker)> {
-        let is_live = |broker: &Broker| broker.member.as_ref().is_none_or(|m| !m.fenced);
-        let live = self
-            .brokers
-            .iter()
-            .filter(move |(_, broker)| is_live(broker));
-        live.map(|(id, broker)| (*id, broker))
+        let brokers = self.brokers.iter().map(|(id, broker)| (*id, broker));
+        brokers.filter(|(id, _)| self.is_live(*id))
     }
 
     /// Returns the brokers that can get replicas: those that are alive and not drained.

@@ -98,13 +98,26 @@ impl Metadata {
         Ok(())
     }
 
+    /// Returns the id of the log, the `node.id` and the stored address of each other node that has a copy of the metadata log.
+    pub fn stored_addresses(&self) -> Vec<(u64, i32, String)> {
+        let metrics = self.raft.metrics().borrow_watched().clone();
+        let nodes = metrics.membership_config.nodes();
+        nodes
+            .filter(|(id, _)| **id != self.network.own)
+            .map(|(id, node)| {
+                let address = self.network.stored_address(*id, node);
+                (*id, node.broker_id(*id), address)
+            })
+            .collect()
+    }
+
     /// Writes the addresses with which nodes have registered to the membership, where they differ. After a restart, a node has the membership at once, but
     /// the registrations only when there is a leader again. A node that has run alone has no address in the membership.
     pub async fn update_addresses(&self) -> Result<(), MetadataError> {
         let metrics = self.raft.metrics().borrow_watched().clone();
         let membership = &metrics.membership_config;
         let changed = membership.nodes().filter_map(|(id, node)| {
-            let address = self.network.address(*id, node);
+            let address = self.network.stored_address(*id, node);
             let broker = Some(node.broker_id(*id));
             (address != node.address).then_some((*id, RaftNode { broker, address }))
         });

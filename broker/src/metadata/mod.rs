@@ -31,7 +31,6 @@ mod raft_types;
 mod replay_job;
 mod shared_settings;
 mod state_machine;
-mod stored_addresses;
 #[cfg(test)]
 mod tests;
 

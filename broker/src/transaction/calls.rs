@@ -88,7 +88,7 @@ async fn unless_fenced<T>(
     call: impl Future<Output = Result<T, CallError>>,
 ) -> Result<T, String> {
     let mut images = metadata.watch();
-    let is_fenced = images.wait_for(|image| image.live_brokers().all(|(id, _)| id != node));
+    let is_fenced = images.wait_for(|image| !image.is_live(node));
     tokio::select! {
         biased;
         response = call => response.map_err(|error| error.to_string()),

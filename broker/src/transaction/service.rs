@@ -286,6 +286,8 @@ impl Transactions {
                     Ok(()) => break,
                     // The node has no lease, or is handing the partition over. Both can end in this epoch.
                     Err(CoordinatorError::NotHere) => {}
+                    // The next leader of the partition ends the transaction.
+                    Err(_) if !is_current() => {}
                     Err(error) => {
                         error!(transactional_id = ending.id, %error, "a transaction's end could not be written");
                     }

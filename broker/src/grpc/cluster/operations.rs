@@ -14,7 +14,7 @@ use crate::{
         layout::{self, Moves},
         stop_check,
     },
-    grpc::errors::{invalid, status, unavailable},
+    grpc::errors::{invalid, status, topic_not_found, unavailable},
     health,
     metadata::{Command, Image, Topic},
     report::{self, NodeReport},
@@ -67,7 +67,7 @@ fn check_node(image: &Image, node: i32) -> Result<(), Status> {
 fn find_topic<'a>(image: &'a Image, name: &str) -> Result<&'a Topic, Status> {
     let why = || format!("there is no topic '{name}'");
     let topic = image.topics.get(name).map(|topic| &**topic);
-    topic.ok_or_else(|| status(Code::NotFound, "TOPIC_NOT_FOUND", why()))
+    topic.ok_or_else(|| topic_not_found(why()))
 }
 
 /// Begins to move partitions. Returns those of them whose replicas are not all in sync yet.
@@ -139,7 +139,7 @@ pub(super) async fn move_partition(
             "topic {name} has no partition {}: it has {count}, numbered from 0",
             request.partition
         );
-        return Err(status(Code::NotFound, "TOPIC_NOT_FOUND", why));
+        return Err(topic_not_found(why));
     }
     let to = request.replicas;
     if to.is_empty() {
@@ -152,7 +152,7 @@ pub(super) async fn move_partition(
             return Err(invalid("replicas", format!("node {node} is named twice")));
         }
         let is_new = partition.is_some_and(|partition| !partition.replicas.contains(node));
-        if is_new && !image.live_brokers().any(|(id, _)| id == *node) {
+        if is_new && !image.is_live(*node) {
             let why = format!("node {node} is lost; start it first");
             return Err(invalid("replicas", why));
         }
@@ -277,7 +277,7 @@ pub(super) async fn remove(
         partition.is_some_and(|partition| partition.replicas.contains(&node))
     };
     let reassignments = under_way(&image, &[], has_replica);
-    let is_live = image.live_brokers().any(|(id, _)| id == node);
+    let is_live = image.is_live(node);
     let removed = reassignments.is_empty() && !is_live;
     if removed {
         let removed = member.remove(node).await;

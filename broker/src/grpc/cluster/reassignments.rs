@@ -62,7 +62,7 @@ fn copies(
     to: &[i32],
 ) -> Vec<pb::ReplicaCopy> {
     let in_sync = image.live_isr(partition);
-    let is_live = |node: i32| image.live_brokers().any(|(id, _)| id == node);
+    let is_live = |node: i32| image.is_live(node);
     let missing = to.iter().filter(|node| !in_sync.contains(node));
     let copy = |node: &i32| {
         let is_this = |replica: &&ReplicaBehind| {

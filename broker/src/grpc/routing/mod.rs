@@ -26,6 +26,7 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use futures::{future::BoxFuture, stream};
 use hyper::body::Incoming;
 use prost::Message;
@@ -38,7 +39,7 @@ use tonic::{
     Request, Status,
     client::Grpc,
     codec::Streaming,
-    codegen::{Service, http},
+    codegen::{Service, StdError, http},
 };
 
 pub(super) use self::{call::Call, nodes::Nodes};
@@ -46,7 +47,7 @@ use super::{
     access::{self, Gate},
     data::Body,
     encoded,
-    errors::is_not_leader,
+    errors::{is_not_leader, is_topic_not_found},
     server::Calls,
 };
 use crate::{api::Broker, auth::Caller, metadata::Image, replay::Message as EncodedMessage};
@@ -175,7 +176,8 @@ impl Service<http::Request<Incoming>> for Router {
             Origin::Client(_) => self.calls.call(request),
             Origin::Node(broker) => {
                 access::take_over(broker, &mut request);
-                self.calls.call(request)
+                let (calls, broker) = (self.calls.clone(), Arc::clone(broker));
+                Box::pin(async move { Ok(call_services(calls, &broker, request).await) })
             }
         }
     }
@@ -205,8 +207,7 @@ impl Cluster {
         if node != self.own_id() {
             return self.nodes.send(node, request).await;
         }
-        let Ok(response) = self.calls.clone().call(request).await;
-        response
+        call_services(self.calls.clone(), &self.nodes.broker, request).await
     }
 
     /// Calls a method of a node, and returns the first message of its response.
@@ -256,6 +257,34 @@ impl Cluster {
             }
         }
     }
+}
+
+/// Lets the services of this node respond. If they do not find a topic, they are called again with the latest metadata: another node may have
+/// created it a moment ago.
+async fn call_services<B>(
+    mut calls: Calls,
+    broker: &Broker,
+    request: http::Request<B>,
+) -> http::Response<Body>
+where
+    B: http_body::Body<Data = Bytes> + Send + 'static,
+    B::Error: Into<StdError>,
+{
+    let call = match Call::receive(request).await {
+        Ok(call) => call,
+        Err(status) => return status.into_http(),
+    };
+    let version = broker.metadata.image().version;
+    let Ok(response) = calls.call(call.request()).await;
+    if !Status::from_header_map(response.headers()).is_some_and(|s| is_topic_not_found(&s)) {
+        return response;
+    }
+    broker.catch_up().await;
+    if broker.metadata.image().version == version {
+        return response;
+    }
+    let Ok(response) = calls.call(call.request()).await;
+    response
 }
 
 /// The attempts of a call. It is repeated while it has no effect because the leader has changed.

@@ -1,10 +1,14 @@
-//! Decides what happens to a replica whose folder was lost or emptied.
+//! Decides what happens to a replica whose folder was lost, emptied or cut short.
 //!
 //! No new log is made while the metadata counts the replica as in sync. The missing folder is the only sign of the loss, so it has to stay
 //! missing until the controller has taken the replica out of the ISR. After a kill at any moment, the next start finds the same sign.
 
-use std::{io, path::PathBuf};
+use std::path::PathBuf;
 
+use storage::{
+    log::{Remains, remains},
+    units::PartitionKey,
+};
 use thiserror::Error;
 
 use super::Registry;
@@ -21,13 +25,13 @@ pub(super) enum MissingFolder {
     Alone(PathBuf),
     /// The partition waits for this replica.
     #[error(
-        "{dir} is missing, though it was made, and no other replica is in sync; restore it, nothing was changed; if it is lost, {}",
+        "{dir} is missing, though it was made, or it lacks records, and no other replica is in sync; restore it and restart the node, nothing was changed; if it is lost, {}",
         how_to_give_up(.topic)
     )]
     Awaited { dir: PathBuf, topic: String },
     /// The replica must leave the ISR first.
     #[error(
-        "{0} is missing, though it was made; a new log is made as soon as the controller has noted the loss"
+        "{0} is missing, though it was made, or it lacks records; the log is copied as soon as the controller has noted the loss"
     )]
     InSync(PathBuf),
 }
@@ -59,35 +63,40 @@ pub fn how_to_give_up(topic: &str) -> String {
 }
 
 impl Registry {
-    /// Returns why the log of a partition must not be opened; `None` if it has its folder, or may get a new one.
+    /// Returns why the log of a partition must not be opened; `None` if it has its folder, or may get a new one. `is_start` says that the
+    /// partition may be older than this process.
     pub(super) fn missing_folder(
         &self,
         image: &Image,
         topic: &Topic,
-        index: i32,
-        partition: &PartitionState,
+        (index, partition): (i32, &PartitionState),
+        is_start: bool,
     ) -> Option<MissingFolder> {
         let o = &self.options;
         let dir = o.data_dir.partition_dir(&topic.name, index);
-        // In a cluster, an empty log in the place of a lost one would make the other replicas drop their records.
-        let has_log = || {
-            o.disk.list(&dir.join("segments")).map_or_else(
-                |error| error.kind() != io::ErrorKind::NotFound,
-                |files| !files.is_empty(),
-            )
-        };
-        if index >= self.created.count(topic.id)
-            || o.disk.exists(&dir) && (!o.is_member || has_log())
-        {
-            None
-        } else if !o.is_member {
-            Some(MissingFolder::Alone(dir))
-        } else if waits_for_replica(image, topic, partition, o.node_id) {
-            let topic = topic.name.clone();
-            Some(MissingFolder::Awaited { dir, topic })
-        } else {
-            let is_in_sync = partition.isr.contains(&o.node_id);
-            is_in_sync.then_some(MissingFolder::InSync(dir))
+        let was_created = index < self.created.count(topic.id);
+        if !o.is_member {
+            return (was_created && !o.disk.exists(&dir)).then_some(MissingFolder::Alone(dir));
         }
+        let key = PartitionKey {
+            topic: topic.id,
+            index,
+        };
+        // A folder that returns while the node runs may be copied only in part.
+        let was_lost = self.lost_folders.lock().remove(&key);
+        // The note that a partition was created can be lost with its folder. To leave the ISR in vain costs little while others are in it.
+        let may_be_lost = was_created || (is_start || was_lost) && partition.isr.len() > 1;
+        // A shorter log in the place of a lost one would make the other replicas drop their records. If it cannot be read, it does not open.
+        let lacks_records = || remains(&*o.disk, &dir).is_ok_and(|left| left != Remains::All);
+        if !may_be_lost || !partition.isr.contains(&o.node_id) || !(was_lost || lacks_records()) {
+            return None;
+        }
+        self.lost_folders.lock().insert(key);
+        Some(if waits_for_replica(image, topic, partition, o.node_id) {
+            let topic = topic.name.clone();
+            MissingFolder::Awaited { dir, topic }
+        } else {
+            MissingFolder::InSync(dir)
+        })
     }
 }

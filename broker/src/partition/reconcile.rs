@@ -11,7 +11,7 @@ use std::{
 
 use scheduler::StoreOptions;
 use storage::{
-    log::{AppendError, Log, LogOptions, NeededRecords, OpenError, Role},
+    log::{AppendError, Log, LogOptions, NeededRecords, OpenError, Remains, Role, remains},
     units::{LeaderEpoch, Offset, PartitionKey, TopicId},
 };
 use thiserror::Error;
@@ -60,7 +60,9 @@ enum OpenFailed {
     #[error("cannot take part in leader epoch: {0}")]
     Epoch(#[from] AppendError),
     #[error("writing partition.json: {0}")]
-    Claim(#[from] io::Error),
+    Claim(io::Error),
+    #[error("removing a folder without segments: {0}")]
+    Folder(#[from] io::Error),
     #[error(transparent)]
     Missing(MissingFolder),
     #[error(transparent)]
@@ -78,7 +80,7 @@ impl OpenFailed {
                 matches!(error, OpenError::Io { .. } | OpenError::WrongTopicId { .. })
             }
             // The next image has a later epoch.
-            Self::Claim(_) | Self::Epoch(_) => true,
+            Self::Claim(_) | Self::Folder(_) | Self::Epoch(_) => true,
             Self::Missing(folder) => folder.is_passing(),
             Self::Held(error) => error.is_passing(),
             Self::MessageIds(error) => error.is_passing(),
@@ -112,12 +114,13 @@ impl Registry {
             .config
             .as_deref()
             .is_some_and(|c| c.is_same_as(&config));
+        let is_start = followed.config.is_none();
         let mut work = Vec::new();
         for topic in image.topics.values() {
             let before = followed.topics.insert(topic.id, Arc::clone(topic));
             let unchanged = before.is_some_and(|before| Arc::ptr_eq(&before, topic));
             if retry || !same_config || !unchanged {
-                self.follow_topic(image, topic, &config, &mut work);
+                self.follow_topic(image, topic, &config, is_start, &mut work);
             }
         }
         followed.config = Some(config);
@@ -146,6 +149,7 @@ impl Registry {
         image: &Image,
         topic: &'a Topic,
         broker: &Config,
+        is_start: bool,
         work: &mut Vec<Missing<'a>>,
     ) {
         let config = Arc::new(TopicConfig::resolve(&topic.configs, broker));
@@ -184,7 +188,7 @@ impl Registry {
                 Some(Slot::Offline { passing: false, .. }) => continue,
                 Some(Slot::Online(_) | Slot::Following(_)) => None,
                 Some(Slot::Offline { .. }) | None => {
-                    self.missing_folder(image, topic, index, replica)
+                    self.missing_folder(image, topic, (index, replica), is_start)
                 }
             };
             work.push(Missing {
@@ -299,6 +303,11 @@ impl Registry {
         if let Some(folder) = &missing.lost {
             return Err(OpenFailed::Missing(folder.clone()));
         }
+        if o.is_member && o.disk.exists(&dir) && remains(&*o.disk, &dir)? == Remains::Nothing {
+            // A new log would end before the log start that the other files have.
+            let name = format!("{}-{}", key.topic, key.index);
+            self.deleted.take(&dir, &name)?;
+        }
         let options = LogOptions {
             dir: dir.clone(),
             topic_id: key.topic,
@@ -321,7 +330,7 @@ impl Registry {
                 "a torn tail was cut from the log"
             );
         }
-        claim(&*o.disk, &dir, topic, key.index)?;
+        claim(&*o.disk, &dir, topic, key.index).map_err(OpenFailed::Claim)?;
         Ok(log)
     }
 

@@ -106,6 +106,8 @@ pub struct Registry {
     lease: Lease,
     /// The partitions whose folder is missing, and whose ISR this node must leave.
     pub(super) damaged: watch::Sender<BTreeSet<(TopicId, i32)>>,
+    /// The partitions that are not opened because their folder was missing or incomplete.
+    pub(super) lost_folders: Mutex<BTreeSet<PartitionKey>>,
     /// The version of the last image.
     pub(super) reconciled: watch::Sender<u64>,
 }
@@ -143,6 +145,7 @@ impl Registry {
             reserve: Reserve::default(),
             lease: Lease::default(),
             damaged: watch::Sender::default(),
+            lost_folders: Mutex::default(),
             reconciled: watch::Sender::new(0),
         }
     }

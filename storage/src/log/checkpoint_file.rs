@@ -7,10 +7,10 @@ use std::{io, path::Path};
 
 use serde::{Deserialize, Serialize};
 
-use super::{leader_epochs::LeaderEpochs, producer_state::Producers};
+use super::{leader_epochs::LeaderEpochs, producer_state::Producers, segment::first_offset_of};
 use crate::{
     checkpoint,
-    disk::{Disk, read_all},
+    disk::{Disk, OpenMode, read_all},
     sealed,
 };
 
@@ -84,9 +84,47 @@ pub(super) fn remove(disk: &dyn Disk, meta: &Path) -> io::Result<()> {
     Ok(())
 }
 
+/// What is left of a log that was created in a folder.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Remains {
+    /// The folder has no segment.
+    Nothing,
+    /// The segments end before the last checkpoint, so committed records are gone.
+    Part,
+    /// Nothing is known to be missing.
+    All,
+}
+
+/// Returns what is left of a log that is not open. Changes nothing, so the next start finds the same.
+pub fn remains(disk: &dyn Disk, dir: &Path) -> io::Result<Remains> {
+    let segments = dir.join("segments");
+    let files = match disk.list(&segments) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+        files => files?,
+    };
+    let firsts = files
+        .iter()
+        .filter_map(|(name, _)| Some((first_offset_of(name)?.0, name)));
+    let Some((last, name)) = firsts.max() else {
+        return Ok(Remains::Nothing);
+    };
+    let len = disk.open(&segments.join(name), OpenMode::Read)?.len()?;
+    let at = read_position(disk, &dir.join("meta"));
+    let is_shorter = at.is_some_and(|at| (last, len) < (at.segment, at.position));
+    Ok(if is_shorter {
+        Remains::Part
+    } else {
+        Remains::All
+    })
+}
+
+fn read_position(disk: &dyn Disk, meta: &Path) -> Option<Checkpoint> {
+    sealed::unseal(&read_all(disk, &meta.join("checkpoint.json")).ok()?)
+}
+
 /// Reads both files; `None` if one is missing or damaged, or if their log ends differ.
 pub(super) fn read(disk: &dyn Disk, meta: &Path) -> Option<(Checkpoint, Producers)> {
-    let at: Checkpoint = sealed::unseal(&read_all(disk, &meta.join("checkpoint.json")).ok()?)?;
+    let at = read_position(disk, meta)?;
     let fits = |snapshot: &Snapshot| {
         at.version == VERSION && snapshot.version == VERSION && at.log_end == snapshot.log_end
     };

@@ -82,6 +82,7 @@ mod walk;
 mod withheld;
 
 pub use append::Noted;
+pub use checkpoint_file::{Remains, remains};
 #[cfg(any(test, feature = "crash-disk"))]
 pub use clock::ManualClock;
 pub use compaction::{BYTES_PER_KEY, Compacted, CompactionHooks, CompactionRules, Dirt};

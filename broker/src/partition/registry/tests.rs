@@ -57,6 +57,13 @@ impl Node {
         registry
     }
 
+    /// Starts the node, and then lets it follow an image with new topics.
+    fn create(&self, image: &Image) -> Registry {
+        let registry = self.start(&Image::of_three_nodes(&[]));
+        registry.reconcile(image);
+        registry
+    }
+
     fn folder(&self) -> PathBuf {
         self.data_dir.partition_dir("t", 0)
     }
@@ -96,7 +103,7 @@ fn change(image: &mut Image, replicas: &[i32], isr: &[i32]) {
 fn without_folder(isr: &[i32]) -> (Node, Image) {
     let (node, mut image) = (Node::new(), Image::of_three_nodes(&[]));
     create(&mut image, OLD, &[3, NODE]);
-    drop(node.start(&image));
+    drop(node.create(&image));
     change(&mut image, &[3, NODE], isr);
     fs::remove_dir_all(node.folder()).unwrap();
     (node, image)
@@ -140,6 +147,51 @@ async fn the_last_replica_in_sync_waits_for_its_folder_until_it_is_given_up() {
 }
 
 #[tokio::test]
+async fn a_replica_leaves_the_isr_whatever_part_of_its_log_is_lost() {
+    let segment = |node: &Node| node.folder().join("segments/00000000000000000000.log");
+    let topics = |node: &Node| node.data_dir.path().join("topics");
+    let losses: [&dyn Fn(&Node); 3] = [
+        &|node| fs::write(segment(node), b"").unwrap(),
+        &|node| fs::remove_file(segment(node)).unwrap(),
+        &|node| {
+            fs::remove_dir_all(node.folder()).unwrap();
+            fs::remove_dir_all(topics(node)).unwrap();
+        },
+    ];
+    for lose in losses {
+        let (node, mut image) = (Node::new(), Image::of_three_nodes(&[]));
+        create(&mut image, OLD, &[3, NODE]);
+        node.create(&image).close();
+        assert!(!is_damaged(&node.start(&image)));
+        lose(&node);
+        assert!(is_damaged(&node.start(&image)));
+        let registry = node.start(&image);
+        change(&mut image, &[3, NODE], &[3, NODE]);
+        registry.reconcile(&image);
+        assert!(is_damaged(&registry));
+        change(&mut image, &[3, NODE], &[3]);
+        registry.reconcile(&image);
+        assert!(!is_damaged(&registry) && is_open(&registry, OLD));
+    }
+}
+
+#[tokio::test]
+async fn a_folder_that_is_being_restored_is_opened_by_the_next_start() {
+    let (node, mut image) = (Node::new(), Image::of_three_nodes(&[]));
+    create(&mut image, OLD, &[3, NODE]);
+    drop(node.create(&image));
+    change(&mut image, &[3, NODE], &[NODE]);
+    let elsewhere = node.data_dir.path().join("elsewhere");
+    RealDisk.rename(&node.folder(), &elsewhere).unwrap();
+    let registry = node.start(&image);
+    RealDisk.rename(&elsewhere, &node.folder()).unwrap();
+    registry.reconcile(&image);
+    assert!(!is_open(&registry, OLD));
+    drop(registry);
+    assert!(is_open(&node.start(&image), OLD));
+}
+
+#[tokio::test]
 async fn a_power_loss_counts_for_a_log_that_is_not_open_yet() {
     let (node, image) = without_folder(&[3, NODE]);
     let registry = node.start(&image);
@@ -164,7 +216,7 @@ async fn a_node_that_missed_a_move_and_a_deletion_removes_its_replica() {
     for (is_over, is_created_again) in [(false, false), (true, false), (true, true)] {
         let (node, mut image) = (Node::new(), Image::of_three_nodes(&[]));
         create(&mut image, OLD, &[3, NODE]);
-        let registry = node.start(&image);
+        let registry = node.create(&image);
         move_and_delete(&mut image, is_over);
         if is_created_again {
             create(&mut image, NEW, &[3, NODE]);
@@ -180,8 +232,9 @@ async fn a_node_that_missed_a_move_and_a_deletion_removes_its_replica() {
 async fn a_start_removes_a_replica_whose_topic_other_nodes_are_deleting() {
     let (node, mut image) = (Node::new(), Image::of_three_nodes(&[]));
     create(&mut image, OLD, &[3, NODE]);
-    drop(node.start(&image));
+    drop(node.create(&image));
     move_and_delete(&mut image, false);
     create(&mut image, NEW, &[3, NODE]);
-    assert!(is_open(&node.start(&image), NEW));
+    let registry = node.start(&image);
+    assert!(!node.folder().exists() && registry.damaged().borrow().contains(&(NEW, 0)));
 }

@@ -121,8 +121,9 @@ impl ForwardJobs {
                 followed = Some(defined);
             }
             let jobs = images.borrow_and_update().forward_jobs.clone();
-            // Two workers of one job would fence each other.
-            let is_owner = !self.metadata.image().has_members() || self.metadata.is_leader();
+            // Two workers of one job would fence each other. A controller that is cut off does not learn of the next one.
+            let is_controller = self.metadata.is_leader() && self.registry.lease().is_valid();
+            let is_owner = !self.metadata.image().has_members() || is_controller;
             let should_run =
                 |job: &ForwardJob| is_owner && !job.is_paused && !job.options.external_worker;
             for (id, supervised) in &running {

@@ -249,6 +249,7 @@ impl Partitions {
 
     /// Returns a partition that this node leads.
     pub(super) fn led(&self, key: PartitionKey) -> Result<Arc<Partition>, JobError> {
+        self.check_lease()?;
         let why = match self.context.registry.get(key) {
             Some(Slot::Online(partition)) if partition.leads() => {
                 match partition.log().is_poisoned() {
@@ -261,6 +262,15 @@ impl Partitions {
             None => "it is being opened".into(),
         };
         Err(JobError::Passing(format!("{}: {why}", self.name(key))))
+    }
+
+    /// Fails if the metadata of this node may be outdated: another node may own its jobs, and lead its partitions.
+    pub(super) fn check_lease(&self) -> Result<(), JobError> {
+        if self.context.registry.lease().is_valid() {
+            return Ok(());
+        }
+        let why = "a node is cut off from its cluster";
+        Err(JobError::Passing(why.to_owned()))
     }
 
     /// Waits until a partition that this node leads is committed up to an offset.

@@ -137,6 +137,7 @@ impl ReplayJobs {
 
     /// Does the work of a job from its last position on. Returns when the job is complete or may not run any more.
     async fn work(&self, job: Arc<ReplayJob>) -> Result<(), JobError> {
+        self.partitions.check_lease()?;
         let mut runner = Runner::open(Arc::clone(&job), &self.partitions).await?;
         let begun = pace::now();
         let mut paced = Paced::new(&job.spec, begun);
@@ -147,6 +148,7 @@ impl ReplayJobs {
                 let progress = self.progress(&runner, ran_before, begun);
                 return self.save_progress(&job, progress, None).await;
             }
+            self.partitions.check_lease()?;
             let round = runner.round(paced.limits(), paced.horizon()).await?;
             let progress = self.progress(&runner, ran_before, begun);
             self.live.lock().insert(job.id.clone(), progress.clone());

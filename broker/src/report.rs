@@ -58,8 +58,8 @@ pub struct NodeReport {
     pub level: Level,
     /// The defaults of topics in the node's settings file. Releases of the first level send none.
     pub shared_settings: SettingValues,
-    /// The settings of the node that decide what clients may do. Releases of the first level send none.
-    pub access_settings: SettingValues,
+    /// The settings that each node uses by itself, and that should be the same on all. Releases of the first level send none.
+    pub own_settings: SettingValues,
 }
 
 /// A replica that lacks records of its leader.
@@ -121,7 +121,7 @@ pub fn own(broker: &Broker) -> NodeReport {
             .unwrap_or_default(),
         level: Level::LATEST,
         shared_settings: file.shared_values(),
-        access_settings: file.access_values(),
+        own_settings: file.own_values(),
         problems: health::problems(broker),
         behind: member.map_or_else(Vec::new, |member| member.replicas_behind()),
     }

@@ -78,7 +78,7 @@ fn differing_settings(image: &Image, reports: &Reports) -> Vec<Problem> {
     let mut settings: BTreeMap<&str, BTreeMap<&str, Vec<i32>>> = BTreeMap::new();
     for node in image.brokers.keys() {
         let files = match reports.get(node) {
-            Some(Ok(report)) => [Some(&report.shared_settings), Some(&report.access_settings)],
+            Some(Ok(report)) => [Some(&report.shared_settings), Some(&report.own_settings)],
             _ => [image.shared_settings.files.get(node), None],
         };
         for (name, value) in files.into_iter().flatten().flatten() {
@@ -128,7 +128,7 @@ mod tests {
         NodeReport {
             level: Level::LATEST,
             shared_settings: config.shared_values(),
-            access_settings: config.access_values(),
+            own_settings: config.own_values(),
             ..NodeReport::default()
         }
     }

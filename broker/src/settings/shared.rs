@@ -10,6 +10,14 @@ use super::{
     topic_config,
 };
 
+/// Settings whose difference would change the records or the state of clients with the leader.
+const OF_CLIENTS: [&str; 4] = [
+    "offsets.retention.minutes",
+    "producer.id.expiration.ms",
+    "schedule.header.aliases",
+    "transactional.id.expiration.ms",
+];
+
 impl Config {
     /// Returns the defaults of topics, on which a cluster agrees. Times in hours or minutes count as the setting in milliseconds.
     pub fn shared_values(&self) -> SettingValues {
@@ -28,8 +36,8 @@ impl Config {
         values.collect()
     }
 
-    /// Returns the settings that decide what clients may do. Each node uses its own, so a difference can only be reported.
-    pub fn access_values(&self) -> SettingValues {
+    /// Returns the settings that decide what clients may do, and how long their state is kept. Each node uses its own, so a difference can only be reported.
+    pub fn own_values(&self) -> SettingValues {
         let access = &self.access;
         let authorizer = if access.has_authorizer {
             "StandardAuthorizer"
@@ -43,14 +51,17 @@ impl Config {
             .take(6)
             .fold(0, |hash, byte| hash << 8 | u64::from(*byte));
         let super_users = (!users.is_empty()).then(|| format!("a list with the hash {hash:012x}"));
-        SettingValues::from([
+        let mut values = SettingValues::from([
             ("authorizer.class.name".into(), authorizer.into()),
             (
                 "allow.everyone.if.no.acl.found".into(),
                 access.allow_if_no_acl.to_string(),
             ),
             ("super.users".into(), super_users.unwrap_or_default()),
-        ])
+        ]);
+        let keys = OF_CLIENTS.into_iter().filter_map(find_key);
+        values.extend(keys.map(|key| (key.name.into(), key.kind.as_read(self.text(key.name).0))));
+        values
     }
 }
 
@@ -86,7 +97,7 @@ mod tests {
 
     #[test]
     fn super_users_are_compared_without_their_names() {
-        let of = |users: &str| config(&[users]).access_values()["super.users"].clone();
+        let of = |users: &str| config(&[users]).own_values()["super.users"].clone();
         let both = of("super.users=User:ann;User:bob");
         assert_eq!(both, of("super.users=User:bob; User:ann"));
         assert_ne!(both, of("super.users=User:ann"));

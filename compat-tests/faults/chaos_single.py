@@ -155,7 +155,7 @@ class Groups(Part):
             print("left out: consumers of the consumer protocol, the broker has no API 68")
         self.lock = threading.Lock()
         self.acked = defaultdict(lambda: [0] * self.PARTITIONS)  # by group
-        self.processed = defaultdict(lambda: [set() for _ in range(self.PARTITIONS)])
+        self.processed = {}
         self.sent, self.refused, self.fed = 0, [], threading.Event()
         # Held while the broker is down: who leaves a group of the consumer protocol unheard is missed by it for 45 s.
         self.leaving = threading.Lock()
@@ -172,6 +172,7 @@ class Groups(Part):
         for protocol in self.protocols:
             for number in range(self.GROUPS):
                 group = f"{protocol}-{number}"
+                self.processed[group] = [set() for _ in range(self.PARTITIONS)]
                 self.go(self.observe, group)
                 for _ in range(self.MEMBERS):
                     self.go(self.consume, group, self.PROTOCOLS[protocol], random.Random(self.rng.random()))

@@ -205,6 +205,7 @@ fn of_member(broker: &Broker, member: &ClusterMember) -> Option<Problem> {
     let image = broker.metadata.image();
     let (reason, why) = match member.not_serving() {
         Some(why @ NotServing::NoAnswers) => (Reason::NoLeader, why.to_string()),
+        Some(why @ NotServing::HangingDisk) => (Reason::TooSlow, why.to_string()),
         Some(why) => (Reason::NodeLost, why.to_string()),
         None if !member.has_controller() => (Reason::NoLeader, NO_CONTROLLER.to_owned()),
         None if !member.has_started() => (Reason::NodeLost, "the node is starting".to_owned()),

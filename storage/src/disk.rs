@@ -4,6 +4,7 @@
 pub mod crash;
 pub mod filesystem_sync;
 mod space;
+pub mod syncs;
 
 use std::{
     fmt::Debug,
@@ -136,7 +137,8 @@ impl Disk for RealDisk {
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        File::open(dir)?.sync_all()
+        let dir = File::open(dir)?;
+        syncs::counted(|| dir.sync_all())
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<(String, bool)>> {
@@ -226,7 +228,7 @@ impl DiskFile for RealFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.0.sync_data()
+        syncs::counted(|| self.0.sync_data())
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {

@@ -54,9 +54,11 @@ impl ClusterMember {
         }
     }
 
-    /// Returns for how long the disk has not finished a write to the metadata log, if that is longer than a request may take.
+    /// Returns for how long the disk has not finished a write, if that is longer than a request may take.
     pub(super) fn hanging_write(&self) -> Option<Duration> {
-        let time = self.metadata().ok()?.time_in_write();
+        let ended = storage::disk::syncs::ended_while_waiting();
+        let of_logs = self.disk.lock().observe(ended, Instant::now());
+        let time = self.metadata().ok()?.time_in_write().max(of_logs);
         (time > self.config.timeouts.request()).then_some(time)
     }
 

@@ -63,6 +63,9 @@ pub enum NotServing {
     /// Voters answer, but their own calls do not arrive.
     #[error("other nodes cannot call this one; open the port of cluster.listen in the firewall")]
     NotCallable,
+    /// The node can neither commit records nor store the metadata that names other leaders.
+    #[error("the disk of this node does not finish its writes; check the disk")]
+    HangingDisk,
 }
 
 /// The link to another node.

@@ -25,6 +25,7 @@ use super::{
     control::{ControlRequest, ControlResponse},
     controller::Controller,
     decisions::PartitionId,
+    disk_watch::DiskWatch,
     founding::{SeenNodes, Status},
     heartbeats::{self, Heartbeat},
     join,
@@ -62,6 +63,7 @@ pub struct ClusterMember {
     clock: Arc<ClusterClock>,
     lost_nodes: LostNodes,
     pub(super) liveness: Arc<Mutex<Liveness>>,
+    pub(super) disk: Mutex<DiskWatch>,
     /// Notified when another node has answered a heartbeat.
     pub(super) answered: Notify,
     /// Changes each time this node stops serving clients.
@@ -129,6 +131,7 @@ impl ClusterMember {
             clock,
             lost_nodes: LostNodes::default(),
             liveness,
+            disk: Mutex::default(),
             answered: Notify::new(),
             interruptions: watch::Sender::new(()),
             refused_starts: RefusedStarts::default(),

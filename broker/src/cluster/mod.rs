@@ -20,6 +20,7 @@ mod clock;
 mod control;
 mod controller;
 mod decisions;
+mod disk_watch;
 mod founding;
 mod heartbeats;
 mod join;

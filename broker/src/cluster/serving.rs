@@ -67,6 +67,9 @@ impl ClusterMember {
         metadata: &Metadata,
         version: u64,
     ) -> Result<Option<Instant>, NotServing> {
+        if self.hanging_write().is_some() {
+            return Err(NotServing::HangingDisk);
+        }
         let voters = metadata.voting_nodes();
         let liveness = self.liveness.lock();
         let until = liveness.majority_until(self.node_id, &voters, Instant::now())?;

@@ -17,6 +17,7 @@ use super::{
     forward::{client_part, client_part_of_env},
     keys::{find_key, keys, listener_key_of_env, split_listener},
     kind::Kind,
+    shared_names::{DEFAULT_REPLICAS, MIN_INSYNC},
     suggest::{ignored_variable, nearest, replacement},
 };
 
@@ -368,11 +369,17 @@ impl Loaded {
         for name in names {
             let can_change =
                 find_key(name).is_some_and(|key| key.dynamic) && !left_out.contains(name);
-            if self.text(name) != fresh.text(name) {
+            let compared = |of: &Self| (of.text(name).to_owned(), of.follows_cluster(name));
+            if compared(self) != compared(fresh) {
+                let is_same_text = self.text(name) == fresh.text(name);
+                let shown = |of: &Self| match of.follows_cluster(name) {
+                    true if is_same_text => String::new(),
+                    _ => of.shown(name).to_owned(),
+                };
                 changes.push(Change {
                     name: name.clone(),
-                    before: self.shown(name).to_owned(),
-                    after: fresh.shown(name).to_owned(),
+                    before: shown(self),
+                    after: shown(fresh),
                     needs_restart: !can_change,
                     overridden: false,
                 });
@@ -382,6 +389,11 @@ impl Loaded {
             }
         }
         (with, changes)
+    }
+
+    /// Returns whether a setting is not given, and so depends on the number of nodes or replicas. Its default is that of a single node.
+    pub(super) fn follows_cluster(&self, name: &str) -> bool {
+        matches!(name, MIN_INSYNC | DEFAULT_REPLICAS) && self.get(name).1 == Layer::Default
     }
 
     /// Returns the name, value and source of all settings, sorted by name. Secrets are not shown.

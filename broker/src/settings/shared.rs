@@ -3,10 +3,8 @@
 use sha2::{Digest, Sha256};
 
 use super::{
-    Config, Kind, Layer, find_key,
-    shared_names::{
-        DEFAULT_REPLICAS, MIN_INSYNC, NUM_PARTITIONS, RETENTION_MS, ROLL_MS, SettingValues,
-    },
+    Config, Kind, find_key,
+    shared_names::{DEFAULT_REPLICAS, NUM_PARTITIONS, RETENTION_MS, ROLL_MS, SettingValues},
     topic_config,
 };
 
@@ -26,10 +24,15 @@ impl Config {
             let value = match (key.name, self.text(key.name)) {
                 (RETENTION_MS, _) => self.retention_ms.to_string(),
                 (ROLL_MS, _) => self.segment_ms.to_string(),
-                // Their defaults depend on the number of nodes or replicas.
-                (MIN_INSYNC | DEFAULT_REPLICAS, (_, Layer::Default)) => String::new(),
+                (name, _) if self.effective().follows_cluster(name) => String::new(),
                 (_, (text, _)) if matches!(key.kind, Kind::Bool) => text.to_ascii_lowercase(),
-                (_, (text, _)) => key.kind.as_read(text),
+                (_, (text, _)) => {
+                    // The order of a list has no meaning.
+                    let read = key.kind.as_read(text);
+                    let mut items: Vec<_> = read.split(',').collect();
+                    items.sort_unstable();
+                    items.join(",")
+                }
             };
             (key.name.to_owned(), value)
         });
@@ -86,6 +89,11 @@ mod tests {
             "unclean.leader.election.enable=FALSE",
         ];
         assert_eq!(config(&same).shared_values(), default);
+        let policy = |set: &str| config(&[set]).shared_values();
+        assert_eq!(
+            policy("log.cleanup.policy=delete,compact"),
+            policy("log.cleanup.policy=compact, delete")
+        );
         for other in [
             "log.retention.hours=1",
             "min.insync.replicas=1",
@@ -147,6 +155,17 @@ mod tests {
         live.reload(false).unwrap();
         assert_ne!(live.of_file().retention_ms, -1);
         assert_eq!(live.get().retention_ms, -1);
+    }
+
+    #[test]
+    fn a_reload_lists_a_minimum_that_is_set_to_the_default_of_a_single_node() {
+        let live = LiveConfig::new(config(&["min.insync.replicas=1"]));
+        let changes = live.reload(true).unwrap();
+        let listed = changes.iter().map(|c| (&*c.name, &*c.before, &*c.after));
+        assert_eq!(
+            listed.collect::<Vec<_>>(),
+            [("min.insync.replicas", "1", "")]
+        );
     }
 
     #[test]

@@ -56,7 +56,7 @@ pub(super) const KEYS: [Key; 24] = [
         "min.insync.replicas",
         Kind::Int(1, I32),
         "1",
-        "Number of replicas that must have a record before a producer with acks=all gets a response.",
+        "Number of replicas that must have a record before a producer with acks=all gets a response. If it is not set, it is 2 for a partition with three or more replicas.",
     ),
     dynamic(
         "producer.id.expiration.ms",

@@ -27,7 +27,7 @@ pub(super) const KEYS: [Key; 8] = [
         "default.replication.factor",
         Kind::Int(1, I32),
         "1",
-        "Number of replicas of a new topic if the client does not set it.",
+        "Number of replicas of a new topic if the client does not set it. If this is not set either, a cluster uses up to 3.",
     ),
     key(
         "auto.create.topics.enable",

@@ -13,7 +13,7 @@ out="$releases/$commit"
 mkdir -p "$releases"
 exec 9> "$releases/.lock"; flock 9                  # two checkouts at once build it once
 if [ ! -d "$out" ]; then
-  echo "building release ${commit:0:7} once (about 15 minutes on 2 cores) into $out" >&2
+  echo "building release ${commit:0:7} once (about 30 minutes on 2 cores) into $out" >&2
   work=$(mktemp -d "$releases/build.XXXXXX"); trap 'rm -rf "$work"' EXIT
   git clone --quiet --shared --no-checkout . "$work/source"
   git -C "$work/source" checkout --quiet --detach "$commit"

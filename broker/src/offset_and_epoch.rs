@@ -55,7 +55,7 @@ impl OffsetAndEpoch {
         }
     }
 
-    /// Syncs the log, and waits until all in-sync replicas have it up to this offset, too. Returns false if that takes longer than `patience`.
+    /// Syncs the log, and waits until all in-sync replicas have it up to this offset, too. Returns false if they make no progress for `patience`.
     /// Only then may state that was derived from the log be written to the disk: no other leader can truncate the log below. Blocks on the
     /// disk.
     pub(crate) fn make_durable(self, log: &Log, patience: Duration) -> Result<bool, AppendError> {
@@ -72,11 +72,22 @@ impl OffsetAndEpoch {
         log: &Log,
         patience: Duration,
     ) -> Result<bool, AppendError> {
-        if self.is_durable(&log.offsets())? {
-            return Ok(true);
+        loop {
+            let before = log.offsets();
+            if self.is_durable(&before)? {
+                return Ok(true);
+            }
+            // With slow links or disks, the log end needs several fetches and syncs.
+            let has_moved = |offsets: &Offsets| {
+                Ok(self.is_durable(offsets)? || offsets.durable > before.durable)
+            };
+            if block_on(patience, reached(log, has_moved))
+                .transpose()?
+                .is_none()
+            {
+                return Ok(false);
+            }
         }
-        let durable = reached(log, |offsets| self.is_durable(offsets));
-        block_on(patience, durable).map_or(Ok(false), |reached| reached.map(|()| true))
     }
 }
 

@@ -26,7 +26,7 @@ pub(super) struct Heartbeat {
     pub(super) broker_epoch: i64,
     /// The time of its clock, in milliseconds.
     pub(super) wall_ms: i64,
-    /// Whether it leads only if no other node can: its clock is too far from those of the others, or its disk is full or hangs.
+    /// Whether it leads only if no other node can: its clock is too far from those of the others, its disk is full, or it is stuck.
     #[serde(rename = "clock_is_off")]
     pub(super) leads_last: bool,
 }
@@ -82,9 +82,7 @@ fn own_heartbeat(member: &ClusterMember, metadata: &Metadata) -> Option<Heartbea
         node: member.node_id,
         broker_epoch: broker.member.as_ref()?.broker_epoch,
         wall_ms: SystemClock.wall().0,
-        leads_last: member.clock().is_off()
-            || member.lacks_room()
-            || member.hanging_write().is_some(),
+        leads_last: member.clock().is_off() || member.lacks_room() || member.stuck().is_some(),
     })
 }
 

@@ -8,7 +8,7 @@ use std::{
     time::{Duration, UNIX_EPOCH},
 };
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use serde::{Deserialize, Serialize};
 
 use tracing::{info, warn};
@@ -124,14 +124,14 @@ pub(super) async fn open(
 }
 
 /// Returns why an empty node does not form a cluster of so many seeds yet. If the seeds have lost their disks, only the heartbeats of other nodes show
-/// that a cluster exists. A single seed has asked nobody, so it listens for a while.
+/// that a cluster exists. One or two seeds can be a minority of it, so they listen for a while.
 fn why_cluster_may_exist(member: &ClusterMember, seeds: usize, waited: Duration) -> Option<String> {
     let session = member.config.timeouts.session;
     match *member.foreign_heartbeat.lock() {
         Some((node, at)) if at.elapsed() < session => Some(format!(
             "node {node} of an existing cluster calls this node; to join that cluster, add its nodes to cluster.seeds"
         )),
-        _ => (seeds == 1 && waited < session / 2)
+        _ => (seeds < 3 && waited < session / 2)
             .then(|| "listening for nodes of an existing cluster".to_owned()),
     }
 }
@@ -198,6 +198,12 @@ async fn continue_membership(
         file.write()?;
     }
     let content = &file.content;
+    // With an empty log under its old id, the node would vote for any other.
+    ensure!(
+        content.last_registered.is_none() || dir.join("kv").exists(),
+        "{} has cluster.json, but its metadata (kv/ and raft/) is gone; restore it, or start the node with an empty data folder",
+        dir.display()
+    );
     member.set_cluster(Some(content.cluster.clone()));
     let mut waiting = Waiting::new(&member.waits_for, WAITING);
     // A node that votes with an old copy of its metadata could undo what the cluster has decided.

@@ -54,14 +54,6 @@ impl ClusterMember {
         }
     }
 
-    /// Returns for how long the disk has not finished a write, if that is longer than a request may take.
-    pub(super) fn hanging_write(&self) -> Option<Duration> {
-        let ended = storage::disk::syncs::ended_while_waiting();
-        let of_logs = self.disk.lock().observe(ended, Instant::now());
-        let time = self.metadata().ok()?.time_in_write().max(of_logs);
-        (time > self.config.timeouts.request()).then_some(time)
-    }
-
     /// Returns the voters that are alive, but do not confirm the controller's entries or heartbeats. They do not count for a majority.
     /// Waits for them up to the session timeout. Returns none if the controller does not respond.
     pub async fn lagging_voters(&self, image: &Image) -> BTreeSet<i32> {

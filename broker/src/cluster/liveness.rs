@@ -66,6 +66,11 @@ pub enum NotServing {
     /// The node can neither commit records nor store the metadata that names other leaders.
     #[error("the disk of this node does not finish its writes; check the disk")]
     HangingDisk,
+    /// Other nodes have had newer metadata for the whole session timeout.
+    #[error(
+        "the controller's changes of the metadata do not arrive; check the link to the controller"
+    )]
+    StaleMetadata,
 }
 
 /// The link to another node.
@@ -144,6 +149,12 @@ impl Liveness {
     pub(super) fn outdates(&self, version: u64) -> Option<Excluded> {
         let (newer, why) = self.excluded?;
         (version < newer).then_some(why)
+    }
+
+    /// Returns the newest version of the metadata that another node has reported.
+    pub(super) fn newest_version(&self) -> u64 {
+        let versions = self.links.values().map(|link| link.answer.version);
+        versions.max().unwrap_or(0)
     }
 
     /// Returns the nodes that have not answered for the whole timeout.

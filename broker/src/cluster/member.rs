@@ -25,7 +25,6 @@ use super::{
     control::{ControlRequest, ControlResponse},
     controller::Controller,
     decisions::PartitionId,
-    disk_watch::DiskWatch,
     founding::{SeenNodes, Status},
     heartbeats::{self, Heartbeat},
     join,
@@ -38,6 +37,7 @@ use super::{
     node_calls::CallHandler,
     outsiders::RefusedStarts,
     registration::registered,
+    stall::Stall,
     waiting::WaitReason,
 };
 use crate::{
@@ -63,7 +63,8 @@ pub struct ClusterMember {
     clock: Arc<ClusterClock>,
     lost_nodes: LostNodes,
     pub(super) liveness: Arc<Mutex<Liveness>>,
-    pub(super) disk: Mutex<DiskWatch>,
+    pub(super) disk_stall: Mutex<Stall>,
+    pub(super) metadata_stall: Mutex<Stall>,
     /// Notified when another node has answered a heartbeat.
     pub(super) answered: Notify,
     /// Changes each time this node stops serving clients.
@@ -131,7 +132,8 @@ impl ClusterMember {
             clock,
             lost_nodes: LostNodes::default(),
             liveness,
-            disk: Mutex::default(),
+            disk_stall: Mutex::default(),
+            metadata_stall: Mutex::default(),
             answered: Notify::new(),
             interruptions: watch::Sender::new(()),
             refused_starts: RefusedStarts::default(),

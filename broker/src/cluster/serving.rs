@@ -67,8 +67,8 @@ impl ClusterMember {
         metadata: &Metadata,
         version: u64,
     ) -> Result<Option<Instant>, NotServing> {
-        if self.hanging_write().is_some() {
-            return Err(NotServing::HangingDisk);
+        if let Some(why) = self.stuck() {
+            return Err(why);
         }
         let voters = metadata.voting_nodes();
         let liveness = self.liveness.lock();

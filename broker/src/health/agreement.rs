@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{Problem, Reason, problem};
 use crate::{
+    cluster::join_address,
     level::Level,
     metadata::Image,
     report::{NoReport, Reports},
@@ -14,6 +15,7 @@ use crate::{
 pub(super) fn problems(image: &Image, reports: &Reports) -> Vec<Problem> {
     let mut found = differing_settings(image, reports);
     found.extend(set_for_one_node(image));
+    found.extend(shared_addresses(image));
     let level_of = |node: &i32| reports.get(node)?.as_ref().ok().map(|report| report.level);
     let lowest = image.brokers.keys().map(level_of).min().flatten();
     if let Some(lowest) = lowest.filter(|lowest| *lowest > image.level && image.has_members()) {
@@ -36,6 +38,29 @@ fn set_for_one_node(image: &Image) -> impl Iterator<Item = Problem> {
             let why = format!("it is {value} only while node {node} leads; with kafka-configs, delete it there, and set it for all brokers");
             problem(Reason::SettingsDiffer, name, why)
         })
+    })
+}
+
+/// Returns the addresses that several live nodes advertise. Calls for one of them reach another.
+fn shared_addresses(image: &Image) -> impl Iterator<Item = Problem> {
+    let mut advertised: BTreeMap<_, Vec<i32>> = BTreeMap::new();
+    for (node, broker) in image.live_brokers() {
+        let Some(member) = &broker.member else {
+            continue;
+        };
+        let of_clients = join_address(&broker.host, broker.port);
+        for address in [
+            ("advertised.listeners", of_clients),
+            ("cluster.advertised", member.address.clone()),
+        ] {
+            advertised.entry(address).or_default().push(node);
+        }
+    }
+    advertised.retain(|_, nodes| nodes.len() > 1);
+    advertised.into_iter().map(|((name, address), nodes)| {
+        let given = describe(&address, &nodes);
+        let why = format!("it is {given}; give each node its own address");
+        problem(Reason::SettingsDiffer, name, why)
     })
 }
 
@@ -136,6 +161,16 @@ mod tests {
     /// Returns the reports of two nodes with default settings, and this one of node 3.
     fn reports(third: Result<NodeReport, NoReport>) -> Reports {
         Reports::from([(1, Ok(report(&[]))), (2, Ok(report(&[]))), (3, third)])
+    }
+
+    #[test]
+    fn an_address_of_two_nodes_is_reported() {
+        let mut image = Image::of_three_nodes(&[]);
+        assert_eq!(shared_addresses(&image).count(), 0);
+        image.brokers.insert(3, image.brokers[&2].clone());
+        let found: Vec<_> = shared_addresses(&image).map(|p| p.to_string()).collect();
+        assert_eq!(found.len(), 2);
+        assert!(found[0].contains("on nodes 2, 3"), "{found:?}");
     }
 
     fn reasons(image: &Image, reports: &Reports) -> Vec<Reason> {

@@ -215,12 +215,12 @@ impl Image {
     /// Returns the metadata of three nodes, of which some are lost. The broker epoch of each is its id.
     pub(crate) fn of_three_nodes(lost: &[i32]) -> Self {
         let broker = |id: i32| Broker {
-            host: "h".into(),
+            host: format!("h{id}"),
             port: 9092,
             rack: None,
             listeners: Endpoints::new(),
             member: Some(Member {
-                address: String::new(),
+                address: format!("h{id}:9093"),
                 raft_id: 1,
                 start: 1,
                 broker_epoch: id.into(),

@@ -128,10 +128,11 @@ pub(super) async fn open(
 fn why_cluster_may_exist(member: &ClusterMember, seeds: usize, waited: Duration) -> Option<String> {
     let session = member.config.timeouts.session;
     match *member.foreign_heartbeat.lock() {
-        Some((node, at)) if at.elapsed() < session => Some(format!(
-            "node {node} of an existing cluster calls this node; to join that cluster, add its nodes to cluster.seeds"
+        // The nodes may be stopped for a moment, to change their seeds.
+        Some(node) => Some(format!(
+            "node {node} of an existing cluster calls this node; to join that cluster, add its nodes to cluster.seeds; to form a new one, stop them, and restart this node"
         )),
-        _ => (seeds < 3 && waited < session / 2)
+        None => (seeds < 3 && waited < session / 2)
             .then(|| "listening for nodes of an existing cluster".to_owned()),
     }
 }

@@ -61,7 +61,9 @@ pub enum NotServing {
     #[error("no node leads the metadata; most of the voters must be running")]
     NoAnswers,
     /// Voters answer, but their own calls do not arrive.
-    #[error("other nodes cannot call this one; open the port of cluster.listen in the firewall")]
+    #[error(
+        "other nodes cannot call this one; open the port of cluster.listen in the firewall, and check cluster.advertised"
+    )]
     NotCallable,
     /// The node can neither commit records nor store the metadata that names other leaders.
     #[error("the disk of this node does not finish its writes; check the disk")]

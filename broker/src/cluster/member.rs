@@ -76,8 +76,8 @@ pub struct ClusterMember {
     pub(super) waits_for: WaitReason,
     pub(super) seen_nodes: SeenNodes,
     pub(super) awaited_nodes: AwaitedNodes,
-    /// The last node that has sent a heartbeat although this one does not belong to its cluster, and when.
-    pub(super) foreign_heartbeat: Mutex<Option<(i32, Instant)>>,
+    /// The last node that has sent a heartbeat although this one does not belong to its cluster.
+    pub(super) foreign_heartbeat: Mutex<Option<i32>>,
     /// Whether the node knows which data it has. Until then, others must not take it for an empty one.
     pub(super) knows_data: AtomicBool,
     state: OnceLock<State>,

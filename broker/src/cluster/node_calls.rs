@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use security::tls::Stream;
-use tokio::{sync::mpsc, time::Instant};
+use tokio::sync::mpsc;
 
 use super::{
     heartbeats::Heartbeat,
@@ -88,7 +88,7 @@ impl Handler for ClusterMember {
             _ if !caller.is_member => {
                 let node = caller.node_id;
                 if kind == Kind::Heartbeat {
-                    *self.foreign_heartbeat.lock() = Some((node, Instant::now()));
+                    *self.foreign_heartbeat.lock() = Some(node);
                 }
                 Err(format!("node {node} does not belong to this cluster"))
             }

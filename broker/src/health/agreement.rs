@@ -123,7 +123,7 @@ fn differing_settings(image: &Image, reports: &Reports) -> Vec<Problem> {
             None => "each node uses its own".to_owned(),
         };
         let why = format!(
-            "it is {}; give all nodes the same value (until then, {meanwhile})",
+            "it is {}; give all nodes the same value, and reload or restart them (until then, {meanwhile})",
             values.join(", and ")
         );
         problem(Reason::SettingsDiffer, name, why)

@@ -103,6 +103,15 @@ impl Image {
         Outcome::Done
     }
 
+    /// Returns a setting that gets another value when a node is removed, and that value.
+    pub fn setting_changed_without(&self, node: i32) -> Option<(String, String)> {
+        let mut after = self.clone();
+        after.brokers.remove(&node);
+        after.agree_on_settings();
+        let mut agreed = after.shared_settings.agreed.clone().into_iter();
+        agreed.find(|(name, value)| self.shared_settings.agreed.get(name) != Some(value))
+    }
+
     /// Forgets the files of removed nodes, and takes over the values that all nodes have declared.
     pub(super) fn agree_on_settings(&mut self) {
         let SharedSettings { agreed, files } = Arc::make_mut(&mut self.shared_settings);
@@ -167,6 +176,9 @@ mod tests {
         for node in 1..=3 {
             assert_eq!(declare(&mut image, node, "5"), "-1");
         }
+        let changed = Some((RETENTION.to_owned(), "5".to_owned()));
+        assert_eq!(image.setting_changed_without(4), changed);
+        assert_eq!(image.setting_changed_without(1), None);
         image.apply(Command::ChangeCluster(ClusterChange {
             removed: vec![4],
             ..ClusterChange::default()

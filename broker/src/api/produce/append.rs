@@ -26,7 +26,7 @@ use crate::{
     held::accept::{self, Accepted},
     message_ids::{Crowded, Found},
     metadata::{PartitionState, Topic},
-    partition::{AppendedUnit, NotAppended, Once, Partition},
+    partition::{AppendedUnit, NotAppended, Once, Partition, Slot},
     settings::TopicConfig,
 };
 
@@ -100,16 +100,25 @@ pub(super) async fn append(
     if topic.internal {
         return Outcome::error(index, Kafka::InvalidTopicException);
     }
+    let header = records
+        .as_ref()
+        .and_then(|records| BatchHeader::parse(records).ok());
+    let expect_retry = || {
+        let key = PartitionKey {
+            topic: topic.id,
+            index,
+        };
+        // A node without a lease can resume in the same epoch.
+        if let (Some(header), Some(Slot::Online(partition))) = (&header, broker.registry.get(key)) {
+            partition.log().expect_retry(header);
+        }
+    };
     let partition = match led_partition(request, topic, index).await {
         Ok(partition) => partition,
-        Err(code) => return Outcome::error(index, code),
-    };
-    let expect_retry = {
-        let header = records
-            .as_ref()
-            .and_then(|records| BatchHeader::parse(records).ok());
-        let log = partition.log();
-        move || header.iter().for_each(|header| log.expect_retry(header))
+        Err(code) => {
+            expect_retry();
+            return Outcome::error(index, code);
+        }
     };
     if partition.is_leaving() {
         expect_retry();

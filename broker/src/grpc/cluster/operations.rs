@@ -292,6 +292,12 @@ pub(super) async fn remove(
 /// Plans where the replicas of a node go. Fails if they have no place.
 async fn plan_removal(broker: &Arc<Broker>, node: i32) -> Result<Moves, Status> {
     let image = broker.metadata.image();
+    if let Some((name, value)) = image.setting_changed_without(node) {
+        let why = format!(
+            "without node {node}, {name} would become '{value}' for all topics that do not set it; first give the other nodes the value that chronosctl cluster health names, or node {node} theirs"
+        );
+        return Err(status(Code::FailedPrecondition, "SETTINGS_DIFFER", why));
+    }
     let moves = layout::without_node(&image, node)
         .map_err(|why| status(Code::FailedPrecondition, "TOO_FEW_NODES", why))?;
     if let Some(partition) = first_without_leader(&image, &moves) {

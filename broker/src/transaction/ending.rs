@@ -72,6 +72,10 @@ impl Transaction {
         let is_current = producer.epoch == self.epoch;
         let is_valid = match self.state {
             State::Ongoing | State::Empty => is_current,
+            // The producer has the response to its last request, and ends its next transaction while the markers are being written.
+            State::PrepareCommit | State::PrepareAbort if is_current => {
+                return Err(Kafka::ConcurrentTransactions);
+            }
             State::PrepareCommit | State::PrepareAbort => after_raise,
             State::CompleteCommit | State::CompleteAbort => {
                 is_current || after_raise || after_overflow
@@ -190,7 +194,10 @@ mod tests {
             (Ongoing, Commit, 4, "ProducerFenced"),
             (PrepareCommit, Commit, 4, "ConcurrentTransactions"),
             (PrepareCommit, Abort, 4, "InvalidTxnState"),
-            (PrepareCommit, Commit, 5, "ProducerFenced"),
+            (PrepareCommit, Commit, 5, "ConcurrentTransactions"),
+            (PrepareCommit, Abort, 5, "ConcurrentTransactions"),
+            (PrepareAbort, Abort, 5, "ConcurrentTransactions"),
+            (PrepareCommit, Commit, 6, "ProducerFenced"),
             (PrepareAbort, Abort, 4, "ConcurrentTransactions"),
             (CompleteAbort, Abort, 4, "Ended"),
             (CompleteAbort, Abort, 5, "PrepareAbort 6"),

@@ -2,7 +2,7 @@
 //! uncompacted data comes first. Source: Apache Kafka, `LogCleaner`.
 
 use std::{
-    cell::RefCell,
+    cell::{RefCell, RefMut},
     cmp::Ordering,
     collections::HashMap,
     io,
@@ -15,19 +15,21 @@ use kafka_compat::{
     compress::{self, Codec},
     records,
 };
+use scheduler::RunPlaces;
 use storage::{
     batch::BatchView,
-    log::{Compacted, CompactionHooks, CompactionRules, Dirt, Log},
+    log::{Compacted, CompactionHooks, CompactionRules, Dirt, Log, ReadError},
     units::{DueTime, PartitionKey, ScheduleId},
 };
 use tokio::sync::watch;
 use tracing::{error, info};
 
 use crate::{
+    held::HeldState,
     metadata::is_internal,
     offset_and_epoch::has_replicas,
     pace::{self, Pace},
-    partition::{Partition, Registry},
+    partition::{Partition, Registry, Replica},
     settings::{CleanerConfig, LiveConfig, TopicConfig},
     telemetry::Metrics,
 };
@@ -132,12 +134,17 @@ fn compact_dirtiest(
         return false;
     };
     let hooks = CompactionContext {
-        partition: worst.partition.as_deref(),
+        role: &worst.role,
+        prepared: RefCell::default(),
         pace: RefCell::new(Pace::new(settings.bytes_per_second)),
         stopped,
         registry,
     };
-    let compacted = worst.log.compact(&worst.rules, now.0, &hooks);
+    let compacted = match worst.log.compact(&worst.rules, now.0, &hooks) {
+        // This node has another role now. The next pass begins in that one.
+        Err(ReadError::Io(error)) if error.kind() == io::ErrorKind::Interrupted => Ok(None),
+        compacted => compacted,
+    };
     if compacted.is_err() {
         failed.failed(worst.key, settings.backoff, pace::now());
     } else {
@@ -173,8 +180,13 @@ struct Compactable {
     topic: Arc<str>,
     log: Arc<Log>,
     rules: CompactionRules,
-    /// The partition, if this node leads it.
-    partition: Option<Arc<Partition>>,
+    role: Role,
+}
+
+/// The source of the held records of a log.
+enum Role {
+    Leader(Arc<Partition>),
+    Follower(Arc<Replica>),
 }
 
 impl Compactable {
@@ -188,7 +200,7 @@ impl Compactable {
                 topic: Arc::clone(&partition.topic),
                 log: Arc::clone(partition.log()),
                 rules,
-                partition: Some(partition),
+                role: Role::Leader(partition),
             })
         });
         let copied = registry.following().into_iter().filter_map(|replica| {
@@ -197,7 +209,7 @@ impl Compactable {
                 topic: Arc::clone(&replica.topic),
                 log: Arc::clone(&replica.log),
                 rules: rules(&replica.log, &replica.topic, &replica.config)?,
-                partition: None,
+                role: Role::Follower(replica),
             })
         });
         led.chain(copied).collect()
@@ -217,11 +229,23 @@ fn rules(log: &Log, topic: &str, config: &TopicConfig) -> Option<CompactionRules
 
 /// Gives the compaction of one log access to the rest of the node.
 struct CompactionContext<'a> {
-    /// The partition; `None` if another node leads it.
-    partition: Option<&'a Partition>,
+    role: &'a Role,
+    /// The held records of a follower. They are read when the pass first needs them, so they cover all its segments.
+    prepared: RefCell<Option<HeldState>>,
     pace: RefCell<Pace>,
     stopped: &'a watch::Receiver<bool>,
     registry: &'a Registry,
+}
+
+impl CompactionContext<'_> {
+    fn held_by(&self, replica: &Replica) -> io::Result<RefMut<'_, HeldState>> {
+        let mut prepared = self.prepared.borrow_mut();
+        let held = match prepared.take() {
+            Some(held) => held,
+            None => self.registry.held_by(replica)?,
+        };
+        Ok(RefMut::map(prepared, |prepared| prepared.insert(held)))
+    }
 }
 
 impl CompactionHooks for CompactionContext<'_> {
@@ -237,12 +261,14 @@ impl CompactionHooks for CompactionContext<'_> {
     }
 
     fn is_any_held(&self, held: &[(ScheduleId, DueTime)]) -> io::Result<bool> {
-        let Some(partition) = self.partition else {
-            // Only the leader knows. All HOLDs stay, with the FIREs of their records.
-            return Ok(true);
-        };
         for (id, due) in held {
-            let found = partition.held().locate(*id, Some(*due));
+            let found = match self.role {
+                Role::Leader(partition) => partition.held().locate(*id, Some(*due)),
+                Role::Follower(replica) => {
+                    let mut held = self.held_by(replica)?;
+                    held.locate(*id, Some(*due), &RunPlaces::default())
+                }
+            };
             if found.map_err(io::Error::other)?.is_some() {
                 return Ok(true);
             }
@@ -251,8 +277,9 @@ impl CompactionHooks for CompactionContext<'_> {
     }
 
     fn before_swap(&self) -> io::Result<()> {
-        let Some(partition) = self.partition else {
-            return Ok(());
+        let partition = match self.role {
+            Role::Leader(partition) => partition,
+            Role::Follower(replica) => return self.held_by(replica).map(drop),
         };
         if !partition.save_ids_before_removal() {
             return Err(io::Error::other("message ids cannot be saved"));

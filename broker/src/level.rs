@@ -29,6 +29,8 @@ impl Level {
     pub const FIRST: Self = Self(1);
     /// The metadata has the defaults of topics.
     pub const SHARED_SETTINGS: Self = Self(2);
+    /// The controller lets leaders finish their appends before a planned change.
+    pub const DRAINED_LEADERS: Self = Self(2);
     /// The level of this release.
     pub const LATEST: Self = Self::SHARED_SETTINGS;
 

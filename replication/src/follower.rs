@@ -105,6 +105,11 @@ impl Follower {
         })
     }
 
+    /// Notes that the log was replaced by an empty one. Nothing is acked until the leader has compared it.
+    pub fn start_anew(&mut self) {
+        self.agrees = false;
+    }
+
     /// Notes that the leader refused a fetch. The caller waits a little before the next one.
     pub fn refused(&mut self, number: u64) {
         self.under_way.take_if(|_| number == self.number);
@@ -140,11 +145,13 @@ impl Follower {
             FetchOutcome::BelowFirstKept => Step::StartAnew(response.first_kept),
             FetchOutcome::Diverging(leader) => {
                 let to = epochs.truncation_point(log.log_end, leader);
-                let lost = unclean_epoch > epochs.last_epoch(log.log_end);
-                match to >= log.high_watermark {
-                    true => Step::Truncate(to),
-                    false if lost => Step::StartAnew(response.first_kept),
-                    false => Step::Diverged,
+                // After a kill, the high watermark is lower than what derived state describes. So it does not show whether committed records go.
+                if may_have_lost(log, epochs, unclean_epoch) {
+                    Step::StartAnew(response.first_kept)
+                } else if to >= log.high_watermark {
+                    Step::Truncate(to)
+                } else {
+                    Step::Diverged
                 }
             }
         };
@@ -155,6 +162,23 @@ impl Follower {
             commit_limit: is_believed.then_some(response.high_watermark),
         }
     }
+}
+
+/// Returns whether the leader may lack committed records of this log: there was an unclean election after its last record.
+pub fn may_have_lost(
+    log: &Offsets,
+    epochs: &EpochHistory,
+    unclean_epoch: Option<LeaderEpoch>,
+) -> bool {
+    unclean_epoch > epochs.last_epoch(log.log_end)
+}
+
+/// Returns whether a replica that is not in sync can continue to copy a log in which compaction has removed tombstones, markers and FIREs below
+/// `compacted_to`. `copied_at` is that offset in the last response of this leader. Units from before another compaction, or from another leader,
+/// may have records that the removed ones settled.
+pub fn can_continue(log: &Offsets, compacted_to: Offset, copied_at: Option<Offset>) -> bool {
+    let is_empty = log.log_end == log.first_kept;
+    is_empty || log.log_end >= compacted_to || copied_at == Some(compacted_to)
 }
 
 fn acked_end(log: &Offsets) -> Offset {
@@ -279,6 +303,23 @@ mod tests {
         assert_eq!(respond(&diverging, None).step, Step::Diverged);
         assert_eq!(respond(&diverging, Some(3)).step, Step::Diverged);
         assert_eq!(respond(&diverging, Some(4)).step, Step::StartAnew(20));
+    }
+
+    #[test]
+    fn after_an_unclean_election_nothing_derived_from_truncated_records_stays() {
+        let end = EpochEnd { epoch: 3, end: 95 };
+        let diverging = response(FetchOutcome::Diverging(end));
+        assert_eq!(respond(&diverging, Some(4)).step, Step::StartAnew(20));
+    }
+
+    #[test]
+    fn a_compacted_part_is_copied_from_one_state_of_one_log() {
+        assert!(can_continue(&LOG, 110, None));
+        assert!(can_continue(&LOG, 200, Some(200)));
+        assert!(!can_continue(&LOG, 200, None), "from another leader");
+        assert!(!can_continue(&LOG, 200, Some(150)), "compacted meanwhile");
+        let first_kept = LOG.log_end;
+        assert!(can_continue(&Offsets { first_kept, ..LOG }, 200, None));
     }
 
     #[test]

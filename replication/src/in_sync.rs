@@ -15,9 +15,19 @@ struct Progress {
     acked_end: Offset,
     /// The last time at which the replica had everything that the leader had.
     caught_up_at: Option<Millis>,
-    /// The time of the last fetch, and the leader's log end then.
+    /// The time of a fetch, and the leader's log end then. A later fetch replaces it when the replica has synced that far.
     last_fetch: Option<(Millis, Offset)>,
+    log_start: ReportedStart,
     confirmed: u64,
+}
+
+/// The log start offset that a replica has made durable.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ReportedStart {
+    /// The offset.
+    pub offset: Offset,
+    /// Whether the replica computes it from its own log, as releases of level 1 do. It may never reach the leader's then.
+    pub is_own: bool,
 }
 
 impl Progress {
@@ -49,6 +59,8 @@ pub struct InSyncReplicas {
 pub struct LeaderLog {
     /// The log end at which the leader took over, as its log has recorded it.
     pub epoch_start: Option<Offset>,
+    /// The log start offset.
+    pub log_start: Offset,
     /// The high watermark.
     pub high_watermark: Offset,
     /// The log end offset.
@@ -101,9 +113,31 @@ impl InSyncReplicas {
                 ..Progress::default()
             };
         }
+        if !self.counted.contains(&fetch.node) {
+            // The replica may have started anew.
+            progress.acked_end = progress.acked_end.min(fetch.offset);
+        }
         progress.confirmed = progress.confirmed.max(fetch.confirmed);
         progress.ack(fetch.acked_end.min(fetch.offset), log_end, now);
-        progress.last_fetch = Some((now, log_end));
+        // A follower fetches again before it syncs. Under steady load it would never reach the log end of its latest fetch.
+        let acked_end = progress.acked_end;
+        if progress.last_fetch.is_none_or(|(_, end)| acked_end >= end) {
+            progress.last_fetch = Some((now, log_end));
+        }
+    }
+
+    /// Notes the log start of a replica, after [`Self::fetched`]. Returns whether it has changed.
+    pub fn report_start(&mut self, node: NodeId, start: ReportedStart) -> bool {
+        let progress = self.progress.get_mut(&node);
+        progress.is_some_and(|p| std::mem::replace(&mut p.log_start, start).offset != start.offset)
+    }
+
+    /// Returns the offset below which each replica that can lead next has deleted all records.
+    pub fn deleted_to(&self) -> Offset {
+        let starts = self
+            .followers()
+            .map(|p| p.map_or(0, |p| p.log_start.offset));
+        starts.min().unwrap_or(Offset::MAX)
     }
 
     /// Notes an ack between fetches.
@@ -244,7 +278,8 @@ impl InSyncReplicas {
         self.progress.get(&node).map_or(0, |p| p.acked_end)
     }
 
-    /// Returns whether a replica has every committed record, those of earlier leaders included, which this leader may not know to be committed.
+    /// Returns whether a replica has every committed record, those of earlier leaders included, which this leader may not know to be committed. It
+    /// must have none of the deleted records, since it may lead next.
     fn can_join(&self, node: NodeId, nodes: &Nodes, log: LeaderLog) -> bool {
         let Some(progress) = self.progress.get(&node) else {
             return false;
@@ -255,7 +290,8 @@ impl InSyncReplicas {
                 .epoch_start
                 .is_some_and(|start| progress.acked_end >= start);
         let has_committed = progress.acked_end >= log.high_watermark && has_epoch_start;
-        self.partition.is_available(nodes, node) && is_this_start && has_committed
+        let has_deleted = progress.log_start.offset >= log.log_start || progress.log_start.is_own;
+        self.partition.is_available(nodes, node) && is_this_start && has_committed && has_deleted
     }
 
     fn is_behind(&self, node: NodeId, nodes: &Nodes, log: LeaderLog, now: Millis) -> bool {

@@ -3,12 +3,17 @@
 //! Each node has this, but only the leader of the metadata log decides. It decides one event after the other, each from the image that has all changes
 //! before, so that no decision is made from outdated metadata.
 
+mod draining;
 mod membership;
 mod silence;
 mod starts;
 mod upgrade;
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use parking_lot::Mutex;
 use replication::{election::CandidateLog, fencing::Fencing};
@@ -25,6 +30,7 @@ use super::{
 };
 use crate::{
     metadata::{Broker, ClusterChange, Command, Image, Metadata, MetadataError},
+    replicas::ReplicaManager,
     settings::ClusterTimeouts,
 };
 
@@ -47,6 +53,8 @@ pub(super) struct Controller {
     fencing: Mutex<Fencing>,
     /// Their answers to the heartbeats of this node.
     liveness: Arc<Mutex<Liveness>>,
+    /// The partitions of this node, as soon as they are open.
+    replicas: Arc<OnceLock<Arc<ReplicaManager>>>,
     last_choice: Mutex<BTreeSet<i32>>,
     candidates: Mutex<Candidates>,
     /// Held while the nodes of the metadata log change. Only one change can be under way.
@@ -59,6 +67,7 @@ impl Controller {
         metadata: Metadata,
         timeouts: ClusterTimeouts,
         liveness: Arc<Mutex<Liveness>>,
+        replicas: Arc<OnceLock<Arc<ReplicaManager>>>,
     ) -> Self {
         Self {
             metadata,
@@ -66,6 +75,7 @@ impl Controller {
             timeouts,
             fencing: Mutex::default(),
             liveness,
+            replicas,
             last_choice: Mutex::default(),
             candidates: Mutex::default(),
             changing_members: tokio::sync::Mutex::default(),
@@ -255,6 +265,7 @@ impl Controller {
         let result = decide(&mut draft, &image);
         let change = draft.finish();
         if !change.is_empty() {
+            Box::pin(self.drain_leaders(&image, &change)).await;
             self.propose(change).await.map_err(|error| {
                 // The change can still take effect under the next controller.
                 *deciding = None;

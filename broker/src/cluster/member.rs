@@ -85,7 +85,7 @@ pub struct ClusterMember {
     pub(super) has_started: watch::Sender<bool>,
     pub(super) file: Mutex<Option<MemberFile>>,
     /// Copies partitions, as soon as they are open.
-    replicas: OnceLock<Arc<ReplicaManager>>,
+    replicas: Arc<OnceLock<Arc<ReplicaManager>>>,
     pub(super) calls: OnceLock<CallHandler>,
     /// The gRPC server, which gets the connections of other nodes.
     pub(super) grpc: OnceLock<mpsc::Sender<Stream>>,
@@ -147,7 +147,7 @@ impl ClusterMember {
             state: OnceLock::new(),
             has_started: watch::Sender::new(false),
             file: Mutex::default(),
-            replicas: OnceLock::new(),
+            replicas: Arc::default(),
             calls: OnceLock::new(),
             grpc: OnceLock::new(),
         });
@@ -175,7 +175,7 @@ impl ClusterMember {
         self.replicas.get().ok_or_else(none)
     }
 
-    /// Waits until all live replicas in sync have deleted the records below `start`. Returns false if another node leads the partition.
+    /// Waits until all replicas in sync have deleted the records below `start`. Returns false if another node leads the partition.
     pub async fn has_deleted(&self, partition: PartitionKey, start: Offset) -> bool {
         match self.replicas() {
             Ok(replicas) => replicas.has_deleted(partition, start).await,
@@ -268,6 +268,7 @@ impl ClusterMember {
                 metadata.clone(),
                 self.config.timeouts,
                 Arc::clone(&self.liveness),
+                Arc::clone(&self.replicas),
             ),
         });
     }
@@ -384,9 +385,14 @@ impl ClusterMember {
             return;
         };
         let session = self.config.timeouts.session;
-        let partitions = replicas.drain().await.into_iter();
-        let partitions: Vec<_> = partitions
-            .map(|(key, epoch, next)| ((key.topic, key.index), epoch, next))
+        let moving = replicas.next_leaders();
+        let epochs: Vec<_> = moving.iter().map(|(epoch, _)| *epoch).collect();
+        if let Err(why) = replicas.drain(&epochs).await {
+            info!(why, "this node stops before all its records are committed");
+        }
+        let partitions: Vec<_> = moving
+            .iter()
+            .map(|(of, next)| ((of.topic, of.partition), of.epoch, *next))
             .collect();
         if !partitions.is_empty() {
             let count = partitions.len();

@@ -110,6 +110,12 @@ impl Handler for ClusterMember {
                 let handler = self.calls.get();
                 handler.ok_or("this node is starting")?(kind, payload).await
             }
+            Kind::Drain => {
+                let epochs: Vec<_> =
+                    serde_json::from_slice(&payload).map_err(|error| error.to_string())?;
+                self.replicas()?.drain(&epochs).await?;
+                Ok(Payload::default())
+            }
             Kind::Ack => {
                 self.replicas()?.handle_ack(&payload)?;
                 Ok(Payload::default())

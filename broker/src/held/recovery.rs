@@ -46,7 +46,7 @@ pub(super) fn open(
     read_from_checkpoint(log, options, keys, range, now)
 }
 
-/// Writes a checkpoint of the timers of a log that another node leads, up to its high watermark `end`. Returns false if the caller must stop,
+/// Writes a checkpoint of the timers of a log that another node leads, up to its high watermark `end`. Returns the held records at that offset; `None` if the caller must stop,
 /// because `is_stopped` returns true. The log must be synced up to `end`. Blocks on the disk.
 pub fn prepare(
     log: &Log,
@@ -54,17 +54,17 @@ pub fn prepare(
     keys: &PartitionKeys<'_>,
     (end, now): (Offset, TimestampMs),
     is_stopped: &dyn Fn() -> bool,
-) -> Result<bool, RecoveryError> {
+) -> Result<Option<HeldState>, RecoveryError> {
     let range = Range {
         end: Some((end, is_stopped)),
         uncommitted: None,
     };
     let mut state = read_from_checkpoint(log, options, keys, range, now)?;
     if is_stopped() {
-        return Ok(false);
+        return Ok(None);
     }
     if state.timers.changes() == 0 {
-        return Ok(true);
+        return Ok(Some(state));
     }
     state.timers.flush(now)?;
     while !is_stopped() && state.timers.join_runs()? {}
@@ -72,7 +72,7 @@ pub fn prepare(
     let checkpoint = state.timers.capture(now, marks)?;
     keys.index.sync().map_err(RecoveryError::Keys)?;
     checkpoint.write().map_err(StoreError::Io)?;
-    Ok(true)
+    Ok(Some(state))
 }
 
 /// The part of a log that is read.

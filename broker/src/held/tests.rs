@@ -201,7 +201,7 @@ proptest! {
                 let (log, at) = (partition.log(), world.now());
                 if number % 4 == 1 {
                     let end = log.offsets().high_watermark;
-                    prop_assert!(recovery::prepare(log, timers(), &leader_keys, (end, at), &|| false).unwrap());
+                    prop_assert!(recovery::prepare(log, timers(), &leader_keys, (end, at), &|| false).unwrap().is_some());
                 }
                 let mut taken_over = recovery::open(log, timers(), &leader_keys, at).unwrap();
                 prop_assert_eq!(&taken_over.contents(), &contents, "a new leader");

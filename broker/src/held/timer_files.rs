@@ -33,10 +33,16 @@ impl HeldRecords {
     /// Writes a checkpoint of the timers if any changed since the last one. Returns the offset of the oldest HOLD frame that still has a held
     /// record; `None` if there is none. The frames that fired or cancelled the records of older HOLD frames are durable on all in-sync
     /// replicas, so the older ones can be removed. Blocks on the disk.
+    ///
+    /// # Errors
+    /// [`io::ErrorKind::Interrupted`] if this node does not lead any more. The timers may lack records whose CANCEL or FIRE was truncated.
     pub fn checkpoint_for_removal(&self, now: TimestampMs) -> io::Result<Option<Offset>> {
         self.checkpoint_when_emptied(now)?;
         let (oldest, log_end) = {
             let state = self.lock();
+            if state.closed {
+                return Err(io::ErrorKind::Interrupted.into());
+            }
             (state.oldest_hold(), OffsetAndEpoch::end_of(&self.log))
         };
         self.make_durable(log_end)?;
@@ -128,6 +134,9 @@ impl HeldRecords {
             Ok(true) => Ok(()),
             Ok(false) => Err(replicas_lag()),
             Err(AppendError::Io(error)) => Err(error),
+            Err(error @ AppendError::Fenced { .. }) => {
+                Err(io::Error::new(io::ErrorKind::Interrupted, error))
+            }
             Err(error) => Err(io::Error::other(error)),
         }
     }

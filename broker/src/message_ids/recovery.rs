@@ -25,6 +25,9 @@ use crate::offset_and_epoch::has_replicas;
 /// If a start looks up more ids than this, reading the saved filter costs less than looking up each id in all files of the index.
 const MANY_IDS: usize = 1024;
 
+/// The time between two records is estimated this well: that of each is known to a second.
+const ESTIMATED_WITHIN_MS: i64 = 2_000;
+
 /// Why the message ids of a log cannot be recovered. The partition stays offline: a guess would let duplicates in.
 #[derive(Debug, Error)]
 pub enum RecoveryError {
@@ -109,13 +112,6 @@ pub fn prepare(
     Ok(())
 }
 
-/// Returns whether the index can have ids of this log.
-fn fits(log: &Log, mark: &Mark) -> bool {
-    // A replica that lacks too much begins its log anew behind. A single node removes records that have no ids without a new mark.
-    let is_connected = !has_replicas(log) || mark.covered_to >= log.first_kept();
-    is_connected && mark.covered_to <= log.offsets().log_end
-}
-
 /// The end of a walk through a log.
 enum Walk<'a> {
     /// The log end.
@@ -145,7 +141,7 @@ impl<'a> Replay<'a> {
     ) -> Result<Option<Self>, RecoveryError> {
         let mut mark = index.mark(rules.partition);
         if let Some(known) = mark
-            && !fits(log, &known)
+            && known.covered_to > log.offsets().log_end
         {
             tracing::warn!(topic_id = %rules.partition.topic, partition = rules.partition.index, covered_to = known.covered_to.0,
             first_kept = log.first_kept().0, log_end = log.offsets().log_end.0,
@@ -282,7 +278,9 @@ impl<'a> Replay<'a> {
     /// Estimates when a record was accepted: its own timestamp, limited to the time span in which its frame can have been appended.
     fn accepted_at(&self, produced_ms: i64, from_ms: i64, appended: AppendTime) -> i64 {
         let now_ms = self.rules.now.0;
-        let from_ms = self.mark.map_or(from_ms, |mark| mark.at_ms.max(from_ms));
+        // A replica that catches up writes its mark long after the leader has appended the next records.
+        let mark = self.mark.filter(|_| !has_replicas(self.log));
+        let from_ms = mark.map_or(from_ms, |mark| mark.at_ms.max(from_ms));
         let to_ms = appended.to_ms.min(now_ms).max(from_ms.min(now_ms));
         produced_ms.clamp(from_ms.min(to_ms), to_ms)
     }
@@ -307,7 +305,9 @@ impl<'a> Replay<'a> {
         let stored = self.index.stored(self.recent.owner, &asked, 0)?;
         let header = &frame.header;
         let producer_id = header.is_transactional().then_some(header.producer_id);
-        self.recent.take_all(found, &stored, producer_id, window_ms);
+        // A record that took an id right after its window must not seem to be a second one within it.
+        let surely_ms = window_ms - ESTIMATED_WITHIN_MS;
+        self.recent.take_all(found, &stored, producer_id, surely_ms);
         Ok(())
     }
 

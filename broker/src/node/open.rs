@@ -109,7 +109,7 @@ pub(super) async fn open(
                 metadata.clone(),
                 Arc::clone(&registry),
                 Arc::clone(member.peers()),
-                cluster.replica_lag_time_max,
+                cluster,
             );
             member.replicate(&replicas);
             replicas

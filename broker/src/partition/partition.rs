@@ -128,8 +128,9 @@ impl Partition {
         self.leadership.is_leaving()
     }
 
-    /// Sets whether another node is about to lead the partition.
+    /// Sets whether another node is about to lead the partition. Waits for an append of a client that is under way.
     pub fn set_leaving(&self, leaving: bool) {
+        let _no_append = self.held.lock();
         self.leadership.set_leaving(leaving);
     }
 
@@ -211,6 +212,10 @@ impl Partition {
     ) -> Result<AppendedUnit, NotAppended> {
         // The state of held records must change in log order, so it is locked during the append.
         let (mut held, found) = self.held.lock_and_find(&accepted)?;
+        if self.is_leaving() {
+            let current = self.leader_epoch();
+            return Err(AppendError::Fenced { current }.into());
+        }
         let SettledRecords {
             cancelled: mut settled,
             replaced,

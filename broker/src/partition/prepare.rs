@@ -5,6 +5,7 @@
 //! leads, this module does it, so that a failover does not take longer the more records are held.
 
 use std::{
+    io,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
@@ -16,15 +17,16 @@ use parking_lot::{Mutex, MutexGuard};
 use scheduler::{StoreError, StoreOptions, TimerStore};
 use storage::{
     kv::KvError,
+    log::RetentionRules,
     units::{Offset, PartitionKey},
 };
 use thiserror::Error;
 use tokio::sync::watch;
 use tracing::{error, warn};
 
-use super::{Registry, Replica};
+use super::{Registry, Replica, Slot};
 use crate::{
-    held::{self, key_index::PartitionKeys},
+    held::{self, HeldState, key_index::PartitionKeys},
     message_ids,
     metadata::is_internal,
 };
@@ -122,42 +124,90 @@ impl Registry {
     }
 
     fn prepare(&self, replica: &Replica, end: Offset) -> Result<(), NotPrepared> {
-        let o = &self.options;
+        let is_stopped = || replica.preparation.is_stopped.load(Relaxed);
+        if self.prepare_timers(replica, end)?.is_some() {
+            self.save_ids(replica, &is_stopped)?;
+        }
+        Ok(())
+    }
+
+    /// Writes a checkpoint of the timers at `end`, and returns them; `None` if the preparation was stopped.
+    fn prepare_timers(
+        &self,
+        replica: &Replica,
+        end: Offset,
+    ) -> Result<Option<HeldState>, NotPrepared> {
         let is_stopped = || replica.preparation.is_stopped.load(Relaxed);
         if !replica.log.sync() {
             return Err(NotPrepared::Unsynced);
         }
         let keys = PartitionKeys {
-            index: &o.keys,
+            index: &self.options.keys,
             partition: replica.key,
         };
-        let now = o.clock.wall();
-        let timers = self.timers_of(replica);
-        if !held::prepare(&replica.log, timers, &keys, (end, now), &is_stopped)? {
-            return Ok(());
-        }
-        if has_message_ids(replica) {
-            let rules = message_ids::Rules {
-                partition: replica.key,
-                window_ms: replica.config.dedup_window_ms,
-                now,
-            };
-            message_ids::prepare(&replica.log, &o.dedup, rules, &is_stopped)?;
-        }
-        Ok(())
+        let (log, timers, at) = (&replica.log, self.timers_of(replica), (end, self.now()));
+        Ok(held::prepare(log, timers, &keys, at, &is_stopped)?)
     }
 
-    /// Returns whether segments below `end` can be removed: the index has the message ids of their records. Otherwise they are written there soon.
-    pub fn has_saved_ids_below(&self, replica: &Replica, end: Offset) -> bool {
+    fn save_ids(
+        &self,
+        replica: &Replica,
+        is_stopped: &dyn Fn() -> bool,
+    ) -> Result<(), message_ids::RecoveryError> {
         if !has_message_ids(replica) {
-            return true;
+            return Ok(());
         }
-        let mark = self.options.dedup.mark(replica.key);
-        let is_saved = mark.is_some_and(|mark| mark.covered_to >= end);
-        if !is_saved {
+        let rules = message_ids::Rules {
+            partition: replica.key,
+            window_ms: replica.config.dedup_window_ms,
+            now: self.now(),
+        };
+        message_ids::prepare(&replica.log, &self.options.dedup, rules, is_stopped)
+    }
+
+    /// Returns the records that a replica holds at its high watermark. The timer files have them, too, so the frames of all others can be removed.
+    /// Blocks on the disk.
+    ///
+    /// # Errors
+    /// [`io::ErrorKind::Interrupted`] if this node does not follow in the replica's epoch any more.
+    pub fn held_by(&self, replica: &Replica) -> io::Result<HeldState> {
+        let _one = replica.preparation.prepared_to.lock();
+        let mut held = None;
+        if !replica.preparation.is_stopped.load(Relaxed) {
+            let end = replica.log.offsets().high_watermark;
+            held = self
+                .prepare_timers(replica, end)
+                .map_err(io::Error::other)?;
+        }
+        held.ok_or_else(|| io::ErrorKind::Interrupted.into())
+    }
+
+    /// Removes the segments of a replica that end at `first_kept` or before, as far as the index has their message ids. It gets the others soon.
+    /// Blocks on the disk.
+    pub fn remove_before(&self, key: PartitionKey, first_kept: Offset) -> io::Result<()> {
+        // The settings of the topic may have changed since the caller got the replica.
+        let Some(Slot::Following(replica)) = self.get(key) else {
+            return Ok(());
+        };
+        let mut end = first_kept;
+        if has_message_ids(&replica) {
+            let mark = self.options.dedup.mark(key);
+            end = end.min(mark.map_or(Offset(0), |mark| mark.covered_to));
+        }
+        if end < first_kept {
             replica.preparation.is_due.store(true, Relaxed);
         }
-        is_saved
+        // The leader has applied the limits.
+        let rules = RetentionRules {
+            retention_ms: None,
+            retention_bytes: None,
+            needed: None,
+            ..replica.config.retention
+        };
+        replica
+            .log
+            .retain(&rules, self.now().0, &|| Ok(Some(end)))?;
+        Ok(())
     }
 
     fn timers_of(&self, replica: &Replica) -> StoreOptions {
@@ -177,12 +227,36 @@ impl Registry {
         Ok(())
     }
 
-    /// Must be called before a replica gets a new log. Removes everything that was derived from the old one. Blocks on the disk.
-    pub fn forget_all(&self, replica: &Replica) -> Result<(), NotForgotten> {
+    /// Must be called before a replica gets a new log. Removes what was derived from the old one, except its message ids: their window can be
+    /// longer than retention. With `is_lost`, the leader may lack their records, so they are removed, too. Blocks on the disk.
+    pub fn forget_log(&self, replica: &Replica, is_lost: bool) -> Result<(), NotForgotten> {
         replica.preparation.stop();
         self.forget_timers(replica)?;
-        let _one = self.options.dedup.running.lock();
-        Ok(self.options.dedup.disown(replica.key)?)
+        if is_lost {
+            return Ok(self.forget_ids(replica.key)?);
+        }
+        if let Some(Slot::Following(replica)) = self.get(replica.key)
+            && let Err(error) = self.save_ids(&replica, &|| false)
+        {
+            warn!(topic = %replica.topic, partition = replica.key.index, %error,
+                "the replica loses message ids of records that the leader has removed");
+        }
+        Ok(())
+    }
+
+    /// Removes the schedule keys and the message ids of a partition whose log is gone.
+    pub(super) fn forget_indexed(&self, partition: PartitionKey) -> Result<(), KvError> {
+        self.forget_keys(partition)?;
+        self.forget_ids(partition)
+    }
+
+    fn forget_ids(&self, partition: PartitionKey) -> Result<(), KvError> {
+        let index = &self.options.dedup;
+        if index.mark(partition).is_some() {
+            let _one = index.running.lock();
+            index.disown(partition)?;
+        }
+        Ok(())
     }
 
     fn forget_timers(&self, replica: &Replica) -> Result<(), NotForgotten> {
@@ -194,7 +268,7 @@ impl Registry {
     }
 
     /// Removes the schedule keys of a partition.
-    pub(super) fn forget_keys(&self, partition: PartitionKey) -> Result<(), KvError> {
+    fn forget_keys(&self, partition: PartitionKey) -> Result<(), KvError> {
         let keys = &self.options.keys;
         if keys.is_ahead(partition, Offset(0))? {
             keys.remove_lost(partition, Offset(0))?;

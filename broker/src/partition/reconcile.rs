@@ -11,6 +11,7 @@ use std::{
 
 use scheduler::StoreOptions;
 use storage::{
+    kv::KvError,
     log::{AppendError, Log, LogOptions, NeededRecords, OpenError, Remains, Role, remains},
     units::{LeaderEpoch, Offset, PartitionKey, TopicId},
 };
@@ -64,6 +65,8 @@ enum OpenFailed {
     #[error("removing a folder without segments: {0}")]
     Folder(#[from] io::Error),
     #[error(transparent)]
+    Index(#[from] KvError),
+    #[error(transparent)]
     Missing(MissingFolder),
     #[error(transparent)]
     Held(#[from] RecoveryError),
@@ -80,7 +83,7 @@ impl OpenFailed {
                 matches!(error, OpenError::Io { .. } | OpenError::WrongTopicId { .. })
             }
             // The next image has a later epoch.
-            Self::Claim(_) | Self::Folder(_) | Self::Epoch(_) => true,
+            Self::Claim(_) | Self::Folder(_) | Self::Epoch(_) | Self::Index(_) => true,
             Self::Missing(folder) => folder.is_passing(),
             Self::Held(error) => error.is_passing(),
             Self::MessageIds(error) => error.is_passing(),
@@ -110,6 +113,9 @@ impl Registry {
         let retry = self.wants_retry();
         let config = self.options.config.get();
         let mut followed = self.followed.lock();
+        if followed.is_closed {
+            return;
+        }
         let same_config = followed
             .config
             .as_deref()
@@ -160,7 +166,7 @@ impl Registry {
             };
             if !replica.replicas.contains(&self.options.node_id) {
                 if self.get(key).is_some()
-                    && let Err(error) = self.remove_partition(topic, index)
+                    && let Err(error) = self.remove_moved(topic, key)
                 {
                     warn!(topic = topic.name, partition = index, %error, "the folder of a replica that other nodes have now cannot be removed");
                 }
@@ -331,6 +337,10 @@ impl Registry {
             );
         }
         claim(&*o.disk, &dir, topic, key.index).map_err(OpenFailed::Claim)?;
+        if o.is_member && log.offsets().log_end == Offset(0) {
+            // The indexes can have entries of a folder that was lost.
+            self.forget_indexed(*key)?;
+        }
         Ok(log)
     }
 

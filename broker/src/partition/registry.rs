@@ -129,6 +129,8 @@ const CLOSE_THREADS: usize = 16;
 pub(super) struct Followed {
     pub(super) topics: HashMap<TopicId, Arc<Topic>>,
     pub(super) config: Option<Arc<Config>>,
+    /// Whether the node stops. No partition is opened or changes its role any more.
+    pub(super) is_closed: bool,
 }
 
 impl Registry {
@@ -328,6 +330,8 @@ impl Registry {
 
     /// Syncs, checkpoints and closes every log, so that the next start does not have to read them.
     pub fn close(&self) {
+        // This waits for a reconcile that is under way.
+        self.followed.lock().is_closed = true;
         let now = self.options.clock.wall();
         let online = self.online();
         for_each_parallel(CLOSE_THREADS, &online, |partition| {
@@ -382,7 +386,10 @@ impl Registry {
         for partition in self.online() {
             let now = self.options.clock.wall();
             partition.set_needed(needed(&partition));
-            if let Err(error) = partition.retain_or_copy_forward(now) {
+            // It is interrupted if another node leads the partition by now.
+            if let Err(error) = partition.retain_or_copy_forward(now)
+                && error.kind() != io::ErrorKind::Interrupted
+            {
                 warn!(topic = %partition.topic, partition = partition.key.index, %error, "retention failed");
             }
         }

@@ -106,9 +106,7 @@ impl Registry {
     fn remove_outdated(&self, dir: &Path, key: PartitionKey) -> anyhow::Result<()> {
         let PartitionKey { topic, index } = key;
         self.deleted.take(dir, &format!("{topic}-{index}"))?;
-        self.forget_keys(key)?;
-        let _one = self.options.dedup.running.lock();
-        Ok(self.options.dedup.disown(key)?)
+        Ok(self.forget_indexed(key)?)
     }
 
     /// Returns whether this node has, or may have, folders of a deleted topic.
@@ -117,8 +115,14 @@ impl Registry {
         partitions.any(|partition| partition.replicas.contains(&self.options.node_id))
     }
 
+    /// Removes a replica that other nodes have now, and all that was derived from its log.
+    pub(super) fn remove_moved(&self, topic: &Topic, key: PartitionKey) -> anyhow::Result<()> {
+        self.remove_partition(topic, key.index)?;
+        Ok(self.forget_indexed(key)?)
+    }
+
     /// Closes a partition, and removes its folder.
-    pub(super) fn remove_partition(&self, topic: &Topic, index: i32) -> io::Result<()> {
+    fn remove_partition(&self, topic: &Topic, index: i32) -> io::Result<()> {
         let key = PartitionKey {
             topic: topic.id,
             index,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use scheduler::{StoreOptions, TimerKey};
 use storage::{
-    log::{AppendError, Log, Role},
+    log::{AppendError, Log, LogDescription, Role},
     units::{LeaderEpoch, Offset, ScheduleId, TimestampMs},
 };
 
@@ -113,6 +113,9 @@ async fn a_record_is_held_again_when_its_cancel_is_truncated() {
         Err(HeldError::Append(AppendError::Fenced { .. }))
     ));
     log.truncate(before, now.0).unwrap();
+    // A compaction that began before the truncation must not remove the HOLD.
+    let oldest = partition.held().checkpoint_for_removal(now);
+    assert_eq!(oldest.unwrap_err().kind(), std::io::ErrorKind::Interrupted);
     take_over(&mut world, &log, THIRD);
     for _ in 0..9 {
         world.produce(&[(vec![], "other records")]).unwrap();
@@ -248,6 +251,15 @@ async fn a_leader_continues_in_a_later_epoch() {
     assert!(partition.leads());
 }
 
+#[tokio::test]
+async fn a_leader_that_leaves_takes_no_records_until_its_next_epoch() {
+    let world = leading();
+    world.partition.set_leaving(true);
+    assert!(world.produce(&[(vec![], "v")]).is_err());
+    world.partition.begin_epoch(SECOND).unwrap();
+    world.produce(&[(vec![], "v")]).unwrap();
+}
+
 /// Records stay held while another node leads. The loops do not try again and again to fire them.
 #[tokio::test]
 async fn a_deposed_leader_fires_nothing() {
@@ -267,9 +279,9 @@ async fn a_deposed_leader_fires_nothing() {
     }
 }
 
-/// A replica that lacks too much begins its log anew. Its timers and message ids may be those of records that the leader does not have.
+/// A replica that lacks too much begins its log anew. The leader has delivered or copied the records of its timers; its message ids still count.
 #[tokio::test]
-async fn a_log_that_begins_anew_has_nothing_of_the_earlier_one() {
+async fn a_log_that_begins_anew_keeps_only_the_message_ids_of_the_earlier_one() {
     let mut world = leading();
     let index = Arc::clone(&world.partition.dedup.index);
     world.hold(T0 + HOUR);
@@ -281,10 +293,12 @@ async fn a_log_that_begins_anew_has_nothing_of_the_earlier_one() {
     assert!(partition.held().checkpoint_timers(1, now).unwrap());
     assert!(flush(&index, &[&partition]));
     let log = partition.step_down(SECOND).unwrap();
-    let log = log.start_anew(Offset(1_000), now.0).unwrap();
+    let log = log
+        .start_anew(&LogDescription::beginning_at(Offset(1_000)), now.0)
+        .unwrap();
     take_over(&mut world, &log, THIRD);
     assert!(held(&world).is_empty());
-    assert_eq!(seen(&world, "earlier"), Seen::Never);
+    assert!(matches!(seen(&world, "earlier"), Seen::Taken(_)));
 }
 
 /// A failover must not take longer the more message ids there are.

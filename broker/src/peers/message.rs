@@ -58,6 +58,8 @@ pub enum Kind {
     Fetch = 40,
     /// How far a replica has synced its log.
     Ack = 41,
+    /// To finish the appends of partitions that another node is about to lead.
+    Drain = 42,
     /// A part of a transaction that another node decides or writes.
     Transaction = 50,
     /// A part of a replay job that another node runs.
@@ -83,11 +85,12 @@ impl Kind {
             | Self::Ack
             | Self::Transaction
             | Self::ReplayJob => Level::FIRST,
+            Self::Drain => Level::DRAINED_LEADERS,
         }
     }
 
     pub(super) fn of(number: u8) -> Option<Self> {
-        const ALL: [Kind; 15] = [
+        const ALL: [Kind; 16] = [
             Kind::Status,
             Kind::Join,
             Kind::AppendEntries,
@@ -101,6 +104,7 @@ impl Kind {
             Kind::Report,
             Kind::Fetch,
             Kind::Ack,
+            Kind::Drain,
             Kind::Transaction,
             Kind::ReplayJob,
         ];

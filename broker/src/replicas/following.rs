@@ -2,24 +2,25 @@
 
 use std::{sync::Arc, time::Duration};
 
-use anyhow::{Context, bail};
+use anyhow::{Context, anyhow, bail};
 use bytes::Bytes;
 use replication::{
-    epochs::EpochHistory,
-    follower::{Decision, Follower, Step},
-    log::Offsets,
+    fetch::FetchResponse,
+    follower::{self, Follower, Step},
 };
 use storage::{
     blocking,
-    log::{Log, RetentionRules, Role},
+    log::{Log, LogDescription, Role},
     units::{Offset, PartitionKey},
 };
 use tokio::time::Instant;
 use tracing::{debug, error, info, warn};
 
-use super::messages::{AckCall, FetchCall, FetchResult, KnownOffsets, epochs_of, offsets_of};
+use super::messages::{
+    AckCall, DESCRIPTION_VERSION, FetchCall, FetchResult, KnownOffsets, epochs_of, offsets_of,
+};
 use crate::{
-    metadata::Metadata,
+    metadata::{Metadata, PartitionState},
     partition::{Registry, Replica},
     peers::{Kind, Peer, json, split_head},
 };
@@ -46,6 +47,8 @@ pub(super) struct Copier {
     pub(super) follower: Follower,
     /// The leader's high watermark.
     pub(super) high_watermark: i64,
+    /// How far the leader's log was compacted when the last units were copied; `None` before its first response.
+    pub(super) compacted_to: Option<i64>,
     pub(super) removed_at: Instant,
 }
 
@@ -98,6 +101,7 @@ impl Copier {
             known: KnownOffsets {
                 high_watermark: self.high_watermark,
                 log_start: Some(self.log().offsets().log_start.0),
+                version: DESCRIPTION_VERSION,
             },
         };
         let payload = json(&call).map_err(anyhow::Error::msg)?;
@@ -117,53 +121,17 @@ impl Copier {
         let result = response
             .map_err(anyhow::Error::from)
             .and_then(|payload| split_head::<FetchResult>(payload).map_err(anyhow::Error::msg));
-        match result {
-            Ok((
-                FetchResult {
-                    result: Ok(response),
-                    log_start,
-                    replicated_to,
-                    message_ids,
-                },
-                units,
-            )) => {
-                self.log().set_replicated_to(Offset(replicated_to));
-                if message_ids {
-                    self.log().has_message_ids();
-                }
-                let unclean_epoch = self.unclean_epoch();
-                let (offsets, epochs) = (offsets_of(self.log()), epochs_of(self.log()));
-                let decision = self
-                    .follower
-                    .respond(&response, &offsets, &epochs, unclean_epoch);
-                // A response that is ignored leaves the fetch under way.
-                self.follower.refused(number);
-                self.apply(decision, units, &offsets, &epochs)?;
-                if decision.step == Step::Append {
-                    if !message_ids {
-                        // The leader has all records of this log.
-                        self.log().has_no_message_ids();
-                    }
-                    self.delete_records(log_start)?;
-                    self.remove_before(response.first_kept);
-                }
-                Ok(())
-            }
-            Ok((
-                FetchResult {
-                    result: Err(refusal),
-                    ..
-                },
-                _,
-            )) => {
-                self.follower.refused(number);
-                bail!("the leader refuses: {refusal:?}")
-            }
-            Err(error) => {
-                self.follower.refused(number);
-                Err(error)
-            }
-        }
+        let copied = result.and_then(|(FetchResult { result, log }, units)| {
+            let response = result.map_err(|refusal| anyhow!("the leader refuses: {refusal:?}"))?;
+            let leader = LogDescription {
+                first_kept: Offset(response.first_kept),
+                ..log
+            };
+            self.take_in(&response, &leader, units)
+        });
+        // An error, or a response that is ignored, leaves the fetch under way.
+        self.follower.refused(number);
+        copied
     }
 
     /// Tells the leader what was synced since the last fetch.
@@ -183,99 +151,109 @@ impl Copier {
         }
     }
 
-    fn unclean_epoch(&self) -> Option<i32> {
-        let PartitionKey { topic, index } = self.replica.key;
-        self.metadata
-            .image()
-            .partition((topic, index))?
-            .unclean_epoch
-    }
-
-    fn apply(
+    /// Changes the log as a response says.
+    fn take_in(
         &mut self,
-        decision: Decision,
+        response: &FetchResponse,
+        leader: &LogDescription,
         units: Bytes,
-        offsets: &Offsets,
-        epochs: &EpochHistory,
     ) -> anyhow::Result<()> {
-        let now_ms = self.registry.now().0;
         let (log, epoch) = (Arc::clone(self.log()), self.replica.epoch);
-        let (topic, partition) = (Arc::clone(&self.replica.topic), self.replica.key.index);
+        log.set_replicated_to(leader.replicated_to);
+        let (offsets, epochs) = (offsets_of(&log), epochs_of(&log));
+        let (topic, PartitionKey { topic: id, index }) = (&*self.replica.topic, self.replica.key);
+        let image = self.metadata.image();
+        let state = image.partition((id, index));
+        let unclean_epoch = state.and_then(|state| state.unclean_epoch);
+        let is_in_sync = |state: &PartitionState| state.isr.contains(&self.registry.node_id());
+        let can_continue = state.is_some_and(is_in_sync)
+            || follower::can_continue(&offsets, leader.compacted_to.0, self.compacted_to);
+        let decision = self
+            .follower
+            .respond(response, &offsets, &epochs, unclean_epoch);
         match decision.step {
             Step::Ignore => {}
-            Step::Append => {
-                if !units.is_empty() {
-                    // An append can wait for a sync, when it closes a segment.
-                    blocking::run_in_place(|| log.append_copied(units, epoch, now_ms))?;
+            Step::Append if can_continue => {
+                self.append(leader, units)?;
+                if let Some(limit) = decision.commit_limit {
+                    log.limit_commit(epoch, Offset(limit));
+                    self.high_watermark = limit;
                 }
+                self.delete(leader)?;
+            }
+            Step::Append | Step::StartAnew(_) => {
+                let is_lost = follower::may_have_lost(&offsets, &epochs, unclean_epoch);
+                self.start_anew(leader, is_lost)?;
             }
             Step::Truncate(to) => {
                 let truncated = blocking::run_in_place(|| -> anyhow::Result<_> {
                     self.registry.forget_lost(&self.replica, Offset(to))?;
-                    Ok(log.truncate(Offset(to), now_ms)?)
+                    Ok(log.truncate(Offset(to), self.registry.now().0)?)
                 })?;
-                info!(%topic, partition, from = offsets.log_end, to = truncated.log_end.0,
+                info!(%topic, partition = index, from = offsets.log_end, to = truncated.log_end.0,
                     "removed records that the new leader does not have");
             }
-            Step::StartAnew(first) => {
-                let new = blocking::run_in_place(|| -> anyhow::Result<_> {
-                    self.registry.forget_all(&self.replica)?;
-                    Ok(log.start_anew(Offset(first), now_ms)?)
-                })?;
-                new.begin_epoch(epoch, Role::Follower)?;
-                info!(%topic, partition, first, "copying the whole log from the leader");
-                self.replica = self.registry.replace_log(&self.replica, &new);
-            }
             Step::Diverged => {
-                error!(%topic, partition, ?offsets, ?epochs,
+                error!(%topic, partition = index, ?offsets, ?epochs,
                     "the log differs from the leader's below the high watermark; the replica does not continue");
                 bail!("the logs diverge below the high watermark");
             }
         }
-        if let Some(limit) = decision.commit_limit {
-            self.log().limit_commit(epoch, Offset(limit));
-            self.high_watermark = limit;
+        Ok(())
+    }
+
+    fn append(&mut self, leader: &LogDescription, units: Bytes) -> anyhow::Result<()> {
+        let (log, now_ms) = (&self.replica.log, self.registry.now().0);
+        if leader.message_ids {
+            log.has_message_ids();
+        }
+        if !units.is_empty() {
+            // An append can wait for a sync, when it closes a segment.
+            blocking::run_in_place(|| -> anyhow::Result<_> {
+                if log.lacks_compaction(leader) {
+                    log.follow_compaction(leader)?;
+                }
+                let times = &leader.append_times;
+                Ok(log.append_copied(units, times, self.replica.epoch, now_ms)?)
+            })?;
+        }
+        if !leader.message_ids {
+            // The leader has all records of this log.
+            log.has_no_message_ids();
+        }
+        self.compacted_to = Some(leader.compacted_to.0);
+        Ok(())
+    }
+
+    /// Takes over the log start of the leader, which waits for that before it confirms a deletion. Removes segments that it does not have any more.
+    fn delete(&mut self, leader: &LogDescription) -> anyhow::Result<()> {
+        let log = &self.replica.log;
+        if log.lacks_deletion(leader) {
+            blocking::run_in_place(|| log.follow_deletion(leader))?;
+        }
+        if leader.first_kept > log.first_kept() && self.removed_at.elapsed() >= REMOVE_EVERY {
+            self.removed_at = Instant::now();
+            let key = self.replica.key;
+            let removed = || self.registry.remove_before(key, leader.first_kept);
+            if let Err(error) = blocking::run_in_place(removed) {
+                debug!(topic = %self.replica.topic, partition = key.index, %error, "cannot remove old segments of a replica now");
+            }
         }
         Ok(())
     }
 
-    /// Takes over the log start of the leader, which waits for that before it confirms a deletion.
-    fn delete_records(&self, log_start: i64) -> anyhow::Result<()> {
-        let log = self.log();
-        let offsets = log.offsets();
-        let log_start = Offset(log_start).min(offsets.high_watermark);
-        if log_start > offsets.log_start {
-            blocking::run_in_place(|| log.delete_records(log_start))?;
-        }
+    /// Replaces the log by an empty one. `is_lost` says that the leader may lack committed records of it.
+    fn start_anew(&mut self, leader: &LogDescription, is_lost: bool) -> anyhow::Result<()> {
+        let replica = &self.replica;
+        let new = blocking::run_in_place(|| -> anyhow::Result<_> {
+            self.registry.forget_log(replica, is_lost)?;
+            Ok(replica.log.start_anew(leader, self.registry.now().0)?)
+        })?;
+        new.begin_epoch(replica.epoch, Role::Follower)?;
+        info!(topic = %replica.topic, partition = replica.key.index, first = leader.first_kept.0,
+            "copying the whole log from the leader");
+        self.replica = self.registry.replace_log(replica, &new);
+        self.follower.start_anew();
         Ok(())
-    }
-
-    /// Removes segments that the leader does not have any more.
-    fn remove_before(&mut self, first_kept: i64) {
-        let log = Arc::clone(self.log());
-        let is_due = self.removed_at.elapsed() >= REMOVE_EVERY;
-        if !is_due || first_kept <= log.first_kept().0 {
-            return;
-        }
-        self.removed_at = Instant::now();
-        if !self
-            .registry
-            .has_saved_ids_below(&self.replica, Offset(first_kept))
-        {
-            return;
-        }
-        let config = &self.replica.config.retention;
-        let rules = RetentionRules {
-            retention_ms: None,
-            retention_bytes: None,
-            file_delete_delay_ms: config.file_delete_delay_ms,
-            needed: None,
-        };
-        let now_ms = self.registry.now().0;
-        let removed =
-            blocking::run_in_place(|| log.retain(&rules, now_ms, &|| Ok(Some(Offset(first_kept)))));
-        if let Err(error) = removed {
-            debug!(topic = %self.replica.topic, partition = self.replica.key.index, %error, "cannot remove old segments of a replica now");
-        }
     }
 }

@@ -1,21 +1,20 @@
 //! A partition that this node leads, and how far its other replicas are.
 
-use std::{collections::HashMap, ops::ControlFlow, sync::Arc, time::Duration};
+use std::{ops::ControlFlow, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 use replication::{
     epochs::EpochHistory,
     fetch::{self, Ack, FetchOutcome, FetchRefusal, FetchRequest, FetchResponse},
-    in_sync::{InSyncReplicas, LeaderLog},
+    in_sync::{InSyncReplicas, LeaderLog, ReportedStart},
     isr_change::{IsrProposal, IsrRefusal},
-    log::Offsets,
     partition::{Nodes, PartitionState},
     takeover::FIRE_AHEAD_MS_MAX,
 };
 use storage::{
     blocking,
-    log::ReadError,
+    log::{LogDescription, ReadError},
     units::{LeaderEpoch, Offset},
 };
 use tokio::{
@@ -24,7 +23,7 @@ use tokio::{
 };
 
 use super::messages::{KnownOffsets, epochs_of, offsets_of};
-use crate::partition::Partition;
+use crate::partition::{OffsetAndEpoch, Partition};
 
 /// The most bytes of a response, except for a larger unit.
 const FETCH_BYTES: usize = 1 << 20;
@@ -59,12 +58,12 @@ struct State {
     /// Frames from this offset on were written by the last leader, maybe before they were due. They stay invisible up to this time.
     withheld: Option<(Offset, Instant)>,
     proposed_at: Option<Instant>,
-    /// The log start offsets of the other replicas.
-    log_starts: HashMap<i32, i64>,
+    /// Records of clients are refused up to this time, because another epoch is about to begin.
+    leaving_until: Option<Instant>,
 }
 
-/// The response to a fetch, and the units.
-pub(super) type Fetched = Result<(FetchResponse, Bytes), FetchRefusal>;
+/// The response to a fetch, the description of the log, and the units.
+pub(super) type Fetched = Result<(FetchResponse, LogDescription, Bytes), FetchRefusal>;
 
 impl LedPartition {
     /// Begins to lead. `started` is the time from which all partitions count.
@@ -88,7 +87,7 @@ impl LedPartition {
                 replicas,
                 withheld: withheld.map(|first| (first, until)),
                 proposed_at: None,
-                log_starts: HashMap::new(),
+                leaving_until: None,
             }),
             log_start_moved: Notify::new(),
         };
@@ -141,6 +140,7 @@ impl LedPartition {
     pub(super) fn judge(
         &self,
         request: &FetchRequest,
+        known: KnownOffsets,
         rules: &PartitionState,
         nodes: &Nodes,
     ) -> Result<FetchOutcome, FetchRefusal> {
@@ -150,6 +150,13 @@ impl LedPartition {
             let mut state = self.state.lock();
             let (log_end, now) = (log.offsets().log_end.0, millis(self.started));
             state.replicas.fetched(request, log_end, now);
+            let start = ReportedStart {
+                offset: known.log_start.unwrap_or(i64::MAX),
+                is_own: known.version == 0,
+            };
+            if state.replicas.report_start(request.node, start) {
+                self.log_start_moved.notify_waiters();
+            }
             self.limit(&state);
         }
         Ok(outcome)
@@ -163,31 +170,37 @@ impl LedPartition {
         known: KnownOffsets,
     ) -> Fetched {
         let log = self.partition.log();
-        self.note_log_start(request.node, known.log_start.unwrap_or(i64::MAX));
+        let from = Offset(request.offset);
+        let without_units = |outcome| self.respond(request, outcome, from, Bytes::new());
         if outcome != FetchOutcome::Append {
-            return Ok((self.respond(request, outcome), Bytes::new()));
+            return Ok(without_units(outcome));
         }
         self.wait_for_news(request, known).await;
         if !self.is_current() {
             return Err(FetchRefusal::FencedLeaderEpoch);
         }
         let read = || {
-            let read = log.read_for_replica(Offset(request.offset), FETCH_BYTES, true)?;
-            read.to_bytes().map_err(ReadError::from)
+            let compacted_to = log.compacted_to();
+            let read = log.read_for_replica(from, FETCH_BYTES, true)?;
+            let response = self.respond(request, outcome, read.end, read.to_bytes()?);
+            // The description must be that of the segment that was read.
+            let is_replaced = response.1.compacted_to != compacted_to;
+            Ok(if is_replaced {
+                without_units(outcome)
+            } else {
+                response
+            })
         };
         let is_short = log.offsets().log_end.0 - request.offset < SHORT_READ;
-        let units = if is_short {
+        let response = if is_short {
             read()
         } else {
             blocking::run_in_place(read)
         };
-        match units {
-            Ok(units) => Ok((self.respond(request, outcome), units)),
+        match response {
+            Ok(response) => Ok(response),
             // Retention has removed the units meanwhile.
-            Err(ReadError::OutOfRange { .. }) => {
-                let outcome = FetchOutcome::BelowFirstKept;
-                Ok((self.respond(request, outcome), Bytes::new()))
-            }
+            Err(ReadError::OutOfRange { .. }) => Ok(without_units(FetchOutcome::BelowFirstKept)),
             Err(error) => {
                 tracing::error!(topic = %self.partition.topic, partition = self.partition.key.index, %error,
                     "a replica cannot copy the log");
@@ -201,22 +214,29 @@ impl LedPartition {
         self.partition.leads() && self.partition.leader_epoch() == self.epoch
     }
 
-    fn note_log_start(&self, node: i32, log_start: i64) {
-        let before = self.state.lock().log_starts.insert(node, log_start);
-        if before != Some(log_start) {
-            self.log_start_moved.notify_waiters();
+    /// Refuses records of clients up to this time. Returns the log end behind all that were taken.
+    pub(super) fn leave(&self, until: Instant) -> OffsetAndEpoch {
+        self.state.lock().leaving_until = Some(until);
+        self.partition.set_leaving(true);
+        OffsetAndEpoch {
+            offset: self.partition.offsets().log_end,
+            epoch: self.epoch,
         }
     }
 
-    /// Waits until these replicas have deleted the records below `start`, or for a short time. Returns whether they have.
-    pub(super) async fn has_deleted(&self, start: Offset, replicas: &[i32]) -> bool {
+    /// Takes records of clients again if the time of [`Self::leave`] is over, and no other epoch has begun.
+    pub(super) fn stay(&self) {
+        let mut state = self.state.lock();
+        let is_over = state.leaving_until.take_if(|at| *at <= Instant::now());
+        if is_over.is_some() && self.is_current() {
+            self.partition.set_leaving(false);
+        }
+    }
+
+    /// Waits until the replicas that can lead next have deleted the records below `start`, or for a short time. Returns whether they have.
+    pub(super) async fn has_deleted(&self, start: Offset) -> bool {
         let moved = self.log_start_moved.notified();
-        let has_deleted = {
-            let state = self.state.lock();
-            let starts = &state.log_starts;
-            let mut replicas = replicas.iter();
-            replicas.all(|node| starts.get(node).is_some_and(|at| *at >= start.0))
-        };
+        let has_deleted = self.state.lock().replicas.deleted_to() >= start.0;
         if !has_deleted {
             let _ = timeout(DELETION_WAIT, moved).await;
         }
@@ -257,21 +277,27 @@ impl LedPartition {
         }
     }
 
-    fn respond(&self, request: &FetchRequest, outcome: FetchOutcome) -> FetchResponse {
-        let Offsets {
-            high_watermark,
-            first_kept,
-            ..
-        } = offsets_of(self.partition.log());
-        FetchResponse {
+    /// Returns a response with units that end at `end`.
+    fn respond(
+        &self,
+        request: &FetchRequest,
+        outcome: FetchOutcome,
+        end: Offset,
+        units: Bytes,
+    ) -> (FetchResponse, LogDescription, Bytes) {
+        let log = self.partition.log();
+        let description = log.describe(Offset(request.offset), end);
+        let response = FetchResponse {
             broker_epoch: request.broker_epoch,
             leader_epoch: self.epoch.0,
             number: request.number,
             confirm: 0,
-            high_watermark,
-            first_kept,
+            // It is read last, so that it is not below the log start.
+            high_watermark: log.offsets().high_watermark.0,
+            first_kept: description.first_kept.0,
             outcome,
-        }
+        };
+        (response, description, units)
     }
 
     /// Takes in what a replica has synced.
@@ -308,6 +334,7 @@ impl LedPartition {
         let offsets = self.partition.offsets();
         LeaderLog {
             epoch_start: Some(self.began_at.0),
+            log_start: offsets.log_start.0,
             high_watermark: offsets.high_watermark.0,
             log_end: offsets.log_end.0,
         }

@@ -9,7 +9,10 @@ use replication::{
     isr_change::IsrProposal,
     partition::{Nodes, PartitionState as Rules},
 };
-use storage::units::{Offset, PartitionKey};
+use storage::{
+    log::LogDescription,
+    units::{Offset, PartitionKey},
+};
 use tokio::{
     sync::{Notify, watch},
     task::JoinHandle,
@@ -19,19 +22,17 @@ use tokio::{
 use super::{
     following::Copier,
     leading::LedPartition,
-    messages::{AckCall, FetchCall, FetchResult},
+    messages::{AckCall, FetchCall, FetchResult, LeaderEpochOf},
 };
 use crate::{
     metadata::{Image, Metadata, PartitionState},
     partition::{Registry, Replica, Slot},
     peers::{Payload, Peers, Purpose, with_head},
+    settings::{ClusterConfig, ClusterTimeouts},
 };
 
 /// The interval at which the leader searches for replicas that have fallen behind.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
-
-/// How long a node that stops waits until its records are committed.
-const DRAIN_MAX: Duration = Duration::from_millis(100);
 
 /// A replica that copies its leader's log.
 #[derive(Debug)]
@@ -49,6 +50,7 @@ pub struct ReplicaManager {
     registry: Arc<Registry>,
     peers: Arc<Peers>,
     lag_max: Duration,
+    pub(super) timeouts: ClusterTimeouts,
     started: Instant,
     led: RwLock<foldhash::HashMap<PartitionKey, Arc<LedPartition>>>,
     copying: Mutex<HashMap<PartitionKey, Copying>>,
@@ -65,14 +67,15 @@ impl ReplicaManager {
         metadata: Metadata,
         registry: Arc<Registry>,
         peers: Arc<Peers>,
-        lag_max: Duration,
+        config: &ClusterConfig,
     ) -> Arc<Self> {
         Arc::new(Self {
             node: registry.node_id(),
             metadata,
             registry,
             peers,
-            lag_max,
+            lag_max: config.replica_lag_time_max,
+            timeouts: config.timeouts,
             started: Instant::now(),
             led: RwLock::default(),
             copying: Mutex::default(),
@@ -141,6 +144,7 @@ impl ReplicaManager {
                 replica: Arc::clone(replica),
                 follower: Follower::new(self.node, own.broker_epoch),
                 high_watermark: -1,
+                compacted_to: None,
                 removed_at: Instant::now(),
             };
             let task = tokio::spawn(async move {
@@ -200,35 +204,30 @@ impl ReplicaManager {
         self.isr_may_change.notify_one();
     }
 
-    /// Refuses further records of clients, and waits until all earlier ones are committed. Returns the partitions that another node can lead, each with its
-    /// leader epoch and the next leader.
-    pub async fn drain(&self) -> Vec<(PartitionKey, i32, i32)> {
-        let image = self.metadata.image();
-        let nodes = image.nodes();
-        let led: Vec<Arc<LedPartition>> = self.led.read().values().map(Arc::clone).collect();
-        let mut moving = Vec::new();
-        for led in led {
-            let key = led.partition.key;
-            let in_sync = rules_of(&image, key).map(|rules| rules.live_isr(&nodes));
-            let next = in_sync.and_then(|isr| isr.into_iter().find(|node| *node != self.node));
-            if let Some(next) = next {
-                led.partition.set_leaving(true);
-                moving.push((led, next));
-            }
-        }
-        let until = Instant::now() + DRAIN_MAX;
-        for (led, _) in &moving {
-            let end = led.partition.in_epoch(led.partition.offsets().log_end);
-            // Records that are not committed by then are refused in the next epoch, and clients send them again.
-            let _ = tokio::time::timeout_at(until, led.partition.committed(end)).await;
-        }
-        let moving = moving.into_iter();
-        moving
-            .map(|(led, next)| (led.partition.key, led.epoch.0, next))
-            .collect()
+    /// Returns the id of this node.
+    pub fn node(&self) -> i32 {
+        self.node
     }
 
-    fn led(&self, key: PartitionKey) -> Option<Arc<LedPartition>> {
+    /// Returns the leader epochs of the partitions that another node can lead, each with that node.
+    pub fn next_leaders(&self) -> Vec<(LeaderEpochOf, i32)> {
+        let image = self.metadata.image();
+        let nodes = image.nodes();
+        let led = self.led.read();
+        let moving = led.iter().filter_map(|(key, led)| {
+            let in_sync = rules_of(&image, *key)?.live_isr(&nodes);
+            let next = in_sync.into_iter().find(|node| *node != self.node)?;
+            let epoch = LeaderEpochOf {
+                topic: key.topic,
+                partition: key.index,
+                epoch: led.epoch.0,
+            };
+            Some((epoch, next))
+        });
+        moving.collect()
+    }
+
+    pub(super) fn led(&self, key: PartitionKey) -> Option<Arc<LedPartition>> {
         self.led.read().get(&key).map(Arc::clone)
     }
 
@@ -247,7 +246,7 @@ impl ReplicaManager {
         let image = self.metadata.image();
         let rules = rules_of(&image, key).ok_or("the partition does not exist")?;
         let nodes = image.nodes();
-        let fetched = match led.judge(&request, &rules, &nodes) {
+        let fetched = match led.judge(&request, known, &rules, &nodes) {
             Ok(outcome) => {
                 if !rules.isr.contains(&request.node) && led.wants_isr_change(&nodes) {
                     self.isr_may_change.notify_one();
@@ -256,31 +255,20 @@ impl ReplicaManager {
             }
             Err(refusal) => Err(refusal),
         };
-        let (result, units) = match fetched {
-            Ok((response, units)) => (Ok(response), units),
-            Err(refusal) => (Err(refusal), Bytes::new()),
+        let (result, log, units) = match fetched {
+            Ok((response, log, units)) => (Ok(response), log, units),
+            Err(refusal) => (Err(refusal), LogDescription::default(), Bytes::new()),
         };
-        let log = led.partition.log();
-        let head = FetchResult {
-            result,
-            log_start: log.offsets().log_start.0,
-            replicated_to: log.replicated_to().0,
-            message_ids: log.may_have_message_ids(),
-        };
-        with_head(&head, units)
+        with_head(&FetchResult { result, log }, units)
     }
 
-    /// Waits until all live replicas in sync have deleted the records below `start`. Returns false if another node leads the partition.
+    /// Waits until all replicas in sync have deleted the records below `start`. Returns false if another node leads the partition.
     pub async fn has_deleted(&self, key: PartitionKey, start: Offset) -> bool {
         loop {
             let Some(led) = self.led(key).filter(|led| led.is_current()) else {
                 return false;
             };
-            let image = self.metadata.image();
-            let in_sync = rules_of(&image, key).map(|rules| rules.live_isr(&image.nodes()));
-            let mut others = in_sync.unwrap_or_default();
-            others.retain(|node| *node != self.node);
-            if led.has_deleted(start, &others).await {
+            if led.has_deleted(start).await {
                 return true;
             }
         }

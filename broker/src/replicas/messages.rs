@@ -6,7 +6,13 @@ use replication::{
     log::Offsets,
 };
 use serde::{Deserialize, Serialize};
-use storage::{log::Log, units::TopicId};
+use storage::{
+    log::{Log, LogDescription},
+    units::TopicId,
+};
+
+/// The version of [`LogDescription`] that this release follows.
+pub(super) const DESCRIPTION_VERSION: u32 = 1;
 
 /// Asks the leader for units.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -26,24 +32,28 @@ pub(super) struct KnownOffsets {
     /// The replica's log start offset. Earlier releases do not send it.
     #[serde(default)]
     pub(super) log_start: Option<i64>,
+    /// The version of [`LogDescription`] that the replica follows; 0 in releases of level 1, which compute their own log start.
+    #[serde(default)]
+    pub(super) version: u32,
 }
 
 /// The head of the leader's response. The units follow it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct FetchResult {
     pub(super) result: Result<FetchResponse, FetchRefusal>,
-    /// The leader's log start offset.
-    pub(super) log_start: i64,
-    /// All replicas have synced the log up to this offset.
-    #[serde(default)]
-    pub(super) replicated_to: i64,
-    /// Whether the log can have message ids.
-    #[serde(default = "yes")]
-    pub(super) message_ids: bool,
+    #[serde(flatten)]
+    pub(super) log: LogDescription,
 }
 
-const fn yes() -> bool {
-    true
+/// A leader epoch of a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LeaderEpochOf {
+    /// The id of the topic.
+    pub topic: TopicId,
+    /// The partition's index.
+    pub partition: i32,
+    /// The leader epoch.
+    pub epoch: i32,
 }
 
 /// Tells the leader what was synced while the next fetch waits.
@@ -74,4 +84,20 @@ pub(super) fn epochs_of(log: &Log) -> EpochHistory {
         history.begin(epoch.0, first.0);
     }
     history
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_response_of_level_1_is_read_and_its_fields_are_written() {
+        let old = r#"{"result":{"Err":"NotAReplica"},"log_start":3,"replicated_to":4,"message_ids":false}"#;
+        let read: FetchResult = serde_json::from_str(old).unwrap();
+        let written = serde_json::to_value(&read).unwrap();
+        let old: serde_json::Value = serde_json::from_str(old).unwrap();
+        for (name, value) in old.as_object().unwrap() {
+            assert_eq!(&written[name], value, "{name}");
+        }
+    }
 }

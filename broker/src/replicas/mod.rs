@@ -7,11 +7,14 @@
 //! follower              append ──▶ fetch again ── sync
 //! ```
 //! The crate `replication` has the rules. [`ReplicaManager`] begins and ends the roles of this node when the metadata changes: [`leading`] knows how far the other
-//! replicas of a partition are, and limits what its log commits; [`following`] copies the leader's log.
+//! replicas of a partition are, and limits what its log commits; [`following`] copies the leader's log. [`draining`] finishes the appends of a
+//! leader before a planned change.
 
+mod draining;
 mod following;
 mod leading;
 mod manager;
 mod messages;
 
 pub use manager::ReplicaManager;
+pub use messages::LeaderEpochOf;

@@ -42,6 +42,11 @@ impl ClusterTimeouts {
         self.lease() / 2
     }
 
+    /// Returns how long a leader waits for its records to be committed before a planned change.
+    pub fn drain(&self) -> Duration {
+        self.session / 2
+    }
+
     /// Returns how long another node may take for a request that it must write to the metadata log.
     pub fn request(&self) -> Duration {
         self.session * 5 / 2

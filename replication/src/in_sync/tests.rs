@@ -4,6 +4,7 @@ use crate::partition::tests::nodes;
 
 const LAG_MS_MAX: Millis = 10_000;
 const LOG: LeaderLog = LeaderLog {
+    log_start: 0,
     log_end: 200,
     epoch_start: Some(0),
     high_watermark: 100,
@@ -134,6 +135,49 @@ fn a_follower_that_is_one_fetch_behind_stays_in_sync() {
         replicas.fetched(&fetch_of(3, end - 10), end, now);
         assert_eq!(replicas.propose(&nodes(3, &[]), LOG, now), None);
     }
+}
+
+/// Each sync takes as long as three fetches.
+#[test]
+fn a_follower_with_slow_syncs_stays_in_sync() {
+    let mut replicas = leader(&[1, 2], 1);
+    for round in 3..300 {
+        let (end, now) = (round * 10, round * 100);
+        let mut fetch = fetch_of(2, end - 30);
+        fetch.offset = end - 10;
+        replicas.fetched(&fetch, end, now);
+        let log = LeaderLog {
+            log_end: end,
+            ..LOG
+        };
+        assert_eq!(replicas.propose(&nodes(3, &[]), log, now), None, "{now} ms");
+    }
+}
+
+#[test]
+fn a_replica_joins_only_when_it_has_deleted_what_the_leader_has() {
+    let log = LeaderLog {
+        log_start: 8,
+        ..LOG
+    };
+    for (offset, is_own, joins) in [(7, false, false), (8, false, true), (7, true, true)] {
+        let mut replicas = leader(&[1], 1);
+        replicas.fetched(&fetch_of(2, 100), 100, 1);
+        replicas.report_start(2, ReportedStart { offset, is_own });
+        assert_eq!(replicas.propose(&nodes(3, &[]), log, 1).is_some(), joins);
+        // A deletion waits for a proposed member, too.
+        let deleted_to = if joins { offset } else { Offset::MAX };
+        assert_eq!(replicas.deleted_to(), deleted_to);
+    }
+}
+
+#[test]
+fn a_replica_that_starts_anew_has_nothing() {
+    let mut replicas = leader(&[1, 3], 1);
+    replicas.fetched(&fetch_of(3, 100), 100, 1);
+    replicas.fetched(&fetch_of(2, 50), 100, 1);
+    replicas.fetched(&fetch_of(2, 0), 100, 2);
+    assert_eq!(replicas.replicated_to(), 0);
 }
 
 #[test]

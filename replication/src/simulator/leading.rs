@@ -270,6 +270,7 @@ impl<L: SimulatedLog> Node<L> {
         let offsets = log.offsets();
         let leader_log = LeaderLog {
             epoch_start: log.epochs().start_of(offsets.epoch),
+            log_start: 0,
             high_watermark: offsets.high_watermark,
             log_end: offsets.log_end,
         };

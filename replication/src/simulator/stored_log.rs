@@ -232,7 +232,8 @@ impl Log for StoredLog {
         epoch: LeaderEpoch,
     ) -> Result<(), AppendError> {
         let log = self.log().ok_or(AppendError::Fenced)?;
-        let appended = log.append_copied(slice.bytes.clone(), units::LeaderEpoch(epoch), NOW_MS);
+        let appended =
+            log.append_copied(slice.bytes.clone(), &[], units::LeaderEpoch(epoch), NOW_MS);
         let refused = appended.map_err(|error| self.refused(&error));
         self.update();
         if self.has_stopped() {
@@ -296,7 +297,10 @@ impl Log for StoredLog {
         let Some(log) = self.log() else {
             return;
         };
-        let anew = log.start_anew(units::Offset(first), NOW_MS);
+        let anew = log.start_anew(
+            &stored::LogDescription::beginning_at(units::Offset(first)),
+            NOW_MS,
+        );
         let anew = self.expect("the log does not start anew", anew);
         let Some(log) = anew else {
             self.shorten(0);

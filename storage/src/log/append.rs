@@ -7,6 +7,7 @@ use std::{
 };
 
 use super::{
+    append_times::AppendMark,
     config::{FlushPolicy, LogConfig},
     error::AppendError,
     leadership::Role,
@@ -19,7 +20,7 @@ use super::{
 };
 use crate::{
     batch::{BatchHeader, HEADER_LEN},
-    units::{LeaderEpoch, Offset},
+    units::LeaderEpoch,
 };
 
 /// What the caller knows of a unit that it appends.
@@ -87,7 +88,15 @@ impl Log {
             let body_at = position + HEADER_LEN as u64;
             writer.copies.note(active, body_at, noted.copied);
         }
-        self.note_append(&mut writer, base, len, now_ms);
+        self.note_append(
+            &mut writer,
+            &[AppendMark {
+                offset: base,
+                ms: now_ms,
+            }],
+            len,
+            now_ms,
+        );
         let mark = writer.end();
         let appended = Appended::New {
             base_offset: base,
@@ -108,12 +117,19 @@ impl Log {
     }
 
     /// Notes the time of an append of so many bytes at `base`.
-    pub(super) fn note_append(&self, writer: &mut Writer, base: Offset, len: u64, now_ms: i64) {
+    pub(super) fn note_append(
+        &self,
+        writer: &mut Writer,
+        marks: &[AppendMark],
+        len: u64,
+        now_ms: i64,
+    ) {
         self.uncheckpointed.fetch_add(len, Relaxed);
         let log_start = writer.log_start;
-        writer
-            .append_times
-            .observe(self.files(), base, now_ms, log_start);
+        for mark in marks {
+            let times = &mut writer.append_times;
+            times.observe(self.files(), mark.offset, mark.ms, log_start);
+        }
         writer.active_since_ms.get_or_insert(now_ms);
     }
 

@@ -5,6 +5,7 @@ use std::io::{self, IoSlice};
 use bytes::Bytes;
 
 use super::{
+    append_times::AppendMark,
     compaction::removed_offsets,
     error::AppendError,
     leadership::Role,
@@ -22,6 +23,7 @@ use crate::{
 impl Log {
     /// Appends units that [`Log::read_for_replica`] has returned on the leader, with their offsets and leader epochs, in one write. `epoch` is the
     /// epoch in which this node follows. If the units can have message ids, [`Log::has_message_ids`] must be called before.
+    /// `times` are the leader's marks of the units; without any, the units count as appended now.
     ///
     /// # Errors
     /// [`AppendError::Unfit`] if the units do not begin at the log end, if one is damaged or incomplete, or if one has a later epoch than
@@ -29,6 +31,7 @@ impl Log {
     pub fn append_copied(
         &self,
         bytes: Bytes,
+        times: &[AppendMark],
         epoch: LeaderEpoch,
         now_ms: i64,
     ) -> Result<Offsets, AppendError> {
@@ -63,7 +66,13 @@ impl Log {
             policy = needed;
             committed = is_committed.then_some(mark).or(committed);
         }
-        self.note_append(&mut writer, base, len, now_ms);
+        let now = [AppendMark {
+            offset: base,
+            ms: now_ms,
+        }];
+        let times = if times.is_empty() { &now } else { times };
+        self.note_append(&mut writer, times, len, now_ms);
+        writer.append_times.copied_at(now_ms);
         match committed {
             Some(mark) => self.commit(&mut writer, mark),
             None => self.publish(&mut writer),

@@ -11,7 +11,7 @@
 //! A mark is written with the first append of a second. It is not synced, and no append waits for it or fails with it. If marks are lost or
 //! damaged, a range begins earlier and ends later, never the other way. When there are many, every second one of the older half is left out,
 //! so the times of old records are known to some seconds. Segments have their creation time, too. If the wall clock was set back, times stand
-//! still until it has caught up.
+//! still until it has caught up. A replica stores the marks of its leader.
 
 use std::{
     io::{self, IoSlice},
@@ -19,6 +19,9 @@ use std::{
     sync::Arc,
 };
 
+use serde::{Deserialize, Serialize};
+
+use super::log::Log;
 use crate::{
     disk::{Disk, DiskFile, OpenMode},
     units::{Offset, TopicId},
@@ -31,13 +34,16 @@ const EVERY_MS: i64 = 1_000;
 /// The largest number of marks: 1.5 MB.
 pub(super) const MARKS_MAX: u64 = 1 << 16;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Mark {
-    offset: Offset,
-    ms: i64,
+/// The first append of a second.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AppendMark {
+    /// Its first offset.
+    pub offset: Offset,
+    /// Its wall time.
+    pub ms: i64,
 }
 
-impl Mark {
+impl AppendMark {
     fn encode(self, topic: TopicId) -> [u8; MARK] {
         let mut bytes = [0; MARK];
         let (body, rest) = bytes.split_at_mut(16);
@@ -84,8 +90,7 @@ pub(super) struct LogFiles<'a> {
 #[derive(Debug, Default)]
 pub(super) struct AppendTimes {
     count: u64,
-    /// Time of the last mark.
-    last_ms: Option<i64>,
+    last: Option<AppendMark>,
     /// The time of the latest append, or a later time.
     latest_ms: i64,
     /// The file could not be read. No marks are written until the log is opened again.
@@ -106,7 +111,7 @@ impl AppendTimes {
             }
         });
         // `latest_ms` may be the time of this start, and the clock may have been set back before it.
-        let second = opened.last_ms.map_or(i64::MIN, |last| last + EVERY_MS);
+        let second = opened.last.map_or(i64::MIN, |last| last.ms + EVERY_MS);
         Self {
             latest_ms: latest_ms.max(second),
             ..opened
@@ -126,11 +131,11 @@ impl AppendTimes {
         let file = log.disk.open(&path, OpenMode::ReadWrite)?;
         let len = file.len()?;
         let mut count = len / MARK_LEN;
-        let mut last_ms = None;
+        let mut last = None;
         while count > 0 {
             let mark = read(&*file, count - 1, log.topic)?;
             if let Some(mark) = mark.filter(|mark| mark.offset <= log_end) {
-                last_ms = Some(mark.ms);
+                last = Some(mark);
                 break;
             }
             count -= 1;
@@ -142,7 +147,7 @@ impl AppendTimes {
         }
         Ok(Self {
             count,
-            last_ms,
+            last,
             ..Self::default()
         })
     }
@@ -156,11 +161,15 @@ impl AppendTimes {
         log_start: Offset,
     ) {
         self.latest_ms = self.latest_ms.max(now_ms);
-        let is_due = self.last_ms.is_none_or(|last| now_ms - last >= EVERY_MS);
+        let is_due = self.last.is_none_or(|last| now_ms - last.ms >= EVERY_MS);
         if !is_due || self.is_broken {
             return;
         }
-        let mark = Mark { offset, ms: now_ms };
+        // A mark of the leader can lie below one that this node has made when it led.
+        let offset = self.last.map_or(offset, |last| last.offset.max(offset));
+        let mark = AppendMark { offset, ms: now_ms };
+        // If the mark cannot be written, the next attempt comes a second later. Until then ranges are larger than necessary, never smaller.
+        self.last = Some(mark);
         let written = log
             .disk
             .open(&path(log.dir), OpenMode::Create)
@@ -170,20 +179,20 @@ impl AppendTimes {
             });
         let written = written.and_then(|()| {
             self.count += 1;
-            self.last_ms = Some(now_ms);
             if self.count < MARKS_MAX {
                 return Ok(());
             }
             self.thin(log, log_start)
         });
-        if let Err(error) = &written {
-            // The next marks are written when the disk has free space again. Until then ranges are larger than necessary, never smaller.
-            self.last_ms = Some(now_ms);
-            if !self.has_failed {
-                tracing::info!(log = %log.dir.display(), %error, "the times of some appends are not kept");
-            }
+        if let (Err(error), false) = (&written, self.has_failed) {
+            tracing::info!(log = %log.dir.display(), %error, "the times of some appends are not kept");
         }
         self.has_failed = written.is_err();
+    }
+
+    /// Notes that units were copied at this time. The leader has appended them before.
+    pub(super) fn copied_at(&mut self, now_ms: i64) {
+        self.latest_ms = self.latest_ms.max(now_ms);
     }
 
     /// Removes the marks of deleted records, and every second mark of the older half of the rest. The new file is not synced: after a power loss
@@ -216,10 +225,10 @@ impl AppendTimes {
     }
 }
 
-fn read(file: &dyn DiskFile, at: u64, topic: TopicId) -> io::Result<Option<Mark>> {
+fn read(file: &dyn DiskFile, at: u64, topic: TopicId) -> io::Result<Option<AppendMark>> {
     let mut bytes = [0; MARK];
     file.read_exact_at(&mut bytes, at * MARK_LEN)?;
-    Ok(Mark::decode(&bytes, topic))
+    Ok(AppendMark::decode(&bytes, topic))
 }
 
 /// Searches the marks of a log.
@@ -245,26 +254,55 @@ impl Marks {
         }))
     }
 
-    /// Returns the number of the first mark with a time of `ms` or later, or the number of marks if there is none. `None` if a mark is damaged.
-    pub(super) fn first_from(&self, ms: i64) -> io::Result<Option<u64>> {
+    /// Returns the number of the first mark for which `is_reached` is true, or the number of marks if there is none. It must be true for all later
+    /// marks, too. Returns `None` if a mark is damaged.
+    pub(super) fn first(&self, is_reached: impl Fn(AppendMark) -> bool) -> io::Result<Option<u64>> {
         let (mut low, mut high) = (0, self.count);
         while low < high {
             let middle = low + (high - low) / 2;
             match read(&*self.file, middle, self.topic)? {
                 None => return Ok(None),
-                Some(mark) if mark.ms >= ms => high = middle,
+                Some(mark) if is_reached(mark) => high = middle,
                 Some(_) => low = middle + 1,
             }
         }
         Ok(Some(low))
     }
 
-    /// Returns the offset of a mark; `None` if there is no such mark, or it is damaged.
-    pub(super) fn offset(&self, at: u64) -> io::Result<Option<Offset>> {
+    /// Returns a mark; `None` if there is no such mark, or it is damaged.
+    pub(super) fn get(&self, at: u64) -> io::Result<Option<AppendMark>> {
         if at >= self.count {
             return Ok(None);
         }
-        let mark = read(&*self.file, at, self.topic)?;
-        Ok(mark.map(|mark| mark.offset))
+        read(&*self.file, at, self.topic)
+    }
+
+    fn of_range(&self, from: Offset, to: Offset) -> io::Result<Vec<AppendMark>> {
+        let first = self.first(|mark| mark.offset > from)?;
+        let end = self.first(|mark| mark.offset >= to)?;
+        let first = first.unwrap_or(0).saturating_sub(1);
+        let count = end.unwrap_or(self.count).saturating_sub(first);
+        let len = usize::try_from(count * MARK_LEN).map_err(io::Error::other)?;
+        let bytes = self.file.read_vec(len, first * MARK_LEN)?;
+        let marks = bytes.as_chunks::<MARK>().0.iter();
+        let marks = marks.filter_map(|mark| AppendMark::decode(mark, self.topic));
+        Ok(marks.filter(|mark| mark.offset < to).collect())
+    }
+}
+
+impl Log {
+    /// Returns the marks of the units from `from` up to `to`, beginning with the last one at or before `from`. Leaves out those that cannot be read.
+    pub(super) fn append_times(&self, from: Offset, to: Offset) -> Vec<AppendMark> {
+        if from >= to {
+            return Vec::new();
+        }
+        // A replica that is in sync needs the file only once a second.
+        let last = self.writer().append_times.last;
+        if let Some(last) = last.filter(|last| last.offset <= from) {
+            return vec![last];
+        }
+        let marks = Marks::open(self.files()).ok().flatten();
+        let marks = marks.and_then(|marks| marks.of_range(from, to).ok());
+        marks.unwrap_or_default()
     }
 }

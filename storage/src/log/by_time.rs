@@ -3,7 +3,7 @@
 use std::{io, ops::ControlFlow, sync::Arc};
 
 use super::{
-    append_times::Marks,
+    append_times::{AppendMark, Marks},
     error::ReadError,
     log::Log,
     open_segment::Segment,
@@ -125,38 +125,40 @@ impl Log {
             return Ok(self.segments_made_between(from_ms, to_ms, None));
         };
         let at = |ms: Option<i64>| match ms {
-            Some(ms) => marks.first_from(ms),
+            Some(ms) => marks.first(|mark| mark.ms >= ms),
             None => Ok(None),
         };
         let (first, behind) = (at(from_ms)?, at(to_ms)?);
         // Records before the first mark only have the creation times of their segments.
-        let (mut start, mut end) = match marks.offset(0)? {
+        let (mut start, mut end) = match marks.get(0)? {
             Some(older) => self.segments_made_between(from_ms, to_ms, Some(older)),
             None => (log_start, None),
         };
         if let Some(mark) = first.and_then(|at| at.checked_sub(1)) {
-            start = start.max(marks.offset(mark)?.unwrap_or(log_start));
+            start = start.max(marks.get(mark)?.map_or(log_start, |mark| mark.offset));
         }
         if end.is_none()
             && let Some(at) = behind
         {
-            end = marks.offset(at)?;
+            end = marks.get(at)?.map(|mark| mark.offset);
         }
         Ok((start, end))
     }
 
-    /// Returns a range like [`Self::appended_between`], found by the creation times of the segments that begin at `before` or earlier.
+    /// Returns a range like [`Self::appended_between`], found by the creation times of the segments that begin at the mark `before` or earlier.
     fn segments_made_between(
         &self,
         from_ms: Option<i64>,
         to_ms: Option<i64>,
-        before: Option<Offset>,
+        before: Option<AppendMark>,
     ) -> (Offset, Option<Offset>) {
         let segments = Arc::clone(&self.segments.read());
+        // A replica creates its segments when it copies them, which can be long after the leader's marks.
+        let (last, latest_ms) = before.map_or((Offset(i64::MAX), i64::MAX), |m| (m.offset, m.ms));
         let known = segments
             .iter()
-            .map(|s| (s.first_offset, s.created_ms))
-            .filter(|(first, _)| before.is_none_or(|before| *first <= before));
+            .map(|s| (s.first_offset, s.created_ms.min(latest_ms)))
+            .filter(|(first, _)| *first <= last);
         let log_start = self.offsets().log_start;
         // A segment is created when its first batch is appended, or earlier.
         let start = from_ms.and_then(|from| known.clone().take_while(|(_, ms)| *ms < from).last());

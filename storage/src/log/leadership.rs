@@ -60,8 +60,8 @@ impl Log {
         true
     }
 
-    /// Notes that all replicas have the log up to `end` on their disks, also those that are not in sync. Compaction removes no FIRE frame behind it: a replica
-    /// that has the HOLD but not the FIRE would deliver the records again.
+    /// Notes that all replicas have the log up to `end` on their disks, also those that are not in sync. Compaction removes no tombstone, marker or FIRE
+    /// behind it: a replica that lacked them would keep deleted keys, commit aborted records, or deliver held records again.
     pub fn set_replicated_to(&self, end: Offset) {
         self.replicated_to.store(end.0, Relaxed);
     }

@@ -104,6 +104,8 @@ pub(super) struct Writer {
     pub(super) log_start: Offset,
     /// All frames below were deleted, hidden ones too. The log start can be lower.
     pub(super) deleted_to: Offset,
+    /// See [`Log::compacted_to`].
+    pub(super) compacted_to: Offset,
     pub(super) state: LogState,
     pub(super) preallocation: Preallocation,
     /// Time of the first append to the active segment.

@@ -17,7 +17,7 @@
 //! `syncer.rs` sync them. `recovery.rs` derives the same state at a start.
 //!
 //! If other nodes have replicas of the log, `leadership.rs` fences appends and limits commits, `replica_read.rs` and `append_copied.rs` copy
-//! units, and `truncate.rs` removes what a new leader lacks.
+//! units, `description.rs` has what the units do not say, and `truncate.rs` removes what a new leader lacks.
 
 mod append;
 mod append_copied;
@@ -29,6 +29,7 @@ mod clock;
 mod commit;
 mod compaction;
 mod config;
+mod description;
 mod durability_notifier;
 mod error;
 mod estimate;
@@ -82,11 +83,13 @@ mod walk;
 mod withheld;
 
 pub use append::Noted;
+pub use append_times::AppendMark;
 pub use checkpoint_file::{Remains, remains};
 #[cfg(any(test, feature = "crash-disk"))]
 pub use clock::ManualClock;
 pub use compaction::{BYTES_PER_KEY, Compacted, CompactionHooks, CompactionRules, Dirt};
 pub use config::{FlushPolicy, LogConfig};
+pub use description::LogDescription;
 pub use error::{AppendError, OpenError, ReadError};
 pub use estimate::Estimate;
 pub use journaling::JournalOptions;

@@ -10,6 +10,7 @@ use tokio::sync::watch;
 
 use super::{
     append_times::{AppendTimes, LogFiles},
+    compaction::compacted_to,
     error::OpenError,
     log::{Log, LogOptions, Status, Writer},
     message_ids::MessageIdNote,
@@ -74,6 +75,7 @@ impl Opened {
         let writer = Writer {
             log_start,
             deleted_to,
+            compacted_to: compacted_to(&*options.disk, &options.dir),
             state,
             preallocation: Preallocation::default(),
             active_since_ms: (size > SEGMENT_HEADER_LEN as u64).then_some(active.created_ms),

@@ -76,11 +76,8 @@ impl Log {
     /// [`ReadError::OutOfRange`] if `before` is above the high watermark.
     pub fn delete_records(&self, before: Offset) -> Result<Offset, ReadError> {
         let _one = self.checkpointing.lock();
+        self.check_not_closed()?;
         let offsets = self.offsets();
-        if offsets.closed {
-            // The topic may be deleted, and another one may use the folder.
-            return Err(io::Error::other("the log is closed").into());
-        }
         if before > offsets.high_watermark {
             return Err(ReadError::OutOfRange {
                 log_start: offsets.log_start,
@@ -89,15 +86,29 @@ impl Log {
         }
         let deleted_to = self.writer().deleted_to;
         if before > deleted_to {
-            // If the start became durable before the records below it, the log could end before its start after a power loss.
-            if !self.sync_round(0) {
-                return Err(io::Error::other("the log is poisoned").into());
-            }
+            self.sync_before_deletion()?;
             let start = self.start_without(before)?;
             self.write_start(start, before, self.first_kept())?;
             self.move_start(start, before);
         }
         Ok(self.offsets().log_start)
+    }
+
+    /// Syncs the log. If a new start became durable before the records below it, the log could end before its start after a power loss.
+    pub(super) fn sync_before_deletion(&self) -> io::Result<()> {
+        self.check_not_closed()?;
+        if !self.sync_round(0) {
+            return Err(io::Error::other("the log is poisoned"));
+        }
+        Ok(())
+    }
+
+    /// Fails if the log is closed. Its topic may be deleted, and another one may use the folder.
+    pub(super) fn check_not_closed(&self) -> io::Result<()> {
+        if self.offsets().closed {
+            return Err(io::Error::other("the log is closed"));
+        }
+        Ok(())
     }
 
     /// Removes the segments that `rules` do not keep. Blocks on the disk.
@@ -219,12 +230,15 @@ impl Log {
         }
         let ends = facts.iter().map(|f| f.end);
         expired.segments = segments.iter().cloned().zip(ends).take(count).collect();
-        let visible_ends = facts.iter().take(count).map(|f| f.visible_end);
+        // The log start is final for what was deleted before: on a replica, it is the leader's.
+        let expiring = facts.iter().take(count);
+        let expiring = expiring.filter(|f| f.end > writer.deleted_to);
+        let visible_ends = expiring.map(|f| f.visible_end);
         expired.start = visible_ends.fold(writer.log_start, Offset::max);
         Ok(expired)
     }
 
-    fn write_start(
+    pub(super) fn write_start(
         &self,
         log_start: Offset,
         deleted_to: Offset,
@@ -233,7 +247,7 @@ impl Log {
         LogStart::new(log_start, deleted_to, first_segment).write(&*self.disk, &self.dir)
     }
 
-    fn move_start(&self, log_start: Offset, deleted_to: Offset) {
+    pub(super) fn move_start(&self, log_start: Offset, deleted_to: Offset) {
         let mut writer = self.writer();
         writer.deleted_to = writer.deleted_to.max(deleted_to);
         writer.log_start = writer.log_start.max(log_start);

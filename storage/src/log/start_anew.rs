@@ -8,6 +8,7 @@ use std::{io, sync::Arc};
 
 use super::{
     checkpoint_file,
+    description::LogDescription,
     error::{OpenError, io_at},
     log::Log,
     log_start::LogStart,
@@ -15,26 +16,33 @@ use super::{
     roll::create_segment,
     segment::SegmentHeader,
 };
-use crate::units::Offset;
 
 impl Log {
-    /// Removes all units and all that is derived from them. Returns a log that begins at `first`, in the same leader epoch; this one is closed. Blocks on
+    /// Removes all units and all that is derived from them. Returns a log that begins where the leader's does, in the same leader epoch; this one is closed. Blocks on
     /// the disk.
-    pub fn start_anew(&self, first: Offset, now_ms: i64) -> Result<Arc<Self>, OpenError> {
+    pub fn start_anew(&self, leader: &LogDescription, now_ms: i64) -> Result<Arc<Self>, OpenError> {
         self.abandon();
-        let at = io_at(&self.dir);
-        self.replace_segments(first, now_ms).map_err(at)?;
-        let (log, _) = Self::open_replica(self.options(now_ms), first)?;
+        let replaced = self.replace_segments(leader, now_ms);
+        replaced.map_err(io_at(&self.dir))?;
+        let (log, _) = Self::open_replica(self.options(now_ms), leader.first_kept)?;
         {
             let epoch = self.writer().epoch;
             let mut writer = log.writer();
             writer.epoch = epoch;
+            if let Some((epoch, start)) = leader.epoch_before {
+                writer.state.epochs.observe(epoch, start);
+            }
             log.publish(&mut writer);
+        }
+        if leader.epoch_before.is_some() {
+            // No unit has this epoch, so only the checkpoint keeps it.
+            log.checkpoint(now_ms).map_err(io_at(&self.dir))?;
         }
         Ok(log)
     }
 
-    fn replace_segments(&self, first: Offset, now_ms: i64) -> io::Result<()> {
+    fn replace_segments(&self, leader: &LogDescription, now_ms: i64) -> io::Result<()> {
+        let first = leader.first_kept;
         let _no_sync = self.round.lock();
         let disk = &*self.disk;
         checkpoint_file::remove(disk, &self.dir.join("meta"))?;
@@ -51,7 +59,7 @@ impl Log {
             disk.sync_dir(&self.dir.join("segments"))?;
             retention::remove_index(disk, &self.dir, segment.first_offset)?;
         }
-        LogStart::new(first, first, first).write(disk, &self.dir)?;
+        LogStart::new(leader.log_start.min(first), first, first).write(disk, &self.dir)?;
         let header = SegmentHeader {
             first_offset: first,
             created_ms: now_ms,

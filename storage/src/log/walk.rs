@@ -11,12 +11,12 @@ use super::{
 };
 use crate::units::Offset;
 
-/// When a unit was appended. The log only knows that it was between the creation of its segment and that of the next one.
+/// When a unit was appended. The log knows that it was between two marks, and before the creation of the next segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AppendTime {
     /// The earliest possible time.
     pub from_ms: i64,
-    /// The latest possible time; `i64::MAX` in the active segment.
+    /// The latest possible time; `i64::MAX` behind the last mark of the active segment.
     pub to_ms: i64,
 }
 
@@ -52,15 +52,26 @@ impl Log {
         each: &mut dyn FnMut(&ScanItem, AppendTime) -> ControlFlow<()>,
     ) -> Result<(), ReadError> {
         let segments = self.segments_from(from);
+        let marks = self.append_times(from, Offset(i64::MAX));
+        let is_replica = self.writer().epoch.is_some();
         for (i, segment) in segments.iter().enumerate() {
-            let appended = AppendTime {
-                from_ms: segment.created_ms,
-                to_ms: segments.get(i + 1).map_or(i64::MAX, |next| next.created_ms),
+            let closed_ms = segments.get(i + 1).map_or(i64::MAX, |next| next.created_ms);
+            let appended = |end: Offset| {
+                let (before, after) = marks.split_at(marks.partition_point(|m| m.offset < end));
+                let from_ms = match before.last() {
+                    // A replica creates its segments when it copies them.
+                    Some(mark) if is_replica => mark.ms,
+                    Some(mark) => mark.ms.max(segment.created_ms),
+                    None => segment.created_ms,
+                };
+                let to_ms = after.first().map_or(closed_ms, |m| m.ms.min(closed_ms));
+                let from_ms = from_ms.min(to_ms);
+                AppendTime { from_ms, to_ms }
             };
             let Some(end) = limit(segment, &end) else {
                 break;
             };
-            if appended.to_ms < since_ms {
+            if closed_ms < since_ms {
                 continue;
             }
             let start = segment.index.read().position_for_offset(from);
@@ -77,7 +88,8 @@ impl Log {
                         return Err(corrupt(segment, scanner.position(), why));
                     }
                 };
-                if scanner.next_offset() > from && each(&unit, appended).is_break() {
+                let next = scanner.next_offset();
+                if next > from && each(&unit, appended(next)).is_break() {
                     return Ok(());
                 }
             }

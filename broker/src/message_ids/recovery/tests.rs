@@ -41,6 +41,11 @@ fn options(dir: &Path) -> LogOptions {
 
 fn log_with_ids(dir: &Path, ids: usize) -> Arc<Log> {
     let (log, _) = Log::open(options(dir)).unwrap();
+    append_ids(&log, ids, NOW);
+    log
+}
+
+fn append_ids(log: &Log, ids: usize, now: TimestampMs) {
     let mut body = Vec::new();
     let count = i32::try_from(ids).unwrap();
     for delta in 0..count {
@@ -52,12 +57,11 @@ fn log_with_ids(dir: &Path, ids: usize) -> Arc<Log> {
         }
         .encode(&mut body);
     }
-    let batch = build_batch(BatchHeader::plain(count, NOW.0), &body);
+    let batch = build_batch(BatchHeader::plain(count, now.0), &body);
     let unit = Unit {
         frames: vec![Frame::from_batch(&BatchView::parse(batch).unwrap())],
     };
-    log.append(unit, LeaderEpoch(0), NOW.0).unwrap();
-    log
+    log.append(unit, LeaderEpoch(0), now.0).unwrap();
 }
 
 /// An index with a run and its saved filter, as a start finds it.
@@ -173,7 +177,7 @@ fn a_new_leader_knows_the_ids_that_it_copied() {
         };
         let mut log = open_replica();
         log.begin_epoch(FOLLOWS, Role::Follower).unwrap();
-        log.append_copied(units, FOLLOWS, NOW.0).unwrap();
+        log.append_copied(units, &[], FOLLOWS, NOW.0).unwrap();
         if restarts {
             log.limit_commit(FOLLOWS, Offset(3));
             log.close(NOW.0).unwrap();
@@ -196,4 +200,17 @@ fn the_saved_filter_is_read_before_many_ids_are_looked_up() {
         assert_eq!(recent.size(), ids);
         assert_eq!(index.stats().filter_is_whole, reads, "{ids} ids");
     }
+}
+
+/// The second record seems to be half a second within the window of the first.
+#[test]
+fn an_id_that_was_taken_again_at_the_end_of_its_window_counts_from_then() {
+    let dir = tempfile::tempdir().unwrap();
+    let (log, index) = (log_with_ids(dir.path(), 1), stored_index(dir.path()));
+    let now = TimestampMs(NOW.0 + RULES.window_ms - 500);
+    append_ids(&log, 1, now);
+    let recent = open(&log, &index, Rules { now, ..RULES }).unwrap();
+    let id = index.hash().of(b"id-0");
+    let (seen, _) = recent.seen(id, None, now.0 + 1_000, RULES.window_ms);
+    assert!(matches!(seen, Seen::Taken(taken) if taken.offset == Offset(1)));
 }

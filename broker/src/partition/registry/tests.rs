@@ -238,3 +238,14 @@ async fn a_start_removes_a_replica_whose_topic_other_nodes_are_deleting() {
     let registry = node.start(&image);
     assert!(!node.folder().exists() && registry.damaged().borrow().contains(&(NEW, 0)));
 }
+
+#[test]
+fn a_node_that_stops_takes_no_other_role() {
+    let (node, mut image) = (Node::new(), Image::of_three_nodes(&[]));
+    create(&mut image, OLD, &[3, NODE]);
+    let registry = node.create(&image);
+    registry.close();
+    change(&mut image, &[3, NODE], &[NODE]);
+    registry.reconcile(&image);
+    assert_eq!(registry.offline(), []);
+}

@@ -35,6 +35,8 @@ pub(super) struct Cleaner<'a> {
     pub(super) older_values: HashFilter,
     /// The map ends here. Records from here on stay.
     pub(super) map_end: Offset,
+    /// All replicas have the log up to here. Tombstones and markers from here on stay.
+    pub(super) replicated_to: Offset,
     /// One past the log's last visible record.
     pub(super) last_visible: Offset,
     pub(super) producers: &'a Producers,
@@ -142,7 +144,7 @@ impl Cleaner<'_> {
         let stays = left.is_some()
             || self.producers.has_only_marker(header)
             || header.last_offset() + 1 >= self.last_visible.0
-            || header.base_offset >= self.map_end.0;
+            || header.base_offset >= self.map_end.min(self.replicated_to).0;
         match header.delete_horizon_ms() {
             Some(until) if !stays && until <= self.now_ms => {
                 return out.hole(header.base_offset, header);
@@ -264,7 +266,8 @@ impl Cleaner<'_> {
             };
             let is_over = *is_tombstone && horizon.is_some_and(|until| until <= self.now_ms);
             let has_older = |key: &KeyHash| self.older_values.may_have(key.bits());
-            let is_gone = is_over && !key.as_ref().is_some_and(has_older);
+            let is_replicated = *offset < self.replicated_to;
+            let is_gone = is_over && is_replicated && !key.as_ref().is_some_and(has_older);
             let stays = *offset >= self.map_end || (is_last && !is_gone);
             tombstones |= stays && *is_tombstone;
             stays

@@ -13,6 +13,7 @@
 //!   `delete.retention.ms` after the first pass that found nothing else left of its transaction.
 //! - *Kept whole*: CANCELs, HOLDs with a record that is still held, and FIREs of other records of such a HOLD. All other HOLDs keep only
 //!   their offsets. Hidden frames never enter the map. If a FIRE is kept whole, the tombstones of its keys are kept, too.
+//! - *Replicas*: a tombstone, marker or FIRE stays until all replicas have it, since they may have the records that it settles.
 //! - *A producer's last batch*: if its records are removed, a HOLD without entries keeps its header, so that the producer's sequences continue
 //!   (KIP-98).
 //! - *Crash*: a new segment is synced before `compaction.json` names it. If the file names it, a start finishes the replacement; if not, the old
@@ -37,8 +38,9 @@ use self::{
     aborted::AbortedTransactions, clean::Cleaner, hash_filter::HashFilter, key_map::KeyMap,
     state::CleanState,
 };
-pub(super) use self::{output::removed_offsets, swap::finish};
+pub(super) use self::{output::removed_offsets, state::compacted_to, swap::finish};
 use super::{
+    description::LogDescription,
     error::ReadError,
     log::{Log, Status},
     open_segment::Segment,
@@ -197,6 +199,7 @@ impl Log {
     ) -> Result<Option<Compacted>, ReadError> {
         let clean_to = self.end_failed_swap()?.clean_to;
         let closed = self.closed(rules, now_ms);
+        let replicated_to = self.replicated_to();
         let mut keys = KeyMap::new(clean_to, rules.keys_max, self.disk.simulated_random());
         let aborted =
             AbortedTransactions::of(self, closed.last().map_or(Offset(0), |(_, end)| *end));
@@ -226,6 +229,7 @@ impl Log {
             held_ids: HashFilter::default(),
             older_values: HashFilter::default(),
             map_end,
+            replicated_to,
             last_visible,
             producers: &producers,
             rules,
@@ -249,15 +253,43 @@ impl Log {
         }
         let state = CleanState {
             clean_to: map_end,
+            compacted_to: self.compacted_to(),
             swap: None,
         };
         state.write(&*self.disk, &self.dir)?;
         Ok(Some(compacted))
     }
 
+    /// Returns the offset below which compaction may have removed tombstones, markers and FIREs. All replicas had them then. A replica that ends
+    /// below it has begun later, and may have the records that they settled from a log that was not compacted yet.
+    pub fn compacted_to(&self) -> Offset {
+        self.writer().compacted_to
+    }
+
+    /// Returns whether the next units of the leader are compacted further than this log says.
+    pub fn lacks_compaction(&self, leader: &LogDescription) -> bool {
+        let writer = self.writer();
+        leader.compacted_to > writer.compacted_to.max(writer.state.log_end)
+    }
+
+    /// Notes how far the leader's log is compacted, before its units are appended. Blocks on the disk if [`Self::lacks_compaction`] is true.
+    pub fn follow_compaction(&self, leader: &LogDescription) -> io::Result<()> {
+        let _one = self.checkpointing.lock();
+        self.check_not_closed()?;
+        if self.lacks_compaction(leader) {
+            let state = CleanState {
+                compacted_to: leader.compacted_to,
+                ..CleanState::read(&*self.disk, &self.dir)
+            };
+            state.write(&*self.disk, &self.dir)?;
+            self.writer().compacted_to = leader.compacted_to;
+        }
+        Ok(())
+    }
+
     /// Notes that nothing is compacted, before other units replace those of the log.
     pub(super) fn forget_compaction(&self) -> io::Result<()> {
-        if self.end_failed_swap()?.clean_to > Offset(0) {
+        if self.end_failed_swap()? != CleanState::default() {
             CleanState::default().write(&*self.disk, &self.dir)?;
         }
         Ok(())
@@ -279,7 +311,9 @@ impl Log {
         }
         cleaner.hooks.before_swap()?;
         let (delay_ms, now_ms) = (cleaner.rules.file_delete_delay_ms, cleaner.now_ms);
-        Ok(self.swap(group, &written, delay_ms, now_ms)?)
+        let end = group.last().map_or(Offset(0), |(_, end)| *end);
+        let compacted_to = end.min(cleaner.replicated_to);
+        Ok(self.swap(group, &written, compacted_to, delay_ms, now_ms)?)
     }
 }
 

@@ -19,6 +19,8 @@ const VERSION: u32 = 1;
 pub(super) struct CleanState {
     /// Passes have compacted everything below.
     pub(super) clean_to: Offset,
+    /// See [`Log::compacted_to`](crate::log::Log::compacted_to).
+    pub(super) compacted_to: Offset,
     /// The swap that is under way.
     pub(super) swap: Option<Swap>,
 }
@@ -39,6 +41,14 @@ struct File {
     version: u32,
     clean_to: i64,
     swap: Option<Swap>,
+    /// Releases of level 1 leave it out. They may have removed tombstones and markers up to `clean_to`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    compacted_to: Option<i64>,
+}
+
+/// Returns the stored value of [`Log::compacted_to`](crate::log::Log::compacted_to).
+pub(in crate::log) fn compacted_to(disk: &dyn Disk, dir: &Path) -> Offset {
+    CleanState::read(disk, dir).compacted_to
 }
 
 impl CleanState {
@@ -55,6 +65,7 @@ impl CleanState {
         };
         Self {
             clean_to: Offset(file.clean_to),
+            compacted_to: Offset(file.compacted_to.unwrap_or(file.clean_to)),
             swap: file.swap,
         }
     }
@@ -70,6 +81,7 @@ impl CleanState {
             version: VERSION,
             clean_to: self.clean_to.0,
             swap: self.swap.clone(),
+            compacted_to: Some(self.compacted_to.0),
         };
         checkpoint::replace(disk, &dir.join(FILE), &sealed::seal(&file)?)
     }
@@ -86,6 +98,9 @@ mod tests {
     fn stored_names_do_not_change() {
         assert_stored_form::<File>(
             &json!({"version": 1, "clean_to": 9, "swap": {"first": 0, "others": [3, 5], "rewritten": 2}}),
+        );
+        assert_stored_form::<File>(
+            &json!({"version": 1, "clean_to": 9, "swap": null, "compacted_to": 4}),
         );
     }
 }

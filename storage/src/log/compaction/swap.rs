@@ -29,6 +29,7 @@ impl Log {
         &self,
         group: &[Closed],
         cleaned: &Arc<Segment>,
+        compacted_to: Offset,
         delay_ms: i64,
         now_ms: i64,
     ) -> io::Result<bool> {
@@ -37,13 +38,15 @@ impl Log {
         let is_open = self.writer().status == Status::Open;
         let segments = Arc::clone(&self.segments.read());
         let is_there = |(s, _): &Closed| segments.iter().any(|there| Arc::ptr_eq(there, s));
-        // A replica that was added during the pass may have the HOLDs of records without their FIREs.
+        // A replica that was added during the pass may have records without the tombstones, markers or FIREs that settle them.
         let lacks_fire = group.iter().any(|(segment, _)| self.lacks_fire(segment));
-        if !is_open || lacks_fire || !group.iter().all(is_there) {
+        let is_needed = lacks_fire || self.replicated_to() < compacted_to;
+        if !is_open || is_needed || !group.iter().all(is_there) {
             return Ok(false);
         }
         let others = group.iter().skip(1).map(|(s, _)| s.first_offset.0);
         let mut state = CleanState::read(&*self.disk, &self.dir);
+        state.compacted_to = state.compacted_to.max(compacted_to);
         state.swap = Some(Swap {
             first: cleaned.first_offset.0,
             others: others.collect(),
@@ -57,7 +60,7 @@ impl Log {
             return Err(cause);
         }
         // The new segment has the name of the old one. The log must use it, too, even if a later step fails.
-        self.replace(group, cleaned);
+        self.replace(group, cleaned, state.compacted_to);
         // Until the rename is durable, a power loss may bring the old segment back, which needs the others behind it.
         self.disk.sync_dir(&self.dir.join("segments"))?;
         if self
@@ -111,9 +114,10 @@ impl Log {
     }
 
     /// Replaces the segments in the log's list. Readers that have an old segment open can still read it.
-    fn replace(&self, group: &[Closed], cleaned: &Arc<Segment>) {
+    fn replace(&self, group: &[Closed], cleaned: &Arc<Segment>, compacted_to: Offset) {
         let is_old = |s: &Arc<Segment>| group.iter().any(|(old, _)| Arc::ptr_eq(old, s));
         let mut writer = self.writer();
+        writer.compacted_to = compacted_to;
         writer.unindexed.retain(|s| !is_old(s));
         let mut segments = self.segments.write();
         let mut new = Vec::with_capacity(segments.len());

@@ -306,6 +306,21 @@ fn held_records_are_kept() {
     }
 }
 
+/// Without the tombstone, a replica that was away would keep the key's old value.
+#[test]
+fn a_tombstone_stays_until_all_replicas_have_it() {
+    let log = opened(&empty_disk());
+    append(&log, keyed(&[("a", Some("old"))]));
+    let tombstone = append(&log, keyed(&[("a", None)]));
+    for (day, replicated_to, stays) in [(0, 0, true), (2, 0, true), (4, 1, false)] {
+        filled(&log);
+        log.set_replicated_to(Offset(tombstone + replicated_to));
+        compact(&log, NOW_MS + day * DAY_MS);
+        assert_eq!(last_of_each(&read_all(&log)).contains_key("a"), stays);
+        assert_eq!(log.compacted_to(), log.replicated_to());
+    }
+}
+
 /// A replica that has the HOLD copies the rest of the log from this one. Without the FIRE it would deliver the record again.
 #[test]
 fn a_fire_stays_until_all_replicas_have_it() {

@@ -11,6 +11,7 @@ mod copied;
 mod crash_points;
 mod damage;
 mod derived;
+mod description;
 mod estimate;
 mod failing_disk;
 mod filesystem_sync;

@@ -6,7 +6,7 @@ use super::{
     truncate::{Known, Replica, leaders, raw_frames},
     *,
 };
-use crate::log::{RetentionRules, Role};
+use crate::log::{LogDescription, RetentionRules, Role};
 
 const SEGMENT_BYTES: u32 = 1500;
 
@@ -28,7 +28,9 @@ fn follow(
 }
 
 fn start_anew(replica: &mut Replica, leader: &Log, first: i64) -> Result<i64, String> {
-    let anew = replica.log.start_anew(Offset(first), NOW_MS);
+    let anew = replica
+        .log
+        .start_anew(&LogDescription::beginning_at(Offset(first)), NOW_MS);
     replica.log = anew.map_err(|e| e.to_string())?;
     assert_eq!(ends(&replica.log), [first; 4]);
     let epoch = LeaderEpoch(3);
@@ -98,7 +100,9 @@ fn a_log_that_starts_anew_is_compacted_from_its_beginning() {
         let compacted = log.compact(&RULES, NOW_MS, &TestHooks::default());
         let compacted = compacted.unwrap().expect("nothing was compacted");
         assert_eq!(compacted.records_after, 1);
-        log = log.start_anew(Offset(0), NOW_MS).unwrap();
+        log = log
+            .start_anew(&LogDescription::beginning_at(Offset(0)), NOW_MS)
+            .unwrap();
     }
 }
 

@@ -485,6 +485,32 @@ proptest! {
 }
 
 /// A short response must not list the aborted transactions of the whole segment.
+/// Without the marker, the producer's next commit would commit the aborted record on a replica that was away.
+#[test]
+fn a_marker_stays_until_all_replicas_have_it() {
+    use super::compaction::{RULES, TestHooks, keyed};
+    let log = try_open(&empty_disk(), small_segments()).unwrap().0;
+    for (sequence, kind) in [(0, MarkerKind::Abort), (1, MarkerKind::Commit)] {
+        let sender = Sender { epoch: 0, sequence };
+        send(&log, 1, keyed_in(1, sender, &[("a".into(), "v".into())])).unwrap();
+        end(&log, 1, 0, kind).unwrap();
+    }
+    let marker = Offset(1);
+    for (replicated_to, stays) in [(marker, true), (marker.plus(1), false)] {
+        log.set_replicated_to(replicated_to);
+        for pass in 0..4 {
+            for _ in 0..40 {
+                append(&log, keyed(&[("b", Some("value"))]));
+            }
+            assert!(log.sync_round(0));
+            let now_ms = NOW_MS + pass * RULES.delete_retention_ms;
+            log.compact(&RULES, now_ms, &TestHooks::default()).unwrap();
+        }
+        let frame = log.batch_at(marker).unwrap();
+        assert_eq!(frame.is_some_and(|frame| frame.header.is_control()), stays);
+    }
+}
+
 #[test]
 fn a_short_read_has_few_aborted_transactions() {
     let log = open(&empty_disk());

@@ -1,0 +1,125 @@
+//! Tests that a replica takes over what its leader describes: the log start, append times, compaction, and the epoch before the first offset.
+
+use super::{
+    compaction::{RULES, TestHooks, keyed},
+    copied::following,
+    retention::{KEEP_ALL, none},
+    *,
+};
+use crate::log::{RetentionRules, Role};
+
+const LATER_MS: i64 = 100 * NOW_MS;
+
+/// Copies all units, commits them, and takes over the leader's deletions.
+fn follow(leader: &Log, replica: &Log) {
+    loop {
+        let from = replica.offsets().log_end;
+        let read = leader.read_for_replica(from, 1 << 20, true).unwrap();
+        let description = leader.describe(from, read.end);
+        replica.follow_compaction(&description).unwrap();
+        let (units, times) = (read.to_bytes().unwrap(), &description.append_times);
+        replica
+            .append_copied(units, times, EPOCH, LATER_MS)
+            .unwrap();
+        replica.limit_commit(EPOCH, leader.offsets().high_watermark);
+        replica.follow_deletion(&description).unwrap();
+        if read.bytes == 0 {
+            assert!(!replica.lacks_deletion(&description));
+            return;
+        }
+    }
+}
+
+fn new_leader() -> Arc<Log> {
+    let config = LogConfig {
+        flush_policy: FlushPolicy::Os,
+        ..small_segments()
+    };
+    try_open(&empty_disk(), config).unwrap().0
+}
+
+fn new_replica(disk: &CrashDisk) -> Arc<Log> {
+    following(disk, EPOCH, small_segments())
+}
+
+/// Appends a visible record and many hidden frames, and lets retention remove all of them.
+fn expire_hidden_frames(leader: &Log, before_retention: impl FnOnce()) {
+    append(leader, plain(1, &["seen"]));
+    for _ in 0..50 {
+        append(leader, held(header(1, 1), &["cancelled"], &[0], None));
+    }
+    before_retention();
+    let rules = RetentionRules {
+        retention_bytes: Some(0),
+        ..KEEP_ALL
+    };
+    leader.retain(&rules, NOW_MS, &none).unwrap();
+    assert_eq!((ends(leader)[0], leader.first_kept().0), (1, 51));
+}
+
+#[test]
+fn a_replica_removes_hidden_frames_behind_the_log_start() {
+    let (leader, replica) = (new_leader(), new_replica(&empty_disk()));
+    expire_hidden_frames(&leader, || follow(&leader, &replica));
+    follow(&leader, &replica);
+    replica.retain(&KEEP_ALL, LATER_MS, &none).unwrap();
+    assert_eq!((replica.size_bytes(), ends(&replica)), (0, ends(&leader)));
+}
+
+#[test]
+fn a_replica_that_starts_anew_has_the_log_start_and_the_last_epoch_of_its_leader() {
+    let (leader, disk) = (new_leader(), empty_disk());
+    expire_hidden_frames(&leader, || {});
+    let description = leader.describe(Offset(0), Offset(0));
+    new_replica(&disk).start_anew(&description, NOW_MS).unwrap();
+    let replica = new_replica(&disk.crash(0));
+    assert_eq!(ends(&replica), ends(&leader));
+    assert_eq!(replica.leader_epochs(), [(EPOCH, Offset(0))]);
+}
+
+#[test]
+fn a_replica_has_the_log_start_of_its_leader_though_compaction_removed_the_record_before() {
+    let leader = new_leader();
+    for _ in 0..60 {
+        append(&leader, keyed(&[("a", Some("value"))]));
+    }
+    leader.delete_records(Offset(2)).unwrap();
+    leader
+        .compact(&RULES, NOW_MS, &TestHooks::default())
+        .unwrap();
+    let disk = empty_disk();
+    follow(&leader, &new_replica(&disk));
+    let replica = new_replica(&disk.crash(0));
+    assert_eq!(replica.offsets().log_start, Offset(2));
+    assert!(leader.compacted_to() > Offset(2));
+    assert_eq!(replica.compacted_to(), leader.compacted_to());
+}
+
+#[test]
+fn a_replica_knows_when_its_leader_appended() {
+    let leader = new_leader();
+    let seconds = [10, 20, 20, 40];
+    for second in seconds {
+        let unit = plain(0, &["value"]);
+        leader.append(unit, EPOCH, second * 1_000).unwrap();
+    }
+    let replica = new_replica(&empty_disk());
+    follow(&leader, &replica);
+    let later = LeaderEpoch(EPOCH.0 + 1);
+    replica.begin_epoch(later, Role::Leader).unwrap();
+    let mut times = Vec::new();
+    let walked = replica.walk_to_end(Offset(0), 0, &mut |_, appended| {
+        times.push((appended.from_ms, appended.to_ms));
+        std::ops::ControlFlow::Continue(())
+    });
+    walked.unwrap();
+    let expected = [
+        (10_000, 20_000),
+        (20_000, 40_000),
+        (20_000, 40_000),
+        (40_000, i64::MAX),
+    ];
+    assert_eq!(times, expected);
+    let range = replica.appended_between(Some(25_000), Some(30_000));
+    assert_eq!(range.unwrap(), (Offset(1), Some(Offset(3))));
+}

@@ -8,6 +8,8 @@ SEEDS ?= 10000
 KILLS ?= 100
 LOG ?= memory
 CASES ?=
+SEED ?=
+MINUTES ?= 10
 timed = @$(ENV) scripts/timed.sh '$(1)' $(2)
 test_links = $(call timed,links and disks,env CHRONOSDB_BIN="$${CARGO_TARGET_DIR:-target}/release/chronosdb" python3 -B compat-tests/faults/links_and_disks.py $(foreach case,$(CASES),'$(case)'))
 test_upgrade = $(call timed,upgrade,env CHRONOSDB_BIN="$${CARGO_TARGET_DIR:-target}/release/chronosdb" python3 -B compat-tests/faults/upgrade.py "$$(scripts/released.sh)")
@@ -88,6 +90,11 @@ test-upgrade: build ## three nodes of the last release are upgraded under load, 
 	@$(ENV) scripts/clients.sh
 	$(test_upgrade)
 
+torture: build ## SEED=N MINUTES=10: all features at once on three to five nodes under random faults; then each replica leads: anomalies = 0
+	@scripts/packages.sh tests
+	@$(ENV) scripts/clients.sh
+	$(call timed,torture,env CHRONOSDB_BIN="$${CARGO_TARGET_DIR:-target}/release/chronosdb" python3 -B compat-tests/faults/torture.py --minutes $(MINUTES) $(if $(SEED),--seed $(SEED)))
+
 forward-soak: build ## a million held records forwarded to Apache Kafka, while it and the node are killed ten times each
 	@scripts/packages.sh tests
 	$(call timed,forward-soak,env CHRONOS_FORWARD_RECORDS=1000000 CHRONOS_FORWARD_NODE_KILLS=10 CHRONOSDB_BIN="$$(realpath "$${CARGO_TARGET_DIR:-target}")/release/chronosdb" cargo test --release --locked --package compat-tests --test forward_held -- --nocapture)
@@ -141,4 +148,4 @@ fix: ## format, and let clippy mend what it can
 clean: ## remove what was built here; RocksDB's build outside the checkout stays
 	cargo clean
 
-.PHONY: help packages build build-dist dist run cluster cluster-node secure demo verify test test-cluster test-links test-upgrade simulate soak oracle docs forward-soak bench bench-forward bench-held bench-native bench-groups bench-cluster fuzz-smoke fuzz fix clean chaos-single
+.PHONY: help packages build build-dist dist run cluster cluster-node secure demo verify test test-cluster test-links test-upgrade torture simulate soak oracle docs forward-soak bench bench-forward bench-held bench-native bench-groups bench-cluster fuzz-smoke fuzz fix clean chaos-single

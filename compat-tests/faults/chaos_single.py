@@ -26,6 +26,7 @@ import sys
 import tempfile
 import threading
 import time
+import traceback
 from collections import Counter, defaultdict
 from pathlib import Path
 
@@ -107,7 +108,8 @@ class Part:
         for thread in self.threads:
             thread.join(PATIENCE_S)
             if thread.is_alive():
-                self.wrong("a thread does not end")
+                stack = traceback.format_stack(sys._current_frames().get(thread.ident), limit=3)
+                self.wrong(f"a thread does not end: {' '.join(''.join(stack).split())}")
 
     def finish(self):
         """Checks, with a broker that stays."""
@@ -145,6 +147,7 @@ def stable(bootstrap, topic, partitions=1):
 class Groups(Part):
     name = "groups"
     TOPIC, PARTITIONS, GROUPS, MEMBERS = "fed", 8, 2, 4
+    PAUSE_S = 0.004
     # The consumer protocol has its timings on the broker.
     PROTOCOLS = {"classic": {"session.timeout.ms": 6000, "heartbeat.interval.ms": 500}, "consumer": {"group.protocol": "consumer"}}
 
@@ -187,7 +190,8 @@ class Groups(Part):
 
         while not self.fed.is_set():
             p.produce(self.TOPIC, b"x", partition=self.rng.randrange(self.PARTITIONS), on_delivery=answered)
-            p.poll(0.004)
+            p.poll(0)
+            time.sleep(self.PAUSE_S)
         left = p.flush(PATIENCE_S)
         if left or self.refused:
             self.wrong(f"{left} records are not answered, refused {self.refused[:3]}")
@@ -354,6 +358,7 @@ def retried(step):
 class Transactions(Part):
     name = "transactions"
     TOPIC, PARTITIONS, PRODUCERS = "transfers", 4, 4
+    PAUSE_S = 0.0
 
     def start(self):
         create_topic(self.bootstrap, self.TOPIC, self.PARTITIONS)
@@ -376,7 +381,7 @@ class Transactions(Part):
             p = transactional(self.bootstrap, who, 10_000)
             try:
                 retried(p.init_transactions)
-                while not self.stop.is_set():
+                while not self.stop.wait(self.PAUSE_S):
                     number += 1
                     kills = self.kills
                     self.transaction(p, who, number, rng)

@@ -10,7 +10,7 @@ from typing import Any
 
 from chaos_single import PATIENCE_S, READ_COMMITTED, Groups, Part, Transactions, ends, read_topic, retried, stable, transactional
 from common import KafkaError, TopicPartition, consumer, create_topic, now_ms, producer, wait_until
-from confluent_kafka import KafkaException
+from confluent_kafka import KafkaException, Producer
 
 # Requests to a node that is frozen or cut off are sent again soon.
 PATIENT = {"message.timeout.ms": 0, "request.timeout.ms": 4000, "socket.timeout.ms": 5000}
@@ -29,12 +29,26 @@ class FewTransactions(Transactions):
     PRODUCERS = 2
 
 
+class FlushedTransactions(FewTransactions):
+    """Producers that abort only after their records are acked.
+
+    If librdkafka aborts while its first AddPartitionsToTxn has no response, it ends a transaction that the coordinator may not know. By Kafka's
+    rules, that is the fatal error INVALID_TXN_STATE, at any change of the coordinator.
+    """
+
+    def abort(self, p: Producer) -> None:
+        """Waits for the acks, and aborts."""
+        p.flush(PATIENCE_S)
+        super().abort(p)
+
+
 class Records(Part):
     """Ordinary and held records: each that was acked is there once, ordinary ones in order, held ones not early."""
 
     name = "records"
     TOPIC, PARTITIONS = "orders", 3
     HELD_MS = (100, 3_000)
+    PAUSE_S = 0.01
 
     def __init__(self, bootstrap: str, rng: random.Random, early_ms: int = 0) -> None:
         """`early_ms` is how early held records may be delivered, because clocks of nodes differ."""
@@ -69,7 +83,7 @@ class Records(Part):
     def produce(self) -> None:
         """Produces to all partitions in turn. Each third record is held."""
         p, number = producer(self.bootstrap, **PATIENT), 0
-        while not self.stop.wait(0.01):
+        while not self.stop.wait(self.PAUSE_S):
             number += 1
             due = now_ms() + self.rng.randint(*self.HELD_MS) if self.rng.random() < 0.33 else 0
             self.send(p, str(number), number % self.PARTITIONS, due)
@@ -158,6 +172,7 @@ class Copier(Part):
 
     name = "copier"
     INPUT, OUTPUT, GROUP = "copied", "copies", "copier"
+    PAUSE_S = 0.02
 
     def start(self) -> None:
         """Begins to feed the input, and to copy it."""
@@ -176,7 +191,7 @@ class Copier(Part):
     def feed(self) -> None:
         """Fills the input."""
         p, number = producer(self.bootstrap, **PATIENT), 0
-        while not self.stop.wait(0.02):
+        while not self.stop.wait(self.PAUSE_S):
             p.produce(self.INPUT, str(number).encode(), partition=0, on_delivery=self.acked)
             number += 1
             p.poll(0)

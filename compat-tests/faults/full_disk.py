@@ -65,6 +65,13 @@ class SmallDisk:
     def __init__(self, path):
         self.path = Path(path)
 
+    @staticmethod
+    def can_mount() -> bool:
+        """Returns whether this process may mount one."""
+        with tempfile.TemporaryDirectory() as folder:
+            is_mounted = subprocess.run(["mount", "-t", "tmpfs", "tmpfs", folder], capture_output=True, check=False).returncode == 0
+            return is_mounted and subprocess.run(["umount", folder], check=True).returncode == 0
+
     def __enter__(self):
         self.path.mkdir()
         done = subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={ROOMY}", "tmpfs", self.path], capture_output=True, text=True)

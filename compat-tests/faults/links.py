@@ -3,8 +3,9 @@
 
     links.py NETWORK MBIT ROUND_TRIP_MS
 
-The nodes have the addresses NETWORK.1 to NETWORK.3, and peer_proxy.c preloaded. Each line of the standard input is a JSON list of all links
-that are cut: [[FROM, TO, PURPOSE], ...]. A link has one direction. The purposes are those of the nodes' connections: raft, control, replication.
+The nodes have the addresses NETWORK.1 to NETWORK.5, and peer_proxy.c preloaded. Each line of the standard input is a JSON object. Its "cuts" are all links
+that are cut: [[FROM, TO, PURPOSE], ...]. A link has one direction. The purposes are those of the nodes' connections: raft, control, replication. Its
+"round_trip_ms" replaces that of the command.
 
 A cut link loses nothing for a moment, as TCP does. After two seconds with unsent bytes, the sender's connection breaks.
 
@@ -130,13 +131,15 @@ class Links:
 
     async def run(self) -> None:
         """Serves until the standard input ends."""
-        for node in (1, 2, 3):
+        for node in range(1, 6):
             await asyncio.start_server(functools.partial(self.serve, node), f"{self.network}.{node}", PROXY_PORT)
         print("ready", flush=True)
         loop = asyncio.get_running_loop()
         while line := await loop.run_in_executor(None, sys.stdin.readline):
-            self.cuts = {(source, to, purpose) for source, to, purpose in json.loads(line)}
-            print("cut", flush=True)
+            change = json.loads(line)
+            self.cuts = {(source, to, purpose) for source, to, purpose in change.get("cuts", self.cuts)}
+            self.one_way_s = change.get("round_trip_ms", self.one_way_s * 2000) / 2000
+            print("changed", flush=True)
 
 
 if __name__ == "__main__":

@@ -126,10 +126,18 @@ class Links:
 
     def cut(self, links: Sequence[tuple[int, int, str]]) -> None:
         """Cuts exactly these links."""
+        self.change({"cuts": links})
+
+    def delay(self, round_trip_ms: int) -> None:
+        """Changes the round trip of all links."""
+        self.change({"round_trip_ms": round_trip_ms})
+
+    def change(self, change: dict[str, Any]) -> None:
+        """Sends a change, and waits until it is in force."""
         assert self.process.stdin
-        self.process.stdin.write(json.dumps(links) + "\n")
+        self.process.stdin.write(json.dumps(change) + "\n")
         self.process.stdin.flush()
-        self.expect("cut")
+        self.expect("changed")
 
     def end(self) -> None:
         """Ends the process."""
@@ -165,15 +173,19 @@ class Cluster:
             self.links = Links(speed)
         elif own_sources:
             libraries.append(self.library("own_source"))
-        self.nodes = []
-        for number, ahead in zip(NODES, ahead_s, strict=True):
-            clock = scratch / f"clock-{number}"
-            clock.write_bytes(struct.pack("=q", ahead))
-            wrapper = ["env", f"LD_PRELOAD={':'.join(libraries)}", f"CLOCK_OFFSET={clock}", f"OWN_SOURCE={NETWORK}.{number}"] if libraries else []
-            folder = self.disks[number].path / "data" if self.disks else scratch / f"data-{number}"
-            self.nodes.append(Node(number, folder, scratch / f"node-{number}.log", [*SETTINGS, *settings], [*speed.wrapper(), *wrapper]))
+        self.libraries, self.settings, self.speed = libraries, [*SETTINGS, *settings], speed
+        self.nodes = [self.new_node(number, ahead) for number, ahead in zip(NODES, ahead_s, strict=True)]
         self.bootstrap = ",".join(node.kafka for node in self.nodes)
         self.admin = AdminClient({"bootstrap.servers": self.bootstrap, "socket.timeout.ms": 3000, **QUICK, **QUIET})
+
+    def new_node(self, number: int, ahead_s: int = 0) -> Node:
+        """Returns a node that has the first three as its seeds. It does not run yet."""
+        clock = self.scratch / f"clock-{number}"
+        clock.write_bytes(struct.pack("=q", ahead_s))
+        preload = ["env", f"LD_PRELOAD={':'.join(self.libraries)}", f"CLOCK_OFFSET={clock}", f"OWN_SOURCE={NETWORK}.{number}"]
+        folder = self.disks[number].path / "data" if self.disks else self.scratch / f"data-{number}"
+        wrapper = [*self.speed.wrapper(), *(preload if self.libraries else [])]
+        return Node(number, folder, self.scratch / f"node-{number}.log", self.settings, wrapper)
 
     def library(self, name: str) -> str:
         """Compiles a library that is preloaded into the nodes."""
@@ -280,7 +292,7 @@ class Cluster:
         found = []
         for topic in self.metadata().topics.values():
             for partition in topic.partitions.values():
-                if len(partition.isrs) < len(NODES) or partition.leader < 0:
+                if len(partition.isrs) < max(len(NODES), len(partition.replicas)) or partition.leader < 0:
                     found.append(f"{topic.topic}-{partition.id} is led by {partition.leader}, in sync are {partition.isrs} of {partition.replicas}")
         return found
 

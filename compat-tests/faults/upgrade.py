@@ -23,10 +23,8 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import probes
-from chaos_single import PATIENCE_S
-from cluster_load import FewTransactions, Records
+from cluster_load import FlushedTransactions, Records
 from common import binary, wait_until
-from confluent_kafka import Producer
 from nemesis import PARTS, run_parts
 from nodes import Cluster, Node
 from probes import CHANGE_S, PARTITIONS, Acks
@@ -42,19 +40,6 @@ HAND_OVER_ATTEMPTS = 4
 REASON = re.compile(r"\b(level|release|upgrade|version)", re.IGNORECASE)
 # The load counts these errors of transactional producers and continues, because it is made for crashes.
 CLIENT_ERRORS = ("had to abort", "producers replaced")
-
-
-class FlushedTransactions(FewTransactions):
-    """Producers that abort only after their records are acked.
-
-    If librdkafka aborts while its first AddPartitionsToTxn has no response, it ends a transaction that the coordinator may not know. By Kafka's
-    rules, that is the fatal error INVALID_TXN_STATE, at any change of the coordinator.
-    """
-
-    def abort(self, p: Producer) -> None:
-        """Waits for the acks, and aborts."""
-        p.flush(PATIENCE_S)
-        super().abort(p)
 
 
 class Upgrade:

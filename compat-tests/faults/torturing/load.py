@@ -1,0 +1,138 @@
+"""What a feature needs to join torture.py: a subclass of Load with a name, in a file of the folder `loads`."""
+
+from __future__ import annotations
+
+import importlib
+import pkgutil
+import random
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Any
+
+from chaos_single import PATIENCE_S, Part
+from cluster_load import PATIENT
+from common import KafkaError, ReadFailed, TopicPartition, consumer, create_topic, drain, producer
+from confluent_kafka import KafkaException, Producer
+
+from . import loads
+from .world import World
+
+SHORT_SEGMENTS = {"segment.ms": "1000"}
+COMPACTED = {**SHORT_SEGMENTS, "cleanup.policy": "compact", "delete.retention.ms": "1000", "min.cleanable.dirty.ratio": "0.01"}
+
+
+@dataclass
+class Sent:
+    """A record, and its ack. The times are those of the wall clock."""
+
+    value: str
+    sent_at: float
+    acked_at: float | None = None
+    offset: int | None = None
+
+
+@dataclass(frozen=True)
+class Shown:
+    """What a consumer with read_committed gets of a partition."""
+
+    log_start: int
+    end: int
+    # The offset, key and value of each record.
+    records: list[tuple[int, str | None, str | None]]
+
+
+class Load(Part):
+    """Clients of one feature, and the model of what they were told.
+
+    `start` creates topics and threads. `halt` ends the threads when all faults are healed. Then each node leads in turn: it must show the same
+    records and held records as the others, and `probe` can ask it more. `finish` is called last. `wrong` reports an anomaly at any time.
+    """
+
+    # Whether `probe` writes to the topics, so that they differ between the turns.
+    writes_in_turns = False
+
+    def __init__(self, world: World) -> None:
+        Part.__init__(self, world.cluster.bootstrap, random.Random(f"{self.name} {world.rng.getstate()}"))
+        self.world = world
+        # The settings of its topics.
+        self.topics: dict[str, dict[str, str]] = {}
+
+    def create(self, topic: str, config: dict[str, str], partitions: int = 1) -> None:
+        """Creates a topic, whose replicas are compared at the end."""
+        create_topic(self.bootstrap, topic, partitions, config)
+        self.topics[topic] = config
+
+    def producer(self, **settings: Any) -> Producer:
+        """Returns a producer that never gives up a record. It sends few batches, since all nodes share the cores of one machine."""
+        return producer(self.bootstrap, **{**PATIENT, "linger.ms": 100, **settings})
+
+    def send(self, p: Producer, topic: str, value: str, **fields: Any) -> Sent:
+        """Produces a record to the first partition."""
+        sent = Sent(value, time.time())
+
+        def answered(error: KafkaError | None, message: Any) -> None:
+            if error:
+                self.wrong(f"{value[:40]} is refused for good: {error}")
+                return
+            # librdkafka has no offset for a record that only the ack of a later batch confirms.
+            sent.acked_at, sent.offset = time.time(), message.offset() if (message.offset() or 0) >= 0 else None
+            self.counts["records"] += 1
+
+        p.produce(topic, value.encode(), partition=0, on_delivery=answered, **fields)
+        return sent
+
+    def repeat(self, p: Producer, step: Callable[[], None], pause_s: float) -> None:
+        """Calls `step` until the load halts, and waits for the acks."""
+        due = time.monotonic()
+        while not self.stop.is_set():
+            if time.monotonic() >= due:
+                step()
+                due = time.monotonic() + pause_s
+            p.poll(max(0, due - time.monotonic()))
+        self.flush(p)
+
+    def flush(self, p: Producer) -> None:
+        """Waits for all acks."""
+        if left := p.flush(PATIENCE_S):
+            self.wrong(f"{left} records are not answered")
+
+    def probe(self, leader: int) -> None:
+        """Checks a node that leads all partitions of which it has a replica."""
+
+
+def show(bootstrap: str, topic: str, partition: int = 0) -> Shown:
+    """Reads a partition with a new consumer. Begins again if retention overtakes it."""
+
+    def text(data: bytes | None) -> str | None:
+        return None if data is None else data.decode()
+
+    deadline = time.monotonic() + PATIENCE_S
+    while True:
+        c = consumer(bootstrap, **{"isolation.level": "read_committed"})
+        try:
+            start, end = c.get_watermark_offsets(TopicPartition(topic, partition), timeout=5)
+            found = drain(c, [(topic, partition, start)], PATIENCE_S) if start < end else {}
+            return Shown(start, end, [(offset, text(m.key()), text(m.value())) for (_, offset), m in sorted(found.items())])
+        except (KafkaException, ReadFailed) as error:
+            if time.monotonic() > deadline:
+                raise TimeoutError(f"{topic}-{partition} cannot be read: {error}") from error
+            time.sleep(0.1)
+        finally:
+            c.close()
+
+
+def last_values(shown: Shown) -> dict[str | None, str]:
+    """Returns the keys of a compacted partition that are not deleted, with their values."""
+    last = {key: value for _, key, value in shown.records}
+    return {key: value for key, value in last.items() if value is not None}
+
+
+def all_loads(names: str) -> list[type[Load]]:
+    """Returns the loads with these names, or all."""
+    found = []
+    for info in pkgutil.iter_modules(loads.__path__):
+        module = importlib.import_module(f"{loads.__name__}.{info.name}")
+        own = [value for value in vars(module).values() if isinstance(value, type) and value.__module__ == module.__name__]
+        found += [load for load in own if issubclass(load, Load) and vars(load).get("name")]
+    return [load for load in found if not names or load.name in names.split(",")]

@@ -1,0 +1,1 @@
+"""One file for each feature under torture; ../load.py says what it needs."""

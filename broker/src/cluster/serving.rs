@@ -12,7 +12,7 @@ use tracing::{info, warn};
 
 use super::{
     liveness::{ControllerState, Excluded, HeartbeatAnswer, NotServing},
-    member::ClusterMember,
+    member::{ClusterMember, RETRY_AFTER},
 };
 use crate::{
     metadata::{Image, Metadata},
@@ -127,7 +127,9 @@ impl ClusterMember {
             let runs_out = async {
                 match until {
                     Ok(Some(end)) => sleep_until(end).await,
-                    _ => std::future::pending().await,
+                    Ok(None) => std::future::pending().await,
+                    // A node without others gets no answers that would wake it.
+                    Err(_) => sleep(RETRY_AFTER).await,
                 }
             };
             tokio::select! {

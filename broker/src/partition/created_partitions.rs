@@ -3,7 +3,8 @@
 //! ```text
 //! <data>/<node>/topics/<topic id>    how many of the topic's partitions have been opened here; sealed JSON, replaced whole
 //! ```
-//! The file is written when the partitions are open, before a client learns that they exist. It is removed with the topic.
+//! The file is written when the partitions are open, before a client learns that they exist. It is removed with the topic. A node of a cluster
+//! makes the folder before it has partitions, so it notices if the files are lost with them.
 
 use std::{collections::HashMap, io, path::PathBuf, sync::Arc};
 
@@ -53,6 +54,16 @@ impl CreatedPartitions {
         })
     }
 
+    /// Returns whether the folder of the files exists.
+    pub(super) fn has_folder(&self) -> bool {
+        self.disk.exists(&self.dir)
+    }
+
+    /// Makes the folder of the files.
+    pub(super) fn make_folder(&self) -> io::Result<()> {
+        self.disk.create_dir_all(&self.dir)
+    }
+
     /// Writes down how many were created. This is durable when the function returns.
     pub(super) fn record(&self, topic: TopicId, partitions: i32) -> io::Result<()> {
         if self.count(topic) >= partitions {
@@ -62,7 +73,7 @@ impl CreatedPartitions {
             version: VERSION,
             partitions,
         };
-        self.disk.create_dir_all(&self.dir)?;
+        self.make_folder()?;
         checkpoint::replace(&*self.disk, &self.path(topic), &sealed::seal(&file)?)?;
         self.counts.lock().insert(topic, partitions);
         Ok(())

@@ -63,14 +63,14 @@ pub fn how_to_give_up(topic: &str) -> String {
 }
 
 impl Registry {
-    /// Returns why the log of a partition must not be opened; `None` if it has its folder, or may get a new one. `is_start` says that the
-    /// partition may be older than this process.
+    /// Returns why the log of a partition must not be opened; `None` if it has its folder, or may get a new one. `lacks_notes` says that
+    /// this start has found no notes of created partitions.
     pub(super) fn missing_folder(
         &self,
         image: &Image,
         topic: &Topic,
         (index, partition): (i32, &PartitionState),
-        is_start: bool,
+        lacks_notes: bool,
     ) -> Option<MissingFolder> {
         let o = &self.options;
         let dir = o.data_dir.partition_dir(&topic.name, index);
@@ -84,8 +84,8 @@ impl Registry {
         };
         // A folder that returns while the node runs may be copied only in part.
         let was_lost = self.lost_folders.lock().remove(&key);
-        // The note that a partition was created can be lost with its folder. To leave the ISR in vain costs little while others are in it.
-        let may_be_lost = was_created || (is_start || was_lost) && partition.isr.len() > 1;
+        // The notes can be lost with the folders. The last replica in sync cannot tell that from a new partition.
+        let may_be_lost = was_created || (lacks_notes || was_lost) && partition.isr.len() > 1;
         // A shorter log in the place of a lost one would make the other replicas drop their records. If it cannot be read, it does not open.
         let lacks_records = || remains(&*o.disk, &dir).is_ok_and(|left| left != Remains::All);
         if !may_be_lost || !partition.isr.contains(&o.node_id) || !(was_lost || lacks_records()) {

@@ -120,16 +120,23 @@ impl Registry {
             .config
             .as_deref()
             .is_some_and(|c| c.is_same_as(&config));
-        let is_start = followed.config.is_none();
+        let lacks_notes = followed.config.is_none() && !self.created.has_folder();
         let mut work = Vec::new();
         for topic in image.topics.values() {
             let before = followed.topics.insert(topic.id, Arc::clone(topic));
             let unchanged = before.is_some_and(|before| Arc::ptr_eq(&before, topic));
             if retry || !same_config || !unchanged {
-                self.follow_topic(image, topic, &config, is_start, &mut work);
+                self.follow_topic(image, topic, &config, lacks_notes, &mut work);
             }
         }
         followed.config = Some(config);
+        if lacks_notes
+            && work.is_empty()
+            && self.options.is_member
+            && let Err(error) = self.created.make_folder()
+        {
+            warn!(%error, "cannot make the folder topics; it is made with the first topic");
+        }
         self.note_damaged(&work);
         for_each_parallel(OPEN_THREADS, &work, |missing| self.open_missing(missing));
         for topic in work.iter().map(|missing| missing.topic) {
@@ -155,7 +162,7 @@ impl Registry {
         image: &Image,
         topic: &'a Topic,
         broker: &Config,
-        is_start: bool,
+        lacks_notes: bool,
         work: &mut Vec<Missing<'a>>,
     ) {
         let config = Arc::new(TopicConfig::resolve(&topic.configs, broker));
@@ -194,7 +201,7 @@ impl Registry {
                 Some(Slot::Offline { passing: false, .. }) => continue,
                 Some(Slot::Online(_) | Slot::Following(_)) => None,
                 Some(Slot::Offline { .. }) | None => {
-                    self.missing_folder(image, topic, (index, replica), is_start)
+                    self.missing_folder(image, topic, (index, replica), lacks_notes)
                 }
             };
             work.push(Missing {

@@ -176,6 +176,15 @@ async fn a_replica_leaves_the_isr_whatever_part_of_its_log_is_lost() {
 }
 
 #[tokio::test]
+async fn a_node_that_was_killed_before_it_made_a_folder_stays_in_the_isr() {
+    let (node, mut image) = (Node::new(), Image::of_three_nodes(&[]));
+    drop(node.start(&image));
+    create(&mut image, OLD, &[3, NODE]);
+    let registry = node.start(&image);
+    assert!(!is_damaged(&registry) && is_open(&registry, OLD));
+}
+
+#[tokio::test]
 async fn a_folder_that_is_being_restored_is_opened_by_the_next_start() {
     let (node, mut image) = (Node::new(), Image::of_three_nodes(&[]));
     create(&mut image, OLD, &[3, NODE]);
@@ -235,8 +244,7 @@ async fn a_start_removes_a_replica_whose_topic_other_nodes_are_deleting() {
     drop(node.create(&image));
     move_and_delete(&mut image, false);
     create(&mut image, NEW, &[3, NODE]);
-    let registry = node.start(&image);
-    assert!(!node.folder().exists() && registry.damaged().borrow().contains(&(NEW, 0)));
+    assert!(is_open(&node.start(&image), NEW));
 }
 
 #[test]

@@ -387,7 +387,7 @@ impl ClusterMember {
         let session = self.config.timeouts.session;
         let moving = replicas.next_leaders();
         let epochs: Vec<_> = moving.iter().map(|(epoch, _)| *epoch).collect();
-        if let Err(why) = replicas.drain(&epochs).await {
+        if let Err(why) = replicas.drain(epochs).await {
             info!(why, "this node stops before all its records are committed");
         }
         let partitions: Vec<_> = moving

@@ -111,9 +111,8 @@ impl Handler for ClusterMember {
                 handler.ok_or("this node is starting")?(kind, payload).await
             }
             Kind::Drain => {
-                let epochs: Vec<_> =
-                    serde_json::from_slice(&payload).map_err(|error| error.to_string())?;
-                self.replicas()?.drain(&epochs).await?;
+                let epochs = serde_json::from_slice(&payload).map_err(|error| error.to_string())?;
+                self.replicas()?.drain(epochs).await?;
                 Ok(Payload::default())
             }
             Kind::Ack => {

@@ -12,6 +12,8 @@ use storage::{
 
 use crate::offset_and_epoch::OffsetAndEpoch;
 
+const NO_EPOCH: i32 = i32::MIN;
+
 /// The result of an append, and the log end that must be committed before the client gets it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AppendedUnit {
@@ -49,8 +51,8 @@ pub(super) struct Leadership {
     epoch: AtomicI32,
     /// The log end when this node began to lead. Until it is committed, what the last leader has committed is not known.
     began_at: AtomicI64,
-    /// Whether another node is about to lead. Clients' records are refused then, so that all earlier ones are acked before.
-    is_leaving: AtomicBool,
+    /// The epoch that is about to end. Clients' records are refused in it, so that all earlier ones are acked before.
+    ending_epoch: AtomicI32,
     /// Whether as many replicas are alive as `min.insync.replicas` demands.
     has_enough_replicas: AtomicBool,
 }
@@ -62,7 +64,7 @@ impl Leadership {
             log,
             epoch: AtomicI32::new(epoch.0),
             began_at: AtomicI64::new(began_at),
-            is_leaving: AtomicBool::new(false),
+            ending_epoch: AtomicI32::new(NO_EPOCH),
             has_enough_replicas: AtomicBool::new(true),
         }
     }
@@ -83,16 +85,21 @@ impl Leadership {
         // An append between these lines fails, because it has the earlier epoch.
         self.began_at.store(offsets.log_end.0, Relaxed);
         self.epoch.store(epoch.0, Relaxed);
-        self.is_leaving.store(false, Relaxed);
         Ok(offsets)
     }
 
     pub(super) fn is_leaving(&self) -> bool {
-        self.is_leaving.load(Relaxed)
+        self.ending_epoch.load(Relaxed) == self.epoch().0
     }
 
-    pub(super) fn set_leaving(&self, leaving: bool) {
-        self.is_leaving.store(leaving, Relaxed);
+    pub(super) fn leave(&self, epoch: LeaderEpoch) {
+        self.ending_epoch.fetch_max(epoch.0, Relaxed);
+    }
+
+    pub(super) fn stay(&self, epoch: LeaderEpoch) {
+        let ending = &self.ending_epoch;
+        // An error means that a later epoch is ending.
+        let _ = ending.compare_exchange(epoch.0, NO_EPOCH, Relaxed, Relaxed);
     }
 
     /// Returns the log end at which this node began to lead.

@@ -128,10 +128,15 @@ impl Partition {
         self.leadership.is_leaving()
     }
 
-    /// Sets whether another node is about to lead the partition. Waits for an append of a client that is under way.
-    pub fn set_leaving(&self, leaving: bool) {
-        let _no_append = self.held.lock();
-        self.leadership.set_leaving(leaving);
+    /// Refuses records of clients in this epoch, because it is about to end. Waits for an append that is under way.
+    pub fn leave(&self, epoch: LeaderEpoch) {
+        self.leadership.leave(epoch);
+        drop(self.held.lock());
+    }
+
+    /// Takes records of clients again, if this epoch continues.
+    pub fn stay(&self, epoch: LeaderEpoch) {
+        self.leadership.stay(epoch);
     }
 
     /// Returns whether so many replicas are alive that records can be committed.

@@ -254,9 +254,13 @@ async fn a_leader_continues_in_a_later_epoch() {
 #[tokio::test]
 async fn a_leader_that_leaves_takes_no_records_until_its_next_epoch() {
     let world = leading();
-    world.partition.set_leaving(true);
+    world.partition.leave(FIRST);
     assert!(world.produce(&[(vec![], "v")]).is_err());
+    world.partition.stay(FIRST);
+    world.produce(&[(vec![], "v")]).unwrap();
     world.partition.begin_epoch(SECOND).unwrap();
+    // The controller's call has arrived late.
+    world.partition.leave(FIRST);
     world.produce(&[(vec![], "v")]).unwrap();
 }
 

@@ -3,16 +3,27 @@
 use std::sync::Arc;
 
 use storage::units::PartitionKey;
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout};
 
 use super::{ReplicaManager, messages::LeaderEpochOf};
 
 impl ReplicaManager {
     /// Refuses further records of clients in these leader epochs, and waits until all earlier ones are committed. Fails if that takes too long. If
     /// no other epoch has begun after the session timeout, the partitions take records again.
-    pub async fn drain(&self, epochs: &[LeaderEpochOf]) -> Result<(), String> {
-        let began = Instant::now();
-        let stays_at = began + self.timeouts.drain() + self.timeouts.session;
+    pub async fn drain(self: &Arc<Self>, epochs: Vec<LeaderEpochOf>) -> Result<(), String> {
+        // It waits for appends that are under way, and so for the disk. The caller's task must not.
+        let replicas = Arc::clone(self);
+        let mut task = tokio::spawn(async move { replicas.commit_all(&epochs).await });
+        let drained = timeout(self.timeouts.drain(), &mut task).await;
+        task.abort();
+        match drained {
+            Ok(ended) => ended.map_err(|error| error.to_string()),
+            Err(_late) => Err("a replica has not synced all records in time".to_owned()),
+        }
+    }
+
+    async fn commit_all(&self, epochs: &[LeaderEpochOf]) {
+        let stays_at = Instant::now() + self.timeouts.drain() + self.timeouts.session;
         let leaving = epochs.iter().filter_map(|of| {
             let (topic, index) = (of.topic, of.partition);
             let led = self.led(PartitionKey { topic, index })?;
@@ -28,15 +39,9 @@ impl ReplicaManager {
                 led.stay();
             }
         });
-        let until = began + self.timeouts.drain();
         for (led, end) in leaving {
             // An error means that the log has failed, or that the epoch is over. Nothing more is committed then.
-            let committed = timeout_at(until, led.partition.committed(end)).await;
-            if committed.is_err() {
-                let (topic, index) = (&led.partition.topic, led.partition.key.index);
-                return Err(format!("a replica of {topic}-{index} lacks records"));
-            }
+            let _ = led.partition.committed(end).await;
         }
-        Ok(())
     }
 }

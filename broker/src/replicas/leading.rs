@@ -3,7 +3,7 @@
 use std::{ops::ControlFlow, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use replication::{
     epochs::EpochHistory,
     fetch::{self, Ack, FetchOutcome, FetchRefusal, FetchRequest, FetchResponse},
@@ -91,20 +91,25 @@ impl LedPartition {
             }),
             log_start_moved: Notify::new(),
         };
-        led.limit(&led.state.lock());
+        led.limit(&led.state());
         led
+    }
+
+    /// Locks the state. Its holder can wait for the log, and so for the disk.
+    fn state(&self) -> MutexGuard<'_, State> {
+        blocking::lock_in_place(&self.state)
     }
 
     /// Returns how long records of the last leader are withheld.
     pub(super) fn withheld_for(&self) -> Option<Duration> {
-        let state = self.state.lock();
+        let state = self.state();
         let (_, until) = state.withheld?;
         Some(until.saturating_duration_since(Instant::now()))
     }
 
     /// Lets the log commit what is not withheld any more.
     pub(super) fn release_withheld(&self) {
-        self.limit(&self.state.lock());
+        self.limit(&self.state());
     }
 
     /// Tells the log how far it may commit.
@@ -122,7 +127,7 @@ impl LedPartition {
 
     /// Takes in newer metadata.
     pub(super) fn update(&self, rules: &PartitionState) {
-        let mut state = self.state.lock();
+        let mut state = self.state();
         state.replicas.update(rules);
         self.limit(&state);
     }
@@ -147,7 +152,7 @@ impl LedPartition {
         let log = self.partition.log();
         let outcome = fetch::judge(request, rules, nodes, &self.epochs(), &offsets_of(log))?;
         if outcome == FetchOutcome::Append {
-            let mut state = self.state.lock();
+            let mut state = self.state();
             let (log_end, now) = (log.offsets().log_end.0, millis(self.started));
             state.replicas.fetched(request, log_end, now);
             let start = ReportedStart {
@@ -216,8 +221,8 @@ impl LedPartition {
 
     /// Refuses records of clients up to this time. Returns the log end behind all that were taken.
     pub(super) fn leave(&self, until: Instant) -> OffsetAndEpoch {
-        self.state.lock().leaving_until = Some(until);
-        self.partition.set_leaving(true);
+        self.state().leaving_until = Some(until);
+        self.partition.leave(self.epoch);
         OffsetAndEpoch {
             offset: self.partition.offsets().log_end,
             epoch: self.epoch,
@@ -226,17 +231,17 @@ impl LedPartition {
 
     /// Takes records of clients again if the time of [`Self::leave`] is over, and no other epoch has begun.
     pub(super) fn stay(&self) {
-        let mut state = self.state.lock();
+        let mut state = self.state();
         let is_over = state.leaving_until.take_if(|at| *at <= Instant::now());
-        if is_over.is_some() && self.is_current() {
-            self.partition.set_leaving(false);
+        if is_over.is_some() {
+            self.partition.stay(self.epoch);
         }
     }
 
     /// Waits until the replicas that can lead next have deleted the records below `start`, or for a short time. Returns whether they have.
     pub(super) async fn has_deleted(&self, start: Offset) -> bool {
         let moved = self.log_start_moved.notified();
-        let has_deleted = self.state.lock().replicas.deleted_to() >= start.0;
+        let has_deleted = self.state().replicas.deleted_to() >= start.0;
         if !has_deleted {
             let _ = timeout(DELETION_WAIT, moved).await;
         }
@@ -302,7 +307,7 @@ impl LedPartition {
 
     /// Takes in what a replica has synced.
     pub(super) fn acked(&self, ack: &Ack) {
-        let mut state = self.state.lock();
+        let mut state = self.state();
         let log_end = self.partition.offsets().log_end.0;
         state.replicas.acked(ack, log_end, millis(self.started));
         self.limit(&state);
@@ -310,7 +315,7 @@ impl LedPartition {
 
     /// Returns whether another ISR should be proposed, or one is proposed.
     pub(super) fn wants_isr_change(&self, nodes: &Nodes) -> bool {
-        let state = self.state.lock();
+        let state = self.state();
         let log = self.leader_log();
         state.replicas.proposed().is_some()
             || state
@@ -320,7 +325,7 @@ impl LedPartition {
 
     /// Returns the replicas that lack records, each with their number.
     pub(super) fn behind(&self, rules: &PartitionState) -> Vec<(i32, i64)> {
-        let state = self.state.lock();
+        let state = self.state();
         let log_end = self.partition.offsets().log_end.0;
         let others = rules.replicas.iter().copied();
         let behind = others.filter_map(|node| {
@@ -342,7 +347,7 @@ impl LedPartition {
 
     /// Returns the ISR to propose to the controller, if it should change.
     pub(super) fn propose(&self, nodes: &Nodes) -> Option<IsrProposal> {
-        let mut state = self.state.lock();
+        let mut state = self.state();
         // A new member counts from here on. Until it does, the log must not commit what that member lacks.
         let durable = self.partition.log().freeze_commit(self.epoch)?;
         let log = LeaderLog {
@@ -363,7 +368,7 @@ impl LedPartition {
 
     /// Takes in a refusal of the controller.
     pub(super) fn refused(&self, proposal: &IsrProposal, refusal: IsrRefusal, nodes: &Nodes) {
-        self.state.lock().replicas.refused(proposal, refusal, nodes);
+        self.state().replicas.refused(proposal, refusal, nodes);
     }
 }
 

@@ -173,6 +173,7 @@ impl ReplicaManager {
             let is_open = |slot: &Slot| matches!(slot, Slot::Online(partition) if Arc::ptr_eq(partition, &led.partition));
             led.is_current() && slot.as_ref().is_some_and(is_open)
         });
+        let mut changed = Vec::new();
         for partition in online {
             let Some(rules) = rules_of(image, partition.key) else {
                 continue;
@@ -183,7 +184,7 @@ impl ReplicaManager {
                 Arc::ptr_eq(&led.partition, &partition) && led.epoch == partition.leader_epoch()
             });
             if let Some(known) = known {
-                known.update(&rules);
+                changed.push((Arc::clone(known), rules));
                 continue;
             }
             if !partition.leads() || rules.leader_epoch != partition.leader_epoch().0 {
@@ -201,6 +202,10 @@ impl ReplicaManager {
             led.insert(key, new);
         }
         drop(led);
+        // An update can wait for the disk. Fetches of other partitions must not wait with it.
+        for (led, rules) in changed {
+            led.update(&rules);
+        }
         self.isr_may_change.notify_one();
     }
 
@@ -300,11 +305,8 @@ impl ReplicaManager {
                 () = tokio::time::sleep(CHECK_EVERY) => {}
             }
             let nodes = self.metadata.image().nodes();
-            let wanting: Vec<Arc<LedPartition>> = {
-                let led = self.led.read();
-                let wanting = led.values().filter(|led| led.wants_isr_change(&nodes));
-                wanting.map(Arc::clone).collect()
-            };
+            let mut wanting: Vec<_> = self.led.read().values().map(Arc::clone).collect();
+            wanting.retain(|led| led.wants_isr_change(&nodes));
             let proposals = wanting
                 .iter()
                 .filter_map(|led| Some((led.partition.key, led.propose(&nodes)?)));

@@ -39,7 +39,7 @@ impl Controller {
         epochs: Vec<LeaderEpochOf>,
     ) -> Result<(), String> {
         if let Some(replicas) = self.replicas.get().filter(|own| own.node() == node) {
-            return replicas.drain(&epochs).await;
+            return replicas.drain(epochs).await;
         }
         if image.level < Level::DRAINED_LEADERS {
             return Ok(());

@@ -63,7 +63,8 @@ pub fn prepare(
     if is_stopped() {
         return Ok(None);
     }
-    if state.timers.changes() == 0 {
+    // After a kill, the checkpoint can be ahead of the high watermark.
+    if state.timers.changes() == 0 || end < state.checkpoint.settled_to {
         return Ok(Some(state));
     }
     state.timers.flush(now)?;

@@ -99,6 +99,11 @@ pub fn prepare(
     rules: Rules,
     is_stopped: &dyn Fn() -> bool,
 ) -> Result<(), RecoveryError> {
+    let mark = index.mark(rules.partition);
+    if mark.is_some_and(|mark| mark.covered_to > log.offsets().log_end) {
+        // The log has started anew, and is copying records whose ids the index has.
+        return Ok(());
+    }
     let Some(mut replay) = Replay::begin(log, index, rules)? else {
         return Ok(());
     };

@@ -228,11 +228,11 @@ impl Registry {
     }
 
     /// Must be called before a replica gets a new log. Removes what was derived from the old one, except its message ids: their window can be
-    /// longer than retention. With `is_lost`, the leader may lack their records, so they are removed, too. Blocks on the disk.
-    pub fn forget_log(&self, replica: &Replica, is_lost: bool) -> Result<(), NotForgotten> {
+    /// longer than retention. With `drops_ids`, they are removed, too: the leader may lack their records, or may have forgotten them. Blocks on the disk.
+    pub fn forget_log(&self, replica: &Replica, drops_ids: bool) -> Result<(), NotForgotten> {
         replica.preparation.stop();
         self.forget_timers(replica)?;
-        if is_lost {
+        if drops_ids {
             return Ok(self.forget_ids(replica.key)?);
         }
         if let Some(Slot::Following(replica)) = self.get(replica.key)

@@ -296,6 +296,7 @@ impl Registry {
             topic: topic.name.as_str().into(),
             log,
             epoch: *epoch,
+            id: rand::random(),
             leader: *leader,
             config: Arc::clone(config),
             preparation: Arc::default(),

@@ -23,6 +23,8 @@ pub struct Replica {
     pub log: Arc<Log>,
     /// The leader epoch that this node follows.
     pub epoch: LeaderEpoch,
+    /// A random number that stays while this node follows in this epoch, also if the log starts anew.
+    pub id: u64,
     /// The node that leads; `None` while there is no leader.
     pub leader: Option<i32>,
     /// The topic's settings.

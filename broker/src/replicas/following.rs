@@ -183,7 +183,8 @@ impl Copier {
             }
             Step::Append | Step::StartAnew(_) => {
                 let is_lost = follower::may_have_lost(&offsets, &epochs, unclean_epoch);
-                self.start_anew(leader, is_lost)?;
+                let misses_forget = leader.forgets_end.0 > offsets.high_watermark;
+                self.start_anew(leader, is_lost || misses_forget)?;
             }
             Step::Truncate(to) => {
                 let truncated = blocking::run_in_place(|| -> anyhow::Result<_> {
@@ -242,11 +243,11 @@ impl Copier {
         Ok(())
     }
 
-    /// Replaces the log by an empty one. `is_lost` says that the leader may lack committed records of it.
-    fn start_anew(&mut self, leader: &LogDescription, is_lost: bool) -> anyhow::Result<()> {
+    /// Replaces the log by an empty one. `drops_ids` says that its message ids may not count any more.
+    fn start_anew(&mut self, leader: &LogDescription, drops_ids: bool) -> anyhow::Result<()> {
         let replica = &self.replica;
         let new = blocking::run_in_place(|| -> anyhow::Result<_> {
-            self.registry.forget_log(replica, is_lost)?;
+            self.registry.forget_log(replica, drops_ids)?;
             Ok(replica.log.start_anew(leader, self.registry.now().0)?)
         })?;
         new.begin_epoch(replica.epoch, Role::Follower)?;

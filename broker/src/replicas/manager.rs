@@ -124,8 +124,7 @@ impl ReplicaManager {
             let address = leader.and_then(|broker| Some(&broker.member.as_ref()?.address));
             let mut copying = self.copying.lock();
             let is_current = copying.get(&replica.key).is_some_and(|copying| {
-                Arc::ptr_eq(&copying.replica.log, &replica.log)
-                    && copying.replica.epoch == replica.epoch
+                copying.replica.id == replica.id
                     && copying.broker_epoch == own.broker_epoch
                     && !copying.task.is_finished()
             });

@@ -73,7 +73,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
-    use crate::settings::{LiveConfig, TopicConfig, load};
+    use crate::settings::{LiveConfig, MIN_INSYNC, TopicConfig, load};
 
     fn config(set: &[&str]) -> Config {
         let set: Vec<String> = set.iter().map(|s| (*s).to_owned()).collect();

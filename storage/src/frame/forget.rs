@@ -18,6 +18,11 @@ pub struct ForgetFrame {
 }
 
 impl ForgetFrame {
+    /// Returns whether a frame with this header and these bytes behind it is a FORGET.
+    pub(crate) fn is_one(header: &BatchHeader, body: &[u8]) -> bool {
+        header.is_hidden() && body.first() == Some(&KIND_FORGET)
+    }
+
     /// Reads a FORGET frame; `None` for any other frame.
     pub fn parse(view: &BatchView) -> Result<Option<Self>, FrameError> {
         if !view.header.is_hidden() {

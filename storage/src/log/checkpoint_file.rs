@@ -34,6 +34,9 @@ pub(super) struct Checkpoint {
     /// Whether records below can have a message id. Files of releases without message ids do not have it; then the records are searched.
     #[serde(default = "may_have")]
     pub(super) message_ids: bool,
+    /// No FORGET frame lies between this offset and `log_end`. Releases of level 1 leave it out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) forgets_end: Option<i64>,
 }
 
 fn may_have() -> bool {

@@ -28,6 +28,7 @@ pub(super) struct Captured {
     manifest: Manifest,
     appended_ms: i64,
     message_ids: bool,
+    forgets_end: Offset,
     /// Bytes between the last checkpoint and this state.
     bytes: u64,
 }
@@ -101,6 +102,7 @@ impl Log {
             appended_ms: writer.append_times.latest_ms(),
             // It is set before the first record with a message id is appended.
             message_ids: self.may_have_message_ids(),
+            forgets_end: writer.state.forgets_end,
             bytes,
         }))
     }
@@ -152,6 +154,7 @@ impl Log {
             written_ms: now_ms,
             appended_ms: Some(captured.appended_ms),
             message_ids: captured.message_ids,
+            forgets_end: Some(captured.forgets_end.0),
         };
         let meta = self.dir.join("meta");
         checkpoint_file::write(&*self.disk, &meta, &at, &captured.producers)?;

@@ -11,7 +11,7 @@ use super::{append_times::AppendMark, log::Log};
 use crate::units::{LeaderEpoch, Offset};
 
 /// The description of a log. Nodes send it to each other, so its names must not change. Releases of level 1 send only the log start, `replicated_to`
-/// and `message_ids`; the defaults of the other fields change nothing in a replica.
+/// and `message_ids`; the defaults of the other fields assume nothing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct LogDescription {
@@ -30,6 +30,8 @@ pub struct LogDescription {
     pub replicated_to: Offset,
     /// Whether the log can have message ids.
     pub message_ids: bool,
+    /// No message id was forgotten from this offset on. A replica that misses units below cannot know which of its ids still count.
+    pub forgets_end: Offset,
     /// The times at which the units of the response were appended.
     pub append_times: Vec<AppendMark>,
 }
@@ -51,6 +53,7 @@ impl LogDescription {
             compacted_to: Offset(0),
             replicated_to: Offset(0),
             message_ids: true,
+            forgets_end: Offset(i64::MAX),
             append_times: Vec::new(),
         }
     }
@@ -72,6 +75,7 @@ impl Log {
             compacted_to: writer.compacted_to,
             replicated_to: self.replicated_to(),
             message_ids: self.may_have_message_ids(),
+            forgets_end: writer.state.forgets_end,
             append_times,
         }
     }
@@ -117,7 +121,7 @@ mod tests {
     #[test]
     fn names_do_not_change() {
         assert_stored_form::<LogDescription>(&json!({
-            "epoch_before": [2, 1], "log_start": 3, "deleted_to": 4, "compacted_to": 5, "replicated_to": 6, "message_ids": false,
+            "epoch_before": [2, 1], "log_start": 3, "deleted_to": 4, "compacted_to": 5, "replicated_to": 6, "message_ids": false, "forgets_end": 9,
             "append_times": [{"offset": 7, "ms": 8}],
         }));
     }

@@ -245,6 +245,7 @@ pub(super) fn read_segments(
         state: LogState {
             log_end: first_kept,
             visible_end: log_start,
+            forgets_end: first_kept,
             ..LogState::default()
         },
         // Without a checkpoint, message ids are searched from the beginning of the log.
@@ -265,6 +266,7 @@ pub(super) fn read_segments(
             visible_end: log_start.max(Offset(start.at.visible_end)),
             producers: start.producers,
             epochs: start.at.leader_epochs,
+            forgets_end: Offset(start.at.forgets_end.unwrap_or(start.at.log_end)),
         };
         recovered.no_ids_below = (!start.at.message_ids).then_some(Offset(start.at.log_end));
         trusted = start.at.position;

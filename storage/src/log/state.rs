@@ -27,6 +27,8 @@ pub(super) struct LogState {
     pub(super) visible_end: Offset,
     pub(super) producers: Producers,
     pub(super) epochs: LeaderEpochs,
+    /// No FORGET frame was ever appended from this offset on.
+    pub(super) forgets_end: Offset,
 }
 
 impl LogState {
@@ -73,5 +75,8 @@ impl LogState {
         }
         self.epochs.observe(LeaderEpoch(first.leader_epoch), base);
         self.log_end = Offset(first.last_offset() + 1);
+        if frame::ForgetFrame::is_one(first, first_body) {
+            self.forgets_end = self.log_end;
+        }
     }
 }

@@ -123,3 +123,24 @@ fn a_replica_knows_when_its_leader_appended() {
     let range = replica.appended_between(Some(25_000), Some(30_000));
     assert_eq!(range.unwrap(), (Offset(1), Some(Offset(3))));
 }
+
+#[test]
+fn a_log_knows_its_last_forget_when_retention_has_removed_it() {
+    let disk = empty_disk();
+    let log = open(&disk);
+    let forget = crate::frame::ForgetFrame {
+        request_id: Bytes::new(),
+        message_ids: vec!["id".into()],
+    };
+    let (header, body) = forget.into_frame(TimestampMs(NOW_MS));
+    let frames = vec![Frame { header, body }];
+    append(&log, Unit { frames });
+    append(&log, plain(1, &["later"]));
+    log.delete_records(Offset(2)).unwrap();
+    log.retain(&KEEP_ALL, NOW_MS, &none).unwrap();
+    let description = open(&disk.crash(0)).describe(Offset(2), Offset(2));
+    assert_eq!(
+        (description.first_kept, description.forgets_end),
+        (Offset(2), Offset(1))
+    );
+}

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import functools
 import random
 import threading
 import time
 from collections import Counter
+from collections.abc import Callable
+from concurrent.futures import Future
 from typing import Any
 
 from chaos_single import PATIENCE_S, READ_COMMITTED, Groups, Part, Transactions, ends, read_topic, retried, stable, transactional
@@ -14,6 +17,8 @@ from confluent_kafka import KafkaException, Producer
 
 # Requests to a node that is frozen or cut off are sent again soon.
 PATIENT = {"message.timeout.ms": 0, "request.timeout.ms": 4000, "socket.timeout.ms": 5000}
+# librdkafka's send_offsets_to_transaction can ignore its timeout when a node leaves; see docs/transactions.md. An operator would restart the program.
+HANGS_S = 20
 OFFSET_ERRORS = {KafkaError._AUTO_OFFSET_RESET, KafkaError.OFFSET_OUT_OF_RANGE}
 
 
@@ -167,6 +172,24 @@ class Records(Part):
         self.counts |= {"records": wanted, "held late ms": self.latest_ms, "read late ms": self.slowest_ms}
 
 
+def returns(call: Callable[[], object]) -> bool:
+    """Returns whether a call returns within HANGS_S, and raises its exception. Otherwise its thread is left behind."""
+    result: Future[object] = Future()
+
+    def run() -> None:
+        try:
+            result.set_result(call())
+        except Exception as error:
+            result.set_exception(error)
+
+    thread = threading.Thread(target=run, daemon=True)
+    thread.start()
+    thread.join(HANGS_S)
+    if result.done():
+        result.result()
+    return result.done()
+
+
 class Copier(Part):
     """A program that reads, writes and commits in transactions: the output is the input, once and in order."""
 
@@ -234,7 +257,9 @@ class Copier(Part):
                 position = found[-1].offset() + 1
                 place = TopicPartition(self.INPUT, 0, position)
                 metadata = c.consumer_group_metadata()
-                retried(lambda seconds: p.send_offsets_to_transaction([place], metadata, seconds))
+                if not returns(functools.partial(retried, functools.partial(p.send_offsets_to_transaction, [place], metadata))):
+                    self.counts["producers that hang"] += 1
+                    return False
                 if self.rng.random() < 0.05:
                     retried(p.abort_transaction)
                     self.counts["aborted"] += 1

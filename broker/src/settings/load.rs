@@ -372,9 +372,9 @@ impl Loaded {
             let compared = |of: &Self| (of.text(name).to_owned(), of.follows_cluster(name));
             if compared(self) != compared(fresh) {
                 let is_same_text = self.text(name) == fresh.text(name);
-                let shown = |of: &Self| match of.follows_cluster(name) {
-                    true if is_same_text => String::new(),
-                    _ => of.shown(name).to_owned(),
+                let shown = |of: &Self| {
+                    let is_unset = of.follows_cluster(name) && is_same_text;
+                    if is_unset { "" } else { of.shown(name) }.to_owned()
                 };
                 changes.push(Change {
                     name: name.clone(),

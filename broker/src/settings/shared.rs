@@ -3,8 +3,10 @@
 use sha2::{Digest, Sha256};
 
 use super::{
-    Config, Kind, find_key,
-    shared_names::{DEFAULT_REPLICAS, NUM_PARTITIONS, RETENTION_MS, ROLL_MS, SettingValues},
+    Config, Kind, Layer, find_key,
+    shared_names::{
+        DEFAULT_REPLICAS, MIN_INSYNC, NUM_PARTITIONS, RETENTION_MS, ROLL_MS, SettingValues,
+    },
     topic_config,
 };
 
@@ -24,7 +26,8 @@ impl Config {
             let value = match (key.name, self.text(key.name)) {
                 (RETENTION_MS, _) => self.retention_ms.to_string(),
                 (ROLL_MS, _) => self.segment_ms.to_string(),
-                (name, _) if self.effective().follows_cluster(name) => String::new(),
+                // Their defaults depend on the number of nodes or replicas.
+                (MIN_INSYNC | DEFAULT_REPLICAS, (_, Layer::Default)) => String::new(),
                 (_, (text, _)) if matches!(key.kind, Kind::Bool) => text.to_ascii_lowercase(),
                 (_, (text, _)) => {
                     // The order of a list has no meaning.
@@ -73,7 +76,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
-    use crate::settings::{LiveConfig, MIN_INSYNC, TopicConfig, load};
+    use crate::settings::{LiveConfig, TopicConfig, load};
 
     fn config(set: &[&str]) -> Config {
         let set: Vec<String> = set.iter().map(|s| (*s).to_owned()).collect();

@@ -29,6 +29,25 @@ impl ClusterMember {
         self.serves_until(metadata, metadata.image().version).err()
     }
 
+    /// Returns why this node is stuck. Other nodes then lead its partitions, and it may not learn that.
+    pub(super) fn stuck(&self) -> Option<NotServing> {
+        if self.hanging_write().is_some() {
+            return Some(NotServing::HangingDisk);
+        }
+        let own = self.metadata().ok()?.image().version;
+        let behind = (self.liveness.lock().newest_version() > own).then_some(own);
+        let time = self.metadata_stall.lock().observe(behind, Instant::now());
+        (time >= self.config.timeouts.session).then_some(NotServing::StaleMetadata)
+    }
+
+    /// Returns for how long the disk has not finished a write, if that is longer than a request may take.
+    pub(super) fn hanging_write(&self) -> Option<Duration> {
+        let ended = storage::disk::syncs::ended_while_waiting();
+        let of_logs = self.disk_stall.lock().observe(ended, Instant::now());
+        let time = self.metadata().ok()?.time_in_write().max(of_logs);
+        (time > self.config.timeouts.request()).then_some(time)
+    }
+
     /// Returns whether the controller is reachable and can change the metadata, as far as this node can tell.
     pub fn has_controller(&self) -> bool {
         let Ok(metadata) = self.metadata() else {

@@ -7,12 +7,12 @@ use tokio::time::Instant;
 /// The last progress of something that has work to do.
 #[derive(Debug, Default)]
 pub(super) struct Stall {
-    /// How far it had come, and since when it has been there.
+    /// The last value of the counter, and the time at which it was first seen.
     waiting: Option<(u64, Instant)>,
 }
 
 impl Stall {
-    /// Takes in how far the work has come; `None` if there is none. Returns for how long it has made no progress.
+    /// Records a counter of progress; `None` if no work is pending. Returns for how long it has made no progress.
     pub(super) fn observe(&mut self, progress: Option<u64>, now: Instant) -> Duration {
         if self.waiting.map(|(before, _)| before) != progress {
             self.waiting = progress.map(|progress| (progress, now));

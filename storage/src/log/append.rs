@@ -116,7 +116,7 @@ impl Log {
         Ok(appended)
     }
 
-    /// Notes the time of an append of so many bytes at `base`.
+    /// Notes the times and the size in bytes of an append.
     pub(super) fn note_append(
         &self,
         writer: &mut Writer,

@@ -87,7 +87,7 @@ pub(super) fn remove(disk: &dyn Disk, meta: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// What is left of a log that was created in a folder.
+/// Whether a partition's folder still has the segments that its checkpoint describes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Remains {
     /// The folder has no segment.
@@ -98,7 +98,7 @@ pub enum Remains {
     All,
 }
 
-/// Returns what is left of a log that is not open. Changes nothing, so the next start finds the same.
+/// Compares the segments of a log that is not open with its checkpoint. Changes nothing, so the next start finds the same.
 pub fn remains(disk: &dyn Disk, dir: &Path) -> io::Result<Remains> {
     let segments = dir.join("segments");
     let files = match disk.list(&segments) {

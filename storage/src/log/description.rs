@@ -1,6 +1,6 @@
-//! What a replica must know about its leader's log, and cannot read from the units (ADR 16).
+//! The state of a leader's log that the replicated batches do not contain, such as its log start offset (ADR 16).
 //!
-//! Retention, DeleteRecords and compaction remove units without appending any, and units do not say when they were appended. The leader
+//! Retention, DeleteRecords and compaction remove batches without appending any, and batches do not say when they were appended. The leader
 //! describes these facts in each response. A replica stores them as they are, in the same files as the leader.
 
 use std::io;

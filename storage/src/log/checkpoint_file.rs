@@ -7,10 +7,10 @@ use std::{io, path::Path};
 
 use serde::{Deserialize, Serialize};
 
-use super::{leader_epochs::LeaderEpochs, producer_state::Producers, segment::first_offset_of};
+use super::{leader_epochs::LeaderEpochs, producer_state::Producers};
 use crate::{
     checkpoint,
-    disk::{Disk, OpenMode, read_all},
+    disk::{Disk, read_all},
     sealed,
 };
 
@@ -87,41 +87,8 @@ pub(super) fn remove(disk: &dyn Disk, meta: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Whether a partition's folder still has the segments that its checkpoint describes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Remains {
-    /// The folder has no segment.
-    Nothing,
-    /// The segments end before the last checkpoint, so committed records are gone.
-    Part,
-    /// Nothing is known to be missing.
-    All,
-}
-
-/// Compares the segments of a log that is not open with its checkpoint. Changes nothing, so the next start finds the same.
-pub fn remains(disk: &dyn Disk, dir: &Path) -> io::Result<Remains> {
-    let segments = dir.join("segments");
-    let files = match disk.list(&segments) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-        files => files?,
-    };
-    let firsts = files
-        .iter()
-        .filter_map(|(name, _)| Some((first_offset_of(name)?.0, name)));
-    let Some((last, name)) = firsts.max() else {
-        return Ok(Remains::Nothing);
-    };
-    let len = disk.open(&segments.join(name), OpenMode::Read)?.len()?;
-    let at = read_position(disk, &dir.join("meta"));
-    let is_shorter = at.is_some_and(|at| (last, len) < (at.segment, at.position));
-    Ok(if is_shorter {
-        Remains::Part
-    } else {
-        Remains::All
-    })
-}
-
-fn read_position(disk: &dyn Disk, meta: &Path) -> Option<Checkpoint> {
+/// Reads the checkpoint without the snapshot; `None` if it is missing or damaged.
+pub(super) fn read_position(disk: &dyn Disk, meta: &Path) -> Option<Checkpoint> {
     sealed::unseal(&read_all(disk, &meta.join("checkpoint.json")).ok()?)
 }
 

@@ -58,6 +58,7 @@ mod progress;
 mod read;
 mod recent_batches;
 mod recovery;
+mod remains;
 mod replica_read;
 mod retention;
 mod retention_rules;
@@ -84,7 +85,6 @@ mod withheld;
 
 pub use append::Noted;
 pub use append_times::AppendMark;
-pub use checkpoint_file::{Remains, remains};
 #[cfg(any(test, feature = "crash-disk"))]
 pub use clock::ManualClock;
 pub use compaction::{BYTES_PER_KEY, Compacted, CompactionHooks, CompactionRules, Dirt};
@@ -103,6 +103,7 @@ pub use preallocation::is_zero_padding;
 pub use producer_state::ProducerInfo;
 pub use read::{Chunk, FileSlice, ReadResult, ReadUpTo, StoredFrame};
 pub use recovery::RecoveryReport;
+pub use remains::{Remains, remains};
 pub use retention::{Pinned, Retained};
 pub use retention_rules::{NeededRecords, RetentionRules};
 pub use scan::{ScanItem, ScanStop, Scanner};

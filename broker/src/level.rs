@@ -31,6 +31,8 @@ impl Level {
     pub const SHARED_SETTINGS: Self = Self(2);
     /// The controller lets leaders finish their appends before a planned change.
     pub const DRAINED_LEADERS: Self = Self(2);
+    /// The metadata says which replicas lack message ids.
+    pub const LACKING_IDS: Self = Self(2);
     /// The level of this release.
     pub const LATEST: Self = Self::SHARED_SETTINGS;
 

@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use replication::waits::{self, WaitState};
 use storage::{
     log::{AppendError, Log, Offsets},
     units::{LeaderEpoch, Offset},
@@ -42,16 +43,14 @@ impl OffsetAndEpoch {
     }
 
     fn is_reached(self, offsets: &Offsets, end: Offset) -> Result<bool, AppendError> {
-        if offsets.epoch > self.epoch {
-            // The records at these offsets can be others.
-            let current = offsets.epoch;
-            return Err(AppendError::Fenced { current });
-        }
-        match end >= self.offset {
-            true => Ok(true),
-            false if offsets.poisoned => Err(AppendError::Poisoned),
-            false if offsets.closed => Err(AppendError::Closed),
-            false => Ok(false),
+        match waits::state((self.epoch.0, self.offset), (offsets.epoch.0, end)) {
+            WaitState::Reached => Ok(true),
+            WaitState::EpochEnded => Err(AppendError::Fenced {
+                current: offsets.epoch,
+            }),
+            WaitState::Waiting if offsets.poisoned => Err(AppendError::Poisoned),
+            WaitState::Waiting if offsets.closed => Err(AppendError::Closed),
+            WaitState::Waiting => Ok(false),
         }
     }
 

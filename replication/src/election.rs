@@ -6,7 +6,7 @@ use crate::mutant::Mutant;
 use crate::partition::{Nodes, PartitionState, is_live};
 use crate::{LeaderEpoch, Millis, NodeId, Offset};
 
-/// Elects a leader if the partition needs one. Nodes in `last_choice` lead only if no other node can: their clock is wrong, or they lack older message ids.
+/// Elects a leader if the partition needs one. Nodes in `last_choice` lead only if no other node can: for example, their clock is wrong.
 ///
 /// Returns whether the leader epoch has changed.
 pub fn elect(partition: &mut PartitionState, nodes: &Nodes, last_choice: &[NodeId]) -> bool {
@@ -20,16 +20,38 @@ pub fn elect(partition: &mut PartitionState, nodes: &Nodes, last_choice: &[NodeI
 
 fn choose(partition: &PartitionState, nodes: &Nodes, last_choice: &[NodeId]) -> Option<NodeId> {
     let can_lead = |n: &NodeId| partition.isr.contains(n) && partition.is_available(nodes, *n);
-    let candidates = || partition.replicas.iter().copied().filter(can_lead);
-    let elected = partition
-        .leader
-        .filter(can_lead)
-        .or_else(|| candidates().find(|n| !last_choice.contains(n)))
-        .or_else(|| candidates().next());
+    let leader = partition.leader.filter(can_lead);
+    let elected = leader.or_else(|| best(partition, nodes, last_choice));
     if Mutant::ElectDeadLeader.is_on() {
         return elected.or(partition.leader);
     }
     elected
+}
+
+/// Returns the live member of the ISR that should lead next: one that is not in `last_choice`, then one that lacks the fewest message ids, then the
+/// first replica.
+pub fn best(partition: &PartitionState, nodes: &Nodes, last_choice: &[NodeId]) -> Option<NodeId> {
+    let can_lead = |n: &NodeId| partition.isr.contains(n) && partition.is_available(nodes, *n);
+    let candidates = partition.replicas.iter().copied().filter(can_lead);
+    candidates.min_by_key(|n| rank(partition, *n, last_choice))
+}
+
+/// Orders the replicas as leaders. The lowest is the best.
+fn rank(partition: &PartitionState, node: NodeId, last_choice: &[NodeId]) -> impl Ord + use<> {
+    let lacks_ids_until = partition.lacking_ids.get(&node).copied();
+    (last_choice.contains(&node), lacks_ids_until)
+}
+
+/// Lets the [`best`] replica lead, if it is the first replica or a better choice than the leader, and is not in `last_choice`.
+pub fn improve_leader(partition: &mut PartitionState, nodes: &Nodes, last_choice: &[NodeId]) {
+    let best = best(partition, nodes, last_choice).filter(|n| !last_choice.contains(n));
+    let (Some(best), Some(leader)) = (best, partition.leader) else {
+        return;
+    };
+    let is_better = rank(partition, best, last_choice) < rank(partition, leader, last_choice);
+    if is_better || partition.replicas.first() == Some(&best) {
+        hand_over(partition, nodes, best);
+    }
 }
 
 fn lead(partition: &mut PartitionState, leader: Option<NodeId>) {
@@ -93,10 +115,30 @@ pub fn hand_over(partition: &mut PartitionState, nodes: &Nodes, target: NodeId) 
     can_lead
 }
 
-/// Returns until when a replica that started anew is the last choice as leader. It knows only the message ids that it has copied, and records from before
-/// `first_copied_at` may be sent again as long as the dedup window lasts.
-pub const fn last_choice_until(first_copied_at: Millis, dedup_window_ms: Millis) -> Millis {
-    first_copied_at + dedup_window_ms
+/// Returns until when a replica that has missed records is the last choice as leader. They were appended at `appended_by` or before, and their
+/// message ids count for the dedup window.
+pub const fn last_choice_until(appended_by: Millis, dedup_window_ms: Millis) -> Millis {
+    appended_by.saturating_add(dedup_window_ms)
+}
+
+/// Notes that a replica lacks message ids up to a wall time. An earlier time does not replace a later one.
+pub fn lack_ids(partition: &mut PartitionState, node: NodeId, until: Millis) {
+    if partition.replicas.contains(&node) && partition.lacking_ids.get(&node) < Some(&until) {
+        partition.lacking_ids.insert(node, until);
+        partition.partition_epoch += 1;
+    }
+}
+
+/// Notes that the message ids that a replica lacks have expired, if they have at the wall time `now`.
+pub fn expire_lacking_ids(partition: &mut PartitionState, node: NodeId, now: Millis) {
+    if partition
+        .lacking_ids
+        .get(&node)
+        .is_some_and(|at| *at <= now)
+    {
+        partition.lacking_ids.remove(&node);
+        partition.partition_epoch += 1;
+    }
 }
 
 /// The end of a replica's log, as the replica reports it.
@@ -192,6 +234,30 @@ mod tests {
         assert_eq!(partition.leader, Some(3));
         fence(&mut partition, &nodes(3, &[1, 3]), 3, &[2]);
         assert_eq!(partition.leader, Some(2));
+    }
+
+    #[test]
+    fn a_replica_that_lacks_message_ids_leads_only_if_no_other_can() {
+        let mut partition = PartitionState::new(&[1, 2, 3], 2);
+        lack_ids(&mut partition, 2, 5_000);
+        fence(&mut partition, &nodes(3, &[1]), 1, &[]);
+        assert_eq!(partition.leader, Some(3));
+        improve_leader(&mut partition, &nodes(3, &[1]), &[3]);
+        assert_eq!(partition.leader, Some(2), "3 is drained");
+        improve_leader(&mut partition, &nodes(3, &[1]), &[]);
+        assert_eq!(partition.leader, Some(3));
+    }
+
+    #[test]
+    fn the_first_replica_leads_again_when_the_ids_that_it_lacks_have_expired() {
+        let (mut partition, nodes) = (PartitionState::new(&[1, 2], 2), nodes(2, &[]));
+        lack_ids(&mut partition, 1, 5_000);
+        lack_ids(&mut partition, 1, 4_000);
+        for (now, leader) in [(4_999, 2), (5_000, 1)] {
+            expire_lacking_ids(&mut partition, 1, now);
+            improve_leader(&mut partition, &nodes, &[]);
+            assert_eq!(partition.leader, Some(leader));
+        }
     }
 
     #[test]

@@ -36,6 +36,7 @@ impl EpochHistory {
     }
 
     /// Forgets the epochs of records that are removed, except the one of the last removed record: a follower may end exactly there, with another record.
+    #[cfg(feature = "simulator")]
     pub fn start_at(&mut self, first_kept: Offset) {
         let removed = self
             .starts

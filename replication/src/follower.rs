@@ -1,15 +1,10 @@
 //! A replica copies the log of its leader.
 
-use std::ops::Range;
-
 use crate::epochs::EpochHistory;
 use crate::fetch::{Ack, FetchOutcome, FetchRequest, FetchResponse};
 use crate::log::Offsets;
 use crate::mutant::Mutant;
-use crate::{BrokerEpoch, LeaderEpoch, Millis, NodeId, Offset};
-
-/// After this time without a response, the follower fetches again.
-pub const FETCH_TIMEOUT_MS: Millis = 1_000;
+use crate::{BrokerEpoch, LeaderEpoch, NodeId, Offset};
 
 /// A replica that follows one leader epoch.
 #[derive(Clone, Debug)]
@@ -17,8 +12,8 @@ pub struct Follower {
     node: NodeId,
     broker_epoch: BrokerEpoch,
     number: u64,
-    /// The offset of the fetch under way, and when it was sent.
-    under_way: Option<(Offset, Millis)>,
+    /// The offset of the fetch under way.
+    under_way: Option<Offset>,
     confirmed: u64,
     /// The last end that was acked to the leader.
     acked_end: Offset,
@@ -64,21 +59,12 @@ impl Follower {
         }
     }
 
-    /// Returns the next fetch, unless one is under way.
-    pub fn fetch(
-        &mut self,
-        log: &Offsets,
-        epochs: &EpochHistory,
-        now: Millis,
-    ) -> Option<FetchRequest> {
-        let waits = |(_, sent_at)| now - sent_at < FETCH_TIMEOUT_MS;
-        if self.under_way.is_some_and(waits) {
-            return None;
-        }
+    /// Returns the next fetch. A response to an earlier one is ignored from here on.
+    pub fn fetch(&mut self, log: &Offsets, epochs: &EpochHistory) -> FetchRequest {
         self.number += 1;
-        self.under_way = Some((log.log_end, now));
+        self.under_way = Some(log.log_end);
         self.acked_end = acked_end(log);
-        Some(FetchRequest {
+        FetchRequest {
             node: self.node,
             broker_epoch: self.broker_epoch,
             leader_epoch: log.epoch,
@@ -87,7 +73,7 @@ impl Follower {
             last_epoch: epochs.last_epoch(log.log_end),
             acked_end: self.acked_end,
             confirmed: self.confirmed,
-        })
+        }
     }
 
     /// Returns what was synced since the last fetch or ack. Without it a commit would wait until the leader responds to the fetch.
@@ -110,11 +96,6 @@ impl Follower {
         self.agrees = false;
     }
 
-    /// Notes that the leader refused a fetch. The caller waits a little before the next one.
-    pub fn refused(&mut self, number: u64) {
-        self.under_way.take_if(|_| number == self.number);
-    }
-
     /// Decides what a response leads to. `unclean_epoch` is the epoch of the last unclean election.
     pub fn respond(
         &mut self,
@@ -131,7 +112,7 @@ impl Follower {
         let is_current = request == (self.broker_epoch, log.epoch, self.number);
         let under_way = self
             .under_way
-            .take_if(|(offset, _)| is_current && *offset == log.log_end);
+            .take_if(|offset| is_current && *offset == log.log_end);
         if under_way.is_none() {
             let step = Step::Ignore;
             return Decision {
@@ -181,34 +162,18 @@ pub fn can_continue(log: &Offsets, compacted_to: Offset, copied_at: Option<Offse
     is_empty || log.log_end >= compacted_to || copied_at == Some(compacted_to)
 }
 
+/// Returns whether a replica that starts anew at `first_kept` lacks message ids of records below. It keeps those of its committed records, unless it
+/// `drops_ids`.
+pub fn misses_records(log: &Offsets, first_kept: Offset, drops_ids: bool) -> bool {
+    first_kept > if drops_ids { 0 } else { log.high_watermark }
+}
+
 fn acked_end(log: &Offsets) -> Offset {
     let acks_appended = Mutant::AckBeforeSync.is_on();
     if acks_appended {
         log.log_end
     } else {
         log.acked_end
-    }
-}
-
-/// How a follower stores a unit that the leader sent.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Placement {
-    /// As it is.
-    Append,
-    /// As an empty frame for the rest of its offsets. The leader's compaction has merged empty ranges, and the follower's log ends within them.
-    AppendEmpty(Range<Offset>),
-    /// Not at all: offsets are missing or would be there twice.
-    Refuse,
-}
-
-/// Decides how to store a unit with the given offsets. `is_empty` tells that it has no records.
-pub fn place(offsets: &Range<Offset>, is_empty: bool, log_end: Offset) -> Placement {
-    if offsets.start == log_end {
-        Placement::Append
-    } else if is_empty && offsets.contains(&log_end) {
-        Placement::AppendEmpty(log_end..offsets.end)
-    } else {
-        Placement::Refuse
     }
 }
 
@@ -246,24 +211,21 @@ mod tests {
 
     fn respond(response: &FetchResponse, unclean_epoch: Option<LeaderEpoch>) -> Decision {
         let mut follower = Follower::new(2, 102);
-        follower.fetch(&LOG, &epochs(), 0).unwrap();
+        follower.fetch(&LOG, &epochs());
         follower.respond(response, &LOG, &epochs(), unclean_epoch)
     }
 
     #[test]
     fn only_synced_records_are_acked() {
-        let fetch = Follower::new(2, 102).fetch(&LOG, &epochs(), 0).unwrap();
+        let fetch = Follower::new(2, 102).fetch(&LOG, &epochs());
         assert_eq!((fetch.offset, fetch.acked_end), (110, 100));
     }
 
     #[test]
-    fn one_fetch_at_a_time_and_late_responses_are_ignored() {
+    fn late_responses_are_ignored() {
         let mut follower = Follower::new(2, 102);
-        let mut fetch = |now| follower.fetch(&LOG, &epochs(), now).map(|f| f.number);
-        assert_eq!(
-            [fetch(0), fetch(999), fetch(1_000)],
-            [Some(1), None, Some(2)]
-        );
+        follower.fetch(&LOG, &epochs());
+        follower.fetch(&LOG, &epochs());
         let late = follower.respond(&response(FetchOutcome::Append), &LOG, &epochs(), None);
         assert_eq!(late.step, Step::Ignore);
     }
@@ -271,7 +233,7 @@ mod tests {
     #[test]
     fn a_sync_is_acked_at_once_if_the_logs_agree() {
         let mut follower = Follower::new(2, 102);
-        follower.fetch(&LOG, &epochs(), 0).unwrap();
+        follower.fetch(&LOG, &epochs());
         let synced = Offsets {
             acked_end: 110,
             ..LOG
@@ -323,11 +285,13 @@ mod tests {
     }
 
     #[test]
-    fn a_part_of_a_unit_is_refused_but_merged_empty_ranges_are_not() {
-        assert_eq!(place(&(10..20), false, 10), Placement::Append);
-        assert_eq!(place(&(10..20), false, 15), Placement::Refuse);
-        assert_eq!(place(&(10..20), true, 15), Placement::AppendEmpty(15..20));
-        assert_eq!(place(&(10..20), true, 20), Placement::Refuse);
-        assert_eq!(place(&(10..20), true, 9), Placement::Refuse);
+    fn a_replica_that_starts_anew_has_the_ids_below_its_high_watermark() {
+        assert!(!misses_records(&LOG, 90, false));
+        assert!(misses_records(&LOG, 91, false));
+        assert!(misses_records(&LOG, 20, true));
+        assert!(
+            !misses_records(&LOG, 0, true),
+            "it copies all records again"
+        );
     }
 }

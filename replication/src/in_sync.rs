@@ -180,7 +180,7 @@ impl InSyncReplicas {
         Some(progress.acked_end)
     }
 
-    /// Returns the highest number that each member of the ISR has confirmed. At that time no other leader had taken over.
+    /// Returns the highest number that each member of the ISR has confirmed. No other leader had taken over when the number was first sent.
     pub fn confirmed(&self) -> u64 {
         let confirmed = self.followers().map(|p| p.map_or(0, |p| p.confirmed));
         confirmed.min().unwrap_or(u64::MAX)

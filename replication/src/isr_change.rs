@@ -131,6 +131,7 @@ fn move_to(partition: &mut PartitionState, replicas: Vec<NodeId>) {
     partition.leader_epoch += LeaderEpoch::from(partition.replicas.iter().any(leaves));
     partition.isr.retain(|n| replicas.contains(n));
     partition.offline.retain(|n| replicas.contains(n));
+    partition.lacking_ids.retain(|n, _| replicas.contains(n));
     partition.replicas = replicas;
     partition.partition_epoch += 1;
 }

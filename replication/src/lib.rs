@@ -6,10 +6,10 @@
 //! | [`isr_change`], [`election`], [`registration`], [`fencing`] | the controller's part: ISR, leaders, restarted and lost nodes |
 //! | [`in_sync`] | the leader's part: which replicas are in sync, and so how far its log may commit |
 //! | [`fetch`], [`follower`], [`epochs`] | a fetch between replicas, and where two logs diverge |
-//! | [`takeover`], [`handover`] | begin to lead, and stop leading without an error for clients |
-//! | [`waits`], [`held_records`], [`clocks`] | when a request is answered, and a held record fired |
+//! | [`takeover`], [`clocks`] | when a held record may be delivered |
+//! | [`waits`] | when a request is answered |
 //!
-//! [`log`] is what they need of a log. With the feature `simulator`, the module `simulator` runs whole clusters from a seed.
+//! The node runs each of these rules. With the feature `simulator`, the module `simulator` runs them in whole clusters, from a seed.
 
 pub mod clocks;
 pub mod election;
@@ -17,8 +17,6 @@ pub mod epochs;
 pub mod fencing;
 pub mod fetch;
 pub mod follower;
-pub mod handover;
-pub mod held_records;
 pub mod in_sync;
 pub mod isr_change;
 pub mod log;

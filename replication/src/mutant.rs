@@ -13,8 +13,6 @@ pub enum Mutant {
     NoEpochEntryAtTakeover,
     /// A follower reports appended records as synced.
     AckBeforeSync,
-    /// A new leader fires before it has applied its log above the high watermark.
-    FireBeforeTailIsApplied,
     /// A restarted leader goes on in its old epoch.
     OldEpochAfterRestart,
     /// If no member of the ISR is alive, the last leader is elected although it is dead.
@@ -27,13 +25,12 @@ pub enum Mutant {
 
 impl Mutant {
     /// All mutants.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 9] = [
         Self::CommitWithoutProposedIsr,
         Self::JoinBeforeEpochStart,
         Self::HighWatermarkOfDivergingResponse,
         Self::NoEpochEntryAtTakeover,
         Self::AckBeforeSync,
-        Self::FireBeforeTailIsApplied,
         Self::OldEpochAfterRestart,
         Self::ElectDeadLeader,
         Self::WaitOutlivesEpoch,

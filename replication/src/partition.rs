@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::{BrokerEpoch, LeaderEpoch, NodeId, PartitionEpoch};
+use crate::{BrokerEpoch, LeaderEpoch, Millis, NodeId, PartitionEpoch};
 
 /// A node as the metadata knows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,6 +41,8 @@ pub struct PartitionState {
     pub isr: Vec<NodeId>,
     /// Replicas whose log cannot continue: a sync has failed, the disk is full, or the log does not open.
     pub offline: Vec<NodeId>,
+    /// Replicas that lack message ids of removed records, each with the wall time at which the last of these ids expires.
+    pub lacking_ids: BTreeMap<NodeId, Millis>,
     /// The leader, if there is one.
     pub leader: Option<NodeId>,
     /// Rises with each change of the leader.
@@ -62,6 +64,7 @@ impl PartitionState {
             replicas: replicas.to_vec(),
             isr: replicas.to_vec(),
             offline: vec![],
+            lacking_ids: BTreeMap::new(),
             leader: replicas.first().copied(),
             leader_epoch: 0,
             partition_epoch: 0,

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::mutant::Mutant;
 use crate::partition::{NodeState, Nodes, is_live};
-use crate::{BrokerEpoch, NodeId, Offset};
+use crate::{BrokerEpoch, NodeId};
 
 /// The registration of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -68,31 +68,6 @@ pub fn register(
     Ok(is_empty)
 }
 
-/// The state of a replica's log when it was opened.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RecoveredLog {
-    /// The high watermark that the replica had recorded, if it has the partition's folder.
-    pub recorded_high_watermark: Option<Offset>,
-    /// The log end after recovery.
-    pub log_end: Offset,
-    /// Whether the machine lost power since the last start (an unclean stop and a new boot id).
-    pub after_power_loss: bool,
-    /// Whether records are synced before they are acked (`flush.policy=ack`).
-    pub acks_after_sync: bool,
-}
-
-impl RecoveredLog {
-    /// Returns whether committed records may be missing. The replica then leaves the ISR before its node is unfenced.
-    ///
-    /// The node writes this to its disk, and repeats it at each start until it is registered: another crash hides the signs.
-    pub fn may_lack_records(&self) -> bool {
-        let is_shorter = self
-            .recorded_high_watermark
-            .is_none_or(|recorded| self.log_end < recorded);
-        is_shorter || self.after_power_loss && !self.acks_after_sync
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -150,29 +125,5 @@ mod tests {
         assert_eq!(alive, Err(RegistrationRefusal::NodeIsAlive));
         nodes.get_mut(&1).unwrap().fenced = true;
         assert_eq!(register(&mut nodes, &empty, 2), Ok(true));
-    }
-
-    #[test]
-    fn isr_shrinks_to_a_leader_that_loses_power_without_syncs() {
-        let synced = RecoveredLog {
-            recorded_high_watermark: Some(100),
-            log_end: 100,
-            after_power_loss: true,
-            acks_after_sync: true,
-        };
-        let lacks = |log: RecoveredLog| log.may_lack_records();
-        assert!(!lacks(synced));
-        assert!(lacks(RecoveredLog {
-            acks_after_sync: false,
-            ..synced
-        }));
-        assert!(lacks(RecoveredLog {
-            log_end: 99,
-            ..synced
-        }));
-        assert!(lacks(RecoveredLog {
-            recorded_high_watermark: None,
-            ..synced
-        }));
     }
 }

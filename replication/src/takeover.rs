@@ -1,64 +1,37 @@
-//! A replica becomes the leader. Its log may end above its high watermark, with records that are committed although it does not know so.
+//! A new leader withholds the records that the last leader may have fired ahead of their due time.
 
-use std::ops::Range;
-
-use crate::log::Offsets;
-use crate::mutant::Mutant;
 use crate::{Millis, Offset};
 
-/// How long before the due time a leader appends the frame that delivers a held record.
+/// How long before the due time a leader appends the frame that delivers a held record, at most. Two cores and a disk take so long to write a burst
+/// of a hundred thousand records.
 pub const FIRE_AHEAD_MS_MAX: Millis = 250;
 
-/// The first moments of a leader.
-#[derive(Clone, Debug)]
+/// The first moments of a leader. Times are of the monotonic clock: the clocks of two nodes are not compared.
+#[derive(Clone, Copy, Debug)]
 pub struct Takeover {
-    began_at: Millis,
-    log_end: Offset,
-    unapplied: Option<Range<Offset>>,
     first_fire: Option<Offset>,
+    ends_at: Millis,
 }
 
 impl Takeover {
-    /// Begins to lead with a log that `begin_epoch` has closed for copied records. Times are of the monotonic clock.
-    pub fn begin(log: &Offsets, now: Millis) -> Self {
+    /// Begins to lead. `first_fire` is the first FIRE frame above the high watermark.
+    pub const fn begin(first_fire: Option<Offset>, now: Millis) -> Self {
         Self {
-            began_at: now,
-            log_end: log.log_end,
-            unapplied: Some(log.high_watermark..log.log_end),
-            first_fire: None,
+            first_fire,
+            // `now` is rounded down.
+            ends_at: now + FIRE_AHEAD_MS_MAX + 1,
         }
     }
 
-    /// Returns the offsets above the high watermark that must be applied to held records and message ids before the leader decides anything.
-    ///
-    /// `first_fire` later tells [`Self::withheld_from`] what to withhold.
-    pub fn unapplied(&mut self, high_watermark: Offset) -> Option<Range<Offset>> {
-        let is_committed = high_watermark >= self.log_end;
-        let waits = Mutant::FireBeforeTailIsApplied.is_on() && !is_committed;
-        self.unapplied.take_if(|_| !waits)
+    /// Returns how far the log may commit.
+    pub fn commit_limit(&self, now: Millis) -> Offset {
+        let withheld = self.first_fire.filter(|_| now < self.ends_at);
+        withheld.unwrap_or(Offset::MAX)
     }
 
-    /// Notes the first frame above the high watermark that delivers a held record.
-    pub fn found_fire(&mut self, offset: Offset) {
-        let first = self.first_fire.map_or(offset, |first| first.min(offset));
-        self.first_fire = Some(first);
-    }
-
-    /// Returns whether the leader may answer, fire or cancel.
-    pub fn may_decide(&self) -> bool {
-        self.unapplied.is_none() || Mutant::FireBeforeTailIsApplied.is_on()
-    }
-
-    /// Returns the offset from which on records stay invisible: the last leader may have fired them ahead of their due time.
-    pub fn withheld_from(&self, now: Millis) -> Option<Offset> {
-        let may_be_early = now - self.began_at < FIRE_AHEAD_MS_MAX;
-        self.first_fire.filter(|_| may_be_early)
-    }
-
-    /// Returns whether everything that the last leader may have committed is known to be committed. Until then `latest` answers `OFFSET_NOT_AVAILABLE`, and
-    /// coordinators load.
-    pub fn is_complete(&self, high_watermark: Offset) -> bool {
-        high_watermark >= self.log_end
+    /// Returns the time at which [`Self::commit_limit`] rises; `None` if nothing is withheld.
+    pub fn withholds_until(&self) -> Option<Millis> {
+        self.first_fire.map(|_| self.ends_at)
     }
 }
 
@@ -66,43 +39,14 @@ impl Takeover {
 mod tests {
     use super::*;
 
-    fn takeover() -> Takeover {
-        let log = Offsets {
-            epoch: 5,
-            first_kept: 0,
-            high_watermark: 100,
-            synced_end: 110,
-            acked_end: 110,
-            log_end: 110,
-        };
-        Takeover::begin(&log, 1_000)
-    }
-
-    /// Trap 3: a record was delivered twice, because the new leader had not applied the frame that delivers it.
-    #[test]
-    fn nothing_is_decided_before_the_log_end_is_applied() {
-        let mut takeover = takeover();
-        assert!(!takeover.may_decide());
-        assert_eq!(takeover.unapplied(100), Some(100..110));
-        assert!(takeover.may_decide());
-        assert_eq!(takeover.unapplied(110), None);
-    }
-
     /// Trap 4: a record was delivered early, because only the old leader knew that it had to be withheld.
     #[test]
     fn fires_that_were_written_ahead_stay_withheld() {
-        let mut takeover = takeover();
-        assert_eq!(takeover.withheld_from(1_000), None);
-        takeover.found_fire(105);
-        takeover.found_fire(107);
-        assert_eq!(takeover.withheld_from(1_249), Some(105));
-        assert_eq!(takeover.withheld_from(1_250), None);
-    }
-
-    /// Trap 10, KIP-207: offsets went back, because the new leader did not know what was committed.
-    #[test]
-    fn latest_is_unknown_until_the_log_end_is_committed() {
-        assert!(!takeover().is_complete(109));
-        assert!(takeover().is_complete(110));
+        let takeover = Takeover::begin(Some(105), 1_000);
+        assert_eq!(takeover.withholds_until(), Some(1_251));
+        assert_eq!(takeover.commit_limit(1_250), 105);
+        assert_eq!(takeover.commit_limit(1_251), Offset::MAX);
+        let without_fires = Takeover::begin(None, 1_000);
+        assert_eq!(without_fires.commit_limit(1_000), Offset::MAX);
     }
 }

@@ -62,6 +62,15 @@ pub(super) enum ControlRequest {
         /// The partitions.
         partitions: Vec<(PartitionId, bool)>,
     },
+    /// Replicas of a node lack message ids, or those that they lack have expired.
+    SetLackingIds {
+        /// The node.
+        node: i32,
+        /// Its wall time.
+        now_ms: i64,
+        /// The partitions, each with the wall time at which the last of these ids expires.
+        partitions: Vec<(PartitionId, i64)>,
+    },
     /// The logs that a node has of partitions without a leader.
     ReportLogs {
         /// The start of the node.
@@ -88,6 +97,7 @@ impl ControlRequest {
             | Self::SetOffline { .. }
             | Self::ReportLogs { .. }
             | Self::DescribeQuorum => Level::FIRST,
+            Self::SetLackingIds { .. } => Level::LACKING_IDS,
         }
     }
 }

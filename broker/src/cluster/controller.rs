@@ -177,6 +177,14 @@ impl Controller {
                 };
                 self.decide(set).await.into()
             }
+            ControlRequest::SetLackingIds {
+                node,
+                now_ms,
+                partitions,
+            } => {
+                let set = |draft: &mut Draft<'_>| draft.set_lacking_ids(node, &partitions, now_ms);
+                self.decide(set).await.into()
+            }
             ControlRequest::ReportLogs { broker_epoch, logs } => {
                 self.candidates.lock().report(broker_epoch, &logs);
                 self.elect_unclean().await

@@ -166,30 +166,19 @@ impl<'a> Draft<'a> {
         });
     }
 
-    /// Lets the first replica of each partition lead, if it is in sync.
+    /// Lets the first replica of each partition lead, if it is in sync and no other is a better choice.
     pub(super) fn prefer_first_replicas(&mut self) {
         let all = self.nodes.keys().copied().collect();
         self.each_with(&all, |_, partition, nodes, last_choice| {
-            let first = partition.replicas.first().copied();
-            let first = first.filter(|first| !last_choice.contains(first));
-            if let Some(first) = first
-                && partition.leader != Some(first)
-            {
-                election::hand_over(partition, nodes, first);
-            }
+            election::improve_leader(partition, nodes, last_choice);
         });
     }
 
-    /// Lets other nodes lead the partitions of `nodes`, if they can.
+    /// Lets other nodes lead the partitions of `nodes`, which are the last choice, if they can.
     pub(super) fn relieve(&mut self, nodes: &BTreeSet<i32>) {
         self.each_with(nodes, |_, partition, all, last_choice| {
-            if partition
-                .leader
-                .is_some_and(|leader| nodes.contains(&leader))
-            {
-                let live = partition.live_isr(all);
-                let other = live.into_iter().find(|node| !last_choice.contains(node));
-                other.map(|node| election::hand_over(partition, all, node));
+            if partition.leader.is_some_and(|node| nodes.contains(&node)) {
+                election::improve_leader(partition, all, last_choice);
             }
         });
     }
@@ -224,6 +213,16 @@ impl<'a> Draft<'a> {
         self.one(id, |partition, nodes, last_choice| {
             election::set_offline(partition, nodes, node, offline, last_choice);
         });
+    }
+
+    /// Notes until which wall times replicas of a node lack message ids. A time that is over ends that.
+    pub(super) fn set_lacking_ids(&mut self, node: i32, until: &[(PartitionId, i64)], now_ms: i64) {
+        for (id, until) in until {
+            self.one(*id, |partition, _, _| {
+                election::lack_ids(partition, node, *until);
+                election::expire_lacking_ids(partition, node, now_ms);
+            });
+        }
     }
 
     /// Applies a rule to each partition of which one of `nodes` has a replica.

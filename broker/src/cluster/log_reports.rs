@@ -1,6 +1,9 @@
-//! Tells the controller which logs of this node cannot continue, and how long those are whose partition has no leader.
+//! Tells the controller which logs of this node cannot continue or lack message ids, and how long those are whose partition has no leader.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
 
 use replication::election::CandidateLog;
 use tokio::sync::watch;
@@ -31,7 +34,11 @@ pub(super) async fn run(
             () = tokio::time::sleep(SEARCH_EVERY) => {}
         }
         let image = metadata.image();
-        let requests = [failed_logs(&image, registry), ends(&image, registry)];
+        let requests = [
+            failed_logs(&image, registry),
+            lacking_ids(&image, registry),
+            ends(&image, registry),
+        ];
         for request in requests.into_iter().flatten() {
             member.control(request).await;
         }
@@ -53,6 +60,28 @@ fn failed_logs(image: &Image, registry: &Registry) -> Option<ControlRequest> {
         }
     }
     (!partitions.is_empty()).then_some(ControlRequest::SetOffline { node, partitions })
+}
+
+/// Returns a request for the replicas that are about to lack message ids, and for those whose lacking ids have expired.
+fn lacking_ids(image: &Image, registry: &Registry) -> Option<ControlRequest> {
+    let (node, now_ms) = (registry.node_id(), registry.now().0);
+    let mut partitions = Vec::new();
+    for replica in registry.following() {
+        // The replica sets it again until the metadata has it.
+        let until = replica.lacks_ids_until.swap(0, Relaxed);
+        partitions.extend((until > 0).then_some(((replica.key.topic, replica.key.index), until)));
+    }
+    for topic in image.topics.values() {
+        for (index, partition) in (0i32..).zip(&topic.partitions) {
+            let expired = partition.lacking_ids.get(&node).filter(|at| **at <= now_ms);
+            partitions.extend(expired.map(|until| ((topic.id, index), *until)));
+        }
+    }
+    (!partitions.is_empty()).then_some(ControlRequest::SetLackingIds {
+        node,
+        now_ms,
+        partitions,
+    })
 }
 
 /// Returns a request with the ends of the logs whose partition has no leader. The controller may elect one that is not in sync.

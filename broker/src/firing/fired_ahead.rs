@@ -2,9 +2,9 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use replication::takeover::FIRE_AHEAD_MS_MAX;
 use storage::units::{DueTime, TimestampMs};
 
-use super::lead_time::AHEAD_MS_MAX;
 use crate::partition::{OffsetAndEpoch, Partition};
 
 /// A FIRE frame that is appended.
@@ -60,10 +60,10 @@ impl FiredAhead {
         (first.key().0 <= now.0).then(|| first.remove())
     }
 
-    /// Limits how long frames wait. Nothing is appended longer than [`AHEAD_MS_MAX`] before it is due. If a frame seems to be, the clock was set back
+    /// Limits how long frames wait. Nothing is appended longer than [`FIRE_AHEAD_MS_MAX`] before it is due. If a frame seems to be, the clock was set back
     /// since; by the old clock the frame is due within that time, and records behind it wait for it.
     fn keep_within(&mut self, now: TimestampMs) {
-        let latest = now.0 + AHEAD_MS_MAX;
+        let latest = now.0 + FIRE_AHEAD_MS_MAX;
         while let Some(last) = self.frames.last_entry()
             && last.key().0 > latest
         {

@@ -1,14 +1,12 @@
 //! Learns how long before their due times records are fired (ADR 12): about as long as the disk takes to sync them.
 
+use replication::takeover::FIRE_AHEAD_MS_MAX;
 use storage::units::{DueTime, TimestampMs};
 
 /// The longest lead time of a partition with ordinary records, which wait behind a FIRE frame that consumers do not get yet.
 const SHARED_MS_MAX: i64 = 16;
 /// The longest lead time of a partition with held records alone. Disks that are shared or behind a network stall so long every few seconds.
 const ALONE_MS_MAX: i64 = 100;
-/// The lead time of bursts, and the longest of all: two cores and a disk take so long to write a hundred thousand records. Records that are produced
-/// meanwhile would wait for that anyway, before the burst is due or after.
-pub const AHEAD_MS_MAX: i64 = 250;
 /// In partitions with held records alone, records of so many milliseconds are fired together: a sync for each would cost more than they do.
 const TOGETHER_MS: i64 = 4;
 
@@ -83,7 +81,7 @@ impl LeadTime {
     pub(super) fn fire_time(&self, is_shared: bool, is_burst: bool) -> FireTime {
         let (ms, at_once) = match (is_shared, is_burst) {
             (true, _) => (whole(self.shared, SHARED_MS_MAX), 1),
-            (false, true) => (AHEAD_MS_MAX, 1),
+            (false, true) => (FIRE_AHEAD_MS_MAX, 1),
             (false, false) => (whole(self.alone, ALONE_MS_MAX), TOGETHER_MS),
         };
         FireTime { ms, at_once }

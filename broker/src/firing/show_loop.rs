@@ -5,6 +5,7 @@
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use parking_lot::{Mutex, MutexGuard};
+use replication::takeover::FIRE_AHEAD_MS_MAX;
 use scheduler::Clock;
 use storage::{log::Shown, units::TimestampMs};
 use tokio::sync::{Notify, mpsc};
@@ -12,14 +13,14 @@ use tokio::sync::{Notify, mpsc};
 use super::{
     fire_loop::FireHandle,
     fired_ahead::{FiredAhead, FiredFrame},
-    lead_time::{AHEAD_MS_MAX, LeadTime},
+    lead_time::LeadTime,
     wall_timer::WallTimer,
 };
 
 /// How long the loop waits for the lock of a log. An append takes less, unless the disk stalls.
 const PATIENCE: Duration = Duration::from_micros(200);
 /// The longest sleep: records are withheld no longer, whatever happens to the wall clock and its timer.
-const SLEEP_MAX: Duration = Duration::from_millis(AHEAD_MS_MAX.unsigned_abs());
+const SLEEP_MAX: Duration = Duration::from_millis(FIRE_AHEAD_MS_MAX.unsigned_abs());
 
 /// The state that fire loops and the show loop share.
 #[derive(Debug, Default)]

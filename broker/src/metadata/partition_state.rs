@@ -1,5 +1,7 @@
 //! The replicas of a partition and their leader, as they are stored. The crate `replication` decides how they change.
 
+use std::collections::BTreeMap;
+
 use replication::partition::{PartitionState as Rules, Reassignment};
 use serde::{Deserialize, Serialize};
 
@@ -20,6 +22,9 @@ pub struct PartitionState {
     /// The replicas whose log cannot continue.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub offline: Vec<i32>,
+    /// The replicas that lack message ids of removed records, each with the wall time at which the last of these ids expires.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub lacking_ids: BTreeMap<i32, i64>,
     /// The replicas before and after the reassignment under way.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reassignment: Option<(Vec<i32>, Vec<i32>)>,
@@ -57,6 +62,7 @@ impl PartitionState {
             replicas: self.replicas.clone(),
             isr: self.isr.clone(),
             offline: self.offline.clone(),
+            lacking_ids: self.lacking_ids.clone(),
             leader: (self.leader >= 0).then_some(self.leader),
             leader_epoch: self.leader_epoch,
             partition_epoch: self.partition_epoch,
@@ -76,6 +82,7 @@ impl From<Rules> for PartitionState {
             isr: rules.isr,
             partition_epoch: rules.partition_epoch,
             offline: rules.offline,
+            lacking_ids: rules.lacking_ids,
             reassignment: rules.reassignment.map(|moved| (moved.from, moved.to)),
             unclean_epoch: rules.unclean_epoch,
         }
@@ -95,6 +102,7 @@ mod tests {
             isr: vec![2, 3],
             partition_epoch: 9,
             offline: vec![1],
+            lacking_ids: BTreeMap::from([(3, 5_000)]),
             reassignment: Some((vec![1, 2], vec![2, 3])),
             unclean_epoch: Some(4),
         };

@@ -4,6 +4,7 @@ use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
 use futures::FutureExt;
 use kafka_compat::server;
+use replication::takeover::FIRE_AHEAD_MS_MAX;
 use storage::data_dir::DataDir;
 use tokio::{net::TcpListener, sync::watch, task::JoinError};
 
@@ -18,7 +19,6 @@ use crate::{
     api::{Broker, KafkaService},
     auth::OpenListeners,
     cluster::{ClusterMember, WaitReason},
-    firing::lead_time::AHEAD_MS_MAX,
     http,
     partition::Registry,
     settings::LiveConfig,
@@ -127,5 +127,5 @@ fn time_until_fired_are_due(registry: &Registry) -> Duration {
     let online = registry.online();
     let latest = online.iter().map(|p| p.log().latest_timestamp()).max();
     let ahead = latest.map_or(0, |latest| latest.saturating_sub(registry.now().0));
-    Duration::from_millis(ahead.clamp(0, AHEAD_MS_MAX).unsigned_abs())
+    Duration::from_millis(ahead.clamp(0, FIRE_AHEAD_MS_MAX).unsigned_abs())
 }

@@ -86,6 +86,10 @@ impl Partition {
         self.committed(committed_at)
             .await
             .map_err(HeldError::Append)?;
+        if !settled.outcomes.values().any(|o| *o == Outcome::Done) {
+            let confirmed = self.confirmed(self.request_confirmation()).await;
+            confirmed.map_err(HeldError::Append)?;
+        }
         let outcome = |id: &ScheduleId| {
             let known = settled.outcomes.get(id).copied();
             known.unwrap_or(Outcome::NotFound)

@@ -10,6 +10,7 @@ use storage::{
     units::{LeaderEpoch, Offset, TimestampMs},
 };
 
+use super::confirmations::{Confirmation, Confirmations};
 use crate::offset_and_epoch::OffsetAndEpoch;
 
 const NO_EPOCH: i32 = i32::MIN;
@@ -23,6 +24,8 @@ pub struct AppendedUnit {
     pub unit_base: Offset,
     /// The response may be sent when the high watermark has reached this offset, in this epoch.
     pub committed_at: OffsetAndEpoch,
+    /// If nothing was appended, the response also waits until the replicas have confirmed this.
+    pub confirmation: Option<Confirmation>,
     /// Whether consumers can read no record of the unit. Then the response may be sent as soon as the log is durable up to `committed_at`.
     pub is_unread: bool,
     /// The log start offset.
@@ -55,6 +58,7 @@ pub(super) struct Leadership {
     ending_epoch: AtomicI32,
     /// Whether as many replicas are alive as `min.insync.replicas` demands.
     has_enough_replicas: AtomicBool,
+    pub(super) confirmations: Confirmations,
 }
 
 impl Leadership {
@@ -66,6 +70,7 @@ impl Leadership {
             began_at: AtomicI64::new(began_at),
             ending_epoch: AtomicI32::new(NO_EPOCH),
             has_enough_replicas: AtomicBool::new(true),
+            confirmations: Confirmations::new(epoch),
         }
     }
 
@@ -84,6 +89,7 @@ impl Leadership {
         let offsets = self.log.begin_epoch(epoch, Role::Leader)?;
         // An append between these lines fails, because it has the earlier epoch.
         self.began_at.store(offsets.log_end.0, Relaxed);
+        self.confirmations.begin_epoch(epoch);
         self.epoch.store(epoch.0, Relaxed);
         Ok(offsets)
     }
@@ -149,6 +155,7 @@ impl Leadership {
                 offset: next_offset,
                 epoch,
             },
+            confirmation: None,
             is_unread: false,
             log_start,
             duplicate_of: duplicate_of.map(TimestampMs),

@@ -175,6 +175,7 @@ impl Partition {
             } else {
                 Offset(0)
             }),
+            confirmation: None,
             is_unread: false,
             log_start: offsets.log_start,
             duplicate_of: None,

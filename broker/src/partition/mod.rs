@@ -9,6 +9,7 @@
 //! read of a few timer blocks. No lock is held across an await.
 
 mod change;
+mod confirmations;
 mod copy_forward;
 mod created_partitions;
 mod deleted;

@@ -22,12 +22,13 @@ use storage::{
 };
 
 use super::{
+    confirmations::{Confirmation, Confirmations},
     leadership::{AppendedUnit, Leadership},
     message_ids::{Dedup, DedupState, NotAppended, Once},
 };
 use crate::{
     held::{HeldRecords, SettledRecords, accept::Accepted, change_request::Change},
-    offset_and_epoch::{OffsetAndEpoch, reached},
+    offset_and_epoch::{OffsetAndEpoch, has_replicas, reached},
     settings::TopicConfig,
     telemetry::TopicMetrics,
 };
@@ -375,12 +376,38 @@ impl Partition {
 
     /// Returns whether the response to an append may be sent.
     pub fn may_answer(&self, appended: &AppendedUnit) -> bool {
+        let is_confirmed = |wanted| self.confirmations().has(wanted);
         matches!(appended.may_be_answered(&self.log.offsets()), Ok(true))
+            && appended.confirmation.is_none_or(is_confirmed)
     }
 
     /// Waits until the response to an append may be sent. If the unit may never be committed, returns the error that an append would get.
     pub async fn answerable(&self, appended: &AppendedUnit) -> Result<(), AppendError> {
-        reached(&self.log, |offsets| appended.may_be_answered(offsets)).await
+        reached(&self.log, |offsets| appended.may_be_answered(offsets)).await?;
+        self.confirmed(appended.confirmation).await
+    }
+
+    /// Returns the numbers with which the replicas confirm that this node leads.
+    pub fn confirmations(&self) -> &Confirmations {
+        &self.leadership.confirmations
+    }
+
+    /// Asks the replicas to confirm that this node still leads. Returns `None` on a single node.
+    pub fn request_confirmation(&self) -> Option<Confirmation> {
+        has_replicas(&self.log).then(|| self.confirmations().request())
+    }
+
+    /// Waits until the replicas have confirmed that this node leads. If they never will, returns the error that an append would get.
+    pub async fn confirmed(&self, wanted: Option<Confirmation>) -> Result<(), AppendError> {
+        let Some(wanted) = wanted else { return Ok(()) };
+        let never = OffsetAndEpoch {
+            offset: Offset(i64::MAX),
+            epoch: wanted.epoch,
+        };
+        tokio::select! {
+            () = self.confirmations().wait_for(wanted) => Ok(()),
+            ended = self.committed(never) => ended,
+        }
     }
 
     /// Waits until the high watermark is `at` or more. If it may never be, returns the error that an append would get.

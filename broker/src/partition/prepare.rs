@@ -28,7 +28,6 @@ use super::{Registry, Replica, Slot};
 use crate::{
     held::{self, HeldState, key_index::PartitionKeys},
     message_ids,
-    metadata::is_internal,
 };
 
 /// The interval at which replicas are checked.
@@ -280,6 +279,5 @@ impl Registry {
 
 /// Returns whether message ids of the partition's records may count.
 fn has_message_ids(replica: &Replica) -> bool {
-    let keeps_ids = replica.config.dedup_window_ms > 0 && !is_internal(&replica.topic);
-    keeps_ids && replica.log.may_have_message_ids()
+    replica.keeps_message_ids() && replica.log.may_have_message_ids()
 }

@@ -300,6 +300,7 @@ impl Registry {
             leader: *leader,
             config: Arc::clone(config),
             preparation: Arc::default(),
+            lacks_ids_until: Arc::default(),
         })))
     }
 

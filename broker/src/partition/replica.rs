@@ -2,7 +2,7 @@
 //!
 //! This node copies its log. It reads the held records and message ids from the log when it begins to lead; see [`prepare`](super::prepare).
 
-use std::sync::Arc;
+use std::sync::{Arc, atomic::AtomicI64};
 
 use storage::{
     log::Log,
@@ -10,7 +10,7 @@ use storage::{
 };
 
 use super::prepare::Preparation;
-use crate::settings::TopicConfig;
+use crate::{metadata::is_internal, settings::TopicConfig};
 
 /// A partition that this node follows.
 #[derive(Clone, Debug)]
@@ -31,4 +31,13 @@ pub struct Replica {
     pub config: Arc<TopicConfig>,
     /// How far this node is prepared to lead the partition.
     pub preparation: Arc<Preparation>,
+    /// The wall time until which this replica lacks message ids, for the next report to the controller; 0 if there is nothing to report.
+    pub lacks_ids_until: Arc<AtomicI64>,
+}
+
+impl Replica {
+    /// Returns whether the topic's settings make message ids count.
+    pub fn keeps_message_ids(&self) -> bool {
+        self.config.dedup_window_ms > 0 && !is_internal(&self.topic)
+    }
 }

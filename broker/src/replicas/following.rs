@@ -16,8 +16,10 @@ use storage::{
 use tokio::time::Instant;
 use tracing::{debug, error, info, warn};
 
+use super::lacking_ids;
 use super::messages::{
-    AckCall, DESCRIPTION_VERSION, FetchCall, FetchResult, KnownOffsets, epochs_of, offsets_of,
+    AckCall, DESCRIPTION_VERSION, FETCH_WAIT, FetchCall, FetchResult, KnownOffsets, epochs_of,
+    offsets_of,
 };
 use crate::{
     metadata::{Metadata, PartitionState},
@@ -25,8 +27,8 @@ use crate::{
     peers::{Kind, Peer, json, split_head},
 };
 
-/// The leader responds within 10 seconds, even if there is nothing new.
-const PATIENCE: Duration = Duration::from_secs(20);
+/// How long a fetch waits for its response.
+const FETCH_TIMEOUT: Duration = FETCH_WAIT.saturating_mul(2);
 /// The pause after a failed fetch.
 const RETRY_AFTER: Duration = Duration::from_millis(50);
 /// A replica that has not copied anything for this time is reported.
@@ -91,9 +93,7 @@ impl Copier {
         let mut offsets = self.log().watch();
         let request = self
             .follower
-            .fetch(&offsets_of(self.log()), &epochs_of(self.log()), 0)
-            .context("a fetch is under way")?;
-        let number = request.number;
+            .fetch(&offsets_of(self.log()), &epochs_of(self.log()));
         let call = FetchCall {
             topic,
             partition: index,
@@ -107,7 +107,7 @@ impl Copier {
         let payload = json(&call).map_err(anyhow::Error::msg)?;
         let response = {
             let peer = Arc::clone(&self.peer);
-            let response = peer.call(Kind::Fetch, payload, PATIENCE);
+            let response = peer.call(Kind::Fetch, payload, FETCH_TIMEOUT);
             tokio::pin!(response);
             loop {
                 // Units that were synced after the request was made are acked at once.
@@ -118,20 +118,14 @@ impl Copier {
                 }
             }
         };
-        let result = response
-            .map_err(anyhow::Error::from)
-            .and_then(|payload| split_head::<FetchResult>(payload).map_err(anyhow::Error::msg));
-        let copied = result.and_then(|(FetchResult { result, log }, units)| {
-            let response = result.map_err(|refusal| anyhow!("the leader refuses: {refusal:?}"))?;
-            let leader = LogDescription {
-                first_kept: Offset(response.first_kept),
-                ..log
-            };
-            self.take_in(&response, &leader, units)
-        });
-        // An error, or a response that is ignored, leaves the fetch under way.
-        self.follower.refused(number);
-        copied
+        let (FetchResult { result, log }, units) =
+            split_head(response?).map_err(anyhow::Error::msg)?;
+        let response = result.map_err(|refusal| anyhow!("the leader refuses: {refusal:?}"))?;
+        let leader = LogDescription {
+            first_kept: Offset(response.first_kept),
+            ..log
+        };
+        self.take_in(&response, &leader, units)
     }
 
     /// Tells the leader what was synced since the last fetch.
@@ -184,7 +178,16 @@ impl Copier {
             Step::Append | Step::StartAnew(_) => {
                 let is_lost = follower::may_have_lost(&offsets, &epochs, unclean_epoch);
                 let misses_forget = leader.forgets_end.0 > offsets.high_watermark;
-                self.start_anew(leader, is_lost || misses_forget)?;
+                let drops_ids = is_lost || misses_forget;
+                if follower::misses_records(&offsets, leader.first_kept.0, drops_ids) {
+                    lacking_ids::require_reported(
+                        &self.registry,
+                        &image,
+                        self.replica.key,
+                        leader,
+                    )?;
+                }
+                self.start_anew(leader, drops_ids)?;
             }
             Step::Truncate(to) => {
                 let truncated = blocking::run_in_place(|| -> anyhow::Result<_> {

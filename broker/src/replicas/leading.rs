@@ -10,7 +10,7 @@ use replication::{
     in_sync::{InSyncReplicas, LeaderLog, ReportedStart},
     isr_change::{IsrProposal, IsrRefusal},
     partition::{Nodes, PartitionState},
-    takeover::FIRE_AHEAD_MS_MAX,
+    takeover::Takeover,
 };
 use storage::{
     blocking,
@@ -22,15 +22,13 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use super::messages::{KnownOffsets, epochs_of, offsets_of};
+use super::messages::{FETCH_WAIT, KnownOffsets, epochs_of, offsets_of};
 use crate::partition::{OffsetAndEpoch, Partition};
 
 /// The most bytes of a response, except for a larger unit.
 const FETCH_BYTES: usize = 1 << 20;
 /// Reads of more bytes than this may wait for the disk, so that other tasks must not wait with them.
 const SHORT_READ: i64 = 1_000;
-/// A fetch waits for new records up to this time.
-const FETCH_WAIT: Duration = Duration::from_secs(10);
 /// How long a new high watermark waits for records that it can be sent with.
 const HIGH_WATERMARK_WAIT: Duration = Duration::from_millis(100);
 /// The replicas in sync can change while a deletion waits for them, so that they are looked up again after this time.
@@ -55,8 +53,7 @@ pub(super) struct LedPartition {
 #[derive(Debug)]
 struct State {
     replicas: InSyncReplicas,
-    /// Frames from this offset on were written by the last leader, maybe before they were due. They stay invisible up to this time.
-    withheld: Option<(Offset, Instant)>,
+    takeover: Takeover,
     proposed_at: Option<Instant>,
     /// Records of clients are refused up to this time, because another epoch is about to begin.
     leaving_until: Option<Instant>,
@@ -76,8 +73,7 @@ impl LedPartition {
     ) -> Self {
         let lag_ms_max = i64::try_from(lag_max.as_millis()).unwrap_or(i64::MAX);
         let replicas = InSyncReplicas::new(node, rules, lag_ms_max, millis(started));
-        let withheld = first_uncommitted_fire(&partition);
-        let until = Instant::now() + Duration::from_millis(FIRE_AHEAD_MS_MAX.unsigned_abs());
+        let first_fire = first_uncommitted_fire(&partition).map(|first| first.0);
         let led = Self {
             epoch: partition.leader_epoch(),
             began_at: partition.began_at(),
@@ -85,7 +81,7 @@ impl LedPartition {
             started,
             state: Mutex::new(State {
                 replicas,
-                withheld: withheld.map(|first| (first, until)),
+                takeover: Takeover::begin(first_fire, millis(started)),
                 proposed_at: None,
                 leaving_until: None,
             }),
@@ -100,11 +96,10 @@ impl LedPartition {
         blocking::lock_in_place(&self.state)
     }
 
-    /// Returns how long records of the last leader are withheld.
-    pub(super) fn withheld_for(&self) -> Option<Duration> {
-        let state = self.state();
-        let (_, until) = state.withheld?;
-        Some(until.saturating_duration_since(Instant::now()))
+    /// Returns the time until which records of the last leader are withheld.
+    pub(super) fn withholds_until(&self) -> Option<Instant> {
+        let until_ms = self.state().takeover.withholds_until()?;
+        Some(self.started + Duration::from_millis(until_ms.unsigned_abs()))
     }
 
     /// Lets the log commit what is not withheld any more.
@@ -112,14 +107,12 @@ impl LedPartition {
         self.limit(&self.state());
     }
 
-    /// Tells the log how far it may commit.
+    /// Tells the log how far it may commit, and the requests that wait what the replicas have confirmed.
     fn limit(&self, state: &State) {
-        let mut end = state.replicas.commit_limit();
-        if let Some((first, until)) = state.withheld
-            && Instant::now() < until
-        {
-            end = end.min(first.0);
-        }
+        let withheld_from = state.takeover.commit_limit(millis(self.started));
+        let end = state.replicas.commit_limit().min(withheld_from);
+        let confirmations = self.partition.confirmations();
+        confirmations.set_confirmed(self.epoch, state.replicas.confirmed());
         let log = self.partition.log();
         log.set_replicated_to(Offset(state.replicas.replicated_to()));
         log.limit_commit(self.epoch, Offset(end));
@@ -273,6 +266,7 @@ impl LedPartition {
             let has_news = tokio::select! {
                 _ = ends.wait_for(|end| end.0 > request.offset) => true,
                 _ = starts.wait_for(is_deleted) => true,
+                () = self.partition.confirmations().requested_after(request.confirmed) => true,
                 () = sleep(wait) => false,
             };
             let is_over = has_news || !is_known || Instant::now() >= until || !self.is_current();
@@ -296,7 +290,7 @@ impl LedPartition {
             broker_epoch: request.broker_epoch,
             leader_epoch: self.epoch.0,
             number: request.number,
-            confirm: 0,
+            confirm: self.partition.confirmations().requested(),
             // It is read last, so that it is not below the log start.
             high_watermark: log.offsets().high_watermark.0,
             first_kept: description.first_kept.0,

@@ -5,6 +5,7 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use replication::{
+    election,
     follower::Follower,
     isr_change::IsrProposal,
     partition::{Nodes, PartitionState as Rules},
@@ -191,10 +192,10 @@ impl ReplicaManager {
             }
             let new = LedPartition::new(self.node, partition, &rules, self.lag_max, self.started);
             let new = Arc::new(new);
-            if let Some(wait) = new.withheld_for() {
+            if let Some(until) = new.withholds_until() {
                 let new = Arc::clone(&new);
                 tokio::spawn(async move {
-                    tokio::time::sleep(wait).await;
+                    tokio::time::sleep_until(until).await;
                     new.release_withheld();
                 });
             }
@@ -219,8 +220,8 @@ impl ReplicaManager {
         let nodes = image.nodes();
         let led = self.led.read();
         let moving = led.iter().filter_map(|(key, led)| {
-            let in_sync = rules_of(&image, *key)?.live_isr(&nodes);
-            let next = in_sync.into_iter().find(|node| *node != self.node)?;
+            let best = election::best(&rules_of(&image, *key)?, &nodes, &[self.node]);
+            let next = best.filter(|node| *node != self.node)?;
             let epoch = LeaderEpochOf {
                 topic: key.topic,
                 partition: key.index,

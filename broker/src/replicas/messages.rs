@@ -1,5 +1,7 @@
 //! The messages between a replica and its leader, and the view that the rules of replication have of a log.
 
+use std::time::Duration;
+
 use replication::{
     epochs::EpochHistory,
     fetch::{Ack, FetchRefusal, FetchRequest, FetchResponse},
@@ -13,6 +15,9 @@ use storage::{
 
 /// The version of [`LogDescription`] that this release follows.
 pub(super) const DESCRIPTION_VERSION: u32 = 1;
+
+/// A fetch waits at the leader for new records up to this time.
+pub(super) const FETCH_WAIT: Duration = Duration::from_secs(10);
 
 /// Asks the leader for units.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -12,6 +12,7 @@
 
 mod draining;
 mod following;
+mod lacking_ids;
 mod leading;
 mod manager;
 mod messages;

@@ -10,6 +10,7 @@ pub(super) struct ReplicaMetrics {
     under_replicated: IntGauge,
     under_min_isr: IntGauge,
     without_leader: IntGauge,
+    lacking_ids: IntGauge,
 }
 
 impl ReplicaMetrics {
@@ -27,6 +28,10 @@ impl ReplicaMetrics {
                 "chronos_cluster_leaderless_partitions",
                 "Partitions of the whole cluster that have no leader.",
             )?,
+            lacking_ids: r.gauge(
+                "chronos_cluster_replicas_lacking_message_ids",
+                "Replicas of this node that lack message ids of records that retention had removed before they were copied. They lead only if no other can.",
+            )?,
         })
     }
 
@@ -35,6 +40,7 @@ impl ReplicaMetrics {
         self.under_replicated.set(counts.under_replicated);
         self.under_min_isr.set(counts.under_min_isr);
         self.without_leader.set(counts.without_leader);
+        self.lacking_ids.set(counts.lacking_ids);
     }
 }
 
@@ -44,6 +50,7 @@ struct Counts {
     under_replicated: i64,
     under_min_isr: i64,
     without_leader: i64,
+    lacking_ids: i64,
 }
 
 impl Counts {
@@ -52,6 +59,7 @@ impl Counts {
         let mut counts = Self::default();
         for topic in image.topics.values() {
             for partition in &topic.partitions {
+                counts.lacking_ids += i64::from(partition.lacking_ids.contains_key(&node));
                 let rules = image.rules(topic, partition);
                 let in_sync = rules.live_isr(&nodes);
                 if !in_sync.contains(&partition.leader) {
@@ -88,6 +96,7 @@ mod tests {
             under_replicated,
             under_min_isr,
             without_leader: 1,
+            lacking_ids: 0,
         };
         assert_eq!(Counts::of(&image, 1), counts(2, 1));
         assert_eq!(Counts::of(&image, 2), counts(0, 0));

@@ -161,11 +161,7 @@ impl<L: SimulatedLog> World<L> {
     fn administer(&mut self, action: &Action) {
         match action {
             Action::HandOver(target) => {
-                let leader = self.controller.image.partition.leader;
-                let leader = leader.and_then(|node| self.machines.get_mut(&node));
-                if let Some(machine) = leader {
-                    machine.node.begin_handover(*target, self.env.now);
-                }
+                self.controller.hand_over(&mut self.env, *target);
             }
             Action::Reassign(to) => {
                 let change = |p: &mut PartitionState| isr_change::reassign(p, to);

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::derived::Checkpoint;
+use super::log::{Frame, Log, ReadUpTo, Unit};
 use super::message::{Answer, Attempt, Image, Request, Ticket};
 use super::simulated_log::SimulatedLog;
-use crate::log::{Frame, Log, ReadUpTo, Unit};
 
 use crate::{LeaderEpoch, Millis, NodeId, Offset};
 

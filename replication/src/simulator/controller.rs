@@ -10,7 +10,7 @@ use crate::fencing::Fencing;
 use crate::isr_change::{self, IsrProposal};
 use crate::partition::{Nodes, PartitionState, is_live};
 use crate::registration::{self, Registration, RegistrationRefusal};
-use crate::{BrokerEpoch, LeaderEpoch, Millis, NodeId};
+use crate::{BrokerEpoch, Millis, NodeId};
 
 /// The default of `cluster.session.timeout.ms`.
 const SESSION_TIMEOUT_MS: Millis = 2_000;
@@ -98,7 +98,6 @@ impl Controller {
                 self.fence(env, node);
             }
             Message::ProposeIsr(proposal) => self.judge_isr(env, proposal),
-            Message::ChangeLeader(epoch, target) => self.hand_over(env, epoch, target),
             _ => {}
         }
     }
@@ -166,23 +165,21 @@ impl Controller {
             });
         }
         if heartbeat.clock_is_off && self.image.partition.leader == Some(node) {
-            let live = self.image.partition.live_isr(&self.image.nodes);
-            if let Some(target) = live.iter().find(|n| !self.last_choice.contains(n)) {
-                self.hand_over(env, self.image.partition.leader_epoch, *target);
-            }
+            self.change(env, |image, last_choice| {
+                election::improve_leader(&mut image.partition, &image.nodes, last_choice);
+            });
         }
         if heartbeat.version < self.image.version {
             env.send(CONTROLLER, node, Message::Metadata(Rc::clone(&self.image)));
         }
     }
 
-    fn hand_over<S>(&mut self, env: &mut Env<S>, epoch: LeaderEpoch, target: NodeId) {
-        if epoch == self.image.partition.leader_epoch {
-            env.stats.count("hand-overs");
-            self.change(env, |image, _| {
-                election::hand_over(&mut image.partition, &image.nodes, target);
-            });
-        }
+    /// Changes the leader without draining it, as the node's controller does when the leader does not respond in time.
+    pub(super) fn hand_over<S>(&mut self, env: &mut Env<S>, target: NodeId) {
+        env.stats.count("hand-overs");
+        self.change(env, |image, _| {
+            election::hand_over(&mut image.partition, &image.nodes, target);
+        });
     }
 
     fn judge_isr<S>(&mut self, env: &mut Env<S>, proposal: IsrProposal) {

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::held_records::HeldRecords;
-use crate::log::{Frame, Log, ReadUpTo, Unit};
+use super::held_records::HeldRecords;
+use super::log::{Frame, Log, ReadUpTo, Unit};
 use crate::{Millis, Offset};
 
 /// State derived from a log up to an offset.
@@ -61,6 +61,15 @@ impl Derived {
             }
         }
         self.held.durable(offsets.durable_end());
+    }
+
+    /// Applies the log up to its end, for a new leader. Returns the first frame above the high watermark that delivers a held record.
+    pub(super) fn apply_tail<L: Log>(&mut self, log: &L) -> Option<Offset> {
+        self.follow(log);
+        let from = log.offsets().high_watermark;
+        let tail = log.read(from, ReadUpTo::Replica, usize::MAX);
+        let units = tail.iter().flat_map(L::decode);
+        units.filter_map(|unit| self.apply(&unit)).min()
     }
 
     pub(super) fn checkpoint(&self, durable_end: Offset) -> Checkpoint {

@@ -5,9 +5,36 @@ use super::env::Env;
 use super::message::Message;
 use super::node::{self, Node, Part};
 use super::simulated_log::SimulatedLog;
+use super::waits::Committed;
 use crate::fetch::FetchResponse;
-use crate::follower::Step;
+use crate::follower::{Follower, Step};
 use crate::log::Offsets;
+use crate::{BrokerEpoch, Millis, NodeId};
+
+/// After this time without a response, the follower fetches again.
+const FETCH_TIMEOUT_MS: Millis = 1_000;
+
+/// The state of a follower.
+#[derive(Debug)]
+pub(super) struct Following {
+    follower: Follower,
+    /// The number of the fetch under way, and when it was sent.
+    under_way: Option<(u64, Millis)>,
+}
+
+impl Following {
+    pub(super) fn new(node: NodeId, broker_epoch: BrokerEpoch) -> Self {
+        Self {
+            follower: Follower::new(node, broker_epoch),
+            under_way: None,
+        }
+    }
+
+    /// Allows the next fetch, if this one is under way.
+    pub(super) fn end_fetch(&mut self, number: u64) {
+        self.under_way.take_if(|(sent, _)| *sent == number);
+    }
+}
 
 impl<L: SimulatedLog> Node<L> {
     /// Applies what is committed, and fetches again.
@@ -22,7 +49,12 @@ impl<L: SimulatedLog> Node<L> {
             high_watermark,
             ..
         } = log.offsets();
-        for ticket in process.waits.reached(high_watermark, 0) {
+        let committed = Committed {
+            epoch,
+            end: high_watermark,
+            confirmed: 0,
+        };
+        for ticket in process.waits.ended(committed) {
             node::answer(env, self.id, epoch, ticket);
         }
         self.fetch(env);
@@ -32,17 +64,20 @@ impl<L: SimulatedLog> Node<L> {
         let (Some(process), Some(log)) = (&mut self.process, &self.disk.log) else {
             return;
         };
-        let (Part::Follower(follower), Some(image)) = (&mut process.part, &process.image) else {
+        let (Part::Follower(following), Some(image)) = (&mut process.part, &process.image) else {
             return;
         };
         let Some(leader) = image.partition.leader else {
             return;
         };
         let offsets = log.offsets();
-        if let Some(request) = follower.fetch(&offsets, log.epochs(), env.now) {
+        let waits = |(_, sent_at)| env.now - sent_at < FETCH_TIMEOUT_MS;
+        if !following.under_way.is_some_and(waits) {
+            let request = following.follower.fetch(&offsets, log.epochs());
+            following.under_way = Some((request.number, env.now));
             env.send(self.id, leader, Message::Fetch(request));
         }
-        if let Some(ack) = follower.ack(&offsets) {
+        if let Some(ack) = following.follower.ack(&offsets) {
             env.send(self.id, leader, Message::Ack(ack));
         }
     }
@@ -59,13 +94,17 @@ impl<L: SimulatedLog> Node<L> {
         if self.log_failed {
             return;
         }
-        let (Part::Follower(follower), Some(image)) = (&mut process.part, &process.image) else {
+        let (Part::Follower(following), Some(image)) = (&mut process.part, &process.image) else {
             return;
         };
         let before = log.offsets();
         let unclean_epoch = image.partition.unclean_epoch;
-        let decision = follower.respond(response, &before, log.epochs(), unclean_epoch);
-
+        let decision = following
+            .follower
+            .respond(response, &before, log.epochs(), unclean_epoch);
+        if decision.step != Step::Ignore {
+            following.end_fetch(response.number);
+        }
         if decision.step == Step::Append {
             env.checker.compared(self.id, before.epoch);
         }
@@ -95,6 +134,7 @@ impl<L: SimulatedLog> Node<L> {
                 env.stats.count("replicas started anew");
                 env.note(|| format!("node {} starts anew at {first}, {before:?}", self.id));
                 log.start_anew(first);
+                following.follower.start_anew();
                 if log.has_stopped() {
                     return;
                 }

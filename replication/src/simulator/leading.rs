@@ -3,16 +3,16 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use super::env::Env;
-use super::message::{Answer, Attempt, CONTROLLER, Image, Message, Request, Ticket};
+use super::log::{Frame, ReadUpTo, Unit};
+use super::message::{Answer, Attempt, CONTROLLER, Message, Request, Ticket};
 use super::node::{self, Node, Part, Process};
 use super::simulated_log::SimulatedLog;
+use super::waits::Committed;
 use crate::fetch::{self, Ack, FetchOutcome, FetchRequest, FetchResponse};
-use crate::handover::{Handover, Step};
 use crate::in_sync::{InSyncReplicas, LeaderLog};
-use crate::log::{Frame, Offsets, ReadUpTo};
+use crate::log::Offsets;
 use crate::takeover::{FIRE_AHEAD_MS_MAX, Takeover};
-use crate::waits::Condition;
-use crate::{Millis, NodeId, Offset};
+use crate::{LeaderEpoch, Millis, NodeId, Offset};
 
 /// How long a fetch waits for new records.
 const FETCH_WAIT_MS: Millis = 300;
@@ -24,7 +24,8 @@ const PROPOSAL_RETRY_MS: Millis = 200;
 pub(super) struct Leading {
     pub(super) replicas: InSyncReplicas,
     takeover: Takeover,
-    pub(super) handover: Option<Handover>,
+    /// The log end when the node began to lead.
+    began_at: Offset,
     /// Fetches that wait for something new, each with its time.
     waiting: BTreeMap<NodeId, (FetchRequest, Millis)>,
     /// The high watermark that each follower was told.
@@ -37,16 +38,15 @@ pub(super) struct Leading {
 
 impl Leading {
     pub(super) fn new(
-        id: NodeId,
-        image: &Image,
-        log: &Offsets,
-        lag_ms_max: Millis,
+        replicas: InSyncReplicas,
+        first_fire: Option<Offset>,
+        began_at: Offset,
         now: Millis,
     ) -> Self {
         Self {
-            replicas: InSyncReplicas::new(id, &image.partition, lag_ms_max, now),
-            takeover: Takeover::begin(log, now),
-            handover: None,
+            replicas,
+            takeover: Takeover::begin(first_fire, now),
+            began_at,
             waiting: BTreeMap::new(),
             told: BTreeMap::new(),
             withheld: VecDeque::new(),
@@ -56,11 +56,12 @@ impl Leading {
     }
 
     /// Returns the condition for an answer that appends nothing.
-    fn unchanged(&mut self, end: Offset) -> Condition {
+    fn unchanged(&mut self, epoch: LeaderEpoch, end: Offset) -> Committed {
         self.confirm += 1;
-        Condition {
+        Committed {
+            epoch,
             end,
-            confirm: self.confirm,
+            confirmed: self.confirm,
         }
     }
 
@@ -68,9 +69,8 @@ impl Leading {
     fn commit_limit(&self, now: Millis) -> Offset {
         let synced = self.replicas.commit_limit();
         let withheld = self.withheld.front().map(|(offset, _)| *offset);
-        let ahead = self.takeover.withheld_from(now);
-        let limits = [withheld, ahead].into_iter().flatten();
-        limits.fold(synced, Offset::min)
+        let limit = synced.min(self.takeover.commit_limit(now));
+        withheld.map_or(limit, |first| first.min(limit))
     }
 
     fn has_news(&self, request: &FetchRequest, since: Millis, log: &Offsets, now: Millis) -> bool {
@@ -132,19 +132,15 @@ impl<L: SimulatedLog> Node<L> {
             Decided::Now(answer) => (None, answer),
             Decided::After(until, answer) => (Some(until), answer),
         };
-        let mut ticket = Ticket {
+        let ticket = Ticket {
             attempt,
             request,
             answer,
         };
-        if let Some(until) = until {
-            match process.waits.add(epoch, until, ticket) {
-                Ok(()) => return,
-                Err(refused) => ticket = refused,
-            }
-            ticket.answer = Answer::Retry;
+        match until {
+            Some(until) => process.waits.add(until, ticket),
+            None => node::answer(env, self.id, epoch, ticket),
         }
-        node::answer(env, self.id, epoch, ticket);
     }
 
     fn decide(&mut self, env: &mut Env<L::Slice>, request: &Request) -> Decided {
@@ -162,12 +158,13 @@ impl<L: SimulatedLog> Node<L> {
             return RETRY;
         };
         let offsets = log.offsets();
-        if !leading.takeover.may_decide() || leading.handover.is_some() || self.log_failed {
+        let epoch = offsets.epoch;
+        if self.log_failed {
             return RETRY;
         }
         let can_commit = image.partition.can_commit(&image.nodes);
         let (frames, answer, waits) = match request {
-            Request::Latest if leading.takeover.is_complete(offsets.high_watermark) => {
+            Request::Latest if offsets.high_watermark >= leading.began_at => {
                 return Decided::Now(Answer::Latest(offsets.high_watermark));
             }
             Request::Latest => return RETRY,
@@ -177,7 +174,7 @@ impl<L: SimulatedLog> Node<L> {
             Request::Produce { message, .. } if derived.messages.contains_key(message) => {
                 env.stats.count("repeated records found");
                 let at = derived.messages.get(message).copied().unwrap_or_default();
-                return Decided::After(leading.unchanged(at + 1), Answer::Stored(at));
+                return Decided::After(leading.unchanged(epoch, at + 1), Answer::Stored(at));
             }
             Request::Produce {
                 message,
@@ -193,14 +190,21 @@ impl<L: SimulatedLog> Node<L> {
                 (vec![Frame::Cancel { schedule }], Answer::Cancelled, true)
             }
             Request::Cancel { .. } => {
-                return Decided::After(leading.unchanged(offsets.log_end), Answer::Settled);
+                return Decided::After(leading.unchanged(epoch, offsets.log_end), Answer::Settled);
             }
         };
         let Some(end) = append(log, derived, env, frames) else {
             return RETRY;
         };
         if waits {
-            Decided::After(Condition { end, confirm: 0 }, answer)
+            Decided::After(
+                Committed {
+                    epoch,
+                    end,
+                    confirmed: 0,
+                },
+                answer,
+            )
         } else {
             Decided::Now(Answer::Appended)
         }
@@ -210,7 +214,6 @@ impl<L: SimulatedLog> Node<L> {
         self.commit(env);
         self.propose_isr(env);
         self.fire(env);
-        self.continue_handover(env);
         self.answer_fetches(env);
     }
 
@@ -224,18 +227,6 @@ impl<L: SimulatedLog> Node<L> {
             return;
         };
         let before = log.offsets();
-        if let Some(tail) = leading.takeover.unapplied(before.high_watermark) {
-            let units = log.read(tail.start, ReadUpTo::Replica, usize::MAX);
-            for unit in units
-                .iter()
-                .flat_map(L::decode)
-                .filter(|u| u.base < tail.end)
-            {
-                if let Some(fire) = process.derived.apply(&unit) {
-                    leading.takeover.found_fire(fire);
-                }
-            }
-        }
         while firing_time.is_some_and(|time| {
             leading
                 .withheld
@@ -254,8 +245,12 @@ impl<L: SimulatedLog> Node<L> {
         }
         env.checker.committed(self.id, env.now, log);
         process.derived.held.durable(log.offsets().durable_end());
-        let confirmed = leading.replicas.confirmed();
-        for ticket in process.waits.reached(high_watermark, confirmed) {
+        let committed = Committed {
+            epoch: before.epoch,
+            end: high_watermark,
+            confirmed: leading.replicas.confirmed(),
+        };
+        for ticket in process.waits.ended(committed) {
             node::answer(env, self.id, before.epoch, ticket);
         }
     }
@@ -300,11 +295,7 @@ impl<L: SimulatedLog> Node<L> {
         let (Part::Leader(leading), Some(image)) = (&mut process.part, &process.image) else {
             return;
         };
-        let may_fire = !self.log_failed
-            && leading.takeover.may_decide()
-            && leading.handover.is_none()
-            && image.partition.can_commit(&image.nodes);
-        if !may_fire {
+        if self.log_failed || !image.partition.can_commit(&image.nodes) {
             return;
         }
         let high_watermark = log.offsets().high_watermark;
@@ -322,30 +313,6 @@ impl<L: SimulatedLog> Node<L> {
                 env,
                 vec![Frame::Fire { schedule }],
             );
-        }
-    }
-
-    fn continue_handover(&mut self, env: &mut Env<L::Slice>) {
-        let (Some(process), Some(log)) = (&mut self.process, &self.disk.log) else {
-            return;
-        };
-        let Part::Leader(leading) = &mut process.part else {
-            return;
-        };
-        let Offsets {
-            high_watermark,
-            log_end,
-            epoch,
-            ..
-        } = log.offsets();
-        let unanswered = process.waits.len();
-        let handover = leading.handover.as_mut();
-        match handover.map(|h| h.next(high_watermark, log_end, unanswered, env.now)) {
-            Some(Step::ChangeLeader(target)) => {
-                env.send(self.id, CONTROLLER, Message::ChangeLeader(epoch, target));
-            }
-            Some(Step::GiveUp) => leading.handover = None,
-            Some(Step::Wait) | None => {}
         }
     }
 
@@ -378,7 +345,7 @@ impl<L: SimulatedLog> Node<L> {
 
 enum Decided {
     Now(Answer),
-    After(Condition, Answer),
+    After(Committed, Answer),
 }
 
 fn frames(message: u64, due: Option<Millis>, and_data: bool) -> Vec<Frame> {
@@ -402,7 +369,7 @@ fn append<L: SimulatedLog>(
 ) -> Option<Offset> {
     let epoch = log.offsets().epoch;
     let base = log.append(frames.clone(), epoch).ok()?;
-    let unit = crate::log::Unit {
+    let unit = Unit {
         base,
         epoch,
         frames,

@@ -3,10 +3,11 @@
 use std::collections::VecDeque;
 use std::rc::Rc;
 
+use super::log::{AppendError, Frame, Log, OutOfRange, ReadUpTo, Role, Unit};
 use super::random::Random;
 use super::simulated_log::SimulatedLog;
 use crate::epochs::EpochHistory;
-use crate::log::{AppendError, Frame, Log, Offsets, OutOfRange, ReadUpTo, Role, Unit};
+use crate::log::Offsets;
 use crate::mutant::Mutant;
 use crate::{LeaderEpoch, Offset};
 

@@ -7,7 +7,7 @@ use crate::fetch::{Ack, FetchRequest, FetchResponse};
 use crate::isr_change::{IsrProposal, IsrRefusal};
 use crate::partition::{Nodes, PartitionState};
 use crate::registration::Registration;
-use crate::{BrokerEpoch, LeaderEpoch, Millis, NodeId, Offset};
+use crate::{BrokerEpoch, Millis, NodeId, Offset};
 
 /// The address of the controller.
 pub(super) const CONTROLLER: NodeId = 0;
@@ -128,8 +128,6 @@ pub(super) enum Message<S> {
     ProposeIsr(IsrProposal),
     /// The controller refuses it.
     IsrRefused(IsrProposal, IsrRefusal),
-    /// A leader of the given epoch asks to hand over to a node.
-    ChangeLeader(LeaderEpoch, NodeId),
     /// The newest metadata.
     Metadata(Rc<Image>),
     /// The sender's wall clock.

@@ -3,6 +3,9 @@
 //!
 //! [`plan`] draws a history, [`world`] runs it, [`checker`] compares it with the invariants after each step, and [`shorten`] leaves out the steps that a violation
 //! does not need.
+//!
+//! The simulator proves only the rules of this crate and, with stored logs, the crate `storage`. Held records, message ids and the order of a node's
+//! steps are stand-ins, which make the effects of those rules visible. `make torture` tests the node's own.
 
 #![expect(
     clippy::cast_possible_truncation,
@@ -17,7 +20,9 @@ mod controller;
 mod derived;
 mod env;
 mod following;
+mod held_records;
 mod leading;
+mod log;
 mod memory_log;
 mod message;
 mod network;
@@ -33,10 +38,12 @@ mod stored_log;
 mod stored_process;
 #[cfg(feature = "stored-log")]
 mod stored_unit;
+mod waits;
 mod world;
 
 pub use checker::Violation;
 pub use env::Stats;
+pub use log::{AppendError, Frame, Log, OutOfRange, ReadUpTo, Role, Unit};
 pub use memory_log::MemoryLog;
 pub use plan::{Action, Noise, Plan, Step};
 pub use random::Random;

@@ -4,16 +4,16 @@ use std::rc::Rc;
 
 use super::derived::{Checkpoint, Derived};
 use super::env::Env;
+use super::following::Following;
 use super::leading::Leading;
-use super::message::{Answer, CLIENTS, CONTROLLER, Heartbeat, Image, Message, Ticket};
+use super::log::Role;
+use super::message::{CLIENTS, CONTROLLER, Heartbeat, Image, Message, Ticket};
 use super::simulated_log::SimulatedLog;
+use super::waits::{Committed, Waits};
 use crate::clocks::{Clocks, Now};
 use crate::election::CandidateLog;
-use crate::follower::Follower;
-use crate::handover::Handover;
-use crate::log::Role;
-use crate::registration::{RecoveredLog, Registration};
-use crate::waits::Waits;
+use crate::in_sync::InSyncReplicas;
+use crate::registration::Registration;
 use crate::{BrokerEpoch, LeaderEpoch, Millis, NodeId};
 
 const HEARTBEAT_MS: Millis = 400;
@@ -39,7 +39,7 @@ pub(super) enum Part {
     /// It has not applied the metadata yet, or has no replica.
     None,
     /// It copies the leader's log.
-    Follower(Follower),
+    Follower(Following),
     /// It leads.
     Leader(Box<Leading>),
 }
@@ -57,7 +57,7 @@ pub(super) struct Process {
     pub(super) broker_epoch: Option<BrokerEpoch>,
     pub(super) image: Option<Rc<Image>>,
     pub(super) clocks: Clocks,
-    pub(super) waits: Waits<Ticket>,
+    pub(super) waits: Waits,
     pub(super) derived: Derived,
     pub(super) part: Part,
     next_heartbeat: Millis,
@@ -107,19 +107,15 @@ impl<L: SimulatedLog> Node<L> {
         let start = self.drawn_starts;
         let earlier = disk.starts.clone();
         disk.starts.push(start);
-        let mut recovered = RecoveredLog {
-            recorded_high_watermark: None,
-            log_end: 0,
-            after_power_loss: std::mem::take(&mut disk.after_power_loss),
-            acks_after_sync: self.settings.acks_after_sync,
-        };
+        let lost_power = std::mem::take(&mut disk.after_power_loss);
+        disk.damaged |= disk.log.is_none() || lost_power && !self.settings.acks_after_sync;
         let mut derived = Derived::default();
         if let Some(log) = &mut disk.log {
-            recovered.recorded_high_watermark = Some(disk.checkpoint.end);
             log.open(disk.checkpoint.end);
-            recovered.log_end = log.offsets().log_end;
+            let log_end = log.offsets().log_end;
+            disk.damaged |= log_end < disk.checkpoint.end;
             // A crash can come between a new start of the log and of what is derived from it.
-            let kept = log.offsets().first_kept..=recovered.log_end;
+            let kept = log.offsets().first_kept..=log_end;
             if !kept.contains(&disk.checkpoint.end) {
                 env.checker.started_anew(self.id);
                 disk.checkpoint = Checkpoint {
@@ -129,8 +125,6 @@ impl<L: SimulatedLog> Node<L> {
             }
             derived = Derived::open(&disk.checkpoint, log);
         }
-
-        disk.damaged |= recovered.may_lack_records();
         self.process = Some(Process {
             start,
             earlier,
@@ -139,14 +133,14 @@ impl<L: SimulatedLog> Node<L> {
             broker_epoch: None,
             image: None,
             clocks: Clocks::new(1_000),
-            waits: Waits::new(-1),
+            waits: Waits::default(),
             derived,
             part: Part::None,
             next_heartbeat: env.now,
             next_checkpoint: env.now + CHECKPOINT_MS,
             log_ends: std::collections::VecDeque::new(),
         });
-        env.note(|| format!("node {} starts, {recovered:?}", self.id));
+        env.note(|| format!("node {} starts, damaged: {}", self.id, self.disk.damaged));
         self.tick(env);
     }
 
@@ -175,8 +169,8 @@ impl<L: SimulatedLog> Node<L> {
                 self.take_response(env, &response, units.as_ref());
             }
             Message::FetchRefused(number) => {
-                if let Part::Follower(follower) = &mut process.part {
-                    follower.refused(number);
+                if let Part::Follower(following) = &mut process.part {
+                    following.end_fetch(number);
                 }
                 return;
             }
@@ -248,8 +242,12 @@ impl<L: SimulatedLog> Node<L> {
         let (Some(process), Some(log)) = (&mut self.process, &self.disk.log) else {
             return;
         };
-        for mut ticket in process.waits.begin_epoch(epoch) {
-            ticket.answer = Answer::Retry;
+        let nothing = Committed {
+            epoch,
+            end: -1,
+            confirmed: 0,
+        };
+        for ticket in process.waits.ended(nothing) {
             answer(env, self.id, epoch, ticket);
         }
         if let Part::Leader(_) = std::mem::replace(&mut process.part, Part::None) {
@@ -269,22 +267,15 @@ impl<L: SimulatedLog> Node<L> {
             log.begin_epoch(epoch, Role::Leader);
             env.note(|| format!("node {} leads epoch {epoch}, {:?}", self.id, log.offsets()));
             env.checker.leads(self.id, epoch, log);
-            let lag_ms_max = self.settings.lag_ms_max;
-            let leading = Leading::new(self.id, image, &log.offsets(), lag_ms_max, env.now);
+            let first_fire = process.derived.apply_tail(log);
+            let replicas =
+                InSyncReplicas::new(self.id, &image.partition, self.settings.lag_ms_max, env.now);
+            let leading = Leading::new(replicas, first_fire, log.offsets().log_end, env.now);
             process.part = Part::Leader(Box::new(leading));
         } else {
             log.begin_epoch(epoch, Role::Follower);
             let broker_epoch = process.broker_epoch.unwrap_or_default();
-            process.part = Part::Follower(Follower::new(self.id, broker_epoch));
-        }
-    }
-
-    /// The operator wants another node to lead.
-    pub(super) fn begin_handover(&mut self, target: NodeId, now: Millis) {
-        if let Some(Part::Leader(leading)) = self.process.as_mut().map(|p| &mut p.part)
-            && target != self.id
-        {
-            leading.handover = Some(Handover::begin(target, now));
+            process.part = Part::Follower(Following::new(self.id, broker_epoch));
         }
     }
 

@@ -37,7 +37,7 @@ pub enum Action {
     RestoreDisk(NodeId, Millis),
     /// The node with the wrong clock gets another time.
     SetClock(Millis),
-    /// The leader hands over to a node.
+    /// The controller makes a node the leader.
     HandOver(NodeId),
     /// The partition moves.
     Reassign(Vec<NodeId>),

@@ -1,8 +1,8 @@
 //! What the simulator needs of a log besides what replication does.
 
+use super::log::Log;
 use super::random::Random;
 use crate::Offset;
-use crate::log::Log;
 
 /// A log that the simulator can crash.
 pub trait SimulatedLog: Log {

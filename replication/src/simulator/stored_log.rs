@@ -10,12 +10,13 @@ use storage::disk::crash::CrashDisk;
 use storage::log::{self as stored, RetentionRules};
 use storage::units;
 
+use super::log::{AppendError, Frame, Log, OutOfRange, ReadUpTo, Role, Unit};
 use super::random::Random;
 use super::simulated_log::SimulatedLog;
 use super::stored_process::{NOW_MS, StoredProcess};
 use super::stored_unit;
 use crate::epochs::EpochHistory;
-use crate::log::{AppendError, Frame, Log, Offsets, OutOfRange, ReadUpTo, Role, Unit};
+use crate::log::Offsets;
 use crate::mutant::Mutant;
 use crate::{LeaderEpoch, Offset};
 

@@ -9,8 +9,8 @@ use storage::log;
 use storage::record::{Record, RecordIter, RecordRef};
 use storage::units::{DueTime, ScheduleId, TimestampMs};
 
+use super::log::{Frame, Unit};
 use crate::Offset;
-use crate::log::{Frame, Unit};
 
 const CREATED: TimestampMs = TimestampMs(7);
 

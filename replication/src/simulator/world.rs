@@ -6,6 +6,7 @@ use super::checker::{Checker, Violation};
 use super::clients::{Clients, TIMEOUT_MS, is_healthy};
 use super::controller::Controller;
 use super::env::{Env, Stats};
+use super::log::Log;
 use super::message::{Attempt, CLIENTS, CONTROLLER, Message};
 use super::network::Network;
 use super::node::Settings;
@@ -13,7 +14,6 @@ use super::node::{Disk, Node, Part};
 use super::plan::{Action, Plan, Step};
 use super::random::Random;
 use super::simulated_log::SimulatedLog;
-use crate::log::Log;
 use crate::partition::{NodeState, PartitionState};
 
 use crate::{Millis, NodeId};

@@ -18,6 +18,8 @@ pub struct LogDescription {
     /// The first offset that the disk has. It is sent with the outcome of the fetch.
     #[serde(skip)]
     pub first_kept: Offset,
+    /// All records below `first_kept` were appended at this wall time or before.
+    pub first_kept_ms: Option<i64>,
     /// The leader epoch of the offset before `first_kept`, and its first offset. A replica that ends at `first_kept` is compared by it.
     pub epoch_before: Option<(LeaderEpoch, Offset)>,
     /// The log start offset.
@@ -47,6 +49,7 @@ impl LogDescription {
     pub fn beginning_at(first: Offset) -> Self {
         Self {
             first_kept: first,
+            first_kept_ms: None,
             epoch_before: None,
             log_start: first,
             deleted_to: first,
@@ -69,6 +72,7 @@ impl Log {
         let mut epochs = writer.state.epochs.list().iter();
         LogDescription {
             first_kept,
+            first_kept_ms: self.segments.read().first().map(|first| first.created_ms),
             epoch_before: epochs.rfind(|(_, start)| *start < first_kept).copied(),
             log_start: writer.log_start,
             deleted_to: writer.deleted_to,
@@ -121,7 +125,7 @@ mod tests {
     #[test]
     fn names_do_not_change() {
         assert_stored_form::<LogDescription>(&json!({
-            "epoch_before": [2, 1], "log_start": 3, "deleted_to": 4, "compacted_to": 5, "replicated_to": 6, "message_ids": false, "forgets_end": 9,
+            "first_kept_ms": 1, "epoch_before": [2, 1], "log_start": 3, "deleted_to": 4, "compacted_to": 5, "replicated_to": 6, "message_ids": false, "forgets_end": 9,
             "append_times": [{"offset": 7, "ms": 8}],
         }));
     }

@@ -87,6 +87,7 @@ struct Batch<'a> {
     config: &'a TopicConfig,
     rules: &'a RecordRules,
     guard: Option<Guard>,
+    acks_all: bool,
     now: TimestampMs,
 }
 
@@ -143,6 +144,7 @@ pub(super) async fn append(
         config: &config,
         rules: &rules,
         guard,
+        acks_all: acks == ACKS_ALL,
         now,
     };
     let checked = records::check_produce(records, &rules).map_err(Refused::from);
@@ -323,7 +325,10 @@ impl Batch<'_> {
                 self.partition
                     .metrics
                     .deduplicated(copies, copies, found.expired);
-                let unit = self.partition.copied(&found);
+                let mut unit = self.partition.copied(&found);
+                if self.acks_all {
+                    unit.confirmation = self.partition.request_confirmation();
+                }
                 return Ok((Appended::only_copies(unit, copies), count));
             } else {
                 let mut accepted = self.without(&mut whole, &ids, &found)?;

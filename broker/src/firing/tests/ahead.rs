@@ -1,7 +1,9 @@
 //! Tests of records that are fired before they are due (ADR 12). The log acks only synced records, and the records are a burst, which is
 //! fired 250 ms ahead.
 
-use super::{super::lead_time::AHEAD_MS_MAX, world::*, *};
+use replication::takeover::FIRE_AHEAD_MS_MAX;
+
+use super::{world::*, *};
 
 const DUE: i64 = T0 + 60_000;
 const BURST: usize = 100;
@@ -13,9 +15,9 @@ fn with_a_burst_written() -> World {
     world.hold_many(&[DUE; BURST]);
     assert!(world.partition.log().sync());
     let held = world.partition.offsets().log_end;
-    world.tick(DUE - AHEAD_MS_MAX - 1);
+    world.tick(DUE - FIRE_AHEAD_MS_MAX - 1);
     assert_eq!(world.partition.offsets().log_end, held, "too early");
-    world.tick(DUE - AHEAD_MS_MAX);
+    world.tick(DUE - FIRE_AHEAD_MS_MAX);
     assert!(world.partition.offsets().log_end > held);
     assert!(world.partition.log().sync());
     world
@@ -83,7 +85,7 @@ async fn a_clock_that_is_set_back_delays_a_burst_only_briefly() {
     let later = world.hold(DUE + 5_000);
     world.tick(DUE - HOUR);
     assert!(world.consume().is_empty());
-    world.tick(DUE - HOUR + AHEAD_MS_MAX);
+    world.tick(DUE - HOUR + FIRE_AHEAD_MS_MAX);
     assert_eq!(world.fired_ids(), all());
     world.tick(DUE + 4_000);
     assert_eq!(world.fired_ids(), all());
@@ -104,7 +106,7 @@ async fn a_burst_that_was_held_among_ordinary_records_fires_ahead() {
     assert!(world.partition.log().sync());
     world.tick(T0 + 1);
     let end = world.partition.offsets().log_end;
-    world.clock.set(TimestampMs(DUE - AHEAD_MS_MAX));
+    world.clock.set(TimestampMs(DUE - FIRE_AHEAD_MS_MAX));
     world.fire_loop.turn();
     assert!(world.partition.offsets().log_end > end);
 }
@@ -116,7 +118,7 @@ async fn a_partition_with_ordinary_records_does_not_fire_a_burst_ahead() {
     let mut world = World::open(disk, T0, &[("flush.policy", "ack")]).unwrap();
     world.hold_many(&[DUE; BURST]);
     assert!(world.partition.log().sync());
-    world.clock.set(TimestampMs(DUE - AHEAD_MS_MAX - 1));
+    world.clock.set(TimestampMs(DUE - FIRE_AHEAD_MS_MAX - 1));
     world.produce(&[(Vec::new(), "plain")]).unwrap();
     let end = world.partition.offsets().log_end;
     world.tick(DUE - 1);

@@ -79,14 +79,6 @@ fn a_deposed_leader_acks_nothing() {
     needs_rule(&plan, Mutant::WaitOutlivesEpoch);
 }
 
-/// Trap 3: the new leader had the frame that delivers a record, but had not applied it, and delivered the record again.
-#[test]
-fn a_record_is_delivered_once_although_the_leader_dies() {
-    let steps = [(600, held(1_500)), (2_000, Action::Kill(1, 1_000))];
-    let plan = plan(&[1, 2, 3], 8, &steps);
-    needs_rule(&plan, Mutant::FireBeforeTailIsApplied);
-}
-
 /// Trap 9: a leader lost its unsynced records, and appended others at the same offsets and in the same epoch. No fetch could find the difference.
 #[test]
 fn a_restarted_leader_gets_a_new_epoch() {

@@ -1,0 +1,108 @@
+//! Checks that only a replica that knows the message ids of a partition decides about duplicates.
+#![expect(
+    clippy::unwrap_used,
+    clippy::panic,
+    clippy::indexing_slicing,
+    reason = "a test that cannot go on has failed"
+)]
+
+use std::{process::Command, time::Duration};
+
+use anyhow::ensure;
+use compat_tests::{cluster::Broker, ctl, nodes::Nodes, tool};
+use rdkafka::{
+    ClientConfig,
+    message::{Header, OwnedHeaders},
+    producer::{FutureProducer, FutureRecord},
+};
+use tokio::time::timeout;
+
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Waits until an attempt succeeds.
+async fn until<T>(cluster: &Nodes, attempt: impl FnMut() -> anyhow::Result<T>) -> T {
+    let done = tool::eventually(TIMEOUT, attempt).await;
+    done.unwrap_or_else(|error| panic!("{error}\n{}", cluster.logs()))
+}
+
+/// Runs commands of `chronosctl` against the first node, each until it succeeds.
+async fn run(cluster: &Nodes, commands: &[&str]) {
+    for command in commands {
+        let arguments: Vec<&str> = command.split(' ').collect();
+        until(cluster, || ctl::text(&cluster.brokers[0], &arguments)).await;
+    }
+}
+
+/// Waits until a node leads `t-0`, and says this about the id `m1`.
+async fn leads(cluster: &Nodes, node: i64, state: &str) {
+    let first = &cluster.brokers[0];
+    let leads = || {
+        let partition = &ctl::rows(first, &["topic", "describe", "t"])?[0];
+        ensure!(partition["leader"] == node, "{partition}");
+        ctl::rows(first, &["dedup", "check", "t", "m1"])
+    };
+    assert_eq!(until(cluster, leads).await[0]["state"], state);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_that_missed_removed_records_leads_only_if_no_other_can() {
+    let mut cluster = Nodes::start(&["log.retention.check.interval.ms=200"]).unwrap();
+    let commands = [
+        "topic create t -p 1 -r 2 -c min.insync.replicas=1 -c retention.ms=1000",
+        "cluster move t-0 --to 1,2",
+        "produce t -v first --message-id m1",
+    ];
+    run(&cluster, &commands).await;
+    let first_segment = format!("1/partitions/t-0/segments/{:020}.log", 0);
+    let first_segment = cluster.data_dir(1).join(first_segment);
+    until(&cluster, || {
+        ensure!(!first_segment.exists(), "retention has not run");
+        Ok(())
+    })
+    .await;
+
+    run(&cluster, &["cluster move t-0 --to 3,2"]).await;
+    leads(&cluster, 2, "taken").await;
+    cluster.brokers[2].kill().unwrap();
+    cluster.brokers[2].restart().unwrap();
+    let (_, metrics) = tool::http_get(&cluster.brokers[2].http, "/metrics").unwrap();
+    assert!(metrics.contains("\nchronos_cluster_replicas_lacking_message_ids 1\n"));
+
+    run(&cluster, &["cluster drain 2"]).await;
+    leads(&cluster, 3, "free").await;
+    run(&cluster, &["cluster drain 2 --undo"]).await;
+    leads(&cluster, 2, "taken").await;
+}
+
+fn signal(node: &Broker, name: &str) {
+    tool::run(Command::new("kill").args([name, &node.pid().to_string()])).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_duplicate_is_acked_when_each_replica_in_sync_still_follows() {
+    // The paused node stays in the ISR.
+    let cluster = Nodes::start(&["cluster.session.timeout.ms=300000"]).unwrap();
+    let commands = ["topic create t -p 1", "cluster move t-0 --to 1,2,3"];
+    run(&cluster, &commands).await;
+    run(&cluster, &["cluster drain 2", "cluster drain 3"]).await;
+    let producer: FutureProducer = ClientConfig::new()
+        .set("bootstrap.servers", &cluster.brokers[0].kafka)
+        .create()
+        .unwrap();
+    let send = || {
+        let headers = OwnedHeaders::new().insert(Header {
+            key: "chronos-message-id",
+            value: Some("m1"),
+        });
+        let record = FutureRecord::<(), _>::to("t").payload("v");
+        producer.send(record.headers(headers), TIMEOUT)
+    };
+    send().await.unwrap();
+
+    signal(&cluster.brokers[2], "-STOP");
+    let mut duplicate = std::pin::pin!(send());
+    let early = timeout(Duration::from_secs(1), &mut duplicate).await;
+    signal(&cluster.brokers[2], "-CONT");
+    assert!(early.is_err(), "another node may have led meanwhile");
+    assert_eq!(duplicate.await.unwrap().offset, 0);
+}

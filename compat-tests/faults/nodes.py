@@ -97,6 +97,11 @@ class Node(Broker):
         """Returns whether the node says that it serves clients."""
         return self.readiness() == 200
 
+    def metric(self, name: str) -> float:
+        """Returns a metric without labels; 0 if the node does not have it."""
+        lines = urllib.request.urlopen(f"http://{self.http}/metrics", timeout=10).read().decode().splitlines()
+        return sum(float(line.split()[1]) for line in lines if line.startswith(f"{name} "))
+
     def ctl(self, *arguments: str) -> subprocess.CompletedProcess[str]:
         """Runs the chronosctl of the build under test against this node, whether it succeeds or fails."""
         command = [str(Path(binary()).with_name("chronosctl")), "--bootstrap", self.kafka, "--admin", self.grpc, *arguments]

@@ -82,7 +82,7 @@ def run_round(options: argparse.Namespace) -> bool:
         numbers = range(1, NODES_MAX + 1) if SmallDisk.can_mount() else ()
         disks = {number: stack.enter_context(SmallDisk(scratch / f"disk-{number}")) for number in numbers}
         cluster = stack.enter_context(Cluster(scratch, SETTINGS, cuttable=True, disks=disks))
-        world = World(cluster, random.Random(options.seed))
+        world = World(cluster, random.Random(options.seed), stack)
         loads = [load(world) for load in all_loads(options.loads)]
         wrong = torture(world, loads, options)
         if wrong and options.logs:

@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+import os
 import random
 import shutil
+import subprocess
 import time
 from collections.abc import Callable
 
 from common import wait_until
 from full_disk import ROOMY
-from nodes import NODES, PURPOSES, READY_S, Node, Speed
+from nodes import NODES, PURPOSES, READY_S, SYNCS, Node, Speed
 
 from .world import NODES_MAX, World
 
@@ -27,7 +29,8 @@ def fault(function: Fault) -> Fault:
 
 def chosen(names: str, world: World) -> list[Fault]:
     """Returns the faults with these names, or all that this machine allows."""
-    lacking = {"full_disk": not world.cluster.disks, "slow_syncs": not shutil.which("strace")}
+    has_strace = bool(shutil.which("strace"))
+    lacking = {"full_disk": not world.cluster.disks, "slow_syncs": not has_strace, "hanging_disk": not has_strace or os.geteuid() != 0}
     wanted = names.split(",") if names else list(FAULTS)
     if left_out := [name for name in wanted if lacking.get(name)]:
         print(f"left out, because they need root or strace: {' '.join(left_out)}")
@@ -117,6 +120,21 @@ def empty_folder(world: World, rng: random.Random) -> None:
 
 
 @fault
+def lost_partitions(world: World, rng: random.Random) -> None:
+    """Removes the folders of some partitions from a stopped node."""
+    node = rng.choice(world.cluster.nodes)
+    world.settle()
+    with world.planned(f"node {node.number} is stopped, and loses folders of partitions"):
+        end(node)
+        folders = sorted((node.data / f"{node.number}/partitions").glob("*-*"))
+        for folder in rng.sample(folders, min(5, len(folders))):
+            shutil.rmtree(folder)
+        world.began_empty.add(node.number)
+        node.start()
+    world.settle()
+
+
+@fault
 def cut(world: World, rng: random.Random) -> None:
     """Cuts some kinds of connections of a node, in one direction or in both."""
     node, seconds = rng.choice(world.cluster.nodes), rng.choice([1, 4, 7])
@@ -169,6 +187,18 @@ def slow_syncs(world: World, rng: random.Random) -> None:
             node.wrapper = wrapper
             node.start()
         time.sleep(seconds)
+
+
+@fault
+def hanging_disk(world: World, rng: random.Random) -> None:
+    """Lets no sync of a node end for some seconds."""
+    node, seconds = rng.choice(world.cluster.nodes), rng.choice([3, 9])
+    delay = f"inject={SYNCS}:delay_exit={seconds}s"
+    with world.unplanned(f"the disk of node {node.number} hangs for {seconds} s"):
+        command = ["strace", "-f", "-qq", "-o", os.devnull, "-e", f"trace={SYNCS}", "-e", delay, "-p", str(node.pid)]
+        with subprocess.Popen(command) as tracer:
+            time.sleep(seconds)
+            tracer.terminate()
 
 
 @fault

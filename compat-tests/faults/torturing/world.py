@@ -24,8 +24,10 @@ UNPLANNED = "a node is lost|stops serving clients|does not answer .* now|replace
 class World:
     """The cluster, and the faults so far."""
 
-    def __init__(self, cluster: Cluster, rng: random.Random) -> None:
+    def __init__(self, cluster: Cluster, rng: random.Random, resources: contextlib.ExitStack) -> None:
         self.cluster, self.rng, self.began = cluster, rng, time.monotonic()
+        # Ends the processes of loads with the round.
+        self.resources = resources
         self.parts: Sequence[Part] = []
         self.steps: list[str] = []
         self.injected: Counter[str] = Counter()

@@ -80,7 +80,10 @@ class OlderThanRetention(Load):
         self.go(self.repeat, p, lambda: self.send(p, self.name, "x" * 1_000), 0.1)
 
     def probe(self, leader: int) -> None:
-        if self.world.cluster.leader(self.name).number not in self.world.began_empty:
-            rows = self.world.ctl("dedup", "check", self.name, *self.IDS)
-            if free := [row["message_id"] for row in rows if row["state"] != "taken"]:
-                self.wrong(f"node {leader} does not know the ids {free}")
+        node = self.world.cluster.leader(self.name)
+        rows = self.world.ctl("dedup", "check", self.name, *self.IDS)
+        free = [row["message_id"] for row in rows if row["state"] != "taken"]
+        if free and node.number not in self.world.began_empty:
+            self.wrong(f"node {node.number} does not know the ids {free}")
+        elif free and not node.metric("chronos_cluster_replicas_lacking_message_ids"):
+            self.wrong(f"node {node.number} does not know the ids {free}, and is not the last choice as leader")

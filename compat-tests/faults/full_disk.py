@@ -62,8 +62,8 @@ SETTINGS = [
 class SmallDisk:
     """A tmpfs whose size changes while it is in use."""
 
-    def __init__(self, path):
-        self.path = Path(path)
+    def __init__(self, path, size=ROOMY):
+        self.path, self.size = Path(path), size
 
     @staticmethod
     def can_mount() -> bool:
@@ -74,7 +74,7 @@ class SmallDisk:
 
     def __enter__(self):
         self.path.mkdir()
-        done = subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={ROOMY}", "tmpfs", self.path], capture_output=True, text=True)
+        done = subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={self.size}", "tmpfs", self.path], capture_output=True, text=True)
         if done.returncode:
             skip(f"mounting a small file system needs root: {done.stderr.strip()}")
         return self

@@ -39,6 +39,8 @@ SETTINGS = [
 ]
 # The start of a round and its checks take less than a minute on an idle machine.
 CHECKS_S = 600
+# A node takes no replicas of a removed one unless 1 GiB stays free. Only what is written takes memory.
+DISK_BYTES = 2 << 30
 
 
 def disturb(world: World, chosen: list[faults.Fault], seconds: float) -> None:
@@ -80,7 +82,7 @@ def run_round(options: argparse.Namespace) -> bool:
     with contextlib.ExitStack() as stack:
         scratch = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="torture-")))
         numbers = range(1, NODES_MAX + 1) if SmallDisk.can_mount() else ()
-        disks = {number: stack.enter_context(SmallDisk(scratch / f"disk-{number}")) for number in numbers}
+        disks = {number: stack.enter_context(SmallDisk(scratch / f"disk-{number}", DISK_BYTES)) for number in numbers}
         cluster = stack.enter_context(Cluster(scratch, SETTINGS, cuttable=True, disks=disks))
         world = World(cluster, random.Random(options.seed), stack)
         loads = [load(world) for load in all_loads(options.loads)]

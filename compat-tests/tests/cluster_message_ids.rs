@@ -37,7 +37,7 @@ async fn run(cluster: &Nodes, commands: &[&str]) {
 async fn leads(cluster: &Nodes, node: i64, state: &str) {
     let first = &cluster.brokers[0];
     let leads = || {
-        let partition = &ctl::rows(first, &["topic", "describe", "t"])?[0];
+        let partition = &ctl::rows(first, &["cluster", "leaders", "-t", "t"])?[0];
         ensure!(partition["leader"] == node, "{partition}");
         ctl::rows(first, &["dedup", "check", "t", "m1"])
     };
@@ -49,12 +49,13 @@ async fn a_replica_that_missed_removed_records_leads_only_if_no_other_can() {
     let mut cluster = Nodes::start(&["log.retention.check.interval.ms=200"]).unwrap();
     let commands = [
         "topic create t -p 1 -r 2 -c min.insync.replicas=1 -c retention.ms=1000",
-        "cluster move t-0 --to 1,2",
+        "cluster move t-0 --to 2,1",
+        "cluster drain 1",
         "produce t -v first --message-id m1",
     ];
     run(&cluster, &commands).await;
-    let first_segment = format!("1/partitions/t-0/segments/{:020}.log", 0);
-    let first_segment = cluster.data_dir(1).join(first_segment);
+    let first_segment = format!("2/partitions/t-0/segments/{:020}.log", 0);
+    let first_segment = cluster.data_dir(2).join(first_segment);
     until(&cluster, || {
         ensure!(!first_segment.exists(), "retention has not run");
         Ok(())

@@ -10,7 +10,6 @@ import time
 from collections.abc import Callable
 
 from common import wait_until
-from full_disk import ROOMY
 from nodes import NODES, PURPOSES, READY_S, SYNCS, Node, Speed
 
 from .world import NODES_MAX, World
@@ -209,7 +208,7 @@ def full_disk(world: World, rng: random.Random) -> None:
     with world.unplanned(f"the disk of node {node.number} is full"):
         disk.leave(rng.randrange(64))
         time.sleep(rng.uniform(1, 5))
-        disk.resize(ROOMY)
+        disk.resize(disk.size)
         # A node ends if it cannot write the metadata. A service manager would start it again.
         time.sleep(0.5)
         if not node.running():

@@ -4,7 +4,7 @@
 //! Each step is durable before the next one. After a crash the log has its old units up to some segment, or none, and the replica compares it with the
 //! leader's log again.
 
-use std::{io, sync::Arc};
+use std::{collections::BTreeMap, io, sync::Arc};
 
 use super::{
     checkpoint_file,
@@ -14,8 +14,9 @@ use super::{
     log_start::LogStart,
     retention,
     roll::create_segment,
-    segment::SegmentHeader,
+    segment::{SegmentHeader, first_offset_of},
 };
+use crate::disk::OpenMode;
 
 impl Log {
     /// Removes all units and all that is derived from them. Returns a log that begins where the leader's does, in the same leader epoch; this one is closed. Blocks on
@@ -47,18 +48,12 @@ impl Log {
         let disk = &*self.disk;
         checkpoint_file::remove(disk, &self.dir.join("meta"))?;
         self.forget_compaction()?;
-        let segments = Arc::clone(&self.segments.read());
         let first_kept = self.first_kept();
         if self.writer().deleted_to > first_kept {
             // After a crash the log could end before its start.
             LogStart::new(first_kept, first_kept, first_kept).write(disk, &self.dir)?;
         }
-        // From the end on, since the log must not have a gap after a crash.
-        for segment in segments.iter().rev() {
-            disk.remove_file(&segment.path)?;
-            disk.sync_dir(&self.dir.join("segments"))?;
-            retention::remove_index(disk, &self.dir, segment.first_offset)?;
-        }
+        self.remove_segments()?;
         LogStart::new(leader.log_start.min(first), first, first).write(disk, &self.dir)?;
         let header = SegmentHeader {
             first_offset: first,
@@ -70,6 +65,26 @@ impl Log {
                 .rewrites_of_new(self.topic_id, self.partition, first),
         };
         create_segment(disk, &self.dir, header)?;
+        Ok(())
+    }
+
+    /// Removes the segments that the folder has. An earlier attempt may have removed some, or made the new one.
+    fn remove_segments(&self) -> io::Result<()> {
+        let (disk, folder) = (&*self.disk, self.dir.join("segments"));
+        let files = disk.list(&folder)?;
+        let segments: BTreeMap<_, _> = files
+            .iter()
+            .filter_map(|(name, _)| Some((first_offset_of(name)?, folder.join(name))))
+            .collect();
+        // From the end on, since the log must not have a gap after a crash.
+        for (first_offset, path) in segments.iter().rev() {
+            let file = disk.open(path, OpenMode::ReadWrite)?;
+            disk.remove_file(path)?;
+            disk.sync_dir(&folder)?;
+            // This log keeps the file open, and the new one may need its space.
+            file.set_len(0)?;
+            retention::remove_index(disk, &self.dir, *first_offset)?;
+        }
         Ok(())
     }
 }

@@ -106,6 +106,26 @@ fn a_log_that_starts_anew_is_compacted_from_its_beginning() {
     }
 }
 
+#[test]
+fn a_log_that_could_not_start_anew_on_a_full_disk_tries_it_again() {
+    let leaders = leaders([9, 9]);
+    for changes in 0.. {
+        let disk = empty_disk();
+        let mut replica = Replica::open(&disk, SEGMENT_BYTES, 0).unwrap();
+        replica.follow_until_committed(&leaders[0]).unwrap();
+        disk.fill_after(Some(changes));
+        let leader = LogDescription::beginning_at(Offset(100));
+        if replica.log.start_anew(&leader, NOW_MS).is_ok() {
+            assert!(changes > 0);
+            return;
+        }
+        disk.fill_after(None);
+        disk.set_capacity(None);
+        start_anew(&mut replica, &leaders[2], 0).unwrap();
+        assert_eq!(raw_frames(&replica.log), raw_frames(&leaders[2]));
+    }
+}
+
 /// The replica is moved to another node and back while the node runs. The journal still has its first segment.
 #[test]
 fn a_replica_that_returns_to_a_node_gets_no_old_bytes() {

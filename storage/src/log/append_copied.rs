@@ -5,7 +5,7 @@ use std::io::{self, IoSlice};
 use bytes::Bytes;
 
 use super::{
-    append_times::AppendMark,
+    append_times::{AppendMark, appended_by},
     compaction::removed_offsets,
     error::AppendError,
     leadership::Role,
@@ -55,7 +55,8 @@ impl Log {
         let mut committed = None;
         let mut policy = config.flush_policy;
         for unit in &units {
-            writer.apply_copied(unit, config.index_interval_bytes, now_ms);
+            let appended_ms = appended_by(times, writer.state.log_end, now_ms);
+            writer.apply_copied(unit, config.index_interval_bytes, appended_ms);
             let mark = writer.end();
             let count = unit
                 .frames
@@ -65,6 +66,11 @@ impl Log {
             let (needed, is_committed) = writer.progress.append(mark, count.into(), None, &config);
             policy = needed;
             committed = is_committed.then_some(mark).or(committed);
+        }
+        // The leader's compaction may have removed the last batches of an expired producer. Its next sequence must not be compared with earlier ones.
+        let expiration_ms = config.producer_id_expiration_ms;
+        if now_ms.saturating_sub(appended_by(times, base, now_ms)) >= expiration_ms {
+            writer.state.producers.expire(now_ms, expiration_ms);
         }
         let now = [AppendMark {
             offset: base,
@@ -83,14 +89,14 @@ impl Log {
 }
 
 impl Writer {
-    fn apply_copied(&mut self, unit: &ScanItem, index_interval_bytes: u32, now_ms: i64) {
+    fn apply_copied(&mut self, unit: &ScanItem, index_interval_bytes: u32, appended_ms: i64) {
         let first_body = unit.frames.first().map(BatchView::records);
         self.state.apply(
             unit.frames.iter().map(|f| (&f.header, oldest_of(f))),
             &first_body.unwrap_or_default(),
             &mut self.active.index.write(),
             index_interval_bytes,
-            now_ms,
+            appended_ms,
         );
     }
 

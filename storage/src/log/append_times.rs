@@ -70,6 +70,13 @@ impl AppendMark {
     }
 }
 
+/// Returns the time by which the record at `offset` was appended, from some marks of its log. Without a mark for it, that is `now_ms`.
+pub(super) fn appended_by(marks: &[AppendMark], offset: Offset, now_ms: i64) -> i64 {
+    let after = marks.partition_point(|mark| mark.offset <= offset);
+    let mark = after.checked_sub(1).and_then(|at| marks.get(at));
+    mark.map_or(now_ms, |mark| now_ms.min(mark.ms + EVERY_MS))
+}
+
 fn checksum(topic: TopicId, body: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c(topic.as_bytes()), body)
 }

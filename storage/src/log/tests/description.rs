@@ -125,6 +125,19 @@ fn a_replica_knows_when_its_leader_appended() {
 }
 
 #[test]
+fn a_new_replica_does_not_revive_an_expired_producer() {
+    let expiration_ms = small_segments().producer_id_expiration_ms;
+    for (appended_ms, known) in [(LATER_MS - 2 * expiration_ms, 0), (LATER_MS - 5_000, 1)] {
+        let leader = new_leader();
+        let unit = idempotent(3, 0, &["value"]);
+        leader.append(unit, EPOCH, appended_ms).unwrap();
+        let replica = new_replica(&empty_disk());
+        follow(&leader, &replica);
+        assert_eq!(replica.producers().len(), known);
+    }
+}
+
+#[test]
 fn a_log_knows_its_last_forget_when_retention_has_removed_it() {
     let disk = empty_disk();
     let log = open(&disk);

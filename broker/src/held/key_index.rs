@@ -3,11 +3,11 @@
 //! ```text
 //! key                                              value, behind its CRC32C u32
 //! topic id 16 | partition i32 | schedule key       schedule id i64 | due time in its HOLD i64 | run of the process that wrote the entry u64
-//! topic id 16 | partition i32                      the schedule id that was written last i64
+//! topic id 16 | partition i32                      the highest schedule id that was written i64
 //! ```
 //! The index is derived: its readers check an entry against the timers and the HOLD. Entries that a crash lost are read from the log again,
 //! because a checkpoint of timers is written only when the index is durable up to it. After a power loss the index can have records that the
-//! log lost. These hide older ones of their keys, so all keys of the partition are read from the log again then. The last schedule id shows that.
+//! log lost. These hide older ones of their keys, so all keys of the partition are read from the log again then. The highest schedule id shows that.
 
 use std::{
     path::{Path, PathBuf},
@@ -117,7 +117,8 @@ impl KeyIndex {
             return Ok(());
         }
         let mut writes = Writes::default();
-        let mut last = ScheduleId(0);
+        // Recovery writes older records again, while the index can have newer ones.
+        let mut last = self.last_id(partition)?.unwrap_or(ScheduleId(0));
         for (key, id, due) in keyed {
             let mut value = Vec::with_capacity(24);
             value.put_i64(id.0);
@@ -130,14 +131,18 @@ impl KeyIndex {
         self.made()?.write_lazily(writes)
     }
 
-    /// Returns whether the index has records of a partition that its log lost.
-    pub fn is_ahead(&self, partition: PartitionKey, log_end: Offset) -> Result<bool, KvError> {
+    fn last_id(&self, partition: PartitionKey) -> Result<Option<ScheduleId>, KvError> {
         let Some(store) = self.existing() else {
-            return Ok(false);
+            return Ok(None);
         };
         let last = store.get(&entry(partition, LAST_ID))?;
-        let last = last.and_then(|id| Some(i64::from_be_bytes(*id.first_chunk()?)));
-        Ok(last.is_some_and(|last| last >= log_end.0))
+        Ok(last.and_then(|id| Some(ScheduleId(i64::from_be_bytes(*id.first_chunk()?)))))
+    }
+
+    /// Returns whether the index has records of a partition that its log lost.
+    pub fn is_ahead(&self, partition: PartitionKey, log_end: Offset) -> Result<bool, KvError> {
+        let last = self.last_id(partition)?;
+        Ok(last.is_some_and(|last| last.0 >= log_end.0))
     }
 
     /// Removes the records that a partition's log lost.
@@ -300,6 +305,19 @@ mod tests {
 
     fn id_of(index: &KeyIndex, key: u8) -> Option<ScheduleId> {
         index.get(PARTITION, &[key]).unwrap().map(|keyed| keyed.id)
+    }
+
+    #[test]
+    fn an_older_record_does_not_hide_that_the_index_is_ahead() {
+        let dir = tempfile::tempdir().unwrap();
+        let index = KeyIndex::open(dir.path().join("keys")).unwrap();
+        for (key, id) in [(b"k", 9), (b"j", 3)] {
+            let keyed = (&key[..], ScheduleId(id), DueTime(1));
+            index.put(PARTITION, [keyed]).unwrap();
+        }
+        assert!(index.is_ahead(PARTITION, Offset(5)).unwrap());
+        index.end_at(PARTITION, Offset(5)).unwrap();
+        assert!(!index.is_ahead(PARTITION, Offset(5)).unwrap());
     }
 
     /// A power loss may take any page of the unsynced writes. The timers' checkpoint is older than these, so their keys are read from the log

@@ -80,13 +80,14 @@ def let_lead(world: World, leader: Node) -> None:
     """Makes a node the leader of all partitions of which it has a replica."""
 
     def leads() -> bool:
+        for node in world.cluster.others(leader):
+            # This fails if the node leads a partition of which all replicas are drained.
+            leader.ctl("cluster", "drain", str(node.number))
         partitions = [p for topic in world.cluster.metadata().topics.values() for p in topic.partitions.values()]
         return all(p.leader == leader.number for p in partitions if leader.number in p.replicas)
 
     with world.planned(f"node {leader.number} leads"):
         world.ctl("cluster", "drain", leader.number, "--undo")
-        for node in world.cluster.others(leader):
-            world.ctl("cluster", "drain", node.number)
         wait_until(f"node {leader.number} leads", leads, IN_SYNC_S, 0.1)
 
 

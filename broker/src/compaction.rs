@@ -29,7 +29,7 @@ use crate::{
     metadata::is_internal,
     offset_and_epoch::has_replicas,
     pace::{self, Pace},
-    partition::{Partition, Registry, Replica},
+    partition::{Flushed, Partition, Registry, Replica},
     settings::{CleanerConfig, LiveConfig, TopicConfig},
     telemetry::Metrics,
 };
@@ -281,7 +281,7 @@ impl CompactionHooks for CompactionContext<'_> {
             Role::Leader(partition) => partition,
             Role::Follower(replica) => return self.held_by(replica).map(drop),
         };
-        if !partition.save_ids_before_removal() {
+        if partition.save_ids_before_removal() != Flushed::All {
             return Err(io::Error::other("message ids cannot be saved"));
         }
         let held = partition.held();

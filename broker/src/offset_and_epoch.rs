@@ -2,7 +2,7 @@
 //!
 //! All waits are for an offset in a leader epoch. Another leader can truncate the log and append other records at the same offsets.
 
-use std::time::Duration;
+use std::{io, time::Duration};
 
 use replication::waits::{self, WaitState};
 use storage::{
@@ -88,6 +88,12 @@ impl OffsetAndEpoch {
             }
         }
     }
+}
+
+/// Returns the error of a change that must wait until the log is durable.
+pub(crate) fn replicas_lag() -> io::Error {
+    let why = "other replicas lack the end of the log";
+    io::Error::new(io::ErrorKind::TimedOut, why)
 }
 
 /// Returns whether other nodes have replicas of a log. A single node begins no leader epoch in its logs.

@@ -64,15 +64,29 @@ async fn a_replica_that_missed_removed_records_leads_only_if_no_other_can() {
 
     run(&cluster, &["cluster move t-0 --to 3,2"]).await;
     leads(&cluster, 2, "taken").await;
+    // A move also gives other partitions to their first replicas.
+    let other = ["topic create other -p 1", "cluster move other-0 --to 2,3"];
+    run(&cluster, &other).await;
+    let partition = ctl::rows(&cluster.brokers[0], &["cluster", "leaders", "-t", "t"]);
+    assert_eq!(partition.unwrap()[0]["leader"], 2);
     cluster.brokers[2].kill().unwrap();
     cluster.brokers[2].restart().unwrap();
     let (_, metrics) = tool::http_get(&cluster.brokers[2].http, "/metrics").unwrap();
-    assert!(metrics.contains("\nchronos_cluster_replicas_lacking_message_ids 1\n"));
+    let lacking = |count| format!("\nchronos_cluster_replicas_lacking_message_ids {count}\n");
+    assert!(metrics.contains(&lacking(1)));
 
     run(&cluster, &["cluster drain 2"]).await;
     leads(&cluster, 3, "free").await;
     run(&cluster, &["cluster drain 2 --undo"]).await;
     leads(&cluster, 2, "taken").await;
+
+    run(&cluster, &["topic alter t -c chronos.dedup.window.ms=1"]).await;
+    until(&cluster, || {
+        let (_, metrics) = tool::http_get(&cluster.brokers[2].http, "/metrics")?;
+        ensure!(metrics.contains(&lacking(0)), "the ids have not expired");
+        Ok(())
+    })
+    .await;
 }
 
 fn signal(node: &Broker, name: &str) {

@@ -38,8 +38,8 @@ pub fn best(partition: &PartitionState, nodes: &Nodes, last_choice: &[NodeId]) -
 
 /// Orders the replicas as leaders. The lowest is the best.
 fn rank(partition: &PartitionState, node: NodeId, last_choice: &[NodeId]) -> impl Ord + use<> {
-    let lacks_ids_until = partition.lacking_ids.get(&node).copied();
-    (last_choice.contains(&node), lacks_ids_until)
+    let lacks_ids_to = partition.lacking_ids.get(&node).copied();
+    (last_choice.contains(&node), lacks_ids_to)
 }
 
 /// Lets the [`best`] replica lead, if it is the first replica or a better choice than the leader, and is not in `last_choice`.
@@ -121,21 +121,18 @@ pub const fn last_choice_until(appended_by: Millis, dedup_window_ms: Millis) -> 
     appended_by.saturating_add(dedup_window_ms)
 }
 
-/// Notes that a replica lacks message ids up to a wall time. An earlier time does not replace a later one.
-pub fn lack_ids(partition: &mut PartitionState, node: NodeId, until: Millis) {
-    if partition.replicas.contains(&node) && partition.lacking_ids.get(&node) < Some(&until) {
-        partition.lacking_ids.insert(node, until);
+/// Notes that a replica lacks the message ids of records that were appended at a wall time or before. An earlier time does not replace a later one.
+pub fn lack_ids(partition: &mut PartitionState, node: NodeId, appended_by: Millis) {
+    if partition.replicas.contains(&node) && partition.lacking_ids.get(&node) < Some(&appended_by) {
+        partition.lacking_ids.insert(node, appended_by);
         partition.partition_epoch += 1;
     }
 }
 
-/// Notes that the message ids that a replica lacks have expired, if they have at the wall time `now`.
-pub fn expire_lacking_ids(partition: &mut PartitionState, node: NodeId, now: Millis) {
-    if partition
-        .lacking_ids
-        .get(&node)
-        .is_some_and(|at| *at <= now)
-    {
+/// Notes that the message ids of records that were appended at a wall time or before have expired on a replica.
+pub fn expire_ids(partition: &mut PartitionState, node: NodeId, appended_by: Millis) {
+    let lacking = partition.lacking_ids.get(&node);
+    if lacking.is_some_and(|at| *at <= appended_by) {
         partition.lacking_ids.remove(&node);
         partition.partition_epoch += 1;
     }
@@ -253,8 +250,8 @@ mod tests {
         let (mut partition, nodes) = (PartitionState::new(&[1, 2], 2), nodes(2, &[]));
         lack_ids(&mut partition, 1, 5_000);
         lack_ids(&mut partition, 1, 4_000);
-        for (now, leader) in [(4_999, 2), (5_000, 1)] {
-            expire_lacking_ids(&mut partition, 1, now);
+        for (expired, leader) in [(4_999, 2), (5_000, 1)] {
+            expire_ids(&mut partition, 1, expired);
             improve_leader(&mut partition, &nodes, &[]);
             assert_eq!(partition.leader, Some(leader));
         }

@@ -19,6 +19,8 @@ struct Progress {
     last_fetch: Option<(Millis, Offset)>,
     log_start: ReportedStart,
     confirmed: u64,
+    /// A number that the replica has not confirmed yet, and since when the leader waits for it.
+    unconfirmed: Option<(u64, Millis)>,
 }
 
 /// The log start offset that a replica has made durable.
@@ -118,6 +120,10 @@ impl InSyncReplicas {
             progress.acked_end = progress.acked_end.min(fetch.offset);
         }
         progress.confirmed = progress.confirmed.max(fetch.confirmed);
+        let confirmed = progress.confirmed;
+        progress
+            .unconfirmed
+            .take_if(|(number, _)| *number <= confirmed);
         progress.ack(fetch.acked_end.min(fetch.offset), log_end, now);
         // A follower fetches again before it syncs. Under steady load it would never reach the log end of its latest fetch.
         let acked_end = progress.acked_end;
@@ -184,6 +190,15 @@ impl InSyncReplicas {
     pub fn confirmed(&self) -> u64 {
         let confirmed = self.followers().map(|p| p.map_or(0, |p| p.confirmed));
         confirmed.min().unwrap_or(u64::MAX)
+    }
+
+    /// Notes that requests wait for a number. A replica that does not confirm it falls behind, even if it has all records.
+    pub fn await_confirmation(&mut self, number: u64, now: Millis) {
+        for progress in self.progress.values_mut() {
+            if progress.confirmed < number {
+                progress.unconfirmed.get_or_insert((number, now));
+            }
+        }
     }
 
     fn followers(&self) -> impl Iterator<Item = Option<&Progress>> {
@@ -299,7 +314,9 @@ impl InSyncReplicas {
         // A replica that has everything does not fetch again until there is something new.
         let has_all = self.acked_end(node) >= log.log_end;
         let is_slow = !has_all && caught_up_at.is_none_or(|at| now - at > self.lag_ms_max);
-        node != self.leader && (is_slow || !self.partition.is_available(nodes, node))
+        let unconfirmed = self.progress.get(&node).and_then(|p| p.unconfirmed);
+        let is_silent = unconfirmed.is_some_and(|(_, since)| now - since > self.lag_ms_max);
+        node != self.leader && (is_slow || is_silent || !self.partition.is_available(nodes, node))
     }
 }
 

@@ -41,7 +41,7 @@ pub struct PartitionState {
     pub isr: Vec<NodeId>,
     /// Replicas whose log cannot continue: a sync has failed, the disk is full, or the log does not open.
     pub offline: Vec<NodeId>,
-    /// Replicas that lack message ids of removed records, each with the wall time at which the last of these ids expires.
+    /// Replicas that lack message ids of removed records, each with the wall time by which these records were appended.
     pub lacking_ids: BTreeMap<NodeId, Millis>,
     /// The leader, if there is one.
     pub leader: Option<NodeId>,

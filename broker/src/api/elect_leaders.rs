@@ -146,7 +146,9 @@ fn decide(image: &Image, kind: i8, (name, index): (&str, i32)) -> Result<Electio
         _ if kind == UNCLEAN => Err(refused(Kafka::EligibleLeadersNotAvailable)),
         Some(first) if first == partition.leader => Err(refused(Kafka::ElectionNotNeeded)),
         Some(leader)
-            if partition.isr.contains(&leader) && image.is_available(partition, leader) =>
+            if partition.isr.contains(&leader)
+                && image.is_available(partition, leader)
+                && !partition.lacks_ids_of_leader(leader) =>
         {
             Ok(Election {
                 partition: (topic.id, index),

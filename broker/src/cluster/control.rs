@@ -66,10 +66,10 @@ pub(super) enum ControlRequest {
     SetLackingIds {
         /// The node.
         node: i32,
-        /// Its wall time.
-        now_ms: i64,
-        /// The partitions, each with the wall time at which the last of these ids expires.
-        partitions: Vec<(PartitionId, i64)>,
+        /// The partitions that lack ids, each with the wall time by which their records were appended.
+        lacking: Vec<(PartitionId, i64)>,
+        /// The partitions whose ids have expired, each with the same time.
+        expired: Vec<(PartitionId, i64)>,
     },
     /// The logs that a node has of partitions without a leader.
     ReportLogs {

@@ -179,10 +179,10 @@ impl Controller {
             }
             ControlRequest::SetLackingIds {
                 node,
-                now_ms,
-                partitions,
+                lacking,
+                expired,
             } => {
-                let set = |draft: &mut Draft<'_>| draft.set_lacking_ids(node, &partitions, now_ms);
+                let set = |draft: &mut Draft<'_>| draft.set_lacking_ids(node, &lacking, &expired);
                 self.decide(set).await.into()
             }
             ControlRequest::ReportLogs { broker_epoch, logs } => {

@@ -215,12 +215,21 @@ impl<'a> Draft<'a> {
         });
     }
 
-    /// Notes until which wall times replicas of a node lack message ids. A time that is over ends that.
-    pub(super) fn set_lacking_ids(&mut self, node: i32, until: &[(PartitionId, i64)], now_ms: i64) {
-        for (id, until) in until {
+    /// Notes which replicas of a node lack message ids, and which do not any more.
+    pub(super) fn set_lacking_ids(
+        &mut self,
+        node: i32,
+        lacking: &[(PartitionId, i64)],
+        expired: &[(PartitionId, i64)],
+    ) {
+        for (id, at) in lacking {
             self.one(*id, |partition, _, _| {
-                election::lack_ids(partition, node, *until);
-                election::expire_lacking_ids(partition, node, now_ms);
+                election::lack_ids(partition, node, *at)
+            });
+        }
+        for (id, at) in expired {
+            self.one(*id, |partition, _, _| {
+                election::expire_ids(partition, node, *at)
             });
         }
     }

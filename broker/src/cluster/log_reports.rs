@@ -5,7 +5,8 @@ use std::{
     time::Duration,
 };
 
-use replication::election::CandidateLog;
+use replication::election::{CandidateLog, last_choice_until};
+use storage::units::PartitionKey;
 use tokio::sync::watch;
 
 use super::{
@@ -65,22 +66,30 @@ fn failed_logs(image: &Image, registry: &Registry) -> Option<ControlRequest> {
 /// Returns a request for the replicas that are about to lack message ids, and for those whose lacking ids have expired.
 fn lacking_ids(image: &Image, registry: &Registry) -> Option<ControlRequest> {
     let (node, now_ms) = (registry.node_id(), registry.now().0);
-    let mut partitions = Vec::new();
+    let (mut lacking, mut expired) = (Vec::new(), Vec::new());
     for replica in registry.following() {
         // The replica sets it again until the metadata has it.
-        let until = replica.lacks_ids_until.swap(0, Relaxed);
-        partitions.extend((until > 0).then_some(((replica.key.topic, replica.key.index), until)));
+        let at = replica.lacks_ids_to.swap(0, Relaxed);
+        lacking.extend((at > 0).then_some(((replica.key.topic, replica.key.index), at)));
     }
     for topic in image.topics.values() {
         for (index, partition) in (0i32..).zip(&topic.partitions) {
-            let expired = partition.lacking_ids.get(&node).filter(|at| **at <= now_ms);
-            partitions.extend(expired.map(|until| ((topic.id, index), *until)));
+            let has_expired = |at: &&i64| {
+                let window_ms = registry.dedup_window_ms(PartitionKey {
+                    topic: topic.id,
+                    index,
+                });
+                window_ms.is_some_and(|window_ms| last_choice_until(**at, window_ms) <= now_ms)
+            };
+            let at = partition.lacking_ids.get(&node).filter(has_expired);
+            expired.extend(at.map(|at| ((topic.id, index), *at)));
         }
     }
-    (!partitions.is_empty()).then_some(ControlRequest::SetLackingIds {
+    let has_news = !lacking.is_empty() || !expired.is_empty();
+    has_news.then_some(ControlRequest::SetLackingIds {
         node,
-        now_ms,
-        partitions,
+        lacking,
+        expired,
     })
 }
 

@@ -79,7 +79,7 @@ impl ClusterMember {
     }
 }
 
-/// Returns the partitions whose first replica is in sync and does not lead, each with its leader epoch and this replica.
+/// Returns the partitions whose first replica is in sync, has the message ids and does not lead, each with its leader epoch and this replica.
 fn led_by_others(image: &Image) -> Vec<(PartitionId, i32, i32)> {
     let is_open = |node: &i32| image.open_brokers().any(|(id, _)| id == *node);
     let mut found = Vec::new();
@@ -88,7 +88,8 @@ fn led_by_others(image: &Image) -> Vec<(PartitionId, i32, i32)> {
             let first = partition.replicas.first().copied();
             let can_lead =
                 |node: &i32| *node != partition.leader && image.live_isr(partition).contains(node);
-            if let Some(first) = first.filter(can_lead).filter(is_open) {
+            let has_ids = |node: &i32| !partition.lacks_ids_of_leader(*node);
+            if let Some(first) = first.filter(can_lead).filter(has_ids).filter(is_open) {
                 found.push(((topic.id, index), partition.leader_epoch, first));
             }
         }

@@ -9,7 +9,7 @@ use storage::{
 };
 
 use super::{HeldRecords, HeldState, error::RecoveryError, recovery};
-use crate::offset_and_epoch::OffsetAndEpoch;
+use crate::offset_and_epoch::{OffsetAndEpoch, replicas_lag};
 
 /// How long a checkpoint waits for other replicas. They usually sync the log's end as fast as this node does.
 const REPLICATED_WITHIN: Duration = Duration::from_millis(500);
@@ -195,9 +195,4 @@ impl HeldRecords {
         state.is_damaged = false;
         Ok(())
     }
-}
-
-fn replicas_lag() -> io::Error {
-    let why = "other replicas lack the end of the log";
-    io::Error::new(io::ErrorKind::TimedOut, why)
 }

@@ -22,7 +22,7 @@ pub struct PartitionState {
     /// The replicas whose log cannot continue.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub offline: Vec<i32>,
-    /// The replicas that lack message ids of removed records, each with the wall time at which the last of these ids expires.
+    /// The replicas that lack message ids of removed records, each with the wall time by which these records were appended.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub lacking_ids: BTreeMap<i32, i64>,
     /// The replicas before and after the reassignment under way.
@@ -53,6 +53,11 @@ impl PartitionState {
     pub fn replica_count(&self) -> usize {
         let moved = self.reassignment.as_ref();
         moved.map_or(self.replicas.len(), |(before, _)| before.len())
+    }
+
+    /// Returns whether the replica of a node lacks message ids that the leader has.
+    pub fn lacks_ids_of_leader(&self, node: i32) -> bool {
+        self.lacking_ids.get(&node) > self.lacking_ids.get(&self.leader)
     }
 
     /// Returns the partition for the rules of replication.

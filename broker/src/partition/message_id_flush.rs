@@ -10,16 +10,26 @@ use crate::{message_ids::MessageIdIndex, pace};
 /// How long all partitions together wait for other replicas. They usually sync the log's end as fast as this node does.
 const REPLICATED_WITHIN: Duration = Duration::from_millis(500);
 
+/// The result of writing message ids to the index. Those that it does not get stay in memory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Flushed {
+    /// The index has all ids.
+    All,
+    /// Other replicas lack records with ids.
+    ReplicasLag,
+    /// The index could not be written.
+    Failed,
+}
+
 /// Writes the message ids that all these partitions have in memory to the index, in one run. Blocks on the disk. Returns false if that
 /// failed.
 pub(super) fn flush_all(index: &MessageIdIndex, partitions: &[Arc<Partition>]) -> bool {
     let partitions: Vec<&Partition> = partitions.iter().map(AsRef::as_ref).collect();
-    flush(index, &partitions)
+    flush(index, &partitions) == Flushed::All
 }
 
-/// Writes the message ids that these partitions have in memory to the index. Blocks on the disk. Returns false if that failed; the ids
-/// stay in memory then.
-pub(super) fn flush(index: &MessageIdIndex, partitions: &[&Partition]) -> bool {
+/// Writes the message ids that these partitions have in memory to the index. Blocks on the disk.
+pub(super) fn flush(index: &MessageIdIndex, partitions: &[&Partition]) -> Flushed {
     let _one = index.running.lock();
     // The index must not have ids of records that the log can still lose, in a power loss or to another leader: records that are produced again
     // would be taken for duplicates.
@@ -35,7 +45,7 @@ pub(super) fn flush(index: &MessageIdIndex, partitions: &[&Partition]) -> bool {
     }
     let mut whose = Vec::new();
     let mut leaving = Vec::new();
-    let mut is_complete = true;
+    let mut flushed = Flushed::All;
     let until = pace::now() + REPLICATED_WITHIN;
     for (partition, of) in synced {
         let patience = until.saturating_duration_since(pace::now());
@@ -45,25 +55,27 @@ pub(super) fn flush(index: &MessageIdIndex, partitions: &[&Partition]) -> bool {
             leaving.push((partition.key, of.ids, of.since_ms));
         } else {
             partition.ids_stayed();
-            is_complete &= durable.is_err();
+            if durable.is_ok() {
+                flushed = Flushed::ReplicasLag;
+            }
         }
     }
     if leaving.is_empty() {
-        return is_complete;
+        return flushed;
     }
     match index.take_in(&leaving) {
         Ok(owners) => {
             for ((partition, owner), (_, ids, _)) in whose.iter().zip(owners).zip(&leaving) {
                 partition.ids_left(owner, ids.covers_to);
             }
-            is_complete
+            flushed
         }
         Err(error) => {
             warn!(%error, "the index does not take message ids; they stay in memory");
             for partition in whose {
                 partition.ids_stayed();
             }
-            false
+            Flushed::Failed
         }
     }
 }

@@ -19,7 +19,11 @@ use storage::{
 use thiserror::Error;
 use tokio::sync::{Notify, futures::Notified};
 
-use super::{Partition, leadership::AppendedUnit, message_id_flush::flush};
+use super::{
+    Partition,
+    leadership::AppendedUnit,
+    message_id_flush::{Flushed, flush},
+};
 use crate::{
     held::HeldError,
     message_ids::{Crowded, Found, Leaving, MessageIdIndex, RecentIds, Seen, Stored, Taken},
@@ -348,9 +352,8 @@ impl Partition {
     }
 
     /// Writes the ids of records in closed segments to the index before retention or compaction removes such records: the log would lose
-    /// them otherwise. Blocks on the disk. Returns false if that failed; the ids stay in memory then, and a crash after the removal would lose
-    /// them.
-    pub fn save_ids_before_removal(&self) -> bool {
+    /// them otherwise. Blocks on the disk. A crash after the removal loses the ids that stay in memory.
+    pub fn save_ids_before_removal(&self) -> Flushed {
         let closed_to = self.log().closed_to();
         // With other replicas, ids in the index are dropped at a start if they end before the log begins.
         let is_needed = {
@@ -358,7 +361,11 @@ impl Partition {
             recent.has_ids_below(closed_to)
                 || has_replicas(&self.log) && recent.is_behind(closed_to)
         };
-        !is_needed || flush(&self.dedup.index, &[self])
+        if is_needed {
+            flush(&self.dedup.index, &[self])
+        } else {
+            Flushed::All
+        }
     }
 
     /// Notes that the index has the ids that [`Self::ids_leave`] returned.

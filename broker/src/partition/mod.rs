@@ -38,6 +38,7 @@ mod tests;
 pub use crate::offset_and_epoch::OffsetAndEpoch;
 pub use leadership::AppendedUnit;
 pub use lease::Lease;
+pub use message_id_flush::Flushed;
 pub use message_ids::{DedupState, NotAppended, Once};
 pub use missing_folder::{how_to_give_up, waits_for_replica};
 pub use partition::{Ended, Partition};

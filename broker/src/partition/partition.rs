@@ -24,11 +24,12 @@ use storage::{
 use super::{
     confirmations::{Confirmation, Confirmations},
     leadership::{AppendedUnit, Leadership},
+    message_id_flush::Flushed,
     message_ids::{Dedup, DedupState, NotAppended, Once},
 };
 use crate::{
     held::{HeldRecords, SettledRecords, accept::Accepted, change_request::Change},
-    offset_and_epoch::{OffsetAndEpoch, has_replicas, reached},
+    offset_and_epoch::{OffsetAndEpoch, has_replicas, reached, replicas_lag},
     settings::TopicConfig,
     telemetry::TopicMetrics,
 };
@@ -334,8 +335,10 @@ impl Partition {
         };
         // The removed segments may have frames that settled records. Without a new checkpoint, the next start would take these records for held.
         let oldest_hold = || {
-            // Retention goes on if this fails, since a full disk needs the space.
-            self.save_ids_before_removal();
+            // Retention continues if the index fails, since a full disk needs the space.
+            if self.save_ids_before_removal() == Flushed::ReplicasLag {
+                return Err(replicas_lag());
+            }
             self.held.checkpoint_for_removal(TimestampMs(now_ms))
         };
         let retained = self.log.retain(&rules, now_ms, &oldest_hold)?;

@@ -2,13 +2,14 @@
 //!
 //! A new leader needs the held records and message ids of the whole log. The timer files and the index of message ids have those up to some
 //! offset, and the rest is read from the log. A leader brings these files up to date with its checkpoints. For the partitions that another node
-//! leads, this module does it, so that a failover does not take longer the more records are held.
+//! leads, this module does it, so that a failover does not take longer the more records are held. Then it removes the segments
+//! that the leader has removed.
 
 use std::{
     io,
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicI64, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -28,6 +29,7 @@ use super::{Registry, Replica, Slot};
 use crate::{
     held::{self, HeldState, key_index::PartitionKeys},
     message_ids,
+    settings::TopicConfig,
 };
 
 /// The interval at which replicas are checked.
@@ -41,13 +43,34 @@ const UNPREPARED_MAX: u64 = 8 << 20;
 pub struct Preparation {
     /// Whether a running preparation must end.
     is_stopped: AtomicBool,
-    /// Whether the replica must be prepared even if its log has grown little.
-    is_due: AtomicBool,
+    /// The segments that wait for their removal.
+    removal: Mutex<Option<Removal>>,
+    /// The segments below this offset were removed.
+    removed_to: AtomicI64,
     /// Locked while the files are written. They are up to date with the log up to this offset.
     prepared_to: Mutex<Offset>,
 }
 
+/// Segments that the leader has removed.
+#[derive(Clone, Copy, Debug)]
+struct Removal {
+    first_kept: Offset,
+    /// The frames below this offset have settled their held records, or have copied them forward.
+    settled_by: Offset,
+}
+
 impl Preparation {
+    /// Asks to remove the segments that end at `first_kept` or before. They stay until the timer files and the index of message ids describe the
+    /// log up to `settled_by`, since older files can refer to them.
+    pub fn remove_before(&self, first_kept: Offset, settled_by: Offset) {
+        if first_kept.0 > self.removed_to.load(Relaxed) {
+            self.removal.lock().get_or_insert(Removal {
+                first_kept,
+                settled_by,
+            });
+        }
+    }
+
     /// Ends a running preparation, and prevents further ones: the files of the partition get another owner. Blocks until the preparation has ended.
     pub(super) fn stop(&self) {
         self.is_stopped.store(true, Relaxed);
@@ -72,6 +95,8 @@ enum NotPrepared {
     MessageIds(#[from] message_ids::RecoveryError),
     #[error("the log could not be synced")]
     Unsynced,
+    #[error("old segments cannot be removed: {0}")]
+    Removal(io::Error),
 }
 
 /// Why the state of records that the log loses could not be removed.
@@ -101,8 +126,8 @@ pub async fn run(registry: Arc<Registry>, mut stopped: watch::Receiver<bool>) {
 }
 
 impl Registry {
-    /// Prepares each replica whose log has grown much. Blocks on the disk.
-    fn prepare_replicas(&self) {
+    /// Prepares each replica whose log has grown much, or whose old segments are to be removed. Blocks on the disk.
+    pub(super) fn prepare_replicas(&self) {
         for replica in self.following() {
             let Some(mut prepared_to) = replica.preparation.prepared_to.try_lock() else {
                 continue;
@@ -110,11 +135,13 @@ impl Registry {
             let end = replica.log.offsets().high_watermark;
             let has_grown =
                 || end > *prepared_to && replica.log.bytes_from(*prepared_to) >= UNPREPARED_MAX;
-            let is_due = replica.preparation.is_due.swap(false, Relaxed) || has_grown();
+            let is_settled = |removal: &mut Removal| removal.settled_by <= end;
+            let removal = replica.preparation.removal.lock().take_if(is_settled);
+            let is_due = removal.is_some() || has_grown();
             if !is_due || replica.preparation.is_stopped.load(Relaxed) {
                 continue;
             }
-            if let Err(error) = self.prepare(&replica, end) {
+            if let Err(error) = self.prepare(&replica, end, removal) {
                 warn!(topic = %replica.topic, partition = replica.key.index, %error, "the replica is not prepared to lead; a failover takes longer");
             }
             // After an error, the next attempt waits until the log has grown again.
@@ -122,10 +149,20 @@ impl Registry {
         }
     }
 
-    fn prepare(&self, replica: &Replica, end: Offset) -> Result<(), NotPrepared> {
+    fn prepare(
+        &self,
+        replica: &Replica,
+        end: Offset,
+        removal: Option<Removal>,
+    ) -> Result<(), NotPrepared> {
         let is_stopped = || replica.preparation.is_stopped.load(Relaxed);
-        if self.prepare_timers(replica, end)?.is_some() {
-            self.save_ids(replica, &is_stopped)?;
+        if self.prepare_timers(replica, end)?.is_none() {
+            return Ok(());
+        }
+        self.save_ids(replica, &is_stopped)?;
+        if let Some(removal) = removal.filter(|_| !is_stopped()) {
+            self.remove_segments(replica, removal.first_kept)
+                .map_err(NotPrepared::Removal)?;
         }
         Ok(())
     }
@@ -181,20 +218,12 @@ impl Registry {
         held.ok_or_else(|| io::ErrorKind::Interrupted.into())
     }
 
-    /// Removes the segments of a replica that end at `first_kept` or before, as far as the index has their message ids. It gets the others soon.
-    /// Blocks on the disk.
-    pub fn remove_before(&self, key: PartitionKey, first_kept: Offset) -> io::Result<()> {
-        // The settings of the topic may have changed since the caller got the replica.
-        let Some(Slot::Following(replica)) = self.get(key) else {
-            return Ok(());
-        };
+    /// Removes the segments of a replica that end at `first_kept` or before, as far as the index has their message ids.
+    fn remove_segments(&self, replica: &Replica, first_kept: Offset) -> io::Result<()> {
         let mut end = first_kept;
-        if has_message_ids(&replica) {
-            let mark = self.options.dedup.mark(key);
+        if has_message_ids(replica) {
+            let mark = self.options.dedup.mark(replica.key);
             end = end.min(mark.map_or(Offset(0), |mark| mark.covered_to));
-        }
-        if end < first_kept {
-            replica.preparation.is_due.store(true, Relaxed);
         }
         // The leader has applied the limits.
         let rules = RetentionRules {
@@ -206,7 +235,24 @@ impl Registry {
         replica
             .log
             .retain(&rules, self.now().0, &|| Ok(Some(end)))?;
+        replica.preparation.removed_to.store(end.0, Relaxed);
         Ok(())
+    }
+
+    /// Tells the index how long it keeps the message ids of a replica.
+    pub(super) fn keep_ids_for(&self, key: PartitionKey, config: &TopicConfig) {
+        let index = &self.options.dedup;
+        let owner = index.mark(key).map(|mark| mark.owner);
+        index.keep_for(owner, config.dedup_window_ms);
+    }
+
+    /// Returns how long a partition keeps message ids; `None` if it is not open on this node.
+    pub fn dedup_window_ms(&self, key: PartitionKey) -> Option<i64> {
+        match self.get(key)? {
+            Slot::Online(partition) => Some(partition.dedup_window_ms()),
+            Slot::Following(replica) => Some(replica.config.dedup_window_ms),
+            Slot::Offline { .. } => None,
+        }
     }
 
     fn timers_of(&self, replica: &Replica) -> StoreOptions {

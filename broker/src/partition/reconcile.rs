@@ -291,6 +291,7 @@ impl Registry {
         if leads {
             return Ok(Slot::Online(self.lead(missing, &log)?));
         }
+        self.keep_ids_for(*key, config);
         Ok(Slot::Following(Arc::new(Replica {
             key: *key,
             topic: topic.name.as_str().into(),
@@ -300,7 +301,7 @@ impl Registry {
             leader: *leader,
             config: Arc::clone(config),
             preparation: Arc::default(),
-            lacks_ids_until: Arc::default(),
+            lacks_ids_to: Arc::default(),
         })))
     }
 

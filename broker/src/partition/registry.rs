@@ -278,6 +278,7 @@ impl Registry {
     pub(super) fn configure_replica(&self, key: PartitionKey, config: &Arc<TopicConfig>) {
         if let Some(Slot::Following(replica)) = self.slots.write().get_mut(&key) {
             replica.log.set_config(config.log_config());
+            self.keep_ids_for(key, config);
             *replica = Arc::new(Replica {
                 config: Arc::clone(config),
                 ..Replica::clone(replica)

@@ -31,8 +31,8 @@ pub struct Replica {
     pub config: Arc<TopicConfig>,
     /// How far this node is prepared to lead the partition.
     pub preparation: Arc<Preparation>,
-    /// The wall time until which this replica lacks message ids, for the next report to the controller; 0 if there is nothing to report.
-    pub lacks_ids_until: Arc<AtomicI64>,
+    /// The wall time by which the records were appended whose message ids this replica lacks, for the next report to the controller; 0 if there is nothing to report.
+    pub lacks_ids_to: Arc<AtomicI64>,
 }
 
 impl Replica {

@@ -8,7 +8,10 @@ use storage::{
     units::{LeaderEpoch, Offset, ScheduleId, TimestampMs},
 };
 
-use super::{DedupState, Partition, message_id_flush::flush};
+use super::{
+    DedupState, Partition,
+    message_id_flush::{Flushed, flush},
+};
 use crate::{
     firing::tests::world::{HOUR, T0, World, log_options, new_disk, small_timers},
     held::{HeldError, HeldRecords},
@@ -133,10 +136,10 @@ async fn a_message_id_is_free_when_its_record_is_truncated() {
     let index = Arc::clone(&world.partition.dedup.index);
     produce_with_id(&world, "kept");
     replicate(&world, FIRST);
-    assert!(flush(&index, &[&world.partition]));
+    assert_eq!(flush(&index, &[&world.partition]), Flushed::All);
     let end = world.partition.offsets().log_end;
     let truncated = produce_with_id(&world, "truncated");
-    assert!(!flush(&index, &[&world.partition]));
+    assert_eq!(flush(&index, &[&world.partition]), Flushed::ReplicasLag);
     assert!(matches!(seen(&world, "truncated"), Seen::Taken(_)));
 
     let log = world.partition.step_down(SECOND).unwrap();
@@ -146,7 +149,7 @@ async fn a_message_id_is_free_when_its_record_is_truncated() {
     assert_eq!(seen(&world, "truncated"), Seen::Never);
     assert_eq!(produce_with_id(&world, "truncated"), truncated);
     replicate(&world, THIRD);
-    assert!(flush(&index, &[&world.partition]));
+    assert_eq!(flush(&index, &[&world.partition]), Flushed::All);
     assert!(matches!(seen(&world, "truncated"), Seen::Taken(_)));
 }
 
@@ -295,7 +298,7 @@ async fn a_log_that_begins_anew_keeps_only_the_message_ids_of_the_earlier_one() 
     let partition = Arc::clone(&world.partition);
     partition.held().promote_committed(now).unwrap();
     assert!(partition.held().checkpoint_timers(1, now).unwrap());
-    assert!(flush(&index, &[&partition]));
+    assert_eq!(flush(&index, &[&partition]), Flushed::All);
     let log = partition.step_down(SECOND).unwrap();
     let log = log
         .start_anew(&LogDescription::beginning_at(Offset(1_000)), now.0)

@@ -51,7 +51,8 @@ pub(super) struct Copier {
     pub(super) high_watermark: i64,
     /// How far the leader's log was compacted when the last units were copied; `None` before its first response.
     pub(super) compacted_to: Option<i64>,
-    pub(super) removed_at: Instant,
+    /// When the removal of old segments was last requested.
+    pub(super) removed_at: Option<Instant>,
 }
 
 impl Copier {
@@ -229,19 +230,21 @@ impl Copier {
         Ok(())
     }
 
-    /// Takes over the log start of the leader, which waits for that before it confirms a deletion. Removes segments that it does not have any more.
+    /// Takes over the log start of the leader, which waits for that before it confirms a deletion. Requests the removal of segments that it does not have any more.
     fn delete(&mut self, leader: &LogDescription) -> anyhow::Result<()> {
         let log = &self.replica.log;
         if log.lacks_deletion(leader) {
             blocking::run_in_place(|| log.follow_deletion(leader))?;
         }
-        if leader.first_kept > log.first_kept() && self.removed_at.elapsed() >= REMOVE_EVERY {
-            self.removed_at = Instant::now();
-            let key = self.replica.key;
-            let removed = || self.registry.remove_before(key, leader.first_kept);
-            if let Err(error) = blocking::run_in_place(removed) {
-                debug!(topic = %self.replica.topic, partition = key.index, %error, "cannot remove old segments of a replica now");
-            }
+        let is_due = self
+            .removed_at
+            .is_none_or(|at| at.elapsed() >= REMOVE_EVERY);
+        if leader.first_kept > log.first_kept() && is_due && !log.lacks_deletion(leader) {
+            self.removed_at = Some(Instant::now());
+            // After a kill, the leader's high watermark can lie below frames that it had committed.
+            let settled_by = Offset(self.high_watermark).max(log.offsets().log_end);
+            let preparation = &self.replica.preparation;
+            preparation.remove_before(leader.first_kept, settled_by);
         }
         Ok(())
     }

@@ -38,10 +38,9 @@ pub(super) fn require_reported(
     }
     let state = image.partition((key.topic, key.index));
     let reported = state.and_then(|state| state.lacking_ids.get(&registry.node_id()));
-    let is_reported = reported >= Some(&until);
+    let is_reported = reported >= Some(&removed_by);
     if !is_reported {
-        let until = until.saturating_add(MARGIN_MS);
-        replica.lacks_ids_until.store(until, Relaxed);
+        replica.lacks_ids_to.store(removed_by + MARGIN_MS, Relaxed);
     }
     ensure!(
         is_reported,

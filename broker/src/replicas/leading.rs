@@ -309,12 +309,10 @@ impl LedPartition {
 
     /// Returns whether another ISR should be proposed, or one is proposed.
     pub(super) fn wants_isr_change(&self, nodes: &Nodes) -> bool {
-        let state = self.state();
-        let log = self.leader_log();
-        state.replicas.proposed().is_some()
-            || state
-                .replicas
-                .wants_change(nodes, log, millis(self.started))
+        let replicas = &mut self.state().replicas;
+        let (log, now) = (self.leader_log(), millis(self.started));
+        replicas.await_confirmation(self.partition.confirmations().requested(), now);
+        replicas.proposed().is_some() || replicas.wants_change(nodes, log, now)
     }
 
     /// Returns the replicas that lack records, each with their number.

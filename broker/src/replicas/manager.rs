@@ -145,7 +145,7 @@ impl ReplicaManager {
                 follower: Follower::new(self.node, own.broker_epoch),
                 high_watermark: -1,
                 compacted_to: None,
-                removed_at: Instant::now(),
+                removed_at: None,
             };
             let task = tokio::spawn(async move {
                 // Two tasks must not change the same log.
@@ -260,10 +260,12 @@ impl ReplicaManager {
             }
             Err(refusal) => Err(refusal),
         };
-        let (result, log, units) = match fetched {
+        let (result, mut log, units) = match fetched {
             Ok((response, log, units)) => (Ok(response), log, units),
             Err(refusal) => (Err(refusal), LogDescription::default(), Bytes::new()),
         };
+        // The ids that this node lacks are not in its log, and other replicas may have them.
+        log.message_ids |= rules.lacking_ids.contains_key(&self.node);
         with_head(&FetchResult { result, log }, units)
     }
 

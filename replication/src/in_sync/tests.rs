@@ -215,3 +215,21 @@ fn an_ack_counts_only_after_a_fetch_in_the_same_epoch_and_start() {
         assert_eq!(replicas.commit_limit(), committed);
     }
 }
+
+#[test]
+fn an_idle_member_that_does_not_confirm_the_leader_leaves() {
+    let mut replicas = leader(&[1, 2, 3], 2);
+    for node in [2, 3] {
+        replicas.fetched(&fetch_of(node, 200), 200, 1);
+    }
+    let requested_at = 10 * LAG_MS_MAX;
+    replicas.await_confirmation(1, requested_at);
+    let confirming = FetchRequest {
+        confirmed: 1,
+        ..fetch_of(2, 200)
+    };
+    replicas.fetched(&confirming, 200, requested_at);
+    let mut propose = |after| members(replicas.propose(&nodes(3, &[]), LOG, requested_at + after));
+    assert!(propose(LAG_MS_MAX).is_empty());
+    assert_eq!(propose(LAG_MS_MAX + 1), [1, 2]);
+}

@@ -270,6 +270,9 @@ impl<L: SimulatedLog> Node<L> {
             log_end: offsets.log_end,
         };
 
+        leading
+            .replicas
+            .await_confirmation(leading.confirm, env.now);
         let is_new = leading
             .replicas
             .propose(&image.nodes, leader_log, env.now)

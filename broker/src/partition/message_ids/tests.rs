@@ -99,7 +99,7 @@ proptest! {
                 Step::Forget(id) => {
                     partition.forget_ids(&[id.to_string().into()], &Bytes::new(), now).unwrap();
                 }
-                Step::Flush => prop_assert!(flush(&partition.dedup.index, &[partition])),
+                Step::Flush => prop_assert_eq!(flush(&partition.dedup.index, &[partition]), Flushed::All),
                 Step::Pass(hours) => {
                     for producer in &mut producers {
                         world.end(producer.0, Abort);

@@ -2,13 +2,17 @@
 
 use std::{fs, path::PathBuf};
 
-use scheduler::ManualClock;
-use storage::{disk::RealDisk, log::SyncerOptions};
+use scheduler::{ManualClock, StoreOptions, TimerStore};
+use storage::{
+    disk::RealDisk,
+    log::{LogDescription, SyncerOptions},
+    units::Offset,
+};
 use tempfile::TempDir;
 
 use super::*;
 use crate::{
-    firing::tests::world::T0,
+    firing::tests::world::{HOUR, T0, World, new_disk},
     metadata::{ClusterChange, Command, PartitionChange, PartitionState},
     settings::load,
 };
@@ -256,4 +260,37 @@ fn a_node_that_stops_takes_no_other_role() {
     change(&mut image, &[3, NODE], &[NODE]);
     registry.reconcile(&image);
     assert_eq!(registry.offline(), []);
+}
+
+/// Older timer files pointed into a removed segment. After a kill, the copy of the held record was not committed, and the record was dropped.
+#[tokio::test]
+async fn a_replica_writes_its_timer_files_before_it_removes_segments() {
+    let (node, mut image) = (Node::new(), Image::of_three_nodes(&[]));
+    create(&mut image, OLD, &[3, NODE]);
+    let registry = node.create(&image);
+    let replica = registry.following().pop().unwrap();
+    let leader = World::open(new_disk(), T0, &[]).unwrap();
+    leader.hold(T0 + HOUR);
+    let units = leader
+        .partition
+        .log()
+        .read_for_replica(Offset(0), 1 << 20, true);
+    let units = units.unwrap().to_bytes().unwrap();
+    let copied = replica.log.append_copied(units, &[], replica.epoch, T0);
+    let end = copied.unwrap().log_end;
+    let checkpointed_to = || {
+        let timers = StoreOptions::new(node.folder().join("timers"), Arc::new(RealDisk));
+        let opened = TimerStore::open(timers, end).unwrap();
+        opened.map(|(_, marks)| marks.settled_to)
+    };
+
+    replica.preparation.remove_before(end, end);
+    registry.prepare_replicas();
+    assert_eq!(replica.log.first_kept(), Offset(0));
+    replica.log.limit_commit(replica.epoch, end);
+    let deleted = LogDescription::beginning_at(end);
+    replica.log.follow_deletion(&deleted).unwrap();
+    registry.prepare_replicas();
+    assert_eq!(replica.log.first_kept(), end);
+    assert_eq!(checkpointed_to(), Some(end));
 }

@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     batch::{BatchHeader, HEADER_LEN},
-    units::LeaderEpoch,
+    units::{LeaderEpoch, Offset},
 };
 
 /// What the caller knows of a unit that it appends.
@@ -205,7 +205,7 @@ impl Writer {
     /// Checks whether a unit can be appended, by the header of its first frame.
     fn judge(&mut self, header: &BatchHeader, origin: Origin) -> Result<Verdict, AppendError> {
         let producers = &self.state.producers;
-        let verdict = producers.judge(header, origin);
+        let verdict = producers.judge(header, origin, self.deleted_to > Offset(0));
         if matches!(origin, Origin::Client { .. }) {
             self.sequence_gaps.check(producers, header, &verdict)?;
         }

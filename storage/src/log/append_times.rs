@@ -297,8 +297,17 @@ impl Marks {
     }
 }
 
-impl Log {
+impl LogFiles<'_> {
     /// Returns the marks of the units from `from` up to `to`, beginning with the last one at or before `from`. Leaves out those that cannot be read.
+    pub(super) fn marks(self, from: Offset, to: Offset) -> Vec<AppendMark> {
+        let marks = Marks::open(self).ok().flatten();
+        let marks = marks.and_then(|marks| marks.of_range(from, to).ok());
+        marks.unwrap_or_default()
+    }
+}
+
+impl Log {
+    /// Returns the [marks](LogFiles::marks) of the units from `from` up to `to`.
     pub(super) fn append_times(&self, from: Offset, to: Offset) -> Vec<AppendMark> {
         if from >= to {
             return Vec::new();
@@ -308,8 +317,6 @@ impl Log {
         if let Some(last) = last.filter(|last| last.offset <= from) {
             return vec![last];
         }
-        let marks = Marks::open(self.files()).ok().flatten();
-        let marks = marks.and_then(|marks| marks.of_range(from, to).ok());
-        marks.unwrap_or_default()
+        self.files().marks(from, to)
     }
 }

@@ -202,7 +202,11 @@ impl Log {
 
     /// Whether a batch with this header is a duplicate of an earlier one.
     pub fn has(&self, header: &BatchHeader) -> bool {
-        let verdict = self.writer().state.producers.judge(header, Origin::CLIENT);
+        let verdict = self
+            .writer()
+            .state
+            .producers
+            .judge(header, Origin::CLIENT, false);
         matches!(verdict, Ok(Verdict::Duplicate { .. }))
     }
 

@@ -100,11 +100,13 @@ pub(super) enum Verdict {
 }
 
 impl Producers {
-    /// Checks whether a unit can be appended, by the header of its first frame. Does not change the state.
+    /// Checks whether a unit can be appended, by the header of its first frame. Does not change the state. `has_deleted` says that the log has
+    /// lost its first units.
     pub(super) fn judge(
         &self,
         header: &BatchHeader,
         origin: Origin,
+        has_deleted: bool,
     ) -> Result<Verdict, AppendError> {
         if !header.has_producer_id() {
             return Ok(Verdict::Append);
@@ -113,7 +115,9 @@ impl Producers {
             return self.judge_marker(header, marker);
         }
         let id = header.producer_id;
-        let producer = self.by_id.get(&id);
+        // A replica that began behind the last batch of a transaction has only its marker, and does not know the sequence.
+        let is_unknown = has_deleted && self.has_only_marker(header);
+        let producer = self.by_id.get(&id).filter(|_| !is_unknown);
         let verdict = match (producer, origin) {
             (Some(producer), Origin::Client { .. }) => producer.judge(header)?,
             (Some(producer), _) => {
@@ -405,7 +409,7 @@ mod tests {
     }
 
     fn verdict(p: &Producers, h: &BatchHeader) -> String {
-        match p.judge(h, Origin::CLIENT) {
+        match p.judge(h, Origin::CLIENT, false) {
             Ok(Verdict::Append) => "append".into(),
             Ok(Verdict::Duplicate { base_offset, .. }) => format!("duplicate of {base_offset}"),
             Err(AppendError::OutOfOrderSequence { expected, .. }) => format!("expected {expected}"),

@@ -12,6 +12,7 @@
 //! - Derived files are ignored if they describe offsets that the log does not have.
 
 use std::{
+    cell::LazyCell,
     io::{self, IoSlice},
     path::Path,
     sync::Arc,
@@ -21,6 +22,7 @@ use parking_lot::RwLock;
 use tracing::{info, warn};
 
 use super::{
+    append_times::{LogFiles, appended_by},
     checkpoint_file::{self, Checkpoint},
     compaction,
     error::{OpenError, corrupt, io_at},
@@ -311,6 +313,10 @@ pub(super) fn read_segments(
         }
         recovered.segments.push(segment);
     }
+    if is_replica {
+        let producers = &mut recovered.state.producers;
+        producers.expire(options.now_ms, options.config.producer_id_expiration_ms);
+    }
     // After a crash the page cache can have units that were never synced. Readers will get them, so they are synced first.
     let unknown = files.len() > known_count;
     let sync_failed = failed_sync::is_noted(&*options.disk, &options.dir);
@@ -361,9 +367,24 @@ fn scan(
     let state = &mut recovered.state;
     let expected = state.log_end.max(file.header.first_offset);
     let mut scanner = Scanner::new(Arc::clone(&file.file), from, file.len, expected);
+    // A replica may have copied old units just before its crash. Their producers must not seem to be active.
+    let is_replica = recovered.unit_ends.is_some();
+    let marks = LazyCell::new(|| {
+        let (disk, dir, topic) = (&*options.disk, &*options.dir, options.topic_id);
+        let files = LogFiles { disk, dir, topic };
+        files.marks(expected, Offset(i64::MAX))
+    });
     while let Some(unit) = scanner.next_unit() {
         match unit {
             Ok(unit) => {
+                // Marks behind the last one may be lost.
+                let base = state.log_end.max(expected);
+                let appended_ms =
+                    if is_replica && marks.last().is_some_and(|last| base < last.offset) {
+                        appended_by(&marks, base, options.now_ms)
+                    } else {
+                        options.now_ms
+                    };
                 let headers = unit.frames.iter().map(|f| (&f.header, oldest_of(f)));
                 let first_body = unit.frames.first().map(BatchView::records);
                 state.apply(
@@ -371,7 +392,7 @@ fn scan(
                     &first_body.unwrap_or_default(),
                     index,
                     options.config.index_interval_bytes,
-                    options.now_ms,
+                    appended_ms,
                 );
                 match &mut recovered.unit_ends {
                     Some(unit_ends) => unit_ends.add(state, index),

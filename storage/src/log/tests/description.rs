@@ -131,9 +131,20 @@ fn a_new_replica_does_not_revive_an_expired_producer() {
         let leader = new_leader();
         let unit = idempotent(3, 0, &["value"]);
         leader.append(unit, EPOCH, appended_ms).unwrap();
-        let replica = new_replica(&empty_disk());
+        leader
+            .append(plain(0, &["later"]), EPOCH, LATER_MS)
+            .unwrap();
+        let disk = empty_disk();
+        let replica = new_replica(&disk);
         follow(&leader, &replica);
         assert_eq!(replica.producers().len(), known);
+        assert!(replica.sync());
+        let options = LogOptions {
+            now_ms: LATER_MS,
+            ..options(&disk.kill(), small_segments())
+        };
+        let (restarted, _) = Log::open_replica(options, Offset(0)).unwrap();
+        assert_eq!(restarted.producers().len(), known);
     }
 }
 

@@ -523,3 +523,18 @@ fn a_short_read_has_few_aborted_transactions() {
     let aborted = log.aborted_transactions(Offset(0), read.end).len();
     assert!((5..50).contains(&aborted), "{aborted}");
 }
+
+#[test]
+fn a_producer_continues_if_the_log_begins_behind_its_last_batch() {
+    let log = open(&empty_disk());
+    append(&log, plain(0, &["deleted"]));
+    end(&log, 1, 0, MarkerKind::Commit).unwrap();
+    let next = || log.append(idempotent(1, 5, &["next"]), EPOCH, NOW_MS);
+    assert!(matches!(
+        next(),
+        Err(AppendError::OutOfOrderSequence { .. })
+    ));
+    assert!(log.sync());
+    log.delete_records(Offset(1)).unwrap();
+    next().unwrap();
+}

@@ -29,7 +29,7 @@ use super::{
     liveness::Liveness,
 };
 use crate::{
-    metadata::{Broker, ClusterChange, Command, Image, Metadata, MetadataError},
+    metadata::{ClusterChange, Command, Image, Metadata, MetadataError},
     replicas::ReplicaManager,
     settings::ClusterTimeouts,
 };
@@ -285,10 +285,8 @@ impl Controller {
 
     /// Returns the nodes that lead only if no other can: their clock is wrong, their disk is full, or they are drained.
     fn last_choices(&self, image: &Image) -> BTreeSet<i32> {
-        let is_drained = |broker: &Broker| broker.member.as_ref().is_some_and(|m| m.drained);
-        let drained = image.brokers.iter().filter(|(_, b)| is_drained(b));
         let mut nodes = self.last_choice.lock().clone();
-        nodes.extend(drained.map(|(id, _)| *id));
+        nodes.extend(image.drained_nodes());
         nodes
     }
 

@@ -224,12 +224,12 @@ impl<'a> Draft<'a> {
     ) {
         for (id, at) in lacking {
             self.one(*id, |partition, _, _| {
-                election::lack_ids(partition, node, *at)
+                election::lack_ids(partition, node, *at);
             });
         }
         for (id, at) in expired {
             self.one(*id, |partition, _, _| {
-                election::expire_ids(partition, node, *at)
+                election::expire_ids(partition, node, *at);
             });
         }
     }

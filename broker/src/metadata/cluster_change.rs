@@ -163,9 +163,14 @@ impl Image {
 
     /// Returns the brokers that can get replicas: those that are alive and not drained.
     pub fn open_brokers(&self) -> impl Iterator<Item = (i32, &Broker)> {
-        let is_drained = |broker: &Broker| broker.member.as_ref().is_some_and(|m| m.drained);
-        let live = self.live_brokers();
-        live.filter(move |(_, broker)| !is_drained(broker))
+        self.live_brokers()
+            .filter(|(_, broker)| !is_drained(broker))
+    }
+
+    /// Returns the nodes that an operator has drained.
+    pub fn drained_nodes(&self) -> impl Iterator<Item = i32> {
+        let drained = self.brokers.iter().filter(|(_, broker)| is_drained(broker));
+        drained.map(|(id, _)| *id)
     }
 
     /// Returns new partitions with these replicas. Those of fenced brokers are not in sync.
@@ -208,6 +213,10 @@ impl Image {
     pub fn rules(&self, topic: &Topic, partition: &PartitionState) -> Rules {
         partition.rules(self.min_insync_replicas(&topic.configs, partition.replica_count()))
     }
+}
+
+fn is_drained(broker: &Broker) -> bool {
+    broker.member.as_ref().is_some_and(|member| member.drained)
 }
 
 #[cfg(test)]

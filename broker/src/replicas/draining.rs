@@ -6,6 +6,7 @@ use storage::units::PartitionKey;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::{ReplicaManager, messages::LeaderEpochOf};
+use crate::metadata::Image;
 
 impl ReplicaManager {
     /// Refuses further records of clients in these leader epochs, and waits until all earlier ones are committed. Fails if that takes too long. If
@@ -22,8 +23,24 @@ impl ReplicaManager {
         }
     }
 
+    /// Waits until this node has begun these epochs, or later ones. If the controller changes a partition twice, it can be faster than this node.
+    async fn lead_in(&self, epochs: &[LeaderEpochOf]) {
+        let has_epochs = |image: &Arc<Image>| {
+            epochs.iter().all(|of| {
+                let state = image.partition((of.topic, of.partition));
+                state.is_none_or(|state| state.leader_epoch >= of.epoch)
+            })
+        };
+        // An error means that the node stops.
+        let _ = self.metadata.watch().wait_for(has_epochs).await;
+        let version = self.metadata.image().version;
+        let mut led_version = self.led_version.subscribe();
+        let _ = led_version.wait_for(|led| *led >= version).await;
+    }
+
     async fn commit_all(&self, epochs: &[LeaderEpochOf]) {
         let stays_at = Instant::now() + self.timeouts.drain() + self.timeouts.session;
+        self.lead_in(epochs).await;
         let leaving = epochs.iter().filter_map(|of| {
             let (topic, index) = (of.topic, of.partition);
             let led = self.led(PartitionKey { topic, index })?;

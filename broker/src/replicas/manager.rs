@@ -47,13 +47,15 @@ struct Copying {
 #[derive(Debug)]
 pub struct ReplicaManager {
     node: i32,
-    metadata: Metadata,
+    pub(super) metadata: Metadata,
     registry: Arc<Registry>,
     peers: Arc<Peers>,
     lag_max: Duration,
     pub(super) timeouts: ClusterTimeouts,
     started: Instant,
     led: RwLock<foldhash::HashMap<PartitionKey, Arc<LedPartition>>>,
+    /// The version of the metadata whose partitions `led` has.
+    pub(super) led_version: watch::Sender<u64>,
     copying: Mutex<HashMap<PartitionKey, Copying>>,
     /// Notified when an ISR may have to change.
     isr_may_change: Notify,
@@ -79,6 +81,7 @@ impl ReplicaManager {
             timeouts: config.timeouts,
             started: Instant::now(),
             led: RwLock::default(),
+            led_version: watch::Sender::new(0),
             copying: Mutex::default(),
             isr_may_change: Notify::new(),
         })
@@ -202,6 +205,7 @@ impl ReplicaManager {
             led.insert(key, new);
         }
         drop(led);
+        self.led_version.send_replace(image.version);
         // An update can wait for the disk. Fetches of other partitions must not wait with it.
         for (led, rules) in changed {
             led.update(&rules);
@@ -218,10 +222,12 @@ impl ReplicaManager {
     pub fn next_leaders(&self) -> Vec<(LeaderEpochOf, i32)> {
         let image = self.metadata.image();
         let nodes = image.nodes();
+        let drained: Vec<i32> = image.drained_nodes().collect();
         let led = self.led.read();
         let moving = led.iter().filter_map(|(key, led)| {
-            let best = election::best(&rules_of(&image, *key)?, &nodes, &[self.node]);
-            let next = best.filter(|node| *node != self.node)?;
+            let mut rules = rules_of(&image, *key)?;
+            rules.isr.retain(|node| *node != self.node);
+            let next = election::best(&rules, &nodes, &drained)?;
             let epoch = LeaderEpochOf {
                 topic: key.topic,
                 partition: key.index,
@@ -271,6 +277,10 @@ impl ReplicaManager {
 
     /// Waits until all replicas in sync have deleted the records below `start`. Returns false if another node leads the partition.
     pub async fn has_deleted(&self, key: PartitionKey, start: Offset) -> bool {
+        if let Some(led) = self.led(key) {
+            // An idle replica that does not fetch any more leaves the ISR because of this.
+            led.partition.request_confirmation();
+        }
         loop {
             let Some(led) = self.led(key).filter(|led| led.is_current()) else {
                 return false;

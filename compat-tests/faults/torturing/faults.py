@@ -243,6 +243,18 @@ def move(world: World, rng: random.Random) -> None:
 
 
 @fault
+def shrink(world: World, rng: random.Random) -> None:
+    """Takes a replica from the partitions that get the most appends, and lets another one lead: two epochs follow each other at once."""
+    world.settle()
+    with world.planned("partitions without idempotence lose a replica, and get it back"):
+        for topic in sorted(name for name in world.cluster.metadata().topics if name.startswith("acks")):
+            before = world.cluster.metadata().topics[topic].partitions[0]
+            other = rng.choice([number for number in before.replicas if number != before.leader])
+            for nodes in ([other, before.leader], before.replicas):
+                world.ctl("cluster", "move", f"{topic}-0", "--to", ",".join(map(str, nodes)))
+
+
+@fault
 def add_or_remove(world: World, rng: random.Random) -> None:
     """Adds a node and gives it replicas, or removes the node that was added last."""
     cluster = world.cluster

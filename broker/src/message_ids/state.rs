@@ -162,6 +162,11 @@ impl RecentIds {
         self.ids.contains_key(&id) || leaving.is_some_and(|ids| ids.contains_key(&id))
     }
 
+    /// Returns the first offset of a record with an id in an open transaction. Only the log has these ids.
+    pub fn first_open(&self) -> Option<Offset> {
+        self.by_producer.values().map(|open| open.first).min()
+    }
+
     /// Returns whether memory has an id of a record below `end`, or a forgotten id.
     pub fn has_ids_below(&self, end: Offset) -> bool {
         let leaving = self.leaving.iter().flat_map(|ids| ids.values());
@@ -346,13 +351,14 @@ impl RecentIds {
         }
         let ids = Arc::new(ids);
         self.leaving = Some(Arc::clone(&ids));
-        let open = self.by_producer.values().map(|open| open.first).min();
         let read_to = if self.has_gap {
             self.covered_to
         } else {
             log_end
         };
-        let covers_to = open.map_or(read_to, |first| first.min(read_to));
+        let covers_to = self
+            .first_open()
+            .map_or(read_to, |first| first.min(read_to));
         Leaving { ids, covers_to }
     }
 

@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use storage::log::AppendError;
 use tracing::warn;
 
 use super::Partition;
@@ -15,7 +16,7 @@ const REPLICATED_WITHIN: Duration = Duration::from_millis(500);
 pub enum Flushed {
     /// The index has all ids.
     All,
-    /// Other replicas lack records with ids.
+    /// Other replicas lack records with ids, or the leader epoch has ended before they had them.
     ReplicasLag,
     /// The index could not be written.
     Failed,
@@ -55,7 +56,7 @@ pub(super) fn flush(index: &MessageIdIndex, partitions: &[&Partition]) -> Flushe
             leaving.push((partition.key, of.ids, of.since_ms));
         } else {
             partition.ids_stayed();
-            if durable.is_ok() {
+            if matches!(durable, Ok(_) | Err(AppendError::Fenced { .. })) {
                 flushed = Flushed::ReplicasLag;
             }
         }

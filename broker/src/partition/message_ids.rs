@@ -368,6 +368,11 @@ impl Partition {
         }
     }
 
+    /// Returns the first offset of a record with a message id in an open transaction.
+    pub(super) fn first_open_id(&self) -> Option<Offset> {
+        blocking::lock_in_place(&self.dedup.recent).first_open()
+    }
+
     /// Notes that the index has the ids that [`Self::ids_leave`] returned.
     pub fn ids_left(&self, owner: Owner, covers_to: Offset) {
         let mut recent = blocking::lock_in_place(&self.dedup.recent);

@@ -334,14 +334,17 @@ impl Partition {
             ..self.config().retention
         };
         // The removed segments may have frames that settled records. Without a new checkpoint, the next start would take these records for held.
-        let oldest_hold = || {
+        let oldest_needed = || {
+            // The index does not take these ids, even if their transaction ends during the flush.
+            let open_id = self.first_open_id();
             // Retention continues if the index fails, since a full disk needs the space.
             if self.save_ids_before_removal() == Flushed::ReplicasLag {
                 return Err(replicas_lag());
             }
-            self.held.checkpoint_for_removal(TimestampMs(now_ms))
+            let hold = self.held.checkpoint_for_removal(TimestampMs(now_ms))?;
+            Ok(hold.into_iter().chain(open_id).min())
         };
-        let retained = self.log.retain(&rules, now_ms, &oldest_hold)?;
+        let retained = self.log.retain(&rules, now_ms, &oldest_needed)?;
         self.pinned_bytes
             .store(retained.pinned_bytes(), Ordering::Relaxed);
         self.needed_bytes

@@ -60,11 +60,11 @@ struct Removal {
 }
 
 impl Preparation {
-    /// Asks to remove the segments that end at `first_kept` or before. They stay until the timer files and the index of message ids describe the
-    /// log up to `settled_by`, since older files can refer to them.
+    /// Asks to remove the segments that end at `first_kept` or before. They stay until the timer files and the index of message ids do not refer
+    /// to them. The leader has settled their held records, or copied them forward, below `settled_by`.
     pub fn remove_before(&self, first_kept: Offset, settled_by: Offset) {
         if first_kept.0 > self.removed_to.load(Relaxed) {
-            self.removal.lock().get_or_insert(Removal {
+            *self.removal.lock() = Some(Removal {
                 first_kept,
                 settled_by,
             });
@@ -135,8 +135,7 @@ impl Registry {
             let end = replica.log.offsets().high_watermark;
             let has_grown =
                 || end > *prepared_to && replica.log.bytes_from(*prepared_to) >= UNPREPARED_MAX;
-            let is_settled = |removal: &mut Removal| removal.settled_by <= end;
-            let removal = replica.preparation.removal.lock().take_if(is_settled);
+            let removal = replica.preparation.removal.lock().take();
             let is_due = removal.is_some() || has_grown();
             if !is_due || replica.preparation.is_stopped.load(Relaxed) {
                 continue;
@@ -156,12 +155,14 @@ impl Registry {
         removal: Option<Removal>,
     ) -> Result<(), NotPrepared> {
         let is_stopped = || replica.preparation.is_stopped.load(Relaxed);
-        if self.prepare_timers(replica, end)?.is_none() {
+        let Some(held) = self.prepare_timers(replica, end)? else {
             return Ok(());
-        }
+        };
         self.save_ids(replica, &is_stopped)?;
         if let Some(removal) = removal.filter(|_| !is_stopped()) {
-            self.remove_segments(replica, removal.first_kept)
+            // The oldest HOLD is only a lower limit. It counts until this replica has what the leader had when it removed the segments.
+            let needed = held.oldest_hold().filter(|_| end < removal.settled_by);
+            self.remove_segments(replica, removal.first_kept.min(needed.unwrap_or(end)))
                 .map_err(NotPrepared::Removal)?;
         }
         Ok(())

@@ -169,12 +169,14 @@ impl Copier {
         match decision.step {
             Step::Ignore => {}
             Step::Append if can_continue => {
-                self.append(leader, units)?;
+                // On a full disk, the deletion frees the space for the next attempt.
+                let appended = self.append(leader, units);
                 if let Some(limit) = decision.commit_limit {
                     log.limit_commit(epoch, Offset(limit));
                     self.high_watermark = limit;
                 }
-                self.delete(leader)?;
+                let deleted = self.delete(leader);
+                appended.and(deleted)?;
             }
             Step::Append | Step::StartAnew(_) => {
                 let is_lost = follower::may_have_lost(&offsets, &epochs, unclean_epoch);

@@ -284,12 +284,14 @@ async fn a_replica_writes_its_timer_files_before_it_removes_segments() {
         opened.map(|(_, marks)| marks.settled_to)
     };
 
-    replica.preparation.remove_before(end, end);
-    registry.prepare_replicas();
-    assert_eq!(replica.log.first_kept(), Offset(0));
     replica.log.limit_commit(replica.epoch, end);
     let deleted = LogDescription::beginning_at(end);
     replica.log.follow_deletion(&deleted).unwrap();
+    // The replica lacks the frame that copies the record forward.
+    replica.preparation.remove_before(end, end.plus(1));
+    registry.prepare_replicas();
+    assert_eq!(replica.log.first_kept(), Offset(0));
+    replica.preparation.remove_before(end, end);
     registry.prepare_replicas();
     assert_eq!(replica.log.first_kept(), end);
     assert_eq!(checkpointed_to(), Some(end));

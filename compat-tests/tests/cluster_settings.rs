@@ -158,12 +158,9 @@ async fn a_grown_cluster_keeps_the_settings_of_its_first_node_until_all_files_ch
     cluster.brokers[1].restart().unwrap();
     let second = &cluster.brokers[1];
     expect_problem(second, "SETTINGS_DIFFER", "log.retention.ms").await;
-    assert_eq!(
-        client::read_all(&second.kafka, TOPIC, TIMEOUT)
-            .unwrap()
-            .len(),
-        10
-    );
+    // A connection can fail while the two nodes choose a leader.
+    let read = tool::eventually(TIMEOUT, || client::read_all(&second.kafka, TOPIC, TIMEOUT));
+    assert_eq!(read.await.unwrap().len(), 10);
 
     cluster.brokers[0] = start(&cluster, 1, &[short]);
     expect_setting(&cluster, TOPIC, "retention.ms", "1").await;

@@ -11,6 +11,8 @@ use std::{
 use anyhow::{Context, bail};
 use tempfile::TempDir;
 
+use crate::tool;
+
 /// A node of a test.
 #[derive(Debug)]
 pub struct Broker {
@@ -201,6 +203,11 @@ impl Broker {
     /// Returns the process id while the node runs.
     pub fn pid(&self) -> u32 {
         self.child.as_ref().map_or(0, Child::id)
+    }
+
+    /// Sends a signal to the node, for example `-STOP`.
+    pub fn signal(&self, name: &str) -> anyhow::Result<()> {
+        tool::run(Command::new("kill").args([name, &self.pid().to_string()])).map(drop)
     }
 
     /// Returns the data folder.

@@ -14,10 +14,13 @@ use rdkafka::{
 };
 use tempfile::TempDir;
 
-use crate::{cluster::Broker, tool};
+use crate::{cluster::Broker, ctl, tool};
 
 /// How long nodes may take to be ready, or to have all replicas in sync again.
 const PATIENCE: Duration = Duration::from_mins(1);
+
+/// How long [`Nodes::until`] repeats an attempt.
+const ATTEMPTS_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Distinguishes the clusters of a process.
 static CLUSTERS: AtomicU8 = AtomicU8::new(1);
@@ -121,6 +124,22 @@ impl Nodes {
             format!("== node {id}\n{}\n", tail.join("\n"))
         });
         logs.collect()
+    }
+
+    /// Waits until an attempt succeeds. The error has the logs of the nodes.
+    pub async fn until<T>(&self, attempt: impl FnMut() -> anyhow::Result<T>) -> anyhow::Result<T> {
+        let done = tool::eventually(ATTEMPTS_TIMEOUT, attempt).await;
+        done.with_context(|| self.logs())
+    }
+
+    /// Runs commands of `chronosctl` against the first node, each until it succeeds. The arguments are separated by blanks.
+    pub async fn run(&self, commands: &[&str]) -> anyhow::Result<()> {
+        let first = self.brokers.first().context("no node runs")?;
+        for command in commands {
+            let arguments: Vec<&str> = command.split(' ').collect();
+            self.until(|| ctl::text(first, &arguments)).await?;
+        }
+        Ok(())
     }
 
     /// Waits until all replicas of all partitions are in sync.

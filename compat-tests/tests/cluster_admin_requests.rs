@@ -1,7 +1,7 @@
 //! Sends admin requests to a node of a cluster that does not know their topic yet.
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
-use std::{io::Write, net::TcpStream, process::Command, time::Duration};
+use std::{io::Write, net::TcpStream, time::Duration};
 
 use anyhow::Context;
 use bytes::{Bytes, BytesMut};
@@ -58,12 +58,6 @@ fn send<R: Request>(node: &Broker, request: &R) -> impl FnOnce() -> Option<R::Re
     }
 }
 
-fn signal(node: &Broker, name: &str) {
-    let pid = node.pid().to_string();
-    let sent = Command::new("kill").args([name, &pid]).status();
-    assert!(sent.unwrap().success());
-}
-
 fn name(text: &str) -> TopicName {
     TopicName(StrBytes::from_string(text.to_owned()))
 }
@@ -99,7 +93,7 @@ async fn a_node_knows_the_topics_that_another_has_just_created() {
     for round in 0..3 {
         let names = ["altered", "grown", "moved", "deleted", "described"];
         let names = names.map(|what| name(&format!("{what}-{round}")));
-        signal(behind, "-STOP");
+        behind.signal("-STOP").unwrap();
         create(controller, &names);
         let [altered, grown, moved, deleted, described] = names;
 
@@ -135,7 +129,7 @@ async fn a_node_knows_the_topics_that_another_has_just_created() {
         let request = AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]);
         let moved = send(behind, &request);
         let deleted = send(behind, &deletion(deleted));
-        signal(behind, "-CONT");
+        behind.signal("-CONT").unwrap();
 
         let codes = [
             altered().unwrap().responses[0].error_code,
@@ -157,7 +151,7 @@ async fn a_node_knows_the_topics_that_another_has_just_created() {
     let delete = || send(behind, &deletion(name("none")))().context("no response");
     assert_eq!(delete().unwrap().responses[0].error_code, UNKNOWN);
     for node in &cluster.brokers[..2] {
-        signal(node, "-STOP");
+        node.signal("-STOP").unwrap();
     }
     // The node disconnects its clients once, when it finds that it is cut off.
     let refused = tool::eventually(TIMEOUT, delete).await.unwrap();

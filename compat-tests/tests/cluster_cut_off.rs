@@ -5,7 +5,7 @@
     reason = "a test that cannot go on has failed"
 )]
 
-use std::{net::TcpStream, process::Command, time::Duration};
+use std::{net::TcpStream, time::Duration};
 
 use anyhow::{Context, ensure};
 use compat_tests::{
@@ -24,10 +24,6 @@ use rdkafka::{
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 const TOPIC: &str = "t";
-
-fn signal(node: &Broker, name: &str) {
-    tool::run(Command::new("kill").args([name, &node.pid().to_string()])).unwrap();
-}
 
 /// Returns the index of the controller.
 fn controller(cluster: &Nodes) -> usize {
@@ -95,7 +91,7 @@ async fn a_node_without_a_majority_serves_nothing_until_it_has_one() {
     ));
 
     for other in others {
-        signal(other, "-STOP");
+        other.signal("-STOP").unwrap();
     }
     // A client that waits for a response must not wait for ever.
     assert_eq!(ask(&mut open, &[]).unwrap(), Reaction::Closed);
@@ -107,7 +103,7 @@ async fn a_node_without_a_majority_serves_nothing_until_it_has_one() {
         assert_eq!(reaction, Reaction::Closed);
     }
 
-    signal(others[0], "-CONT");
+    others[0].signal("-CONT").unwrap();
     until_readyz(&cluster, node, 200, "").await;
     let has_leader = tool::eventually(TIMEOUT, || {
         ensure!([node, others[0]].map(fetch).contains(&Some(0)), "no leader");
@@ -122,13 +118,13 @@ async fn a_node_that_was_removed_during_a_pause_says_so() {
     let controller = controller(&cluster);
     let index = (controller + 1) % 3;
     let (node, id) = (&cluster.brokers[index], (index + 1).to_string());
-    signal(node, "-STOP");
+    node.signal("-STOP").unwrap();
     let removed = tool::eventually(TIMEOUT, || {
         ensure!(cluster.logs().contains("a node is lost"), "not fenced yet");
         ctl::text(&cluster.brokers[controller], &["cluster", "remove", &id])
     });
     removed.await.with_context(|| cluster.logs()).unwrap();
-    signal(node, "-CONT");
+    node.signal("-CONT").unwrap();
     until_readyz(&cluster, node, 503, "removed from the cluster").await;
     let reaction = send_within(&node.kafka, &frame(3, 1, &[0; 4]), TIMEOUT).unwrap();
     assert_eq!(reaction, Reaction::Closed);
@@ -139,7 +135,7 @@ async fn a_proposal_to_a_paused_controller_ends_with_the_next_election() {
     // No timeout of a call runs out during this test.
     let cluster = Nodes::start(&["cluster.session.timeout.ms=300000"]).unwrap();
     let controller = controller(&cluster);
-    signal(&cluster.brokers[controller], "-STOP");
+    cluster.brokers[controller].signal("-STOP").unwrap();
     let node = &cluster.brokers[(controller + 1) % 3];
     // InitProducerId v0 without a transactional id. The node has to reserve a block of ids for it.
     let request = frame(22, 0, b"\xff\xff\0\0\0\0");
@@ -180,13 +176,13 @@ async fn a_transaction_that_times_out_without_a_majority_is_aborted_afterwards()
     producer.send(record).unwrap();
     producer.flush(TIMEOUT).unwrap();
     for other in others {
-        signal(other, "-STOP");
+        other.signal("-STOP").unwrap();
     }
     until_readyz(&cluster, node, 503, "most of the voters").await;
     // The timeout of the transaction passes. No request can show that, because the node answers none.
     tokio::time::sleep(Duration::from_secs(2)).await;
     for other in others {
-        signal(other, "-CONT");
+        other.signal("-CONT").unwrap();
     }
     let aborted = tool::eventually(TIMEOUT, || {
         let listed = ctl::text(node, &["txn", "list"])?;

@@ -1,14 +1,13 @@
 //! Starts nodes of a cluster that have lost their data folder, or the folder of a partition.
 #![expect(
     clippy::unwrap_used,
-    clippy::panic,
     clippy::indexing_slicing,
     reason = "a test that cannot go on has failed"
 )]
 
 use std::{fs, path::Path, time::Duration};
 
-use compat_tests::{client, cluster::Broker, ctl, nodes::Nodes, tool};
+use compat_tests::{client, cluster::Broker, nodes::Nodes, tool};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 const OFFSETS: &str = "__consumer_offsets";
@@ -18,24 +17,10 @@ fn start() -> Nodes {
     Nodes::start(&["offsets.topic.num.partitions=1"]).unwrap()
 }
 
-/// Waits until an attempt succeeds.
-async fn until<T>(cluster: &Nodes, attempt: impl FnMut() -> anyhow::Result<T>) -> T {
-    let done = tool::eventually(TIMEOUT, attempt).await;
-    done.unwrap_or_else(|error| panic!("{error}\n{}", cluster.logs()))
-}
-
-/// Runs commands of `chronosctl` against the first node, each until it succeeds.
-async fn run(cluster: &Nodes, commands: &[&str]) {
-    for command in commands {
-        let arguments: Vec<&str> = command.split(' ').collect();
-        until(cluster, || ctl::text(&cluster.brokers[0], &arguments)).await;
-    }
-}
-
 /// Returns the values of the topic `t`.
 async fn values(cluster: &Nodes) -> Vec<String> {
     let read = || client::read_all(&cluster.brokers[0].kafka, "t", TIMEOUT);
-    let found = until(cluster, read).await;
+    let found = cluster.until(read).await.unwrap();
     found.into_iter().map(|record| record.value).collect()
 }
 
@@ -61,10 +46,10 @@ async fn without_the_last_replica_in_sync() -> Nodes {
         "cluster move t-0 --to 2,3",
         "cluster move one-0 --to 2",
     ];
-    run(&cluster, &commands).await;
+    cluster.run(&commands).await.unwrap();
     cluster.in_sync().await.unwrap();
     cluster.brokers[2].stop().unwrap();
-    run(&cluster, &["produce t -v late"]).await;
+    cluster.run(&["produce t -v late"]).await.unwrap();
     cluster.brokers[1].stop().unwrap();
     cluster.brokers[2].restart().unwrap();
     cluster
@@ -77,7 +62,7 @@ async fn reports(cluster: &Nodes, node: &Broker, text: &str) {
         anyhow::ensure!(page.contains(text), "{text:?} is not in {page}");
         Ok(())
     };
-    until(cluster, has_text).await;
+    cluster.until(has_text).await.unwrap();
 }
 
 fn give_up(topic: &str) -> String {
@@ -101,20 +86,20 @@ async fn a_node_joins_with_an_empty_folder_when_its_records_are_given_up() {
     let cluster = without_the_last_replica_in_sync().await;
     let empty = begin_second(&cluster, &cluster.data_dir(4));
     for topic in ["t", OFFSETS] {
-        run(&cluster, &[&give_up(topic)]).await;
+        cluster.run(&[&give_up(topic)]).await.unwrap();
     }
     reports(&cluster, &empty, &give_up("one")).await;
-    run(&cluster, &[&give_up("one")]).await;
+    cluster.run(&[&give_up("one")]).await.unwrap();
     cluster.in_sync().await.unwrap();
     assert_eq!(values(&cluster).await, ["early"]);
-    run(&cluster, &["produce one -v new", COMMIT]).await;
+    cluster.run(&["produce one -v new", COMMIT]).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_of_a_healthy_cluster_joins_with_an_empty_folder() {
     let mut cluster = start();
     let commands = ["topic create t -p 1", "produce t -v early", COMMIT];
-    run(&cluster, &commands).await;
+    cluster.run(&commands).await.unwrap();
     cluster.in_sync().await.unwrap();
     cluster.brokers[1].kill().unwrap();
     let empty = begin_second(&cluster, &cluster.data_dir(4));
@@ -133,7 +118,7 @@ async fn a_replica_whose_folder_is_lost_does_not_lead_with_an_empty_log() {
         "cluster move one-0 --to 2",
         "produce t -v early",
     ];
-    run(&cluster, &commands).await;
+    cluster.run(&commands).await.unwrap();
     for node in &mut cluster.brokers[1..] {
         node.stop().unwrap();
     }
@@ -143,7 +128,10 @@ async fn a_replica_whose_folder_is_lost_does_not_lead_with_an_empty_log() {
         fs::remove_dir_all(folder(name)).unwrap();
     }
     let killed = begin_second(&cluster, &data);
-    until(&cluster, || Ok(fs::metadata(folder("t-0"))?)).await;
+    cluster
+        .until(|| Ok(fs::metadata(folder("t-0"))?))
+        .await
+        .unwrap();
     drop(killed);
     for node in &mut cluster.brokers[1..] {
         node.restart().unwrap();
@@ -153,9 +141,9 @@ async fn a_replica_whose_folder_is_lost_does_not_lead_with_an_empty_log() {
     // No other node has the records of this topic.
     reports(&cluster, &cluster.brokers[1], &give_up("one")).await;
     assert!(!folder("one-0").exists());
-    run(&cluster, &[&give_up("one")]).await;
+    cluster.run(&[&give_up("one")]).await.unwrap();
     cluster.in_sync().await.unwrap();
-    run(&cluster, &["produce one -v new"]).await;
+    cluster.run(&["produce one -v new"]).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -166,7 +154,7 @@ async fn a_replica_whose_folder_is_emptied_does_not_lead_with_an_empty_log() {
         "cluster move t-0 --to 2,3",
         "produce t -v early",
     ];
-    run(&cluster, &commands).await;
+    cluster.run(&commands).await.unwrap();
     for node in &mut cluster.brokers[1..] {
         node.stop().unwrap();
     }

@@ -1,15 +1,14 @@
 //! Checks that only a replica that knows the message ids of a partition decides about duplicates.
 #![expect(
     clippy::unwrap_used,
-    clippy::panic,
     clippy::indexing_slicing,
     reason = "a test that cannot go on has failed"
 )]
 
-use std::{process::Command, time::Duration};
+use std::time::Duration;
 
 use anyhow::ensure;
-use compat_tests::{cluster::Broker, ctl, nodes::Nodes, tool};
+use compat_tests::{ctl, nodes::Nodes, tool};
 use rdkafka::{
     ClientConfig,
     message::{Header, OwnedHeaders},
@@ -19,20 +18,6 @@ use tokio::time::timeout;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Waits until an attempt succeeds.
-async fn until<T>(cluster: &Nodes, attempt: impl FnMut() -> anyhow::Result<T>) -> T {
-    let done = tool::eventually(TIMEOUT, attempt).await;
-    done.unwrap_or_else(|error| panic!("{error}\n{}", cluster.logs()))
-}
-
-/// Runs commands of `chronosctl` against the first node, each until it succeeds.
-async fn run(cluster: &Nodes, commands: &[&str]) {
-    for command in commands {
-        let arguments: Vec<&str> = command.split(' ').collect();
-        until(cluster, || ctl::text(&cluster.brokers[0], &arguments)).await;
-    }
-}
-
 /// Waits until a node leads `t-0`, and says this about the id `m1`.
 async fn leads(cluster: &Nodes, node: i64, state: &str) {
     let first = &cluster.brokers[0];
@@ -41,7 +26,7 @@ async fn leads(cluster: &Nodes, node: i64, state: &str) {
         ensure!(partition["leader"] == node, "{partition}");
         ctl::rows(first, &["dedup", "check", "t", "m1"])
     };
-    assert_eq!(until(cluster, leads).await[0]["state"], state);
+    assert_eq!(cluster.until(leads).await.unwrap()[0]["state"], state);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -53,20 +38,22 @@ async fn a_replica_that_missed_removed_records_leads_only_if_no_other_can() {
         "cluster drain 1",
         "produce t -v first --message-id m1",
     ];
-    run(&cluster, &commands).await;
+    cluster.run(&commands).await.unwrap();
     let first_segment = format!("2/partitions/t-0/segments/{:020}.log", 0);
     let first_segment = cluster.data_dir(2).join(first_segment);
-    until(&cluster, || {
-        ensure!(!first_segment.exists(), "retention has not run");
-        Ok(())
-    })
-    .await;
+    cluster
+        .until(|| {
+            ensure!(!first_segment.exists(), "retention has not run");
+            Ok(())
+        })
+        .await
+        .unwrap();
 
-    run(&cluster, &["cluster move t-0 --to 3,2"]).await;
+    cluster.run(&["cluster move t-0 --to 3,2"]).await.unwrap();
     leads(&cluster, 2, "taken").await;
     // A move also gives other partitions to their first replicas.
     let other = ["topic create other -p 1", "cluster move other-0 --to 2,3"];
-    run(&cluster, &other).await;
+    cluster.run(&other).await.unwrap();
     let partition = ctl::rows(&cluster.brokers[0], &["cluster", "leaders", "-t", "t"]);
     assert_eq!(partition.unwrap()[0]["leader"], 2);
     cluster.brokers[2].kill().unwrap();
@@ -75,22 +62,23 @@ async fn a_replica_that_missed_removed_records_leads_only_if_no_other_can() {
     let lacking = |count| format!("\nchronos_cluster_replicas_lacking_message_ids {count}\n");
     assert!(metrics.contains(&lacking(1)));
 
-    run(&cluster, &["cluster drain 2"]).await;
+    cluster.run(&["cluster drain 2"]).await.unwrap();
     leads(&cluster, 3, "free").await;
-    run(&cluster, &["cluster drain 2 --undo"]).await;
+    cluster.run(&["cluster drain 2 --undo"]).await.unwrap();
     leads(&cluster, 2, "taken").await;
 
-    run(&cluster, &["topic alter t -c chronos.dedup.window.ms=1"]).await;
-    until(&cluster, || {
-        let (_, metrics) = tool::http_get(&cluster.brokers[2].http, "/metrics")?;
-        ensure!(metrics.contains(&lacking(0)), "the ids have not expired");
-        Ok(())
-    })
-    .await;
-}
-
-fn signal(node: &Broker, name: &str) {
-    tool::run(Command::new("kill").args([name, &node.pid().to_string()])).unwrap();
+    cluster
+        .run(&["topic alter t -c chronos.dedup.window.ms=1"])
+        .await
+        .unwrap();
+    cluster
+        .until(|| {
+            let (_, metrics) = tool::http_get(&cluster.brokers[2].http, "/metrics")?;
+            ensure!(metrics.contains(&lacking(0)), "the ids have not expired");
+            Ok(())
+        })
+        .await
+        .unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -98,8 +86,11 @@ async fn a_duplicate_is_acked_when_each_replica_in_sync_still_follows() {
     // The paused node stays in the ISR.
     let cluster = Nodes::start(&["cluster.session.timeout.ms=300000"]).unwrap();
     let commands = ["topic create t -p 1", "cluster move t-0 --to 1,2,3"];
-    run(&cluster, &commands).await;
-    run(&cluster, &["cluster drain 2", "cluster drain 3"]).await;
+    cluster.run(&commands).await.unwrap();
+    cluster
+        .run(&["cluster drain 2", "cluster drain 3"])
+        .await
+        .unwrap();
     let producer: FutureProducer = ClientConfig::new()
         .set("bootstrap.servers", &cluster.brokers[0].kafka)
         .create()
@@ -114,10 +105,10 @@ async fn a_duplicate_is_acked_when_each_replica_in_sync_still_follows() {
     };
     send().await.unwrap();
 
-    signal(&cluster.brokers[2], "-STOP");
+    cluster.brokers[2].signal("-STOP").unwrap();
     let mut duplicate = std::pin::pin!(send());
     let early = timeout(Duration::from_secs(1), &mut duplicate).await;
-    signal(&cluster.brokers[2], "-CONT");
+    cluster.brokers[2].signal("-CONT").unwrap();
     assert!(early.is_err(), "another node may have led meanwhile");
     assert_eq!(duplicate.await.unwrap().offset, 0);
 }

@@ -33,10 +33,10 @@ async fn leads(cluster: &Nodes, node: i64, state: &str) {
 async fn a_replica_that_missed_removed_records_leads_only_if_no_other_can() {
     let mut cluster = Nodes::start(&["log.retention.check.interval.ms=200"]).unwrap();
     let commands = [
-        "topic create t -p 1 -r 2 -c min.insync.replicas=1 -c retention.ms=1000",
+        "topic create t -p 2 -r 2 -c min.insync.replicas=1 -c retention.ms=1000",
         "cluster move t-0 --to 2,1",
         "cluster drain 1",
-        "produce t -v first --message-id m1",
+        "produce t -p 0 -v first --message-id m1",
     ];
     cluster.run(&commands).await.unwrap();
     let first_segment = format!("2/partitions/t-0/segments/{:020}.log", 0);
@@ -66,6 +66,12 @@ async fn a_replica_that_missed_removed_records_leads_only_if_no_other_can() {
     leads(&cluster, 3, "free").await;
     cluster.run(&["cluster drain 2 --undo"]).await.unwrap();
     leads(&cluster, 2, "taken").await;
+
+    cluster.run(&["cluster drain 2"]).await.unwrap();
+    leads(&cluster, 3, "free").await;
+    let forget = ["dedup forget t m1", "cluster drain 2 --undo"];
+    cluster.run(&forget).await.unwrap();
+    leads(&cluster, 2, "free").await;
 
     cluster
         .run(&["topic alter t -c chronos.dedup.window.ms=1"])

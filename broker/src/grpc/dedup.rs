@@ -141,7 +141,10 @@ impl DedupService for Service {
         let ids = request.message_ids;
         let (of, asked) = (Arc::clone(&partition), ids.clone());
         let request_id = Bytes::from(request.request_id);
-        let forget = move || of.forget_ids(&asked, &request_id, now);
+        let image = self.broker.metadata.image();
+        let state = image.partition((partition.key.topic, partition.key.index));
+        let lacks_ids = state.is_some_and(|s| s.lacking_ids.contains_key(&self.broker.node_id));
+        let forget = move || of.forget_ids(&asked, &request_id, lacks_ids, now);
         // A task of its own finishes the change even if the client goes away.
         let forgotten = tokio::task::spawn_blocking(forget).await;
         let forgotten = forgotten.map_err(|_stopping| held_status(&HeldError::Closed))?;

@@ -274,11 +274,12 @@ impl Partition {
     }
 
     /// Frees those of these message ids that records have. Returns the previous state of each id, and the log end that must be committed
-    /// before the client gets it.
+    /// before the client gets it. If this replica `lacks_ids`, it also frees those that it does not know: other replicas may have them.
     pub fn forget_ids(
         &self,
         ids: &[Bytes],
         request_id: &Bytes,
+        lacks_ids: bool,
         now: TimestampMs,
     ) -> Result<(Vec<Seen>, Offset), HeldError> {
         let mut fingerprint = DefaultHasher::new();
@@ -300,7 +301,11 @@ impl Partition {
             }
             let seen = self.all_seen(&recent, &hashes, &stored, now);
             let is_repeated = recent.has_freed(request_id);
-            let taken = |seen: &Seen| !is_repeated && matches!(seen, Seen::Taken(_));
+            let taken = |seen: &Seen| match seen {
+                Seen::Taken(_) => !is_repeated,
+                Seen::Never => !is_repeated && lacks_ids,
+                Seen::Open { .. } => false,
+            };
             let free: Vec<Bytes> = ids
                 .iter()
                 .zip(&seen)

@@ -97,7 +97,7 @@ proptest! {
                     *producer = (producer.0 + 2, 0);
                 }
                 Step::Forget(id) => {
-                    partition.forget_ids(&[id.to_string().into()], &Bytes::new(), now).unwrap();
+                    partition.forget_ids(&[id.to_string().into()], &Bytes::new(), false, now).unwrap();
                 }
                 Step::Flush => prop_assert_eq!(flush(&partition.dedup.index, &[partition]), Flushed::All),
                 Step::Pass(hours) => {

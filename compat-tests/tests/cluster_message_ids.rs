@@ -51,6 +51,22 @@ async fn a_replica_that_missed_removed_records_leads_only_if_no_other_can() {
 
     cluster.run(&["cluster move t-0 --to 3,2"]).await.unwrap();
     leads(&cluster, 2, "taken").await;
+    let notes = [
+        (
+            "cluster move t-0 --to 3,2",
+            "node 3 does not lead t-0: it lacks message ids",
+        ),
+        ("cluster drain 3 --undo", "t-0 (it lacks message ids)"),
+        ("cluster can-stop 2", "can be used again in: t-0"),
+    ];
+    for (command, note) in notes {
+        let args: Vec<&str> = command.split(' ').collect();
+        let text = cluster
+            .until(|| ctl::text(&cluster.brokers[0], &args))
+            .await
+            .unwrap();
+        assert!(text.contains(note), "{text}");
+    }
     // A move also gives other partitions to their first replicas.
     let other = ["topic create other -p 1", "cluster move other-0 --to 2,3"];
     cluster.run(&other).await.unwrap();

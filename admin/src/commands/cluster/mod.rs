@@ -2,6 +2,7 @@
 
 mod doctor;
 mod health;
+mod leaders;
 mod nodes;
 mod replicas;
 mod stop;
@@ -21,7 +22,6 @@ use crate::{
 };
 
 const PATIENCE: Duration = Duration::from_secs(10);
-const PAGE: i32 = 1_000;
 
 /// A command about the cluster.
 #[derive(Debug, Subcommand)]
@@ -110,16 +110,6 @@ struct ClusterRow {
 }
 
 #[derive(Serialize)]
-struct LeaderRow {
-    topic: String,
-    partition: i32,
-    leader: i32,
-    epoch: i32,
-    replicas: Vec<i32>,
-    isr: Vec<i32>,
-}
-
-#[derive(Serialize)]
 struct RaftRow {
     leader: i32,
     term: i32,
@@ -157,7 +147,7 @@ pub(super) async fn run(
         }
         ClusterCommand::Nodes => nodes::list(client, format).await?,
         ClusterCommand::Node { id } => nodes::show(client, format, id).await?,
-        ClusterCommand::Leaders { topic } => leaders(client, format, topic).await?,
+        ClusterCommand::Leaders { topic } => leaders::show(client, format, topic).await?,
         ClusterCommand::Health => return health::run(client, format).await,
         ClusterCommand::Raft => {
             let answer = client.get_raft_status(pb::GetRaftStatusRequest {}).await;
@@ -196,28 +186,3 @@ pub(super) async fn run(
 }
 
 type Client = ClusterServiceClient<Channel>;
-
-async fn leaders(client: &mut Client, format: Format, topic: Option<String>) -> anyhow::Result<()> {
-    let mut request = pb::ListPartitionLeadersRequest {
-        topic: topic.unwrap_or_default(),
-        page_size: PAGE,
-        page_token: String::new(),
-    };
-    let mut rows = Vec::new();
-    loop {
-        let answer = client.list_partition_leaders(request.clone()).await;
-        let page = answer.map_err(grpc::to_error)?.into_inner();
-        rows.extend(page.leaders.into_iter().map(|leader| LeaderRow {
-            topic: leader.topic,
-            partition: leader.partition,
-            leader: leader.leader,
-            epoch: leader.leader_epoch,
-            replicas: leader.replicas,
-            isr: leader.in_sync_replicas,
-        }));
-        request.page_token = page.next_page_token;
-        if request.page_token.is_empty() {
-            return output::rows(format, &rows);
-        }
-    }
-}

@@ -12,7 +12,7 @@ use proto::admin::v1 as pb;
 use serde::Serialize;
 use tokio::time::Instant;
 
-use super::Client;
+use super::{Client, leaders};
 use crate::{grpc, wire::Place};
 
 /// The interval at which the progress is read.
@@ -91,7 +91,7 @@ pub(super) async fn move_partition(
         partition: partition.partition,
         replicas: to.clone(),
     };
-    let response = client.move_partition(request).await;
+    let response = client.move_partition(request.clone()).await;
     response.map_err(grpc::to_error)?;
     let begun = vec![pb::Reassignment {
         topic: partition.topic,
@@ -100,7 +100,25 @@ pub(super) async fn move_partition(
         copies: Vec::new(),
     }];
     follow(client, format, &begun, wait).await?;
+    if wait && other_leader(client, &request).await.is_some() {
+        // A replica that has just been copied can lead.
+        let again = client.move_partition(request.clone()).await;
+        again.map_err(grpc::to_error)?;
+        if let Some(note) = other_leader(client, &request).await {
+            output::note(format, &note);
+        }
+    }
     report(format, begun, wait)
+}
+
+/// Returns a note if a partition has the replicas of a move, and the first one does not lead.
+async fn other_leader(client: &mut Client, moved: &pb::MovePartitionRequest) -> Option<String> {
+    let mut partitions = leaders::for_note(client, &moved.topic).await.into_iter();
+    let partition =
+        partitions.find(|p| p.partition == moved.partition && p.replicas == moved.replicas)?;
+    let why = leaders::why_first_does_not_lead(&partition)?;
+    let (first, name) = (moved.replicas.first()?, leaders::name(&partition));
+    Some(format!("node {first} does not lead {name}: it {why}"))
 }
 
 /// Spreads leaders and replicas evenly.

@@ -6,10 +6,10 @@ use output::Format;
 use proto::admin::v1 as pb;
 use serde::Serialize;
 
-use super::Client;
+use super::{Client, leaders};
 use crate::grpc;
 
-/// The most reasons that are printed for people.
+/// The most reasons or partitions that are printed for people.
 const SHOWN_MAX: usize = 20;
 
 #[derive(Serialize)]
@@ -40,6 +40,47 @@ fn code(is_well: bool) -> ExitCode {
     }
 }
 
+/// Joins the first names of a list.
+fn first_of(names: &[String]) -> String {
+    let shown = names.iter().take(SHOWN_MAX).map(String::as_str);
+    let more = (names.len() > SHOWN_MAX).then_some("...");
+    shown.chain(more).collect::<Vec<_>>().join(", ")
+}
+
+/// Prints the partitions that accept duplicates while this node does not lead them.
+async fn warn_of_lacking_ids(client: &mut Client, node: i32) {
+    let mut partitions = leaders::for_note(client, "").await;
+    partitions.retain(|partition| leaders::is_last_with_ids(partition, node));
+    let names: Vec<String> = partitions.iter().map(leaders::name).collect();
+    if !names.is_empty() {
+        output::text(&format!(
+            "the other replicas lack message ids of removed records; while they lead, these ids can be used again in: {}",
+            first_of(&names)
+        ));
+    }
+}
+
+/// Says which of its partitions a node does not lead after `drain --undo`.
+async fn after_undo(client: &mut Client, node: i32) -> String {
+    let partitions = leaders::for_note(client, "").await;
+    let own = partitions
+        .iter()
+        .filter(|partition| partition.replicas.first() == Some(&node));
+    let not_led = own.filter_map(|partition| {
+        let why = leaders::why_first_does_not_lead(partition)?;
+        Some(format!("{} (it {why})", leaders::name(partition)))
+    });
+    let not_led: Vec<String> = not_led.collect();
+    if not_led.is_empty() {
+        format!("node {node} leads its partitions again")
+    } else {
+        format!(
+            "node {node} is not drained any more, but does not lead {}",
+            first_of(&not_led)
+        )
+    }
+}
+
 /// Says whether everything works while a node is stopped.
 pub(super) async fn check(
     client: &mut Client,
@@ -66,6 +107,7 @@ pub(super) async fn check(
     }
     if can_stop {
         output::text(&format!("node {node} can be stopped"));
+        warn_of_lacking_ids(client, node).await;
         return Ok(code(true));
     }
     output::text(&format!("node {node} must not be stopped:"));
@@ -107,21 +149,19 @@ pub(super) async fn drain(
         return Ok(code(is_done));
     }
     let text = if undo {
-        format!("node {node} leads its partitions again")
+        after_undo(client, node).await
     } else if is_done {
         format!("other nodes lead the partitions of node {node} until it starts again")
     } else {
-        let shown: Vec<&str> = still_leads
-            .iter()
-            .take(SHOWN_MAX)
-            .map(String::as_str)
-            .collect();
         format!(
             "node {node} still leads {} partitions, because no other node can (lost, drained or not in sync): {}",
             still_leads.len(),
-            shown.join(", ")
+            first_of(&still_leads)
         )
     };
     output::text(&text);
+    if !undo {
+        warn_of_lacking_ids(client, node).await;
+    }
     Ok(code(is_done))
 }

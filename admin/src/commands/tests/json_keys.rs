@@ -35,8 +35,8 @@ admin/src/commands/bench/txn.rs: bench ..args ..cost transaction commit waits
 admin/src/commands/cluster/doctor.rs: step node address ok needed problem setting
 admin/src/commands/cluster/health.rs: reason subject node message
 admin/src/commands/cluster/health.rs: status problems
+admin/src/commands/cluster/leaders.rs: topic partition leader epoch replicas isr lacking_ids
 admin/src/commands/cluster/mod.rs: cluster controller nodes topics partitions metadata_version level
-admin/src/commands/cluster/mod.rs: topic partition leader epoch replicas isr
 admin/src/commands/cluster/mod.rs: leader term log_end applied voters
 admin/src/commands/cluster/nodes.rs: node host port rack controller version up uptime_ms resident_bytes cpu_ms disk_bytes disk_free_bytes log_bytes online offline state leads replicas not_in_sync
 admin/src/commands/cluster/nodes.rs: node state address rack controller leads replicas not_in_sync version up

@@ -109,6 +109,7 @@ fn description(error: Kafka) -> String {
             "the coordinator is loading; try again".into()
         }
         Kafka::OffsetOutOfRange => "the offset is larger than the end of the log".into(),
+        Kafka::NotLeaderOrFollower => "the leader of the partition has changed; try again".into(),
         Kafka::CorruptMessage => "the log is damaged at this offset".into(),
         Kafka::KafkaStorageError => {
             "the partition is offline, or its disk failed or is full".into()

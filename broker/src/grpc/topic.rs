@@ -495,6 +495,8 @@ impl TopicService for Service {
         request: Request<pb::TruncatePartitionRequest>,
     ) -> Result<Response<pb::TruncatePartitionResponse>, Status> {
         let request = request.into_inner();
+        // The error of the Kafka handler would not name the cause.
+        lookup::partition(&self.broker, &request.topic, request.partition)?;
         let checked =
             api::delete_records::deletable(&self.broker, &request.topic, request.partition);
         let partition = checked.map_err(|error| kafka::error_status(error, None))?;
@@ -504,14 +506,14 @@ impl TopicService for Service {
         if first < 0 {
             return Err(invalid("before_offset", "must not be negative"));
         }
+        if first > offsets.high_watermark.0 {
+            let why = format!(
+                "offset {first} is larger than the high watermark {}",
+                offsets.high_watermark.0
+            );
+            return Err(status(Code::OutOfRange, "OFFSET_OUT_OF_RANGE", why));
+        }
         if request.dry_run {
-            if first > offsets.high_watermark.0 {
-                let why = format!(
-                    "offset {first} is larger than the high watermark {}",
-                    offsets.high_watermark.0
-                );
-                return Err(status(Code::OutOfRange, "OFFSET_OUT_OF_RANGE", why));
-            }
             let log = Arc::clone(partition.log());
             let start = move || log.start_without(Offset(first));
             let start = super::run_blocking(start).await?;

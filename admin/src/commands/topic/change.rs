@@ -252,6 +252,12 @@ pub(super) async fn run(
                 start_after: answer.log_start_offset,
             };
             output::rows(format, &[trimmed])?;
+            if let Some(before) = before.filter(|before| answer.log_start_offset < *before) {
+                let note = format!(
+                    "the start is below {before}: the offsets between have no record that consumers can read"
+                );
+                output::note(format, &note);
+            }
             was_dry(format, dry_run);
         }
         TopicChange::Offsets {

@@ -18,9 +18,12 @@ pub fn elect(partition: &mut PartitionState, nodes: &Nodes, last_choice: &[NodeI
     true
 }
 
+fn can_lead(partition: &PartitionState, nodes: &Nodes, node: NodeId) -> bool {
+    partition.isr.contains(&node) && partition.is_available(nodes, node)
+}
+
 fn choose(partition: &PartitionState, nodes: &Nodes, last_choice: &[NodeId]) -> Option<NodeId> {
-    let can_lead = |n: &NodeId| partition.isr.contains(n) && partition.is_available(nodes, *n);
-    let leader = partition.leader.filter(can_lead);
+    let leader = partition.leader.filter(|n| can_lead(partition, nodes, *n));
     let elected = leader.or_else(|| best(partition, nodes, last_choice));
     if Mutant::ElectDeadLeader.is_on() {
         return elected.or(partition.leader);
@@ -31,8 +34,8 @@ fn choose(partition: &PartitionState, nodes: &Nodes, last_choice: &[NodeId]) -> 
 /// Returns the live member of the ISR that should lead next: one that is not in `last_choice`, then one that lacks the fewest message ids, then the
 /// first replica.
 pub fn best(partition: &PartitionState, nodes: &Nodes, last_choice: &[NodeId]) -> Option<NodeId> {
-    let can_lead = |n: &NodeId| partition.isr.contains(n) && partition.is_available(nodes, *n);
-    let candidates = partition.replicas.iter().copied().filter(can_lead);
+    let replicas = partition.replicas.iter().copied();
+    let candidates = replicas.filter(|n| can_lead(partition, nodes, *n));
     candidates.min_by_key(|n| rank(partition, *n, last_choice))
 }
 
@@ -108,7 +111,7 @@ pub fn remove_damaged(
 
 /// Makes `target` the leader, if it is a live member of the ISR. Returns whether it did.
 pub fn hand_over(partition: &mut PartitionState, nodes: &Nodes, target: NodeId) -> bool {
-    let can_lead = partition.isr.contains(&target) && partition.is_available(nodes, target);
+    let can_lead = can_lead(partition, nodes, target);
     if can_lead && partition.leader != Some(target) {
         lead(partition, Some(target));
     }

@@ -2,7 +2,7 @@
 
 use std::{io, path::Path};
 
-use super::{checkpoint_file::read_position, segment::first_offset_of};
+use super::{checkpoint_file::read_position, segment_files};
 use crate::disk::{Disk, OpenMode};
 
 /// Whether a partition's folder still has the segments that its checkpoint describes.
@@ -18,20 +18,16 @@ pub enum Remains {
 
 /// Compares the segments of a log that is not open with its checkpoint. Changes nothing, so the next start finds the same.
 pub fn remains(disk: &dyn Disk, dir: &Path) -> io::Result<Remains> {
-    let segments = dir.join("segments");
-    let files = match disk.list(&segments) {
+    let segments = match segment_files::list(disk, &dir.join("segments")) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-        files => files?,
+        segments => segments?,
     };
-    let firsts = files
-        .iter()
-        .filter_map(|(name, _)| Some((first_offset_of(name)?.0, name)));
-    let Some((last, name)) = firsts.max() else {
+    let Some((last, path)) = segments.last() else {
         return Ok(Remains::Nothing);
     };
-    let len = disk.open(&segments.join(name), OpenMode::Read)?.len()?;
+    let len = disk.open(path, OpenMode::Read)?.len()?;
     let at = read_position(disk, &dir.join("meta"));
-    let is_shorter = at.is_some_and(|at| (last, len) < (at.segment, at.position));
+    let is_shorter = at.is_some_and(|at| (last.0, len) < (at.segment, at.position));
     Ok(if is_shorter {
         Remains::Part
     } else {

@@ -1,6 +1,10 @@
-//! Lists the segment files of a log when it is opened, and verifies their headers.
+//! Lists the segment files of a log, and verifies their headers when it is opened.
 
-use std::{path::PathBuf, sync::Arc};
+use std::{
+    io,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use super::{
     error::{OpenError, io_at},
@@ -9,7 +13,7 @@ use super::{
     segment::{SEGMENT_HEADER_LEN, SegmentHeader, first_offset_of, is_half_made},
 };
 use crate::{
-    disk::{DiskFile, OpenMode},
+    disk::{Disk, DiskFile, OpenMode},
     units::Offset,
 };
 
@@ -39,24 +43,27 @@ pub(super) fn segment_file(segment: &Segment) -> SegmentFile {
 /// The segment files, and the path and first offset of a last one whose creation a crash interrupted. It has no batch.
 pub(super) type Files = (Vec<SegmentFile>, Option<(PathBuf, Offset)>);
 
+/// Returns the first offset and the path of each segment in a folder, in order.
+pub(super) fn list(disk: &dyn Disk, folder: &Path) -> io::Result<Vec<(Offset, PathBuf)>> {
+    let names = disk.list(folder)?.into_iter();
+    let segments = names.filter_map(|(name, _)| Some((first_offset_of(&name)?, folder.join(name))));
+    Ok(segments.collect())
+}
+
 pub(super) fn open_files(options: &LogOptions) -> Result<Files, OpenError> {
     let disk = &*options.disk;
     let folder = options.dir.join("segments");
-    let names = disk.list(&folder).map_err(io_at(&folder))?;
-    let firsts: Vec<(String, Offset)> = names
-        .into_iter()
-        .filter_map(|(name, _)| first_offset_of(&name).map(|first| (name, first)))
-        .collect();
-    let mut files = Vec::with_capacity(firsts.len());
-    for (i, (name, first)) in firsts.iter().enumerate() {
-        let path = folder.join(name);
+    let segments = list(disk, &folder).map_err(io_at(&folder))?;
+    let count = segments.len();
+    let mut files = Vec::with_capacity(count);
+    for (i, (first, path)) in segments.into_iter().enumerate() {
         let file = disk
             .open(&path, OpenMode::ReadWrite)
             .map_err(io_at(&path))?;
         let len = file.len().map_err(io_at(&path))?;
-        let last = i + 1 == firsts.len();
+        let last = i + 1 == count;
         if last && is_half_made(&*file, len).map_err(io_at(&path))? {
-            return Ok((files, Some((path, *first))));
+            return Ok((files, Some((path, first))));
         }
         if len < SEGMENT_HEADER_LEN as u64 {
             return Err(OpenError::UnknownFormat {
@@ -77,7 +84,7 @@ pub(super) fn open_files(options: &LogOptions) -> Result<Files, OpenError> {
                 partition: header.partition,
             });
         }
-        if header.first_offset != *first {
+        if header.first_offset != first {
             let why = format!("it says that it starts at offset {}", header.first_offset);
             return Err(OpenError::UnknownFormat { segment: path, why });
         }

@@ -4,7 +4,7 @@
 //! Each step is durable before the next one. After a crash the log has its old units up to some segment, or none, and the replica compares it with the
 //! leader's log again.
 
-use std::{collections::BTreeMap, io, sync::Arc};
+use std::{io, sync::Arc};
 
 use super::{
     checkpoint_file,
@@ -14,7 +14,8 @@ use super::{
     log_start::LogStart,
     retention,
     roll::create_segment,
-    segment::{SegmentHeader, first_offset_of},
+    segment::SegmentHeader,
+    segment_files,
 };
 use crate::disk::OpenMode;
 
@@ -71,13 +72,8 @@ impl Log {
     /// Removes the segments that the folder has. An earlier attempt may have removed some, or made the new one.
     fn remove_segments(&self) -> io::Result<()> {
         let (disk, folder) = (&*self.disk, self.dir.join("segments"));
-        let files = disk.list(&folder)?;
-        let segments: BTreeMap<_, _> = files
-            .iter()
-            .filter_map(|(name, _)| Some((first_offset_of(name)?, folder.join(name))))
-            .collect();
         // From the end on, since the log must not have a gap after a crash.
-        for (first_offset, path) in segments.iter().rev() {
+        for (first_offset, path) in segment_files::list(disk, &folder)?.iter().rev() {
             let file = disk.open(path, OpenMode::ReadWrite)?;
             disk.remove_file(path)?;
             disk.sync_dir(&folder)?;

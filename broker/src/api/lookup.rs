@@ -71,11 +71,13 @@ pub(super) fn partition(
     if !broker.registry.lease().is_valid() {
         return Err(Kafka::NotLeaderOrFollower);
     }
+    // The metadata changes first. While the node opens many partitions, this one stays online for a long time after it.
+    let is_leader = broker.member.is_none() || known.leader == broker.node_id;
     match broker.registry.get(PartitionKey {
         topic: topic.id,
         index,
     }) {
-        Some(Slot::Online(partition)) if partition.leads() => Ok(partition),
+        Some(Slot::Online(partition)) if is_leader && partition.leads() => Ok(partition),
         Some(Slot::Offline { .. }) => Err(Kafka::KafkaStorageError),
         Some(Slot::Online(_) | Slot::Following(_)) | None => Err(Kafka::NotLeaderOrFollower),
     }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use storage::units::PartitionKey;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::{ReplicaManager, messages::LeaderEpochOf};
-use crate::metadata::Image;
+use super::{ReplicaManager, leading::LedPartition, messages::LeaderEpochOf};
+use crate::{metadata::Image, offset_and_epoch::OffsetAndEpoch};
 
 impl ReplicaManager {
     /// Refuses further records of clients in these leader epochs, and waits until all earlier ones are committed. Fails if that takes too long. If
@@ -40,25 +40,44 @@ impl ReplicaManager {
 
     async fn commit_all(&self, epochs: &[LeaderEpochOf]) {
         let stays_at = Instant::now() + self.timeouts.drain() + self.timeouts.session;
-        self.lead_in(epochs).await;
-        let leaving = epochs.iter().filter_map(|of| {
+        // A node that opens many partitions takes long to begin further epochs. It must not take records meanwhile.
+        let mut leaving = self.leave(epochs, stays_at);
+        if leaving.len() < epochs.len() {
+            self.lead_in(epochs).await;
+            leaving = self.leave(epochs, stays_at);
+        }
+        for (led, end) in leaving {
+            // An error means that the log has failed, or that the epoch is over. Nothing more is committed then.
+            let _ = led.partition.committed(end).await;
+        }
+    }
+
+    /// Refuses records in these epochs and in earlier ones until `stays_at`. Returns the partitions that are in these epochs, with their log ends.
+    fn leave(
+        &self,
+        epochs: &[LeaderEpochOf],
+        stays_at: Instant,
+    ) -> Vec<(Arc<LedPartition>, OffsetAndEpoch)> {
+        let (mut leaving, mut staying) = (Vec::new(), Vec::new());
+        for of in epochs {
             let (topic, index) = (of.topic, of.partition);
-            let led = self.led(PartitionKey { topic, index })?;
-            let end = (led.epoch.0 == of.epoch).then(|| led.leave(stays_at))?;
-            Some((led, end))
-        });
-        let leaving: Vec<_> = leaving.collect();
-        // A partition that has another leader by then must not stay in memory.
-        let staying: Vec<_> = leaving.iter().map(|(led, _)| Arc::downgrade(led)).collect();
+            let led = self.led(PartitionKey { topic, index });
+            let Some(led) = led.filter(|led| led.epoch.0 <= of.epoch) else {
+                continue;
+            };
+            let end = led.leave(stays_at);
+            // A partition that has another leader by then must not stay in memory.
+            staying.push(Arc::downgrade(&led));
+            if led.epoch.0 == of.epoch {
+                leaving.push((led, end));
+            }
+        }
         tokio::spawn(async move {
             sleep_until(stays_at).await;
             for led in staying.iter().filter_map(std::sync::Weak::upgrade) {
                 led.stay();
             }
         });
-        for (led, end) in leaving {
-            // An error means that the log has failed, or that the epoch is over. Nothing more is committed then.
-            let _ = led.partition.committed(end).await;
-        }
+        leaving
     }
 }

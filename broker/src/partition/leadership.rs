@@ -5,6 +5,7 @@ use std::sync::{
     atomic::{AtomicBool, AtomicI32, AtomicI64, Ordering::Relaxed},
 };
 
+use parking_lot::Mutex;
 use storage::{
     log::{AppendError, Appended, Log, Noted, Offsets, Origin, Role, Unit},
     units::{LeaderEpoch, Offset, TimestampMs},
@@ -36,7 +37,7 @@ pub struct AppendedUnit {
 
 impl AppendedUnit {
     /// Returns whether the response may be sent; an error if the unit may never be committed.
-    pub(super) fn may_be_answered(&self, offsets: &Offsets) -> Result<bool, AppendError> {
+    fn may_be_answered(&self, offsets: &Offsets) -> Result<bool, AppendError> {
         if self.is_unread {
             self.committed_at.is_durable(offsets)
         } else {
@@ -58,6 +59,8 @@ pub(super) struct Leadership {
     ending_epoch: AtomicI32,
     /// Whether as many replicas are alive as `min.insync.replicas` demands.
     has_enough_replicas: AtomicBool,
+    /// The offsets at the end of the last epoch in which this node led.
+    last_offsets: Mutex<Option<Offsets>>,
     pub(super) confirmations: Confirmations,
 }
 
@@ -70,6 +73,7 @@ impl Leadership {
             began_at: AtomicI64::new(began_at),
             ending_epoch: AtomicI32::new(NO_EPOCH),
             has_enough_replicas: AtomicBool::new(true),
+            last_offsets: Mutex::default(),
             confirmations: Confirmations::new(epoch),
         }
     }
@@ -86,12 +90,44 @@ impl Leadership {
 
     /// Continues to lead in a later epoch.
     pub(super) fn begin_epoch(&self, epoch: LeaderEpoch) -> Result<Offsets, AppendError> {
-        let offsets = self.log.begin_epoch(epoch, Role::Leader)?;
+        let offsets = self.end_epoch(epoch, Role::Leader)?;
         // An append between these lines fails, because it has the earlier epoch.
         self.began_at.store(offsets.log_end.0, Relaxed);
         self.confirmations.begin_epoch(epoch);
         self.epoch.store(epoch.0, Relaxed);
         Ok(offsets)
+    }
+
+    /// Ends the current epoch: the log continues in the `next` one.
+    pub(super) fn end_epoch(&self, next: LeaderEpoch, role: Role) -> Result<Offsets, AppendError> {
+        let offsets = self.log.offsets();
+        if offsets.epoch == self.epoch() {
+            *self.last_offsets.lock() = Some(offsets);
+        }
+        self.log.begin_epoch(next, role)
+    }
+
+    /// Returns whether the response to an append may be sent; an error if the unit may never be committed.
+    ///
+    /// The responses of a connection are sent in order, so the epoch of a committed unit can have ended by its turn. An error would make the
+    /// producer send it again.
+    pub(super) fn may_answer(
+        &self,
+        unit: &AppendedUnit,
+        offsets: &Offsets,
+    ) -> Result<bool, AppendError> {
+        unit.may_be_answered(offsets).or_else(|error| {
+            // The log is not truncated while this node leads, so the offsets of its later epochs count, too.
+            let epoch = unit.committed_at.epoch;
+            let last = self
+                .last_offsets
+                .lock()
+                .map(|last| Offsets { epoch, ..last });
+            match last.map(|last| unit.may_be_answered(&last)) {
+                Some(Ok(true)) => Ok(true),
+                _ => Err(error),
+            }
+        })
     }
 
     pub(super) fn is_leaving(&self) -> bool {

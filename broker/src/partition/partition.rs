@@ -169,7 +169,7 @@ impl Partition {
     pub fn step_down(&self, epoch: LeaderEpoch) -> Result<Arc<Log>, AppendError> {
         {
             let mut held = self.held.lock();
-            self.log.begin_epoch(epoch, Role::Follower)?;
+            self.leadership.end_epoch(epoch, Role::Follower)?;
             // Held records that are still open belong to the epoch before.
             held.close();
         }
@@ -383,13 +383,18 @@ impl Partition {
     /// Returns whether the response to an append may be sent.
     pub fn may_answer(&self, appended: &AppendedUnit) -> bool {
         let is_confirmed = |wanted| self.confirmations().has(wanted);
-        matches!(appended.may_be_answered(&self.log.offsets()), Ok(true))
-            && appended.confirmation.is_none_or(is_confirmed)
+        matches!(
+            self.leadership.may_answer(appended, &self.log.offsets()),
+            Ok(true)
+        ) && appended.confirmation.is_none_or(is_confirmed)
     }
 
     /// Waits until the response to an append may be sent. If the unit may never be committed, returns the error that an append would get.
     pub async fn answerable(&self, appended: &AppendedUnit) -> Result<(), AppendError> {
-        reached(&self.log, |offsets| appended.may_be_answered(offsets)).await?;
+        reached(&self.log, |offsets| {
+            self.leadership.may_answer(appended, offsets)
+        })
+        .await?;
         self.confirmed(appended.confirmation).await
     }
 

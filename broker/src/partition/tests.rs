@@ -238,6 +238,22 @@ async fn a_new_epoch_ends_all_waits() {
     assert!(world.produce(&[(vec![], "v")]).is_err());
 }
 
+/// A response can wait behind that of another partition until the epoch has ended.
+#[tokio::test]
+async fn a_committed_record_is_acked_after_its_epoch() {
+    let world = leading();
+    let partition = &world.partition;
+    let committed = world.produce(&[(vec![], "v")]).unwrap();
+    replicate(&world, FIRST);
+    partition.begin_epoch(SECOND).unwrap();
+    let uncommitted = world.produce(&[(vec![], "v")]).unwrap();
+    let log = partition.step_down(THIRD).unwrap();
+    log.limit_commit(THIRD, Offset(i64::MAX));
+    partition.step_down(THIRD).unwrap();
+    partition.answerable(&committed).await.unwrap();
+    assert!(partition.answerable(&uncommitted).await.is_err());
+}
+
 /// A node that continues to lead does not know yet what the others have of the earlier epoch.
 #[tokio::test]
 async fn a_leader_continues_in_a_later_epoch() {

@@ -111,7 +111,9 @@ pub fn prepare(
     let end = log.offsets().high_watermark;
     replay.walk(&Walk::Committed(is_stopped))?;
     let end = end.max(replay.walked_to);
-    if end > replay.recent.covered_to && !is_stopped() {
+    // A mark says for good that the log has ids. A replica that was just opened does not know that before its leader responds.
+    let has_ids = replay.found_any || log.expects_message_ids();
+    if has_ids && end > replay.recent.covered_to && !is_stopped() {
         replay.flush(end)?;
     }
     Ok(())

@@ -324,6 +324,28 @@ async fn a_log_that_begins_anew_keeps_only_the_message_ids_of_the_earlier_one() 
     assert!(matches!(seen(&world, "earlier"), Seen::Taken(_)));
 }
 
+/// Otherwise its compaction would wait for the dedup window.
+#[tokio::test]
+async fn a_replica_that_was_just_opened_does_not_take_its_log_for_one_with_ids() {
+    let world = leading();
+    let (key, index) = (world.partition.key, &world.partition.dedup.index);
+    let options = log_options(&world.disk.kill(), key.topic, T0, &world.partition.config());
+    let (log, _) = Log::open_replica(options, world.partition.offsets().log_end).unwrap();
+    let rules = message_ids::Rules {
+        partition: key,
+        window_ms: HOUR,
+        now: world.now(),
+    };
+    message_ids::prepare(&log, index, rules, &|| false).unwrap();
+    assert_eq!(index.mark(key), None);
+    log.has_message_ids();
+    message_ids::prepare(&log, index, rules, &|| false).unwrap();
+    assert!(
+        index.mark(key).is_some(),
+        "the leader says that there are ids"
+    );
+}
+
 /// A failover must not take longer the more message ids there are.
 #[tokio::test]
 async fn a_prepared_replica_reads_only_the_end_of_the_log() {

@@ -15,6 +15,8 @@ const NONE: i64 = -1;
 #[derive(Debug)]
 pub(super) struct MessageIdNote {
     possible: AtomicBool,
+    /// Whether that is possible only because nobody has read the records.
+    is_unread: AtomicBool,
     none_below: AtomicI64,
 }
 
@@ -23,6 +25,7 @@ impl MessageIdNote {
     pub(super) fn new(none_below: Option<Offset>, has_unread_end: bool) -> Self {
         Self {
             possible: AtomicBool::new(none_below.is_none() || has_unread_end),
+            is_unread: AtomicBool::new(true),
             none_below: AtomicI64::new(none_below.map_or(NONE, |offset| offset.0)),
         }
     }
@@ -45,9 +48,15 @@ impl Log {
         self.message_ids.possible.load(Relaxed)
     }
 
+    /// Returns whether [`Self::has_message_ids`] was called since the log was opened.
+    pub fn expects_message_ids(&self) -> bool {
+        self.may_have_message_ids() && !self.message_ids.is_unread.load(Relaxed)
+    }
+
     /// Notes that records can have message ids: those that are appended from here on, and those that no [`Self::walk`] has read. All later
     /// checkpoints of the log say so.
     pub fn has_message_ids(&self) {
+        self.message_ids.is_unread.store(false, Relaxed);
         self.message_ids.possible.store(true, Relaxed);
     }
 

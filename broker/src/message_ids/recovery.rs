@@ -289,6 +289,15 @@ impl<'a> Replay<'a> {
         let mark = self.mark.filter(|_| !has_replicas(self.log));
         let from_ms = mark.map_or(from_ms, |mark| mark.at_ms.max(from_ms));
         let to_ms = appended.to_ms.min(now_ms).max(from_ms.min(now_ms));
+        if produced_ms > to_ms.saturating_add(ESTIMATED_WITHIN_MS) {
+            // The timestamp is wrong. The span of an idle partition ends now, but its last append came within a second of the span's start.
+            return to_ms.min(
+                appended
+                    .from_ms
+                    .max(from_ms)
+                    .saturating_add(ESTIMATED_WITHIN_MS / 2),
+            );
+        }
         produced_ms.clamp(from_ms.min(to_ms), to_ms)
     }
 

@@ -29,7 +29,7 @@ class MessageIds(Load):
 
     def send_id(self, p: Producer, number: int) -> None:
         """Sends a record with an id. Its timestamp does not always say when."""
-        value, timestamp = f"{number} {len(self.sent[number])}", now_ms() - self.rng.choice([0, 0, 60_000])
+        value, timestamp = f"{number} {len(self.sent[number])}", now_ms() - self.rng.choice([0, 0, 60_000, -1_800_000])
         self.sent[number].append(self.send(p, self.name, value, headers={ID: str(number)}, timestamp=timestamp))
 
     def send_some(self, p: Producer) -> None:

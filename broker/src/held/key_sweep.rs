@@ -5,9 +5,9 @@ use std::io;
 
 use bytes::Bytes;
 use scheduler::TimerKey;
-use storage::units::{DueTime, ScheduleId};
+use storage::units::{DueTime, Offset, ScheduleId};
 
-use super::HeldRecords;
+use super::{HeldRecords, HeldState, key_index::PartitionKeys};
 
 /// The number of keys that are read from the index at once.
 const KEYS_PER_READ: usize = 10_000;
@@ -49,41 +49,91 @@ impl HeldIds {
         let (word, bit) = self.place(id);
         self.words.get(word).is_none_or(|word| word & bit != 0)
     }
+
+    /// Calls `remove` with the keys of records below `end` that are not held. Returns their number.
+    fn sweep(
+        &self,
+        keys: PartitionKeys<'_>,
+        end: Offset,
+        remove: &dyn Fn(&[(Bytes, ScheduleId)]) -> io::Result<()>,
+    ) -> io::Result<usize> {
+        let (mut removed, mut after) = (0, None::<Bytes>);
+        loop {
+            let listed = keys
+                .index
+                .list(keys.partition, after.as_ref(), KEYS_PER_READ);
+            let mut listed = listed.map_err(io::Error::other)?;
+            let Some((last, _)) = listed.last() else {
+                return Ok(removed);
+            };
+            after = Some(last.clone());
+            listed.retain(|(_, id)| id.0 < end.0 && !self.may_have(*id));
+            removed += listed.len();
+            remove(&listed)?;
+        }
+    }
+}
+
+impl HeldState {
+    /// Returns a filter for all held records, which has those that are not in the timers yet.
+    fn ids_outside_timers(&self, end: Offset) -> HeldIds {
+        let outside = || self.uncommitted.iter().chain(self.transactional.iter());
+        let count = self.timers.len() + outside().count();
+        let mut held = HeldIds::with_capacity(count as u64, end.0.cast_unsigned());
+        outside().for_each(|entry| held.add(entry.key.id));
+        held
+    }
+
+    /// Removes schedule keys without a held record from the index of a follower; returns their number. The state is that of its log at `end`, which
+    /// is committed. Nobody else may write the partition's keys meanwhile. Blocks on the disk.
+    pub fn sweep_keys(
+        &mut self,
+        keys: PartitionKeys<'_>,
+        end: Offset,
+        is_stopped: &dyn Fn() -> bool,
+    ) -> io::Result<usize> {
+        let mut held = self.ids_outside_timers(end);
+        let timers = self.timers.snapshot();
+        let read = timers.for_each(TimerKey::FIRST, DueTime(i64::MAX), &mut |entry| {
+            held.add(entry.key.id);
+            !is_stopped()
+        });
+        read.map_err(io::Error::other)?;
+        held.sweep(keys, end, &|settled| {
+            if is_stopped() {
+                return Err(io::ErrorKind::Interrupted.into());
+            }
+            keys.index
+                .remove(keys.partition, settled)
+                .map_err(io::Error::other)
+        })
+    }
 }
 
 impl HeldRecords {
     /// Removes schedule keys without a held record from the index; returns their number. Blocks on the disk.
     pub fn sweep_keys(&self) -> io::Result<usize> {
         // Records that are appended later than this are not considered.
-        let (log_end, uncommitted) = {
+        let (log_end, mut held) = {
             let state = self.lock();
-            let uncommitted = state.uncommitted.iter().map(|entry| entry.key.id);
-            (self.offsets().log_end, uncommitted.collect::<Vec<_>>())
+            let log_end = self.offsets().log_end;
+            (log_end, state.ids_outside_timers(log_end))
         };
-        let count = self.size().records + uncommitted.len() as u64;
-        let mut held = HeldIds::with_capacity(count, log_end.0.cast_unsigned());
-        for id in uncommitted {
-            held.add(id);
-        }
         let read = self.for_each(TimerKey::FIRST, DueTime(i64::MAX), &mut |entry| {
             held.add(entry.key.id);
             true
         });
         read.map_err(io::Error::other)?;
-        let (mut forgotten, mut after) = (0, None::<Bytes>);
-        loop {
-            let keys = self.keys.list(self.key, after.as_ref(), KEYS_PER_READ);
-            let keys = keys.map_err(io::Error::other)?;
-            let Some((last, _)) = keys.last() else {
-                return Ok(forgotten);
-            };
-            after = Some(last.clone());
-            let settled = keys.into_iter();
-            let settled = settled.filter(|(_, id)| id.0 < log_end.0 && !held.may_have(*id));
-            let settled: Vec<_> = settled.collect();
-            forgotten += settled.len();
-            self.forget_keys(&settled);
-        }
+        // The timers lack records whose CANCEL or FIRE another leader could still truncate.
+        self.make_end_durable(self.lock())?;
+        let keys = PartitionKeys {
+            index: &self.keys,
+            partition: self.key,
+        };
+        held.sweep(keys, log_end, &|settled| {
+            self.forget_keys(settled);
+            Ok(())
+        })
     }
 }
 

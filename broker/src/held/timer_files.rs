@@ -2,6 +2,7 @@
 
 use std::{io, time::Duration};
 
+use parking_lot::MutexGuard;
 use scheduler::{Checkpoint, StoreError, TimerStore};
 use storage::{
     log::AppendError,
@@ -38,15 +39,20 @@ impl HeldRecords {
     /// [`io::ErrorKind::Interrupted`] if this node does not lead any more. The timers may lack records whose CANCEL or FIRE was truncated.
     pub fn checkpoint_for_removal(&self, now: TimestampMs) -> io::Result<Option<Offset>> {
         self.checkpoint_when_emptied(now)?;
-        let (oldest, log_end) = {
-            let state = self.lock();
-            if state.closed {
-                return Err(io::ErrorKind::Interrupted.into());
-            }
-            (state.oldest_hold(), OffsetAndEpoch::end_of(&self.log))
-        };
-        self.make_durable(log_end)?;
+        let state = self.lock();
+        let oldest = state.oldest_hold();
+        self.make_end_durable(state)?;
         Ok(oldest)
+    }
+
+    /// Unlocks the state, and waits until all in-sync replicas have the frames that have changed it. Fails if this node does not lead any more.
+    pub(super) fn make_end_durable(&self, state: MutexGuard<'_, HeldState>) -> io::Result<()> {
+        if state.closed {
+            return Err(io::ErrorKind::Interrupted.into());
+        }
+        let log_end = OffsetAndEpoch::end_of(&self.log);
+        drop(state);
+        self.make_durable(log_end)
     }
 
     /// Writes a checkpoint of the timers if at least `changes` of them changed since the last one. This limits how much of the log the next

@@ -178,10 +178,7 @@ impl Registry {
         if !replica.log.sync() {
             return Err(NotPrepared::Unsynced);
         }
-        let keys = PartitionKeys {
-            index: &self.options.keys,
-            partition: replica.key,
-        };
+        let keys = self.keys_of(replica);
         let (log, timers, at) = (&replica.log, self.timers_of(replica), (end, self.now()));
         Ok(held::prepare(log, timers, &keys, at, &is_stopped)?)
     }
@@ -208,15 +205,36 @@ impl Registry {
     /// # Errors
     /// [`io::ErrorKind::Interrupted`] if this node does not follow in the replica's epoch any more.
     pub fn held_by(&self, replica: &Replica) -> io::Result<HeldState> {
+        self.with_held(replica, |held, _| Ok(held))
+    }
+
+    /// Removes the schedule keys of a replica that have no held record; returns their number. Fails like [`Self::held_by`].
+    pub(super) fn sweep_keys_of(&self, replica: &Replica) -> io::Result<usize> {
+        let has_keys = self.options.keys.is_ahead(replica.key, Offset(0));
+        if !has_keys.map_err(io::Error::other)? {
+            return Ok(0);
+        }
+        let is_stopped = || replica.preparation.is_stopped.load(Relaxed);
+        self.with_held(replica, |mut held, end| {
+            held.sweep_keys(self.keys_of(replica), end, &is_stopped)
+        })
+    }
+
+    /// Calls `work` with the held records of a replica and its high watermark, while no other preparation runs.
+    fn with_held<T>(
+        &self,
+        replica: &Replica,
+        work: impl FnOnce(HeldState, Offset) -> io::Result<T>,
+    ) -> io::Result<T> {
         let _one = replica.preparation.prepared_to.lock();
+        let end = replica.log.offsets().high_watermark;
         let mut held = None;
         if !replica.preparation.is_stopped.load(Relaxed) {
-            let end = replica.log.offsets().high_watermark;
             held = self
                 .prepare_timers(replica, end)
                 .map_err(io::Error::other)?;
         }
-        held.ok_or_else(|| io::ErrorKind::Interrupted.into())
+        work(held.ok_or(io::ErrorKind::Interrupted)?, end)
     }
 
     /// Removes the segments of a replica that end at `first_kept` or before, as far as the index has their message ids.
@@ -253,6 +271,13 @@ impl Registry {
             Slot::Online(partition) => Some(partition.dedup_window_ms()),
             Slot::Following(replica) => Some(replica.config.dedup_window_ms),
             Slot::Offline { .. } => None,
+        }
+    }
+
+    fn keys_of(&self, replica: &Replica) -> PartitionKeys<'_> {
+        PartitionKeys {
+            index: &self.options.keys,
+            partition: replica.key,
         }
     }
 

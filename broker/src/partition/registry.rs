@@ -404,20 +404,43 @@ impl Registry {
         if !self.options.keys.needs_sweep(pending) {
             return;
         }
-        for partition in &online {
-            match partition.held().sweep_keys() {
-                Ok(0) => {}
-                Ok(keys) => {
-                    info!(topic = %partition.topic, partition = partition.key.index, keys,
-                          "removed schedule keys without held records");
-                }
-                Err(error) => {
-                    warn!(topic = %partition.topic, partition = partition.key.index, %error,
-                          "cannot remove schedule keys without held records; the next retention check tries again");
-                }
+        let mut is_complete = true;
+        let mut report = |topic: &str, partition: i32, swept: io::Result<usize>| match swept {
+            Ok(0) => {}
+            Ok(keys) => info!(
+                topic,
+                partition, keys, "removed schedule keys without held records"
+            ),
+            Err(error)
+                if matches!(
+                    error.kind(),
+                    io::ErrorKind::Interrupted | io::ErrorKind::TimedOut
+                ) =>
+            {
+                is_complete = false;
             }
+            Err(error) => {
+                warn!(topic, partition, %error, "cannot remove schedule keys without held records")
+            }
+        };
+        for partition in &online {
+            report(
+                &partition.topic,
+                partition.key.index,
+                partition.held().sweep_keys(),
+            );
         }
-        self.options.keys.finish_sweep();
+        for replica in self.following() {
+            report(
+                &replica.topic,
+                replica.key.index,
+                self.sweep_keys_of(&replica),
+            );
+        }
+        // The next retention check repeats a sweep that has met a change of leaders.
+        if is_complete {
+            self.options.keys.finish_sweep();
+        }
     }
 
     /// Unlinks removed files whose delay is over.

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     firing::tests::world::{HOUR, T0, World, log_options, new_disk, small_timers},
-    held::{HeldError, HeldRecords},
+    held::{self, HeldError, HeldRecords, key_index::PartitionKeys},
     message_ids::{self, MessageIdIndex, Seen},
     telemetry::Metrics,
 };
@@ -127,6 +127,71 @@ async fn a_record_is_held_again_when_its_cancel_is_truncated() {
     drop(partition);
     let world = world.restarted(T0);
     assert_eq!(held(&world), [id]);
+}
+
+#[tokio::test]
+async fn a_schedule_key_stays_until_the_cancel_of_its_record_is_committed() {
+    let world = leading();
+    let headers = vec![
+        ("chronos-deliver-at", (T0 + HOUR).to_string()),
+        ("chronos-schedule-key", "key".to_owned()),
+    ];
+    let id = world.produce(&[(headers, "v")]).unwrap().base_offset.0;
+    replicate(&world, FIRST);
+    let held = world.partition.held();
+    held.promote_committed(world.now()).unwrap();
+    world
+        .produce(&[(vec![("chronos-cancel", id.to_string())], "")])
+        .unwrap();
+    assert_eq!(
+        held.sweep_keys().unwrap_err().kind(),
+        std::io::ErrorKind::TimedOut
+    );
+    replicate(&world, FIRST);
+    assert_eq!(held.sweep_keys().unwrap(), 1);
+}
+
+#[tokio::test]
+async fn a_follower_removes_only_the_schedule_keys_of_settled_records() {
+    let world = leading();
+    let hold = |key: &str| {
+        let headers = vec![
+            ("chronos-deliver-at", (T0 + HOUR).to_string()),
+            ("chronos-schedule-key", key.to_owned()),
+        ];
+        world.produce(&[(headers, "v")]).unwrap().base_offset.0
+    };
+    let cancel = |id: i64| {
+        world
+            .produce(&[(vec![("chronos-cancel", id.to_string())], "")])
+            .unwrap()
+    };
+    let (kept, settled) = (hold("kept"), hold("settled"));
+    cancel(settled);
+    replicate(&world, FIRST);
+    cancel(kept);
+    let uncommitted = hold("uncommitted");
+
+    let log = world.partition.step_down(SECOND).unwrap();
+    let keys = PartitionKeys {
+        index: &world.key_index,
+        partition: world.partition.key,
+    };
+    let (timers, end) = (
+        small_timers("/data/t-0/timers", &world.disk),
+        log.offsets().high_watermark,
+    );
+    let state = held::prepare(&log, timers, &keys, (end, world.now()), &|| false);
+    state
+        .unwrap()
+        .unwrap()
+        .sweep_keys(keys, end, &|| false)
+        .unwrap();
+    let left = keys.index.list(keys.partition, None, 9).unwrap();
+    assert_eq!(
+        left.iter().map(|(_, id)| id.0).collect::<Vec<_>>(),
+        [kept, uncommitted]
+    );
 }
 
 /// Trap 6b: a record was acknowledged as a duplicate of one that was truncated.

@@ -54,22 +54,23 @@ impl OffsetAndEpoch {
         }
     }
 
-    /// Syncs the log, and waits until all in-sync replicas have it up to this offset, too. Returns false if they make no progress for `patience`.
-    /// Only then may state that was derived from the log be written to the disk: no other leader can truncate the log below. Blocks on the
+    /// Syncs the log, and waits until all in-sync replicas have it up to this offset, too. Returns false if they make no progress for
+    /// [`Log::replica_timeout`]. Only then may state that was derived from the log be written to the disk: no other leader can truncate the log below. Blocks on the
     /// disk.
-    pub(crate) fn make_durable(self, log: &Log, patience: Duration) -> Result<bool, AppendError> {
+    pub(crate) fn make_durable(self, log: &Log) -> Result<bool, AppendError> {
         if log.sync() {
-            self.wait_until_durable(log, patience)
+            self.wait_until_durable(log, log.replica_timeout())
         } else {
             Err(AppendError::Poisoned)
         }
     }
 
-    /// Waits until all in-sync replicas have synced the log up to this offset, as [`Self::make_durable`] does, but does not sync this one.
+    /// Waits until all in-sync replicas have synced the log up to this offset, as [`Self::make_durable`] does, but does not sync this one. `timeout` replaces
+    /// that of the log.
     pub(crate) fn wait_until_durable(
         self,
         log: &Log,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<bool, AppendError> {
         loop {
             let before = log.offsets();
@@ -80,7 +81,7 @@ impl OffsetAndEpoch {
             let has_moved = |offsets: &Offsets| {
                 Ok(self.is_durable(offsets)? || offsets.durable > before.durable)
             };
-            if block_on(patience, reached(log, has_moved))
+            if block_on(timeout, reached(log, has_moved))
                 .transpose()?
                 .is_none()
             {

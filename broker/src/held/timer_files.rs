@@ -1,6 +1,6 @@
 //! Writes and merges the timer files of a partition, and builds them again from the log if they are damaged.
 
-use std::{io, time::Duration};
+use std::io;
 
 use parking_lot::MutexGuard;
 use scheduler::{Checkpoint, StoreError, TimerStore};
@@ -11,9 +11,6 @@ use storage::{
 
 use super::{HeldRecords, HeldState, error::RecoveryError, recovery};
 use crate::offset_and_epoch::{OffsetAndEpoch, replicas_lag};
-
-/// How long a checkpoint waits for other replicas. They usually sync the log's end as fast as this node does.
-const REPLICATED_WITHIN: Duration = Duration::from_millis(500);
 
 /// The state of the timers at the log end.
 struct Captured {
@@ -136,7 +133,7 @@ impl HeldRecords {
 
     /// Syncs the log, and waits until all in-sync replicas have it up to `log_end`.
     fn make_durable(&self, log_end: OffsetAndEpoch) -> io::Result<()> {
-        match log_end.make_durable(&self.log, REPLICATED_WITHIN) {
+        match log_end.make_durable(&self.log) {
             Ok(true) => Ok(()),
             Ok(false) => Err(replicas_lag()),
             Err(AppendError::Io(error)) => Err(error),

@@ -1,15 +1,12 @@
 //! Writes the message ids that partitions have in memory to the index.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use storage::log::AppendError;
 use tracing::warn;
 
 use super::Partition;
 use crate::{message_ids::MessageIdIndex, pace};
-
-/// How long all partitions together wait for other replicas. They usually sync the log's end as fast as this node does.
-const REPLICATED_WITHIN: Duration = Duration::from_millis(500);
 
 /// The result of writing message ids to the index. Those that it does not get stay in memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,10 +44,12 @@ pub(super) fn flush(index: &MessageIdIndex, partitions: &[&Partition]) -> Flushe
     let mut whose = Vec::new();
     let mut leaving = Vec::new();
     let mut flushed = Flushed::All;
-    let until = pace::now() + REPLICATED_WITHIN;
+    // All partitions wait at the same time.
+    let began = pace::now();
     for (partition, of) in synced {
-        let patience = until.saturating_duration_since(pace::now());
-        let durable = of.log_end.wait_until_durable(partition.log(), patience);
+        let until = began + partition.log().replica_timeout();
+        let timeout = until.saturating_duration_since(pace::now());
+        let durable = of.log_end.wait_until_durable(partition.log(), timeout);
         if let Ok(true) = durable {
             whose.push(partition);
             leaving.push((partition.key, of.ids, of.since_ms));

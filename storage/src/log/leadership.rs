@@ -3,7 +3,7 @@
 //! The log of a single node knows neither: it takes each append, and commits what it has synced. With replicas, the broker begins each leader epoch
 //! here. From then on appends of other epochs fail, and the high watermark stays where it is until [`Log::limit_commit`] moves it.
 
-use std::sync::atomic::Ordering::Relaxed;
+use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
 use super::{
     error::AppendError,
@@ -12,6 +12,9 @@ use super::{
     sequence_gaps::SequenceGaps,
 };
 use crate::units::{LeaderEpoch, Offset};
+
+/// Other replicas usually sync the log's end as fast as this node does.
+pub(super) const REPLICA_TIMEOUT_MIN: Duration = Duration::from_millis(500);
 
 /// Who appends to a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,6 +72,16 @@ impl Log {
     /// Returns up to where all replicas have the log on their disks, as far as this node knows.
     pub fn replicated_to(&self) -> Offset {
         Offset(self.replicated_to.load(Relaxed))
+    }
+
+    /// Raises [`Self::replica_timeout`] for slow links or disks.
+    pub fn set_replica_timeout(&self, timeout: Duration) {
+        *self.replica_timeout.lock() = timeout.max(REPLICA_TIMEOUT_MIN);
+    }
+
+    /// Returns how long a checkpoint of derived state waits for replicas in sync that make no progress.
+    pub fn replica_timeout(&self) -> Duration {
+        *self.replica_timeout.lock()
     }
 
     /// Stops commits until [`Self::limit_commit`] is called. Returns up to where the log is durable on the replicas in sync: requests below were answered.

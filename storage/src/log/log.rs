@@ -94,6 +94,7 @@ pub struct Log {
     pub(super) appended: watch::Sender<Offset>,
     /// All replicas have the log up to this offset on their disks.
     pub(super) replicated_to: AtomicI64,
+    pub(super) replica_timeout: Mutex<Duration>,
     pub(super) message_ids: MessageIdNote,
 }
 

@@ -12,6 +12,7 @@ use super::{
     append_times::{AppendTimes, LogFiles},
     compaction::compacted_to,
     error::OpenError,
+    leadership::REPLICA_TIMEOUT_MIN,
     log::{Log, LogOptions, Status, Writer},
     message_ids::MessageIdNote,
     offsets::{Committed, Offsets},
@@ -155,6 +156,7 @@ impl Log {
             appended: watch::Sender::default(),
             // The leader knows how far the other replicas are.
             replicated_to: AtomicI64::new(if replicated_to.is_some() { 0 } else { i64::MAX }),
+            replica_timeout: Mutex::new(REPLICA_TIMEOUT_MIN),
             message_ids,
         });
         Ok((log, report))

@@ -199,6 +199,20 @@ impl Registry {
         message_ids::prepare(&replica.log, &self.options.dedup, rules, is_stopped)
     }
 
+    /// Writes the message ids of a replica to the index if its log cannot get a checkpoint, because its end is not committed. The next start does not
+    /// know which records behind the last checkpoint are committed, and the leader may have removed them by then. Blocks on the disk.
+    pub(super) fn save_ids_at_stop(&self, replica: &Replica) {
+        let offsets = replica.log.offsets();
+        if offsets.high_watermark == offsets.log_end {
+            return;
+        }
+        let _one = replica.preparation.interrupt();
+        if let Err(error) = self.save_ids(replica, &|| false) {
+            warn!(topic = %replica.topic, partition = replica.key.index, %error,
+                "the last message ids are not in the index; the next start reads them from the log");
+        }
+    }
+
     /// Returns the records that a replica holds at its high watermark. The timer files have them, too, so the frames of all others can be removed.
     /// Blocks on the disk.
     ///

@@ -343,6 +343,7 @@ impl Registry {
             }
         });
         for_each_parallel(CLOSE_THREADS, &self.following(), |replica| {
+            self.save_ids_at_stop(replica);
             if let Err(error) = replica.log.close(now.0) {
                 error!(topic = %replica.topic, partition = replica.key.index, %error,
                        "closing the log failed; the next start recovers it");

@@ -55,7 +55,7 @@ impl HeldIds {
         &self,
         keys: PartitionKeys<'_>,
         end: Offset,
-        remove: &dyn Fn(&[(Bytes, ScheduleId)]) -> io::Result<()>,
+        remove: impl Fn(&[(Bytes, ScheduleId)]) -> io::Result<()>,
     ) -> io::Result<usize> {
         let (mut removed, mut after) = (0, None::<Bytes>);
         loop {
@@ -99,7 +99,7 @@ impl HeldState {
             !is_stopped()
         });
         read.map_err(io::Error::other)?;
-        held.sweep(keys, end, &|settled| {
+        held.sweep(keys, end, |settled| {
             if is_stopped() {
                 return Err(io::ErrorKind::Interrupted.into());
             }
@@ -130,7 +130,7 @@ impl HeldRecords {
             index: &self.keys,
             partition: self.key,
         };
-        held.sweep(keys, log_end, &|settled| {
+        held.sweep(keys, log_end, |settled| {
             self.forget_keys(settled);
             Ok(())
         })

@@ -421,7 +421,7 @@ impl Registry {
                 is_complete = false;
             }
             Err(error) => {
-                warn!(topic, partition, %error, "cannot remove schedule keys without held records")
+                warn!(topic, partition, %error, "cannot remove schedule keys without held records");
             }
         };
         for partition in &online {

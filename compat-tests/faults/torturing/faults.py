@@ -204,14 +204,14 @@ def hanging_disk(world: World, rng: random.Random) -> None:
 def full_disk(world: World, rng: random.Random) -> None:
     """Fills the disk of a node."""
     node = rng.choice(world.cluster.nodes)
-    disk = world.cluster.disks[node.number]
+    disk, mark = world.cluster.disks[node.number], len(node.log())
     with world.unplanned(f"the disk of node {node.number} is full"):
         disk.leave(rng.randrange(64))
         time.sleep(rng.uniform(1, 5))
         disk.resize(disk.size)
         # A node ends if it cannot write the metadata. A service manager would start it again.
         time.sleep(0.5)
-        if not node.running():
+        if node.log_since(mark, "cannot write the metadata log|the metadata log has failed"):
             crash(world, node)
             node.start()
 

@@ -2,6 +2,7 @@
 
 use std::{process::ExitCode, time::Duration};
 
+use anyhow::Context;
 use bytes::Bytes;
 use clap::{Args, Subcommand};
 use output::Format;
@@ -197,7 +198,10 @@ async fn in_partitions(
         IdRequest::Forget => {
             found.resize_with(named.len(), Vec::new);
             for partition in partitions {
-                let rows = in_partition(&mut client, (topic, partition), named, request).await?;
+                let rows = in_partition(&mut client, (topic, partition), named, request).await;
+                let rows = rows.with_context(|| {
+                    format!("the ids are forgotten only in the partitions below {partition}")
+                })?;
                 for (of_id, row) in found.iter_mut().zip(rows) {
                     of_id.extend((row.state != FREE).then_some(row));
                 }

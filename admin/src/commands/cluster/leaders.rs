@@ -82,6 +82,13 @@ pub(super) fn why_first_does_not_lead(partition: &pb::PartitionLeader) -> Option
     }
 }
 
+/// Returns whether the leader of a partition lacks message ids.
+pub(super) fn leader_lacks_ids(partition: &pb::PartitionLeader) -> bool {
+    partition
+        .replicas_lacking_message_ids
+        .contains(&partition.leader)
+}
+
 /// Returns whether a node has all message ids of a partition, and each other replica in sync lacks some.
 pub(super) fn is_last_with_ids(partition: &pb::PartitionLeader, node: i32) -> bool {
     let in_sync = &partition.in_sync_replicas;

@@ -100,24 +100,44 @@ pub(super) async fn move_partition(
         copies: Vec::new(),
     }];
     follow(client, format, &begun, wait).await?;
-    if wait && other_leader(client, &request).await.is_some() {
-        // A replica that has just been copied can lead.
-        let again = client.move_partition(request.clone()).await;
-        again.map_err(grpc::to_error)?;
-        if let Some(note) = other_leader(client, &request).await {
+    if wait {
+        let mut moved = after_move(client, &request).await;
+        if moved
+            .as_ref()
+            .and_then(leaders::why_first_does_not_lead)
+            .is_some()
+        {
+            // A replica that has just been copied can lead.
+            let again = client.move_partition(request.clone()).await;
+            again.map_err(grpc::to_error)?;
+            moved = after_move(client, &request).await;
+        }
+        if let Some(note) = moved.as_ref().and_then(note_on_leader) {
             output::note(format, &note);
         }
     }
     report(format, begun, wait)
 }
 
-/// Returns a note if a partition has the replicas of a move, and the first one does not lead.
-async fn other_leader(client: &mut Client, moved: &pb::MovePartitionRequest) -> Option<String> {
+/// Returns a partition, if it has the replicas of a move.
+async fn after_move(
+    client: &mut Client,
+    moved: &pb::MovePartitionRequest,
+) -> Option<pb::PartitionLeader> {
     let mut partitions = leaders::for_note(client, &moved.topic).await.into_iter();
-    let partition =
-        partitions.find(|p| p.partition == moved.partition && p.replicas == moved.replicas)?;
-    let why = leaders::why_first_does_not_lead(&partition)?;
-    let (first, name) = (moved.replicas.first()?, leaders::name(&partition));
+    partitions.find(|p| p.partition == moved.partition && p.replicas == moved.replicas)
+}
+
+/// Returns a note if the leader of a moved partition lacks message ids, or is not the first replica.
+fn note_on_leader(partition: &pb::PartitionLeader) -> Option<String> {
+    let (first, name) = (partition.replicas.first()?, leaders::name(partition));
+    if leaders::leader_lacks_ids(partition) {
+        let leader = partition.leader;
+        return Some(format!(
+            "node {leader} leads {name}, and lacks message ids of removed records: these ids can be used again"
+        ));
+    }
+    let why = leaders::why_first_does_not_lead(partition)?;
     Some(format!("node {first} does not lead {name}: it {why}"))
 }
 

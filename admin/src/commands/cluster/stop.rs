@@ -50,11 +50,16 @@ fn first_of(names: &[String]) -> String {
 /// Prints the partitions that accept duplicates while this node does not lead them.
 async fn warn_of_lacking_ids(client: &mut Client, node: i32) {
     let mut partitions = leaders::for_note(client, "").await;
-    partitions.retain(|partition| leaders::is_last_with_ids(partition, node));
+    partitions.retain(|partition| {
+        let is_replaced = leaders::leader_lacks_ids(partition)
+            && partition.replicas.contains(&node)
+            && !partition.replicas_lacking_message_ids.contains(&node);
+        is_replaced || leaders::is_last_with_ids(partition, node)
+    });
     let names: Vec<String> = partitions.iter().map(leaders::name).collect();
     if !names.is_empty() {
         output::text(&format!(
-            "the other replicas lack message ids of removed records; while they lead, these ids can be used again in: {}",
+            "other replicas lack message ids of removed records; while they lead, these ids can be used again in: {}",
             first_of(&names)
         ));
     }

@@ -214,20 +214,23 @@ impl Copier {
         if leader.message_ids {
             log.has_message_ids();
         }
+        let mut appended = Ok(());
         if !units.is_empty() {
             // An append can wait for a sync, when it closes a segment.
-            blocking::run_in_place(|| -> anyhow::Result<_> {
+            appended = blocking::run_in_place(|| -> anyhow::Result<_> {
                 if log.lacks_compaction(leader) {
                     log.follow_compaction(leader)?;
                 }
                 let times = &leader.append_times;
-                Ok(log.append_copied(units, times, self.replica.epoch, now_ms)?)
-            })?;
+                log.append_copied(units, times, self.replica.epoch, now_ms)?;
+                Ok(())
+            });
         }
         if !leader.message_ids {
-            // The leader has all records of this log.
+            // The leader has all records of this log. On a full disk, the removal of segments needs to know this.
             log.has_no_message_ids();
         }
+        appended?;
         self.compacted_to = Some(leader.compacted_to.0);
         Ok(())
     }

@@ -36,6 +36,9 @@ impl Log {
             }
             log.publish(&mut writer);
         }
+        if !leader.message_ids {
+            log.has_no_message_ids();
+        }
         if leader.epoch_before.is_some() {
             // No unit has this epoch, so only the checkpoint keeps it.
             log.checkpoint(now_ms).map_err(io_at(&self.dir))?;

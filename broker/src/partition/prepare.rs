@@ -255,8 +255,7 @@ impl Registry {
     fn remove_segments(&self, replica: &Replica, first_kept: Offset) -> io::Result<()> {
         let mut end = first_kept;
         if has_message_ids(replica) {
-            let mark = self.options.dedup.mark(replica.key);
-            end = end.min(mark.map_or(Offset(0), |mark| mark.covered_to));
+            end = end.min(self.ids_covered_to(replica.key));
         }
         // The leader has applied the limits.
         let rules = RetentionRules {
@@ -270,6 +269,12 @@ impl Registry {
             .retain(&rules, self.now().0, &|| Ok(Some(end)))?;
         replica.preparation.removed_to.store(end.0, Relaxed);
         Ok(())
+    }
+
+    /// Returns the offset below which the index has the message ids of a partition.
+    pub fn ids_covered_to(&self, key: PartitionKey) -> Offset {
+        let mark = self.options.dedup.mark(key);
+        mark.map_or(Offset(0), |mark| mark.covered_to)
     }
 
     /// Tells the index how long it keeps the message ids of a replica.

@@ -180,7 +180,9 @@ impl Copier {
             }
             Step::Append | Step::StartAnew(_) => {
                 let is_lost = follower::may_have_lost(&offsets, &epochs, unclean_epoch);
-                let misses_forget = leader.forgets_end.0 > offsets.high_watermark;
+                // After a start, the index can be ahead of the high watermark.
+                let covered_to = self.registry.ids_covered_to(self.replica.key);
+                let misses_forget = leader.forgets_end.0 > offsets.high_watermark.max(covered_to.0);
                 let drops_ids = is_lost || misses_forget;
                 if follower::misses_records(&offsets, leader.first_kept.0, drops_ids) {
                     lacking_ids::require_reported(

@@ -200,7 +200,11 @@ impl Partition {
         // The copies are durable. But they are not committed while FIRE frames before them are not visible yet, since those were appended
         // before their records are due.
         if let Some(end) = self.uncommitted_copy()? {
-            block_on(COMMITTED_WITHIN, self.committed(self.in_epoch(end))).transpose()?;
+            block_on(
+                COMMITTED_WITHIN.max(self.log.replica_timeout()),
+                self.committed(self.in_epoch(end)),
+            )
+            .transpose()?;
         }
         self.held.promote_committed(now)?;
         match self.uncommitted_copy()? {

@@ -193,8 +193,10 @@ impl ReplicaManager {
             if !partition.leads() || rules.leader_epoch != partition.leader_epoch().0 {
                 continue;
             }
-            // The election timeout is longer than a round trip and two syncs.
-            partition.log().set_replica_timeout(self.timeouts.election);
+            // The election timeout is longer than a round trip and two syncs. A follower that closes a segment needs more syncs.
+            partition
+                .log()
+                .set_replica_timeout(self.timeouts.election * 2);
             let new = LedPartition::new(self.node, partition, &rules, self.lag_max, self.started);
             let new = Arc::new(new);
             if let Some(until) = new.withholds_until() {

@@ -79,7 +79,7 @@ impl Log {
         *self.replica_timeout.lock() = timeout.max(REPLICA_TIMEOUT_MIN);
     }
 
-    /// Returns how long a checkpoint of derived state waits for replicas in sync that make no progress.
+    /// Returns how long background work, such as retention, waits for replicas in sync that make no progress.
     pub fn replica_timeout(&self) -> Duration {
         *self.replica_timeout.lock()
     }

@@ -136,7 +136,11 @@ impl HeldRecords {
         // Producers wait while the held records are locked, so each lock covers only a few keys.
         for some in settled.chunks(32) {
             // The lock keeps newer records with these keys out between the lookup and the removal.
-            let _state = self.lock();
+            let state = self.lock();
+            if state.closed {
+                // The next role writes keys without this lock.
+                return;
+            }
             if let Err(error) = self.keys.remove(self.key, some) {
                 // A lookup of such a key finds that its record is not held.
                 tracing::warn!(topic = %self.topic, partition = self.key.index, %error,

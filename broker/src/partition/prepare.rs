@@ -224,10 +224,6 @@ impl Registry {
 
     /// Removes the schedule keys of a replica that have no held record; returns their number. Fails like [`Self::held_by`].
     pub(super) fn sweep_keys_of(&self, replica: &Replica) -> io::Result<usize> {
-        let has_keys = self.options.keys.is_ahead(replica.key, Offset(0));
-        if !has_keys.map_err(io::Error::other)? {
-            return Ok(0);
-        }
         let is_stopped = || replica.preparation.is_stopped.load(Relaxed);
         self.with_held(replica, |mut held, end| {
             held.sweep_keys(self.keys_of(replica), end, &is_stopped)

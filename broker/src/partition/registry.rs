@@ -12,7 +12,7 @@ use storage::{
     data_dir::DataDir,
     disk::Disk,
     log::{FlushPolicy, Log, NeededRecords, Syncer},
-    units::{PartitionKey, TimestampMs, TopicId},
+    units::{Offset, PartitionKey, TimestampMs, TopicId},
 };
 use tokio::sync::watch;
 use tracing::{error, info, warn};
@@ -405,6 +405,7 @@ impl Registry {
         if !self.options.keys.needs_sweep(pending) {
             return;
         }
+        let has_keys = |key| !matches!(self.options.keys.is_ahead(key, Offset(0)), Ok(false));
         let mut is_complete = true;
         let mut report = |topic: &str, partition: i32, swept: io::Result<usize>| match swept {
             Ok(0) => {}
@@ -424,18 +425,22 @@ impl Registry {
                 warn!(topic, partition, %error, "cannot remove schedule keys without held records");
             }
         };
-        for partition in &online {
+        for partition in online.iter().filter(|partition| has_keys(partition.key)) {
             report(
                 &partition.topic,
                 partition.key.index,
                 partition.held().sweep_keys(),
             );
         }
-        for replica in self.following() {
+        for replica in self
+            .following()
+            .iter()
+            .filter(|replica| has_keys(replica.key))
+        {
             report(
                 &replica.topic,
                 replica.key.index,
-                self.sweep_keys_of(&replica),
+                self.sweep_keys_of(replica),
             );
         }
         // The next retention check repeats a sweep that has met a change of leaders.

@@ -71,13 +71,17 @@ pub(super) fn partition(
     if !broker.registry.lease().is_valid() {
         return Err(Kafka::NotLeaderOrFollower);
     }
-    // The metadata changes first. While the node opens many partitions, this one stays online for a long time after it.
-    let is_leader = broker.member.is_none() || known.leader == broker.node_id;
+    // The metadata changes first. While the node opens many partitions, this one stays in its earlier epoch for a long time.
+    let is_current = |partition: &Partition| {
+        let is_leader =
+            known.leader == broker.node_id && known.leader_epoch <= partition.leader_epoch().0;
+        partition.leads() && (is_leader || broker.member.is_none())
+    };
     match broker.registry.get(PartitionKey {
         topic: topic.id,
         index,
     }) {
-        Some(Slot::Online(partition)) if is_leader && partition.leads() => Ok(partition),
+        Some(Slot::Online(partition)) if is_current(&partition) => Ok(partition),
         Some(Slot::Offline { .. }) => Err(Kafka::KafkaStorageError),
         Some(Slot::Online(_) | Slot::Following(_)) | None => Err(Kafka::NotLeaderOrFollower),
     }

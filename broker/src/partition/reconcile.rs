@@ -139,8 +139,9 @@ impl Registry {
         }
         self.note_damaged(&work);
         for_each_parallel(OPEN_THREADS, &work, |missing| self.open_missing(missing));
-        for topic in work.iter().map(|missing| missing.topic) {
-            self.record_created(topic);
+        work.dedup_by_key(|missing| missing.topic.id);
+        for missing in &work {
+            self.record_created(missing.topic);
         }
     }
 

@@ -271,9 +271,9 @@ impl Controller {
         let last_choice: Vec<i32> = self.last_choices(&image).into_iter().collect();
         let mut draft = Draft::new(&image, &last_choice);
         let result = decide(&mut draft, &image);
-        let change = draft.finish();
+        let mut change = draft.finish();
+        Box::pin(self.drain_leaders(&image, &mut change)).await;
         if !change.is_empty() {
-            Box::pin(self.drain_leaders(&image, &change)).await;
             self.propose(change).await.map_err(|error| {
                 // The change can still take effect under the next controller.
                 *deciding = None;

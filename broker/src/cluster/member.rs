@@ -387,8 +387,12 @@ impl ClusterMember {
         let session = self.config.timeouts.session;
         let moving = replicas.next_leaders();
         let epochs: Vec<_> = moving.iter().map(|(epoch, _)| *epoch).collect();
-        if let Err(why) = replicas.drain(epochs).await {
-            info!(why, "this node stops before all its records are committed");
+        if !replicas
+            .drain(epochs)
+            .await
+            .is_ok_and(|left| left.is_empty())
+        {
+            info!("this node stops before all its records are committed");
         }
         let partitions: Vec<_> = moving
             .iter()

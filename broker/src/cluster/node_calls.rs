@@ -112,8 +112,7 @@ impl Handler for ClusterMember {
             }
             Kind::Drain => {
                 let epochs = serde_json::from_slice(&payload).map_err(|error| error.to_string())?;
-                self.replicas()?.drain(epochs).await?;
-                Ok(Payload::default())
+                json(&self.replicas()?.drain(epochs).await?)
             }
             Kind::Ack => {
                 self.replicas()?.handle_ack(&payload)?;

@@ -3,23 +3,27 @@
 use std::sync::Arc;
 
 use storage::units::PartitionKey;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::{ReplicaManager, leading::LedPartition, messages::LeaderEpochOf};
 use crate::{metadata::Image, offset_and_epoch::OffsetAndEpoch};
 
 impl ReplicaManager {
-    /// Refuses further records of clients in these leader epochs, and waits until all earlier ones are committed. Fails if that takes too long. If
-    /// no other epoch has begun after the session timeout, the partitions take records again.
-    pub async fn drain(self: &Arc<Self>, epochs: Vec<LeaderEpochOf>) -> Result<(), String> {
+    /// Refuses further records of clients in these leader epochs, and waits until all earlier ones are committed. Returns the epochs in which that
+    /// takes too long. Fails if the disk of this node hangs. If no other epoch has begun after the session timeout, the partitions take records again.
+    pub async fn drain(
+        self: &Arc<Self>,
+        epochs: Vec<LeaderEpochOf>,
+    ) -> Result<Vec<LeaderEpochOf>, String> {
+        let deadline = Instant::now() + self.timeouts.drain();
         // It waits for appends that are under way, and so for the disk. The caller's task must not.
         let replicas = Arc::clone(self);
-        let mut task = tokio::spawn(async move { replicas.commit_all(&epochs).await });
-        let drained = timeout(self.timeouts.drain(), &mut task).await;
+        let mut task = tokio::spawn(async move { replicas.commit_all(&epochs, deadline).await });
+        let drained = timeout_at(deadline + self.timeouts.round_trip_max() / 2, &mut task).await;
         task.abort();
         match drained {
             Ok(ended) => ended.map_err(|error| error.to_string()),
-            Err(_late) => Err("a replica has not synced all records in time".to_owned()),
+            Err(_late) => Err("the leader has not ended its appends in time".to_owned()),
         }
     }
 
@@ -38,40 +42,48 @@ impl ReplicaManager {
         let _ = led_version.wait_for(|led| *led >= version).await;
     }
 
-    async fn commit_all(&self, epochs: &[LeaderEpochOf]) {
-        let stays_at = Instant::now() + self.timeouts.drain() + self.timeouts.session;
+    async fn commit_all(&self, epochs: &[LeaderEpochOf], deadline: Instant) -> Vec<LeaderEpochOf> {
+        let stays_at = deadline + self.timeouts.session;
         // A node that opens many partitions takes long to begin further epochs. It must not take records meanwhile.
         let mut leaving = self.leave(epochs, stays_at);
-        if leaving.len() < epochs.len() {
-            self.lead_in(epochs).await;
-            leaving = self.leave(epochs, stays_at);
+        let mut has_begun = leaving.iter().all(Option::is_some);
+        if !has_begun && timeout_at(deadline, self.lead_in(epochs)).await.is_ok() {
+            (leaving, has_begun) = (self.leave(epochs, stays_at), true);
         }
-        for (led, end) in leaving {
-            // An error means that the log has failed, or that the epoch is over. Nothing more is committed then.
-            let _ = led.partition.committed(end).await;
+        let mut unfinished = Vec::new();
+        for (of, leaving) in epochs.iter().zip(leaving) {
+            let is_finished = match leaving {
+                // An error of the wait means that the log has failed, or that the epoch is over. Nothing more is committed then.
+                Some((led, end)) => {
+                    !matches!(end.is_committed(&led.partition.offsets()), Ok(false))
+                        || timeout_at(deadline, led.partition.committed(end))
+                            .await
+                            .is_ok()
+                }
+                None => has_begun,
+            };
+            unfinished.extend((!is_finished).then_some(*of));
         }
+        unfinished
     }
 
-    /// Refuses records in these epochs and in earlier ones until `stays_at`. Returns the partitions that are in these epochs, with their log ends.
+    /// Refuses records in these epochs and in earlier ones until `stays_at`. Returns for each epoch its partition and log end, if it is in that epoch.
     fn leave(
         &self,
         epochs: &[LeaderEpochOf],
         stays_at: Instant,
-    ) -> Vec<(Arc<LedPartition>, OffsetAndEpoch)> {
-        let (mut leaving, mut staying) = (Vec::new(), Vec::new());
-        for of in epochs {
+    ) -> Vec<Option<(Arc<LedPartition>, OffsetAndEpoch)>> {
+        let mut staying = Vec::new();
+        let leaving = epochs.iter().map(|of| {
             let (topic, index) = (of.topic, of.partition);
             let led = self.led(PartitionKey { topic, index });
-            let Some(led) = led.filter(|led| led.epoch.0 <= of.epoch) else {
-                continue;
-            };
+            let led = led.filter(|led| led.epoch.0 <= of.epoch)?;
             let end = led.leave(stays_at);
             // A partition that has another leader by then must not stay in memory.
             staying.push(Arc::downgrade(&led));
-            if led.epoch.0 == of.epoch {
-                leaving.push((led, end));
-            }
-        }
+            (led.epoch.0 == of.epoch).then_some((led, end))
+        });
+        let leaving = leaving.collect();
         tokio::spawn(async move {
             sleep_until(stays_at).await;
             for led in staying.iter().filter_map(std::sync::Weak::upgrade) {

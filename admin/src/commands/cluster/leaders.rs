@@ -78,7 +78,7 @@ pub(super) fn why_first_does_not_lead(partition: &pb::PartitionLeader) -> Option
     } else if partition.replicas_lacking_message_ids.contains(first) {
         Some("lacks message ids")
     } else {
-        Some("is drained or has a problem; see chronosctl cluster nodes and health")
+        Some("is drained, busy or has a problem; see chronosctl cluster nodes and health")
     }
 }
 

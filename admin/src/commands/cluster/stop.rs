@@ -159,7 +159,7 @@ pub(super) async fn drain(
         format!("other nodes lead the partitions of node {node} until it starts again")
     } else {
         format!(
-            "node {node} still leads {} partitions, because no other node can (lost, drained or not in sync): {}",
+            "node {node} still leads {} partitions, because no other node can (lost, drained, slow or not in sync): {}",
             still_leads.len(),
             first_of(&still_leads)
         )

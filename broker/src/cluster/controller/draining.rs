@@ -1,35 +1,57 @@
 //! Lets leaders finish their appends before the controller ends their epochs.
 //!
 //! A new epoch truncates what only the old leader has, and fails the requests that wait for a commit. So a leader that is alive first refuses further
-//! records, and waits until the others are committed. If it does not respond in time, the controller continues without it.
+//! records, and waits until the others are committed. If a replica is too slow for that, a change that can wait is left out. If the leader does not
+//! respond in time, the controller continues without it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures::future::join_all;
-use tracing::warn;
+use tracing::{info, warn};
 
 use super::Controller;
 use crate::{
     level::Level,
-    metadata::{ClusterChange, Image},
+    metadata::{ClusterChange, Image, PartitionChange, PartitionState},
     peers::{Kind, json},
     replicas::LeaderEpochOf,
 };
 
 impl Controller {
-    /// Waits until the leaders that a change deposes have committed all their records, or for about half of the session timeout.
-    pub(super) async fn drain_leaders(&self, image: &Image, change: &ClusterChange) {
-        let drains = ending_epochs(image, change)
-            .into_iter()
-            .map(async |(node, epochs)| {
-                if let Err(why) = self.drain(image, node, epochs).await {
-                    warn!(
-                        node,
-                        why, "a leader is replaced before it has finished its appends"
-                    );
+    /// Waits until the leaders that a change deposes have committed all their records, or for about half of the session timeout. Removes those
+    /// partitions from the change that have not, and can wait.
+    pub(super) async fn drain_leaders(&self, image: &Image, change: &mut ClusterChange) {
+        let drains = ending_epochs(image, change).into_iter();
+        let drains =
+            drains.map(async |(node, epochs)| (node, self.drain(image, node, epochs).await));
+        for (node, drained) in join_all(drains).await {
+            let why = match drained {
+                Ok(unfinished) => {
+                    let must_leave = self.last_choice.lock().contains(&node);
+                    let postponed = if must_leave {
+                        0
+                    } else {
+                        postpone(image, change, &unfinished)
+                    };
+                    if postponed > 0 {
+                        info!(
+                            node,
+                            partitions = postponed,
+                            "a leader stays until its records are committed"
+                        );
+                    }
+                    if postponed == unfinished.len() {
+                        continue;
+                    }
+                    "a replica has not synced all records in time".to_owned()
                 }
-            });
-        join_all(drains).await;
+                Err(why) => why,
+            };
+            warn!(
+                node,
+                why, "a leader is replaced before it has finished its appends"
+            );
+        }
     }
 
     async fn drain(
@@ -37,20 +59,44 @@ impl Controller {
         image: &Image,
         node: i32,
         epochs: Vec<LeaderEpochOf>,
-    ) -> Result<(), String> {
+    ) -> Result<Vec<LeaderEpochOf>, String> {
         if let Some(replicas) = self.replicas.get().filter(|own| own.node() == node) {
             return replicas.drain(epochs).await;
         }
         if image.level < Level::DRAINED_LEADERS {
-            return Ok(());
+            return Ok(Vec::new());
         }
         let timeout = self.timeouts.drain() + self.timeouts.round_trip_max();
         let payload = json(&epochs)?;
         let drained = self
             .metadata
             .call_broker(node, Kind::Drain, payload, timeout);
-        drained.await.map(drop).map_err(|error| error.to_string())
+        let unfinished = drained.await.map_err(|error| error.to_string())?;
+        serde_json::from_slice(&unfinished).map_err(|error| error.to_string())
     }
+}
+
+/// Removes those of the `unfinished` partitions from a change that only get another leader. Returns their number. A partition with a lost member of its
+/// ISR stays in the change: it may never commit its records.
+fn postpone(image: &Image, change: &mut ClusterChange, unfinished: &[LeaderEpochOf]) -> usize {
+    let unfinished: BTreeSet<_> = unfinished
+        .iter()
+        .map(|of| (of.topic, of.partition))
+        .collect();
+    let can_wait = |change: &mut PartitionChange| {
+        let (id, after) = ((change.topic_id, change.partition), &change.state);
+        let before = image.partition(id).filter(|_| unfinished.contains(&id));
+        before.is_some_and(|before| {
+            let with_other_leader = PartitionState {
+                leader: after.leader,
+                leader_epoch: after.leader_epoch,
+                partition_epoch: after.partition_epoch,
+                ..before.clone()
+            };
+            *after == with_other_leader && image.live_isr(before).len() == before.isr.len()
+        })
+    };
+    change.partitions.extract_if(.., can_wait).count()
 }
 
 /// Returns the leader epochs that a change ends, by their leaders. Leaves out leaders that are fenced, or that the change fences.
@@ -80,15 +126,12 @@ fn ending_epochs(image: &Image, change: &ClusterChange) -> BTreeMap<i32, Vec<Lea
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
-
     use storage::units::TopicId;
 
     use super::*;
     use crate::{cluster::decisions::Draft, metadata::Command};
 
-    #[test]
-    fn only_leaders_that_stay_alive_are_asked() {
+    fn image() -> Image {
         let mut image = Image::of_three_nodes(&[]);
         image.apply(Command::CreateTopic {
             name: "t".into(),
@@ -96,6 +139,30 @@ mod tests {
             assignments: vec![vec![1, 2, 3], vec![2, 3, 1], vec![3, 1, 2]],
             configs: BTreeMap::new(),
         });
+        image
+    }
+
+    #[test]
+    fn a_leader_with_uncommitted_records_stays_unless_its_replica_leaves() {
+        let (image, topic) = (image(), TopicId::from_u128(1));
+        let mut draft = Draft::new(&image, &[]);
+        draft.hand_over((topic, 0), 0, 2);
+        draft.hand_over((topic, 1), 0, 3);
+        draft.reassign((topic, 2), Some(&[1, 2]));
+        let mut change = draft.finish();
+        let unfinished = [0, 2].map(|partition| LeaderEpochOf {
+            topic,
+            partition,
+            epoch: 0,
+        });
+        assert_eq!(postpone(&image, &mut change, &unfinished), 1);
+        let changed: Vec<i32> = change.partitions.iter().map(|p| p.partition).collect();
+        assert_eq!(changed, [1, 2]);
+    }
+
+    #[test]
+    fn only_leaders_that_stay_alive_are_asked() {
+        let image = image();
         let mut draft = Draft::new(&image, &[1]);
         draft.relieve(&BTreeSet::from([1]));
         draft.set_fenced(3, true);

@@ -2,7 +2,6 @@
 
 use std::{process::ExitCode, time::Duration};
 
-use anyhow::Context;
 use bytes::Bytes;
 use clap::{Args, Subcommand};
 use output::Format;
@@ -18,7 +17,6 @@ use crate::{
 };
 
 const PATIENCE: Duration = Duration::from_mins(1);
-const FREE: &str = "free";
 
 /// A command about message ids.
 #[derive(Debug, Subcommand)]
@@ -84,7 +82,7 @@ struct UseRow {
 fn row(found: &pb::MessageIdUse) -> UseRow {
     let state = match found.state() {
         pb::MessageIdState::Unspecified => "unknown",
-        pb::MessageIdState::Free => FREE,
+        pb::MessageIdState::Free => "free",
         pb::MessageIdState::Taken => "taken",
         pb::MessageIdState::InTransaction => "in transaction",
     };
@@ -171,46 +169,38 @@ enum IdRequest {
     Forget,
 }
 
-/// Sends the request to the named partition, or to all. An id that is free everywhere gets one row.
+/// Sends the request to the named partition, or to each partition that has one of the ids. An id that is free everywhere gets one row.
 async fn in_partitions(
     channel: &Channel,
     ids: &Ids,
     request: IdRequest,
 ) -> anyhow::Result<Vec<UseRow>> {
     let mut client = DedupServiceClient::new(channel.clone());
-    let (topic, named) = (ids.topic.as_str(), &ids.named);
-    let partitions = match ids.partition {
-        Some(partition) => vec![partition],
-        None => (0..partition_count(channel, topic).await?).collect(),
+    let partition = match ids.partition {
+        Some(partition) => Some(partition),
+        None => only_partition(channel, &ids.topic).await?,
     };
-    if let [partition] = partitions[..] {
-        return in_partition(&mut client, (topic, partition), named, request).await;
+    if let Some(partition) = partition {
+        let place = (ids.topic.as_str(), partition);
+        return in_partition(&mut client, place, &ids.named, request).await;
     }
-    let mut found: Vec<Vec<UseRow>> = Vec::new();
-    match request {
-        IdRequest::Check => {
-            for id in named {
-                let uses = lookup(&mut client, topic, id, Vec::new()).await?;
-                found.push(uses.iter().map(row).collect());
-            }
-        }
-        // A lookup does not tell where to forget: a leader can lack ids that other replicas have.
-        IdRequest::Forget => {
-            found.resize_with(named.len(), Vec::new);
-            for partition in partitions {
-                let rows = in_partition(&mut client, (topic, partition), named, request).await;
-                let rows = rows.with_context(|| {
-                    format!("the ids are forgotten only in the partitions below {partition}")
-                })?;
-                for (of_id, row) in found.iter_mut().zip(rows) {
-                    of_id.extend((row.state != FREE).then_some(row));
-                }
-            }
-        }
+    let mut unknown = Vec::new();
+    if let IdRequest::Forget = request {
+        // A lookup does not find ids that only other replicas have.
+        unknown = super::cluster::led_without_ids(channel, &ids.topic).await;
     }
-    for (of_id, id) in found.iter_mut().zip(named) {
-        if of_id.is_empty() {
-            of_id.push(UseRow {
+    let mut rows = Vec::new();
+    for id in &ids.named {
+        let uses = lookup(&mut client, &ids.topic, id, Vec::new()).await?;
+        for partition in unknown
+            .iter()
+            .filter(|p| uses.iter().all(|found| found.partition != **p))
+        {
+            let place = (ids.topic.as_str(), *partition);
+            in_partition(&mut client, place, std::slice::from_ref(id), request).await?;
+        }
+        if uses.is_empty() {
+            rows.push(UseRow {
                 partition: None,
                 ..row(&pb::MessageIdUse {
                     message_id: id.clone().into(),
@@ -219,18 +209,24 @@ async fn in_partitions(
                 })
             });
         }
+        for found in uses {
+            let place = (ids.topic.as_str(), found.partition);
+            let id = std::slice::from_ref(id);
+            rows.extend(in_partition(&mut client, place, id, request).await?);
+        }
     }
-    Ok(found.into_iter().flatten().collect())
+    Ok(rows)
 }
 
-async fn partition_count(channel: &Channel, topic: &str) -> anyhow::Result<i32> {
+/// Returns partition 0 if the topic has no other partition.
+async fn only_partition(channel: &Channel, topic: &str) -> anyhow::Result<Option<i32>> {
     let request = pb::GetTopicRequest {
         topic: topic.to_owned(),
     };
     let mut client = TopicServiceClient::new(channel.clone());
     let answer = client.get_topic(request).await;
     let topic = answer.map_err(grpc::to_error)?.into_inner().topic;
-    Ok(topic.unwrap_or_default().partition_count)
+    Ok((topic.unwrap_or_default().partition_count == 1).then_some(0))
 }
 
 async fn in_partition(
@@ -287,7 +283,7 @@ fn forgotten(format: Format, uses: Vec<UseRow>) -> anyhow::Result<ExitCode> {
         .map(|was| {
             let state = match was.state {
                 "taken" => "forgotten",
-                FREE => "was free",
+                "free" => "was free",
                 other => other,
             };
             UseRow { state, ..was }

@@ -5,7 +5,7 @@ use proto::admin::v1 as pb;
 use serde::Serialize;
 
 use super::Client;
-use crate::grpc;
+use crate::grpc::{self, Channel};
 
 const PAGE: i32 = 1_000;
 
@@ -61,6 +61,13 @@ async fn list(client: &mut Client, topic: String) -> anyhow::Result<Vec<pb::Part
 /// list them.
 pub(super) async fn for_note(client: &mut Client, topic: &str) -> Vec<pb::PartitionLeader> {
     list(client, topic.to_owned()).await.unwrap_or_default()
+}
+
+/// Returns the partitions of a topic whose leader lacks message ids.
+pub(in crate::commands) async fn led_without_ids(channel: &Channel, topic: &str) -> Vec<i32> {
+    let partitions = for_note(&mut Client::new(channel.clone()), topic).await;
+    let lacking = partitions.into_iter().filter(leader_lacks_ids);
+    lacking.map(|partition| partition.partition).collect()
 }
 
 /// Returns a name such as `orders-3`.

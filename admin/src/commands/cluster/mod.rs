@@ -15,6 +15,7 @@ use output::Format;
 use proto::admin::v1::{self as pb, cluster_service_client::ClusterServiceClient};
 use serde::Serialize;
 
+pub(super) use self::leaders::led_without_ids;
 use crate::{
     grpc::{self, Channel},
     target::Target,

@@ -284,6 +284,8 @@ async fn a_replica_writes_its_timer_files_before_it_removes_segments() {
         opened.map(|(_, marks)| marks.settled_to)
     };
 
+    // Each response of the leader says this.
+    replica.log.has_no_message_ids();
     replica.log.limit_commit(replica.epoch, end);
     let deleted = LogDescription::beginning_at(end);
     replica.log.follow_deletion(&deleted).unwrap();

@@ -20,7 +20,7 @@ use replication::{election::CandidateLog, fencing::Fencing};
 use tokio::{sync::watch, time::Instant};
 use tracing::warn;
 
-use self::silence::Verdict;
+use self::{draining::Postponed, silence::Verdict};
 use super::{
     candidates::Candidates,
     control::{ControlRequest, ControlResponse},
@@ -57,6 +57,7 @@ pub(super) struct Controller {
     replicas: Arc<OnceLock<Arc<ReplicaManager>>>,
     last_choice: Mutex<BTreeSet<i32>>,
     candidates: Mutex<Candidates>,
+    postponed: Mutex<Postponed>,
     /// Held while the nodes of the metadata log change. Only one change can be under way.
     changing_members: tokio::sync::Mutex<()>,
     started: Instant,
@@ -78,6 +79,7 @@ impl Controller {
             replicas,
             last_choice: Mutex::default(),
             candidates: Mutex::default(),
+            postponed: Mutex::default(),
             changing_members: tokio::sync::Mutex::default(),
             started: Instant::now(),
         }

@@ -1,21 +1,53 @@
 //! Lets leaders finish their appends before the controller ends their epochs.
 //!
 //! A new epoch truncates what only the old leader has, and fails the requests that wait for a commit. So a leader that is alive first refuses further
-//! records, and waits until the others are committed. If a replica is too slow for that, a change that can wait is left out. If the leader does not
-//! respond in time, the controller continues without it.
+//! records, and waits until the others are committed. If a replica is too slow for that, a change that can wait is left out, for a limited time. If the
+//! leader does not respond in time, the controller continues without it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use futures::future::join_all;
+use tokio::time::Instant;
 use tracing::{info, warn};
 
 use super::Controller;
 use crate::{
+    cluster::PartitionId,
     level::Level,
     metadata::{ClusterChange, Image, PartitionChange, PartitionState},
     peers::{Kind, json},
     replicas::LeaderEpochOf,
 };
+
+/// A change waits for this many session timeouts at most. The partition refuses records meanwhile, and its replica may never catch up.
+const POSTPONED_SESSIONS_MAX: u32 = 10;
+/// A change that was postponed this long ago has been made or given up.
+const POSTPONED_FORGOTTEN_AFTER: Duration = Duration::from_mins(5);
+
+/// When the end of leader epochs was first postponed.
+#[derive(Debug, Default)]
+pub(super) struct Postponed(BTreeMap<(PartitionId, i32), Instant>);
+
+impl Postponed {
+    /// Notes epochs with uncommitted records. Returns those that have waited for less than `limit`.
+    fn may_wait(
+        &mut self,
+        unfinished: &[LeaderEpochOf],
+        now: Instant,
+        limit: Duration,
+    ) -> Vec<LeaderEpochOf> {
+        self.0
+            .retain(|_, since| now < *since + limit + POSTPONED_FORGOTTEN_AFTER);
+        let may_wait = |of: &LeaderEpochOf| {
+            let since = self.0.entry(((of.topic, of.partition), of.epoch));
+            now < *since.or_insert(now) + limit
+        };
+        unfinished.iter().copied().filter(may_wait).collect()
+    }
+}
 
 impl Controller {
     /// Waits until the leaders that a change deposes have committed all their records, or for about half of the session timeout. Removes those
@@ -31,7 +63,12 @@ impl Controller {
                     let postponed = if must_leave {
                         0
                     } else {
-                        postpone(image, change, &unfinished)
+                        let limit = self.timeouts.session * POSTPONED_SESSIONS_MAX;
+                        let may_wait =
+                            self.postponed
+                                .lock()
+                                .may_wait(&unfinished, Instant::now(), limit);
+                        postpone(image, change, &may_wait)
                     };
                     if postponed > 0 {
                         info!(
@@ -158,6 +195,29 @@ mod tests {
         assert_eq!(postpone(&image, &mut change, &unfinished), 1);
         let changed: Vec<i32> = change.partitions.iter().map(|p| p.partition).collect();
         assert_eq!(changed, [1, 2]);
+    }
+
+    #[test]
+    fn the_end_of_an_epoch_is_postponed_for_a_limited_time() {
+        let of = |epoch| LeaderEpochOf {
+            topic: TopicId::from_u128(1),
+            partition: 0,
+            epoch,
+        };
+        let (mut postponed, now, limit) = (
+            Postponed::default(),
+            Instant::now(),
+            Duration::from_secs(20),
+        );
+        assert_eq!(postponed.may_wait(&[of(0)], now, limit), [of(0)]);
+        assert_eq!(
+            postponed.may_wait(&[of(0)], now + limit / 2, limit),
+            [of(0)]
+        );
+        assert_eq!(
+            postponed.may_wait(&[of(0), of(1)], now + limit, limit),
+            [of(1)]
+        );
     }
 
     #[test]

@@ -35,6 +35,7 @@ async fn a_replica_that_missed_removed_records_leads_only_if_no_other_can() {
     let commands = [
         "topic create t -p 2 -r 2 -c min.insync.replicas=1 -c retention.ms=1000",
         "cluster move t-0 --to 2,1",
+        "cluster move t-1 --to 2,3",
         "cluster drain 1",
         "produce t -p 0 -v first --message-id m1",
     ];

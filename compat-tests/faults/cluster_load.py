@@ -257,14 +257,14 @@ class Copier(Part):
                 position = found[-1].offset() + 1
                 place = TopicPartition(self.INPUT, 0, position)
                 metadata = c.consumer_group_metadata()
-                if not returns(functools.partial(retried, functools.partial(p.send_offsets_to_transaction, [place], metadata))):
+                aborts = self.rng.random() < 0.05
+                steps = (functools.partial(p.send_offsets_to_transaction, [place], metadata), p.abort_transaction if aborts else p.commit_transaction)
+                if not all(returns(functools.partial(retried, step)) for step in steps):
                     self.counts["producers that hang"] += 1
                     return False
-                if self.rng.random() < 0.05:
-                    retried(p.abort_transaction)
+                if aborts:
                     self.counts["aborted"] += 1
                     return False
-                retried(p.commit_transaction)
                 self.counts["committed"] += 1
             return True
         finally:

@@ -1,10 +1,14 @@
 //! How `chronosctl` and `chronosdb` print results: as a table for people, as JSON with one object per line, or as a YAML list. Scripts read
 //! JSON and YAML: their field names stay.
 
+pub mod escape;
 pub mod record;
 pub mod shell;
 
-use std::io::{self, Write};
+use std::{
+    io::{self, IsTerminal, Write},
+    sync::LazyLock,
+};
 
 use clap::ValueEnum;
 use comfy_table::{ContentArrangement, Table, presets::NOTHING};
@@ -14,6 +18,9 @@ use serde_json::{Map, Value};
 
 /// The spaces before and after the text of a cell.
 const CELL_PADDING: usize = 2;
+
+/// Whether the standard output is a terminal.
+static IS_TERMINAL: LazyLock<bool> = LazyLock::new(|| io::stdout().is_terminal());
 
 /// An output format.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
@@ -62,11 +69,13 @@ pub fn fields<T: Serialize>(format: Format, object: &T) -> anyhow::Result<()> {
 }
 
 /// Prints one row at once, for rows that arrive one by one: JSON as an object, YAML as the next entry of a list, a table row as `text`.
+/// A terminal gets `text` on one line and without control characters; a pipe gets it as it is.
 pub fn row<T: Serialize>(format: Format, row: &T, text: &str) -> anyhow::Result<()> {
     match format {
         Format::Json => line(&serde_json::to_string(row)?),
         Format::Yaml => line(yaml(&[row])?.trim_end()),
-        Format::Table | Format::Wide => line(text),
+        Format::Table | Format::Wide if *IS_TERMINAL => line(&escape::line(text)),
+        Format::Table | Format::Wide => raw_line(text),
     }
     Ok(())
 }
@@ -159,7 +168,7 @@ fn listed(fields: &Map<String, Value>) -> String {
 fn cell(value: Option<&Value>) -> String {
     match value {
         None | Some(Value::Null) => "-".into(),
-        Some(Value::String(text)) => text.clone(),
+        Some(Value::String(text)) => escape::line(text).into_owned(),
         Some(Value::Array(items)) => {
             let items: Vec<String> = items.iter().map(|item| cell(Some(item))).collect();
             items.join(", ")
@@ -167,7 +176,7 @@ fn cell(value: Option<&Value>) -> String {
         Some(Value::Object(fields)) => {
             let fields: Vec<String> = fields
                 .iter()
-                .map(|(name, value)| format!("{name}={}", cell(Some(value))))
+                .map(|(name, value)| format!("{}={}", escape::line(name), cell(Some(value))))
                 .collect();
             fields.join(", ")
         }
@@ -176,6 +185,10 @@ fn cell(value: Option<&Value>) -> String {
 }
 
 fn line(text: &str) {
+    raw_line(&escape::lines(text));
+}
+
+fn raw_line(text: &str) {
     written(writeln!(io::stdout().lock(), "{text}"));
 }
 
@@ -187,7 +200,7 @@ pub fn bytes(bytes: &[u8]) {
 
 /// Writes a line to standard error. A closed standard error is ignored.
 pub fn warn(text: &str) {
-    let _ = writeln!(io::stderr().lock(), "{text}");
+    let _ = writeln!(io::stderr().lock(), "{}", escape::lines(text));
 }
 
 /// Exits if the output cannot be written. A closed pipe, for example by `head`, is not an error.
@@ -215,6 +228,13 @@ mod tests {
         for text in ["topic", "partitions", "1, 2", "-"] {
             assert!(shown.contains(text), "{text}: {shown}");
         }
+    }
+
+    #[test]
+    fn a_cell_has_no_control_characters() {
+        let shown =
+            table(&[json!({"group": "a\x1b[2J\nb", "headers": {"\x07": ["\r"]}})]).to_string();
+        assert_eq!(shown.matches(char::is_control).count(), 1, "{shown:?}");
     }
 
     #[test]

@@ -123,12 +123,11 @@ fn read(kind: MessageDescriptor, text: Option<String>) -> anyhow::Result<Dynamic
 fn print(format: Format, answer: &DynamicMessage) -> anyhow::Result<()> {
     let options = SerializeOptions::new().skip_default_fields(false);
     let value: Value = answer.serialize_with_options(serde_json::value::Serializer, &options)?;
-    let text = if format.is_for_people() {
-        serde_json::to_string_pretty(&value)?
-    } else {
-        String::new()
-    };
-    output::row(format, &value, &text)
+    if !format.is_for_people() {
+        return output::row(format, &value, "");
+    }
+    output::text(&serde_json::to_string_pretty(&value)?);
+    Ok(())
 }
 
 /// A codec for dynamic messages. The descriptor is that of the responses.

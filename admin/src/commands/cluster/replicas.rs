@@ -232,7 +232,7 @@ async fn follow(
         let left: Vec<_> = moving.filter(|m| places.contains(&place(m))).collect();
         let text = progress(places.len(), &left);
         if replaces_line {
-            output::bytes(format!("\r\x1b[K{text}").as_bytes());
+            output::bytes(format!("\r\x1b[K{}", output::escape::line(&text)).as_bytes());
         } else if text != last {
             output::note(format, &text);
         }

@@ -83,7 +83,7 @@ pub(super) async fn run(admin: &Endpoint, args: TopArgs) -> anyhow::Result<ExitC
         };
         let text = draw(http.address(), &now, &before, since.elapsed().as_secs_f64());
         let clear = if is_live { CLEAR } else { "" };
-        output::bytes(format!("{clear}{text}\n").as_bytes());
+        output::bytes(format!("{clear}{}\n", output::escape::lines(&text)).as_bytes());
         (before, since) = (now, Instant::now());
         shown += 1;
     };

@@ -159,7 +159,12 @@ fn lags(out: &mut String, now: &Moment) {
     }
     let _ = writeln!(out, "\n{:<48} {:>12}", "GROUP", "lag");
     for (name, lag) in now.lags.iter().take(GROUPS) {
-        let _ = writeln!(out, "{:<48} {:>12}", cut(name, 48), count(*lag));
+        let _ = writeln!(
+            out,
+            "{:<48} {:>12}",
+            cut(&output::escape::line(name), 48),
+            count(*lag)
+        );
     }
 }
 

@@ -2,11 +2,10 @@
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
+use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
 use jsonwebtoken::{
-    AlgorithmFamily, DecodingKey, Validation, decode, decode_header,
-    errors::ErrorKind,
-    get_current_timestamp,
-    jwk::{Jwk, PublicKeyUse},
+    Algorithm, AlgorithmFamily, DecodingKey, Header, Validation, decode, decode_header,
+    errors::ErrorKind, get_current_timestamp, jwk::Jwk,
 };
 use parking_lot::RwLock;
 use serde_json::Value;
@@ -88,6 +87,43 @@ struct Key {
     key: DecodingKey,
 }
 
+/// Reads a key. As Kafka does, it accepts padding, and the leading zero byte that Java's `BigInteger` gives a modulus.
+fn parse_key(mut key: Value) -> Option<Key> {
+    for name in ["n", "e", "x", "y"] {
+        let Some(Value::String(text)) = key.get_mut(name) else {
+            continue;
+        };
+        let bytes = BASE64_URL_SAFE_NO_PAD
+            .decode(text.trim_end_matches('='))
+            .ok()?;
+        let is_number = matches!(name, "n" | "e");
+        let bytes = bytes.into_iter().skip_while(|byte| is_number && *byte == 0);
+        *text = BASE64_URL_SAFE_NO_PAD.encode(bytes.collect::<Vec<_>>());
+    }
+    let jwk: Jwk = serde_json::from_value(key).ok()?;
+    let key = DecodingKey::from_jwk(&jwk).ok()?;
+    (key.family() != AlgorithmFamily::Hmac).then_some(Key {
+        id: jwk.common.key_id,
+        key,
+    })
+}
+
+/// Says why the header of a token cannot be read.
+fn describe_header(token: &str) -> &'static str {
+    let header = token.split('.').next().unwrap_or_default();
+    let header = BASE64_URL_SAFE_NO_PAD.decode(header).unwrap_or_default();
+    let header: Value = serde_json::from_slice(&header).unwrap_or_default();
+    if header
+        .get("alg")
+        .and_then(Value::as_str)
+        .is_some_and(|name| name != "none" && name.parse::<Algorithm>().is_err())
+    {
+        "the algorithm of the token is not supported; let the issuer sign with RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384 or EdDSA"
+    } else {
+        "the token is not a signed JWT"
+    }
+}
+
 /// Returns the public keys for signatures. Issuers list keys of other kinds, too.
 fn parse_keys(json: &str) -> Result<Vec<Key>, String> {
     let set: Value = serde_json::from_str(json.trim_start_matches('\u{feff}'))
@@ -97,17 +133,18 @@ fn parse_keys(json: &str) -> Result<Vec<Key>, String> {
         .and_then(Value::as_array)
         .into_iter()
         .flatten();
-    let keys = listed.filter_map(|key| {
-        let jwk: Jwk = serde_json::from_value(key.clone()).ok()?;
-        let key = DecodingKey::from_jwk(&jwk).ok()?;
-        let signs = jwk
-            .common
-            .public_key_use
-            .is_none_or(|key_use| key_use == PublicKeyUse::Signature);
-        (signs && key.family() != AlgorithmFamily::Hmac).then_some(Key {
-            id: jwk.common.key_id,
-            key,
-        })
+    let signs = |key: &&Value| {
+        key.get("use")
+            .and_then(Value::as_str)
+            .is_none_or(|key_use| key_use == "sig")
+            && key.get("kty").is_some_and(|kind| kind != "oct")
+    };
+    let keys = listed.filter(signs).filter_map(|key| {
+        let parsed = parse_key(key.clone());
+        if parsed.is_none() {
+            warn!(id = ?key.get("kid"), "a key of sasl.oauthbearer.jwks.endpoint.url cannot be read; tokens that it has signed are refused");
+        }
+        parsed
     });
     let keys: Vec<Key> = keys.collect();
     if keys.is_empty() {
@@ -179,18 +216,26 @@ impl TokenValidator {
 
     /// Returns the user of a token. An error says why the token is refused.
     pub(crate) async fn validate(&self, token: &str) -> Result<Login, String> {
-        let header = decode_header(token).map_err(|_| "the token is not a signed JWT")?;
+        let header = decode_header(token).map_err(|_| describe_header(token))?;
+        if let Ok(login) = self.verify(token, &header) {
+            return login;
+        }
+        // An issuer can change its key and keep the id, or use no ids.
+        let mut last_miss = self.last_miss.lock().await;
+        if last_miss.is_none_or(|last| last.elapsed() >= READ_EVERY_MIN) {
+            self.refresh().await;
+            *last_miss = Some(Instant::now());
+        }
+        drop(last_miss);
+        self.verify(token, &header)?
+    }
+
+    /// Checks a token with the known keys. The outer error means that none of them has signed it.
+    fn verify(&self, token: &str, header: &Header) -> Result<Result<Login, String>, String> {
         let fits = |key: &&Key| {
             (header.kid.is_none() || key.id == header.kid)
                 && key.key.family().algorithms().contains(&header.alg)
         };
-        if !self.keys().iter().any(|key| fits(&key)) {
-            let mut last_miss = self.last_miss.lock().await;
-            if last_miss.is_none_or(|last| last.elapsed() >= READ_EVERY_MIN) {
-                self.refresh().await;
-                *last_miss = Some(Instant::now());
-            }
-        }
         let mut validation = Validation::new(header.alg);
         self.require_claims(&mut validation);
         let mut why = format!(
@@ -199,8 +244,14 @@ impl TokenValidator {
         );
         for key in self.keys().iter().filter(fits) {
             match decode::<Value>(token, &key.key, &validation) {
-                Ok(token) => return self.login_of(&token.claims),
-                Err(error) => why = describe(error.kind()),
+                Ok(token) => return Ok(self.login_of(&token.claims)),
+                Err(error) => match describe_claims(error.kind()) {
+                    Some(why) => return Ok(Err(why)),
+                    None if matches!(error.kind(), ErrorKind::InvalidSignature) => {
+                        why = "the signature of the token is wrong".into();
+                    }
+                    None => why = "the token is malformed".into(),
+                },
             }
         }
         Err(why)
@@ -249,8 +300,9 @@ impl TokenValidator {
     }
 }
 
-fn describe(error: &ErrorKind) -> String {
-    match error {
+/// Says which claim of a token is wrong; `None` for other errors.
+fn describe_claims(error: &ErrorKind) -> Option<String> {
+    Some(match error {
         ErrorKind::ExpiredSignature => "the token has expired".into(),
         ErrorKind::ImmatureSignature => "the token is not valid yet".into(),
         ErrorKind::InvalidAudience => {
@@ -259,17 +311,15 @@ fn describe(error: &ErrorKind) -> String {
         ErrorKind::InvalidIssuer => {
             "the issuer of the token is not sasl.oauthbearer.expected.issuer".into()
         }
-        ErrorKind::InvalidSignature => "the signature of the token is wrong".into(),
         ErrorKind::MissingRequiredClaim(claim) => format!("the token lacks the claim {claim}"),
-        _ => "the token is malformed".into(),
-    }
+        _ => return None,
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair};
-    use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
-    use jsonwebtoken::{Algorithm, EncodingKey, Header, encode};
+    use jsonwebtoken::{EncodingKey, encode};
     use serde_json::json;
 
     use super::*;
@@ -359,6 +409,14 @@ mod tests {
                 format!("{}.{}.", encoded(&json!({ "alg": "none" })), encoded(&good)),
                 "not a signed JWT",
             ),
+            (
+                format!(
+                    "{}.{}.AA",
+                    encoded(&json!({ "alg": "ES512" })),
+                    encoded(&good)
+                ),
+                "let the issuer sign with",
+            ),
             (of_rotated.clone(), "no key"),
         ] {
             let refused = validator.validate(&token).await.unwrap_err();
@@ -368,5 +426,19 @@ mod tests {
         tokio::time::advance(READ_EVERY_MIN).await;
         assert!(validator.validate(&of_rotated).await.is_ok());
         assert!(validator.validate(&signed(&good)).await.is_err());
+        std::fs::write(&file, key_set("two", &key)).unwrap();
+        tokio::time::advance(READ_EVERY_MIN).await;
+        let with_same_id = sign(Algorithm::ES256, "two", &key, &good);
+        assert!(validator.validate(&with_same_id).await.is_ok());
+    }
+
+    #[test]
+    fn a_modulus_may_have_a_leading_zero_and_padding() {
+        let read = |n: &str| {
+            let key = parse_key(json!({ "kty": "RSA", "n": n, "e": "AQAB" })).unwrap();
+            format!("{:?}", key.key.kind())
+        };
+        assert_eq!(read("AMDA"), read("wMA"));
+        assert_eq!(read("wMA="), read("wMA"));
     }
 }

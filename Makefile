@@ -95,9 +95,11 @@ torture: build ## SEED=N MINUTES=10: all features at once on three to five nodes
 	@$(ENV) scripts/clients.sh
 	$(call timed,torture,env CHRONOSDB_BIN="$${CARGO_TARGET_DIR:-target}/release/chronosdb" python3 -B compat-tests/faults/torture.py --minutes $(MINUTES) $(if $(SEED),--seed $(SEED)))
 
-forward-soak: build ## a million held records forwarded to Apache Kafka, while it and the node are killed ten times each
+forward-soak: build ## a million held records forwarded to Apache Kafka, while it and the node are killed ten times each; then three nodes as the source
 	@scripts/packages.sh tests
 	$(call timed,forward-soak,env CHRONOS_FORWARD_RECORDS=1000000 CHRONOS_FORWARD_NODE_KILLS=10 CHRONOSDB_BIN="$$(realpath "$${CARGO_TARGET_DIR:-target}")/release/chronosdb" cargo test --release --locked --package compat-tests --test forward_held -- --nocapture)
+	@$(ENV) scripts/clients.sh
+	$(call timed,forward-soak-cluster,env CHRONOSDB_BIN="$${CARGO_TARGET_DIR:-target}/release/chronosdb" python3 -B compat-tests/faults/forward_cluster.py --rounds 10)
 
 bench-forward: build-dist ## forwarding to Apache Kafka, and MirrorMaker 2 beside it: lateness, rate, CPU
 	@scripts/packages.sh tests

@@ -301,7 +301,7 @@ groups:
         for: 15m
         labels: { severity: warn }
         annotations:
-          summary: "the lag of {{ $value | humanize }} committed offsets is not computed, as there are more than 100,000"
+          summary: "the lag of {{ $value | humanize }} committed offsets is not computed, as there are more than 100,000 or a leader does not answer"
           description: "Alerts on lag do not cover these groups. Delete groups that nobody uses, or shorten offsets.retention.minutes. docs/troubleshooting.md#chronosgrouplagunknown"
 
   - name: chronosdb-security

@@ -910,7 +910,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: "warn", instance: "n1:9644" }
             exp_annotations:
-              summary: "the lag of 10k committed offsets is not computed, as there are more than 100,000"
+              summary: "the lag of 10k committed offsets is not computed, as there are more than 100,000 or a leader does not answer"
               description: "Alerts on lag do not cover these groups. Delete groups that nobody uses, or shorten offsets.retention.minutes. docs/troubleshooting.md#chronosgrouplagunknown"
   # ChronosGroupLagUnknown is silent if all lags are computed.
   - interval: 1m

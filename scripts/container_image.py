@@ -40,7 +40,7 @@ CONFIG = {
     "Healthcheck": {
         # Some container engines replace an unhealthy container. A restart does not help against a full disk or late
         # records, which `cluster health` reports. So the check only asks whether the node responds.
-        "Test": ["CMD", "/usr/bin/chronosctl", "cluster", "info"],
+        "Test": ["CMD", "/usr/bin/chronosctl", "cluster", "ping"],
         "Interval": 10 * SECOND,
         "Timeout": 5 * SECOND,
         # After a crash, a start can have much to recover.

@@ -103,8 +103,11 @@ image() {
   ldd "$tree"/bin/* | grep -o '/[^ ]*\.so[^ ]*' | sort -u | while read -r library; do
     install -D "$(realpath "$library")" "$root$library"
   done
+  # Token issuers and the targets of forward jobs have certificates of public authorities. Those that this machine has added stay out.
+  mkdir -p "$root/etc/ssl/certs"
+  awk 1 /usr/share/ca-certificates/mozilla/*.crt > "$root/etc/ssl/certs/ca-certificates.crt"
   # Their licenses must be in the image, too. Debian has them here.
-  for library in libc6 libgcc-s1; do
+  for library in libc6 libgcc-s1 ca-certificates; do
     install -D -m 644 "/usr/share/doc/$library/copyright" -t "$root/usr/share/doc/$library" || true
   done
   scripts/container_image.py "$root" "$version" "$dist/chronosdb-$version-image-$machine.tar"

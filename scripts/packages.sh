@@ -57,6 +57,7 @@ need_dist() {
   need binutils has objcopy
   need python3 has python3
   need debhelper has dh
+  need ca-certificates test -d /usr/share/ca-certificates/mozilla
 }
 
 has_postgres() { ls /usr/lib/postgresql/*/bin/initdb; }

@@ -25,6 +25,8 @@ pub struct Endpoint {
     address: String,
     api: Api,
     config: Arc<CommandConfig>,
+    /// Another name of the node, which its certificate may have instead of the host of the address.
+    other_host: Option<String>,
 }
 
 impl fmt::Display for Endpoint {
@@ -40,6 +42,7 @@ impl Endpoint {
             address: address.to_owned(),
             api,
             config,
+            other_host: None,
         }
     }
 
@@ -51,7 +54,19 @@ impl Endpoint {
     /// Returns the same interface at another address of the cluster.
     #[must_use]
     pub fn at(&self, address: &str) -> Self {
-        self.with_api(self.api, address)
+        Self {
+            address: address.to_owned(),
+            ..self.clone()
+        }
+    }
+
+    /// Also accepts a certificate for the host of another endpoint of the same node.
+    #[must_use]
+    pub fn with_host_of(self, other: &Self) -> Self {
+        Self {
+            other_host: Some(address::host(&other.address).to_owned()),
+            ..self
+        }
     }
 
     /// Returns another interface of the cluster.
@@ -82,7 +97,7 @@ impl Endpoint {
 
     /// Opens a connection, and does the TLS handshake if the protocol has TLS.
     pub async fn connect(&self) -> anyhow::Result<Stream> {
-        let tls = self.config.tls(self.api)?;
+        let tls = self.config.tls(self.api, self.other_host.as_deref())?;
         let socket = address::connect(&self.address).await?;
         socket.set_nodelay(true)?;
         let Some(tls) = tls else {

@@ -1,6 +1,10 @@
 //! The record headers that `chronosctl` sets and reads. The names are those of `kafka-compat/src/record_headers.rs`. That crate is not a dependency
 //! here, because it would bring the broker's storage into the client.
 
+use std::{ffi::CStr, ptr, slice};
+
+use rdkafka::{bindings, message::BorrowedMessage, types::RDKafkaRespErr};
+
 /// The time at which the record is delivered.
 pub const DELIVER_AT: &str = "chronos-deliver-at";
 /// The delay after which the record is delivered.
@@ -19,3 +23,43 @@ pub const SCHEDULER_TARGET_TOPIC: &str = "scheduler-target-topic";
 pub const SCHEDULER_TARGET_KEY: &str = "scheduler-target-key";
 /// The topic of the target to which `chronosctl forward` writes the record.
 pub const TARGET_TOPIC: &str = "chronos-target-topic";
+
+/// The name and the value of a header.
+pub type Header<'a> = (&'a [u8], Option<&'a [u8]>);
+
+/// Returns the headers of a record; `None` if librdkafka cannot read them, for example more than 100,000. The crate rdkafka panics at a name that
+/// is not UTF-8, which brokers accept.
+#[expect(
+    unsafe_code,
+    reason = "rdkafka has no safe way to read a name as bytes"
+)]
+pub fn of<'a>(record: &'a BorrowedMessage<'_>) -> Option<impl Iterator<Item = Header<'a>>> {
+    let mut headers = ptr::null_mut();
+    // SAFETY: The record is valid while it is borrowed, and owns its headers.
+    match unsafe { bindings::rd_kafka_message_headers(record.ptr(), &raw mut headers) } {
+        RDKafkaRespErr::RD_KAFKA_RESP_ERR_NO_ERROR => {}
+        RDKafkaRespErr::RD_KAFKA_RESP_ERR__NOENT => headers = ptr::null_mut(),
+        _ => return None,
+    }
+    Some((0..).map_while(move |index| {
+        if headers.is_null() {
+            return None;
+        }
+        let (mut name, mut value, mut len) = (ptr::null(), ptr::null(), 0);
+        // SAFETY: After a successful call, the name ends with a zero byte, and the value is null or has `len` bytes. Both live as long as the record.
+        unsafe {
+            let found = bindings::rd_kafka_header_get_all(
+                headers,
+                index,
+                &raw mut name,
+                &raw mut value,
+                &raw mut len,
+            );
+            (found == RDKafkaRespErr::RD_KAFKA_RESP_ERR_NO_ERROR).then(|| {
+                let value =
+                    (!value.is_null()).then(|| slice::from_raw_parts(value.cast::<u8>(), len));
+                (CStr::from_ptr(name).to_bytes(), value)
+            })
+        }
+    }))
+}

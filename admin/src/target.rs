@@ -12,7 +12,7 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use anyhow::{Context, ensure};
+use anyhow::ensure;
 use proto::admin::v1::{GetClusterRequest, cluster_service_client::ClusterServiceClient};
 
 use crate::{
@@ -105,8 +105,13 @@ impl Target {
                 .cluster_id(&endpoint.with_api(side.other().api(), &given))
                 .await?;
             let found = side.cluster_id(&endpoint).await;
-            let found = found
-                .with_context(|| format!("give {option}, because its default does not work"))?;
+            let found = found.map_err(|error| {
+                // The default is right if only its protocol differs.
+                if error.to_string().contains("admin.security.protocol") {
+                    return error;
+                }
+                error.context(format!("give {option}, because its default does not work"))
+            })?;
             ensure!(
                 found == expected,
                 "{address} and {given} are different nodes: give the right address with {option}"

@@ -1,51 +1,48 @@
 //! Serves HTTP: `/metrics`; `/healthz`, which always succeeds; `/readyz`, which returns status 503 with the reasons if
-//! the node is not ready; and `/version`. With logins, `/metrics` and the reasons need the permission to describe the cluster.
+//! the node is not ready; and `/version`. With logins, each page that is not in [`OPEN`] needs the permission to describe the cluster.
 
-use std::{sync::Arc, time::Duration};
+use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use axum::{
-    Json, Router,
-    extract::{ConnectInfo, State, connect_info::Connected},
+    Extension, Json, Router,
+    extract::{Request, State},
     http::{HeaderMap, StatusCode, header::WWW_AUTHENTICATE},
+    middleware::{Next, from_fn_with_state},
     response::{IntoResponse, Response},
     routing::get,
-    serve::IncomingStream,
 };
-use security::{
-    Session,
-    acl::{Operation, Resource},
-};
+use hyper::{body::Incoming, server::conn::http1, service::service_fn};
+use hyper_util::rt::TokioIo;
+use security::acl::{Operation, Resource};
 use serde_json::json;
 use storage::units::TimestampMs;
-use tokio::{net::TcpListener, sync::watch};
-use tracing::error;
+use tokio::{net::TcpListener, sync::watch, task::JoinSet, time::timeout};
+use tower::ServiceExt;
 
 use crate::{
     api::Broker,
-    auth::{Acceptor, Caller, header_login},
+    auth::{
+        Acceptor, Caller, Connection,
+        connection::{HEADER_BYTES_MAX, LOGIN_TIMEOUT},
+        header_login,
+    },
     build,
     forward::JobStatus,
+    group::VisibleEnds,
     health,
     partition::Partition,
+    report,
     telemetry::{ForwardFacts, ForwardJobFacts, LogFacts, NodeFacts},
 };
 
+/// The pages that need no login.
+const OPEN: [&str; 3] = ["/healthz", "/readyz", "/version"];
 /// The answer to requests for other pages.
 const PAGES: &str = "the pages are /metrics, /healthz, /readyz and /version\n";
 /// The most overdue records that are counted in a partition.
 const OVERDUE_MAX: u64 = 100_000;
 /// When the node stops, open requests have this long to finish. A client that never completes its request must not delay the stop.
 const STOP_GRACE: Duration = Duration::from_secs(1);
-
-/// The session of a connection.
-#[derive(Clone, Debug)]
-struct Connection(Session);
-
-impl Connected<IncomingStream<'_, Acceptor>> for Connection {
-    fn connect_info(stream: IncomingStream<'_, Acceptor>) -> Self {
-        Self(stream.remote_addr().clone())
-    }
-}
 
 /// Serves HTTP until the node stops.
 pub async fn serve(listener: TcpListener, broker: Arc<Broker>, stopped: watch::Receiver<bool>) {
@@ -59,20 +56,44 @@ pub async fn serve(listener: TcpListener, broker: Arc<Broker>, stopped: watch::R
             get(|| async { Json(json!({ "version": build::VERSION, "commit": build::COMMIT })) }),
         )
         .fallback(|| async { (StatusCode::NOT_FOUND, PAGES) })
-        .with_state(broker)
-        .into_make_service_with_connect_info::<Connection>();
-    let grace_is_over = async {
-        wait_for_stop(stopped.clone()).await;
-        tokio::time::sleep(STOP_GRACE).await;
-    };
-    let serving =
-        axum::serve(listener, pages).with_graceful_shutdown(wait_for_stop(stopped.clone()));
-    tokio::select! {
-        ended = serving => if let Err(error) = ended {
-            error!(%error, "the HTTP server stopped; restart the node");
-        },
-        () = grace_is_over => {}
+        // The guard covers the routes above it.
+        .route_layer(from_fn_with_state(Arc::clone(&broker), guard))
+        .with_state(Arc::clone(&broker));
+    let idle_max = || broker.config.get().connections_max_idle;
+    serve_pages(listener, pages, idle_max, stopped).await;
+}
+
+async fn serve_pages(
+    mut listener: Acceptor,
+    pages: Router,
+    idle_max: impl Fn() -> Duration,
+    stopped: watch::Receiver<bool>,
+) {
+    let mut connections = JoinSet::new();
+    loop {
+        let (stream, connection) = tokio::select! {
+            () = wait_for_stop(stopped.clone()) => break,
+            Some(_) = connections.join_next() => continue,
+            accepted = listener.next() => accepted,
+        };
+        let (pages, client) = (pages.clone(), connection.clone());
+        let respond = service_fn(move |mut request: Request<Incoming>| {
+            let call = client.begin_call();
+            request.extensions_mut().insert(client.clone());
+            let response = pages.clone().oneshot(request);
+            async move {
+                let _call = call;
+                let Ok(response) = response.await;
+                Ok::<_, Infallible>(response)
+            }
+        });
+        let server = http1::Builder::new()
+            .max_buf_size(HEADER_BYTES_MAX as usize)
+            .serve_connection(TokioIo::new(stream), respond);
+        connections.spawn(connection.serve(server, idle_max(), wait_for_stop(stopped.clone())));
     }
+    drop(listener);
+    let _ = timeout(STOP_GRACE, connections.join_all()).await;
 }
 
 /// Tells why a node does not serve clients yet.
@@ -88,9 +109,8 @@ pub async fn report_start(
         .route("/healthz", get(|| async { "ok\n" }))
         .route("/readyz", get(readyz))
         .fallback(|| async { (StatusCode::SERVICE_UNAVAILABLE, "the node is starting\n") });
-    if let Err(error) = axum::serve(listener, pages).await {
-        error!(%error, "the HTTP server stopped; restart the node");
-    }
+    let (_never, stopped) = watch::channel(false);
+    serve_pages(listener, pages, || LOGIN_TIMEOUT, stopped).await;
 }
 
 async fn wait_for_stop(mut stopped: watch::Receiver<bool>) {
@@ -129,15 +149,11 @@ fn job_facts(status: &JobStatus) -> ForwardJobFacts {
 }
 
 /// Returns all metrics in the text format of Prometheus. Blocks on the disk.
-pub fn scrape(broker: &Broker) -> Result<Vec<u8>, prometheus::Error> {
+pub fn scrape(broker: &Broker, ends: &VisibleEnds) -> Result<Vec<u8>, prometheus::Error> {
     let now = broker.clock.wall();
     let online = broker.registry.online();
     let logs = online.iter().map(|partition| facts(partition, now));
-    let ends = online.iter().map(|partition| {
-        let end = partition.offsets().visible_end;
-        (Arc::clone(&partition.topic), partition.key.index, end)
-    });
-    let groups = broker.groups.census(&ends.collect());
+    let groups = broker.groups.census(ends);
     let uptime_ms = i64::try_from(broker.metrics.uptime().as_millis()).unwrap_or(i64::MAX);
     let is_served = |partition: &&Arc<Partition>| partition.log().is_poisoned().is_none();
     let served = online.iter().filter(is_served).count();
@@ -177,7 +193,7 @@ pub fn scrape(broker: &Broker) -> Result<Vec<u8>, prometheus::Error> {
 /// Returns the client of a request, or the response that asks for a login.
 async fn log_in(
     broker: &Arc<Broker>,
-    connection: &Session,
+    connection: &Connection,
     headers: &HeaderMap,
     path: &str,
 ) -> Result<Caller, Response> {
@@ -198,30 +214,36 @@ async fn log_in(
     }
 }
 
-async fn metrics(
+/// Refuses a request for a page that is not open, unless its client may describe the cluster.
+async fn guard(
     State(broker): State<Arc<Broker>>,
-    ConnectInfo(Connection(connection)): ConnectInfo<Connection>,
-    headers: HeaderMap,
+    Extension(connection): Extension<Connection>,
+    request: Request,
+    next: Next,
 ) -> Response {
-    let caller = match log_in(&broker, &connection, &headers, "/metrics").await {
-        Ok(caller) => caller,
-        Err(response) => return response,
-    };
-    if caller
-        .check(Operation::Describe, Resource::CLUSTER)
-        .is_err()
-    {
-        let why = format!(
-            "{} needs the permission Describe on the cluster\n",
-            caller.session().principal
-        );
-        return (StatusCode::FORBIDDEN, [("content-type", "text/plain")], why).into_response();
+    let (head, body) = request.into_parts();
+    if !OPEN.contains(&head.uri.path()) {
+        let caller = match log_in(&broker, &connection, &head.headers, head.uri.path()).await {
+            Ok(caller) => caller,
+            Err(response) => return response,
+        };
+        if caller
+            .check(Operation::Describe, Resource::CLUSTER)
+            .is_err()
+        {
+            let why = format!(
+                "{} needs the permission Describe on the cluster\n",
+                caller.session().principal
+            );
+            return (StatusCode::FORBIDDEN, [("content-type", "text/plain")], why).into_response();
+        }
     }
-    metrics_page(broker).await.into_response()
+    next.run(Request::from_parts(head, body)).await
 }
 
-async fn metrics_page(broker: Arc<Broker>) -> impl IntoResponse {
-    let read = tokio::task::spawn_blocking(move || scrape(&broker));
+async fn metrics(State(broker): State<Arc<Broker>>) -> impl IntoResponse {
+    let ends = report::visible_ends(&broker).await;
+    let read = tokio::task::spawn_blocking(move || scrape(&broker, &ends));
     let Ok(encoded) = read.await else {
         return (
             StatusCode::SERVICE_UNAVAILABLE,
@@ -245,7 +267,7 @@ async fn metrics_page(broker: Arc<Broker>) -> impl IntoResponse {
 
 async fn readyz(
     State(broker): State<Arc<Broker>>,
-    ConnectInfo(Connection(connection)): ConnectInfo<Connection>,
+    Extension(connection): Extension<Connection>,
     headers: HeaderMap,
 ) -> impl IntoResponse {
     let reasons = health::not_ready_because(&broker);

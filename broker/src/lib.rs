@@ -25,6 +25,7 @@
 //! | `scrub` | 1 | finding damage in logs | a timer | shutdown |
 //! | `replay::job` | 1, and 1 for each running job | the progress of a job | metadata images | shutdown |
 //! | `forward::supervisor` | 1, and 1 for each running job | worker processes, the progress of jobs | metadata images, reports | shutdown |
+//! | `forward::in_settings` | 1 | the job that the settings define | a timer, reloads | shutdown |
 //! | `partition::message_id_task` | 1 | writing message ids to their index | number of ids in memory, a timer | shutdown |
 //! | `auth::listeners` | 1 | reading certificates and token keys again | a timer, reloads | shutdown |
 //! | `node::checkpoints` | 1 | checkpoints of logs | a timer | shutdown |
@@ -38,6 +39,7 @@ pub mod api;
 pub mod auth;
 mod block_on;
 pub mod build;
+pub mod capacity;
 pub mod cli;
 pub mod cluster;
 pub mod compaction;

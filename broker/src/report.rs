@@ -1,18 +1,24 @@
 //! The report of each node about itself, so that any node can describe the whole cluster.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+    time::Duration,
+};
 
+use bytes::Bytes;
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
-use storage::units::TopicId;
+use storage::units::{Offset, TopicId};
 
 use crate::{
     api::Broker,
     build,
     cluster::LinkReport,
+    group::VisibleEnds,
     health::{self, Problem},
     level::Level,
-    metadata::Image,
+    metadata::{CONSUMER_OFFSETS, Image, Metadata},
     partition::Partition,
     peers::{CallError, Kind, Payload, json},
     settings::SettingValues,
@@ -21,6 +27,9 @@ use crate::{
 
 /// How long another node may take for its report.
 const PATIENCE: Duration = Duration::from_secs(2);
+
+/// The request for the visible ends instead of the report.
+const ENDS: &[u8] = b"ends";
 
 /// The state of a node.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -60,6 +69,8 @@ pub struct NodeReport {
     pub shared_settings: SettingValues,
     /// The settings that each node uses by itself, and that should be the same on all. Releases of the first level send none.
     pub own_settings: SettingValues,
+    /// The forward job that the settings of the node define.
+    pub forward_job: Option<String>,
 }
 
 /// A replica that lacks records of its leader.
@@ -122,6 +133,7 @@ pub fn own(broker: &Broker) -> NodeReport {
         level: Level::LATEST,
         shared_settings: file.shared_values(),
         own_settings: file.own_values(),
+        forward_job: (broker.config.get().forward.job.as_ref()).map(|(id, _)| id.clone()),
         problems: health::problems(broker),
         behind: member.map_or_else(Vec::new, |member| member.replicas_behind()),
     }
@@ -142,9 +154,12 @@ async fn of_node(broker: &Arc<Broker>, id: i32) -> Result<NodeReport, NoReport> 
         // The task was cancelled, because the node stops.
         return own.await.map_err(|_| NoReport::Starting);
     }
-    let call = broker
-        .metadata
-        .call_broker(id, Kind::Report, Payload::default(), PATIENCE);
+    of_other(&broker.metadata, id).await
+}
+
+/// Returns the report of another node.
+pub async fn of_other(metadata: &Metadata, id: i32) -> Result<NodeReport, NoReport> {
+    let call = metadata.call_broker(id, Kind::Report, Payload::default(), PATIENCE);
     match call.await {
         // A node of another release can have other fields.
         Ok(report) => Ok(serde_json::from_slice(&report).unwrap_or_default()),
@@ -153,8 +168,58 @@ async fn of_node(broker: &Arc<Broker>, id: i32) -> Result<NodeReport, NoReport> 
     }
 }
 
-/// Answers another node that asks for a report.
-pub async fn answer(broker: Arc<Broker>) -> Result<Payload, String> {
+/// The visible ends of the partitions that a node leads.
+type Ends = Vec<(TopicId, i32, i64)>;
+
+fn own_ends(broker: &Broker) -> Ends {
+    let online = broker.registry.online().into_iter();
+    online
+        .map(|p| (p.key.topic, p.key.index, p.offsets().visible_end.0))
+        .collect()
+}
+
+/// Returns the visible ends of all partitions of the cluster, as their leaders report them.
+pub async fn visible_ends(broker: &Broker) -> VisibleEnds {
+    let image = broker.metadata.image();
+    let has_groups = image.topics.contains_key(CONSUMER_OFFSETS);
+    let others = image.live_brokers().map(|(id, _)| id);
+    let others = others.filter(|id| has_groups && image.has_members() && *id != broker.node_id);
+    let calls = others.map(|id| {
+        let request = Bytes::from_static(ENDS).into();
+        broker
+            .metadata
+            .call_broker(id, Kind::Report, request, PATIENCE)
+    });
+    let answers = join_all(calls.collect::<Vec<_>>())
+        .await
+        .into_iter()
+        .flatten();
+    // An earlier release answers with its report.
+    let ends =
+        answers.flat_map(|answer| serde_json::from_slice::<Ends>(&answer).unwrap_or_default());
+    let ends = ends.chain(own_ends(broker));
+    let ends: HashMap<_, _> = ends
+        .map(|(topic, index, end)| ((topic, index), Offset(end)))
+        .collect();
+    let mut all = Vec::new();
+    for topic in image.topics.values() {
+        let name: Arc<str> = topic.name.as_str().into();
+        for (index, _) in (0..).zip(&topic.partitions) {
+            all.push((
+                Arc::clone(&name),
+                index,
+                ends.get(&(topic.id, index)).copied(),
+            ));
+        }
+    }
+    all.into_iter().collect()
+}
+
+/// Answers another node that asks for a report, or for the visible ends.
+pub async fn answer(broker: Arc<Broker>, request: &[u8]) -> Result<Payload, String> {
+    if request == ENDS {
+        return json(&own_ends(&broker));
+    }
     let own = tokio::task::spawn_blocking(move || own(&broker));
     json(&own.await.map_err(|error| error.to_string())?)
 }

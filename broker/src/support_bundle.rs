@@ -1,13 +1,18 @@
 //! Packs an archive with diagnostic data for support. It has no records, keys or headers of clients.
 
-use std::io::{self, Write};
+use std::{
+    io::{self, Write},
+    sync::Arc,
+};
 
 use bytes::Bytes;
 use flate2::{Compression, write::GzEncoder};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use crate::{api::Broker, build, health, http, metadata::Image, partition::Partition};
+use crate::{
+    api::Broker, build, group::VisibleEnds, health, http, metadata::Image, partition::Partition,
+};
 
 /// The size of the pieces in which the archive is sent.
 pub const CHUNK_BYTES: usize = 256 << 10;
@@ -17,7 +22,7 @@ const FOLDER: &str = "chronosdb-support";
 const LISTED_MAX: usize = 10_000;
 
 /// Returns the archive as a .tar.gz. Blocks on the disk.
-pub fn pack(broker: &Broker) -> io::Result<Bytes> {
+pub fn pack(broker: &Broker, ends: &VisibleEnds) -> io::Result<Bytes> {
     let gzip = GzEncoder::new(Vec::new(), Compression::default());
     let mut archive = Archive {
         tar: tar::Builder::new(gzip),
@@ -34,7 +39,7 @@ pub fn pack(broker: &Broker) -> io::Result<Bytes> {
     archive.json("health.json", &problems(broker))?;
     archive.json("partitions.json", &partitions(broker))?;
     archive.json("groups.json", &groups(broker))?;
-    let metrics = http::scrape(broker).map_err(io::Error::other)?;
+    let metrics = http::scrape(broker, ends).map_err(io::Error::other)?;
     archive.add("metrics.txt", &metrics)?;
     archive.add("log.txt", &broker.loggers.recent_lines())?;
     for (name, path) in [
@@ -100,7 +105,14 @@ fn settings(broker: &Broker) -> Value {
 
 /// Returns the metadata without the credentials of users, and without the filters and headers of replay jobs, because these are keys and headers of records.
 fn metadata(image: &Image) -> serde_json::Result<Value> {
-    let mut listed = serde_json::to_value(image)?;
+    let mut image = image.clone();
+    for job in image.forward_jobs.values_mut().map(Arc::make_mut) {
+        job.options = job.options.without_secrets();
+    }
+    for settings in image.broker_configs.values_mut() {
+        settings.retain(|_, value| !value.contains("jaas"));
+    }
+    let mut listed = serde_json::to_value(&image)?;
     if let Some(users) = listed.pointer_mut("/access/users") {
         *users = image.access.users.by_name().keys().cloned().collect();
     }

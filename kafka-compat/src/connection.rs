@@ -48,6 +48,7 @@ use crate::{
     response_writer::{QueuedResponse, ResponseState, write_responses},
     server::Shared,
     service::{LoginEvent, Reply, Service},
+    slots::Slot,
 };
 
 /// The buffer has space for at least this many bytes before each read. An idle connection keeps no more.
@@ -65,7 +66,7 @@ const CLOSED: &str = "the client reads no more";
 
 pub(crate) async fn run<S: Service>(
     stream: TcpStream,
-    peer: SocketAddr,
+    (peer, slot): (SocketAddr, &Slot),
     service: Arc<S>,
     shared: &Shared,
     mut shutdown: watch::Receiver<bool>,
@@ -76,12 +77,13 @@ pub(crate) async fn run<S: Service>(
     let accepted = tokio::select! {
     biased;
     _ = shutdown.wait_for(|stop| *stop) => return,
+    () = slot.evicted() => return shared.log_full(peer),
     accepted = accept(stream, peer, &*service, shared) => accepted,
     };
     let Some((stream, session)) = accepted else {
         return;
     };
-    let login = ConnectionLogin::new(&shared.listener, session);
+    let login = ConnectionLogin::new(&shared.listener, session, slot);
     let (reader, writer) = stream.into_split();
     let (responses, pending, progress) = ResponseQueue::new(&*service);
     let idle = Arc::new(Idle::new(service.limits().idle));
@@ -97,6 +99,10 @@ pub(crate) async fn run<S: Service>(
         biased;
         _ = shutdown.wait_for(|stop| *stop) => {}
         () = service.interrupted() => return write.abort(),
+        () = slot.evicted() => {
+            shared.log_full(peer);
+            return write.abort();
+        }
         why = read_requests(reader, peer, login, &service, shared, &responses, &idle) => {
             if let Some(why) = why {
                 debug!(%peer, why, "connection closed");
@@ -106,9 +112,11 @@ pub(crate) async fn run<S: Service>(
     drop(responses);
     // Responses to requests that were read are still sent, as long as the client reads them. The timeout ends fetches
     // that wait for records.
-    if timeout(DRAIN_TIMEOUT, &mut write).await.is_err() {
-        write.abort();
+    tokio::select! {
+        _ = timeout(DRAIN_TIMEOUT, &mut write) => {}
+        () = slot.evicted() => {}
     }
+    write.abort();
 }
 
 /// Does the TLS handshake, if the listener has TLS. Returns `None` if it fails.

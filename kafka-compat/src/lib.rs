@@ -36,6 +36,7 @@ mod schema;
 pub mod send_file;
 pub mod server;
 pub mod service;
+pub mod slots;
 pub mod split;
 mod throttle_time;
 mod walk;

@@ -28,6 +28,7 @@ use crate::{
     response::Response,
     response_writer::{QueuedResponse, ResponseState},
     service::{LoginEvent, Service},
+    slots::Slot,
 };
 
 /// How long a new connection may take for its login.
@@ -41,6 +42,7 @@ const VERSION_REQUESTS_MAX: u8 = 2;
 #[derive(Debug)]
 pub(crate) struct ConnectionLogin<'a> {
     listener: &'a Listener,
+    slot: &'a Slot,
     origin: Arc<Origin>,
     state: State,
     /// The time by which the first login must be complete; `None` when it is.
@@ -78,9 +80,13 @@ pub(crate) enum Route {
 }
 
 impl<'a> ConnectionLogin<'a> {
-    pub(crate) fn new(listener: &'a Listener, session: Session) -> Self {
+    pub(crate) fn new(listener: &'a Listener, session: Session, slot: &'a Slot) -> Self {
         let has_sasl = listener.sasl.is_some();
+        if !has_sasl {
+            slot.log_in(&session);
+        }
         Self {
+            slot,
             listener,
             origin: Arc::new(Origin::new(session)),
             state: if has_sasl {
@@ -349,6 +355,7 @@ impl<'a> ConnectionLogin<'a> {
     ) -> Result<Option<Duration>, LoginError> {
         let session = self.origin.session.logged_in(&login.user, mechanism.name());
         if self.deadline.take().is_some() {
+            self.slot.log_in(&session);
             self.origin = Arc::new(Origin::new(session));
         } else if session != self.origin.session {
             return Err(LoginError::public(

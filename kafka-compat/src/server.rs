@@ -9,14 +9,19 @@ use std::{
 
 use futures::future::join_all;
 use parking_lot::Mutex;
-use security::Listener;
+use security::{Listener, Session};
 use tokio::{
     net::{TcpListener, TcpStream},
     sync::{OwnedSemaphorePermit, Semaphore, watch},
 };
 use tracing::{debug, warn};
 
-use crate::{connection, error_log::ErrorLog, service::Service};
+use crate::{
+    connection,
+    error_log::ErrorLog,
+    service::Service,
+    slots::{SlotLimits, Slots},
+};
 
 /// The pause after a failed accept, for example when there are too many open files.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -38,13 +43,15 @@ pub async fn serve<S: Service>(
     listeners: Vec<(TcpListener, Listener)>,
     service: Arc<S>,
     queued_bytes_max: Option<usize>,
+    slots: SlotLimits,
     shutdown: watch::Receiver<bool>,
 ) {
-    let open = Arc::new(Open::default());
+    let (open, slots) = (Arc::new(Open::default()), Slots::new(slots));
     let request_memory = queued_bytes_max.map(RequestMemory::new);
     let accepting = listeners.into_iter().map(|(port, listener)| {
         let shared = Shared {
             listener,
+            slots: Arc::clone(&slots),
             request_memory: request_memory.clone(),
             error_log: ErrorLog::default(),
         };
@@ -71,6 +78,13 @@ async fn accept<S: Service>(
             debug!(%peer, "too many connections; this one is closed");
             continue;
         };
+        let Some(slot) = shared.slots.take(ip).await else {
+            shared.log_full(peer);
+            continue;
+        };
+        if !shared.listener.requires_login {
+            slot.log_in(&Session::anonymous(&shared.listener.name, ip));
+        }
         let (service, shutdown) = (Arc::clone(service), shutdown.clone());
         let shared = Arc::clone(&shared);
         tokio::spawn(async move {
@@ -78,9 +92,10 @@ async fn accept<S: Service>(
             if let Some(delay) = service.throttle_connection(ip) {
                 debug!(%peer, "the address opens too many connections; this one is closed");
                 // The client would connect again at once if the connection were closed at once.
-                return tokio::time::sleep(delay).await;
+                let _ = tokio::time::timeout(delay, slot.evicted()).await;
+                return;
             }
-            connection::run(stream, peer, service, &shared, shutdown).await;
+            connection::run(stream, (peer, &slot), service, &shared, shutdown).await;
         });
     }
 }
@@ -100,8 +115,18 @@ pub async fn next_connection(port: &TcpListener, listener: &str) -> (TcpStream, 
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) listener: Listener,
+    /// The connections of all listeners.
+    pub(crate) slots: Arc<Slots>,
     pub(crate) request_memory: Option<RequestMemory>,
     pub(crate) error_log: ErrorLog,
+}
+
+impl Shared {
+    /// Logs that a connection is closed because the node has too many.
+    pub(crate) fn log_full(&self, peer: SocketAddr) {
+        self.error_log
+            .closed(&self.listener.name, peer, &self.slots.why_full());
+    }
 }
 
 /// The memory that large requests of all connections may take.

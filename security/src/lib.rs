@@ -8,6 +8,7 @@
 //! This crate does not know Kafka's messages. Users, ACLs and quotas are values that the broker keeps in its metadata.
 
 pub mod acl;
+pub mod client_settings;
 mod listener;
 pub mod oauth;
 pub mod quota;

@@ -134,7 +134,7 @@ impl Certificates {
             identity,
             checks_host,
         };
-        certificates.open(None)?;
+        certificates.open(None, None)?;
         Ok(certificates)
     }
 
@@ -146,6 +146,7 @@ impl Certificates {
     pub(super) fn open(
         &self,
         application_protocol: Option<&'static str>,
+        other_host: Option<&str>,
     ) -> anyhow::Result<ClientTls> {
         let options = ClientTlsOptions {
             authorities: self.authorities.as_ref().map(Pem::source),
@@ -154,6 +155,7 @@ impl Certificates {
                 chain: chain.source(),
             }),
             checks_host: self.checks_host,
+            other_host: other_host.map(Into::into),
             application_protocol,
         };
         ClientTls::open(&options).map_err(anyhow::Error::msg)

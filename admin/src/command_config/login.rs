@@ -1,13 +1,13 @@
 //! The user and the password, or the token, with which `chronosctl` logs in.
 
 use std::{
-    fmt, fs,
+    fs,
     path::{Path, PathBuf},
 };
 
 use anyhow::{Context, bail, ensure};
 use base64::{Engine, prelude::BASE64_STANDARD};
-use security::scram::Hash;
+use security::{scram::Hash, secret::Secret};
 
 use super::{File, properties};
 
@@ -15,7 +15,7 @@ const TOKEN_FILE: &str = "sasl.oauthbearer.token.file";
 const MECHANISMS: &str = "SCRAM-SHA-256, SCRAM-SHA-512, PLAIN or OAUTHBEARER";
 
 /// The credentials of a SASL mechanism.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Login {
     /// A user and a password.
     Password {
@@ -24,17 +24,10 @@ pub enum Login {
         /// The user.
         user: String,
         /// The password.
-        password: String,
+        password: Secret,
     },
     /// A file with a bearer token. It is read for each login, so that another program can renew the token.
     Token(PathBuf),
-}
-
-/// Leaves out the password.
-impl fmt::Debug for Login {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.mechanism())
-    }
 }
 
 impl Login {
@@ -67,7 +60,7 @@ impl Login {
         Ok(Self::Password {
             scram,
             user: take("username")?,
-            password: take("password")?,
+            password: Secret::new(take("password")?),
         })
     }
 
@@ -109,7 +102,7 @@ impl Login {
                     !user.contains(':'),
                     "gRPC and HTTP cannot log in a user whose name has a colon; use another user"
                 );
-                let pair = BASE64_STANDARD.encode(format!("{user}:{password}"));
+                let pair = BASE64_STANDARD.encode(format!("{user}:{}", password.expose()));
                 Ok(format!("Basic {pair}"))
             }
             Self::Token(path) => Ok(format!("Bearer {}", read_token(path)?)),

@@ -204,14 +204,15 @@ impl CommandConfig {
     }
 
     /// Returns the TLS client, if the protocol of an interface has TLS. Reads the files again, so that a worker uses renewed certificates.
-    pub fn tls(&self, api: Api) -> anyhow::Result<Option<ClientTls>> {
+    /// The certificate of the server may have the name `other_host` instead of the one that is called.
+    pub fn tls(&self, api: Api, other_host: Option<&str>) -> anyhow::Result<Option<ClientTls>> {
         let certificates = self
             .certificates
             .as_ref()
             .filter(|_| self.protocol(api).has_tls());
         let application_protocol = (api == Api::Grpc).then_some("h2");
         certificates
-            .map(|certificates| certificates.open(application_protocol))
+            .map(|certificates| certificates.open(application_protocol, other_host))
             .transpose()
     }
 
@@ -232,7 +233,7 @@ impl CommandConfig {
         if let Login::Password { user, password, .. } = login {
             config
                 .set("sasl.username", user)
-                .set("sasl.password", password);
+                .set("sasl.password", password.expose());
         }
     }
 }

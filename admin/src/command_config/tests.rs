@@ -10,7 +10,9 @@ fn parse(bytes: impl AsRef<[u8]>) -> anyhow::Result<CommandConfig> {
 
 fn password(bytes: impl AsRef<[u8]>) -> String {
     match parse(bytes).unwrap().login {
-        Some(Login::Password { user, password, .. }) if user == "app" => password,
+        Some(Login::Password { user, password, .. }) if user == "app" => {
+            password.expose().to_owned()
+        }
         other => panic!("{other:?}"),
     }
 }

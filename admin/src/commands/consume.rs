@@ -9,7 +9,7 @@ use rdkafka::{
     Message, Offset,
     consumer::Consumer,
     error::{KafkaError, RDKafkaErrorCode},
-    message::{BorrowedMessage, Headers},
+    message::BorrowedMessage,
     metadata::MetadataPartition,
 };
 use serde::Serialize;
@@ -17,6 +17,7 @@ use serde::Serialize;
 use crate::{
     endpoint::Endpoint,
     kafka::{self, PATIENCE, Reader},
+    record_headers,
 };
 
 /// How long one poll waits for new records with `--follow`.
@@ -187,8 +188,11 @@ fn is_passing(error: &KafkaError) -> bool {
 }
 
 fn consumed(message: &BorrowedMessage<'_>) -> Consumed {
-    let headers = message.headers().into_iter().flat_map(|h| h.iter());
-    let headers = headers.map(|header| (header.key, header.value));
+    let headers = record_headers::of(message).into_iter().flatten();
+    let headers: Vec<_> = headers
+        .map(|(name, value)| (String::from_utf8_lossy(name), value))
+        .collect();
+    let headers = headers.iter().map(|(name, value)| (name.as_ref(), *value));
     Consumed {
         topic: message.topic().to_owned(),
         partition: message.partition(),

@@ -6,7 +6,7 @@ use output::Format;
 use rdkafka::{
     Message, Offset,
     error::KafkaError,
-    message::{Header, Headers, OwnedHeaders},
+    message::{Header, OwnedHeaders},
     producer::FutureRecord,
 };
 use serde::Serialize;
@@ -91,9 +91,9 @@ pub(super) async fn run(
             Some(Err(error)) => return Err(kafka::read_failed(topic, error)),
         };
         let arrived_ms = time::now_ms();
-        let due_ms = message.headers().and_then(|headers| {
-            let due_at = headers.iter().find(|h| h.key == DUE_AT)?;
-            std::str::from_utf8(due_at.value?).ok()?.parse().ok()
+        let due_ms = crate::record_headers::of(&message).and_then(|mut headers| {
+            let (_, due_at) = headers.find(|(name, _)| *name == DUE_AT.as_bytes())?;
+            std::str::from_utf8(due_at?).ok()?.parse().ok()
         });
         let arrival = Arrival {
             value: String::from_utf8_lossy(message.payload().unwrap_or_default()).into_owned(),

@@ -62,6 +62,7 @@ cluster nodes | | |
 cluster node | id | |
 cluster leaders | topic | |
 cluster health | | |
+cluster ping | http | |
 cluster raft | | |
 cluster replicate | topics no-wait | |
 cluster can-stop | node | | 1

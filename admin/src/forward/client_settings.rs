@@ -1,37 +1,17 @@
 //! Settings for the clients of the target: security, and whatever else librdkafka offers.
 
-use std::fmt;
-
-use anyhow::{anyhow, bail, ensure};
+use anyhow::{anyhow, ensure};
 use rdkafka::{ClientConfig, config::RDKafkaLogLevel, error::KafkaError, types::RDKafkaConfRes};
+use security::{
+    client_settings::{check_name, is_secret},
+    secret::{Secret, is_reference},
+};
 
 use crate::command_config::default_to_system_authorities;
 
-/// Settings that the worker sets itself, because its guarantees depend on them, with the option that replaces them.
-const OWN: [(&str, &str); 9] = [
-    ("bootstrap.servers", "use --to"),
-    ("metadata.broker.list", "use --to"),
-    ("transactional.id", "use --job"),
-    ("group.id", "the worker has no group"),
-    ("enable.idempotence", "the worker needs it"),
-    ("acks", "the worker needs acks=all"),
-    ("request.required.acks", "the worker needs acks=all"),
-    ("isolation.level", "the worker needs read_committed"),
-    ("partitioner", "the worker uses that of Java's clients"),
-];
-
-/// Settings as given with `-c KEY=VALUE`, with values read from files and environment variables.
-#[derive(Clone, Default)]
-pub struct ClientSettings(Vec<(String, String)>);
-
-impl fmt::Debug for ClientSettings {
-    /// Leaves out the values, which may be secrets.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_set()
-            .entries(self.0.iter().map(|(key, _)| key))
-            .finish()
-    }
-}
+/// Settings as given with `-c KEY=VALUE`, with values read from files and environment variables. Any of them may be a secret.
+#[derive(Clone, Debug, Default)]
+pub struct ClientSettings(Vec<(String, Secret)>);
 
 impl ClientSettings {
     /// Reads the values `file:PATH` and `env:NAME` from there. `environment` returns the value of an environment variable.
@@ -45,7 +25,7 @@ impl ClientSettings {
             let value = security::secret::read(value, &environment);
             let value = value.map_err(|why| anyhow!("-c {key}: {why}"))?;
             ensure!(
-                !value.contains('\0'),
+                !value.expose().contains('\0'),
                 "-c {key}: the value contains a zero byte"
             );
             settings.push((key.clone(), value));
@@ -67,7 +47,7 @@ impl ClientSettings {
                 "-c {key} is a secret: write it to a file and use -c {key}=file:PATH, or use -c {key}=env:NAME"
             );
             config.set(key, value);
-            settings.0.push((key.clone(), value.clone()));
+            settings.0.push((key.clone(), Secret::new(value)));
         }
         let explained = |error| anyhow::Error::msg(settings.explain(&error));
         config.create_native_config().map_err(explained)?;
@@ -91,9 +71,13 @@ impl ClientSettings {
         config
             .set("client.id", "chronosctl-forward")
             .set("reconnect.backoff.max.ms", "1000")
+            // Load balancers of hosted clusters drop idle connections without a word, some after four minutes.
+            .set("socket.keepalive.enable", "true")
+            .set("metadata.max.age.ms", "180000")
+            .set("topic.metadata.refresh.interval.ms", "60000")
             .set_log_level(RDKafkaLogLevel::Info);
         for (key, value) in &self.0 {
-            config.set(key, value);
+            config.set(key, value.expose());
         }
         for protocol in ["ssl", "https"] {
             default_to_system_authorities(&mut config, protocol);
@@ -109,10 +93,10 @@ impl ClientSettings {
             KafkaError::ClientCreation(why) => (why.clone(), None),
             other => (other.to_string(), None),
         };
-        let values = self.0.iter().map(|(_, value)| value);
+        let values = self.0.iter().map(|(_, value)| value.expose());
         let text = values
             .filter(|value| !value.is_empty())
-            .fold(text, |text, value| text.replace(value.as_str(), "…"));
+            .fold(text, |text, value| text.replace(value, "…"));
         match key {
             Some(key) => format!("the client of the target does not accept -c {key}: {text}"),
             None => format!("the client of the target does not accept its settings (-c): {text}"),
@@ -120,29 +104,9 @@ impl ClientSettings {
     }
 }
 
-/// Fails if the worker sets this setting itself.
+/// Fails if a setting cannot be set.
 fn check_key(key: &str) -> anyhow::Result<()> {
-    if let Some((_, instead)) = OWN.iter().find(|(own, _)| *own == key) {
-        bail!("-c {key} cannot be set: {instead}");
-    }
-    Ok(())
-}
-
-/// Returns whether a value is in a file or an environment variable.
-fn is_reference(value: &str) -> bool {
-    value.starts_with("file:") || value.starts_with("env:")
-}
-
-fn is_secret(key: &str) -> bool {
-    let secrets = [
-        "password",
-        "passphrase",
-        "secret",
-        "key.pem",
-        "private.key",
-        "oauthbearer.config",
-    ];
-    secrets.iter().any(|secret| key.contains(secret))
+    check_name(key).map_err(|why| anyhow!("-c {why}"))
 }
 
 #[cfg(test)]
@@ -163,8 +127,8 @@ mod tests {
         std::fs::write(&path, "\u{feff}hunter2\r\n").unwrap();
         for value in ["hunter2", "env:SECRET", &format!("file:{}", path.display())] {
             let settings = read("sasl.password", value).unwrap();
-            assert_eq!(settings.0[0].1, "hunter2");
-            assert_eq!(format!("{settings:?}"), r#"{"sasl.password"}"#);
+            assert_eq!(settings.0[0].1.expose(), "hunter2");
+            assert!(!format!("{settings:?}").contains("hunter2"));
         }
         for value in ["env:OTHER", "file:/nowhere/x"] {
             let why = format!("{:#}", read("sasl.password", value).unwrap_err());

@@ -65,12 +65,17 @@ pub(super) fn is_refusal(code: Code) -> bool {
             | Code::InvalidRecord
             | Code::InvalidTimestamp
             | Code::InvalidTopic
-            | Code::PolicyViolation
             | Code::UnknownTopicOrPartition
             | Code::UnknownTopic
             | Code::UnknownPartition
             | Code::TopicAuthorizationFailed
     )
+}
+
+/// Returns whether a login has failed before the target saw the credentials. librdkafka has the same code for both.
+fn is_outage(reason: &str) -> bool {
+    reason.contains("Failed to acquire SASL OAUTHBEARER token")
+        || (reason.contains("handshake failed") && !reason.contains("Unsupported SASL mechanism"))
 }
 
 /// Shortens a reason of librdkafka to what helps.
@@ -103,7 +108,7 @@ impl ClientContext for Events {
     fn error(&self, error: KafkaError, reason: &str) {
         let mut reports = self.reports();
         match error.rdkafka_error_code() {
-            Some(Code::Authentication | Code::SaslAuthenticationFailed) => {
+            Some(Code::Authentication | Code::SaslAuthenticationFailed) if !is_outage(reason) => {
                 reports.authentication = Some(readable(reason));
             }
             // Follows an error that names the cause.
@@ -123,7 +128,7 @@ impl ProducerContext for Events {
         let code = error.rdkafka_error_code().unwrap_or(Code::Unknown);
         let mut reports = self.reports();
         // The records behind a refused one fail, too, with codes that say less.
-        if reports.delivery.is_none() || is_refusal(code) {
+        if reports.delivery.is_none() || is_refusal(code) || code == Code::PolicyViolation {
             reports.delivery = Some(code);
         }
     }
@@ -132,6 +137,41 @@ impl ProducerContext for Events {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_refusal_of_the_target_counts_as_wrong_credentials() {
+        for (reason, is_refused) in [
+            (
+                "Failed to acquire SASL OAUTHBEARER token: Failed to connect",
+                false,
+            ),
+            (
+                "h:1/1: SASL PLAIN mechanism handshake failed: Local: Timed out",
+                false,
+            ),
+            (
+                "h:1/1: SASL PLAIN mechanism handshake failed: Broker: Unsupported SASL mechanism",
+                true,
+            ),
+            (
+                "h:1/1: SASL authentication error: Authentication failed",
+                true,
+            ),
+        ] {
+            let events = Events::default();
+            events.error(KafkaError::Global(Code::Authentication), reason);
+            assert_eq!(
+                events.authentication_failure().is_some(),
+                is_refused,
+                "{reason}"
+            );
+            assert_eq!(
+                events.connection_failure().is_some(),
+                !is_refused,
+                "{reason}"
+            );
+        }
+    }
 
     #[test]
     fn reasons_are_shortened() {

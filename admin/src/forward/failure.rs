@@ -1,6 +1,9 @@
 //! The ways in which writing to the target fails.
 
+use std::time::Duration;
+
 use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
+use tokio::time::Instant;
 
 use super::events;
 
@@ -11,6 +14,8 @@ pub(super) enum Failure {
     Refused(String),
     /// The target or the connection has a problem that will pass. It is unknown whether the transaction is committed: the stored progress tells.
     Interrupted(String),
+    /// The target answers with `POLICY_VIOLATION`. Azure Event Hubs does so while it throttles a producer.
+    Throttled,
     /// Another producer has the same transactional id, or the target has ended a transaction that took too long.
     Fenced,
     /// The worker cannot go on.
@@ -21,7 +26,7 @@ pub(super) enum Failure {
 pub(super) fn explain(code: Code) -> String {
     let text = match code {
         Code::MessageSizeTooLarge | Code::MessageBatchTooLarge | Code::InvalidMessageSize => {
-            "the record is larger than the topic's max.message.bytes allows; raise it, or compress records with -c compression.type=zstd"
+            "the record is larger than the topic's max.message.bytes allows; raise it, or compress records with -c compression.type=gzip"
         }
         Code::UnknownTopicOrPartition | Code::UnknownTopic | Code::UnknownPartition => {
             "the target has no such topic, and does not create it; create it"
@@ -51,6 +56,9 @@ impl Failure {
         if let Some(refusal) = codes.find(|code| events::is_refusal(*code)) {
             return Self::Refused(explain(refusal));
         }
+        if [delivery, Some(code)].contains(&Some(Code::PolicyViolation)) {
+            return Self::Throttled;
+        }
         match code {
             Code::Fenced
             | Code::ProducerFenced
@@ -68,9 +76,53 @@ impl Failure {
     }
 }
 
+/// The cause of [`Failure::Throttled`].
+pub(super) const THROTTLED: &str =
+    "it throttles the worker, or one of its policies forbids a record (POLICY_VIOLATION)";
+/// After this time, the target does not throttle: it refuses a record.
+const THROTTLING_MAX: Duration = Duration::from_mins(5);
+/// Throttling has ended after this time without a further answer of this kind. Refused records are tried again more often.
+const THROTTLING_GAP: Duration = Duration::from_mins(2);
+
+/// The first and the last time of the target's throttling.
+#[derive(Debug, Default)]
+pub(super) struct Throttling(Option<(Instant, Instant)>);
+
+impl Throttling {
+    /// Turns throttling that does not end into the refusal of a record.
+    pub(super) fn classify(&mut self, failure: Failure, now: Instant) -> Failure {
+        if !matches!(failure, Failure::Throttled) {
+            return failure;
+        }
+        let running = self.0.filter(|(_, last)| now - *last < THROTTLING_GAP);
+        let first = running.map_or(now, |(first, _)| first);
+        self.0 = Some((first, now));
+        if now - first < THROTTLING_MAX {
+            return failure;
+        }
+        Failure::Refused(explain(Code::PolicyViolation))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_policy_violation_refuses_a_record_only_after_minutes() {
+        let (mut throttling, start) = (Throttling::default(), Instant::now());
+        let refusals = [0, 1, 2, 3, 4, 5, 6, 9].map(|minute| {
+            let failure = Failure::new(&KafkaError::MessageProduction(Code::PolicyViolation), None);
+            matches!(
+                throttling.classify(failure, start + Duration::from_mins(minute)),
+                Failure::Refused(_)
+            )
+        });
+        assert_eq!(
+            refusals,
+            [false, false, false, false, false, true, true, false]
+        );
+    }
 
     #[test]
     fn errors_are_classified_by_what_helps() {

@@ -93,6 +93,28 @@ impl Job {
 }
 
 impl Stored {
+    /// Adds the progress that is known from elsewhere: a progress file stays behind when the worker moves to another node, and the target can lose
+    /// entries. With `is_exact`, an entry counts even if it is lower. Returns the number of partitions that had none.
+    pub(super) fn complete(&mut self, known: Vec<(Place, Progress)>, is_exact: bool) -> usize {
+        let mut lacking = 0;
+        for (place, known) in known.into_iter().filter(|(_, known)| known.next_offset > 0) {
+            match self.partitions.get(&place) {
+                Some(own)
+                    if own.topic_id == known.topic_id
+                        && (is_exact || own.next_offset >= known.next_offset) =>
+                {
+                    continue;
+                }
+                Some(own) if own.topic_id == known.topic_id => {}
+                // The entry can be that of a newer topic with this name.
+                Some(_) if is_exact => continue,
+                _ => lacking += 1,
+            }
+            self.partitions.insert(place, known);
+        }
+        lacking
+    }
+
     /// Applies an entry of any job. Later entries replace earlier ones.
     pub(super) fn apply(&mut self, job: &Job, key: &str, value: &[u8]) -> serde_json::Result<()> {
         if key == job.owner_key() {
@@ -137,6 +159,33 @@ mod tests {
         assert_eq!((stored.partitions.len(), stored.owner), (2, Some(id)));
         assert!(stored.apply(&job, "c/j/t/0", b"?").is_err());
         assert!(stored.apply(&job, "c/other/t/0", b"?").is_ok());
+    }
+
+    #[test]
+    fn the_progress_that_the_node_knows_fills_gaps() {
+        let at = |partition, next_offset| {
+            (
+                place("t", partition),
+                Progress {
+                    next_offset,
+                    topic_id: Uuid::nil(),
+                },
+            )
+        };
+        for (is_exact, expected) in [(true, [5, 9, 7]), (false, [7, 9, 7])] {
+            let mut stored = Stored {
+                partitions: [at(0, 5), at(1, 9)].into(),
+                owner: None,
+            };
+            assert_eq!(
+                stored.complete(vec![at(0, 7), at(1, 7), at(2, 7)], is_exact),
+                1
+            );
+            assert_eq!(
+                [0, 1, 2].map(|p| stored.partitions[&place("t", p)].next_offset),
+                expected
+            );
+        }
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use rdkafka::{
     ClientConfig, Message, Offset, TopicPartitionList,
-    admin::{AdminClient, AdminOptions, NewTopic, TopicReplication},
+    admin::{AdminClient, AdminOptions, NewTopic, ResourceSpecifier, TopicReplication},
     client::DefaultClientContext,
     consumer::{BaseConsumer, Consumer},
     error::{KafkaError, KafkaResult, RDKafkaErrorCode as Code},
@@ -26,19 +26,66 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// The size of a segment. The newest segment is never compacted, so that it decides how much a start reads. Some hosted clusters refuse less.
 const SEGMENT_BYTES: &str = "52428800";
 
+/// The number of replicas. Kafka's default is one, and all jobs wait while the topic has no leader.
+const REPLICAS: usize = 3;
+/// Lets the target choose the number of replicas.
+const DEFAULT_REPLICAS: i32 = -1;
+
+type Admin = AdminClient<DefaultClientContext>;
+
+fn options() -> AdminOptions {
+    AdminOptions::new()
+        .request_timeout(Some(PATIENCE))
+        .operation_timeout(Some(PATIENCE))
+}
+
+/// Warns if the topic is not compacted. Says nothing if the user may not describe its settings.
+fn check_cleanup_policy(admin: &Admin, runtime: &Handle) {
+    let described =
+        runtime.block_on(admin.describe_configs([&ResourceSpecifier::Topic(TOPIC)], &options()));
+    for topic in described.into_iter().flatten().flatten() {
+        let policy = topic
+            .get("cleanup.policy")
+            .and_then(|entry| entry.value.as_deref());
+        if let Some(policy) = policy.filter(|policy| policy.contains("delete")) {
+            output::warn(&format!(
+                "the topic {TOPIC} of the target has cleanup.policy={policy}, so it loses the progress, and records can be forwarded twice; set cleanup.policy=compact"
+            ));
+        }
+    }
+}
+
 /// Creates the topic if it does not exist.
 pub(super) fn create(config: &ClientConfig, runtime: &Handle) -> Result<(), Failure> {
     let interrupted = |error: KafkaError| Failure::Interrupted(error.to_string());
-    let admin: AdminClient<DefaultClientContext> = config.create().map_err(interrupted)?;
-    let topic = NewTopic::new(TOPIC, 1, TopicReplication::Fixed(-1))
-        .set("cleanup.policy", "compact")
-        .set("segment.bytes", SEGMENT_BYTES);
-    let options = AdminOptions::new()
-        .request_timeout(Some(PATIENCE))
-        .operation_timeout(Some(PATIENCE));
-    let creating = admin.create_topics([&topic], &options);
-    let results = runtime.block_on(creating).map_err(interrupted)?;
-    match results.into_iter().next() {
+    let admin: Admin = config.create().map_err(interrupted)?;
+    // A request that names the topic could create it with the target's defaults.
+    let metadata = admin
+        .inner()
+        .fetch_metadata(None, PATIENCE)
+        .map_err(interrupted)?;
+    if metadata.topics().iter().any(|topic| topic.name() == TOPIC) {
+        check_cleanup_policy(&admin, runtime);
+        return Ok(());
+    }
+    let create = |replicas| {
+        let topic = NewTopic::new(TOPIC, 1, TopicReplication::Fixed(replicas))
+            .set("cleanup.policy", "compact")
+            .set("segment.bytes", SEGMENT_BYTES);
+        let results = runtime.block_on(admin.create_topics([&topic], &options()));
+        results
+            .map(|results| results.into_iter().next())
+            .map_err(interrupted)
+    };
+    let replicas = metadata.brokers().len().clamp(1, REPLICAS);
+    let created = match create(i32::try_from(replicas).unwrap_or(DEFAULT_REPLICAS))? {
+        // Hosted clusters allow only their own number.
+        Some(Err((_, Code::PolicyViolation | Code::InvalidReplicationFactor))) => {
+            create(DEFAULT_REPLICAS)?
+        }
+        created => created,
+    };
+    match created {
         None | Some(Ok(_) | Err((_, Code::TopicAlreadyExists))) => Ok(()),
         Some(Err((_, code))) => match code {
             // The topic may exist although this user may not create topics. If not, the first write to it fails.

@@ -105,9 +105,13 @@ impl Reporter {
         };
         let error = match self.client.report_forward_progress(request).await {
             Ok(response) => {
-                self.known_version = snapshot.version;
+                let job = response.into_inner().job?;
+                // A new controller may have missed reports.
+                let is_same_node =
+                    std::mem::replace(&mut self.job.node_id, job.node_id) == job.node_id;
+                self.known_version = if is_same_node { snapshot.version } else { 0 };
                 self.error = None;
-                return self.adopt(&response.into_inner().job?);
+                return self.adopt(&job);
             }
             Err(error) => error,
         };

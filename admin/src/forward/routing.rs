@@ -1,10 +1,8 @@
 //! Decides which records are forwarded, to which topic and partition.
 
-use rdkafka::message::Headers;
-
 use super::progress;
 use crate::record_headers::{
-    DELIVER_AFTER, DELIVER_AT, SCHEDULE_ID, SCHEDULER_EPOCH, SCHEDULER_TARGET_KEY,
+    DELIVER_AFTER, DELIVER_AT, Header, SCHEDULE_ID, SCHEDULER_EPOCH, SCHEDULER_TARGET_KEY,
     SCHEDULER_TARGET_TOPIC, TARGET_TOPIC,
 };
 
@@ -35,23 +33,23 @@ impl Routing {
     }
 
     /// Decides where a record goes. `default` is the topic for records that name none.
-    pub(super) fn route<'a, H: Headers>(
+    pub(super) fn route<'a>(
         &self,
         default: &'a str,
-        headers: Option<&'a H>,
+        headers: impl IntoIterator<Item = Header<'a>>,
     ) -> Route<'a> {
         let mut has_delivery_time = false;
         let (mut target, mut key) = (None, None);
-        for header in headers.into_iter().flat_map(Headers::iter) {
-            match header.key {
+        for (name, value) in headers {
+            match std::str::from_utf8(name).unwrap_or_default() {
                 SCHEDULE_ID => has_delivery_time = true,
                 // The record was already due when it was produced, so that the node did not hold it.
                 DELIVER_AT | DELIVER_AFTER | SCHEDULER_EPOCH => {
-                    has_delivery_time |= header.value.is_some();
+                    has_delivery_time |= value.is_some();
                 }
                 // The last one counts, as for all headers of ChronosDB.
-                TARGET_TOPIC | SCHEDULER_TARGET_TOPIC => target = header.value.or(target),
-                SCHEDULER_TARGET_KEY => key = header.value.or(key),
+                TARGET_TOPIC | SCHEDULER_TARGET_TOPIC => target = value.or(target),
+                SCHEDULER_TARGET_KEY => key = value.or(key),
                 _ => {}
             }
         }
@@ -98,6 +96,9 @@ fn check_topic(name: &str) -> Result<(), String> {
         || !name.chars().all(is_allowed)
         || [".", ".."].contains(&name)
     {
+        // The name can come from a header of any size.
+        let (name, _) = name.split_at(name.floor_char_boundary(250));
+        let name = name.escape_debug();
         Err(format!(
             "'{name}' is not a topic name: use up to 249 letters, digits, '.', '_' and '-'"
         ))
@@ -113,34 +114,29 @@ pub(super) fn partition(source: i32, source_count: usize, target_count: usize) -
 
 #[cfg(test)]
 mod tests {
-    use rdkafka::message::{Header, OwnedHeaders};
-
     use super::*;
 
-    fn headers(given: &[(&str, Option<&str>)]) -> OwnedHeaders {
-        let new = OwnedHeaders::new();
-        given.iter().fold(new, |headers, (key, value)| {
-            headers.insert(Header { key, value: *value })
-        })
+    fn headers<'a>(given: &[(&'a str, Option<&'a str>)]) -> Vec<Header<'a>> {
+        let given = given.iter();
+        given
+            .map(|(name, value)| (name.as_bytes(), value.map(str::as_bytes)))
+            .collect()
     }
 
     #[test]
     fn delivered_records_go_to_the_topic_of_the_same_name() {
         let routing = Routing::default();
         let delivered = headers(&[("a", None), (SCHEDULE_ID, Some("7"))]);
-        assert_eq!(routing.route("t", Some(&delivered)), Route::To("t", None));
-        assert_eq!(
-            routing.route("t", Some(&headers(&[("a", None)]))),
-            Route::Skip
-        );
-        assert_eq!(routing.route("t", None::<&OwnedHeaders>), Route::Skip);
+        assert_eq!(routing.route("t", delivered), Route::To("t", None));
+        assert_eq!(routing.route("t", headers(&[("a", None)])), Route::Skip);
+        assert_eq!(routing.route("t", []), Route::Skip);
     }
 
     #[test]
     fn records_that_were_produced_too_late_to_be_held_are_forwarded() {
         let route = |value| {
             let headers = headers(&[(DELIVER_AT, value)]);
-            Routing::default().route("t", Some(&headers)) == Route::To("t", None)
+            Routing::default().route("t", headers) == Route::To("t", None)
         };
         assert!(route(Some("1")) && !route(None));
     }
@@ -155,7 +151,7 @@ mod tests {
         assert_eq!(topic, "p.t");
         let named = |values: &[Option<&str>]| {
             let given: Vec<_> = values.iter().map(|value| (TARGET_TOPIC, *value)).collect();
-            match routing.route(&topic, Some(&headers(&given))) {
+            match routing.route(&topic, headers(&given)) {
                 Route::To(topic, None) => topic.to_owned(),
                 other => format!("{other:?}"),
             }
@@ -177,7 +173,7 @@ mod tests {
         ]);
         let route = Routing::default();
         assert_eq!(
-            route.route("schedules", Some(&given)),
+            route.route("schedules", given),
             Route::To("online-videos", Some(b"vid1"))
         );
     }

@@ -21,6 +21,7 @@ use super::{
 };
 use crate::{
     kafka::Reader,
+    record_headers,
     wire::{Place, TopicInfo},
 };
 
@@ -281,7 +282,14 @@ impl<'w, 'a> Session<'w, 'a> {
             return self.refuse(record, place, &cause);
         }
         let routing = &self.worker.settings.routing;
-        match routing.route(&origin.target_topic, record.headers()) {
+        let Some(headers) = record_headers::of(record) else {
+            return self.refuse(
+                record,
+                place,
+                "its headers cannot be read; at most 100,000 are allowed",
+            );
+        };
+        match routing.route(&origin.target_topic, headers) {
             Route::Skip => {
                 self.partitions.read(place, offset);
                 Ok(())
@@ -338,7 +346,7 @@ impl<'w, 'a> Session<'w, 'a> {
             timestamp: record.timestamp().to_millis(),
             headers,
         });
-        match sent {
+        match sent.map_err(|failure| self.worker.throttling.classify(failure, Instant::now())) {
             Ok(()) => {
                 self.partitions.read(place, record.offset());
                 Ok(())
@@ -434,7 +442,8 @@ impl<'w, 'a> Session<'w, 'a> {
         let committed = self
             .target
             .commit(&progress, &mut self.worker.target_outage);
-        match committed {
+        match committed.map_err(|failure| self.worker.throttling.classify(failure, Instant::now()))
+        {
             Ok(()) => {
                 self.worker.limit = limit.after_commit();
                 self.worker.target_outage.end();

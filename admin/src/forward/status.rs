@@ -50,6 +50,33 @@ pub(super) struct Snapshot {
 }
 
 impl Status {
+    /// Returns the status of a new worker, with the progress that the node knows.
+    pub fn of_job(job: &pb::ForwardJob) -> Self {
+        let progress = job.partitions.iter().filter_map(|known| {
+            let place = Place {
+                topic: known.topic.clone(),
+                partition: known.partition,
+            };
+            let progress = Progress {
+                next_offset: known.next_offset?,
+                topic_id: known.topic_id.parse().ok()?,
+            };
+            Some((place, progress))
+        });
+        let status = Self::default();
+        status.set_progress(&progress.collect::<Vec<_>>());
+        status
+    }
+
+    /// Returns the committed progress of all partitions.
+    pub(super) fn progress(&self) -> Vec<(Place, Progress)> {
+        let known = self.known();
+        let partitions = known.partitions.iter();
+        partitions
+            .map(|(place, partition)| (place.clone(), partition.progress))
+            .collect()
+    }
+
     fn known(&self) -> MutexGuard<'_, Known> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -142,6 +169,7 @@ impl Status {
             partition: place.partition,
             next_offset: Some(partition.progress.next_offset),
             end_offset: 0,
+            leader_id: None,
             problem: partition.problem.clone(),
         });
         let problems: Vec<&str> = known.problems.values().map(String::as_str).collect();

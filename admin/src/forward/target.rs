@@ -37,6 +37,8 @@ const COMMITS_AT_STOP: u32 = 10;
 const METADATA_PATIENCE: Duration = Duration::from_secs(10);
 /// How long a new topic may take to appear.
 const CREATION_PATIENCE: Duration = Duration::from_secs(3);
+/// How long a new topic may take if the target has not created an earlier one. Kafka calls a topic unknown while it creates it, so the first answer says nothing.
+const SHORT_CREATION_TIMEOUT: Duration = Duration::from_millis(500);
 const PAUSE: Duration = Duration::from_millis(100);
 /// How long the number of partitions of a topic is taken for granted.
 const COUNT_VALID_FOR: Duration = Duration::from_secs(30);
@@ -252,17 +254,15 @@ impl<'a> Target<'a> {
         {
             return count.clone().map_err(Failure::Refused);
         }
-        // Waits only once for a topic that does not appear, and then for no other one: the target does not create topics.
         let creates_none = self
             .waited_in_vain
             .is_some_and(|at| at.elapsed() < COUNT_VALID_FOR);
-        let is_missing = creates_none || known.is_some_and(|(count, _)| count.is_err());
-        let until = Instant::now()
-            + if is_missing {
-                Duration::ZERO
-            } else {
-                CREATION_PATIENCE
-            };
+        let timeout = match known {
+            Some((Err(_), _)) => Duration::ZERO,
+            _ if creates_none => SHORT_CREATION_TIMEOUT,
+            _ => CREATION_PATIENCE,
+        };
+        let until = Instant::now() + timeout;
         let count = loop {
             match self.ask_partition_count(topic, outage)? {
                 Err(Code::UnknownTopicOrPartition | Code::LeaderNotAvailable)
@@ -270,8 +270,8 @@ impl<'a> Target<'a> {
                 {
                     self.connection.stop.wait(PAUSE);
                 }
-                Err(code) if events::is_refusal(code) => {
-                    if !is_missing {
+                Err(code) if events::is_refusal(code) || code == Code::PolicyViolation => {
+                    if timeout == CREATION_PATIENCE && code == Code::UnknownTopicOrPartition {
                         self.waited_in_vain = Some(Instant::now());
                     }
                     break Err(failure::explain(code));

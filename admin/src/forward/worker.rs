@@ -11,9 +11,9 @@ use super::{
     assignment::Assignment,
     batch::BatchLimit,
     client_settings::ClientSettings,
-    failure::Failure,
+    failure::{Failure, THROTTLED, Throttling},
     outage::{Outage, Unreadable},
-    progress::Job,
+    progress::{Job, TOPIC},
     refused::RefusedRecords,
     routing::{self, Routing},
     session::Session,
@@ -103,6 +103,7 @@ pub fn run(
         is_paused: false,
         refused: RefusedRecords::default(),
         unreadable: Unreadable::new(Arc::clone(&control.status)),
+        throttling: Throttling::default(),
         limit: BatchLimit::default(),
         has_committed: false,
     };
@@ -128,6 +129,10 @@ pub fn run(
                 worker.target_outage.begin(&why);
                 stop.wait(PAUSE);
             }
+            Failure::Throttled => {
+                worker.target_outage.begin(THROTTLED);
+                stop.wait(PAUSE);
+            }
             Failure::Fenced => worker.check_successor()?,
         }
         worker.has_committed = false;
@@ -150,6 +155,7 @@ pub(super) struct Worker<'a> {
     pub(super) refused: RefusedRecords,
     /// Records of the node that cannot be read.
     pub(super) unreadable: Unreadable,
+    pub(super) throttling: Throttling,
     /// How many records a transaction may have.
     pub(super) limit: BatchLimit,
     /// Whether the session has committed a transaction.
@@ -192,7 +198,7 @@ impl<'a> Worker<'a> {
                 "another worker has taken over the job {}; to run two workers, give them different names with --job",
                 self.settings.job
             ),
-            Ok(_) | Err(Failure::Fenced) => {}
+            Ok(_) | Err(Failure::Fenced | Failure::Throttled) => {}
             Err(Failure::Refused(why) | Failure::Interrupted(why) | Failure::Final(why)) => {
                 self.target_outage.begin(&why);
             }
@@ -202,7 +208,7 @@ impl<'a> Worker<'a> {
 
     fn session(&mut self, started: &mut Option<impl FnOnce()>) -> Result<(), Failure> {
         let connection = self.connection();
-        let (target, stored) = match &self.settings.guarantee {
+        let (target, mut stored) = match &self.settings.guarantee {
             Guarantee::ExactlyOnce => {
                 connection.open_transactions(self.id, &mut self.target_outage)?
             }
@@ -210,6 +216,13 @@ impl<'a> Worker<'a> {
                 connection.open_with_file(path, &mut self.target_outage)?
             }
         };
+        let is_exact = self.settings.guarantee == Guarantee::ExactlyOnce;
+        let lacking = stored.complete(self.status().progress(), is_exact);
+        if is_exact && lacking > 0 {
+            output::warn(&format!(
+                "the topic {TOPIC} of the target lacks the progress of {lacking} partitions; they continue where the node knows them to be"
+            ));
+        }
         if let Some(started) = started.take() {
             self.target_outage.end();
             started();

@@ -29,7 +29,7 @@ pub(super) async fn log_in(
             scram: None,
             user,
             password,
-        } => authenticate(connection, format!("\0{user}\0{password}")).await?,
+        } => authenticate(connection, format!("\0{user}\0{}", password.expose())).await?,
         Login::Password {
             scram: Some(hash),
             user,
@@ -37,12 +37,11 @@ pub(super) async fn log_in(
         } => {
             let client = scram::Client::new(*hash, user);
             let challenge = authenticate(connection, client.first()).await?;
-            let (proof, signature) =
-                client
-                    .last(&challenge.auth_bytes, password)
-                    .with_context(|| {
-                        format!("{} sent a malformed SCRAM challenge", connection.endpoint())
-                    })?;
+            let (proof, signature) = client
+                .last(&challenge.auth_bytes, password.expose())
+                .with_context(|| {
+                    format!("{} sent a malformed SCRAM challenge", connection.endpoint())
+                })?;
             let last = authenticate(connection, proof).await?;
             ensure!(
                 last.auth_bytes == signature,

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use kafka_compat::protocol::messages::BrokerId;
-use rustix::process::{Resource, getrlimit};
 use storage::units::TopicId;
 
 use super::{
@@ -180,7 +179,7 @@ pub(super) fn place(broker: &Broker, new: NewPartitions) -> Vec<Vec<i32>> {
 /// Checks that the node may open enough files for more partitions. Each partition needs at least one; connections and closed segments need
 /// some, too.
 pub(super) fn check_files(image: &Image, added: i32) -> Result<(), Refused> {
-    let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+    let limit = crate::capacity::files() as u64;
     let now: usize = image.topics.values().map(|t| t.partitions.len()).sum();
     let wanted = now as u64 + u64::try_from(added).unwrap_or(0);
     if wanted <= limit / 2 {

@@ -27,6 +27,31 @@ pub(super) const BROKER_LOGGER: i8 = 8;
 pub(super) const CLIENT_METRICS: i8 = 16;
 pub(super) const GROUP: i8 = 32;
 
+/// The most bytes of the settings of one topic, broker, group or subscription. Each node keeps them in its memory.
+const SETTINGS_BYTES_MAX: usize = 64 << 10;
+/// The most bytes of the names and settings of all groups, and of all subscriptions. They need not exist, so nothing else limits their number.
+const ALL_SETTINGS_BYTES_MAX: usize = 4 << 20;
+
+fn size(settings: &BTreeMap<String, String>) -> usize {
+    settings
+        .iter()
+        .map(|(name, value)| name.len() + value.len())
+        .sum()
+}
+
+/// Fails if the settings of a resource are too large for the metadata.
+pub(super) fn check_size(settings: &BTreeMap<String, String>) -> Result<(), Refused> {
+    match size(settings) {
+        ..=SETTINGS_BYTES_MAX => Ok(()),
+        bytes => Err((
+            Kafka::InvalidConfig,
+            format!(
+                "The configs of a resource may have {SETTINGS_BYTES_MAX} bytes together, but they have {bytes}."
+            ),
+        )),
+    }
+}
+
 /// New values by key; `None` restores the default.
 pub(super) type Changes = BTreeMap<String, Option<String>>;
 
@@ -166,7 +191,31 @@ impl Target {
         }
     }
 
+    /// Fails if the changes make the metadata too large. Settings above a limit can always shrink.
+    fn check_growth(&self, broker: &Broker, changes: &Changes) -> Result<(), Refused> {
+        let after = self.own_after(broker, changes);
+        if size(&after) <= size(&self.own(broker)) {
+            return Ok(());
+        }
+        check_size(&after)?;
+        let image = broker.metadata.image();
+        let (all, kind) = match self {
+            Self::Group(_) => (&image.group_configs, "groups"),
+            Self::ClientMetrics(_) => (&image.client_metrics_configs, "subscriptions"),
+            Self::Topic(_) | Self::Broker(_) | Self::Loggers => return Ok(()),
+        };
+        let bytes: usize = all.iter().map(|(name, own)| name.len() + size(own)).sum();
+        if bytes < ALL_SETTINGS_BYTES_MAX {
+            return Ok(());
+        }
+        let why = format!(
+            "The names and configs of all {kind} may have {ALL_SETTINGS_BYTES_MAX} bytes together; delete some."
+        );
+        Err((Kafka::PolicyViolation, why))
+    }
+
     fn check(&self, broker: &Broker, changes: &Changes) -> Result<(), Refused> {
+        self.check_growth(broker, changes)?;
         match self {
             Self::Topic(_) => {
                 let after = self.own_after(broker, changes);

@@ -1,75 +1,104 @@
 //! Accepts connections for gRPC and HTTP. TLS handshakes run beside each other, so that a slow client delays no other.
 
-use std::{io, net::SocketAddr, sync::Arc};
+use std::{net::SocketAddr, sync::Arc};
 
-use kafka_compat::{error_log::ErrorLog, server::next_connection};
+use kafka_compat::{error_log::ErrorLog, server::next_connection, slots::Slots};
 use security::{
-    Listener, Session,
+    Listener,
     tls::{HandshakeError, Stream},
 };
-use tokio::{net::TcpListener, task::JoinSet};
+use tokio::{net::TcpListener, sync::mpsc, task::JoinSet};
 
-/// The most handshakes at the same time. Further connections wait in the kernel.
-const HANDSHAKES_MAX: usize = 1024;
+use super::Connection;
+use crate::capacity::Capacity;
+
 /// The advice for clients of gRPC and HTTP, which have no `security.protocol`.
 const NOT_TLS: &str =
     "this looks like plain text on a TLS port: use https://, or turn on TLS in the client";
 
-/// A port with the TLS of its listener.
+/// A port with the TLS of its listener, and a limit for its connections.
 #[derive(Debug)]
 pub struct Acceptor {
-    port: TcpListener,
-    shared: Arc<(Listener, ErrorLog)>,
-    handshakes: JoinSet<Option<(Stream, Session)>>,
+    accepted: mpsc::Receiver<(Stream, Connection)>,
+    /// Closes the port when it is dropped.
+    _task: JoinSet<()>,
+}
+
+/// The state that the connections of a port share.
+#[derive(Debug)]
+pub(super) struct Port {
+    listener: Listener,
+    log: ErrorLog,
+    slots: Arc<Slots>,
+}
+
+impl Port {
+    /// Logs that a connection is closed because the port has too many.
+    pub(super) fn log_full(&self, peer: SocketAddr) {
+        self.log
+            .closed(&self.listener.name, peer, &self.slots.why_full());
+    }
 }
 
 impl Acceptor {
-    /// Returns an acceptor for a port that listens.
-    pub fn new(port: TcpListener, listener: &Listener) -> Self {
+    /// Begins to accept the connections of a port that listens.
+    pub fn new(socket: TcpListener, listener: &Listener) -> Self {
+        let port = Arc::new(Port {
+            listener: listener.clone(),
+            log: ErrorLog::default(),
+            slots: Slots::new(Capacity::of_process().admin_connections()),
+        });
+        let (sender, accepted) = mpsc::channel(1);
+        let mut task = JoinSet::new();
+        task.spawn(accept(socket, port, sender));
         Self {
-            port,
-            shared: Arc::new((listener.clone(), ErrorLog::default())),
-            handshakes: JoinSet::new(),
+            accepted,
+            _task: task,
         }
     }
 
     /// Returns the next connection. No connection is lost if the future is dropped.
-    pub async fn next(&mut self) -> (Stream, Session) {
-        loop {
-            let (socket, peer) = tokio::select! {
-                Some(done) = self.handshakes.join_next() => match done {
-                    Ok(Some(connection)) => return connection,
-                    _ => continue,
-                },
-                accepted = next_connection(&self.port, &self.shared.0.name), if self.handshakes.len() < HANDSHAKES_MAX => accepted,
-            };
-            // Small responses are sent at once.
-            let _ = socket.set_nodelay(true);
-            let shared = Arc::clone(&self.shared);
-            self.handshakes.spawn(async move {
-                let (listener, log) = &*shared;
-                let accepted = listener.accept(socket, peer).await;
-                match &accepted {
-                    Ok(_) => {}
-                    Err(HandshakeError::NotTls) => log.closed(&listener.name, peer, NOT_TLS),
-                    Err(error) => log.handshake_failed(listener, peer, error),
-                }
-                accepted.ok()
-            });
+    pub async fn next(&mut self) -> (Stream, Connection) {
+        match self.accepted.recv().await {
+            Some(accepted) => accepted,
+            // The runtime stops.
+            None => std::future::pending().await,
         }
     }
 }
 
-impl axum::serve::Listener for Acceptor {
-    type Io = Stream;
-    type Addr = Session;
-
-    async fn accept(&mut self) -> (Stream, Session) {
-        self.next().await
-    }
-
-    fn local_addr(&self) -> io::Result<Session> {
-        let address: SocketAddr = self.port.local_addr()?;
-        Ok(Session::anonymous(&self.shared.0.name, address.ip()))
+async fn accept(
+    socket: TcpListener,
+    port: Arc<Port>,
+    accepted: mpsc::Sender<(Stream, Connection)>,
+) {
+    let mut handshakes = JoinSet::new();
+    loop {
+        let (socket, peer) = next_connection(&socket, &port.listener.name).await;
+        while handshakes.try_join_next().is_some() {}
+        let Some(slot) = port.slots.take(peer.ip()).await else {
+            port.log_full(peer);
+            continue;
+        };
+        // Small responses are sent at once.
+        let _ = socket.set_nodelay(true);
+        let (port, accepted) = (Arc::clone(&port), accepted.clone());
+        handshakes.spawn(async move {
+            let Port { listener, log, .. } = &*port;
+            let handshake = tokio::select! {
+                handshake = listener.accept(socket, peer) => handshake,
+                () = slot.evicted() => return port.log_full(peer),
+            };
+            match handshake {
+                Ok((stream, session)) => {
+                    // An error means that the server has stopped.
+                    let _ = accepted
+                        .send((stream, Connection::new(session, peer, slot, port)))
+                        .await;
+                }
+                Err(HandshakeError::NotTls) => log.closed(&listener.name, peer, NOT_TLS),
+                Err(error) => log.handshake_failed(listener, peer, &error),
+            }
+        });
     }
 }

@@ -14,7 +14,7 @@ use tracing::{debug, info};
 use super::Caller;
 use crate::telemetry::{AUDIT, SecurityMetrics};
 
-/// A repeated refusal is logged once in this time. Its next line says how often it was left out.
+/// A repeated refusal is logged once in this time. The next line of any refusal says how many were left out.
 const WINDOW: Duration = Duration::from_secs(10);
 /// The most refusals of one user or address that are logged in a window.
 const LINES_MAX: usize = 100;
@@ -131,9 +131,7 @@ type Lines = HashMap<String, HashMap<String, u64>>;
 struct Limiter {
     began: Option<Instant>,
     current: Lines,
-    /// The lines of the window before.
-    previous: Lines,
-    /// Lines that were left out because a window was full.
+    /// Lines that were left out in earlier windows, or because a window was full.
     overflow: u64,
 }
 
@@ -145,7 +143,8 @@ impl Limiter {
             .is_none_or(|began| now.duration_since(began) >= WINDOW)
         {
             self.began = Some(now);
-            self.previous = std::mem::take(&mut self.current);
+            let ended = std::mem::take(&mut self.current);
+            self.overflow += ended.values().flat_map(HashMap::values).sum::<u64>();
         }
         if self.current.len() == SOURCES_MAX && !self.current.contains_key(source) {
             self.overflow += 1;
@@ -160,12 +159,8 @@ impl Limiter {
             self.overflow += 1;
             return None;
         }
-        let repeated = self
-            .previous
-            .get_mut(source)
-            .and_then(|lines| lines.remove(&line));
         lines.insert(line, 0);
-        Some(repeated.unwrap_or(0) + std::mem::take(&mut self.overflow))
+        Some(std::mem::take(&mut self.overflow))
     }
 }
 
@@ -187,5 +182,7 @@ mod tests {
         let logged = (0..1_000).filter_map(|n| limiter.next("u", n.to_string(), start + WINDOW));
         assert_eq!(logged.count(), LINES_MAX - 1);
         assert!(limiter.next("v", "a".into(), start + WINDOW).is_some());
+        assert_eq!(limiter.next("v", "a".into(), start + WINDOW), None);
+        assert_eq!(limiter.next("w", "c".into(), start + WINDOW * 5), Some(1));
     }
 }

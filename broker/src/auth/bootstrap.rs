@@ -29,7 +29,7 @@ impl Bootstrap {
                 None => bail!(
                     "bootstrap.user={name}: set bootstrap.password.file or bootstrap.password, too"
                 ),
-                Some(Password::Text(text)) => text.0.clone(),
+                Some(Password::Text(text)) => text.expose().to_owned(),
                 Some(Password::File(path)) => {
                     let password = File::open(path)
                         .map_err(Into::into)

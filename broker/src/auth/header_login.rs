@@ -12,6 +12,7 @@ use security::{
 use tokio::time::{Instant, sleep_until};
 use tonic::codegen::http::{HeaderMap, header::AUTHORIZATION};
 
+use super::Connection;
 use crate::api::Broker;
 
 /// Why a request is not logged in.
@@ -33,8 +34,19 @@ impl NotLoggedIn {
     }
 }
 
-/// Returns the session of a request, and how long its token is valid. `connection` is the session of the request's connection.
+/// Returns the session of a request, and how long its token is valid.
 pub async fn log_in(
+    broker: &Arc<Broker>,
+    listener: &Listener,
+    connection: &Connection,
+    headers: &HeaderMap,
+) -> Result<(Session, Option<Duration>), NotLoggedIn> {
+    let login = identify(broker, listener, connection.session(), headers).await?;
+    connection.slot().log_in(&login.0);
+    Ok(login)
+}
+
+async fn identify(
     broker: &Arc<Broker>,
     listener: &Listener,
     connection: &Session,

@@ -14,6 +14,7 @@ mod audit;
 pub mod bootstrap;
 mod caller;
 mod change;
+pub mod connection;
 pub mod header_login;
 mod listeners;
 mod throttle;
@@ -24,7 +25,10 @@ use std::sync::Arc;
 use tokio::sync::Semaphore;
 
 pub(crate) use self::change::change_access;
-pub use self::{acceptor::Acceptor, caller::Caller, listeners::OpenListeners, throttle::Throttle};
+pub use self::{
+    acceptor::Acceptor, caller::Caller, connection::Connection, listeners::OpenListeners,
+    throttle::Throttle,
+};
 use self::{audit::Audit, throttle::Meters};
 use crate::{
     settings::{AccessConfig, Config},

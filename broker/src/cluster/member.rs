@@ -121,7 +121,7 @@ impl ClusterMember {
         let own = address::find(&config, &waits_for).await?;
         config.check_secret(own.listen)?;
         let listener = bind(own.listen)?;
-        let identity = Identity::new(node_id, &secret.0, transport);
+        let identity = Identity::new(node_id, secret.expose(), transport);
         let clock = Arc::new(ClusterClock::new(config.clock_skew_max));
         let liveness = Arc::new(Mutex::new(Liveness::new(config.timeouts.session)));
         let member = Arc::new(Self {

@@ -6,10 +6,13 @@
 //!                    retention <── progress <── ForwardJobs::report <──┘
 //! ```
 //! The node does not link a Kafka client: only the worker writes to the target, where it also finds its progress. The node knows the progress
-//! from the worker's reports. It needs it to keep records that are not forwarded yet.
+//! from the worker's reports. It needs it to keep records that are not forwarded yet. In a cluster, the controller runs the workers and saves the
+//! progress, and each node gets the reports.
 
+mod in_settings;
 mod process;
 mod progress;
+mod stalls;
 mod status;
 mod supervisor;
 mod topics;
@@ -22,7 +25,7 @@ use scheduler::Clock;
 use storage::{log::NeededRecords, units::Offset};
 use thiserror::Error;
 
-use self::{progress::Live, status::PartitionProblems, topics::matches_any};
+use self::{progress::Live, stalls::Stalls, status::PartitionProblems, topics::matches_any};
 pub use self::{
     progress::{PartitionReport, Report, Worker},
     status::{JobStatus, PartitionStatus},
@@ -76,6 +79,8 @@ pub struct ForwardJobs {
     clock: Arc<dyn Clock>,
     /// The last reports of the workers, by job.
     live: Arc<Mutex<HashMap<String, Live>>>,
+    /// Since when partitions of this node wait, by job.
+    stalls: Arc<Mutex<HashMap<String, Stalls>>>,
 }
 
 impl ForwardJobs {
@@ -92,6 +97,7 @@ impl ForwardJobs {
             config: config.clone(),
             clock: Arc::clone(clock),
             live: Arc::default(),
+            stalls: Arc::default(),
         }
     }
 
@@ -117,13 +123,29 @@ impl ForwardJobs {
     fn status(&self, job: &Arc<ForwardJob>) -> JobStatus {
         let live = self.live(job);
         let (image, now) = (self.metadata.image(), self.clock.wall());
-        JobStatus::new(Arc::clone(job), &live, &image, &self.registry, now)
+        let mut status = JobStatus::new(Arc::clone(job), &live, &image, &self.registry, now);
+        if !self.runs_workers() {
+            status.problem.clear();
+        }
+        // Time in which the job is known to wait does not count.
+        let is_explained = job.is_paused || live.worker().is_none() || !live.problem.is_empty();
+        let mut stalls = self.stalls.lock();
+        let stalls = stalls.entry(job.id.clone()).or_default();
+        stalls.report(&mut status.partitions, is_explained, live.unmoved_for());
+        status
+    }
+
+    /// Returns whether this node runs the workers. Two workers of one job would fence each other, and a controller that is cut off does not
+    /// learn of the next one.
+    fn runs_workers(&self) -> bool {
+        !self.metadata.image().has_members()
+            || (self.metadata.is_leader() && self.registry.lease().is_valid())
     }
 
     /// Returns what is known of a job's worker and progress.
     fn live(&self, job: &ForwardJob) -> Live {
         let live = self.live.lock().get(&job.id).cloned();
-        let live = live.filter(|live| live.is_of(job));
+        let live = live.filter(|live| live.is_of(job) && (live.is_recent() || self.runs_workers()));
         live.unwrap_or_else(|| Live::new(job))
     }
 
@@ -198,15 +220,27 @@ impl ForwardJobs {
     }
 
     /// Takes the report of a worker.
-    pub fn report(&self, id: &str, report: Report) -> Result<(), ForwardError> {
+    pub fn report(&self, id: &str, mut report: Report) -> Result<(), ForwardError> {
         let job = self.job(id)?;
         if report.job_created_ms != job.created_ms {
             return Err(ForwardError::NotFound(id.to_owned()));
         }
+        let (image, runs_workers) = (self.metadata.image(), self.runs_workers());
+        report.partitions.retain(|reported| {
+            let topic = image.topic_by_id(reported.topic);
+            topic.is_some_and(|topic| {
+                usize::try_from(reported.partition)
+                    .is_ok_and(|index| index < topic.partitions.len())
+            })
+        });
         let mut all = self.live.lock();
         let live = all.entry(job.id.clone()).or_insert_with(|| Live::new(&job));
         if !live.is_of(&job) {
             *live = Live::new(&job);
+        }
+        if !runs_workers {
+            // The controller has accepted the report, and those of two workers can overtake each other on their way here.
+            live.forget_replaced();
         }
         if live.take(report) {
             Ok(())

@@ -68,6 +68,8 @@ pub(super) struct Live {
     /// Why the last worker process ended, if it was not stopped.
     pub(super) failure: Option<String>,
     since: Instant,
+    /// When the progress last changed in any partition.
+    moved_at: Instant,
 }
 
 impl Live {
@@ -82,6 +84,7 @@ impl Live {
             replaced: VecDeque::new(),
             failure: None,
             since: Instant::now(),
+            moved_at: Instant::now(),
         }
     }
 
@@ -94,6 +97,21 @@ impl Live {
     pub(super) fn worker(&self) -> Option<&Worker> {
         let (worker, at) = self.worker.as_ref()?;
         (at.elapsed() < REPORT_VALID_FOR).then_some(worker)
+    }
+
+    /// Returns whether this is newer than the saved progress can be.
+    pub(super) fn is_recent(&self) -> bool {
+        self.since.elapsed() < REPORT_VALID_FOR
+    }
+
+    /// Returns for how long no partition has made progress.
+    pub(super) fn unmoved_for(&self) -> Duration {
+        self.moved_at.elapsed()
+    }
+
+    /// Lets any worker report again.
+    pub(super) fn forget_replaced(&mut self) {
+        self.replaced.clear();
     }
 
     /// Returns whether no worker has reported for too long.
@@ -121,7 +139,9 @@ impl Live {
             let place = (partition.topic, partition.partition);
             if let Some(next) = partition.next {
                 let topic = self.progress.next.entry(partition.topic).or_default();
-                topic.insert(partition.partition, next);
+                if topic.insert(partition.partition, next) != Some(next) {
+                    self.moved_at = Instant::now();
+                }
             }
             if !partition.problem.is_empty() {
                 self.partition_problems.insert(place, partition.problem);

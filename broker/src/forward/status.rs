@@ -18,11 +18,13 @@ use crate::{
 /// Why partitions wait.
 pub(super) type PartitionProblems = BTreeMap<(TopicId, i32), String>;
 
-/// The state of a job.
+/// The state of a job. Its numbers count the partitions that this node leads.
 #[derive(Clone, Debug)]
 pub struct JobStatus {
     /// The job, with the progress that is saved.
     pub job: Arc<ForwardJob>,
+    /// The id of this node.
+    pub node: i32,
     /// The worker, if it has reported in the last seconds.
     pub worker: Option<Worker>,
     /// Why nothing is forwarded; empty if there is no problem.
@@ -50,6 +52,10 @@ pub struct PartitionStatus {
     pub next: Option<Offset>,
     /// The end of what can be forwarded.
     pub end: Offset,
+    /// Whether this node leads the partition, and has counted its records.
+    pub is_counted: bool,
+    /// The offset of the first record that is not forwarded, if this node has counted one.
+    pub(super) waits_at: Option<Offset>,
     /// Why the partition waits; empty if it does not.
     pub problem: String,
 }
@@ -64,6 +70,7 @@ impl JobStatus {
         now: TimestampMs,
     ) -> Self {
         let mut status = Self {
+            node: registry.node_id(),
             worker: live.worker().cloned(),
             problem: problem(&job, live),
             records: live.progress.records,
@@ -87,6 +94,8 @@ impl JobStatus {
                     key,
                     next,
                     end: next.unwrap_or(Offset(0)),
+                    is_counted: false,
+                    waits_at: None,
                     problem: String::new(),
                 };
                 if let Some(problem) = live.partition_problems.get(&(topic.id, index)) {
@@ -94,13 +103,25 @@ impl JobStatus {
                 }
                 match registry.get(key) {
                     Some(Slot::Online(open)) => {
-                        partition.end = open.offsets().visible_stable;
+                        let offsets = open.offsets();
+                        // A new leader does not know yet where the partition ends.
+                        partition.is_counted =
+                            open.knows_committed() && registry.lease().is_valid();
+                        partition.end = offsets.visible_stable;
                         status.retained_bytes += open.needed_bytes();
                         let first = unforwarded::first(&open, next.unwrap_or(Offset(0)));
                         status.add(first, &mut partition, now);
+                        // Records behind an open transaction cannot be forwarded yet.
+                        if offsets.visible_end > offsets.visible_stable {
+                            status.behind += offsets.visible_end.0 - offsets.visible_stable.0;
+                            partition.waits_at.get_or_insert(offsets.visible_stable);
+                        }
                     }
-                    Some(Slot::Offline { why, .. }) => partition.problem = why.to_string(),
-                    Some(Slot::Following(_)) | None => {}
+                    Some(Slot::Offline { why, .. }) if !image.has_members() => {
+                        partition.is_counted = true;
+                        partition.problem = why.to_string();
+                    }
+                    Some(Slot::Offline { .. } | Slot::Following(_)) | None => {}
                 }
                 status.partitions.push(partition);
             }
@@ -119,17 +140,19 @@ impl JobStatus {
             partition.next = partition.next.map(|_| partition.end);
             return;
         };
+        partition.waits_at = Some(first.offset);
         self.behind += (partition.end.0 - first.offset.0).max(0);
         let age = now.0.saturating_sub(first.timestamp);
         let age = Duration::from_millis(u64::try_from(age).unwrap_or(0));
         self.lag = Some(self.lag.map_or(age, |lag| lag.max(age)));
     }
 
-    /// Returns all problems: that of the job, then those of partitions.
+    /// Returns the problem of the job, then those of this node's partitions. In a cluster, only the controller knows a problem of the job.
     pub fn problems(&self) -> impl Iterator<Item = String> {
         let own = Some(self.problem.clone()).filter(|problem| !problem.is_empty());
         let partitions = self.partitions.iter();
-        let partitions = partitions.filter(|partition| !partition.problem.is_empty());
+        let partitions =
+            partitions.filter(|partition| partition.is_counted && !partition.problem.is_empty());
         own.into_iter().chain(partitions.map(|partition| {
             let PartitionStatus {
                 topic,

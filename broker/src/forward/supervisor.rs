@@ -14,14 +14,14 @@ use tokio::{
     task::{AbortHandle, JoinSet},
     time::{Instant, interval, sleep},
 };
-use tracing::{error, info, warn};
+use tracing::{error, warn};
 
 use super::{
     ForwardJobs,
     process::{WorkerCommand, program},
     progress::Live,
 };
-use crate::metadata::{ForwardCommand, ForwardJob, ForwardOptions};
+use crate::metadata::{ForwardJob, ForwardOptions};
 use crate::{cluster::join_address, settings::Config};
 
 /// The first pause before a worker is started again. Each further one is twice as long.
@@ -30,6 +30,8 @@ const PAUSE_MAX: Duration = Duration::from_mins(1);
 /// The interval at which progress is saved in the metadata.
 const SAVE_INTERVAL: Duration = Duration::from_secs(10);
 
+/// The interval at which a node checks whether it must run the workers.
+const OWNER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a node that stops waits for the progress to be saved. If it is not, retention keeps records a little longer.
 const LAST_SAVE_MAX: Duration = Duration::from_secs(1);
 
@@ -67,7 +69,10 @@ impl NodeAddresses {
             _ => reachable(bound),
         };
         Self {
-            kafka: chosen.map(|(_, bound)| address(*bound)).unwrap_or_default(),
+            kafka: match host {
+                Some((host, port)) if *port != 0 => join_address(host, *port),
+                _ => chosen.map(|(_, bound)| address(*bound)).unwrap_or_default(),
+            },
             grpc: address(grpc),
             folder: data_dir.path().join("forward"),
         }
@@ -112,18 +117,15 @@ impl ForwardJobs {
         let mut save = interval(SAVE_INTERVAL);
         let mut tasks: JoinSet<String> = JoinSet::new();
         let mut running: HashMap<String, Supervised> = HashMap::new();
-        let mut reloads = self.config.reloads();
-        let mut followed = None;
+        let follow_settings = tokio::spawn(self.clone().follow_settings());
+        let mut is_owner = false;
         loop {
-            // Clients can change settings, too, and nothing reports that. The loop runs at least once in each interval.
-            let defined = self.config.get().forward.job.clone();
-            if followed.as_ref() != Some(&defined) && self.follow_settings(defined.as_ref()).await {
-                followed = Some(defined);
-            }
             let jobs = images.borrow_and_update().forward_jobs.clone();
-            // Two workers of one job would fence each other. A controller that is cut off does not learn of the next one.
-            let is_controller = self.metadata.is_leader() && self.registry.lease().is_valid();
-            let is_owner = !self.metadata.image().has_members() || is_controller;
+            if !is_owner {
+                // Another node may have saved a later progress since.
+                self.live.lock().retain(|_, live| live.is_recent());
+            }
+            is_owner = self.runs_workers();
             let should_run =
                 |job: &ForwardJob| is_owner && !job.is_paused && !job.options.external_worker;
             for (id, supervised) in &running {
@@ -147,60 +149,39 @@ impl ForwardJobs {
                 });
             }
             self.live.lock().retain(|id, _| jobs.contains_key(id));
+            self.stalls.lock().retain(|id, _| jobs.contains_key(id));
             tokio::select! {
-                biased;
-                () = is_true(&mut stopped) => break,
-                Some(ended) = tasks.join_next(), if !tasks.is_empty() => match ended {
-                    Ok(id) => {
-                        running.remove(&id);
-                    }
-                    Err(error) => {
-                        error!(%error, "the task of a forward job failed");
-                        running.retain(|_, supervised| !supervised.task.is_finished());
-                    }
-                },
-                changed = images.changed() => if changed.is_err() {
-                    break;
-                },
-                _ = reloads.changed() => {}
-                _ = save.tick() => self.save_progress().await,
-            }
+                           biased;
+                           () = is_true(&mut stopped) => break,
+                           Some(ended) = tasks.join_next(), if !tasks.is_empty() => match ended {
+                               Ok(id) => {
+                                   running.remove(&id);
+                                   // Other nodes get no reports of a paused job.
+                                   save.reset_immediately();
+                               }
+                               Err(error) => {
+                                   error!(%error, "the task of a forward job failed");
+                                   running.retain(|_, supervised| !supervised.task.is_finished());
+                               }
+                           },
+                           changed = images.changed() => if changed.is_err() {
+                               break;
+                           },
+                           () = sleep(OWNER_CHECK_INTERVAL) => {}
+                           _ = save.tick() => if is_owner && self.runs_workers() {
+            self.save_progress().await;
+            },
+                       }
         }
+        follow_settings.abort();
         for supervised in running.values() {
             supervised.stop.send_replace(true);
         }
         while tasks.join_next().await.is_some() {}
         // A node of a cluster that stops gets no metadata any more, so it never learns that the progress is saved.
-        let _ = tokio::time::timeout(LAST_SAVE_MAX, self.save_progress()).await;
-    }
-
-    /// Makes the jobs in the metadata match the settings. Returns whether this succeeded.
-    async fn follow_settings(&self, defined: Option<&(String, ForwardOptions)>) -> bool {
-        let image = self.metadata.image();
-        let mut changes = Vec::new();
-        for job in image.forward_jobs.values().filter(|job| job.in_settings) {
-            if defined.is_none_or(|(id, _)| *id != job.id) {
-                info!(
-                    job = job.id,
-                    "the settings have no such forward job any more; removing it"
-                );
-                changes.push(ForwardCommand::Remove { id: job.id.clone() });
-            }
+        if is_owner {
+            let _ = tokio::time::timeout(LAST_SAVE_MAX, self.save_progress()).await;
         }
-        if let Some((id, options)) = defined.cloned() {
-            let known = image.forward_jobs.get(&id);
-            if known.is_none_or(|job| !job.in_settings || job.options != options) {
-                let job = Box::new(self.new_job(&id, options, true));
-                changes.push(ForwardCommand::Define { job });
-            }
-        }
-        for change in changes {
-            if let Err(error) = self.propose("", change).await {
-                warn!(%error, "cannot apply the settings forward.*; trying again");
-                return false;
-            }
-        }
-        true
     }
 
     /// Runs the worker of a job, again and again, until `stop` is true. Returns the id of the job.

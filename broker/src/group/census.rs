@@ -24,7 +24,7 @@ pub struct Census {
     pub offsets: usize,
     /// The lag by group and topic, summed over all partitions.
     pub lags: BTreeMap<(String, String), i64>,
-    /// The number of committed offsets that `lags` lacks, because there are too many.
+    /// The number of committed offsets that `lags` lacks, because there are too many, or their leader has not answered.
     pub left_out: usize,
 }
 
@@ -52,27 +52,37 @@ impl Census {
         let Some(ends) = ends.0.get(topic) else {
             return;
         };
-        let lag = committed.fold(0i64, |sum, (partition, offset)| {
-            let end = ends.get(&partition);
-            // An offset beyond the end was committed for an earlier topic with the same name.
-            let left = end.map_or(0, |end| end.0.saturating_sub(offset).max(0));
-            sum.saturating_add(left)
-        });
+        let (mut lag, mut unknown) = (0i64, 0);
+        for (partition, offset) in committed {
+            match ends.get(&partition) {
+                // An offset beyond the end was committed for an earlier topic with the same name.
+                Some(Some(end)) => lag = lag.saturating_add(end.0.saturating_sub(offset).max(0)),
+                Some(None) => unknown += 1,
+                None => {}
+            }
+        }
+        self.left_out += unknown;
+        if unknown == count {
+            return;
+        }
         let key = (group.to_owned(), topic.to_owned());
         let sum = self.lags.entry(key).or_default();
         *sum = sum.saturating_add(lag);
     }
 }
 
-/// The visible ends of partitions, by topic and partition.
+/// The visible ends of partitions, by topic and partition; `None` if the end is not known.
 #[derive(Debug, Default)]
-pub struct VisibleEnds(HashMap<Arc<str>, HashMap<i32, Offset>>);
+pub struct VisibleEnds(HashMap<Arc<str>, HashMap<i32, Option<Offset>>>);
 
-impl FromIterator<(Arc<str>, i32, Offset)> for VisibleEnds {
-    fn from_iter<I: IntoIterator<Item = (Arc<str>, i32, Offset)>>(partitions: I) -> Self {
+impl<E: Into<Option<Offset>>> FromIterator<(Arc<str>, i32, E)> for VisibleEnds {
+    fn from_iter<I: IntoIterator<Item = (Arc<str>, i32, E)>>(partitions: I) -> Self {
         let mut ends = Self::default();
         for (topic, partition, end) in partitions {
-            ends.0.entry(topic).or_default().insert(partition, end);
+            ends.0
+                .entry(topic)
+                .or_default()
+                .insert(partition, end.into());
         }
         ends
     }
@@ -103,6 +113,20 @@ mod tests {
             (Some(&6), Some(&0), None)
         );
         assert_eq!((census.offsets, census.left_out), (5, 0));
+    }
+
+    #[test]
+    fn an_offset_whose_leader_has_not_answered_is_left_out() {
+        let ends =
+            [(0, Some(Offset(10))), (1, None)].map(|(index, end)| (Arc::from("t"), index, end));
+        let mut census = Census::default();
+        census.topic(
+            "g",
+            "t",
+            [(0, 4), (1, 0)].into_iter(),
+            &ends.into_iter().collect(),
+        );
+        assert_eq!((census.lags.values().sum::<i64>(), census.left_out), (6, 1));
     }
 
     #[test]

@@ -51,6 +51,11 @@ pub(super) fn unavailable(reason: &str, message: impl Into<String>) -> Status {
     retry(Code::Unavailable, reason, message)
 }
 
+/// Returns the status for a limit that may allow the call later.
+pub(super) fn exhausted(reason: &str, message: impl Into<String>) -> Status {
+    retry(Code::ResourceExhausted, reason, message)
+}
+
 /// Returns the status of a call that had no effect, because the node does not lead the partition. The client can try again.
 pub(super) fn not_leader(message: impl Into<String>) -> Status {
     unavailable(NOT_LEADER, message)

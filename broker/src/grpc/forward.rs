@@ -7,6 +7,7 @@ use storage::units::TopicId;
 use tonic::{Code, Request, Response, Status};
 
 use super::{
+    access::caller_of,
     conversions,
     errors::{self, invalid, status},
     pages, run_blocking,
@@ -46,6 +47,7 @@ impl pb::forward_service_server::ForwardService for Service {
         &self,
         request: Request<pb::CreateForwardJobRequest>,
     ) -> Result<Response<pb::CreateForwardJobResponse>, Status> {
+        let caller = caller_of(&request);
         let pb::CreateForwardJobRequest {
             job_id,
             options,
@@ -59,6 +61,17 @@ impl pb::forward_service_server::ForwardService for Service {
         options
             .check()
             .map_err(|wrong| invalid(&format!("options.{}", wrong.field), wrong.why))?;
+        let ForwardOptions {
+            topics,
+            bootstrap_servers,
+            client_settings,
+            all_records,
+            ..
+        } = &options;
+        caller.audit(&format!(
+            "requested the forward job {job_id} of {topics:?} to {bootstrap_servers}, all_records={all_records}, with the settings {:?}",
+            client_settings.keys()
+        ));
         let created = self
             .broker
             .forward_jobs
@@ -184,7 +197,7 @@ fn read_options(options: pb::ForwardJobOptions) -> ForwardOptions {
 }
 
 fn options_to_proto(options: &ForwardOptions) -> pb::ForwardJobOptions {
-    let options = options.clone();
+    let options = options.without_secrets();
     pb::ForwardJobOptions {
         topics: options.topics,
         bootstrap_servers: options.bootstrap_servers,
@@ -217,6 +230,7 @@ fn to_proto(status: &JobStatus) -> pb::ForwardJob {
         partition: partition.key.index,
         next_offset: partition.next.map(|next| next.0),
         end_offset: partition.end.0,
+        leader_id: partition.is_counted.then_some(status.node),
         problem: partition.problem.clone(),
     });
     let lag = status.lag.map(|lag| {
@@ -230,7 +244,7 @@ fn to_proto(status: &JobStatus) -> pb::ForwardJob {
         problem: status.problem.clone(),
         in_settings: job.in_settings,
         create_time: Some(conversions::timestamp(job.created_ms)),
-        node_id: job.node,
+        node_id: status.node,
         worker,
         records: conversions::to_i64(status.records),
         behind: status.behind,

@@ -144,7 +144,8 @@ impl MaintenanceService for Service {
         _: Request<pb::CreateSupportBundleRequest>,
     ) -> Result<Response<Self::CreateSupportBundleStream>, Status> {
         let broker = Arc::clone(&self.broker);
-        let packed = super::run_blocking(move || support_bundle::pack(&broker)).await?;
+        let ends = crate::report::visible_ends(&broker).await;
+        let packed = super::run_blocking(move || support_bundle::pack(&broker, &ends)).await?;
         let packed = packed.map_err(|error| {
             status(
                 Code::Internal,

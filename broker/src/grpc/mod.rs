@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`server`], [`starting`], [`data`], [`encoded`] | connections, also while the node starts; responses that are already encoded, or parts of log files that the kernel sends |
 //! | [`access`] | logins, and the permissions that each method needs |
+//! | [`request_memory`], [`field_limits`] | limits of all requests together, and of each field |
 //! | [`measured`], [`deadline`], [`throttle`] | for all calls: metrics, the client's deadline, and pauses while Kafka clients need the CPU |
 //! | [`topic`], [`group`], [`partition_offsets`], [`kafka`] | topics and groups: they call the handlers of [`crate::api`], so that both APIs have the same rules |
 //! | [`schedule`], [`schedule_filter`], [`scheduled_page`] | held records |
@@ -23,6 +24,7 @@ mod deadline;
 mod dedup;
 mod encoded;
 mod errors;
+mod field_limits;
 mod forward;
 mod group;
 mod idempotency;
@@ -37,6 +39,7 @@ mod replay;
 mod replay_estimate;
 mod replay_jobs;
 mod replay_range;
+mod request_memory;
 mod routing;
 mod schedule;
 mod schedule_filter;
@@ -77,6 +80,8 @@ use crate::{api::Broker, auth::Acceptor};
 
 /// The largest response.
 const RESPONSE_BYTES_MAX: usize = 16 << 20;
+/// The largest request for health or reflection. It has only a name.
+const NAME_REQUEST_BYTES_MAX: usize = 1024;
 /// How long running calls can take when the node stops.
 const DRAIN_FOR: Duration = Duration::from_secs(2);
 
@@ -134,9 +139,17 @@ pub async fn serve(
             // Tools need these descriptors to show the details of an error.
             .register_encoded_file_descriptor_set(tonic_types::pb::FILE_DESCRIPTOR_SET)
     };
-    let routes = Routes::new(health_service)
-        .add_service(reflection().build_v1()?)
-        .add_service(reflection().build_v1alpha()?);
+    let routes = Routes::new(health_service.max_decoding_message_size(NAME_REQUEST_BYTES_MAX))
+        .add_service(
+            reflection()
+                .build_v1()?
+                .max_decoding_message_size(NAME_REQUEST_BYTES_MAX),
+        )
+        .add_service(
+            reflection()
+                .build_v1alpha()?
+                .max_decoding_message_size(NAME_REQUEST_BYTES_MAX),
+        );
     let mut services = Services {
         routes,
         health: health.clone(),

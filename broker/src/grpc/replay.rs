@@ -421,7 +421,8 @@ impl ReplayService for Service {
         &self,
         request: Request<pb::CreateReplayJobRequest>,
     ) -> Result<Response<pb::CreateReplayJobResponse>, Status> {
-        let job = replay_jobs::create(&self.broker, request.into_inner(), None).await?;
+        let caller = super::access::caller_of(&request);
+        let job = replay_jobs::create(&self.broker, &caller, request.into_inner(), None).await?;
         let job = Some(job);
         Ok(Response::new(pb::CreateReplayJobResponse { job }))
     }

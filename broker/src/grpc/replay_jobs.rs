@@ -5,6 +5,7 @@ use std::{pin::Pin, sync::Arc, time::Duration};
 use futures::Stream;
 use prost::Message;
 use proto::admin::v1 as pb;
+use security::acl::{Operation, Resource};
 use storage::units::TopicId;
 use tokio::sync::watch;
 use tonic::{Code, Status};
@@ -19,11 +20,14 @@ use super::{
 };
 use crate::{
     api::Broker,
+    auth::Caller,
     metadata::{JobDeliver, JobSpan, JobSpec, JobState, ReplayJob},
     replay::job::{self, JobError},
 };
 
 const ID_MAX: usize = 100;
+/// The most jobs of a user, so that one user cannot take all jobs of the cluster.
+const JOBS_PER_USER_MAX: usize = 250;
 const HEADERS_MAX: usize = 100;
 /// The most bytes of a job's filter and headers together. Each node keeps them in its metadata until the job is deleted.
 const FILTER_AND_HEADERS_BYTES_MAX: usize = 16 << 10;
@@ -34,6 +38,7 @@ const SPEED_MAX: f64 = 1_000_000.0;
 /// Creates a job. If several nodes lead the source partitions, they have already found the offsets to read.
 pub(super) async fn create(
     broker: &Broker,
+    caller: &Caller,
     request: pb::CreateReplayJobRequest,
     found: Option<Vec<JobSpan>>,
 ) -> Result<pb::ReplayJob, Status> {
@@ -52,6 +57,7 @@ pub(super) async fn create(
     if let Some(job) = find(broker, &request).await? {
         return Ok(job);
     }
+    let user = check_share(broker, caller)?;
     spec.spans = if let Some(spans) = found {
         spans
     } else {
@@ -64,9 +70,26 @@ pub(super) async fn create(
         super::run_blocking(find).await??
     };
     let jobs = &broker.replay_jobs;
-    let made = jobs.create(id, spec, &request.encode_to_vec()).await;
+    let made = jobs.create(id, user, spec, &request.encode_to_vec()).await;
     made.map(|job| to_proto(&job))
         .map_err(|error| job_status(&error))
+}
+
+/// Fails if a user has too many jobs, and may not alter the cluster. Returns the user; nothing for a client without a login.
+fn check_share(broker: &Broker, caller: &Caller) -> Result<String, Status> {
+    let user = &caller.session().principal;
+    if caller.session().user() == security::ANONYMOUS {
+        return Ok(String::new());
+    }
+    let image = broker.metadata.image();
+    let own = image.replay_jobs.values().filter(|job| job.user == *user);
+    if own.count() >= JOBS_PER_USER_MAX && !caller.may(Operation::Alter, Resource::CLUSTER) {
+        let why = format!(
+            "{user} has {JOBS_PER_USER_MAX} replay jobs, which is the limit for a user; delete some that have ended"
+        );
+        return Err(status(Code::ResourceExhausted, "TOO_MANY_JOBS", why));
+    }
+    Ok(user.clone())
 }
 
 /// Returns the job that the same request has created. Fails if another request has created a job with this id.
@@ -317,6 +340,7 @@ fn to_proto(job: &ReplayJob) -> pb::ReplayJob {
     });
     pb::ReplayJob {
         job_id: job.id.clone(),
+        user: job.user.clone(),
         topic: job.spec.source.clone(),
         target_topic: job.spec.target.clone(),
         state: state.into(),
@@ -389,6 +413,7 @@ mod tests {
             })
             .collect();
         let job = |number: i32| ReplayJob {
+            user: String::new(),
             id: format!("job-{number:04}"),
             fingerprint: 0,
             producers: Vec::new(),

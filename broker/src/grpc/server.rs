@@ -7,30 +7,38 @@ use std::{convert::Infallible, sync::Arc, time::Duration};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use http_body_util::BodyExt;
-use hyper::server::conn::http2;
+use hyper::{body::Incoming, server::conn::http2};
 use hyper_util::{
     rt::{TokioExecutor, TokioIo, TokioTimer},
-    server::graceful::GracefulShutdown,
+    server::graceful::GracefulConnection,
     service::TowerToHyperService,
 };
-use security::{Session, tls::Stream};
-use tokio::{net::TcpStream, sync::mpsc};
+use security::tls::Stream;
+use tokio::{
+    net::TcpStream,
+    sync::{Semaphore, mpsc, watch},
+    task::JoinSet,
+};
 use tonic::{
     codegen::{Service, StdError, http},
     service::Routes,
 };
-use tower::{Layer, limit::ConcurrencyLimitLayer};
+use tower::{Layer, ServiceExt, limit::ConcurrencyLimitLayer};
 use tracing::warn;
 
 use super::{
-    access::Gate,
     data::{Body, Data, Socket},
     deadline::Deadlines,
     measured::Measure,
     replay,
+    request_memory::RequestMemory,
     routing::{Nodes, Router},
 };
-use crate::{api::Broker, auth::Acceptor};
+use crate::{
+    api::Broker,
+    auth::{Acceptor, Connection, connection::HEADER_BYTES_MAX},
+    capacity::Capacity,
+};
 
 /// How often the server pings an idle connection.
 const KEEPALIVE_EVERY: Duration = Duration::from_mins(1);
@@ -50,10 +58,10 @@ pub(super) struct Connections {
 }
 
 impl Connections {
-    /// Returns the next connection, with the session of a client. Another node has none.
-    async fn next(&mut self) -> std::io::Result<(Stream, Option<Session>)> {
+    /// Returns the next connection, with the state of a client. Another node has none.
+    async fn next(&mut self) -> std::io::Result<(Stream, Option<Connection>)> {
         tokio::select! {
-            (stream, session) = self.clients.next() => Ok((stream, Some(session))),
+            (stream, client) = self.clients.next() => Ok((stream, Some(client))),
             // Without a cluster, there is none.
             Some(connection) = self.nodes.recv() => Ok(match connection {
                 // The connection was accepted by another runtime.
@@ -76,16 +84,19 @@ pub(super) async fn serve(
     let mut builder = http2::Builder::new(TokioExecutor::new());
     builder
         .timer(TokioTimer::new())
+        .max_header_list_size(HEADER_BYTES_MAX)
         .keep_alive_interval(KEEPALIVE_EVERY)
         .keep_alive_timeout(KEEPALIVE_PATIENCE);
-    let connections = GracefulShutdown::new();
+    let large_requests = Arc::new(Semaphore::new(Capacity::of_process().grpc_request_bytes()));
+    let (mut connections, stop) = (JoinSet::new(), watch::Sender::new(()));
     let mut stopped = std::pin::pin!(stopped);
     loop {
         let accepted = tokio::select! {
             () = &mut stopped => break,
+            Some(_) = connections.join_next() => continue,
             accepted = sources.next() => accepted,
         };
-        let (stream, session) = match accepted {
+        let (stream, client) = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
                 warn!(%error, "cannot accept a gRPC connection");
@@ -97,14 +108,14 @@ pub(super) async fn serve(
         let state = socket.state();
         let socket_state = Arc::clone(&state);
         // A node has a single connection for the calls of all its clients.
-        let (router, concurrency, streams) = match session {
+        let (router, concurrency, streams) = match &client {
             None => (
                 Router::of_node(calls.clone(), broker),
                 NODE_STREAMS_MAX as usize,
                 NODE_STREAMS_MAX,
             ),
-            Some(session) => (
-                Router::of_client(calls.clone(), nodes.clone(), Gate::of(broker, session)),
+            Some(client) => (
+                Router::of_client(calls.clone(), nodes.clone(), broker, client.clone()),
                 CONCURRENCY_MAX,
                 STREAMS_MAX,
             ),
@@ -112,25 +123,62 @@ pub(super) async fn serve(
         builder.max_concurrent_streams(streams);
         let calls =
             ConcurrencyLimitLayer::new(concurrency).layer(measure.layer(Deadlines.layer(router)));
-        let calls = tower::util::MapRequest::new(calls, move |mut request: http::Request<_>| {
+        let memory = (client.clone()).map(|client| RequestMemory::new(client, &large_requests));
+        let calls = tower::service_fn(move |mut request: http::Request<Incoming>| {
             request.extensions_mut().insert(Arc::clone(&state));
-            request
+            let admitted = memory.as_ref().map(|memory| memory.admit(&mut request));
+            let calls = calls.clone();
+            async move {
+                let admitted = match admitted.transpose() {
+                    Ok(admitted) => admitted,
+                    Err(status) => return Ok(status.into_http()),
+                };
+                let Ok(response) = calls.oneshot(request).await;
+                // The call is open until its response is sent.
+                let response = response.map(|body: Body| {
+                    let body = body.map_err(move |error| {
+                        let _open = &admitted;
+                        error
+                    });
+                    body.boxed_unsync()
+                });
+                Ok::<_, Infallible>(response)
+            }
         });
-        let connection =
+        let server =
             builder.serve_connection(TokioIo::new(socket), TowerToHyperService::new(calls));
-        let connection = connections.watch(connection);
-        tokio::spawn(async move {
+        let (idle_max, stop) = (broker.config.get().connections_max_idle, stop.subscribe());
+        connections.spawn(async move {
             tokio::select! {
-                // The client knows why the connection ended, so it is not logged.
-                _ = connection => {}
+                () = run(server, client, idle_max, stop) => {}
                 () = socket_state.client_is_stuck() => {
                     warn!("closing a gRPC connection: the client reads too slowly, and the records that it was sent were deleted");
                 }
             }
         });
     }
-    drop(sources);
-    connections.shutdown().await;
+    drop((sources, stop));
+    while connections.join_next().await.is_some() {}
+}
+
+/// Runs the server of a connection. After the sender of `stop` is dropped, running calls end, and no new ones begin.
+async fn run(
+    server: impl GracefulConnection,
+    client: Option<Connection>,
+    idle_max: Duration,
+    mut stop: watch::Receiver<()>,
+) {
+    let stopped = async { while stop.changed().await.is_ok() {} };
+    if let Some(client) = client {
+        return client.serve(server, idle_max, stopped).await;
+    }
+    let mut server = std::pin::pin!(server);
+    // The other node knows why the connection ended, so it is not logged.
+    tokio::select! {
+        _ = server.as_mut() => return,
+        () = stopped => server.as_mut().graceful_shutdown(),
+    }
+    let _ = server.await;
 }
 
 /// Routes the calls of a connection.

@@ -7,7 +7,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::task::JoinSet;
 
 use super::errors::unavailable;
-use crate::auth::Acceptor;
+use crate::auth::{Acceptor, connection::LOGIN_TIMEOUT};
 
 /// Refuses all calls with the text that `why` returns. The connections are closed when the future is dropped.
 pub async fn report_start(
@@ -16,7 +16,7 @@ pub async fn report_start(
 ) {
     let mut connections = JoinSet::new();
     loop {
-        let (stream, _) = listener.next().await;
+        let (stream, connection) = listener.next().await;
         while connections.try_join_next().is_some() {}
         let why = why.clone();
         let refuse = service_fn(move |_request| {
@@ -24,6 +24,7 @@ pub async fn report_start(
             async { Ok::<_, Infallible>(response) }
         });
         let server = http2::Builder::new(TokioExecutor::new());
-        connections.spawn(server.serve_connection(TokioIo::new(stream), refuse));
+        let server = server.serve_connection(TokioIo::new(stream), refuse);
+        connections.spawn(connection.serve(server, LOGIN_TIMEOUT, std::future::pending()));
     }
 }

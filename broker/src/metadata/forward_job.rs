@@ -16,7 +16,7 @@ pub struct ForwardJob {
     pub options: ForwardOptions,
     /// Whether the settings of the node define the job.
     pub in_settings: bool,
-    /// The id of the node that owns the job.
+    /// The id of the node that has defined the job last.
     pub node: i32,
     /// The time at which the job was created. It tells a job from an earlier one with the same id.
     pub created_ms: i64,

@@ -1,5 +1,10 @@
 //! Checks the options of forward jobs.
 
+use security::{
+    client_settings::{check_name, is_secret},
+    secret::is_reference,
+};
+
 use super::forward_job::ForwardOptions;
 
 const LIST_MAX: usize = 100;
@@ -13,15 +18,6 @@ const LOCAL: [&str; 5] = [
     "ssl.engine.location",
     "ssl.providers",
 ];
-/// Parts of the names of settings that have a secret as value.
-const SECRET: [&str; 6] = [
-    "password",
-    "passphrase",
-    "secret",
-    "key.pem",
-    "private.key",
-    "oauthbearer.config",
-];
 
 /// An option that is not valid.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,16 +26,6 @@ pub struct InvalidOption {
     pub field: &'static str,
     /// The reason, without secrets.
     pub why: String,
-}
-
-/// Returns whether a setting of the target's client has a secret as value.
-pub fn is_secret(setting: &str) -> bool {
-    SECRET.iter().any(|part| setting.contains(part))
-}
-
-/// Returns whether a value names the place that it is read from.
-fn is_reference(value: &str) -> bool {
-    value.starts_with("file:") || value.starts_with("env:")
 }
 
 fn is_name_char(c: char) -> bool {
@@ -67,6 +53,7 @@ fn check_client_setting(name: &str, value: &str) -> Result<(), String> {
         let name = name.escape_debug();
         return Err(format!("'{name}' is not a setting of librdkafka"));
     }
+    check_name(name)?;
     if LOCAL.contains(&name) {
         return Err(format!(
             "{name} uses programs or rights of the node's machine; it is allowed only with `chronosctl forward run --to`"
@@ -89,6 +76,18 @@ impl ForwardOptions {
     /// Returns whether a text can be the id of a job.
     pub fn is_job_id(text: &str) -> bool {
         (1..=100).contains(&text.len()) && text.chars().all(is_name_char)
+    }
+
+    /// Returns the options as clients and support may see them. Earlier releases have stored secrets that this one refuses.
+    #[must_use]
+    pub fn without_secrets(&self) -> Self {
+        let mut options = self.clone();
+        for (name, value) in &mut options.client_settings {
+            if is_secret(name) && !is_reference(value) {
+                *value = "…".into();
+            }
+        }
+        options
     }
 
     /// Fails if an option is not valid.
@@ -187,6 +186,13 @@ mod tests {
             ("sasl.password", "file:/run/secrets/kafka", true),
             ("sasl.password", "env:SECRET", true),
             ("sasl.password", "hunter2", false),
+            (
+                "sasl.jaas.config",
+                "M required password=\"hunter2\";",
+                false,
+            ),
+            ("acks", "1", false),
+            ("ssl.truststore.location", "a.jks", false),
             ("ssl.key.pem", "hunter2", false),
             ("sasl.oauthbearer.client.secret", "hunter2", false),
             ("plugin.library.paths", "hunter2", false),
@@ -200,6 +206,8 @@ mod tests {
             assert_eq!(checked.is_ok(), is_allowed, "{name}");
             let why = checked.err().map(|invalid| invalid.why);
             assert!(!why.unwrap_or_default().contains("hunter2"), "{name}");
+            let shown = format!("{:?}", options.without_secrets());
+            assert!(!(is_secret(name) && shown.contains("hunter2")), "{shown}");
         }
     }
 }

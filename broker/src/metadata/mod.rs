@@ -40,7 +40,7 @@ pub use cluster_change::{Broker, ClusterChange, Member, PartitionChange};
 pub use command::{Command, Outcome};
 pub use error::MetadataError;
 pub use forward_job::{ForwardCommand, ForwardJob, ForwardOptions, ForwardProgress};
-pub use forward_options::{InvalidOption, is_secret};
+pub use forward_options::InvalidOption;
 pub(crate) use handle::random_uuid;
 pub use handle::{MemberOptions, Metadata, MetadataOptions};
 pub(crate) use image::alter;

@@ -13,6 +13,9 @@ use super::command::Outcome;
 pub struct ReplayJob {
     /// The id of the job.
     pub id: String,
+    /// The user who created the job; empty if the node had no logins, or an earlier release has stored the job.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub user: String,
     /// The parameters of the job.
     pub spec: JobSpec,
     /// A hash of the request that created the job. It tells a repeated request from another one with the same id.
@@ -293,6 +296,7 @@ mod tests {
     fn a_job_that_ended_changes_no_more() {
         let mut jobs = BTreeMap::new();
         let job = ReplayJob {
+            user: String::new(),
             id: "j".into(),
             spec: JobSpec::default(),
             fingerprint: 1,

@@ -146,7 +146,7 @@ pub(super) fn answer_calls(member: Option<&Arc<ClusterMember>>, broker: &Arc<Bro
         async move {
             let broker = broker.ok_or("this node is stopping")?;
             match kind {
-                Kind::Report => report::answer(broker).await,
+                Kind::Report => report::answer(broker, &payload).await,
                 Kind::ReplayJob => broker.replay_jobs.answer(payload).await,
                 _ => transactional::answer_node(&broker, &payload).await,
             }

@@ -18,6 +18,7 @@ use super::{
 use crate::{
     api::{Broker, KafkaService},
     auth::OpenListeners,
+    capacity::Capacity,
     cluster::{ClusterMember, WaitReason},
     http,
     partition::Registry,
@@ -103,6 +104,7 @@ impl Ports<TcpListener> {
                 .collect(),
             Arc::new(KafkaService(Arc::clone(broker))),
             broker.config.get().queued_max_request_bytes,
+            Capacity::of_process().kafka_connections(),
             stopped.clone(),
         );
         tasks.spawn("serving Kafka clients", serve_clients);

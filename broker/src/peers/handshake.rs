@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use hmac::{Hmac, Mac};
 use parking_lot::RwLock;
+use security::secret::Secret;
 use serde::{Deserialize, Serialize};
 use sha2::Sha256;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -51,7 +52,7 @@ pub struct Identity {
     pub levels: Levels,
     /// The level of this node's release.
     pub(super) release: Level,
-    secret: Vec<u8>,
+    secret: Secret,
     cluster: RwLock<Option<ClusterName>>,
 }
 
@@ -63,7 +64,7 @@ impl Identity {
             transport,
             levels: Levels::default(),
             release: Level::LATEST,
-            secret: secret.as_bytes().to_vec(),
+            secret: Secret::new(secret),
             cluster: RwLock::default(),
         })
     }
@@ -92,7 +93,7 @@ impl Identity {
 
     fn proof(&self, role: &str, caller: &[u8], listener: &[u8], binding: Binding) -> Vec<u8> {
         // Keys of any length are allowed, so this never fails.
-        let Ok(mut mac) = Hmac::<Sha256>::new_from_slice(&self.secret) else {
+        let Ok(mut mac) = Hmac::<Sha256>::new_from_slice(self.secret.expose().as_bytes()) else {
             return Vec::new();
         };
         let binding = binding.as_ref().map(<[u8; 32]>::as_slice);

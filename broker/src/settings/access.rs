@@ -2,9 +2,9 @@
 
 use std::{collections::BTreeSet, path::PathBuf, time::Duration};
 
-use security::quota::Windows;
+use security::{quota::Windows, secret::Secret};
 
-use super::{ConfigError, Loaded, Secret};
+use super::{ConfigError, Loaded};
 
 const AUTHORIZERS: [&str; 2] = [
     "StandardAuthorizer",
@@ -80,7 +80,7 @@ impl AccessConfig {
                     "set either this or bootstrap.password",
                 ));
             }
-            (Some(text), None) => Some(Password::Text(Secret(text.into()))),
+            (Some(text), None) => Some(Password::Text(Secret::new(text))),
             (None, file) => file.map(|file| Password::File(file.into())),
         };
         let first_user = l.given("bootstrap.user");

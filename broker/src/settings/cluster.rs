@@ -1,8 +1,9 @@
 //! The settings of a cluster of several nodes.
 
-use std::{collections::BTreeSet, fmt, net::SocketAddr, time::Duration};
+use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 
 use anyhow::{anyhow, ensure};
+use security::secret::Secret;
 
 use super::{ClusterTimeouts, ConfigError, Layer, Loaded, address, list_items};
 
@@ -23,16 +24,6 @@ pub struct ClusterConfig {
     pub replica_lag_time_max: Duration,
     /// The times after which nodes give up on each other.
     pub timeouts: ClusterTimeouts,
-}
-
-/// A secret, which is never printed.
-#[derive(Clone, PartialEq, Eq)]
-pub struct Secret(pub String);
-
-impl fmt::Debug for Secret {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("…")
-    }
 }
 
 impl ClusterConfig {
@@ -59,7 +50,7 @@ impl ClusterConfig {
             seeds,
             listen,
             advertised: advertised(l)?,
-            secret: Secret(l.text("cluster.secret").to_owned()),
+            secret: Secret::new(l.text("cluster.secret")),
             clock_skew_max: l.millis("cluster.clock.skew.max.ms")?,
             replica_lag_time_max: l.millis("replica.lag.time.max.ms")?,
             timeouts: ClusterTimeouts::read(l)?,
@@ -99,7 +90,7 @@ impl ClusterConfig {
     }
 
     fn require_secret(&self, address: &str) -> Result<(), ConfigError> {
-        if !self.secret.0.is_empty() {
+        if !self.secret.expose().is_empty() {
             return Ok(());
         }
         Err(ConfigError::Invalid {
@@ -114,16 +105,16 @@ impl ClusterConfig {
 
     /// Returns the secret, from the file or variable that the setting may name. Blocks on the disk.
     pub fn read_secret(&self) -> anyhow::Result<Secret> {
-        let given = &self.secret.0;
+        let given = self.secret.expose();
         let secret = security::secret::read(given, |name| std::env::var(name).ok());
         let secret = secret.map_err(|why| anyhow!("cluster.secret: {why}"))?;
         // Settings are trimmed, too, so a node with the file matches a node with the text.
-        let secret = secret.trim();
+        let secret = secret.expose().trim();
         ensure!(
             given.is_empty() || !secret.is_empty(),
             "cluster.secret: {given} is empty; give it the same text on all nodes"
         );
-        Ok(Secret(secret.to_owned()))
+        Ok(Secret::new(secret))
     }
 }
 
@@ -272,7 +263,7 @@ mod tests {
         assert!(why.starts_with("cluster.secret: cannot read"), "{why}");
         for text in ["a b", "a b\n", "\u{feff}a b \r\n\r\n"] {
             std::fs::write(&path, text).unwrap();
-            assert_eq!(config.read_secret().unwrap().0, "a b");
+            assert_eq!(config.read_secret().unwrap().expose(), "a b");
         }
         for text in ["", "\u{feff} \r\n"] {
             std::fs::write(&path, text).unwrap();

@@ -2,8 +2,10 @@
 
 use std::{collections::BTreeMap, path::PathBuf};
 
+use security::{client_settings::is_secret, secret::is_reference};
+
 use super::{ConfigError, Loaded};
-use crate::metadata::{ForwardOptions, is_secret};
+use crate::metadata::ForwardOptions;
 
 const CLIENT: &str = "forward.client";
 
@@ -131,8 +133,7 @@ pub(super) fn client_part(name: &str, value: &str) -> Option<String> {
 pub(super) fn client_part_of_env(variable: &str, value: &str) -> Option<String> {
     let name = variable.strip_prefix("CHRONOS_FORWARD_CLIENT_")?;
     let name = name.to_ascii_lowercase().replace('_', ".");
-    let is_reference = value.starts_with("file:") || value.starts_with("env:");
-    Some(if is_secret(&name) && !is_reference {
+    Some(if is_secret(&name) && !is_reference(value) {
         format!("{name}=env:{variable}")
     } else {
         format!("{name}={value}")

@@ -406,7 +406,9 @@ impl Loaded {
     /// Returns whether a setting is a secret, or has one in it: a private key, or an address with a password.
     pub(super) fn is_secret(&self, key: &str) -> bool {
         let has_secret = |value: &str| {
-            value.contains("PRIVATE KEY") || (value.contains("://") && value.contains('@'))
+            value.contains("PRIVATE KEY")
+                || value.contains("jaas")
+                || (value.contains("://") && value.contains('@'))
         };
         find_key(key).is_some_and(|key| matches!(key.kind, Kind::Secret))
             || self.layers(key).any(|(value, _)| has_secret(value))

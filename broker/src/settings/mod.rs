@@ -39,7 +39,7 @@ mod transactions;
 
 pub use access::{AccessConfig, Password};
 pub use cleaner::CleanerConfig;
-pub use cluster::{ClusterConfig, Secret};
+pub use cluster::ClusterConfig;
 pub use cluster_timeouts::ClusterTimeouts;
 pub use config::Config;
 pub use consumer_groups::{Assignor, Assignors, ConsumerConfig, Migration};

@@ -47,7 +47,7 @@ pub(super) struct ForwardMetrics {
     retained_bytes: IntGaugeVec,
     retention: Gauge,
     /// The records of each job that the counters include.
-    counted: Mutex<HashMap<String, u64>>,
+    counted: Mutex<HashMap<(String, i64), u64>>,
 }
 
 impl ForwardMetrics {
@@ -55,12 +55,12 @@ impl ForwardMetrics {
         Ok(Self {
             records: r.counters(
                 "chronos_forward_records_total",
-                "Records that a forward job wrote to the other cluster. Updated when the metrics are read.",
+                "Records that a forward job wrote to the other cluster. Each node of a cluster has the whole number.",
                 &LABEL,
             )?,
             behind: r.gauges(
                 "chronos_forward_behind_offsets",
-                "Offsets that a forward job has not forwarded yet. Some of them may have no record to forward.",
+                "Offsets that a forward job has not forwarded yet, in the partitions that this node leads. Some of them may have no record to forward.",
                 &LABEL,
             )?,
             lag: r.floats(
@@ -108,11 +108,15 @@ impl ForwardMetrics {
             // Records from before the node started are not counted again.
             let is_older = job.created_ms < started_ms;
             let at_first = if is_older { job.records } else { 0 };
-            let before = counted.insert(job.id.clone(), job.records);
-            let new = job.records.saturating_sub(before.unwrap_or(at_first));
+            let counted = counted
+                .entry((job.id.clone(), job.created_ms))
+                .or_insert(at_first);
+            // A node that misses reports falls back to the saved number, which is lower.
+            let new = job.records.saturating_sub(*counted);
+            *counted += new;
             self.records.with_label_values(&label).inc_by(new);
         }
-        counted.retain(|id, _| {
+        counted.retain(|(id, _), _| {
             let exists = facts.jobs.iter().any(|job| job.id == *id);
             if !exists {
                 // An error means that the job has no such series.

@@ -81,7 +81,7 @@ impl GroupMetrics {
             )?,
             left_out: r.gauge(
                 "chronos_group_lag_left_out_offsets",
-                "Committed offsets without a lag, because lag is computed for 100,000 offsets at most.",
+                "Committed offsets without a lag, because lag is computed for 100,000 offsets at most, or because the leader of their partition does not answer.",
             )?,
             labelled: Arc::default(),
         })

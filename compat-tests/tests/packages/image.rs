@@ -136,3 +136,39 @@ fn a_container_that_cannot_work_says_what_to_do() {
     );
     assert_eq!(std::fs::read_dir(data.path()).unwrap().count(), 0);
 }
+
+#[tokio::test]
+async fn the_image_has_certificate_authorities_and_is_healthy_with_tls() {
+    let Some(podman) = Podman::start() else {
+        return;
+    };
+    let folder = TempDir::new().unwrap();
+    tool::make_certificates(folder.path(), &[]).unwrap();
+    let pem = std::fs::read_to_string(folder.path().join("node.pem")).unwrap();
+    podman.run(&[
+        "run",
+        "--detach",
+        "--network=none",
+        "--name=n1",
+        "--env=CHRONOS_LISTENERS=SASL_SSL://0.0.0.0:9092",
+        "--env=CHRONOS_ADVERTISED_LISTENERS=SASL_SSL://localhost:9092",
+        "--env=CHRONOS_BOOTSTRAP_USER=admin",
+        "--env=CHRONOS_BOOTSTRAP_PASSWORD=password",
+        &format!("--env=CHRONOS_SSL_KEYSTORE_KEY={pem}"),
+        &format!("--env=CHRONOS_SSL_KEYSTORE_CERTIFICATE_CHAIN={pem}"),
+        "chronosdb",
+    ]);
+    let healthy = || {
+        let (code, output) = podman.try_run(&["healthcheck", "run", "n1"]);
+        anyhow::ensure!(code == 0, "{output}{}", podman.run(&["logs", "n1"]));
+        Ok(())
+    };
+    let patience = std::time::Duration::from_mins(1);
+    tool::eventually(patience, healthy).await.unwrap();
+    let bundle = format!(
+        "/proc/{}/root/etc/ssl/certs/ca-certificates.crt",
+        podman.pid("n1")
+    );
+    let bundle = std::fs::read_to_string(bundle).unwrap();
+    assert!(bundle.matches("BEGIN CERTIFICATE").count() > 50);
+}

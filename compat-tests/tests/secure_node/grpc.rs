@@ -221,9 +221,16 @@ async fn every_method_needs_the_permissions_of_its_row() {
         // The user is refused until it has the last ACL of the row.
         for acl in *acls {
             for name in names.split(' ') {
+                // A user who may not describe the topics of a job does not learn that it exists.
+                let is_hidden = name.ends_with("ReplayJob") && name != "CreateReplayJob";
+                let refusal = if is_hidden {
+                    Code::NotFound
+                } else {
+                    Code::PermissionDenied
+                };
                 assert_eq!(
                     call(&node, Some(user), method(name)).await,
-                    Err(Code::PermissionDenied),
+                    Err(refusal),
                     "{name} without {acl}"
                 );
             }

@@ -8,6 +8,7 @@
 mod cluster;
 mod forward_settings;
 mod grpc;
+mod secrets;
 mod start;
 
 use std::{

@@ -175,3 +175,12 @@ fn metrics_need_a_permission_and_health_checks_do_not() {
         assert!(metrics.contains(line), "{line}");
     }
 }
+
+#[test]
+fn silent_connections_take_neither_the_files_nor_a_port() {
+    let program = concat!(env!("CARGO_MANIFEST_DIR"), "/faults/floods.py");
+    let mut command = std::process::Command::new(compat_tests::tool::python().unwrap());
+    command.args(["-B", program]);
+    command.env("CHRONOSDB_BIN", compat_tests::cluster::binary().unwrap());
+    compat_tests::tool::run(&mut command).unwrap();
+}

@@ -18,7 +18,12 @@ use tokio::{
 };
 
 use super::*;
-use crate::{error_log::ErrorLog, response::Response, server::Limits};
+use crate::{
+    error_log::ErrorLog,
+    response::Response,
+    server::Limits,
+    slots::{SlotLimits, Slots},
+};
 
 /// Counts handled heartbeats, and notes for each other request how many were handled before it.
 #[derive(Debug, Default)]
@@ -96,13 +101,18 @@ async fn connect(service: Recorder) -> (TcpStream, JoinHandle<()>) {
     let (client, accepted) = tokio::join!(client, listener.accept());
     let (socket, peer) = accepted.unwrap();
     let shared = Shared {
+        slots: Slots::new(SlotLimits {
+            all: 1,
+            without_login: 1,
+        }),
         request_memory: None,
         error_log: ErrorLog::default(),
         listener: security::Listener::plaintext("PLAINTEXT"),
     };
     let served = tokio::spawn(async move {
         let (_stop, shutdown) = watch::channel(false);
-        run(socket, peer, Arc::new(service), &shared, shutdown).await;
+        let slot = shared.slots.take(peer.ip()).await.unwrap();
+        run(socket, (peer, &slot), Arc::new(service), &shared, shutdown).await;
     });
     (client.unwrap(), served)
 }

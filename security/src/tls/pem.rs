@@ -22,8 +22,6 @@ const DER_SEQUENCE: u8 = 0x30;
 const BYTES_MAX: u64 = 64 << 20;
 /// A longer value that names no file is probably the content of one.
 const PATH_SHOWN_MAX: usize = 180;
-/// OpenSSL before 3.2 makes certificates of version 1 if they get no extension.
-pub(super) const VERSION_1: &str = "has X.509 version 1; sign it again with an extension, for example openssl x509 -req … -extfile <(echo basicConstraints=CA:FALSE)";
 
 /// A setting that names a PEM file, or has PEM text.
 #[derive(Clone, PartialEq, Eq)]
@@ -224,7 +222,10 @@ impl Pem<'_> {
                 "{source}: the key does not belong to the first certificate of {}; the own certificate must come before those of authorities",
                 chain.source
             ),
-            error if error.to_string().contains("UnsupportedCertVersion") => format!("{}: the certificate {VERSION_1}", chain.source),
+            Error::InvalidCertificate(error) if let Some(remedy) = super::error::remedy(&error) => format!("{}: the certificate {remedy}", chain.source),
+            Error::General(why) if why.contains("parse private key") => format!(
+                "{source}: this kind of key is not supported, for example RSA-PSS or RSA with less than 2,048 bits; make the key and its certificate again with -newkey rsa:2048, or with ECDSA or Ed25519"
+            ),
             error => format!("{source}: {error}"),
         })
     }

@@ -7,7 +7,7 @@ use parking_lot::RwLock;
 use rustls::{
     ServerConfig, SupportedProtocolVersion,
     pki_types::CertificateDer,
-    server::{NoServerSessionStorage, WebPkiClientVerifier},
+    server::{NoServerSessionStorage, VerifierBuilderError, WebPkiClientVerifier},
     sign::SingleCertAndKey,
     version::{TLS12, TLS13},
 };
@@ -151,7 +151,10 @@ impl<'a> Files<'a> {
                 builder.with_client_cert_verifier(
                     verifier
                         .build()
-                        .map_err(|error| format!("{source}: {error}"))?,
+                        .map_err(|error| match error {
+                            VerifierBuilderError::InvalidCrl(_) => format!("{source}: {error}; a revocation list must have version 2: set crlnumber in the settings of openssl ca, and make it again"),
+                            _ => format!("{source}: {error}"),
+                        })?,
                 )
             }
         };

@@ -131,6 +131,7 @@ async fn a_client_is_the_subject_of_a_valid_certificate() {
     let port = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let connect = async |certificate: Option<String>| -> Result<Session, HandshakeError> {
         let client = ClientTls::open(&ClientTlsOptions {
+            other_host: None,
             authorities: Some(authorities.clone()),
             identity: certificate.as_deref().map(identity),
             checks_host: true,
@@ -167,5 +168,49 @@ async fn a_client_is_the_subject_of_a_valid_certificate() {
     ] {
         let refused = connect(certificate).await.unwrap_err().to_string();
         assert!(refused.contains(why), "{refused}");
+    }
+}
+
+#[tokio::test]
+async fn a_self_signed_certificate_works_for_its_name_while_it_is_valid() {
+    let self_signed = |names: &[&str], first_year| {
+        let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
+        let mut params = CertificateParams::new(names).unwrap();
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        params.not_before = date_time_ymd(first_year, 1, 1);
+        let key = KeyPair::generate().unwrap();
+        key.serialize_pem() + &params.self_signed(&key).unwrap().pem()
+    };
+    let port = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let refusal = async |own: &str, trusted: &str, host: &str, other_host: Option<&str>| {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, own).unwrap();
+        let server = open(file.path(), ClientAuth::None).unwrap();
+        let client = ClientTls::open(&ClientTlsOptions {
+            authorities: Some(PemSource::new("ssl.ca.pem", trusted)),
+            identity: None,
+            checks_host: true,
+            other_host: other_host.map(Into::into),
+            application_protocol: None,
+        });
+        let socket = TcpStream::connect(port.local_addr().unwrap())
+            .await
+            .unwrap();
+        let (client, (accepted, _)) = (client.unwrap(), port.accept().await.unwrap());
+        let (connected, _) = tokio::join!(client.connect(host, socket), server.accept(accepted));
+        connected.err().map(|error| error.to_string())
+    };
+    let own = self_signed(&["node"], 2000);
+    assert_eq!(refusal(&own, &own, "node", None).await, None);
+    assert_eq!(refusal(&own, &own, "127.0.0.1", Some("node")).await, None);
+    let (early, nameless) = (self_signed(&["node"], 2999), self_signed(&[], 2000));
+    for (own, trusted, host, why) in [
+        (&own, &own, "other", "not valid for name"),
+        (&own, &nameless, "node", "basicConstraints=CA:FALSE"),
+        (&early, &early, "node", "NotValidYet"),
+        (&nameless, &nameless, "node", "-addext subjectAltName"),
+    ] {
+        let refused = refusal(own, trusted, host, Some("third")).await.unwrap();
+        assert!(refused.contains(why), "{why}: {refused}");
     }
 }

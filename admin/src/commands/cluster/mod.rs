@@ -4,6 +4,7 @@ mod doctor;
 mod health;
 mod leaders;
 mod nodes;
+mod ping;
 mod replicas;
 mod stop;
 mod upgrade;
@@ -44,6 +45,16 @@ pub enum ClusterCommand {
     },
     /// Show problems of the cluster; the exit code is 1 if there are any
     Health,
+    /// Say whether a node responds, with or without TLS; needs no login and no certificate
+    Ping {
+        /// The address of the node's http.listen
+        #[arg(
+            value_name = "HOST:PORT",
+            env = "CHRONOS_HTTP_LISTEN",
+            default_value = "127.0.0.1:9644"
+        )]
+        http: String,
+    },
     /// Show the state of the metadata log
     Raft,
     /// Give topics three replicas, and wait until they are in sync
@@ -125,8 +136,10 @@ pub(super) async fn run(
     format: Format,
     command: ClusterCommand,
 ) -> anyhow::Result<ExitCode> {
-    if let ClusterCommand::Doctor = command {
-        return doctor::run(target, format).await;
+    match &command {
+        ClusterCommand::Doctor => return doctor::run(target, format).await,
+        ClusterCommand::Ping { http } => return ping::run(http).await,
+        _ => {}
     }
     let channel = grpc::connect(&target.admin().await?, Some(PATIENCE)).await?;
     let client = &mut ClusterServiceClient::new(channel);
@@ -181,7 +194,7 @@ pub(super) async fn run(
             replicas::remove(client, format, node, !no_wait).await?;
         }
         ClusterCommand::FinishUpgrade => upgrade::finish(client, format).await?,
-        ClusterCommand::Doctor => {}
+        ClusterCommand::Doctor | ClusterCommand::Ping { .. } => {}
     }
     Ok(ExitCode::SUCCESS)
 }

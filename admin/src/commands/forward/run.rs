@@ -95,8 +95,9 @@ pub(super) async fn run(
     let job = Job::new(&cluster_id, &name)?;
     if args.to.is_none() {
         let worker = JobWorker {
+            // The gRPC API mostly listens on 127.0.0.1, for which no public authority signs a certificate.
+            admin: target.admin().await?.with_host_of(&bootstrap),
             bootstrap,
-            admin: target.admin().await?,
             cluster_id,
             job,
             progress_file: args.progress_file,
@@ -217,7 +218,7 @@ impl JobWorker {
         let mut client = client(&self.admin).await?;
         let job = get(&mut client, name).await?;
         let options = job.options.clone().unwrap_or_default();
-        let status = Arc::new(Status::default());
+        let status = Arc::new(Status::of_job(&job));
         let (mut reporter, assignment) = Reporter::new(client, job, Arc::clone(&status));
         let settings = settings(
             &options,

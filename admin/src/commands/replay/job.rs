@@ -119,6 +119,7 @@ struct Row {
     bytes: i64,
     created_ms: i64,
     failure: Option<String>,
+    user: Option<String>,
 }
 
 fn row(job: &pb::ReplayJob) -> Row {
@@ -141,6 +142,7 @@ fn row(job: &pb::ReplayJob) -> Row {
         bytes: job.bytes,
         created_ms: millis(job.create_time.as_ref()),
         failure: (!job.failure.is_empty()).then(|| job.failure.clone()),
+        user: (!job.user.is_empty()).then(|| job.user.clone()),
     }
 }
 
@@ -289,7 +291,7 @@ async fn watch(
         let told = row(&job);
         let text = line(&told, job.progress);
         if changes {
-            output::bytes(format!("\r\x1b[K{text}").as_bytes());
+            output::bytes(format!("\r\x1b[K{}", output::escape::line(&text)).as_bytes());
         } else if let Err(error) = output::row(format, &told, &text) {
             return Err(tonic::Status::internal(error.to_string()));
         }

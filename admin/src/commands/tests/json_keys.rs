@@ -68,7 +68,7 @@ admin/src/commands/group/seek.rs: topic partition before after done note
 admin/src/commands/produce.rs: topic partition offset held
 admin/src/commands/quota.rs: user client_id ip quota value
 admin/src/commands/replay/estimate.rs: records bytes offsets
-admin/src/commands/replay/job.rs: job topic into state done remaining records bytes created_ms failure
+admin/src/commands/replay/job.rs: job topic into state done remaining records bytes created_ms failure user
 admin/src/commands/replay/stream.rs: partition offset timestamp ..content pending
 admin/src/commands/rpc.rs: method request answer
 admin/src/commands/schedule/cancel.rs: schedule_id result delivered_offset

@@ -10,10 +10,7 @@ use std::sync::Arc;
 use base64::{Engine, prelude::BASE64_STANDARD};
 use futures::FutureExt;
 use http_body_util::BodyExt;
-use security::{
-    Session,
-    acl::{Operation, Resource},
-};
+use security::acl::{Operation, Resource};
 use tokio::time::{Instant, sleep_until};
 use tonic::{
     Code, Status,
@@ -25,7 +22,7 @@ use super::{data::Body, errors::status, kafka, routing::Call};
 use crate::{
     api::Broker,
     auth::{
-        Caller,
+        Caller, Connection,
         header_login::{self, NotLoggedIn},
     },
 };
@@ -74,7 +71,7 @@ pub(super) fn take_over<B>(broker: &Broker, request: &mut http::Request<B>) {
 #[derive(Clone, Debug)]
 pub(super) struct Gate {
     broker: Arc<Broker>,
-    connection: Arc<Session>,
+    connection: Connection,
 }
 
 /// A call that is logged in.
@@ -90,10 +87,10 @@ pub(super) struct LoggedIn {
 
 impl Gate {
     /// Returns `None` if every client may do everything.
-    pub(super) fn of(broker: &Arc<Broker>, connection: Session) -> Option<Self> {
+    pub(super) fn of(broker: &Arc<Broker>, connection: &Connection) -> Option<Self> {
         broker.auth.is_protected().then(|| Self {
             broker: Arc::clone(broker),
-            connection: Arc::new(connection),
+            connection: connection.clone(),
         })
     }
 
@@ -158,7 +155,7 @@ impl LoggedIn {
     where
         F: Future<Output = http::Response<Body>>,
     {
-        let needs = Needs::of(&call, &self.gate.broker.metadata.image());
+        let needs = Needs::of(&call, &self.gate.broker.metadata.image(), &self.caller);
         let needs = match needs.and_then(|needs| needs.check(&self.caller).map(|()| needs)) {
             Ok(needs) => needs,
             Err(status) => return status.into_http(),

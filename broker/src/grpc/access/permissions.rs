@@ -2,6 +2,7 @@
 
 use std::fmt::Debug;
 
+use bytes::Bytes;
 use prost::Message;
 use proto::admin::v1 as pb;
 use security::acl::{
@@ -112,7 +113,7 @@ pub(super) struct Needs {
 
 impl Needs {
     /// Returns the permissions that a call needs.
-    pub(super) fn of(call: &Call, image: &Image) -> Result<Self, Status> {
+    pub(super) fn of(call: &Call, image: &Image, caller: &Caller) -> Result<Self, Status> {
         let method = call.path().strip_prefix(API).unwrap_or_default();
         let needs = match method.split_once('/').unwrap_or_default() {
             ("ClusterService", method) => of_cluster(call, method),
@@ -120,7 +121,7 @@ impl Needs {
             ("ForwardService", method) => of_forward_jobs(call, method),
             ("GroupService", method) => of_groups(call, method),
             ("MaintenanceService", method) => of_maintenance(call, method),
-            ("ReplayService", method) => of_replay(call, method, image),
+            ("ReplayService", method) => of_replay(call, method, image, caller),
             ("ScheduleService", method) => of_held_records(call, method),
             ("TopicService", method) => of_topics(call, method),
             _ => None,
@@ -199,14 +200,50 @@ fn changes<Q: Message + Default + Debug>(
     call: &Call,
     needs: impl FnOnce(&Q) -> Result<Vec<Need>, Status>,
 ) -> Row {
+    changes_records(call, |_| {}, needs)
+}
+
+/// Returns the row of a change whose request has keys, header values or message ids. `hide` removes them for the audit log.
+fn changes_records<Q: Message + Default + Debug>(
+    call: &Call,
+    hide: impl FnOnce(&mut Q),
+    needs: impl FnOnce(&Q) -> Result<Vec<Need>, Status>,
+) -> Row {
     let mut change = None;
     let needs = reads(call, |request: &Q| {
-        let mut text = format!("{request:?}");
+        let mut hidden = call.decode().unwrap_or_default();
+        hide(&mut hidden);
+        let mut text = format!("{hidden:?}");
         text.truncate(text.floor_char_boundary(AUDITED_BYTES_MAX));
         change = Some(text);
         needs(request)
     });
     Some(needs?.map(|needs| Needs { change, ..needs }))
+}
+
+/// Replaces a client's data by its size.
+fn hide(data: &mut Bytes) {
+    *data = format!("({} bytes)", data.len()).into();
+}
+
+fn hide_header(header: &mut pb::Header) {
+    header.value.iter_mut().for_each(hide);
+}
+
+fn hide_replay_job(request: &mut pb::CreateReplayJobRequest) {
+    request.set_headers.iter_mut().for_each(hide_header);
+    if let Some(filter) = &mut request.filter {
+        filter.key.iter_mut().for_each(hide);
+        filter.header.iter_mut().for_each(hide_header);
+        filter.message_id = (filter.message_id.as_ref()).map(|id| format!("({} bytes)", id.len()));
+    }
+}
+
+fn hide_cancels(request: &mut pb::BatchCancelScheduledMessagesRequest) {
+    if let Some(filter) = &mut request.filter {
+        filter.key.iter_mut().for_each(hide);
+        filter.header.iter_mut().for_each(hide_header);
+    }
 }
 
 fn alters_cluster<Q: Message + Default + Debug>(call: &Call) -> Row {
@@ -240,9 +277,11 @@ fn of_message_ids(call: &Call, method: &str) -> Row {
         "LookupMessageId" => reads(call, |r: &pb::LookupMessageIdRequest| {
             Ok(topic(Read, &r.topic))
         }),
-        "ForgetMessageIds" => changes(call, |r: &pb::ForgetMessageIdsRequest| {
-            Ok(topic(Alter, &r.topic))
-        }),
+        "ForgetMessageIds" => changes_records(
+            call,
+            |r: &mut pb::ForgetMessageIdsRequest| r.message_ids.iter_mut().for_each(hide),
+            |r| Ok(topic(Alter, &r.topic)),
+        ),
         "GetDedupStats" => reads(call, |r: &pb::GetDedupStatsRequest| Ok(describe(&r.topic))),
         _ => None,
     }
@@ -251,7 +290,7 @@ fn of_message_ids(call: &Call, method: &str) -> Row {
 fn of_forward_jobs(call: &Call, method: &str) -> Row {
     match method {
         "GetForwardJob" | "ListForwardJobs" => fixed(cluster(Describe)),
-        // A job can send any topic anywhere. Its settings are not audited: they can have secrets, which the service then refuses.
+        // A job can send any topic anywhere. The service audits it after it has refused options with secrets.
         "CreateForwardJob" => fixed(cluster(Alter)),
         "PauseForwardJob" => alters_cluster::<pb::PauseForwardJobRequest>(call),
         "ResumeForwardJob" => alters_cluster::<pb::ResumeForwardJobRequest>(call),
@@ -293,11 +332,13 @@ fn of_maintenance(call: &Call, method: &str) -> Row {
     }
 }
 
-fn of_replay(call: &Call, method: &str, image: &Image) -> Row {
+fn of_replay(call: &Call, method: &str, image: &Image, caller: &Caller) -> Row {
     let job = |operations, id: &str| {
         let job = image
             .replay_jobs
             .get(id)
+            // A refusal would name the topics of the job.
+            .filter(|job| caller.sees_topic(&job.spec.source) && caller.sees_topic(&job.spec.target))
             .ok_or_else(|| job_status(&JobError::NotFound))?;
         Ok(source_and_target(
             operations,
@@ -313,7 +354,7 @@ fn of_replay(call: &Call, method: &str, image: &Image) -> Row {
         "EstimateReplay" => reads(call, |r: &pb::EstimateReplayRequest| {
             Ok(topic(Read, &r.topic))
         }),
-        "CreateReplayJob" => changes(call, |r: &pb::CreateReplayJobRequest| {
+        "CreateReplayJob" => changes_records(call, hide_replay_job, |r| {
             Ok(source_and_target(runs, &r.topic, &r.target_topic))
         }),
         "ListReplayJobs" => fixed(Vec::new()),
@@ -340,8 +381,14 @@ fn of_held_records(call: &Call, method: &str) -> Row {
             Ok(topic(Write, &r.topic))
         }),
         "BatchCancelScheduledMessages" => {
-            changes(call, |r: &pb::BatchCancelScheduledMessagesRequest| {
-                filtered(Write, r.filter.as_ref())
+            changes_records(call, hide_cancels, |r| {
+                let filter = r.filter.as_ref();
+                let mut needs = filtered(Write, filter)?;
+                // The response tells whether a record has the key or the header.
+                if filter.is_some_and(|filter| filter.key.is_some() || filter.header.is_some()) {
+                    needs.extend(filtered(Read, filter)?);
+                }
+                Ok(needs)
             })
         }
         "RescheduleScheduledMessage" => {

@@ -1,35 +1,59 @@
 //! A received call, which can be sent to several nodes.
 
-use bytes::{Buf, Bytes};
-use http_body_util::Full;
+use std::{sync::Arc, time::Duration};
+
+use bytes::{Buf, Bytes, BytesMut};
+use http_body_util::{BodyExt, Full, combinators::UnsyncBoxBody};
 use prost::Message;
+use tokio::{sync::OwnedSemaphorePermit, time::timeout};
 use tonic::{
     Status,
-    codec::{DecodeBuf, Decoder, Streaming},
     codegen::{StdError, http},
 };
 
-use crate::grpc::encoded::{HEAD_LEN, REQUEST_BYTES_MAX};
+use crate::grpc::{
+    encoded::{HEAD_LEN, REQUEST_BYTES_MAX, not_compressed},
+    field_limits,
+    request_memory::RequestMemory,
+};
+
+/// How long a client may take to send its request.
+const RECEIVE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A call with a single request message.
 #[derive(Clone, Debug)]
 pub(in crate::grpc) struct Call {
     head: http::request::Parts,
     message: Bytes,
+    /// The memory of a client's message.
+    _reserved: Option<Arc<OwnedSemaphorePermit>>,
 }
 
 impl Call {
-    /// Receives the message of a call.
+    /// Receives the message of a call, and checks its limits.
     pub(in crate::grpc) async fn receive<B>(request: http::Request<B>) -> Result<Self, Status>
     where
         B: http_body::Body<Data = Bytes> + Send + 'static,
         B::Error: Into<StdError>,
     {
-        let (head, body) = request.into_parts();
-        let mut messages = Streaming::new_request(AsIs, body, None, Some(REQUEST_BYTES_MAX));
-        let message = messages.message().await?;
-        let message = message.ok_or_else(|| Status::internal("the request has no message"))?;
-        Ok(Self { head, message })
+        let (mut head, body) = request.into_parts();
+        let encoding = head.headers.get("grpc-encoding");
+        if encoding.is_some_and(|encoding| encoding != "identity") {
+            return Err(not_compressed());
+        }
+        let memory = head.extensions.remove::<RequestMemory>();
+        let received = timeout(RECEIVE_TIMEOUT, first_message(body, memory)).await;
+        let (message, reserved) = received.map_err(|_| {
+            Status::deadline_exceeded(format!(
+                "the request has not arrived within {RECEIVE_TIMEOUT:?}"
+            ))
+        })??;
+        field_limits::check(head.uri.path(), &message)?;
+        Ok(Self {
+            head,
+            message,
+            _reserved: reserved.map(Arc::new),
+        })
     }
 
     /// Returns the path of the method.
@@ -54,14 +78,46 @@ impl Call {
     }
 }
 
-/// Returns messages without decoding them.
-struct AsIs;
-
-impl Decoder for AsIs {
-    type Item = Bytes;
-    type Error = Status;
-
-    fn decode(&mut self, message: &mut DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
-        Ok(Some(message.copy_to_bytes(message.remaining())))
+/// Reads the first message of a body. Its memory is reserved before it is allocated, which tonic's decoder does not allow.
+async fn first_message<B>(
+    body: B,
+    memory: Option<RequestMemory>,
+) -> Result<(Bytes, Option<OwnedSemaphorePermit>), Status>
+where
+    B: http_body::Body<Data = Bytes> + Send + 'static,
+    B::Error: Into<StdError>,
+{
+    let (mut body, mut buffer) = (
+        body.map_err(|error| Status::from_error(error.into()))
+            .boxed_unsync(),
+        BytesMut::new(),
+    );
+    read_until(&mut body, &mut buffer, HEAD_LEN).await?;
+    if buffer.get_u8() != 0 {
+        return Err(not_compressed());
     }
+    let len = buffer.get_u32() as usize;
+    if len > REQUEST_BYTES_MAX {
+        let why = format!(
+            "the request is too large: it has {len} bytes, and the limit is {REQUEST_BYTES_MAX}"
+        );
+        return Err(Status::out_of_range(why));
+    }
+    let reserved = memory.map(|memory| memory.reserve(len)).transpose()?;
+    read_until(&mut body, &mut buffer, len).await?;
+    Ok((buffer.split_to(len).freeze(), reserved))
+}
+
+async fn read_until(
+    body: &mut UnsyncBoxBody<Bytes, Status>,
+    buffer: &mut BytesMut,
+    len: usize,
+) -> Result<(), Status> {
+    buffer.reserve(len.saturating_sub(buffer.len()));
+    while buffer.len() < len {
+        let frame = body.frame().await;
+        let frame = frame.ok_or_else(|| Status::internal("the request has no message"))??;
+        buffer.extend_from_slice(&frame.into_data().unwrap_or_default());
+    }
+    Ok(())
 }

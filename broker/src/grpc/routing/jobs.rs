@@ -7,6 +7,7 @@ use tonic::{Status, codegen::http};
 
 use super::{Cluster, call::Call, divided::by_leader, is_moved, replay::Merged, response};
 use crate::{
+    auth::Caller,
     grpc::{data::Body, replay_jobs},
     metadata::Image,
     replay::job::job_span,
@@ -58,6 +59,7 @@ impl Cluster {
         let spans = begun
             .spans()
             .map(|(partition, span)| job_span(partition, span));
-        replay_jobs::create(broker, request, Some(spans.collect())).await
+        let caller = self.caller.clone().unwrap_or_else(Caller::node);
+        replay_jobs::create(broker, &caller, request, Some(spans.collect())).await
     }
 }

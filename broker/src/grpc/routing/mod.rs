@@ -10,6 +10,7 @@
 
 mod call;
 mod divided;
+mod forward;
 mod groups;
 mod jobs;
 mod nodes;
@@ -50,7 +51,12 @@ use super::{
     errors::{is_not_leader, is_topic_not_found},
     server::Calls,
 };
-use crate::{api::Broker, auth::Caller, metadata::Image, replay::Message as EncodedMessage};
+use crate::{
+    api::Broker,
+    auth::{Caller, Connection},
+    metadata::Image,
+    replay::Message as EncodedMessage,
+};
 
 /// How long a call waits for the next leader. An election takes about a second.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -74,18 +80,25 @@ pub(super) struct Router {
 /// The other end of a connection.
 #[derive(Clone, Debug)]
 enum Origin {
-    /// A client; without a gate, it may do everything.
-    Client(Option<Gate>),
+    /// A client that must log in, or whose permissions are checked.
+    Guarded(Gate),
+    /// A client that may do everything.
+    Open(Connection),
     /// Another node, which has authorized the calls of its clients.
     Node(Arc<Broker>),
 }
 
 impl Router {
-    pub(super) fn of_client(calls: Calls, nodes: Option<Arc<Nodes>>, gate: Option<Gate>) -> Self {
+    pub(super) fn of_client(
+        calls: Calls,
+        nodes: Option<Arc<Nodes>>,
+        broker: &Arc<Broker>,
+        connection: Connection,
+    ) -> Self {
         Self {
             calls,
             nodes,
-            origin: Origin::Client(gate),
+            origin: Gate::of(broker, &connection).map_or(Origin::Open(connection), Origin::Guarded),
         }
     }
 
@@ -109,9 +122,6 @@ impl Router {
         if !request.uri().path().starts_with(API) {
             let Ok(response) = self.calls.call(request).await;
             return Ok(response);
-        }
-        if !is_plain(&request) {
-            return Err(encoded::not_compressed());
         }
         let (call, caller) = (Call::receive(request).await?, login.caller.clone());
         Ok(login
@@ -140,12 +150,6 @@ impl Router {
     }
 }
 
-/// Returns whether a request is not compressed. The services refuse compressed ones.
-fn is_plain<B>(request: &http::Request<B>) -> bool {
-    let encoding = request.headers().get("grpc-encoding");
-    encoding.is_none_or(|encoding| encoding == "identity")
-}
-
 impl Service<http::Request<Incoming>> for Router {
     type Response = http::Response<Body>;
     type Error = Infallible;
@@ -158,13 +162,12 @@ impl Service<http::Request<Incoming>> for Router {
     fn call(&mut self, mut request: http::Request<Incoming>) -> Self::Future {
         let path = request.uri().path();
         match &self.origin {
-            Origin::Client(Some(gate)) if Gate::guards(path) => {
+            Origin::Guarded(gate) if Gate::guards(path) => {
                 let guarded = self.clone().guard(gate.clone(), request);
                 Box::pin(async move { Ok(guarded.await.unwrap_or_else(Status::into_http)) })
             }
-            Origin::Client(_)
-                if self.nodes.is_some() && is_plain(&request) && path.starts_with(API) =>
-            {
+            Origin::Open(connection) if path.starts_with(API) => {
+                connection.slot().log_in(connection.session());
                 let router = self.clone();
                 Box::pin(async move {
                     Ok(match Call::receive(request).await {
@@ -173,7 +176,7 @@ impl Service<http::Request<Incoming>> for Router {
                     })
                 })
             }
-            Origin::Client(_) => self.calls.call(request),
+            Origin::Guarded(_) | Origin::Open(_) => self.calls.call(request),
             Origin::Node(broker) => {
                 access::take_over(broker, &mut request);
                 let (calls, broker) = (self.calls.clone(), Arc::clone(broker));

@@ -1,30 +1,136 @@
-//! Decides for each method which nodes respond.
+//! Decides for each method which nodes respond. A method without a row is refused.
 
+use futures::future::BoxFuture;
 use prost::Message;
 use proto::admin::v1 as pb;
-use tonic::codegen::http;
+use tonic::{Status, codegen::http};
 
-use super::{API, Cluster, call::Call, groups::coordinator_of, leader_of};
+use super::{Cluster, call::Call, groups::coordinator_of, leader_of};
 use crate::{
     api::internal_topics,
     grpc::{data::Body, names::parse_scheduled_message},
 };
 
+/// Responds to a call.
+type Route = for<'a> fn(&'a Cluster, &'a Call) -> BoxFuture<'a, http::Response<Body>>;
+
+/// Makes the row of a method of [`Cluster`].
+macro_rules! by {
+    ($method:ident $(::<$request:ty>)? $(, $argument:expr)?) => {
+        |cluster, call| Box::pin(cluster.$method$(::<$request>)?(call $(, $argument)?))
+    };
+}
+
+/// Returns the row of a method, which is named without its service.
+fn route(method: &str) -> Option<Route> {
+    let route: Route = match method {
+        "GetScheduledMessage" => by!(relay_named, |r: &pb::GetScheduledMessageRequest| r
+            .name
+            .clone()),
+        "RescheduleScheduledMessage" => {
+            by!(relay_named, |r: &pb::RescheduleScheduledMessageRequest| r
+                .name
+                .clone())
+        }
+        "DeliverScheduledMessageNow" => {
+            by!(relay_named, |r: &pb::DeliverScheduledMessageNowRequest| r
+                .name
+                .clone())
+        }
+        "CancelScheduledMessages" => by!(
+            relay_to_leader,
+            |r: pb::CancelScheduledMessagesRequest| (r.topic, r.partition)
+        ),
+        "ListScheduledMessages" => by!(divide::<pb::ListScheduledMessagesRequest>),
+        "BatchCancelScheduledMessages" => by!(divide::<pb::BatchCancelScheduledMessagesRequest>),
+        "GetScheduleStats" => by!(divide::<pb::GetScheduleStatsRequest>),
+        "WatchSchedule" => by!(watch_schedule),
+
+        "CheckMessageIds" => by!(relay_to_leader, |r: pb::CheckMessageIdsRequest| (
+            r.topic,
+            r.partition
+        )),
+        "ForgetMessageIds" => by!(relay_to_leader, |r: pb::ForgetMessageIdsRequest| (
+            r.topic,
+            r.partition
+        )),
+        "LookupMessageId" => by!(divide::<pb::LookupMessageIdRequest>),
+        "GetDedupStats" => by!(divide::<pb::GetDedupStatsRequest>),
+
+        "GetPartition" => by!(relay_to_leader, |r: pb::GetPartitionRequest| (
+            r.topic,
+            r.partition
+        )),
+        "TruncatePartition" => by!(relay_to_leader, |r: pb::TruncatePartitionRequest| (
+            r.topic,
+            r.partition
+        )),
+        "ListOffsetsForTimes" => by!(divide::<pb::ListOffsetsForTimesRequest>),
+        "ListPartitions" => by!(list_partitions),
+        "CreateTopic" => by!(create_topic),
+        "GetTopic" => by!(get_topic),
+        "ListTopics" => by!(list_topics),
+        "UpdateTopicConfig" => by!(update_topic_config),
+        "AddPartitions" => by!(add_partitions),
+        "DeleteTopic" => by!(delete_topic),
+
+        "EstimateReplay" => by!(divide::<pb::EstimateReplayRequest>),
+        "StreamReplay" => by!(stream_replay),
+        "CreateReplayJob" => by!(create_replay_job),
+
+        "ListGroups" => by!(list_groups),
+        "GetGroup" => by!(relay_to_coordinator, |r: pb::GetGroupRequest| r.group_id),
+        "ResetGroupOffsets" => by!(reset_group_offsets),
+        "DeleteGroup" => by!(relay_to_coordinator, |r: pb::DeleteGroupRequest| r.group_id),
+
+        "CreateForwardJob" => by!(forward_jobs::<pb::CreateForwardJobResponse>),
+        "GetForwardJob" => by!(forward_jobs::<pb::GetForwardJobResponse>),
+        "ListForwardJobs" => by!(forward_jobs::<pb::ListForwardJobsResponse>),
+        "PauseForwardJob" => by!(forward_jobs::<pb::PauseForwardJobResponse>),
+        "ResumeForwardJob" => by!(forward_jobs::<pb::ResumeForwardJobResponse>),
+        "ReportForwardProgress" => by!(report_forward_progress),
+        "DeleteForwardJob" => by!(relay_to_controller),
+
+        "FinishUpgrade" => by!(finish_upgrade),
+        // These need only the metadata, ask other nodes by themselves, or are about the node that is called.
+        "GetReplayJob"
+        | "ListReplayJobs"
+        | "WatchReplayJob"
+        | "PauseReplayJob"
+        | "ResumeReplayJob"
+        | "CancelReplayJob"
+        | "DeleteReplayJob"
+        | "GetCluster"
+        | "ListNodes"
+        | "GetNode"
+        | "ListPartitionLeaders"
+        | "GetHealth"
+        | "GetRaftStatus"
+        | "ReplicateTopics"
+        | "MovePartition"
+        | "Rebalance"
+        | "ListReassignments"
+        | "CheckStop"
+        | "DrainNode"
+        | "RemoveNode"
+        | "GetConfig"
+        | "ReloadConfig"
+        | "ListLogLevels"
+        | "SetLogLevel"
+        | "CreateSupportBundle"
+        | "GetVersion" => by!(respond_here),
+        _ => return None,
+    };
+    Some(route)
+}
+
 impl Cluster {
     /// Responds to a call of a client.
     pub(super) async fn respond(&self, call: Call) -> http::Response<Body> {
-        let method = call.path().strip_prefix(API).unwrap_or_default().to_owned();
-        let (service, method) = method.split_once('/').unwrap_or_default();
-        match service {
-            "ScheduleService" => self.respond_schedule(method, &call).await,
-            "DedupService" => self.respond_dedup(method, &call).await,
-            "TopicService" => self.respond_topic(method, &call).await,
-            "ReplayService" => self.respond_replay(method, &call).await,
-            "GroupService" => self.respond_group(method, &call).await,
-            // The controller runs the workers of forward jobs.
-            "ForwardService" => self.relay_to_controller(&call).await,
-            "ClusterService" if method == "FinishUpgrade" => self.finish_upgrade(&call).await,
-            _ => self.respond_here(&call).await,
+        let (_, method) = call.path().rsplit_once('/').unwrap_or_default();
+        match route(method) {
+            Some(route) => route(self, &call).await,
+            None => Status::unimplemented("there is no such method").into_http(),
         }
     }
 
@@ -42,116 +148,16 @@ impl Cluster {
         self.send(self.own_id(), call.request()).await
     }
 
-    async fn respond_schedule(&self, method: &str, call: &Call) -> http::Response<Body> {
-        match method {
-            "GetScheduledMessage" => {
-                let name = |request: &pb::GetScheduledMessageRequest| request.name.clone();
-                self.relay_named(call, name).await
-            }
-            "RescheduleScheduledMessage" => {
-                let name = |request: &pb::RescheduleScheduledMessageRequest| request.name.clone();
-                self.relay_named(call, name).await
-            }
-            "DeliverScheduledMessageNow" => {
-                let name = |request: &pb::DeliverScheduledMessageNowRequest| request.name.clone();
-                self.relay_named(call, name).await
-            }
-            "CancelScheduledMessages" => {
-                self.relay_to_leader(call, |request: pb::CancelScheduledMessagesRequest| {
-                    (request.topic, request.partition)
-                })
-                .await
-            }
-            "ListScheduledMessages" => self.divide::<pb::ListScheduledMessagesRequest>(call).await,
-            "BatchCancelScheduledMessages" => {
-                self.divide::<pb::BatchCancelScheduledMessagesRequest>(call)
-                    .await
-            }
-            "GetScheduleStats" => self.divide::<pb::GetScheduleStatsRequest>(call).await,
-            "WatchSchedule" => self.watch_schedule(call).await,
-            _ => self.respond_here(call).await,
+    async fn reset_group_offsets(&self, call: &Call) -> http::Response<Body> {
+        // The first reset creates the topic that has the groups. If that fails, the service returns the error.
+        let request = call.decode::<pb::ResetGroupOffsetsRequest>();
+        if request.is_some_and(|request| !request.dry_run) {
+            let _ = internal_topics::ensure_offsets(&self.nodes.broker).await;
         }
-    }
-
-    async fn respond_dedup(&self, method: &str, call: &Call) -> http::Response<Body> {
-        match method {
-            "CheckMessageIds" => {
-                self.relay_to_leader(call, |request: pb::CheckMessageIdsRequest| {
-                    (request.topic, request.partition)
-                })
-                .await
-            }
-            "ForgetMessageIds" => {
-                self.relay_to_leader(call, |request: pb::ForgetMessageIdsRequest| {
-                    (request.topic, request.partition)
-                })
-                .await
-            }
-            "LookupMessageId" => self.divide::<pb::LookupMessageIdRequest>(call).await,
-            "GetDedupStats" => self.divide::<pb::GetDedupStatsRequest>(call).await,
-            _ => self.respond_here(call).await,
-        }
-    }
-
-    async fn respond_topic(&self, method: &str, call: &Call) -> http::Response<Body> {
-        match method {
-            "GetPartition" => {
-                self.relay_to_leader(call, |request: pb::GetPartitionRequest| {
-                    (request.topic, request.partition)
-                })
-                .await
-            }
-            "TruncatePartition" => {
-                self.relay_to_leader(call, |request: pb::TruncatePartitionRequest| {
-                    (request.topic, request.partition)
-                })
-                .await
-            }
-            "ListOffsetsForTimes" => self.divide::<pb::ListOffsetsForTimesRequest>(call).await,
-            "ListPartitions" => self.list_partitions(call).await,
-            "CreateTopic" => self.create_topic(call).await,
-            "GetTopic" => self.get_topic(call).await,
-            "ListTopics" => self.list_topics(call).await,
-            "UpdateTopicConfig" => self.update_topic_config(call).await,
-            "AddPartitions" => self.add_partitions(call).await,
-            "DeleteTopic" => self.delete_topic(call).await,
-            _ => self.respond_here(call).await,
-        }
-    }
-
-    async fn respond_replay(&self, method: &str, call: &Call) -> http::Response<Body> {
-        match method {
-            "EstimateReplay" => self.divide::<pb::EstimateReplayRequest>(call).await,
-            "StreamReplay" => self.stream_replay(call).await,
-            "CreateReplayJob" => self.create_replay_job(call).await,
-            _ => self.respond_here(call).await,
-        }
-    }
-
-    async fn respond_group(&self, method: &str, call: &Call) -> http::Response<Body> {
-        match method {
-            "ListGroups" => self.list_groups(call).await,
-            "GetGroup" => {
-                self.relay_to_coordinator(call, |request: pb::GetGroupRequest| request.group_id)
-                    .await
-            }
-            "ResetGroupOffsets" => {
-                // The first reset creates the topic that has the groups. If that fails, the service returns the error.
-                let request = call.decode::<pb::ResetGroupOffsetsRequest>();
-                if request.is_some_and(|request| !request.dry_run) {
-                    let _ = internal_topics::ensure_offsets(&self.nodes.broker).await;
-                }
-                self.relay_to_coordinator(call, |request: pb::ResetGroupOffsetsRequest| {
-                    request.group_id
-                })
-                .await
-            }
-            "DeleteGroup" => {
-                self.relay_to_coordinator(call, |request: pb::DeleteGroupRequest| request.group_id)
-                    .await
-            }
-            _ => self.respond_here(call).await,
-        }
+        self.relay_to_coordinator(call, |request: pb::ResetGroupOffsetsRequest| {
+            request.group_id
+        })
+        .await
     }
 
     pub(super) async fn relay_to_controller(&self, call: &Call) -> http::Response<Body> {
@@ -197,5 +203,20 @@ impl Cluster {
         let group = call.decode().map(group).unwrap_or_default();
         self.relay(call, |image| coordinator_of(image, &group))
             .await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::HashSet;
+
+    #[test]
+    fn each_method_has_a_row_of_its_own() {
+        let mut names = HashSet::new();
+        for method in crate::grpc::methods().unwrap() {
+            let (_, name) = method.split_once('/').unwrap();
+            assert!(super::route(name).is_some(), "{method} has no row");
+            assert!(names.insert(name.to_owned()), "two services have {name}");
+        }
     }
 }

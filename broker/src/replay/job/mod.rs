@@ -182,6 +182,7 @@ impl ReplayJobs {
     pub async fn create(
         &self,
         id: &str,
+        user: String,
         spec: JobSpec,
         request: &[u8],
     ) -> Result<ReplayJob, JobError> {
@@ -199,6 +200,7 @@ impl ReplayJobs {
         let now = context.clock.wall().0;
         let job = ReplayJob {
             id: id.to_owned(),
+            user,
             fingerprint: fingerprint(request),
             producers,
             created_ms: now,

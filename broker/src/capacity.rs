@@ -1,0 +1,109 @@
+//! Divides the open files and the memory of the process between partitions and clients. `docs/limits.md` states the shares.
+
+use std::fs;
+
+use kafka_compat::slots::SlotLimits;
+use rustix::process::{Resource, getrlimit};
+
+/// The memory of the node for each connection that has not logged in. Such a connection takes up to 1 MiB.
+const MEMORY_PER_CONNECTION: usize = 4 << 20;
+/// The fewest connections of a port.
+const CONNECTIONS_MIN: usize = 16;
+
+/// The open files and the memory that the process may have.
+#[derive(Clone, Copy, Debug)]
+pub struct Capacity {
+    /// The most open files.
+    pub files: usize,
+    /// The most bytes of memory.
+    pub memory: usize,
+}
+
+fn limit(resource: Resource) -> usize {
+    let limit = getrlimit(resource).current;
+    limit
+        .and_then(|limit| limit.try_into().ok())
+        .unwrap_or(usize::MAX)
+}
+
+/// Returns the most open files of the process.
+pub fn files() -> usize {
+    limit(Resource::Nofile)
+}
+
+/// Returns the first number in a file of the kernel.
+fn number_in(path: &str) -> Option<usize> {
+    let text = fs::read_to_string(path).ok()?;
+    text.split_whitespace().find_map(|word| word.parse().ok())
+}
+
+impl Capacity {
+    /// Reads the limits of the process, of its control group and of the machine.
+    pub fn of_process() -> Self {
+        let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+        let group = groups.lines().find_map(|line| line.strip_prefix("0::"));
+        let limits = [
+            number_in("/proc/meminfo").map(|kib| kib.saturating_mul(1024)),
+            number_in(&format!(
+                "/sys/fs/cgroup{}/memory.max",
+                group.unwrap_or_default()
+            )),
+            number_in("/sys/fs/cgroup/memory/memory.limit_in_bytes"),
+        ];
+        Self {
+            files: files(),
+            memory: limits
+                .into_iter()
+                .flatten()
+                .fold(limit(Resource::Data), usize::min),
+        }
+    }
+
+    fn connections_by_memory(self) -> usize {
+        (self.memory / MEMORY_PER_CONNECTION).max(CONNECTIONS_MIN)
+    }
+
+    /// Returns the connections of all Kafka listeners together.
+    pub fn kafka_connections(self) -> SlotLimits {
+        SlotLimits {
+            all: (self.files / 4)
+                .max(self.files.saturating_sub(1024) / 5 * 4)
+                .max(CONNECTIONS_MIN),
+            without_login: self.connections_by_memory(),
+        }
+    }
+
+    /// Returns the connections of the gRPC port, and those of the HTTP port.
+    pub fn admin_connections(self) -> SlotLimits {
+        let all = (self.files / 16).clamp(CONNECTIONS_MIN, self.connections_by_memory());
+        SlotLimits {
+            all,
+            without_login: all,
+        }
+    }
+
+    /// Returns the bytes of large gRPC requests that the node receives at the same time.
+    pub fn grpc_request_bytes(self) -> usize {
+        (self.memory / 32).clamp(16 << 20, 1 << 30)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn connections_leave_files_for_the_logs() {
+        let shares = |files, memory| {
+            let capacity = Capacity { files, memory };
+            let kafka = capacity.kafka_connections();
+            (
+                kafka.all,
+                kafka.without_login,
+                capacity.admin_connections().all,
+            )
+        };
+        assert_eq!(shares(1024, 1 << 30), (256, 256, 64));
+        assert_eq!(shares(524_288, 16 << 30), (418_608, 4096, 4096));
+    }
+}

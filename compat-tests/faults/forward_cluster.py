@@ -1,0 +1,153 @@
+#!/usr/bin/env python3
+"""Forwards records from three nodes, exactly once and at least once, while the nodes are restarted and the controller is killed.
+
+    forward_cluster.py [--rounds 1]
+
+Only node 1 has the job that forwards exactly once in its settings. The target is a single node. After each fault, all nodes must count what is
+behind, and the lag of a group.
+"""
+
+from __future__ import annotations
+
+import argparse
+import tempfile
+import urllib.request
+from collections import Counter
+from contextlib import ExitStack
+from pathlib import Path
+
+from common import Broker, TopicPartition, consumer, create_topic, now_ms, producer, read_all, wait_until
+from nodes import Cluster, Node
+
+TOPIC = "orders"
+PARTITIONS = range(3)
+# The records of each step.
+RECORDS = 90
+# The job of the settings, and the job that forwards at least once, with their topics in the target.
+JOBS = {"default": TOPIC, "again": f"again.{TOPIC}"}
+WAIT_S = 90
+
+
+class Run:
+    """The source, the target, and the number of records that were sent."""
+
+    def __init__(self, cluster: Cluster, target: Broker) -> None:
+        self.cluster, self.target, self.sent = cluster, target, 0
+
+    def send(self) -> None:
+        """Sends records that are due already, each with a header whose name is not UTF-8."""
+        p = producer(self.cluster.bootstrap)
+        failures: list[object] = []
+        for number in range(self.sent, self.sent + RECORDS):
+            headers = [("chronos-deliver-at", str(now_ms() - 1_000).encode()), (b"gr\xf6\xdfe", b"1")]
+            p.produce(TOPIC, str(number), partition=number % 3, headers=headers, on_delivery=lambda error, _: error and failures.append(error))
+        assert p.flush(WAIT_S) == 0
+        assert not failures, failures
+        self.sent += RECORDS
+
+    def behind(self, node: Node) -> dict[str, int]:
+        """Returns what is behind in each job without a problem."""
+        jobs = node.rows("forward", "status")
+        return {job["job"]: job["behind"] for job in jobs if not job["problem"] and not any("problem" in p for p in job["partitions"])}
+
+    def expect_behind(self, records: int) -> None:
+        """Waits until each node says that so many records are behind in both jobs."""
+        for node in self.cluster.nodes:
+            is_true = lambda node=node: self.behind(node) == dict.fromkeys(JOBS, records)  # noqa: E731
+            wait_until(f"node {node.number} counts {records} as behind", is_true, WAIT_S, 0.3)
+
+    def forwarded(self, topic: str) -> Counter[int]:
+        """Returns how often the target has each record."""
+        found = read_all(self.target.kafka, topic, PARTITIONS, WAIT_S, **{"isolation.level": "read_committed"})
+        return Counter(int(message.value()) for message in found.values())
+
+    def check(self, step: str, duplicates_max: int) -> None:
+        """Checks that nothing is behind only when the target has everything."""
+        self.expect_behind(0)
+        once, again = (self.forwarded(topic) for topic in JOBS.values())
+        assert once == Counter(range(self.sent)), f"{step}: {once.total()} records of {self.sent}, {len(once)} different ones"
+        assert set(again) == set(range(self.sent)), f"{step}: {len(again)} of {self.sent} records"
+        duplicates = again.total() - self.sent
+        assert duplicates <= duplicates_max, f"{step}: {duplicates} duplicates"
+        print(f"{step}: {self.sent} records; exactly once: 0 duplicates; at least once: {duplicates}", flush=True)
+
+    def set_jobs(self, command: str) -> None:
+        """Pauses or resumes both jobs."""
+        for job in JOBS:
+            wait_until(f"{command} {job}", lambda job=job: self.cluster.nodes[0].ctl("forward", command, job).returncode == 0, WAIT_S, 0.3)
+
+    def check_pause(self) -> None:
+        """Checks that the status counts the records of all leaders."""
+        self.set_jobs("pause")
+        has_worker = lambda: any(job["worker_host"] for job in self.cluster.nodes[0].rows("forward", "status"))  # noqa: E731
+        wait_until("the workers have ended", lambda: not has_worker(), WAIT_S, 0.3)
+        self.send()
+        self.expect_behind(RECORDS)
+        self.set_jobs("resume")
+
+    def check_group_lag(self) -> None:
+        """Checks that the nodes together report the lag of a group once."""
+        c = consumer(self.cluster.bootstrap, **{"group.id": "readers"})
+        c.commit(offsets=[TopicPartition(TOPIC, partition, 0) for partition in PARTITIONS], asynchronous=False)
+        c.close()
+
+        def lag() -> float:
+            pages = (urllib.request.urlopen(f"http://{node.http}/metrics", timeout=10).read().decode() for node in self.cluster.nodes)
+            return sum(float(line.split()[-1]) for page in pages for line in page.splitlines() if line.startswith("chronos_group_lag_offsets{"))
+
+        wait_until(f"the lag is {self.sent}", lambda: lag() == self.sent, WAIT_S, 0.3)
+
+
+def main() -> None:
+    """Runs the rounds."""
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--rounds", type=int, default=1)
+    rounds = parser.parse_args().rounds
+    with ExitStack() as stack:
+        scratch = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="forward-cluster-")))
+        target = Broker(scratch / "target", scratch / "target.log", ["num.partitions=3"])
+        stack.callback(target.kill)
+        target.start()
+        cluster = Cluster(scratch)
+        cluster.nodes[0].settings += [f"forward.topics={TOPIC}", f"forward.bootstrap.servers={target.kafka}"]
+        stack.enter_context(cluster)
+        try:
+            soak(Run(cluster, target), rounds)
+        except BaseException:
+            print(cluster.log_tails(), cluster.nodes[0].rows("forward", "status"))
+            raise
+
+
+def soak(run: Run, rounds: int) -> None:
+    """Restarts each node and kills the controller, in each round."""
+    cluster = run.cluster
+    cluster.formed()
+    create_topic(cluster.bootstrap, TOPIC, len(PARTITIONS))
+    started = cluster.nodes[1].ctl("forward", "start", TOPIC, "--job", "again", "--to", run.target.kafka, "--prefix", "again.", "--at-least-once")
+    assert started.returncode == 0, started.stderr
+    run.send()
+    run.check_group_lag()
+    run.check("start", 0)
+    run.check_pause()
+    run.check("pause", 0)
+    duplicates_max = 0
+    for _ in range(rounds):
+        for number in (1, 2, 3, None):
+            node = cluster.node(number) if number else cluster.controller()
+            run.send()
+            if number:
+                node.stop()
+            else:
+                node.kill()
+            # Only the records of this step can be forwarded again.
+            duplicates_max = run.forwarded(JOBS["again"]).total() - len(run.forwarded(JOBS["again"])) + 2 * RECORDS
+            run.send()
+            node.start()
+            cluster.in_sync()
+            run.check(f"restart of node {number}" if number else "kill of the controller", duplicates_max)
+        run.check_pause()
+        run.check("pause", duplicates_max)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,69 @@
+//! Checks that no secret and no data of a client is printed.
+
+use std::process::Command;
+
+use compat_tests::{cluster, tool};
+
+use crate::{Files, PASSWORD};
+
+const MARKER: &str = "MARKER";
+
+#[test]
+fn no_output_has_a_secret_a_key_or_a_message_id() {
+    let files = Files::new("SASL_SSL", &[]);
+    let listener = "listeners=SASL_SSL://127.0.0.1:0";
+    let pem = std::fs::read_to_string(files.path("node.pem")).unwrap();
+    let (key, chain) = (
+        format!("ssl.keystore.key={pem}"),
+        format!("ssl.keystore.certificate.chain={pem}"),
+    );
+    let secrets = [
+        "cluster.secret",
+        "ssl.keystore.password",
+        "ssl.key.password",
+        "ssl.truststore.password",
+    ];
+    let secrets = secrets.map(|name| format!("{name}={MARKER}"));
+    let mut settings = [&crate::PROTECTED[..], &[listener, &key, &chain]].concat();
+    settings.extend(secrets.iter().map(String::as_str));
+    let node = cluster::Broker::start(&settings).unwrap();
+    let bundle = files.path("bundle.tar.gz");
+    let mut printed = String::new();
+    for command in [
+        "topic create t".to_owned(),
+        format!("replay start t --into t -k {MARKER} -H h={MARKER} --set-header h={MARKER}"),
+        format!("schedule cancel -t t -k {MARKER} --dry-run"),
+        format!("dedup forget t {MARKER}"),
+    ] {
+        files.run(&node, "admin", &command).unwrap();
+    }
+    let jaas = format!("forward start t --to 127.0.0.1:1 -c sasl.jaas.config=password={MARKER}");
+    let refused = files.run(&node, "admin", &jaas).unwrap_err().to_string();
+    // The error begins with the arguments.
+    printed += refused.split_once("chronosctl: ").unwrap().1;
+    for command in [
+        "config get",
+        "replay list",
+        "cluster health",
+        &format!("debug bundle {bundle}"),
+    ] {
+        printed += &files.run(&node, "admin", command).unwrap();
+    }
+    printed += &files.get(&node, Some("admin"), "/metrics").1;
+    printed += &tool::run(Command::new("tar").args(["-xzOf", &bundle])).unwrap();
+    let set = settings.iter().flat_map(|setting| ["--set", setting]);
+    printed += &tool::run(
+        Command::new(cluster::binary().unwrap())
+            .args(set)
+            .args(["config", "print"]),
+    )
+    .unwrap();
+    assert!(
+        printed.contains("requested ForgetMessageIdsRequest"),
+        "the bundle has the audit log"
+    );
+    for secret in [MARKER, PASSWORD, pem.lines().nth(1).unwrap()] {
+        let line = printed.lines().find(|line| line.contains(secret));
+        assert_eq!(line, None);
+    }
+}

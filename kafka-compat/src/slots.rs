@@ -1,0 +1,246 @@
+//! Limits the connections of a port, so that no client can take all open files of the node or keep other clients out.
+//!
+//! If the port is full, a new connection replaces the oldest one without a login, of the address that has the most of them. If all have a login,
+//! it replaces the newest one of a client that has more than half of the port. Otherwise the new connection is refused.
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    net::IpAddr,
+    sync::Arc,
+};
+
+use parking_lot::Mutex;
+use security::Session;
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+
+/// How many connections a port may have.
+#[derive(Clone, Copy, Debug)]
+pub struct SlotLimits {
+    /// The most connections.
+    pub all: usize,
+    /// The most connections that have not logged in.
+    pub without_login: usize,
+}
+
+/// The connections of a port.
+#[derive(Debug)]
+pub struct Slots {
+    limits: SlotLimits,
+    free: Arc<Semaphore>,
+    taken: Mutex<Taken>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+enum Client {
+    WithoutLogin(IpAddr),
+    /// A client of a listener that has no logins.
+    Anonymous(IpAddr),
+    User(String),
+}
+
+#[derive(Debug, Default)]
+struct Taken {
+    /// The connections of each client, oldest first, with the signal that closes them.
+    by_client: HashMap<Client, BTreeMap<u64, Arc<Notify>>>,
+    without_login: usize,
+    next_id: u64,
+}
+
+impl Taken {
+    fn insert(&mut self, client: Client, id: u64, evicted: Arc<Notify>) {
+        self.without_login += usize::from(matches!(client, Client::WithoutLogin(_)));
+        self.by_client
+            .entry(client)
+            .or_default()
+            .insert(id, evicted);
+    }
+
+    fn remove(&mut self, client: &Client, id: u64) -> Option<Arc<Notify>> {
+        let of_client = self.by_client.get_mut(client)?;
+        let evicted = of_client.remove(&id)?;
+        if of_client.is_empty() {
+            self.by_client.remove(client);
+        }
+        self.without_login -= usize::from(matches!(client, Client::WithoutLogin(_)));
+        Some(evicted)
+    }
+
+    /// Closes a connection in favor of a new one from `ip`. Returns false if all connections stay.
+    fn evict(&mut self, ip: IpAddr, share: usize) -> bool {
+        let largest = self.by_client.iter().max_by_key(|(client, connections)| {
+            (matches!(client, Client::WithoutLogin(_)), connections.len())
+        });
+        let victim = largest.and_then(|(client, connections)| {
+            let id = match client {
+                Client::WithoutLogin(_) => connections.keys().next(),
+                _ if connections.len() <= share || *client == Client::Anonymous(ip) => None,
+                _ => connections.keys().next_back(),
+            };
+            Some((client.clone(), *id?))
+        });
+        let evicted = victim.and_then(|(client, id)| self.remove(&client, id));
+        evicted.inspect(|evicted| evicted.notify_one()).is_some()
+    }
+}
+
+impl Slots {
+    /// Returns the slots of a port without connections.
+    pub fn new(limits: SlotLimits) -> Arc<Self> {
+        Arc::new(Self {
+            limits,
+            free: Arc::new(Semaphore::new(limits.all.min(Semaphore::MAX_PERMITS))),
+            taken: Mutex::default(),
+        })
+    }
+
+    /// Returns the reason for closing a connection because the port is full.
+    pub fn why_full(&self) -> String {
+        let SlotLimits { all, without_login } = self.limits;
+        format!(
+            "the port takes {all} connections, and {} without a login; close some, or give the node more open files and memory (docs/limits.md)",
+            without_login.min(all)
+        )
+    }
+
+    /// Returns the slot of a new connection, after the connection that it replaces is closed. Returns `None` if it is refused.
+    pub async fn take(self: &Arc<Self>, ip: IpAddr) -> Option<Slot> {
+        let ip = ip.to_canonical();
+        {
+            let mut taken = self.taken.lock();
+            let is_full = self.free.available_permits() == 0
+                || taken.without_login >= self.limits.without_login;
+            if is_full && !taken.evict(ip, self.limits.all / 2) {
+                return None;
+            }
+        }
+        let permit = Arc::clone(&self.free).acquire_owned().await.ok()?;
+        let (mut taken, evicted) = (self.taken.lock(), Arc::<Notify>::default());
+        let id = taken.next_id;
+        taken.next_id += 1;
+        taken.insert(Client::WithoutLogin(ip), id, Arc::clone(&evicted));
+        Some(Slot {
+            slots: Arc::clone(self),
+            id,
+            client: Mutex::new(Client::WithoutLogin(ip)),
+            evicted,
+            _permit: permit,
+        })
+    }
+}
+
+/// Counts a connection until it is dropped.
+#[derive(Debug)]
+pub struct Slot {
+    slots: Arc<Slots>,
+    id: u64,
+    client: Mutex<Client>,
+    evicted: Arc<Notify>,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl Slot {
+    /// Notes that the client has logged in, or needs no login. Only the first call counts.
+    pub fn log_in(&self, session: &Session) {
+        let mut client = self.client.lock();
+        let Client::WithoutLogin(ip) = *client else {
+            return;
+        };
+        let mut taken = self.slots.taken.lock();
+        if let Some(evicted) = taken.remove(&client, self.id) {
+            *client = match session.user() {
+                security::ANONYMOUS => Client::Anonymous(ip),
+                user => Client::User(user.to_owned()),
+            };
+            taken.insert(client.clone(), self.id, evicted);
+        }
+    }
+
+    /// Returns whether [`Self::log_in`] was called.
+    pub fn has_login(&self) -> bool {
+        !matches!(*self.client.lock(), Client::WithoutLogin(_))
+    }
+
+    /// Waits until a new connection replaces this one, which must then be closed at once.
+    pub async fn evicted(&self) {
+        self.evicted.notified().await;
+    }
+}
+
+impl Drop for Slot {
+    fn drop(&mut self) {
+        self.slots
+            .taken
+            .lock()
+            .remove(self.client.get_mut(), self.id);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+
+    use super::*;
+
+    fn ip(last: u8) -> IpAddr {
+        [10, 0, 0, last].into()
+    }
+
+    /// Opens a connection, and closes the one that it replaces. Returns the ids of the open ones.
+    async fn connect(
+        slots: &Arc<Slots>,
+        open: &mut Vec<Slot>,
+        from: u8,
+        user: Option<&str>,
+    ) -> Vec<u64> {
+        let close = async { open.retain(|slot| slot.evicted().now_or_never().is_none()) };
+        let (slot, ()) = tokio::join!(biased; slots.take(ip(from)), close);
+        if let (Some(slot), Some(user)) = (&slot, user) {
+            slot.log_in(&Session::anonymous(&"L".into(), ip(from)).logged_in(user, "PLAIN"));
+        }
+        open.extend(slot);
+        open.iter().map(|slot| slot.id).collect()
+    }
+
+    #[tokio::test]
+    async fn a_flood_without_a_login_replaces_only_its_own_connections() {
+        let (slots, mut open) = (
+            Slots::new(SlotLimits {
+                all: 9,
+                without_login: 3,
+            }),
+            Vec::new(),
+        );
+        connect(&slots, &mut open, 1, Some("app")).await;
+        connect(&slots, &mut open, 2, None).await;
+        for _ in 0..20 {
+            connect(&slots, &mut open, 1, None).await;
+        }
+        assert_eq!(connect(&slots, &mut open, 1, None).await, [0, 1, 21, 22]);
+    }
+
+    #[tokio::test]
+    async fn a_user_keeps_only_half_of_a_full_port() {
+        let (slots, mut open) = (
+            Slots::new(SlotLimits {
+                all: 4,
+                without_login: 4,
+            }),
+            Vec::new(),
+        );
+        for _ in 0..4 {
+            connect(&slots, &mut open, 1, Some("greedy")).await;
+        }
+        assert_eq!(
+            connect(&slots, &mut open, 1, Some("app")).await,
+            [0, 1, 2, 4]
+        );
+        assert_eq!(
+            connect(&slots, &mut open, 1, Some("app")).await,
+            [0, 1, 4, 5]
+        );
+        assert_eq!(
+            connect(&slots, &mut open, 1, Some("late")).await,
+            [0, 1, 4, 5]
+        );
+    }
+}

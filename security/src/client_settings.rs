@@ -1,0 +1,50 @@
+//! The rules for the settings of librdkafka with which a forward job connects to its target. The node and the worker both apply them.
+
+/// Parts of the names of settings that have a secret as value.
+const SECRET: [&str; 7] = [
+    "password",
+    "passphrase",
+    "secret",
+    "key.pem",
+    "private.key",
+    "oauthbearer.config",
+    "jaas",
+];
+
+/// Settings that cannot be set, and why: the worker's guarantees depend on them, or only Java's clients have them.
+const REFUSED: [(&str, &str); 12] = [
+    ("bootstrap.servers", "use --to"),
+    ("metadata.broker.list", "use --to"),
+    ("transactional.id", "use --job"),
+    ("group.id", "the worker has no group"),
+    ("enable.idempotence", "the worker needs it"),
+    ("acks", "the worker needs acks=all"),
+    ("request.required.acks", "the worker needs acks=all"),
+    ("isolation.level", "the worker needs read_committed"),
+    ("partitioner", "the worker uses that of Java's clients"),
+    (
+        "sasl.jaas.config",
+        "only Java's clients have it; set sasl.username, and sasl.password=file:PATH",
+    ),
+    (
+        "ssl.truststore.location",
+        "only Java's clients have it; set ssl.ca.location to a PEM file",
+    ),
+    (
+        "ssl.truststore.password",
+        "only Java's clients have it; set ssl.ca.location to a PEM file",
+    ),
+];
+
+/// Returns whether a setting has a secret as value.
+pub fn is_secret(name: &str) -> bool {
+    SECRET.iter().any(|part| name.contains(part))
+}
+
+/// Fails if a setting cannot be set. The message begins with the name.
+pub fn check_name(name: &str) -> Result<(), String> {
+    match REFUSED.iter().find(|(refused, _)| *refused == name) {
+        Some((_, why)) => Err(format!("{name} cannot be set: {why}")),
+        None => Ok(()),
+    }
+}

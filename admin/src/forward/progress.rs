@@ -94,9 +94,13 @@ impl Job {
 
 impl Stored {
     /// Adds the progress that is known from elsewhere: a progress file stays behind when the worker moves to another node, and the target can lose
-    /// entries. With `is_exact`, an entry counts even if it is lower. Returns the number of partitions that had none.
-    pub(super) fn complete(&mut self, known: Vec<(Place, Progress)>, is_exact: bool) -> usize {
-        let mut lacking = 0;
+    /// entries. With `is_exact`, an entry counts even if it is lower. Returns the entries that were added or raised.
+    pub(super) fn complete(
+        &mut self,
+        known: Vec<(Place, Progress)>,
+        is_exact: bool,
+    ) -> Vec<(Place, Progress)> {
+        let mut added = Vec::new();
         for (place, known) in known.into_iter().filter(|(_, known)| known.next_offset > 0) {
             match self.partitions.get(&place) {
                 Some(own)
@@ -105,14 +109,13 @@ impl Stored {
                 {
                     continue;
                 }
-                Some(own) if own.topic_id == known.topic_id => {}
                 // The entry can be that of a newer topic with this name.
                 Some(_) if is_exact => continue,
-                _ => lacking += 1,
+                _ => added.push((place.clone(), known)),
             }
             self.partitions.insert(place, known);
         }
-        lacking
+        added
     }
 
     /// Applies an entry of any job. Later entries replace earlier ones.
@@ -177,10 +180,8 @@ mod tests {
                 partitions: [at(0, 5), at(1, 9)].into(),
                 owner: None,
             };
-            assert_eq!(
-                stored.complete(vec![at(0, 7), at(1, 7), at(2, 7)], is_exact),
-                1
-            );
+            let added = stored.complete(vec![at(0, 7), at(1, 7), at(2, 7)], is_exact);
+            assert_eq!(added.len(), if is_exact { 1 } else { 2 });
             assert_eq!(
                 [0, 1, 2].map(|p| stored.partitions[&place("t", p)].next_offset),
                 expected

@@ -208,7 +208,7 @@ impl<'a> Worker<'a> {
 
     fn session(&mut self, started: &mut Option<impl FnOnce()>) -> Result<(), Failure> {
         let connection = self.connection();
-        let (target, mut stored) = match &self.settings.guarantee {
+        let (mut target, mut stored) = match &self.settings.guarantee {
             Guarantee::ExactlyOnce => {
                 connection.open_transactions(self.id, &mut self.target_outage)?
             }
@@ -218,10 +218,14 @@ impl<'a> Worker<'a> {
         };
         let is_exact = self.settings.guarantee == Guarantee::ExactlyOnce;
         let lacking = stored.complete(self.status().progress(), is_exact);
-        if is_exact && lacking > 0 {
+        if is_exact && !lacking.is_empty() {
             output::warn(&format!(
-                "the topic {TOPIC} of the target lacks the progress of {lacking} partitions; they continue where the node knows them to be"
+                "the topic {TOPIC} of the target lacks the progress of {} partitions; they continue where the node knows them to be",
+                lacking.len()
             ));
+            // The node forgets its progress when the job is stopped.
+            target.begin()?;
+            target.commit(&lacking, &mut self.target_outage)?;
         }
         if let Some(started) = started.take() {
             self.target_outage.end();

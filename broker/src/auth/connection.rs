@@ -13,7 +13,7 @@ use super::acceptor::Port;
 pub const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// The largest head of a request. A token with hundreds of groups has tens of kilobytes.
 pub const HEADER_BYTES_MAX: u32 = 64 << 10;
-/// How long a connection without calls may take to close.
+/// How long a connection without calls and without a login may take to close.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A connection. All clones share the same state.
@@ -99,9 +99,15 @@ impl Connection {
                 () = stopped => {}
             }
             server.as_mut().graceful_shutdown();
+            // A call counts as ended when its response is queued. A slow client may still read it.
+            let close_timeout = if self.0.slot.has_login() {
+                idle_max.max(LOGIN_TIMEOUT)
+            } else {
+                CLOSE_TIMEOUT
+            };
             tokio::select! {
                 _ = server => {}
-                () = self.idle(CLOSE_TIMEOUT) => {}
+                () = self.idle(close_timeout) => {}
             }
         };
         tokio::select! {

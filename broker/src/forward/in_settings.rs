@@ -68,9 +68,9 @@ impl ForwardJobs {
         changes
     }
 
-    /// Passes a job to another node that defines it, or removes it. Returns `None` while a live node does not answer.
+    /// Passes a job to another node that defines it, or removes it. Returns `None` while a node does not answer.
     async fn give_up(&self, job: &ForwardJob, image: &Image) -> Option<ForwardCommand> {
-        let others = image.live_brokers().map(|(id, _)| id);
+        let others = image.brokers.keys().copied();
         let others: Vec<i32> = others
             .filter(|id| image.has_members() && *id != self.registry.node_id())
             .collect();

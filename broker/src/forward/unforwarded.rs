@@ -26,7 +26,12 @@ pub(super) fn first(partition: &Partition, next: Offset) -> Option<Unforwarded> 
     let log = partition.log();
     let mut next = next.max(log.offsets().log_start);
     for _ in 0..SKIPPED_MAX {
-        let header = header_at(log, next)?;
+        let header = match header_at(log, next) {
+            Ok(header) => header?,
+            // Records that cannot be read now must not count as forwarded. The error is reported where records are read.
+            Err(Unreadable) if next < log.offsets().visible_stable => break,
+            Err(Unreadable) => return None,
+        };
         let offset = next.max(Offset(header.base_offset));
         if !header.is_control() && !is_aborted(log, &header) {
             return Some(Unforwarded {
@@ -43,12 +48,19 @@ pub(super) fn first(partition: &Partition, next: Offset) -> Option<Unforwarded> 
     })
 }
 
-fn header_at(log: &Log, from: Offset) -> Option<BatchHeader> {
-    // An error is reported where records are read.
-    let found = log.read(from, HEADER_LEN, ReadUpTo::Stable, true).ok()?;
+/// A batch cannot be read.
+struct Unreadable;
+
+fn header_at(log: &Log, from: Offset) -> Result<Option<BatchHeader>, Unreadable> {
+    let found = log
+        .read(from, HEADER_LEN, ReadUpTo::Stable, true)
+        .map_err(|_| Unreadable)?;
+    let Some(chunk) = found.chunks.first() else {
+        return Ok(None);
+    };
     let mut bytes = [0; HEADER_LEN];
-    found.chunks.first()?.read_exact_at(&mut bytes, 0).ok()?;
-    BatchHeader::parse(&bytes).ok()
+    chunk.read_exact_at(&mut bytes, 0).map_err(|_| Unreadable)?;
+    BatchHeader::parse(&bytes).map(Some).map_err(|_| Unreadable)
 }
 
 fn is_aborted(log: &Log, header: &BatchHeader) -> bool {

@@ -26,7 +26,7 @@ use crate::{
 };
 
 /// How long another node may take for its report.
-const PATIENCE: Duration = Duration::from_secs(2);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The request for the visible ends instead of the report.
 const ENDS: &[u8] = b"ends";
@@ -159,7 +159,7 @@ async fn of_node(broker: &Arc<Broker>, id: i32) -> Result<NodeReport, NoReport> 
 
 /// Returns the report of another node.
 pub async fn of_other(metadata: &Metadata, id: i32) -> Result<NodeReport, NoReport> {
-    let call = metadata.call_broker(id, Kind::Report, Payload::default(), PATIENCE);
+    let call = metadata.call_broker(id, Kind::Report, Payload::default(), REPORT_TIMEOUT);
     match call.await {
         // A node of another release can have other fields.
         Ok(report) => Ok(serde_json::from_slice(&report).unwrap_or_default()),
@@ -188,7 +188,7 @@ pub async fn visible_ends(broker: &Broker) -> VisibleEnds {
         let request = Bytes::from_static(ENDS).into();
         broker
             .metadata
-            .call_broker(id, Kind::Report, request, PATIENCE)
+            .call_broker(id, Kind::Report, request, REPORT_TIMEOUT)
     });
     let answers = join_all(calls.collect::<Vec<_>>())
         .await

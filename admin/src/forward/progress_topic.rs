@@ -19,9 +19,9 @@ use super::{
 };
 
 /// How long the target may take for one answer.
-const PATIENCE: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the target may take for all records. It waits for transactions of other jobs, which end within a minute.
-const READ_PATIENCE: Duration = Duration::from_mins(3);
+const READ_TIMEOUT: Duration = Duration::from_mins(3);
 const PAUSE: Duration = Duration::from_millis(50);
 /// The size of a segment. The newest segment is never compacted, so that it decides how much a start reads. Some hosted clusters refuse less.
 const SEGMENT_BYTES: &str = "52428800";
@@ -35,8 +35,8 @@ type Admin = AdminClient<DefaultClientContext>;
 
 fn options() -> AdminOptions {
     AdminOptions::new()
-        .request_timeout(Some(PATIENCE))
-        .operation_timeout(Some(PATIENCE))
+        .request_timeout(Some(REQUEST_TIMEOUT))
+        .operation_timeout(Some(REQUEST_TIMEOUT))
 }
 
 /// Warns if the topic is not compacted. Says nothing if the user may not describe its settings.
@@ -62,7 +62,7 @@ pub(super) fn create(config: &ClientConfig, runtime: &Handle) -> Result<(), Fail
     // A request that names the topic could create it with the target's defaults.
     let metadata = admin
         .inner()
-        .fetch_metadata(None, PATIENCE)
+        .fetch_metadata(None, REQUEST_TIMEOUT)
         .map_err(interrupted)?;
     if metadata.topics().iter().any(|topic| topic.name() == TOPIC) {
         check_cleanup_policy(&admin, runtime);
@@ -110,13 +110,18 @@ pub(super) fn read(config: &ClientConfig, job: &Job, stop: &Stop) -> Result<Stor
 }
 
 fn read_until(config: &ClientConfig, job: &Job, stop: &Stop) -> KafkaResult<Stored> {
-    let deadline = Instant::now() + READ_PATIENCE;
+    let deadline = Instant::now() + READ_TIMEOUT;
     let reader = reader(config, "read_committed")?;
     // An open transaction of another job hides what is behind it. Without the last entries, records would be forwarded twice.
     let (_, end) = self::reader(config, "read_uncommitted")?
         .client()
-        .fetch_watermarks(TOPIC, 0, PATIENCE)?;
-    while reader.client().fetch_watermarks(TOPIC, 0, PATIENCE)?.1 < end {
+        .fetch_watermarks(TOPIC, 0, REQUEST_TIMEOUT)?;
+    while reader
+        .client()
+        .fetch_watermarks(TOPIC, 0, REQUEST_TIMEOUT)?
+        .1
+        < end
+    {
         if stop.wait(PAUSE) || Instant::now() > deadline {
             return Err(KafkaError::MessageConsumption(Code::OperationTimedOut));
         }

@@ -34,9 +34,9 @@ const ACK_PAUSES: u32 = 50;
 const SLOW_ATTEMPTS: u32 = 5;
 /// How many attempts to commit the worker makes after it was told to stop.
 const COMMITS_AT_STOP: u32 = 10;
-const METADATA_PATIENCE: Duration = Duration::from_secs(10);
+const METADATA_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a new topic may take to appear.
-const CREATION_PATIENCE: Duration = Duration::from_secs(3);
+const CREATION_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a new topic may take if the target has not created an earlier one. Kafka calls a topic unknown while it creates it, so the first answer says nothing.
 const SHORT_CREATION_TIMEOUT: Duration = Duration::from_millis(500);
 const PAUSE: Duration = Duration::from_millis(100);
@@ -227,7 +227,7 @@ impl<'a> Target<'a> {
 
     /// Fails if the target is the source: records would go round in circles.
     fn check_cluster(&self) -> Result<(), Failure> {
-        let id = self.producer.client().fetch_cluster_id(METADATA_PATIENCE);
+        let id = self.producer.client().fetch_cluster_id(METADATA_TIMEOUT);
         if id.is_some_and(|id| self.connection.job.is_from(&id)) {
             return Err(Failure::Final(format!(
                 "--to {} is the node that the records come from; give the address of another cluster",
@@ -260,7 +260,7 @@ impl<'a> Target<'a> {
         let timeout = match known {
             Some((Err(_), _)) => Duration::ZERO,
             _ if creates_none => SHORT_CREATION_TIMEOUT,
-            _ => CREATION_PATIENCE,
+            _ => CREATION_TIMEOUT,
         };
         let until = Instant::now() + timeout;
         let count = loop {
@@ -271,7 +271,7 @@ impl<'a> Target<'a> {
                     self.connection.stop.wait(PAUSE);
                 }
                 Err(code) if events::is_refusal(code) || code == Code::PolicyViolation => {
-                    if timeout == CREATION_PATIENCE && code == Code::UnknownTopicOrPartition {
+                    if timeout == CREATION_TIMEOUT && code == Code::UnknownTopicOrPartition {
                         self.waited_in_vain = Some(Instant::now());
                     }
                     break Err(failure::explain(code));
@@ -434,7 +434,7 @@ impl<'a> Target<'a> {
     pub(super) fn abort(&self) -> Result<(), Failure> {
         let aborted = match self.storage {
             Storage::Transactions => thread::scope(|scope| {
-                let aborting = scope.spawn(|| self.producer.abort_transaction(METADATA_PATIENCE));
+                let aborting = scope.spawn(|| self.producer.abort_transaction(METADATA_TIMEOUT));
                 // The call waits for reports that arrive only while another thread polls.
                 while !aborting.is_finished() {
                     self.producer.poll(Duration::from_millis(5));
@@ -444,7 +444,7 @@ impl<'a> Target<'a> {
             Storage::File(_) => {
                 self.producer
                     .purge(PurgeConfig::default().queue().inflight());
-                self.producer.flush(METADATA_PATIENCE)
+                self.producer.flush(METADATA_TIMEOUT)
             }
         };
         aborted.map_err(|error| match Failure::new(&error, None) {

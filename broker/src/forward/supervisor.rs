@@ -151,27 +151,27 @@ impl ForwardJobs {
             self.live.lock().retain(|id, _| jobs.contains_key(id));
             self.stalls.lock().retain(|id, _| jobs.contains_key(id));
             tokio::select! {
-                           biased;
-                           () = is_true(&mut stopped) => break,
-                           Some(ended) = tasks.join_next(), if !tasks.is_empty() => match ended {
-                               Ok(id) => {
-                                   running.remove(&id);
-                                   // Other nodes get no reports of a paused job.
-                                   save.reset_immediately();
-                               }
-                               Err(error) => {
-                                   error!(%error, "the task of a forward job failed");
-                                   running.retain(|_, supervised| !supervised.task.is_finished());
-                               }
-                           },
-                           changed = images.changed() => if changed.is_err() {
-                               break;
-                           },
-                           () = sleep(OWNER_CHECK_INTERVAL) => {}
-                           _ = save.tick() => if is_owner && self.runs_workers() {
-            self.save_progress().await;
-            },
-                       }
+                biased;
+                () = is_true(&mut stopped) => break,
+                Some(ended) = tasks.join_next(), if !tasks.is_empty() => match ended {
+                    Ok(id) => {
+                        running.remove(&id);
+                        // Other nodes get no reports of a paused job.
+                        save.reset_immediately();
+                    }
+                    Err(error) => {
+                        error!(%error, "the task of a forward job failed");
+                        running.retain(|_, supervised| !supervised.task.is_finished());
+                    }
+                },
+                changed = images.changed() => if changed.is_err() {
+                    break;
+                },
+                () = sleep(OWNER_CHECK_INTERVAL) => {}
+                _ = save.tick() => if is_owner && self.runs_workers() {
+                    self.save_progress().await;
+                },
+            }
         }
         follow_settings.abort();
         for supervised in running.values() {

@@ -77,10 +77,6 @@ impl Service {
         B::Error: Into<StdError>,
     {
         let state = request.extensions().get::<Arc<SocketState>>().cloned();
-        let encoding = request.headers().get("grpc-encoding");
-        if encoding.is_some_and(|encoding| encoding != "identity") {
-            return encoded::not_compressed().into_http();
-        }
         let is_part = request.headers().contains_key(PART);
         let streaming =
             match encoded::request(request.into_body(), encoded::REQUEST_BYTES_MAX).await {

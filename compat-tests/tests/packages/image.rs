@@ -165,10 +165,10 @@ async fn the_image_has_certificate_authorities_and_is_healthy_with_tls() {
     };
     let patience = std::time::Duration::from_mins(1);
     tool::eventually(patience, healthy).await.unwrap();
-    let bundle = format!(
-        "/proc/{}/root/etc/ssl/certs/ca-certificates.crt",
-        podman.pid("n1")
-    );
+    let container = std::path::Path::new("/proc")
+        .join(podman.pid("n1"))
+        .join("root");
+    let bundle = container.join("etc/ssl/certs/ca-certificates.crt");
     let bundle = std::fs::read_to_string(bundle).unwrap();
     assert!(bundle.matches("BEGIN CERTIFICATE").count() > 50);
 }

@@ -63,9 +63,10 @@ impl Capacity {
         (self.memory / MEMORY_PER_CONNECTION).max(CONNECTIONS_MIN)
     }
 
-    /// Returns the connections of all Kafka listeners together.
-    pub fn kafka_connections(self) -> SlotLimits {
+    /// Returns the connections of all Kafka listeners together. `queued_bytes_max` is the setting `queued.max.request.bytes`.
+    pub fn kafka_connections(self, queued_bytes_max: Option<usize>) -> SlotLimits {
         SlotLimits {
+            memory: queued_bytes_max.unwrap_or(self.memory / 4),
             all: (self.files / 4)
                 .max(self.files.saturating_sub(1024) / 5 * 4)
                 .max(CONNECTIONS_MIN),
@@ -79,12 +80,8 @@ impl Capacity {
         SlotLimits {
             all,
             without_login: all,
+            memory: (self.memory / 16).max(32 << 20),
         }
-    }
-
-    /// Returns the bytes of large gRPC requests that the node receives at the same time.
-    pub fn grpc_request_bytes(self) -> usize {
-        (self.memory / 32).clamp(16 << 20, 1 << 30)
     }
 }
 
@@ -96,7 +93,7 @@ mod tests {
     fn connections_leave_files_for_the_logs() {
         let shares = |files, memory| {
             let capacity = Capacity { files, memory };
-            let kafka = capacity.kafka_connections();
+            let kafka = capacity.kafka_connections(None);
             (
                 kafka.all,
                 kafka.without_login,

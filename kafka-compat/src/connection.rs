@@ -103,7 +103,7 @@ pub(crate) async fn run<S: Service>(
             shared.log_full(peer);
             return write.abort();
         }
-        why = read_requests(reader, peer, login, &service, shared, &responses, &idle) => {
+        why = read_requests(reader, (peer, slot), login, &service, shared, &responses, &idle) => {
             if let Some(why) = why {
                 debug!(%peer, why, "connection closed");
             }
@@ -153,7 +153,7 @@ async fn accept(
 /// reason is already logged.
 async fn read_requests<S: Service>(
     reader: ReadHalf,
-    peer: SocketAddr,
+    (peer, slot): (SocketAddr, &Slot),
     mut login: ConnectionLogin<'_>,
     service: &Arc<S>,
     shared: &Shared,
@@ -181,13 +181,12 @@ async fn read_requests<S: Service>(
             Ok(Some(frame)) => frame,
             Ok(None) => {
                 let missing = frame::missing(&input.buffer);
-                // A client that is not logged in must not keep others waiting.
-                if let Some(request_memory) = &shared.request_memory
+                // Before the login, requests are small.
+                if let Some(memory) = slot.memory()
                     && reserved.is_none()
                     && missing > READ_BYTES_MAX
-                    && login.deadline().is_none()
                 {
-                    reserved = request_memory.reserve(input.buffer.len() + missing).await;
+                    reserved = memory.reserve(input.buffer.len() + missing).await;
                 }
                 let read = input.read(idle, timer.as_mut());
                 let read = match login.deadline() {
@@ -233,14 +232,13 @@ async fn read_requests<S: Service>(
         if is_large {
             input.buffer = copy_buffer(&input.buffer, input.read_bytes);
         }
-        // Other connections can use this memory from here on. `responses` counts the bytes that the request
-        // keeps until it is handled.
-        reserved = None;
-        let pending = match encoded {
+        let reserved = reserved.take();
+        let mut pending = match encoded {
             Ok(Some(pending)) => pending,
             Ok(None) => continue,
             Err(why) => return log(&why),
         };
+        pending.request_memory = reserved.filter(|_| pending.request_bytes > 0);
         // Responses to requests that arrived together are sent together.
         let left = match &input.reader {
             ReadHalf::Plain(socket) if !frame::follows(&input.buffer) => {
@@ -362,6 +360,7 @@ impl StartedRequest {
             request_bytes: self.request_bytes,
             state,
             permit: None,
+            request_memory: None,
         })
     }
 }

@@ -21,6 +21,7 @@ mod idle;
 mod log_dirs_response;
 mod login;
 pub mod marker_request;
+pub mod memory;
 pub mod message_ids;
 mod offset_requests;
 pub mod origin;

@@ -18,6 +18,7 @@ use crate::{
     cold_read,
     encrypted::EncryptedWriter,
     idle::{Client, Idle},
+    memory::Reserved,
     response::Response,
     response_queue::Progress,
     send_file::{Pipe, send_file},
@@ -49,6 +50,8 @@ pub(crate) struct QueuedResponse {
     pub(crate) received: Instant,
     /// Size of the request while it stays in memory until it is handled; 0 if it is freed earlier.
     pub(crate) request_bytes: usize,
+    /// The memory of a large request that is not handled yet.
+    pub(crate) request_memory: Option<Reserved>,
     pub(crate) state: ResponseState,
     /// The bytes that this response takes of the connection's limit.
     pub(crate) permit: Option<OwnedSemaphorePermit>,

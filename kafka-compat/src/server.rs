@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use security::{Listener, Session};
 use tokio::{
     net::{TcpListener, TcpStream},
-    sync::{OwnedSemaphorePermit, Semaphore, watch},
+    sync::watch,
 };
 use tracing::{debug, warn};
 
@@ -37,22 +37,18 @@ pub struct Limits {
     pub idle: Duration,
 }
 
-/// Serves connections until `shutdown` is true. `queued_bytes_max` (`queued.max.request.bytes`) limits the memory of
-/// large requests that are being received or handled, over all connections.
+/// Serves connections until `shutdown` is true.
 pub async fn serve<S: Service>(
     listeners: Vec<(TcpListener, Listener)>,
     service: Arc<S>,
-    queued_bytes_max: Option<usize>,
     slots: SlotLimits,
     shutdown: watch::Receiver<bool>,
 ) {
     let (open, slots) = (Arc::new(Open::default()), Slots::new(slots));
-    let request_memory = queued_bytes_max.map(RequestMemory::new);
     let accepting = listeners.into_iter().map(|(port, listener)| {
         let shared = Shared {
             listener,
             slots: Arc::clone(&slots),
-            request_memory: request_memory.clone(),
             error_log: ErrorLog::default(),
         };
         accept(port, Arc::new(shared), &service, &open, shutdown.clone())
@@ -74,9 +70,12 @@ async fn accept<S: Service>(
             accepted = next_connection(&listener, &shared.listener.name) => accepted,
         };
         let ip = peer.ip().to_canonical();
-        let Some(counted) = open.count(service, ip) else {
-            debug!(%peer, "too many connections; this one is closed");
-            continue;
+        let counted = match open.count(service, ip, &shared.slots) {
+            Ok(counted) => counted,
+            Err(why) => {
+                shared.error_log.closed(&shared.listener.name, peer, &why);
+                continue;
+            }
         };
         let Some(slot) = shared.slots.take(ip).await else {
             shared.log_full(peer);
@@ -117,38 +116,17 @@ pub(crate) struct Shared {
     pub(crate) listener: Listener,
     /// The connections of all listeners.
     pub(crate) slots: Arc<Slots>,
-    pub(crate) request_memory: Option<RequestMemory>,
     pub(crate) error_log: ErrorLog,
 }
 
 impl Shared {
     /// Logs that a connection is closed because the node has too many.
     pub(crate) fn log_full(&self, peer: SocketAddr) {
-        self.error_log
-            .closed(&self.listener.name, peer, &self.slots.why_full());
-    }
-}
-
-/// The memory that large requests of all connections may take.
-#[derive(Clone, Debug)]
-pub(crate) struct RequestMemory {
-    free: Arc<Semaphore>,
-    max: u32,
-}
-
-impl RequestMemory {
-    /// Waits until `bytes` are free. A request that is larger than the limit waits until everything is free.
-    pub(crate) async fn reserve(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
-        let bytes = u32::try_from(bytes).unwrap_or(u32::MAX).min(self.max);
-        Arc::clone(&self.free).acquire_many_owned(bytes).await.ok()
-    }
-
-    fn new(bytes: usize) -> Self {
-        let max = u32::try_from(bytes.min(Semaphore::MAX_PERMITS)).unwrap_or(u32::MAX);
-        Self {
-            free: Arc::new(Semaphore::new(max as usize)),
-            max,
-        }
+        let why = format!(
+            "max.connections or max.connections.per.ip is reached, or {}",
+            self.slots.why_full()
+        );
+        self.error_log.closed(&self.listener.name, peer, &why);
     }
 }
 
@@ -157,18 +135,32 @@ impl RequestMemory {
 struct Open(Mutex<HashMap<IpAddr, usize>>);
 
 impl Open {
-    /// Counts a new connection. Returns `None` if there are too many.
-    fn count<S: Service>(self: &Arc<Self>, service: &Arc<S>, ip: IpAddr) -> Option<Counted<S>> {
-        let limits = service.limits();
+    /// Counts a new connection. At a limit, it replaces one without a login. Fails with the limit if there is none.
+    fn count<S: Service>(
+        self: &Arc<Self>,
+        service: &Arc<S>,
+        ip: IpAddr,
+        slots: &Slots,
+    ) -> Result<Counted<S>, String> {
+        let (all_max, of_ip_max) = (
+            service.limits().connections_max,
+            service.connections_max_of(ip),
+        );
         let mut open = self.0.lock();
         let all: usize = open.values().sum();
         let of_ip = open.get(&ip).copied().unwrap_or(0);
-        if all >= limits.connections_max || of_ip >= service.connections_max_of(ip) {
-            return None;
+        if of_ip >= of_ip_max {
+            if !slots.evict_without_login(ip, false) {
+                return Err(format!(
+                    "max.connections.per.ip allows {of_ip_max} connections of this address"
+                ));
+            }
+        } else if all >= all_max && !slots.evict_without_login(ip, true) {
+            return Err(format!("max.connections allows {all_max} connections"));
         }
         open.insert(ip, of_ip + 1);
         service.on_connections(all + 1);
-        Some(Counted {
+        Ok(Counted {
             open: Arc::clone(self),
             service: Arc::clone(service),
             ip,

@@ -6,20 +6,24 @@
 use std::{
     collections::{BTreeMap, HashMap},
     net::IpAddr,
-    sync::Arc,
+    sync::{Arc, OnceLock},
 };
 
 use parking_lot::Mutex;
 use security::Session;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
-/// How many connections a port may have.
+use crate::memory::{ClientMemory, PortMemory};
+
+/// How many connections a port may have, and how much memory they share.
 #[derive(Clone, Copy, Debug)]
 pub struct SlotLimits {
     /// The most connections.
     pub all: usize,
     /// The most connections that have not logged in.
     pub without_login: usize,
+    /// The bytes that connections share after their login.
+    pub memory: usize,
 }
 
 /// The connections of a port.
@@ -28,6 +32,9 @@ pub struct Slots {
     limits: SlotLimits,
     free: Arc<Semaphore>,
     taken: Mutex<Taken>,
+    /// Lets one listener at a time take a slot, so that none takes the slot that another one has freed.
+    turn: tokio::sync::Mutex<()>,
+    memory: PortMemory,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -42,6 +49,8 @@ enum Client {
 struct Taken {
     /// The connections of each client, oldest first, with the signal that closes them.
     by_client: HashMap<Client, BTreeMap<u64, Arc<Notify>>>,
+    /// The memory of each client that has a login and a connection.
+    memory: HashMap<Client, ClientMemory>,
     without_login: usize,
     next_id: u64,
 }
@@ -60,14 +69,16 @@ impl Taken {
         let evicted = of_client.remove(&id)?;
         if of_client.is_empty() {
             self.by_client.remove(client);
+            self.memory.remove(client);
         }
         self.without_login -= usize::from(matches!(client, Client::WithoutLogin(_)));
         Some(evicted)
     }
 
     /// Closes a connection in favor of a new one from `ip`. Returns false if all connections stay.
-    fn evict(&mut self, ip: IpAddr, share: usize) -> bool {
-        let largest = self.by_client.iter().max_by_key(|(client, connections)| {
+    fn evict(&mut self, ip: IpAddr, share: usize, among: impl Fn(&Client) -> bool) -> bool {
+        let clients = self.by_client.iter().filter(|(client, _)| among(client));
+        let largest = clients.max_by_key(|(client, connections)| {
             (matches!(client, Client::WithoutLogin(_)), connections.len())
         });
         let victim = largest.and_then(|(client, connections)| {
@@ -90,26 +101,37 @@ impl Slots {
             limits,
             free: Arc::new(Semaphore::new(limits.all.min(Semaphore::MAX_PERMITS))),
             taken: Mutex::default(),
+            turn: tokio::sync::Mutex::default(),
+            memory: PortMemory::new(limits.memory),
         })
     }
 
     /// Returns the reason for closing a connection because the port is full.
     pub fn why_full(&self) -> String {
-        let SlotLimits { all, without_login } = self.limits;
+        let SlotLimits {
+            all, without_login, ..
+        } = self.limits;
         format!(
             "the port takes {all} connections, and {} without a login; close some, or give the node more open files and memory (docs/limits.md)",
             without_login.min(all)
         )
     }
 
+    /// Closes the oldest connection without a login, of `ip` or, with `of_any_address`, of the address that has the most. Returns false if there is none.
+    pub(crate) fn evict_without_login(&self, ip: IpAddr, of_any_address: bool) -> bool {
+        let among = |client: &Client| matches!(client, Client::WithoutLogin(of) if of_any_address || *of == ip);
+        self.taken.lock().evict(ip, 0, among)
+    }
+
     /// Returns the slot of a new connection, after the connection that it replaces is closed. Returns `None` if it is refused.
     pub async fn take(self: &Arc<Self>, ip: IpAddr) -> Option<Slot> {
         let ip = ip.to_canonical();
+        let _turn = self.turn.lock().await;
         {
             let mut taken = self.taken.lock();
             let is_full = self.free.available_permits() == 0
                 || taken.without_login >= self.limits.without_login;
-            if is_full && !taken.evict(ip, self.limits.all / 2) {
+            if is_full && !taken.evict(ip, self.limits.all / 2, |_| true) {
                 return None;
             }
         }
@@ -123,6 +145,7 @@ impl Slots {
             id,
             client: Mutex::new(Client::WithoutLogin(ip)),
             evicted,
+            memory: OnceLock::new(),
             _permit: permit,
         })
     }
@@ -135,6 +158,7 @@ pub struct Slot {
     id: u64,
     client: Mutex<Client>,
     evicted: Arc<Notify>,
+    memory: OnceLock<ClientMemory>,
     _permit: OwnedSemaphorePermit,
 }
 
@@ -152,7 +176,15 @@ impl Slot {
                 user => Client::User(user.to_owned()),
             };
             taken.insert(client.clone(), self.id, evicted);
+            let memory = taken.memory.entry(client.clone());
+            let memory = memory.or_insert_with(|| self.slots.memory.of_client());
+            self.memory.get_or_init(|| memory.clone());
         }
+    }
+
+    /// Returns the memory that the connection shares with the others of its user; `None` before the login.
+    pub fn memory(&self) -> Option<&ClientMemory> {
+        self.memory.get()
     }
 
     /// Returns whether [`Self::log_in`] was called.
@@ -207,6 +239,7 @@ mod tests {
             Slots::new(SlotLimits {
                 all: 9,
                 without_login: 3,
+                memory: 0,
             }),
             Vec::new(),
         );
@@ -224,6 +257,7 @@ mod tests {
             Slots::new(SlotLimits {
                 all: 4,
                 without_login: 4,
+                memory: 0,
             }),
             Vec::new(),
         );

@@ -42,6 +42,8 @@ use tokio::{
 };
 use tracing::warn;
 
+use super::call_memory::Reservation;
+
 /// The body of a response.
 pub(super) type Body = UnsyncBoxBody<Data, tonic::Status>;
 
@@ -64,6 +66,8 @@ pub(super) struct Data {
     first_bytes: OnceCell<Vec<u8>>,
     /// Shows the socket's state that this data is not sent yet.
     _in_flight: Option<Arc<InFlight>>,
+    /// The memory of the client that this data takes until it is sent.
+    pub(super) reservation: Option<Reservation>,
 }
 
 /// Data that is not completely sent yet.
@@ -140,6 +144,7 @@ impl Data {
             state,
             first_bytes: OnceCell::new(),
             _in_flight: in_flight,
+            reservation: None,
         }
     }
 

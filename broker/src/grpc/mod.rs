@@ -4,7 +4,7 @@
 //! |---|---|
 //! | [`server`], [`starting`], [`data`], [`encoded`] | connections, also while the node starts; responses that are already encoded, or parts of log files that the kernel sends |
 //! | [`access`] | logins, and the permissions that each method needs |
-//! | [`request_memory`], [`field_limits`] | limits of all requests together, and of each field |
+//! | [`call_memory`], [`field_limits`] | limits of all calls together, and of each field |
 //! | [`measured`], [`deadline`], [`throttle`] | for all calls: metrics, the client's deadline, and pauses while Kafka clients need the CPU |
 //! | [`topic`], [`group`], [`partition_offsets`], [`kafka`] | topics and groups: they call the handlers of [`crate::api`], so that both APIs have the same rules |
 //! | [`schedule`], [`schedule_filter`], [`scheduled_page`] | held records |
@@ -17,6 +17,7 @@
 
 mod access;
 mod blocking_pool;
+mod call_memory;
 mod cluster;
 mod conversions;
 mod data;
@@ -39,7 +40,6 @@ mod replay;
 mod replay_estimate;
 mod replay_jobs;
 mod replay_range;
-mod request_memory;
 mod routing;
 mod schedule;
 mod schedule_filter;

@@ -5,7 +5,7 @@
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use futures::future::BoxFuture;
+use futures::{FutureExt, future::BoxFuture};
 use http_body_util::BodyExt;
 use hyper::{body::Incoming, server::conn::http2};
 use hyper_util::{
@@ -16,10 +16,11 @@ use hyper_util::{
 use security::tls::Stream;
 use tokio::{
     net::TcpStream,
-    sync::{Semaphore, mpsc, watch},
+    sync::{mpsc, watch},
     task::JoinSet,
 };
 use tonic::{
+    Status,
     codegen::{Service, StdError, http},
     service::Routes,
 };
@@ -27,22 +28,21 @@ use tower::{Layer, ServiceExt, limit::ConcurrencyLimitLayer};
 use tracing::warn;
 
 use super::{
+    call_memory::CallMemory,
     data::{Body, Data, Socket},
     deadline::Deadlines,
     measured::Measure,
     replay,
-    request_memory::RequestMemory,
     routing::{Nodes, Router},
 };
 use crate::{
     api::Broker,
     auth::{Acceptor, Connection, connection::HEADER_BYTES_MAX},
-    capacity::Capacity,
 };
 
 /// How often the server pings an idle connection.
 const KEEPALIVE_EVERY: Duration = Duration::from_mins(1);
-const KEEPALIVE_PATIENCE: Duration = Duration::from_secs(20);
+const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(20);
 /// The largest number of requests of a connection that are handled at the same time.
 const CONCURRENCY_MAX: usize = 64;
 const STREAMS_MAX: u32 = 256;
@@ -86,8 +86,7 @@ pub(super) async fn serve(
         .timer(TokioTimer::new())
         .max_header_list_size(HEADER_BYTES_MAX)
         .keep_alive_interval(KEEPALIVE_EVERY)
-        .keep_alive_timeout(KEEPALIVE_PATIENCE);
-    let large_requests = Arc::new(Semaphore::new(Capacity::of_process().grpc_request_bytes()));
+        .keep_alive_timeout(KEEPALIVE_TIMEOUT);
     let (mut connections, stop) = (JoinSet::new(), watch::Sender::new(()));
     let mut stopped = std::pin::pin!(stopped);
     loop {
@@ -100,7 +99,6 @@ pub(super) async fn serve(
             Ok(accepted) => accepted,
             Err(error) => {
                 warn!(%error, "cannot accept a gRPC connection");
-
                 continue;
             }
         };
@@ -123,27 +121,19 @@ pub(super) async fn serve(
         builder.max_concurrent_streams(streams);
         let calls =
             ConcurrencyLimitLayer::new(concurrency).layer(measure.layer(Deadlines.layer(router)));
-        let memory = (client.clone()).map(|client| RequestMemory::new(client, &large_requests));
+        let memory = client.clone().map(CallMemory::new);
         let calls = tower::service_fn(move |mut request: http::Request<Incoming>| {
             request.extensions_mut().insert(Arc::clone(&state));
-            let admitted = memory.as_ref().map(|memory| memory.admit(&mut request));
             let calls = calls.clone();
-            async move {
-                let admitted = match admitted.transpose() {
-                    Ok(admitted) => admitted,
-                    Err(status) => return Ok(status.into_http()),
-                };
-                let Ok(response) = calls.oneshot(request).await;
-                // The call is open until its response is sent.
-                let response = response.map(|body: Body| {
-                    let body = body.map_err(move |error| {
-                        let _open = &admitted;
-                        error
-                    });
-                    body.boxed_unsync()
-                });
-                Ok::<_, Infallible>(response)
-            }
+            let respond = |request| calls.oneshot(request).map(|Ok(response)| response);
+            let response = match memory.clone() {
+                Some(memory) => memory
+                    .count(request, respond)
+                    .map(|counted| counted.unwrap_or_else(Status::into_http))
+                    .left_future(),
+                None => respond(request).right_future(),
+            };
+            response.map(Ok::<_, Infallible>)
         });
         let server =
             builder.serve_connection(TokioIo::new(socket), TowerToHyperService::new(calls));

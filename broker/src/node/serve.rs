@@ -103,8 +103,7 @@ impl Ports<TcpListener> {
                 .zip(listeners.kafka.clone())
                 .collect(),
             Arc::new(KafkaService(Arc::clone(broker))),
-            broker.config.get().queued_max_request_bytes,
-            Capacity::of_process().kafka_connections(),
+            Capacity::of_process().kafka_connections(broker.config.get().queued_max_request_bytes),
             stopped.clone(),
         );
         tasks.spawn("serving Kafka clients", serve_clients);

@@ -51,7 +51,7 @@ pub struct Config {
     pub max_connections_per_ip: usize,
     /// `max.connections.per.ip.overrides`
     pub max_connections_overrides: Overrides,
-    /// `queued.max.request.bytes`; `None` for no limit.
+    /// `queued.max.request.bytes`; `None` if the memory of the node decides.
     pub queued_max_request_bytes: Option<usize>,
     /// `socket.listen.backlog.size`
     pub listen_backlog: u32,

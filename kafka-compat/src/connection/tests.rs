@@ -104,8 +104,8 @@ async fn connect(service: Recorder) -> (TcpStream, JoinHandle<()>) {
         slots: Slots::new(SlotLimits {
             all: 1,
             without_login: 1,
+            memory: usize::MAX,
         }),
-        request_memory: None,
         error_log: ErrorLog::default(),
         listener: security::Listener::plaintext("PLAINTEXT"),
     };
@@ -189,6 +189,7 @@ async fn a_large_request_waits_until_the_one_before_it_is_handled() {
         request_bytes,
         state: ResponseState::Later(Box::pin(pending())),
         permit: None,
+        request_memory: None,
     };
     queue.push(waits(20 << 20)).await.unwrap();
     queue.push(waits(100)).await.unwrap();

@@ -5,16 +5,16 @@ use std::{sync::Arc, time::Duration};
 use bytes::{Buf, Bytes, BytesMut};
 use http_body_util::{BodyExt, Full, combinators::UnsyncBoxBody};
 use prost::Message;
-use tokio::{sync::OwnedSemaphorePermit, time::timeout};
+use tokio::time::timeout;
 use tonic::{
     Status,
     codegen::{StdError, http},
 };
 
 use crate::grpc::{
+    call_memory::{CallMemory, Reservation},
     encoded::{HEAD_LEN, REQUEST_BYTES_MAX, not_compressed},
     field_limits,
-    request_memory::RequestMemory,
 };
 
 /// How long a client may take to send its request.
@@ -26,7 +26,7 @@ pub(in crate::grpc) struct Call {
     head: http::request::Parts,
     message: Bytes,
     /// The memory of a client's message.
-    _reserved: Option<Arc<OwnedSemaphorePermit>>,
+    _reserved: Option<Arc<Reservation>>,
 }
 
 impl Call {
@@ -41,7 +41,7 @@ impl Call {
         if encoding.is_some_and(|encoding| encoding != "identity") {
             return Err(not_compressed());
         }
-        let memory = head.extensions.remove::<RequestMemory>();
+        let memory = head.extensions.remove::<CallMemory>();
         let received = timeout(RECEIVE_TIMEOUT, first_message(body, memory)).await;
         let (message, reserved) = received.map_err(|_| {
             Status::deadline_exceeded(format!(
@@ -81,8 +81,8 @@ impl Call {
 /// Reads the first message of a body. Its memory is reserved before it is allocated, which tonic's decoder does not allow.
 async fn first_message<B>(
     body: B,
-    memory: Option<RequestMemory>,
-) -> Result<(Bytes, Option<OwnedSemaphorePermit>), Status>
+    memory: Option<CallMemory>,
+) -> Result<(Bytes, Option<Reservation>), Status>
 where
     B: http_body::Body<Data = Bytes> + Send + 'static,
     B::Error: Into<StdError>,

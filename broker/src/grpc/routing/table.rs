@@ -138,8 +138,7 @@ impl Cluster {
     async fn finish_upgrade(&self, call: &Call) -> http::Response<Body> {
         let broker = &self.nodes.broker;
         self.relay(call, |image| {
-            let earlier = broker.member.as_ref()?.levels().earlier_releases();
-            Some(broker.controller(image)).filter(|node| !earlier.contains(node))
+            Some(broker.controller(image)).filter(|node| !self.earlier_releases().contains(node))
         })
         .await
     }

@@ -3,16 +3,12 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
-    net::SocketAddr,
     path::{Path, PathBuf},
-    str::FromStr,
-    time::Duration,
 };
 
 use thiserror::Error;
 
 use super::{
-    address,
     earlier::earlier_value,
     forward::{client_part, client_part_of_env},
     keys::{find_key, keys, listener_key_of_env, split_listener},
@@ -138,7 +134,7 @@ pub struct Change {
 }
 
 /// The values of all settings, by source. The last value is in force; the first is that of [`Layer::Default`], except for settings of one listener.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Loaded(BTreeMap<String, Vec<(String, Layer)>>);
 
 /// Reads the settings. `env` is the environment, `set` has the arguments of `--set`.
@@ -452,51 +448,16 @@ impl Loaded {
     pub(super) fn invalid_hidden(&self, key: &str, why: &str) -> ConfigError {
         ConfigError::Invalid {
             key: key.to_owned(),
-            value: "…".to_owned(),
+            value: HIDDEN.to_owned(),
             layer: self.get(key).1,
             why: why.to_owned(),
         }
     }
+}
 
-    pub(super) fn number<T: FromStr>(&self, key: &str) -> Result<T, ConfigError> {
-        self.text(key)
-            .parse()
-            .map_err(|_| self.invalid(key, "Not a number"))
-    }
-
-    pub(super) fn flag(&self, key: &str) -> Result<bool, ConfigError> {
-        self.text(key)
-            .to_ascii_lowercase()
-            .parse()
-            .map_err(|_| self.invalid(key, "Expected value to be either true or false"))
-    }
-
-    pub(super) fn millis(&self, key: &str) -> Result<Duration, ConfigError> {
-        self.number(key).map(Duration::from_millis)
-    }
-
-    /// Returns a number; `None` if the setting is unset.
-    pub(super) fn optional(&self, key: &str) -> Result<Option<i64>, ConfigError> {
-        if self.text(key).is_empty() {
-            return Ok(None);
-        }
-        self.number(key).map(Some)
-    }
-
-    pub(super) fn address(&self, key: &str) -> Result<SocketAddr, ConfigError> {
-        let why = "allowed is ADDRESS:PORT, with an IP address or localhost";
-        address::listen(self.text(key)).ok_or_else(|| self.invalid(key, why))
-    }
-
-    /// Returns the data folder.
-    pub(super) fn folder(&self, key: &str) -> Result<PathBuf, ConfigError> {
-        let why = match self.text(key) {
-            "" => "name a folder",
-            list if list.contains(',') => {
-                "only one folder is supported; a comma would separate several"
-            }
-            folder => return Ok(folder.into()),
-        };
-        Err(self.invalid(key, why))
+/// Hides secrets.
+impl fmt::Debug for Loaded {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_list().entries(self.iter()).finish()
     }
 }

@@ -36,6 +36,7 @@ mod suggest;
 mod tests;
 pub mod topic_config;
 mod transactions;
+mod values;
 
 pub use access::{AccessConfig, Password};
 pub use cleaner::CleanerConfig;

@@ -97,9 +97,8 @@ torture: build ## SEED=N MINUTES=10: all features at once on three to five nodes
 
 forward-soak: build ## a million held records forwarded to Apache Kafka, while it and the node are killed ten times each; then three nodes as the source
 	@scripts/packages.sh tests
-	$(call timed,forward-soak,env CHRONOS_FORWARD_RECORDS=1000000 CHRONOS_FORWARD_NODE_KILLS=10 CHRONOSDB_BIN="$$(realpath "$${CARGO_TARGET_DIR:-target}")/release/chronosdb" cargo test --release --locked --package compat-tests --test forward_held -- --nocapture)
 	@$(ENV) scripts/clients.sh
-	$(call timed,forward-soak-cluster,env CHRONOSDB_BIN="$${CARGO_TARGET_DIR:-target}/release/chronosdb" python3 -B compat-tests/faults/forward_cluster.py --rounds 10)
+	$(call timed,forward-soak,env CHRONOS_FORWARD_RECORDS=1000000 CHRONOS_FORWARD_NODE_KILLS=10 CHRONOS_FORWARD_ROUNDS=10 CHRONOSDB_BIN="$$(realpath "$${CARGO_TARGET_DIR:-target}")/release/chronosdb" cargo test --locked --workspace --test forward_held --test cluster_forward -- --nocapture)
 
 bench-forward: build-dist ## forwarding to Apache Kafka, and MirrorMaker 2 beside it: lateness, rate, CPU
 	@scripts/packages.sh tests

@@ -1,10 +1,10 @@
 #!/usr/bin/env python3
 """Forwards records from three nodes, exactly once and at least once, while the nodes are restarted and the controller is killed.
 
-    forward_cluster.py [--rounds 1]
+    forward_cluster.py TARGET [--rounds 1]
 
-Only node 1 has the job that forwards exactly once in its settings. The target is a single node. After each fault, all nodes must count what is
-behind, and the lag of a group.
+Only node 1 has the job that forwards exactly once in its settings. TARGET is the address of a Kafka that creates topics with three partitions.
+After each fault, all nodes must count what is behind. An unclean election follows the last round.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from collections import Counter
 from contextlib import ExitStack
 from pathlib import Path
 
-from common import Broker, TopicPartition, consumer, create_topic, now_ms, producer, read_all, wait_until
+from common import NewTopic, TopicPartition, consumer, create_topic, now_ms, producer, read_all, send_all, wait_until
 from nodes import Cluster, Node
 
 TOPIC = "orders"
@@ -31,7 +31,7 @@ WAIT_S = 90
 class Run:
     """The source, the target, and the number of records that were sent."""
 
-    def __init__(self, cluster: Cluster, target: Broker) -> None:
+    def __init__(self, cluster: Cluster, target: str) -> None:
         self.cluster, self.target, self.sent = cluster, target, 0
 
     def send(self) -> None:
@@ -58,7 +58,7 @@ class Run:
 
     def forwarded(self, topic: str) -> Counter[int]:
         """Returns how often the target has each record."""
-        found = read_all(self.target.kafka, topic, PARTITIONS, WAIT_S, **{"isolation.level": "read_committed"})
+        found = read_all(self.target, topic, PARTITIONS, WAIT_S, **{"isolation.level": "read_committed"})
         return Counter(int(message.value()) for message in found.values())
 
     def check(self, step: str, duplicates_max: int) -> None:
@@ -101,18 +101,18 @@ class Run:
 def main() -> None:
     """Runs the rounds."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("target")
     parser.add_argument("--rounds", type=int, default=1)
-    rounds = parser.parse_args().rounds
+    arguments = parser.parse_args()
     with ExitStack() as stack:
         scratch = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="forward-cluster-")))
-        target = Broker(scratch / "target", scratch / "target.log", ["num.partitions=3"])
-        stack.callback(target.kill)
-        target.start()
         cluster = Cluster(scratch)
-        cluster.nodes[0].settings += [f"forward.topics={TOPIC}", f"forward.bootstrap.servers={target.kafka}"]
+        cluster.nodes[0].settings += [f"forward.topics={TOPIC}", f"forward.bootstrap.servers={arguments.target}"]
         stack.enter_context(cluster)
         try:
-            soak(Run(cluster, target), rounds)
+            run = Run(cluster, arguments.target)
+            soak(run, arguments.rounds)
+            unclean_election(run)
         except BaseException:
             print(cluster.log_tails(), cluster.nodes[0].rows("forward", "status"))
             raise
@@ -123,7 +123,7 @@ def soak(run: Run, rounds: int) -> None:
     cluster = run.cluster
     cluster.formed()
     create_topic(cluster.bootstrap, TOPIC, len(PARTITIONS))
-    started = cluster.nodes[1].ctl("forward", "start", TOPIC, "--job", "again", "--to", run.target.kafka, "--prefix", "again.", "--at-least-once")
+    started = cluster.nodes[1].ctl("forward", "start", TOPIC, "--job", "again", "--to", run.target, "--prefix", "again.", "--at-least-once")
     assert started.returncode == 0, started.stderr
     run.send()
     run.check_group_lag()
@@ -147,6 +147,50 @@ def soak(run: Run, rounds: int) -> None:
             run.check(f"restart of node {number}" if number else "kill of the controller", duplicates_max)
         run.check_pause()
         run.check("pause", duplicates_max)
+
+
+def unclean_election(run: Run) -> None:
+    """Lets a replica lead that lacks forwarded records. Its new records get their offsets, while one job runs and two are paused."""
+    cluster, topic = run.cluster, "unclean"
+    controller = cluster.controller()
+    old, new = cluster.others(controller)
+    config = {"unclean.leader.election.enable": "true", "min.insync.replicas": "1"}
+    cluster.admin.create_topics([NewTopic(topic, 1, replica_assignment=[[old.number, new.number]], config=config)])[topic].result(WAIT_S)
+    jobs = {"running": [], "paused": [], "paused-again": ["--at-least-once"]}
+    for job, options in jobs.items():
+        create_topic(run.target, f"{job}.{topic}", len(PARTITIONS))
+        started = controller.ctl("forward", "start", topic, "--job", job, "--to", run.target, "--prefix", f"{job}.", "--all-records", *options)
+        assert started.returncode == 0, started.stderr
+
+    def send(node: Node, numbers: range) -> None:
+        answers = send_all(node.kafka, topic, [str(number) for number in numbers], timeout_s=WAIT_S)
+        assert all(isinstance(answer, int) for answer in answers), answers
+
+    def expect(records: int) -> None:
+        for job in jobs:
+            has_all = lambda job=job: run.forwarded(f"{job}.{topic}") == Counter(range(records))  # noqa: E731
+            wait_until(f"the job {job} has forwarded {records} records once", has_all, WAIT_S, 0.3)
+
+    def status(job: str) -> dict[str, object]:
+        return next((row for row in controller.rows("forward", "status") if row["job"] == job), {})
+
+    send(old, range(10))
+    new.stop()
+    send(old, range(10, 20))
+    expect(20)
+    for job in ("paused", "paused-again"):
+        assert controller.ctl("forward", "pause", job).returncode == 0
+        wait_until(f"the worker of {job} has ended", lambda job=job: not status(job).get("worker_host", True), WAIT_S, 0.3)
+    old.kill()
+    new.start()
+    wait_until("the other replica leads", lambda: cluster.leader(topic) is new, WAIT_S)
+    send(new, range(20, 50))
+    old.start()
+    for job in ("paused", "paused-again"):
+        wait_until(f"30 records are behind in {job}", lambda job=job: status(job).get("behind") == 30, WAIT_S, 0.3)
+        assert controller.ctl("forward", "resume", job).returncode == 0
+    expect(50)
+    print("unclean election: 10 forwarded records lost in the source; each job has forwarded the 30 new ones once")
 
 
 if __name__ == "__main__":

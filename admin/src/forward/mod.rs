@@ -11,6 +11,7 @@
 mod assignment;
 mod batch;
 mod client_settings;
+mod dead_letter;
 mod events;
 mod failure;
 mod outage;

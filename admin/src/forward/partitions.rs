@@ -2,19 +2,30 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use uuid::Uuid;
-
 use super::progress::{Progress, Stored};
-use crate::wire::{Place, TopicInfo};
+use crate::wire::{EpochEnd, Place, TopicInfo};
+
+/// Stands for an unknown leader epoch in Kafka's protocol.
+const NO_EPOCH: i32 = -1;
+
+/// The offsets that the log of a partition has.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Bounds {
+    pub(super) first: i64,
+    pub(super) end: i64,
+    /// Where the epoch of the last forwarded record ends.
+    pub(super) epoch_end: EpochEnd,
+}
 
 /// A partition of a source topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Partition {
-    topic_id: Uuid,
-    /// The first offset that is not read. What is below is forwarded, skipped or in the open transaction.
-    next: i64,
-    /// The first offset that is not committed.
-    committed: i64,
+    /// How far the partition is read. Records below are forwarded, skipped or in the open transaction.
+    next: Progress,
+    /// How far the partition is committed.
+    committed: Progress,
+    /// The latest leader epoch whose log is known to continue the forwarded records.
+    checked_epoch: i32,
     /// The record that the target refused.
     refused: Option<Refusal>,
     state: State,
@@ -60,7 +71,7 @@ impl Partitions {
     pub(super) fn is_recreated(&self, topics: &BTreeMap<String, TopicInfo>) -> bool {
         self.all.iter().any(|(place, partition)| {
             let topic = topics.get(&place.topic);
-            topic.is_some_and(|topic| topic.id != partition.topic_id)
+            topic.is_some_and(|topic| topic.id != partition.next.topic_id)
         })
     }
 
@@ -69,7 +80,7 @@ impl Partitions {
         let count = self.all.len();
         self.all.retain(|place, partition| {
             let topic = topics.get(&place.topic);
-            topic.is_some_and(|topic| topic.id == partition.topic_id)
+            topic.is_some_and(|topic| topic.id == partition.next.topic_id)
         });
         let mut is_changed = self.all.len() != count;
         for (name, topic) in topics {
@@ -82,36 +93,66 @@ impl Partitions {
                     is_changed = true;
                     let progress = self.stored.get(place);
                     let progress = progress.filter(|progress| progress.topic_id == topic.id);
-                    Partition::new(
-                        topic.id,
-                        progress.map_or(0, |progress| progress.next_offset),
-                    )
+                    Partition::new(progress.copied().unwrap_or(Progress {
+                        next_offset: 0,
+                        topic_id: topic.id,
+                        leader_epoch: None,
+                    }))
                 });
             }
         }
         is_changed
     }
 
-    /// Returns the partitions whose start [`Self::start`] must check.
-    pub(super) fn unchecked(&self) -> impl Iterator<Item = &Place> {
+    /// Returns the partitions whose start [`Self::start`] must check, with the leader epoch of their last record.
+    pub(super) fn unchecked(&self) -> HashMap<Place, i32> {
         let all = self.all.iter();
         let unchecked = all.filter(|(_, partition)| partition.state == State::Unchecked);
-        unchecked.map(|(place, _)| place)
+        unchecked
+            .map(|(place, partition)| {
+                (
+                    place.clone(),
+                    partition.next.leader_epoch.unwrap_or(NO_EPOCH),
+                )
+            })
+            .collect()
     }
 
     /// Compares the start of a partition with the offsets that its log has. Returns a sentence if records are missing.
-    pub(super) fn start(&mut self, place: &Place, first: i64, end: i64) -> Option<String> {
+    pub(super) fn start(&mut self, place: &Place, bounds: Bounds) -> Option<String> {
+        let Bounds {
+            first,
+            end,
+            epoch_end,
+        } = bounds;
         let partition = self.all.get_mut(place)?;
         partition.state = State::Read;
-        let next = partition.next;
-        if (first..=end).contains(&next) {
+        partition.checked_epoch = partition.checked_epoch.max(epoch_end.current_epoch);
+        let Progress {
+            next_offset: next,
+            leader_epoch,
+            ..
+        } = partition.next;
+        let has_ended = leader_epoch.is_some_and(|epoch| epoch < epoch_end.current_epoch);
+        let truncated = epoch_end
+            .offset
+            .filter(|offset| has_ended && *offset < next);
+        let wanted = truncated.unwrap_or(next);
+        let start = wanted.min(end).max(first);
+        if start == next && truncated.is_none() {
             return None;
         }
         // New records have these offsets. The new progress must replace that of the target, even if there is no record yet.
-        partition.next = if next > end { end } else { first };
+        partition.next.next_offset = start;
+        partition.next.leader_epoch =
+            leader_epoch.filter(|_| truncated.is_some() && start <= wanted);
         partition.committed = partition.next;
         partition.is_moved = true;
-        if next > end {
+        if truncated.is_some() {
+            Some(format!(
+                "the job was at offset {next}, but the log has other records from offset {wanted} on: was there an unclean election? They are forwarded from offset {start} on"
+            ))
+        } else if next > end {
             Some(format!(
                 "the target has the records up to offset {next}, but the partition ends at {end}: was an older copy of the node's data restored? New records are forwarded from offset {end} on"
             ))
@@ -120,6 +161,20 @@ impl Partitions {
                 format!("offsets {next} to {first} were deleted from the log; if they had records that must be forwarded, raise forward.retention.ms")
             })
         }
+    }
+
+    /// Returns whether a record is the first one of a leader whose log is not checked. Its log may lack forwarded records, and have others at
+    /// their offsets. All partitions are checked again then, because a node mostly takes over many of them.
+    pub(super) fn has_new_leader(&mut self, place: &Place, epoch: Option<i32>) -> bool {
+        let (Some(partition), Some(epoch)) = (self.all.get_mut(place), epoch) else {
+            return false;
+        };
+        let is_new = epoch > partition.checked_epoch;
+        if is_new {
+            partition.checked_epoch = epoch;
+            self.check_again();
+        }
+        is_new
     }
 
     /// Checks the starts of all partitions again, because the log did not have the next offset of one.
@@ -135,14 +190,15 @@ impl Partitions {
     pub(super) fn positions(&self) -> impl Iterator<Item = (&Place, i64)> {
         let all = self.all.iter();
         let read = all.filter(|(_, partition)| partition.state == State::Read);
-        read.map(|(place, partition)| (place, partition.next))
+        read.map(|(place, partition)| (place, partition.next.next_offset))
     }
 
     /// Returns whether the record at `offset` is the next one of its partition. Records of partitions that wait or are read again are not.
     pub(super) fn is_next(&self, place: &Place, offset: i64) -> bool {
         let partition = self.all.get(place);
-        partition
-            .is_some_and(|partition| offset >= partition.next && partition.state == State::Read)
+        partition.is_some_and(|partition| {
+            offset >= partition.next.next_offset && partition.state == State::Read
+        })
     }
 
     /// Returns why the target refused the record at `offset`, if it did.
@@ -152,9 +208,10 @@ impl Partitions {
     }
 
     /// Notes that the record at `offset` is skipped or in the open transaction.
-    pub(super) fn read(&mut self, place: &Place, offset: i64) {
+    pub(super) fn read(&mut self, place: &Place, offset: i64, leader_epoch: Option<i32>) {
         if let Some(partition) = self.all.get_mut(place) {
-            partition.next = offset + 1;
+            partition.next.next_offset = offset + 1;
+            partition.next.leader_epoch = leader_epoch;
         }
     }
 
@@ -183,11 +240,7 @@ impl Partitions {
 
     /// Returns the committed progress of a partition.
     pub(super) fn committed(&self, place: &Place) -> Option<Progress> {
-        let partition = self.all.get(place)?;
-        Some(Progress {
-            next_offset: partition.committed,
-            topic_id: partition.topic_id,
-        })
+        Some(self.all.get(place)?.committed)
     }
 
     /// Returns the progress that is not committed.
@@ -195,14 +248,9 @@ impl Partitions {
         let changed = self.all.iter();
         let changed = changed
             .filter(|(_, partition)| partition.next != partition.committed || partition.is_moved);
-        let progress = changed.map(|(place, partition)| {
-            let progress = Progress {
-                next_offset: partition.next,
-                topic_id: partition.topic_id,
-            };
-            (place.clone(), progress)
-        });
-        progress.collect()
+        changed
+            .map(|(place, partition)| (place.clone(), partition.next))
+            .collect()
     }
 
     /// Notes that the progress is committed.
@@ -223,9 +271,9 @@ impl Partitions {
 }
 
 impl Partition {
-    fn new(topic_id: Uuid, next: i64) -> Self {
+    fn new(next: Progress) -> Self {
         Self {
-            topic_id,
+            checked_epoch: NO_EPOCH,
             next,
             committed: next,
             refused: None,
@@ -237,6 +285,8 @@ impl Partition {
 
 #[cfg(test)]
 mod tests {
+    use uuid::Uuid;
+
     use super::*;
 
     fn place(partition: i32) -> Place {
@@ -256,6 +306,7 @@ mod tests {
         let progress = Progress {
             next_offset,
             topic_id,
+            leader_epoch: None,
         };
         Stored {
             partitions: [(place(0), progress)].into(),
@@ -263,13 +314,20 @@ mod tests {
         }
     }
 
+    fn bounds(first: i64, end: i64) -> Bounds {
+        Bounds {
+            first,
+            end,
+            epoch_end: EpochEnd::default(),
+        }
+    }
+
     /// Returns the partitions of a topic whose logs have all records.
     fn started(topics: &BTreeMap<String, TopicInfo>, stored: &Stored) -> Partitions {
         let mut partitions = Partitions::new(stored.clone());
         assert!(partitions.update(topics));
-        let new: Vec<Place> = partitions.unchecked().cloned().collect();
-        for place in new {
-            assert_eq!(partitions.start(&place, 0, 100), None);
+        for place in partitions.unchecked().into_keys() {
+            assert_eq!(partitions.start(&place, bounds(0, 100)), None);
         }
         partitions
     }
@@ -283,10 +341,10 @@ mod tests {
         assert_eq!(positions(&started(&topics(1, 2), &stored(1, 7))), [7, 0]);
         let mut partitions = started(&topics(2, 1), &stored(1, 7));
         assert_eq!(positions(&partitions), [0]);
-        partitions.read(&place(0), 3);
+        partitions.read(&place(0), 3, Some(0));
         assert!(!partitions.is_recreated(&topics(2, 2)) && partitions.is_recreated(&topics(3, 1)));
         assert!(partitions.update(&topics(3, 1)));
-        assert_eq!(partitions.start(&place(0), 0, 9), None);
+        assert_eq!(partitions.start(&place(0), bounds(0, 9)), None);
         assert_eq!(positions(&partitions), [0]);
         assert!(!partitions.update(&topics(3, 1)));
         assert!(partitions.update(&BTreeMap::new()));
@@ -297,12 +355,12 @@ mod tests {
     fn an_aborted_transaction_is_read_again() {
         let mut partitions = started(&topics(1, 2), &stored(1, 7));
         assert!(partitions.is_next(&place(0), 7) && !partitions.is_next(&place(0), 6));
-        partitions.read(&place(0), 9);
+        partitions.read(&place(0), 9, Some(0));
         let progress = partitions.uncommitted();
         assert_eq!((progress.len(), progress[0].1.next_offset), (1, 10));
         partitions.abort();
         assert_eq!(positions(&partitions), [7, 0]);
-        partitions.read(&place(1), 0);
+        partitions.read(&place(1), 0, Some(0));
         partitions.commit();
         partitions.abort();
         assert_eq!(positions(&partitions), [7, 1]);
@@ -313,10 +371,10 @@ mod tests {
     #[test]
     fn a_partition_that_comes_back_continues_where_it_was() {
         let mut partitions = started(&topics(1, 1), &stored(1, 7));
-        partitions.read(&place(0), 9);
+        partitions.read(&place(0), 9, Some(0));
         partitions.commit();
         assert!(partitions.update(&BTreeMap::new()) && partitions.update(&topics(1, 1)));
-        assert_eq!(partitions.start(&place(0), 0, 100), None);
+        assert_eq!(partitions.start(&place(0), bounds(0, 100)), None);
         assert_eq!(positions(&partitions), [10]);
     }
 
@@ -325,11 +383,11 @@ mod tests {
         let mut partitions = started(&topics(1, 1), &stored(1, 7));
         partitions.check_again();
         assert!(positions(&partitions).is_empty());
-        let lost = partitions.start(&place(0), 9, 12).unwrap();
+        let lost = partitions.start(&place(0), bounds(9, 12)).unwrap();
         assert!(lost.starts_with("offsets 7 to 9 were deleted"));
         assert_eq!(positions(&partitions), [9]);
         partitions.check_again();
-        let restored = partitions.start(&place(0), 0, 3).unwrap();
+        let restored = partitions.start(&place(0), bounds(0, 3)).unwrap();
         assert!(restored.contains("ends at 3"), "{restored}");
         partitions.abort();
         assert_eq!(
@@ -340,6 +398,42 @@ mod tests {
         assert_eq!(partitions.uncommitted()[0].1.next_offset, 3);
         partitions.commit();
         assert!(partitions.uncommitted().is_empty());
+    }
+
+    #[test]
+    fn a_partition_goes_back_only_if_a_new_leader_lacks_forwarded_records() {
+        for (epoch_end, expected) in [
+            (Some(10), 10),
+            (Some(15), 10),
+            (None, 10),
+            (Some(4), 4),
+            (Some(1), 2),
+        ] {
+            let mut partitions = started(&topics(1, 1), &Stored::default());
+            assert!(!partitions.has_new_leader(&place(0), Some(0)));
+            partitions.read(&place(0), 9, Some(0));
+            partitions.commit();
+            assert!(partitions.has_new_leader(&place(0), Some(1)));
+            assert!(!partitions.is_next(&place(0), 10));
+            assert_eq!(partitions.unchecked(), [(place(0), 0)].into());
+            let epoch_end = EpochEnd {
+                offset: epoch_end,
+                current_epoch: 2,
+            };
+            let problem = partitions.start(
+                &place(0),
+                Bounds {
+                    epoch_end,
+                    ..bounds(2, 20)
+                },
+            );
+            assert_eq!(
+                (positions(&partitions), problem.is_some()),
+                (vec![expected], expected < 10)
+            );
+            assert_eq!(partitions.uncommitted().len(), usize::from(expected < 10));
+            assert!(!partitions.has_new_leader(&place(0), Some(2)));
+        }
     }
 
     #[test]
@@ -355,9 +449,9 @@ mod tests {
         partitions.wait(&place(1));
         partitions.check_again();
         assert!(!partitions.is_next(&place(1), 4));
-        assert_eq!(partitions.unchecked().count(), 1);
+        assert_eq!(partitions.unchecked().len(), 1);
         partitions.resume(&place(1));
         assert_eq!(partitions.refusal(&place(1), 4), None);
-        assert_eq!(partitions.unchecked().count(), 2);
+        assert_eq!(partitions.unchecked().len(), 2);
     }
 }

@@ -18,6 +18,9 @@ pub(super) struct Progress {
     pub(super) next_offset: i64,
     /// The id of the source topic. A topic that was deleted and created again has another one.
     pub(super) topic_id: Uuid,
+    /// The leader epoch of the last record before `next_offset`, if it is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) leader_epoch: Option<i32>,
 }
 
 /// The worker that last started. A fenced worker finds out here whether another worker has replaced it.
@@ -172,6 +175,7 @@ mod tests {
                 Progress {
                     next_offset,
                     topic_id: Uuid::nil(),
+                    leader_epoch: None,
                 },
             )
         };
@@ -197,11 +201,12 @@ mod tests {
         assert_eq!(job.transactional_id(), "chronos-forward-c-j");
         let progress = Progress {
             next_offset: 123,
+            leader_epoch: Some(4),
             topic_id: Uuid::nil(),
         };
         assert_eq!(
             serde_json::to_string(&progress).unwrap(),
-            r#"{"next_offset":123,"topic_id":"00000000-0000-0000-0000-000000000000"}"#
+            r#"{"next_offset":123,"topic_id":"00000000-0000-0000-0000-000000000000","leader_epoch":4}"#
         );
         for wrong in ["", "a/b", "a b"] {
             assert!(Job::new("c", wrong).is_err(), "{wrong}");

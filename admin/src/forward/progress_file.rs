@@ -109,6 +109,7 @@ mod tests {
         let progress = Progress {
             next_offset: 5,
             topic_id: Uuid::nil(),
+            leader_epoch: Some(2),
         };
         let mut file = ProgressFile::open(&path).unwrap();
         assert_eq!(file.stored(&job), Stored::default());

@@ -102,6 +102,7 @@ impl Reporter {
             records: snapshot.records,
             partitions: snapshot.partitions,
             job_create_time: self.job.create_time,
+            earlier_records: None,
         };
         let error = match self.client.report_forward_progress(request).await {
             Ok(response) => {

@@ -5,12 +5,13 @@ use std::{collections::BTreeMap, rc::Rc, time::Duration};
 use rdkafka::{
     Message,
     error::{KafkaError, RDKafkaErrorCode as Code},
-    message::{BorrowedHeaders, BorrowedMessage, Header, OwnedHeaders},
+    message::{BorrowedHeaders, BorrowedMessage, OwnedHeaders},
 };
 use tokio::time::Instant;
 
 use super::{
     batch::{Batch, BatchLimit},
+    dead_letter,
     failure::Failure,
     partitions::{Partitions, Refusal},
     progress::Stored,
@@ -29,16 +30,6 @@ use crate::{
 const IDLE_POLL: Duration = Duration::from_millis(100);
 /// How often the worker looks for new topics and partitions, and stores the progress of skipped records.
 const REFRESH_EVERY: Duration = Duration::from_secs(1);
-
-/// Headers of records in the dead-letter topic.
-mod dead_letter {
-    /// Why the target refused the record.
-    pub(super) const ERROR: &str = "chronos-forward-error";
-    /// The topic, partition and offset of the record in the node.
-    pub(super) const TOPIC: &str = "chronos-forward-topic";
-    pub(super) const PARTITION: &str = "chronos-forward-partition";
-    pub(super) const OFFSET: &str = "chronos-forward-offset";
-}
 
 /// Where records come from, and go to if their headers name no topic.
 #[derive(Debug)]
@@ -177,13 +168,13 @@ impl<'w, 'a> Session<'w, 'a> {
             self.worker.status().retain(is_forwarded);
         }
         self.topics = topics;
-        let unchecked: Vec<Place> = self.partitions.unchecked().cloned().collect();
+        let unchecked = self.partitions.unchecked();
         if unchecked.is_empty() {
             return;
         }
-        let offsets = self.ask(|catalog| catalog.offsets(&unchecked));
-        for (place, (first, end)) in offsets.into_iter().flatten() {
-            let problem = self.partitions.start(&place, first, end);
+        let bounds = self.ask(|catalog| catalog.bounds(&unchecked));
+        for (place, bounds) in bounds.into_iter().flatten() {
+            let problem = self.partitions.start(&place, bounds);
             if let Some(problem) = &problem {
                 output::warn(&format!("{place}: {problem}"));
             }
@@ -260,6 +251,13 @@ impl<'w, 'a> Session<'w, 'a> {
         if !self.partitions.is_next(&origin.place, offset) {
             return Ok(());
         }
+        if self
+            .partitions
+            .has_new_leader(&origin.place, source::leader_epoch(record))
+        {
+            self.refreshed_at = None;
+            return self.commit();
+        }
         if !self.worker.refused.contains(&origin.place, offset) {
             return self.route(record, &origin);
         }
@@ -291,7 +289,8 @@ impl<'w, 'a> Session<'w, 'a> {
         };
         match routing.route(&origin.target_topic, headers) {
             Route::Skip => {
-                self.partitions.read(place, offset);
+                self.partitions
+                    .read(place, offset, source::leader_epoch(record));
                 Ok(())
             }
             Route::Refuse(cause) => self.refuse(record, place, &cause),
@@ -348,7 +347,8 @@ impl<'w, 'a> Session<'w, 'a> {
         });
         match sent.map_err(|failure| self.worker.throttling.classify(failure, Instant::now())) {
             Ok(()) => {
-                self.partitions.read(place, record.offset());
+                self.partitions
+                    .read(place, record.offset(), source::leader_epoch(record));
                 Ok(())
             }
             Err(Failure::Refused(cause)) => self.split(cause),
@@ -380,19 +380,7 @@ impl<'w, 'a> Session<'w, 'a> {
         output::warn(&format!(
             "{place}, offset {offset} goes to the topic {topic}: {cause}"
         ));
-        let headers = record.headers();
-        let headers = headers.map_or_else(OwnedHeaders::new, BorrowedHeaders::detach);
-        let headers = [
-            (dead_letter::ERROR, cause),
-            (dead_letter::TOPIC, &place.topic),
-            (dead_letter::PARTITION, &place.partition.to_string()),
-            (dead_letter::OFFSET, &offset.to_string()),
-        ]
-        .into_iter()
-        .fold(headers, |headers, (key, value)| {
-            let value = Some(value);
-            headers.insert(Header { key, value })
-        });
+        let headers = dead_letter::headers(record, place, cause);
         let destination = Destination {
             topic,
             partition: None,

@@ -1,11 +1,12 @@
 //! Reads the node: its topics, and their records.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use anyhow::ensure;
-use rdkafka::{Offset, TopicPartitionList, consumer::Consumer};
+use rdkafka::{Offset, TopicPartitionList, bindings, consumer::Consumer, message::BorrowedMessage};
 use tokio::runtime::Handle;
 
+use super::partitions::Bounds;
 use crate::{
     endpoint::Endpoint,
     kafka::{self, Reader},
@@ -36,6 +37,14 @@ pub(super) fn assign<'a>(
         assigned.add_partition_offset(&place.topic, place.partition, Offset::Offset(next))?;
     }
     Ok(reader.assign(&assigned)?)
+}
+
+/// Returns the leader epoch in which a record was appended.
+#[expect(unsafe_code, reason = "rdkafka has no safe way to read the epoch")]
+pub(super) fn leader_epoch(record: &BorrowedMessage<'_>) -> Option<i32> {
+    // SAFETY: The record is valid while it is borrowed.
+    let epoch = unsafe { bindings::rd_kafka_message_leader_epoch(record.ptr()) };
+    (epoch >= 0).then_some(epoch)
 }
 
 /// Asks the node for topics and offsets, over a connection that is opened again when it fails.
@@ -70,22 +79,34 @@ impl Catalog {
         self.ask(&async |cluster| cluster.topics(&topics).await)
     }
 
-    /// Returns the first offset and the end of partitions. Leaves out those whose offsets are not known yet.
-    pub(super) fn offsets(&mut self, places: &[Place]) -> anyhow::Result<Vec<(Place, (i64, i64))>> {
+    /// Returns the bounds of logs, and where the given leader epochs end in them. Leaves out partitions whose offsets are not known yet.
+    pub(super) fn bounds(
+        &mut self,
+        epochs: &HashMap<Place, i32>,
+    ) -> anyhow::Result<Vec<(Place, Bounds)>> {
         let ask_for = |at: i64| -> Vec<(Place, i64)> {
-            places.iter().map(|place| (place.clone(), at)).collect()
+            epochs.keys().map(|place| (place.clone(), at)).collect()
         };
         let (earliest, latest) = (ask_for(wire::EARLIEST), ask_for(wire::LATEST));
-        let (first, end) = self.ask(&async |cluster| {
+        // If the leader changes in between, the epoch of its first record causes another check.
+        let (epoch_ends, first, end) = self.ask(&async |cluster| {
             Ok((
+                cluster.epoch_ends(epochs).await?,
                 cluster.offsets(&earliest).await?,
                 cluster.offsets(&latest).await?,
             ))
         })?;
-        let known = places.iter().filter_map(|place| {
-            let first = *first.get(place)?.as_ref().ok()?;
-            let end = *end.get(place)?.as_ref().ok()?;
-            Some((place.clone(), (first, end)))
+        let known = epoch_ends.into_iter().filter_map(|(place, epoch_end)| {
+            let first = *first.get(&place)?.as_ref().ok()?;
+            let end = *end.get(&place)?.as_ref().ok()?;
+            Some((
+                place,
+                Bounds {
+                    first,
+                    end,
+                    epoch_end,
+                },
+            ))
         });
         Ok(known.collect())
     }

@@ -60,6 +60,7 @@ impl Status {
             let progress = Progress {
                 next_offset: known.next_offset?,
                 topic_id: known.topic_id.parse().ok()?,
+                leader_epoch: known.leader_epoch,
             };
             Some((place, progress))
         });
@@ -168,6 +169,7 @@ impl Status {
             topic_id: partition.progress.topic_id.to_string(),
             partition: place.partition,
             next_offset: Some(partition.progress.next_offset),
+            leader_epoch: partition.progress.leader_epoch,
             end_offset: 0,
             leader_id: None,
             problem: partition.problem.clone(),
@@ -197,6 +199,7 @@ mod tests {
         let progress = Progress {
             next_offset,
             topic_id,
+            leader_epoch: None,
         };
         (place, progress)
     }

@@ -1,4 +1,4 @@
-//! Finds leaders, coordinators and offsets in a cluster.
+//! Finds leaders and coordinators in a cluster.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -10,9 +10,8 @@ use anyhow::{Context, bail};
 use kafka_protocol::{
     error::ResponseError as Kafka,
     messages::{
-        FindCoordinatorRequest, ListOffsetsRequest, MetadataRequest, MetadataResponse,
-        list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
-        metadata_request::MetadataRequestTopic,
+        FindCoordinatorRequest, MetadataRequest, MetadataResponse,
+        metadata_request::MetadataRequestTopic, metadata_response::MetadataResponsePartition,
     },
     protocol::Request,
 };
@@ -38,11 +37,6 @@ const CREATION_PATIENCE: Duration = Duration::from_millis(800);
 
 /// How long a lost broker may stay in the metadata.
 const LOSS_PATIENCE: Duration = Duration::from_secs(5);
-
-/// Asks ListOffsets for the first offset.
-pub const EARLIEST: i64 = -2;
-/// Asks ListOffsets for one past the last offset that a consumer can read.
-pub const LATEST: i64 = -1;
 
 /// A partition of a topic.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -84,20 +78,27 @@ fn addresses(answer: &MetadataResponse) -> BTreeMap<i32, String> {
     brokers.collect()
 }
 
-/// Returns the leader of each partition.
-fn leaders_of(answer: MetadataResponse) -> BTreeMap<Place, i32> {
-    let mut leaders = BTreeMap::new();
-    for told in answer.topics {
-        let name = told.name.unwrap_or_default();
-        for partition in told.partitions {
+/// Returns the partitions of all topics.
+pub(super) fn partitions_of(
+    answer: MetadataResponse,
+) -> impl Iterator<Item = (Place, MetadataResponsePartition)> {
+    answer.topics.into_iter().flat_map(|topic| {
+        let name = topic.name.unwrap_or_default();
+        topic.partitions.into_iter().map(move |partition| {
             let place = Place {
                 topic: name.to_string(),
                 partition: partition.partition_index,
             };
-            leaders.insert(place, partition.leader_id.0);
-        }
-    }
-    leaders
+            (place, partition)
+        })
+    })
+}
+
+/// Returns the leader of each partition.
+pub(super) fn leaders_of(answer: MetadataResponse) -> BTreeMap<Place, i32> {
+    partitions_of(answer)
+        .map(|(place, partition)| (place, partition.leader_id.0))
+        .collect()
 }
 
 /// Fails if the user may not describe one of the topics.
@@ -248,7 +249,7 @@ impl Cluster {
         Err(failure)
     }
 
-    async fn metadata(
+    pub(super) async fn metadata(
         &mut self,
         topics: Option<&BTreeSet<String>>,
     ) -> anyhow::Result<MetadataResponse> {
@@ -322,60 +323,6 @@ impl Cluster {
             (told.name.unwrap_or_default().to_string(), topic)
         });
         Ok(topics.collect())
-    }
-
-    /// Returns offsets of partitions: at [`EARLIEST`], at [`LATEST`], or of the first record at or after a time, -1 if there is none. Leaves out
-    /// partitions that do not exist, have no leader, or that the user may not describe.
-    pub async fn offsets(
-        &mut self,
-        asked: &[(Place, i64)],
-    ) -> anyhow::Result<HashMap<Place, Result<i64, Code>>> {
-        let topics: BTreeSet<String> = asked.iter().map(|(place, _)| place.topic.clone()).collect();
-        if topics.is_empty() {
-            return Ok(HashMap::new());
-        }
-        let leaders = leaders_of(self.metadata(Some(&topics)).await?);
-        let mut by_leader: BTreeMap<i32, BTreeMap<&str, Vec<ListOffsetsPartition>>> =
-            BTreeMap::new();
-        for (place, at) in asked {
-            let Some(leader) = leaders.get(place).filter(|leader| **leader >= 0) else {
-                continue;
-            };
-            let partition = ListOffsetsPartition::default()
-                .with_partition_index(place.partition)
-                .with_current_leader_epoch(-1)
-                .with_timestamp(*at);
-            let of_leader = by_leader.entry(*leader).or_default();
-            of_leader.entry(&place.topic).or_default().push(partition);
-        }
-        let mut offsets = HashMap::new();
-        for (leader, topics) in by_leader {
-            let topics = topics.into_iter().map(|(name, partitions)| {
-                ListOffsetsTopic::default()
-                    .with_name(topic(name))
-                    .with_partitions(partitions)
-            });
-            let request = ListOffsetsRequest::default()
-                .with_replica_id((-1).into())
-                .with_topics(topics.collect());
-            let answer = self.broker(leader).await?.ask_up_to(&request, 7).await?;
-            for told in answer.topics {
-                for partition in told.partitions {
-                    let place = Place {
-                        topic: told.name.to_string(),
-                        partition: partition.partition_index,
-                    };
-                    let code = Code(partition.error_code);
-                    let offset = if code.is_ok() {
-                        Ok(partition.offset)
-                    } else {
-                        Err(code)
-                    };
-                    offsets.insert(place, offset);
-                }
-            }
-        }
-        Ok(offsets)
     }
 
     /// Returns the id of the broker that coordinates a group or a transactional id. Waits while the coordinator starts.

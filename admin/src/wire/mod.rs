@@ -8,10 +8,12 @@ mod cluster;
 mod code;
 mod connection;
 mod login;
+mod offsets;
 
-pub use cluster::{Cluster, CoordinatorKind, EARLIEST, LATEST, Place, TopicInfo};
+pub use cluster::{Cluster, CoordinatorKind, Place, TopicInfo};
 pub use code::{Code, denied};
 pub use connection::Connection;
+pub use offsets::{EARLIEST, EpochEnd, LATEST};
 
 use kafka_protocol::{
     messages::{GroupId, TopicName, TransactionalId},

@@ -20,7 +20,7 @@ const INTERVAL: Duration = Duration::from_secs(2);
 
 impl ForwardJobs {
     /// Makes the jobs in the metadata match the settings. Never returns.
-    pub(super) async fn follow_settings(self) {
+    pub(super) async fn follow_settings(&self) {
         let mut reloads = self.config.reloads();
         let mut followed = None;
         loop {

@@ -22,7 +22,7 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use scheduler::Clock;
-use storage::{log::NeededRecords, units::Offset};
+use storage::log::NeededRecords;
 use thiserror::Error;
 
 use self::{progress::Live, stalls::Stalls, status::PartitionProblems, topics::matches_any};
@@ -266,8 +266,7 @@ impl ForwardJobs {
             let jobs = jobs.iter();
             let jobs = jobs.filter(|(topics, _)| matches_any(topics, topic_name));
             let next = jobs.filter_map(|(_, progress)| {
-                let next = progress.next_of(partition.key).unwrap_or(Offset(0));
-                unforwarded::first(partition, next).map(|first| first.offset)
+                unforwarded::first(partition, progress.next_in(partition)).map(|first| first.offset)
             });
             next.min().map(|from| NeededRecords {
                 from,
@@ -282,9 +281,9 @@ impl ForwardJobs {
         let image = self.metadata.image();
         for job in image.forward_jobs.values() {
             let mut progress = self.live(job).progress;
-            progress
-                .next
-                .retain(|topic, _| image.topic_by_id(*topic).is_some());
+            let exists = |topic| image.topic_by_id(topic).is_some();
+            progress.next.retain(|topic, _| exists(*topic));
+            progress.leader_epochs.retain(|topic, _| exists(*topic));
             if progress == job.progress {
                 continue;
             }

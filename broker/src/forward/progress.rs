@@ -2,11 +2,14 @@
 
 use std::{collections::VecDeque, time::Duration};
 
-use storage::units::{Offset, PartitionKey, TopicId};
+use storage::units::{LeaderEpoch, Offset, PartitionKey, TopicId};
 use tokio::time::Instant;
 
 use super::{PartitionProblems, REPORT_VALID_FOR};
-use crate::metadata::{ForwardJob, ForwardProgress};
+use crate::{
+    metadata::{ForwardJob, ForwardProgress},
+    partition::Partition,
+};
 
 /// How long a new worker may take until its first report.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
@@ -38,6 +41,8 @@ pub struct Report {
     pub problem: String,
     /// The number of records that this worker has forwarded.
     pub records: u64,
+    /// The number of records that earlier workers have forwarded, if the controller has accepted the report.
+    pub earlier_records: Option<u64>,
     /// The progress in each partition.
     pub partitions: Vec<PartitionReport>,
 }
@@ -51,6 +56,8 @@ pub struct PartitionReport {
     pub partition: i32,
     /// The first offset that is not forwarded; `None` if the worker does not know it yet.
     pub next: Option<i64>,
+    /// The leader epoch of the last record before `next`, if it is known.
+    pub leader_epoch: Option<i32>,
     /// Why the partition waits; empty if it does not.
     pub problem: String,
 }
@@ -133,7 +140,7 @@ impl Live {
                 self.replaced.pop_front();
             }
         }
-        self.progress.count(&report.worker.id, report.records);
+        self.progress.count(&report);
         self.partition_problems.clear();
         for partition in report.partitions {
             let place = (partition.topic, partition.partition);
@@ -142,6 +149,15 @@ impl Live {
                 if topic.insert(partition.partition, next) != Some(next) {
                     self.moved_at = Instant::now();
                 }
+                let epochs = self
+                    .progress
+                    .leader_epochs
+                    .entry(partition.topic)
+                    .or_default();
+                match partition.leader_epoch {
+                    Some(epoch) => epochs.insert(partition.partition, epoch),
+                    None => epochs.remove(&partition.partition),
+                };
             }
             if !partition.problem.is_empty() {
                 self.partition_problems.insert(place, partition.problem);
@@ -170,13 +186,30 @@ impl ForwardProgress {
         Some(Offset(*next))
     }
 
+    /// Returns the leader epoch of the last record that is forwarded.
+    pub(super) fn leader_epoch_of(&self, key: PartitionKey) -> Option<i32> {
+        self.leader_epochs.get(&key.topic)?.get(&key.index).copied()
+    }
+
+    /// Returns the first offset of a log that is not forwarded. After an unclean election, new records can have offsets that the job has passed.
+    pub(super) fn next_in(&self, partition: &Partition) -> Offset {
+        let next = self.next_of(partition.key).unwrap_or(Offset(0));
+        let epoch = self.leader_epoch_of(partition.key).map(LeaderEpoch);
+        let ended = epoch.filter(|epoch| *epoch < partition.leader_epoch());
+        let end = ended.map(|epoch| partition.log().end_offset_for_epoch(epoch).1);
+        end.filter(|end| end.0 >= 0)
+            .map_or(next, |end| end.min(next))
+    }
+
     /// Adds the records of a worker, which counts them since its own start.
-    fn count(&mut self, worker: &str, records: u64) {
-        if self.worker != worker {
-            worker.clone_into(&mut self.worker);
+    fn count(&mut self, report: &Report) {
+        if self.worker != report.worker.id {
+            self.worker.clone_from(&report.worker.id);
             self.records_before = self.records;
         }
-        self.records = self.records_before + records;
+        // This node may have missed reports, or received them in another order than the controller.
+        self.records_before = report.earlier_records.unwrap_or(self.records_before);
+        self.records = self.records_before.saturating_add(report.records);
     }
 }
 
@@ -197,6 +230,7 @@ mod tests {
                 topic: TopicId::default(),
                 partition: 0,
                 next,
+                leader_epoch: None,
                 problem: if next.is_none() {
                     "?".into()
                 } else {
@@ -238,5 +272,15 @@ mod tests {
         assert_eq!(live.worker().map(|worker| worker.id.as_str()), Some("b"));
         tokio::time::advance(REPORT_VALID_FOR + Duration::from_secs(1)).await;
         assert_eq!(live.worker(), None);
+        // The controller passes reports on, and the last one of an earlier worker arrives late.
+        let mut live = Live::new(&job);
+        for (worker, earlier, records) in [("b", 8, 1), ("a", 0, 8), ("b", 8, 2)] {
+            live.forget_replaced();
+            assert!(live.take(Report {
+                earlier_records: Some(earlier),
+                ..report(worker, 1, records, None)
+            }));
+        }
+        assert_eq!(live.progress.records, 10);
     }
 }

@@ -77,6 +77,7 @@ mod tests {
                     index: 0,
                 },
                 next: None,
+                leader_epoch: None,
                 end: Offset(9),
                 is_counted: true,
                 waits_at: Some(Offset(offset)),

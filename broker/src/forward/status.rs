@@ -50,6 +50,8 @@ pub struct PartitionStatus {
     pub key: PartitionKey,
     /// The first offset that is not forwarded, if it is known.
     pub next: Option<Offset>,
+    /// The leader epoch of the last record before `next`, if it is known.
+    pub leader_epoch: Option<i32>,
     /// The end of what can be forwarded.
     pub end: Offset,
     /// Whether this node leads the partition, and has counted its records.
@@ -93,6 +95,7 @@ impl JobStatus {
                     topic: topic.name.clone(),
                     key,
                     next,
+                    leader_epoch: live.progress.leader_epoch_of(key),
                     end: next.unwrap_or(Offset(0)),
                     is_counted: false,
                     waits_at: None,
@@ -102,14 +105,15 @@ impl JobStatus {
                     partition.problem.clone_from(problem);
                 }
                 match registry.get(key) {
-                    Some(Slot::Online(open)) => {
+                    // A new leader does not know yet where the partition ends.
+                    Some(Slot::Online(open))
+                        if open.knows_committed() && registry.lease().is_valid() =>
+                    {
                         let offsets = open.offsets();
-                        // A new leader does not know yet where the partition ends.
-                        partition.is_counted =
-                            open.knows_committed() && registry.lease().is_valid();
+                        partition.is_counted = true;
                         partition.end = offsets.visible_stable;
                         status.retained_bytes += open.needed_bytes();
-                        let first = unforwarded::first(&open, next.unwrap_or(Offset(0)));
+                        let first = unforwarded::first(&open, live.progress.next_in(&open));
                         status.add(first, &mut partition, now);
                         // Records behind an open transaction cannot be forwarded yet.
                         if offsets.visible_end > offsets.visible_stable {
@@ -121,7 +125,7 @@ impl JobStatus {
                         partition.is_counted = true;
                         partition.problem = why.to_string();
                     }
-                    Some(Slot::Offline { .. } | Slot::Following(_)) | None => {}
+                    Some(Slot::Online(_) | Slot::Offline { .. } | Slot::Following(_)) | None => {}
                 }
                 status.partitions.push(partition);
             }

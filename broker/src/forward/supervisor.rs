@@ -112,12 +112,22 @@ async fn is_true(value: &mut watch::Receiver<bool>) {
 
 impl ForwardJobs {
     /// Runs the workers of all jobs until the node stops.
-    pub async fn run(self, node: NodeAddresses, mut stopped: watch::Receiver<bool>) {
+    pub async fn run(self, node: NodeAddresses, stopped: watch::Receiver<bool>) {
+        let mut stopping = stopped.clone();
+        let follow_settings = async {
+            tokio::select! {
+                () = self.follow_settings() => {}
+                () = is_true(&mut stopping) => {}
+            }
+        };
+        tokio::join!(follow_settings, self.run_workers(node, stopped));
+    }
+
+    async fn run_workers(&self, node: NodeAddresses, mut stopped: watch::Receiver<bool>) {
         let mut images = self.metadata.watch();
         let mut save = interval(SAVE_INTERVAL);
         let mut tasks: JoinSet<String> = JoinSet::new();
         let mut running: HashMap<String, Supervised> = HashMap::new();
-        let follow_settings = tokio::spawn(self.clone().follow_settings());
         let mut is_owner = false;
         loop {
             let jobs = images.borrow_and_update().forward_jobs.clone();
@@ -173,7 +183,6 @@ impl ForwardJobs {
                 },
             }
         }
-        follow_settings.abort();
         for supervised in running.values() {
             supervised.stop.send_replace(true);
         }

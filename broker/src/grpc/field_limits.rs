@@ -1,7 +1,10 @@
 //! The limit of each text, bytes and list of a request. A request is checked as it was sent, before it is decoded: a list of empty entries
 //! takes many times its size in memory. Services can have lower limits of their own.
 
-use std::{collections::HashMap, sync::LazyLock};
+use std::{
+    collections::{HashMap, HashSet},
+    sync::LazyLock,
+};
 
 use prost::{
     Message,
@@ -98,6 +101,8 @@ fn limit(table: &[(usize, &[&str])], field: &str) -> usize {
 struct Schema {
     /// The name of the request, by the path of its method.
     requests: HashMap<String, String>,
+    /// The paths of the methods that have a single response.
+    unary: HashSet<String>,
     /// The fields of each message, by its name. The entries of maps are left out: each is limited as a whole.
     messages: HashMap<String, Vec<FieldDescriptorProto>>,
 }
@@ -112,6 +117,9 @@ static SCHEMA: LazyLock<Schema> = LazyLock::new(|| {
         for service in &file.service {
             for method in &service.method {
                 let path = format!("/{package}.{}/{}", service.name(), method.name());
+                if !method.server_streaming() {
+                    schema.unary.insert(path.clone());
+                }
                 schema.requests.insert(path, method.input_type().to_owned());
             }
         }
@@ -123,6 +131,11 @@ static SCHEMA: LazyLock<Schema> = LazyLock::new(|| {
     }
     schema
 });
+
+/// Returns whether a method of the API has a single response.
+pub(super) fn is_unary(path: &str) -> bool {
+    SCHEMA.unary.contains(path)
+}
 
 /// Fails if a field of a request exceeds its limit. The service reports a request that cannot be decoded.
 pub(super) fn check(path: &str, request: &[u8]) -> Result<(), Status> {

@@ -166,6 +166,7 @@ fn report(request: pb::ReportForwardProgressRequest) -> Result<Report, Status> {
             topic: topic.map_err(|_| invalid("partitions.topic_id", "is not a UUID"))?,
             partition: partition.partition,
             next: partition.next_offset,
+            leader_epoch: partition.leader_epoch,
             problem: partition.problem,
         })
     });
@@ -179,6 +180,9 @@ fn report(request: pb::ReportForwardProgressRequest) -> Result<Report, Status> {
         job_created_ms: conversions::to_wall_ms("job_create_time", created)?,
         problem: request.problem,
         records: u64::try_from(request.records).unwrap_or(0),
+        earlier_records: request
+            .earlier_records
+            .and_then(|records| u64::try_from(records).ok()),
         partitions: partitions.collect::<Result<_, Status>>()?,
     })
 }
@@ -229,6 +233,7 @@ fn to_proto(status: &JobStatus) -> pb::ForwardJob {
         topic_id: partition.key.topic.to_string(),
         partition: partition.key.index,
         next_offset: partition.next.map(|next| next.0),
+        leader_epoch: partition.leader_epoch,
         end_offset: partition.end.0,
         leader_id: partition.is_counted.then_some(status.node),
         problem: partition.problem.clone(),

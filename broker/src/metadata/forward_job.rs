@@ -58,6 +58,9 @@ pub struct ForwardProgress {
     pub worker: String,
     /// The first offset that is not forwarded, by topic and partition.
     pub next: BTreeMap<TopicId, BTreeMap<i32, i64>>,
+    /// The leader epoch of the last record before `next`, where it is known.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub leader_epochs: BTreeMap<TopicId, BTreeMap<i32, i32>>,
 }
 
 /// A change of a forward job.

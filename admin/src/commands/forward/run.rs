@@ -204,7 +204,9 @@ impl JobWorker {
                 Some(End::Changed) => {
                     output::warn(&format!("the options of the job {name} have changed"));
                 }
-                Some(End::Deleted) => bail!("the job {name} was deleted"),
+                Some(End::Deleted) => bail!(
+                    "the job {name} was deleted, or has another target; for a new target, start a worker with a new --progress-file if it has one"
+                ),
                 Some(End::Replaced) => bail!("another worker has taken over the job {name}"),
             }
         }

@@ -125,7 +125,7 @@ impl Cluster {
         }
     }
 
-    fn earlier_releases(&self) -> Vec<i32> {
+    pub(super) fn earlier_releases(&self) -> Vec<i32> {
         let member = self.nodes.broker.member.as_ref();
         member
             .map(|member| member.levels().earlier_releases())
@@ -145,6 +145,10 @@ impl Cluster {
             Ok(answer) => answer,
             Err(status) => return status.into_http(),
         };
+        report.earlier_records = answer
+            .job
+            .as_ref()
+            .map(|job| job.records.saturating_sub(report.records));
         let known = answer.job.iter().flat_map(|job| &job.partitions);
         let known = known.map(|partition| pb::ForwardPartition {
             problem: String::new(),

@@ -1,0 +1,26 @@
+//! Defines the headers of records in the dead-letter topic.
+
+use rdkafka::{
+    Message,
+    message::{BorrowedHeaders, BorrowedMessage, Header, OwnedHeaders},
+};
+
+use crate::wire::Place;
+
+/// Returns the headers of a record, followed by why the target has refused it and where it is in the node.
+pub(super) fn headers(record: &BorrowedMessage<'_>, place: &Place, cause: &str) -> OwnedHeaders {
+    let own = record
+        .headers()
+        .map_or_else(OwnedHeaders::new, BorrowedHeaders::detach);
+    [
+        ("chronos-forward-error", cause),
+        ("chronos-forward-topic", &place.topic),
+        ("chronos-forward-partition", &place.partition.to_string()),
+        ("chronos-forward-offset", &record.offset().to_string()),
+    ]
+    .into_iter()
+    .fold(own, |headers, (key, value)| {
+        let value = Some(value);
+        headers.insert(Header { key, value })
+    })
+}

@@ -1,91 +1,78 @@
 #!/usr/bin/env python3
-"""Opens ten times the connections that each port takes, on a node with logins and 1,024 open files, while a producer and an operator use it."""
+"""Exceeds each limit of docs/limits.md tenfold, without a login and as an ordinary user, on a node with 1 GiB and 1,024 open files.
+
+Each refusal must name its limit, the node must keep running, and the producer of another user must have no error. The result is a Markdown table.
+Its time is the longest one from the start of a request or connection to its refusal. Its memory is the peak of resident memory during the row.
+
+    floods.py [STEP...]    runs only the steps with these names
+"""
 
 from __future__ import annotations
 
 import resource
-import socket
-import subprocess
-import tempfile
-import time
-import urllib.request
-from contextlib import ExitStack
-from pathlib import Path
+import sys
+import traceback
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 
-from common import Broker, free_port, producer, wait_until
+# This import switches to the Python that has the client libraries.
+import common  # noqa: F401
 
-FILES = 1024
-CONNECTIONS_MAX = {"Kafka": 256, "gRPC": 64, "HTTP": 64}
-LOGIN = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "SCRAM-SHA-256", "sasl.username": "admin", "sasl.password": "password"}
-SETTINGS = ["authorizer.class.name=StandardAuthorizer", "bootstrap.user=admin", "bootstrap.password=password", "log.roll.ms=100"]
-# With Kafka's default of 50, the kernel drops connections of the flood, and each of them waits a second.
-BACKLOG = "socket.listen.backlog.size=4096"
-WAIT_S = 30
+# isort: split
+import flood_connections as connections
+import flood_memory as memory
+import flood_metadata as metadata
+import flood_sizes as sizes
+from flood_trial import Trial
 
-
-def connect(address: str) -> socket.socket:
-    """Opens a connection."""
-    host, port = address.split(":")
-    return socket.create_connection((host, int(port)), WAIT_S)
-
-
-def is_open(connection: socket.socket) -> bool:
-    """Returns whether the node has not closed a connection."""
-    connection.setblocking(False)
-    try:
-        while connection.recv(4096):
-            pass
-    except BlockingIOError:
-        return True
-    except OSError:
-        pass
-    return False
+Step = Callable[[Trial], None]
+# The settings and the steps of each node. The nodes run at the same time, so that the waits for timeouts cost no time.
+NODES: list[tuple[list[str], list[Step]]] = [
+    (
+        [],
+        [
+            # The log leaves out lines after a flood of connections, so the sizes come first.
+            *(sizes.kafka_sizes, sizes.admin_sizes, sizes.fields),
+            # The partitions keep their files during the floods of connections.
+            *(metadata.settings, metadata.replay_jobs, metadata.forward_jobs, metadata.partitions),
+            *(connections.ports, connections.max_connections),
+            *(memory.streams, memory.stalled_grpc_requests, memory.stalled_kafka_requests, memory.unread_responses, memory.unread_streams),
+        ],
+    ),
+    ([f"connections.max.idle.ms={connections.IDLE_S * 1000}"], [connections.idle_time]),
+    ([], [connections.login_time]),
+]
 
 
-def flood(node: Broker, name: str, address: str, login: Path) -> None:
-    """Floods one port with silent connections."""
-    errors: list[object] = []
-    p = producer(node.kafka, **LOGIN)
-    p.produce("t", "before")
-    assert p.flush(WAIT_S) == 0
-    limit = CONNECTIONS_MAX[name]
-    with ExitStack() as stack:
-        began, silent = time.monotonic(), []
-        for _ in range(10 * limit):
-            silent.append(stack.enter_context(connect(address)))
-            p.produce("t", "during", on_delivery=lambda error, _: error and errors.append(error))
-        # The node would close them after 30 s anyway.
-        wait_until(f"{name} has {limit} connections at most", lambda: sum(map(is_open, silent)) <= limit, 15)
-        took = time.monotonic() - began
-        assert p.flush(WAIT_S) == 0
-        assert not errors, errors
-        ctl = [str(Path(node.binary).with_name("chronosctl")), "--bootstrap", node.kafka, "--admin", node.grpc, "--command-config", str(login)]
-        for command in (["cluster", "info"], ["produce", "t", "-v", "after"]):
-            subprocess.run([*ctl, *command], check=True, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, timeout=WAIT_S)
-        assert urllib.request.urlopen(f"http://{node.http}/readyz", timeout=WAIT_S).status == 200
-    print(f"{name}: {10 * limit} connections, at most {limit} left after {took:.2f} s; {node.rss() >> 20} MiB; no error of the producer")
+def run(settings: list[str], steps: list[Step]) -> Trial:
+    """Runs steps on a new node."""
+    with Trial() as trial:
+        try:
+            trial.start(settings)
+            for step in steps:
+                step(trial)
+            assert "Too many open files" not in trial.node.log(), trial.node.log_tail()
+        except Exception:
+            trial.failures.append(traceback.format_exc())
+    return trial
 
 
 def main() -> None:
-    """Floods the ports in turn."""
+    """Runs the steps, and prints the table and the failures."""
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
-    with tempfile.TemporaryDirectory(prefix="floods-") as folder, ExitStack() as stack:
-        scratch = Path(folder)
-        login = scratch / "admin.properties"
-        login.write_text("".join(f"{name}={value}\n" for name, value in LOGIN.items()))
-        settings = [*SETTINGS, BACKLOG, "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT"]
-        node = Broker(scratch / "data", scratch / "node.log", settings, ["prlimit", f"--nofile={FILES}", f"--data={1 << 30}"])
-        node.grpc = f"127.0.0.1:{free_port()}"
-        stack.callback(node.kill)
-        node.start()
-        # prlimit has replaced itself with the node.
-        node.wrapper = []
-        for name, address in (("Kafka", node.kafka), ("gRPC", node.grpc), ("HTTP", node.http)):
-            flood(node, name, address, login)
-        log = node.log_path.read_text()
-        assert "the port takes 64 connections" in log, node.log_tail()
-        assert "Too many open files" not in log, node.log_tail()
+    known = [step.__name__ for _, steps in NODES for step in steps]
+    names = sys.argv[1:] or known
+    if not set(names) <= set(known):
+        sys.exit(f"unknown step; allowed values: {', '.join(known)}")
+    with ThreadPoolExecutor() as pool:
+        chosen = [(settings, [step for step in steps if step.__name__ in names]) for settings, steps in NODES]
+        trials = [future.result() for future in [pool.submit(run, settings, steps) for settings, steps in chosen if steps]]
+    print("| limit | client | time to the refusal | peak memory |\n|---|---|---:|---:|")
+    print(*(row for trial in trials for row in trial.table), sep="\n")
+    if failures := [failure for trial in trials for failure in trial.failures]:
+        sys.exit("\n".join(failures))
+    print("\nThe producer had no error.")
 
 
 if __name__ == "__main__":

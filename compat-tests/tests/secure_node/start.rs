@@ -177,7 +177,7 @@ fn metrics_need_a_permission_and_health_checks_do_not() {
 }
 
 #[test]
-fn silent_connections_take_neither_the_files_nor_a_port() {
+fn no_client_that_exceeds_a_limit_disturbs_a_producer() {
     let program = concat!(env!("CARGO_MANIFEST_DIR"), "/faults/floods.py");
     let mut command = std::process::Command::new(compat_tests::tool::python().unwrap());
     command.args(["-B", program]);

@@ -1,0 +1,162 @@
+"""Exceeds the limits that many requests share: streams, stalled requests, and unread responses."""
+
+from __future__ import annotations
+
+import selectors
+import socket
+import time
+from contextlib import suppress
+
+from common import wait_until
+from flood_trial import CLIENTS, KIB, MEMORY, MIB, TIMEOUT_S, Row, Trial
+from grpc_client import API, OK, Call, Channel, encode, frame
+
+LIST_HELD, STREAM_REPLAY = API + "ScheduleService/ListScheduledMessages", API + "ReplayService/StreamReplay"
+# This call needs no login, and never ends.
+WATCH_HEALTH = "/grpc.health.v1.Health/Watch"
+EXHAUSTED = "status 8 TOO_MANY_REQUESTS"
+KAFKA_SHARED, GRPC_SHARED = MEMORY // 4, MEMORY // 16
+CONNECTIONS = 10
+RECORD = bytes(900_000)
+
+
+def check_growth(trial: Trial, before: int) -> None:
+    """Waits until the memory of the node has stopped growing, and checks that the row has taken a quarter of it at most."""
+
+    def is_steady() -> bool:
+        peak = trial.peak()
+        time.sleep(0.3)
+        return trial.peak() - peak < MIB
+
+    wait_until("the memory stops growing", is_steady, TIMEOUT_S)
+    assert trial.peak() - before <= MEMORY // 4, f"the node has grown by {(trial.peak() - before) // MIB} MiB"
+
+
+def stalled_kafka_requests(trial: Trial) -> None:
+    """Sends all but the last byte of the largest frames, as far as the node reads them."""
+    zeros = memoryview(bytes(MIB))
+    for name, user, count, size in (
+        ("256 stalled Kafka requests of 512 KiB", None, 256, 512 * KIB),
+        (f"{KAFKA_SHARED // 2 // MIB} MiB of a user's Kafka requests: 13 stalled ones of 100 MiB", "app", 13, 100 * MIB),
+    ):
+        with trial.row(name, user) as row:
+            before = trial.peak()
+            unsent = {row.kafka().socket: size - 1 for _ in range(count)}
+            for connection in unsent:
+                with suppress(ConnectionError):
+                    connection.sendall(size.to_bytes(4))
+            # The node reads no more if no socket becomes writable for a second.
+            while writable := select_writable([connection for connection, left in unsent.items() if left]):
+                for connection in writable:
+                    try:
+                        unsent[connection] -= connection.send(zeros[: unsent[connection]])
+                    except ConnectionError:
+                        assert not user, "the node has closed a connection that should wait"
+                        unsent[connection] = 0
+            check_growth(trial, before)
+
+
+def select_writable(connections: list[socket.socket]) -> list[socket.socket]:
+    """Returns the connections that become writable within a second."""
+    with selectors.DefaultSelector() as selector:
+        for connection in connections:
+            selector.register(connection, selectors.EVENT_WRITE, connection)
+        return [key.data for key, _ in selector.select(1 if connections else 0)]
+
+
+def check_refusals(row: Row, calls: list[Call], limit: str) -> None:
+    """Checks that some calls were refused, and all of them for this limit."""
+    outcomes = {call.outcome for call in calls} - {""}
+    assert outcomes, "no call was refused"
+    for outcome in outcomes:
+        row.refused(outcome, limit)
+
+
+def wait_for_headers(channel: Channel) -> list[Call]:
+    """Waits until the node has begun or refused each response. Returns the calls."""
+    for call in channel.calls.values():
+        channel.wait(lambda: call.has_headers or call.outcome)
+    return list(channel.calls.values())
+
+
+def check_other_user(trial: Trial) -> None:
+    """Checks that the node answers a request of 1 MiB of another user."""
+    with Row(trial.node, "producer") as other:
+        outcome = other.grpc().call(LIST_HELD, encode(1, encode(1, "orders") + encode(5, bytes(MIB)))).outcome
+        assert outcome == OK, f"another user got {outcome}"
+
+
+def streams(trial: Trial) -> None:
+    """Opens too many streams on one connection, and streams with large headers."""
+    for user in CLIENTS:
+        with trial.row("256 streams and 64 running calls of a connection", user) as row:
+            # The client opens all streams before it reads the settings of the node, which name the limit.
+            channel = row.grpc()
+            calls = [channel.start(WATCH_HEALTH, frame(b"")) if number < 256 else channel.open(WATCH_HEALTH) for number in range(2_560)]
+            row.start_clock()
+            channel.wait(lambda: calls[-1].outcome)
+            check_refusals(row, calls, "REFUSED_STREAM")
+            assert channel.h2.remote_settings.max_concurrent_streams == 256 >= sum(not call.outcome for call in calls)
+    with trial.row("512 KiB of open requests of a connection", None) as row:
+        channel = row.grpc()
+        for _ in range(160):
+            channel.start(WATCH_HEALTH, frame(b""), [("padding", "x" * 32 * KIB)])
+        check_refusals(row, wait_for_headers(channel), f"{EXHAUSTED}.*{512 * KIB}")
+
+
+def stalled_grpc_requests(trial: Trial) -> None:
+    """Sends all but the last byte of the largest requests."""
+    body = frame(bytes(4 * MIB))[:-1]
+    for user in CLIENTS:
+        with trial.row(f"{GRPC_SHARED // MIB} MiB for large gRPC calls: stalled requests", user) as row:
+            before, accepted = trial.peak(), 0
+            for channel in [row.grpc() for _ in range(CONNECTIONS)]:
+                for _ in range(10 * GRPC_SHARED // len(body) // CONNECTIONS):
+                    row.start_clock()
+                    call = channel.start(LIST_HELD, body, ends=False)
+                    channel.wait(lambda: True)
+                    if call.outcome:
+                        row.refused(call.outcome, EXHAUSTED)
+                    accepted += not call.outcome
+            assert accepted * 4 * MIB <= GRPC_SHARED // 2, f"the node has accepted {accepted} requests"
+            check_other_user(trial)
+            check_growth(trial, before)
+
+
+def open_unread(row: Row, path: str, message: bytes, count: int) -> list[Call]:
+    """Makes calls on several connections at the same time, and reads no response message."""
+    channels = [row.grpc(reads=False) for _ in range(CONNECTIONS)]
+    for channel in channels:
+        for _ in range(count // CONNECTIONS):
+            channel.start(path, frame(message))
+        channel.wait(lambda: True)
+    return [call for channel in channels for call in wait_for_headers(channel)]
+
+
+def unread_responses(trial: Trial) -> None:
+    """Lists held records with their values."""
+    trial.fill("app-held", 160 * MIB // len(RECORD), RECORD, {"chronos-deliver-after": "1h"})
+    request = encode(1, encode(1, "app-held")) + encode(2, 1_000) + encode(4, 1)
+    with trial.row("16 MiB of a gRPC response: a list of 160 MiB comes in pages", "app") as row:
+        page = row.grpc().call(LIST_HELD, request)
+        assert page.outcome == OK and len(RECORD) < len(page.response) <= 16 * MIB, page.outcome
+    for user in CLIENTS:
+        with trial.row(f"{GRPC_SHARED // MIB} MiB for large gRPC calls: unread responses", user) as row:
+            before = trial.peak()
+            check_refusals(row, open_unread(row, LIST_HELD, request, 10 * GRPC_SHARED // len(page.response)), EXHAUSTED)
+            check_other_user(trial)
+            check_growth(trial, before)
+
+
+def unread_streams(trial: Trial) -> None:
+    """Replays large records in both formats."""
+    trial.fill("app-large", 20, RECORD)
+    count = 10 * GRPC_SHARED // len(RECORD) // CONNECTIONS * CONNECTIONS
+    for name, number in (("records", 1), ("batches", 2)):
+        for user in CLIENTS:
+            with trial.row(f"{count} unread replay streams of {name}", user) as row:
+                before = trial.peak()
+                for outcome in {call.outcome for call in open_unread(row, STREAM_REPLAY, encode(1, "app-large") + encode(11, number), count)} - {""}:
+                    row.refused(outcome, EXHAUSTED)
+                check_growth(trial, before)
+                check_other_user(trial)

@@ -1,11 +1,14 @@
 //! The container image in podman.
 
-use std::process::Command;
+use std::{fs, path::Path, process::Command, time::Duration};
 
 use compat_tests::tool;
 use tempfile::TempDir;
 
 use crate::{can_run, package, try_readme};
+
+const START_TIMEOUT: Duration = Duration::from_mins(1);
+const BUNDLE: &str = "/etc/ssl/certs/ca-certificates.crt";
 
 /// Podman with its own storage. Its containers are removed when dropped.
 struct Podman {
@@ -22,7 +25,7 @@ impl Podman {
         // Podman limits itself to 32,768 processes, and some machines do not let it raise the limit for a container.
         let settings = "[containers]\ndefault_ulimits = [\"nofile=4096:4096\", \"nproc=4096:4096\"]\n\
                         [engine]\ncgroup_manager = \"cgroupfs\"\nruntime = \"runc\"\n";
-        std::fs::write(folder.path().join("containers.conf"), settings).unwrap();
+        fs::write(folder.path().join("containers.conf"), settings).unwrap();
         let podman = Self { folder };
         podman.run(&[
             "load",
@@ -93,20 +96,19 @@ async fn the_image_runs_read_only_and_keeps_its_data_in_a_volume() {
         ]
         .concat(),
     );
-    let patience = std::time::Duration::from_mins(1);
     let healthy = || {
         let (code, output) = podman.try_run(&["healthcheck", "run", "n1"]);
         anyhow::ensure!(code == 0, "{output}");
         Ok(())
     };
-    tool::eventually(patience, healthy).await.unwrap();
+    tool::eventually(START_TIMEOUT, healthy).await.unwrap();
     try_readme(
         &["nsenter", "--net", "--target", &podman.pid("n1")],
         "127.0.0.1:9092",
     );
     podman.run(&["stop", "n1"]);
     podman.run(&["start", "n1"]);
-    tool::eventually(patience, healthy).await.unwrap();
+    tool::eventually(START_TIMEOUT, healthy).await.unwrap();
     let consume = ["consume", "t1", "--from-beginning", "--limit=1"];
     let read = podman.run(&[&["exec", "n1", "chronosctl"], &consume[..]].concat());
     assert!(read.contains("hello"), "{read}");
@@ -134,41 +136,67 @@ fn a_container_that_cannot_work_says_what_to_do() {
         output.contains("run: chown -R 10001 /var/lib/chronosdb"),
         "{output}"
     );
-    assert_eq!(std::fs::read_dir(data.path()).unwrap().count(), 0);
+    assert_eq!(fs::read_dir(data.path()).unwrap().count(), 0);
+}
+
+/// Serves the files of a folder by HTTPS, in a network namespace of its own. It ends when it is dropped.
+async fn https_server(folder: &Path) -> tokio::process::Child {
+    let serve = "ip link set lo up && exec openssl s_server -WWW -accept 127.0.0.1:8443 -cert node.pem > server.log";
+    let server = tokio::process::Command::new("unshare")
+        .args(["--net", "sh", "-c", serve])
+        .current_dir(folder)
+        .kill_on_drop(true)
+        .spawn()
+        .unwrap();
+    let listens = || {
+        anyhow::ensure!(fs::read_to_string(folder.join("server.log"))?.contains("ACCEPT"));
+        Ok(())
+    };
+    tool::eventually(START_TIMEOUT, listens).await.unwrap();
+    server
 }
 
 #[tokio::test]
 async fn the_image_has_certificate_authorities_and_is_healthy_with_tls() {
-    let Some(podman) = Podman::start() else {
+    let Some(podman) = Podman::start().filter(|_| can_run(&["unshare", "ip"])) else {
         return;
     };
     let folder = TempDir::new().unwrap();
+    let path = |name: &str| folder.path().join(name);
     tool::make_certificates(folder.path(), &[]).unwrap();
-    let pem = std::fs::read_to_string(folder.path().join("node.pem")).unwrap();
-    podman.run(&[
-        "run",
-        "--detach",
-        "--network=none",
-        "--name=n1",
+    let key = serde_json::json!({"kty": "OKP", "crv": "Ed25519", "x": "A".repeat(43)});
+    fs::write(path("keys.json"), format!(r#"{{"keys": [{key}]}}"#)).unwrap();
+    let server = https_server(folder.path()).await;
+    let pem = fs::read_to_string(path("node.pem")).unwrap();
+    let options = [
+        &format!("--network=ns:/proc/{}/ns/net", server.id().unwrap()),
         "--env=CHRONOS_LISTENERS=SASL_SSL://0.0.0.0:9092",
         "--env=CHRONOS_ADVERTISED_LISTENERS=SASL_SSL://localhost:9092",
         "--env=CHRONOS_BOOTSTRAP_USER=admin",
         "--env=CHRONOS_BOOTSTRAP_PASSWORD=password",
+        "--env=CHRONOS_SASL_ENABLED_MECHANISMS=SCRAM-SHA-256,OAUTHBEARER",
+        "--env=CHRONOS_SASL_OAUTHBEARER_JWKS_ENDPOINT_URL=https://127.0.0.1:8443/keys.json",
+        "--env=CHRONOS_SASL_OAUTHBEARER_EXPECTED_ISSUER=tests",
+        "--env=CHRONOS_SASL_OAUTHBEARER_EXPECTED_AUDIENCE=chronos",
         &format!("--env=CHRONOS_SSL_KEYSTORE_KEY={pem}"),
         &format!("--env=CHRONOS_SSL_KEYSTORE_CERTIFICATE_CHAIN={pem}"),
         "chronosdb",
-    ]);
+    ];
+    // A node reads the keys of the issuer at its start.
+    let (code, output) = podman.try_run(&[&["run", "--name=n1"], &options[..]].concat());
+    assert!(code != 0 && output.contains("UnknownIssuer"), "{output}");
+
+    let copy = path("bundle.crt").display().to_string();
+    podman.run(&["cp", &format!("n1:{BUNDLE}"), &copy]);
+    let bundle = fs::read_to_string(&copy).unwrap();
+    assert!(bundle.matches("BEGIN CERTIFICATE").count() > 50);
+    fs::write(&copy, bundle + &fs::read_to_string(path("ca.pem")).unwrap()).unwrap();
+    let volume = format!("--volume={copy}:{BUNDLE}:ro");
+    podman.run(&[&["run", "--detach", "--name=n2", &volume], &options[..]].concat());
     let healthy = || {
-        let (code, output) = podman.try_run(&["healthcheck", "run", "n1"]);
-        anyhow::ensure!(code == 0, "{output}{}", podman.run(&["logs", "n1"]));
+        let (code, output) = podman.try_run(&["healthcheck", "run", "n2"]);
+        anyhow::ensure!(code == 0, "{output}{}", podman.run(&["logs", "n2"]));
         Ok(())
     };
-    let patience = std::time::Duration::from_mins(1);
-    tool::eventually(patience, healthy).await.unwrap();
-    let container = std::path::Path::new("/proc")
-        .join(podman.pid("n1"))
-        .join("root");
-    let bundle = container.join("etc/ssl/certs/ca-certificates.crt");
-    let bundle = std::fs::read_to_string(bundle).unwrap();
-    assert!(bundle.matches("BEGIN CERTIFICATE").count() > 50);
+    tool::eventually(START_TIMEOUT, healthy).await.unwrap();
 }

@@ -181,7 +181,7 @@ groups:
         annotations:
           summary: "held records keep {{ $value | humanize1024 }}B of old segments on the disk"
           description: "Retention cannot delete segments with many held records. `chronosctl schedule stats` shows the topics with the longest delays. Cancel records that nobody needs, or use a larger disk. docs/troubleshooting.md#chronospendingpinsdisk"
-      # The limit is 100 million held records per topic. Set it to your chronos.schedule.max.pending.records.
+      # The limit is 100 million held records per topic and node. Set it to your chronos.schedule.max.pending.records.
       - alert: ChronosPendingGrows
         expr: predict_linear(chronos_schedule_pending_messages[6h], 24 * 3600) > 100e6
         for: 1h
@@ -213,32 +213,34 @@ groups:
         annotations:
           summary: "the filter of message ids has not been ready for an hour: each new id needs a read of the index"
           description: "If a start cannot load the saved filter, it builds a new one from the whole index. The log shows whether that fails; otherwise reads of the disk are slow. docs/troubleshooting.md#chronosmessageidfiltermissing"
+      # All nodes count together, because duplicates move with the leader of their partition.
       - alert: ChronosManyCopies
         expr: >-
-          sum by (instance, topic) (rate(chronos_dedup_checks_total{result="hit"}[10m])) > 5 * sum by (instance, topic) (rate(chronos_dedup_checks_total{result="hit"}[1d]))
-          and sum by (instance, topic) (rate(chronos_dedup_checks_total{result="hit"}[10m])) > 10
+          sum without (instance, result) (rate(chronos_dedup_checks_total{result="hit"}[10m])) > 5 * sum without (instance, result) (rate(chronos_dedup_checks_total{result="hit"}[1d]))
+          and sum without (instance, result) (rate(chronos_dedup_checks_total{result="hit"}[10m])) > 10
         for: 10m
         labels: { severity: warn }
         annotations:
           summary: "{{ $labels.topic }} gets {{ $value | humanize }} duplicates per second, five times as many as usual"
           description: "Either a producer resends its records, which is harmless, or it gives different records the same message id, and they are lost. `chronosctl dedup lookup` shows the record that has an id. docs/troubleshooting.md#chronosmanycopies"
 
+  # Each node of a cluster reports all replay jobs.
   - name: chronosdb-replay
     rules:
       # Fires until the job is deleted.
       - alert: ChronosReplayJobFailed
-        expr: chronos_replay_jobs{state="failed"} > 0
+        expr: max without (instance) (chronos_replay_jobs{state="failed"}) > 0
         labels: { severity: warn }
         annotations:
-          summary: "{{ $value }} replay jobs of {{ $labels.instance }} have failed"
+          summary: "{{ $value }} replay jobs have failed"
           description: "`chronosctl replay list` shows the cause. A failed job does not continue, but the records that it appended stay. Fix the cause, delete the job, and create a new one that starts where it ended. docs/troubleshooting.md#chronosreplayjobfailed"
       # The second condition is true only while the job runs. A job that has ended also shows no change in five minutes.
       - alert: ChronosReplayJobStalls
-        expr: changes(chronos_replay_job_progress_ratio[5m]) == 0 and chronos_replay_job_progress_ratio
+        expr: max without (instance) (changes(chronos_replay_job_progress_ratio[5m]) and chronos_replay_job_progress_ratio) == 0
         for: 5m
         labels: { severity: warn }
         annotations:
-          summary: "the replay job {{ $labels.replay_job }} of {{ $labels.instance }} has not advanced for 10 minutes"
+          summary: "the replay job {{ $labels.replay_job }} has not advanced for 10 minutes"
           description: "The job waits for disk space or for an offline partition, and then continues by itself. A job with a `--speed` also waits where its records are far apart in time: `chronosctl replay watch` shows its position. docs/troubleshooting.md#chronosreplayjobstalls"
 
   - name: chronosdb-forward

@@ -674,7 +674,7 @@ tests:
       - eval_time: 1470m
         alertname: ChronosManyCopies
         exp_alerts:
-          - exp_labels: { severity: "warn", instance: "n1:9644", topic: "t" }
+          - exp_labels: { severity: "warn", topic: "t" }
             exp_annotations:
               summary: "t gets 50 duplicates per second, five times as many as usual"
               description: "Either a producer resends its records, which is harmless, or it gives different records the same message id, and they are lost. `chronosctl dedup lookup` shows the record that has an id. docs/troubleshooting.md#chronosmanycopies"
@@ -698,18 +698,31 @@ tests:
       - eval_time: 1470m
         alertname: ChronosManyCopies
         exp_alerts: []
-  # ChronosReplayJobFailed fires if two jobs have failed.
+  # ChronosManyCopies is silent if the duplicates move to another leader.
+  - interval: 5m
+    input_series:
+      - series: 'chronos_dedup_checks_total{instance="n1:9644",topic="t",result="hit"}'
+        values: "0+15000x288 4320000x6"
+      - series: 'chronos_dedup_checks_total{instance="n2:9644",topic="t",result="hit"}'
+        values: "0x288 15000+15000x6"
+    alert_rule_test:
+      - eval_time: 1470m
+        alertname: ChronosManyCopies
+        exp_alerts: []
+  # ChronosReplayJobFailed fires once if two nodes report two failed jobs.
   - interval: 1m
     input_series:
+      - series: 'chronos_replay_jobs{instance="n2:9644",state="failed"}'
+        values: "0 2"
       - series: 'chronos_replay_jobs{instance="n1:9644",state="failed"}'
         values: "0 2"
     alert_rule_test:
       - eval_time: 1m
         alertname: ChronosReplayJobFailed
         exp_alerts:
-          - exp_labels: { severity: "warn", instance: "n1:9644", state: "failed" }
+          - exp_labels: { severity: "warn", state: "failed" }
             exp_annotations:
-              summary: "2 replay jobs of n1:9644 have failed"
+              summary: "2 replay jobs have failed"
               description: "`chronosctl replay list` shows the cause. A failed job does not continue, but the records that it appended stay. Fix the cause, delete the job, and create a new one that starts where it ended. docs/troubleshooting.md#chronosreplayjobfailed"
   # ChronosReplayJobFailed is silent if jobs are running, complete or cancelled, and none has failed.
   - interval: 1m
@@ -737,9 +750,9 @@ tests:
       - eval_time: 12m
         alertname: ChronosReplayJobStalls
         exp_alerts:
-          - exp_labels: { severity: "warn", instance: "n1:9644", replay_job: "stuck" }
+          - exp_labels: { severity: "warn", replay_job: "stuck" }
             exp_annotations:
-              summary: "the replay job stuck of n1:9644 has not advanced for 10 minutes"
+              summary: "the replay job stuck has not advanced for 10 minutes"
               description: "The job waits for disk space or for an offline partition, and then continues by itself. A job with a `--speed` also waits where its records are far apart in time: `chronosctl replay watch` shows its position. docs/troubleshooting.md#chronosreplayjobstalls"
   # ChronosReplayJobStalls is silent if a job waits for eight minutes.
   - interval: 1m

@@ -236,14 +236,16 @@ pub fn problems(broker: &Broker) -> Vec<Problem> {
     let mut found = not_ready_because(broker);
     found.extend(broker.registry.disk_bytes().and_then(disk));
     let now_ms = broker.clock.wall();
-    for partition in broker.registry.online() {
-        let name = format!("{}-{}", partition.topic, partition.key.index);
-        let damaged = partition.log().damaged();
+    for (log, topic, index) in broker.registry.logs() {
+        let damaged = log.damaged();
         if damaged > 0 {
             let why = format!("the log has {damaged} damaged places, found by their checksums");
-            found.push(problem(Reason::Damaged, name.as_str(), why));
+            found.push(problem(Reason::Damaged, format!("{topic}-{index}"), why));
         }
+    }
+    for partition in broker.registry.online() {
         if let Some(late_ms) = late(&partition, now_ms) {
+            let name = format!("{}-{}", partition.topic, partition.key.index);
             let why = format!("a held record has been due for {} s", late_ms / 1_000);
             found.push(problem(Reason::Overdue, name, why));
         }

@@ -126,8 +126,6 @@ fn facts(partition: &Partition, now: TimestampMs) -> LogFacts<'_> {
     let late = since.map_or(0, |due| now.0.saturating_sub(due.0));
     LogFacts {
         topic: &partition.topic,
-        bytes: partition.log().size_bytes(),
-        damaged: partition.log().damaged(),
         pinned_bytes: partition.pinned_bytes(),
         pending: partition.held().size(),
         overdue: backlog.map_or(0, |backlog| backlog.due),
@@ -152,7 +150,11 @@ fn job_facts(status: &JobStatus) -> ForwardJobFacts {
 pub fn scrape(broker: &Broker, ends: &VisibleEnds) -> Result<Vec<u8>, prometheus::Error> {
     let now = broker.clock.wall();
     let online = broker.registry.online();
-    let logs = online.iter().map(|partition| facts(partition, now));
+    // Other nodes lead the partitions of a node that is cut off, and count their held records.
+    let is_leading = broker.registry.lease().is_valid();
+    let led = online.iter().filter(|_| is_leading);
+    let logs = led.map(|partition| facts(partition, now));
+    let replicas = broker.registry.logs();
     let groups = broker.groups.census(ends);
     let uptime_ms = i64::try_from(broker.metrics.uptime().as_millis()).unwrap_or(i64::MAX);
     let is_served = |partition: &&Arc<Partition>| partition.log().is_poisoned().is_none();
@@ -160,6 +162,8 @@ pub fn scrape(broker: &Broker, ends: &VisibleEnds) -> Result<Vec<u8>, prometheus
     let node = NodeFacts {
         partitions: (served, broker.registry.offline().len()),
         disk: broker.registry.disk_bytes(),
+        log_bytes: replicas.iter().map(|(log, ..)| log.size_bytes()).sum(),
+        damaged: replicas.iter().map(|(log, ..)| log.damaged()).sum(),
         quorum: broker.metadata.quorum(),
         has_leader: health::has_metadata_leader(broker),
         image: &broker.metadata.image(),

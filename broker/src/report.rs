@@ -109,9 +109,8 @@ pub fn own(broker: &Broker) -> NodeReport {
         reason = "centuries of processor time"
     )]
     let cpu_ms = (used.cpu_seconds * 1_000.0) as i64;
-    let led = all.iter().map(|p| p.log().size_bytes());
-    let following = broker.registry.following();
-    let copied = following.iter().map(|replica| replica.log.size_bytes());
+    let logs = broker.registry.logs();
+    let log_bytes: u64 = logs.iter().map(|(log, ..)| log.size_bytes()).sum();
     let member = broker.member.as_ref();
     let file = broker.config.of_file();
     NodeReport {
@@ -121,7 +120,7 @@ pub fn own(broker: &Broker) -> NodeReport {
         cpu_ms,
         disk_bytes,
         disk_free_bytes,
-        log_bytes: i64::try_from(led.chain(copied).sum::<u64>()).unwrap_or(i64::MAX),
+        log_bytes: i64::try_from(log_bytes).unwrap_or(i64::MAX),
         online_partitions: all.iter().filter(is_well).count(),
         // The registry also counts partitions with a failed log as offline.
         offline_partitions: broker.registry.offline().len(),

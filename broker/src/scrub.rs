@@ -1,11 +1,13 @@
 //! Reads all logs slowly to find damage: once after the start, then every `log.scrub.interval.ms`.
 
-use std::{ops::ControlFlow, sync::Arc};
+use std::{ops::ControlFlow, sync::Arc, time::Duration};
 
 use tokio::sync::watch;
 use tracing::error;
 
 use crate::{pace::Pace, partition::Registry, settings::LiveConfig, telemetry::Metrics};
+
+const START_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs until the node stops. If `log.scrub.bytes.per.second` is 0, no logs are read.
 pub async fn run(
@@ -16,7 +18,9 @@ pub async fn run(
 ) {
     loop {
         let settings = config.get();
-        if settings.scrub_bytes_per_second > 0 {
+        // A node of a cluster opens its replicas after the start.
+        let is_serving = registry.lease().is_valid();
+        if is_serving && settings.scrub_bytes_per_second > 0 {
             let (registry, rate) = (Arc::clone(&registry), settings.scrub_bytes_per_second);
             let stop = stopped.clone();
             let pass = move || pass(&registry, rate, &stop);
@@ -26,10 +30,15 @@ pub async fn run(
                 Err(error) => error!(%error, "a scrub ended early"),
             }
         }
+        let pause = if is_serving {
+            settings.scrub_interval
+        } else {
+            START_CHECK_INTERVAL
+        };
         tokio::select! {
             biased;
             _ = stopped.wait_for(|stop| *stop) => return,
-            () = tokio::time::sleep(settings.scrub_interval) => {}
+            () = tokio::time::sleep(pause) => {}
         }
     }
 }
@@ -38,8 +47,8 @@ pub async fn run(
 fn pass(registry: &Registry, bytes_per_second: u64, stopped: &watch::Receiver<bool>) -> bool {
     #[expect(clippy::cast_precision_loss, reason = "a rate")]
     let mut pace = Pace::new(bytes_per_second as f64);
-    for partition in registry.online() {
-        let found = partition.log().scrub(&mut |bytes| {
+    for (log, topic, partition) in registry.logs() {
+        let found = log.scrub(&mut |bytes| {
             if pace.passed(bytes, stopped) {
                 ControlFlow::Continue(())
             } else {
@@ -48,7 +57,7 @@ fn pass(registry: &Registry, bytes_per_second: u64, stopped: &watch::Receiver<bo
         });
         for found in found {
             let damage = &found.damage;
-            error!(topic = %partition.topic, partition = partition.key.index, file = %found.path.display(),
+            error!(%topic, partition, file = %found.path.display(),
                    start = damage.start, end = damage.end, first_offset = damage.first.0, last_offset = damage.last.0,
                    why = damage.why, "a scrub found damage: reads of these offsets fail, what lies around them is served");
         }

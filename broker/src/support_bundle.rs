@@ -38,6 +38,7 @@ pub fn pack(broker: &Broker, ends: &VisibleEnds) -> io::Result<Bytes> {
     archive.json("quorum.json", &quorum(broker))?;
     archive.json("health.json", &problems(broker))?;
     archive.json("partitions.json", &partitions(broker))?;
+    archive.json("followed.json", &followed(broker))?;
     archive.json("groups.json", &groups(broker))?;
     let metrics = http::scrape(broker, ends).map_err(io::Error::other)?;
     archive.add("metrics.txt", &metrics)?;
@@ -154,6 +155,26 @@ fn problems(broker: &Broker) -> Value {
 fn partitions(broker: &Broker) -> Value {
     let online = broker.registry.online();
     let listed = online.iter().take(LISTED_MAX).map(|p| listed(p));
+    listed.collect()
+}
+
+/// Returns the replicas that other nodes lead.
+fn followed(broker: &Broker) -> Value {
+    let following = broker.registry.following();
+    let listed = following.iter().take(LISTED_MAX).map(|replica| {
+        let offsets = replica.log.offsets();
+        json!({
+            "topic": &*replica.topic,
+            "partition": replica.key.index,
+            "leader": replica.leader,
+            "leader_epoch": replica.epoch.0,
+            "log_start": offsets.log_start.0,
+            "high_watermark": offsets.high_watermark.0,
+            "log_end": offsets.log_end.0,
+            "bytes": replica.log.size_bytes(),
+            "damaged": replica.log.damaged(),
+        })
+    });
     listed.collect()
 }
 

@@ -205,8 +205,8 @@ impl Registry {
         following.collect()
     }
 
-    /// Returns the logs of all open partitions, each with its topic and index.
-    fn logs(&self) -> Vec<(Arc<Log>, Arc<str>, i32)> {
+    /// Returns the logs of all open partitions, whichever node leads them, each with its topic and index.
+    pub fn logs(&self) -> Vec<(Arc<Log>, Arc<str>, i32)> {
         let slots = self.slots.read();
         let logs = slots.iter().filter_map(|(key, slot)| match slot {
             Slot::Online(partition) => {

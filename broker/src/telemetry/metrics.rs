@@ -118,15 +118,11 @@ impl TopicMetrics {
     }
 }
 
-/// The state of a partition at a scrape.
+/// The state of a partition that this node leads, at a scrape.
 #[derive(Clone, Copy, Debug)]
 pub struct LogFacts<'a> {
     /// The topic.
     pub topic: &'a str,
-    /// Bytes of its segments.
-    pub bytes: u64,
-    /// Number of damaged ranges in its segments.
-    pub damaged: usize,
     /// Bytes of segments that only held records keep.
     pub pinned_bytes: u64,
     /// Number and bytes of held records.
@@ -403,6 +399,10 @@ security: SecurityMetrics::new(&r)?,
         self.groups.update(groups);
         self.dedup.update(dedup);
         self.node.update(node);
+        self.damaged
+            .set(i64::try_from(node.damaged).unwrap_or(i64::MAX));
+        self.log_bytes
+            .set(i64::try_from(node.log_bytes).unwrap_or(i64::MAX));
         self.forward.update(forward, node.started_ms);
         self.update_logs(logs);
         self.encode()
@@ -410,10 +410,6 @@ security: SecurityMetrics::new(&r)?,
 
     fn update_logs<'a>(&self, logs: impl Iterator<Item = LogFacts<'a>>) {
         let logs: Vec<_> = logs.collect();
-        let damaged: usize = logs.iter().map(|log| log.damaged).sum();
-        self.damaged.set(i64::try_from(damaged).unwrap_or(i64::MAX));
-        let bytes: u64 = logs.iter().map(|log| log.bytes).sum();
-        self.log_bytes.set(i64::try_from(bytes).unwrap_or(i64::MAX));
         let topics = self.topics.lock();
         let label = |topic| if topics.contains(topic) { topic } else { OTHER };
         self.schedule.update(&logs, label);

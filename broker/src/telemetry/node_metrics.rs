@@ -16,6 +16,10 @@ const STATES: [&str; 5] = ["running", "paused", "completed", "cancelled", "faile
 pub struct NodeFacts<'a> {
     /// Size of the disk and its free bytes.
     pub disk: Option<(i64, i64)>,
+    /// Bytes of the segments of all replicas.
+    pub log_bytes: u64,
+    /// Number of damaged ranges in these segments.
+    pub damaged: usize,
     /// Number of online partitions, and of those that are offline or have a failed log.
     pub partitions: (usize, usize),
     /// The state of the metadata log.
@@ -88,7 +92,7 @@ impl NodeMetrics {
                 "chronos_raft_apply_lag_entries",
                 "Entries of the metadata log that this node has not applied yet.",
             )?,
-            jobs: r.gauges("chronos_replay_jobs", "Replay jobs, by state.", &["state"])?,
+            jobs: r.gauges("chronos_replay_jobs", "Replay jobs of the whole cluster, by state.", &["state"])?,
             // The label cannot be `job`, because Prometheus itself sets a label with this name.
             job_progress: r.floats(
                 "chronos_replay_job_progress_ratio",
@@ -97,11 +101,11 @@ impl NodeMetrics {
             )?,
             job_records: r.counter(
                 "chronos_replay_records_total",
-                "Records that replay jobs appended. Updated when the metrics are read.",
+                "Records that the replay jobs of the whole cluster appended. Updated when the metrics are read.",
             )?,
             job_bytes: r.counter(
                 "chronos_replay_bytes_total",
-                "Bytes of the keys and values that replay jobs appended.",
+                "Bytes of the keys and values that the replay jobs of the whole cluster appended.",
             )?,
             counted: Mutex::default(),
         })
@@ -119,8 +123,9 @@ impl NodeMetrics {
         }
         self.replicas.update(facts.image, facts.node_id);
         let quorum = &facts.quorum;
-        self.is_leader
-            .set(i64::from(quorum.leader == facts.node_id));
+        self.is_leader.set(i64::from(
+            facts.has_leader && quorum.leader == facts.node_id,
+        ));
         self.has_leader.set(i64::from(facts.has_leader));
         self.term.set(i64::from(quorum.term));
         self.entries.set(quorum.log_end);

@@ -31,7 +31,9 @@ pub(super) struct ScheduleMetrics {
 
 impl ScheduleMetrics {
     pub(super) fn new(r: &Register<'_>) -> Result<Self, prometheus::Error> {
-        let seconds = doubling(0.000_5, 15);
+        let mut seconds = doubling(0.000_5, 15);
+        // Records that became due during an outage are as late as it was long.
+        seconds.extend([60.0, 600.0, 3_600.0, 86_400.0, 365.0 * 86_400.0]);
         Ok(Self {
             pinned_bytes: r.gauge(
                 "chronos_schedule_pinned_bytes",

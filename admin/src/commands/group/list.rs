@@ -47,5 +47,17 @@ pub(super) async fn run(
         })
         .collect();
     output::rows(format, &rows)?;
+    for (group, committed) in &committed {
+        let unknown = committed
+            .keys()
+            .filter(|place| !ends.contains_key(place))
+            .count();
+        if unknown > 0 {
+            output::note(
+                format,
+                &format!("the lag of {group} lacks {unknown} partitions that are offline"),
+            );
+        }
+    }
     Ok(ExitCode::SUCCESS)
 }

@@ -89,6 +89,13 @@ fn show(format: Format, answer: &pb::WatchScheduleResponse) -> anyhow::Result<()
         next_due_in: next.map(relative),
     };
     let next = row.next_due_in.as_deref().unwrap_or("-");
-    let text = format!("{}  held {}  next due in {next}", row.time, row.pending);
+    let missing = match answer.unavailable_partitions {
+        0 => String::new(),
+        offline => format!("  {offline} partitions are offline and not counted"),
+    };
+    let text = format!(
+        "{}  held {}  next due in {next}{missing}",
+        row.time, row.pending
+    );
     output::row(format, &row, &text)
 }

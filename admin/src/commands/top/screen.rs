@@ -128,7 +128,7 @@ fn due(out: &mut String, now: &Moment) {
     let Some(stats) = now.stats.as_ref().filter(|stats| stats.pending > 0) else {
         return;
     };
-    let _ = writeln!(out, "\nDUE");
+    let _ = writeln!(out, "\nDUE (all nodes)");
     let at = millis(
         stats
             .buckets

@@ -63,13 +63,13 @@ pub(super) const TOPIC_KEYS: [Key; 38] = [
         "chronos.schedule.max.pending.bytes",
         Kind::Long(-1, I64),
         Value("-1"),
-        "Largest total size of the topic's held records, in bytes. A batch that would exceed it is refused. -1 sets no limit.",
+        "Largest total size of the topic's held records, in bytes. In a cluster, each node counts the partitions that it leads. A batch that would exceed it is refused. -1 sets no limit.",
     ),
     acts(
         "chronos.schedule.max.pending.records",
         Kind::Long(-1, I64),
         Value("-1"),
-        "Largest number of held records in the topic. A batch that would exceed it is refused. -1 sets no limit.",
+        "Largest number of held records in the topic. In a cluster, each node counts the partitions that it leads. A batch that would exceed it is refused. -1 sets no limit.",
     ),
     acts(
         "cleanup.policy",

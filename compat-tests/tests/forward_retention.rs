@@ -6,7 +6,11 @@ use std::time::Duration;
 use anyhow::ensure;
 use compat_tests::{client, cluster::Broker, ctl, tool};
 use proto::admin::v1::{self as pb, forward_service_client::ForwardServiceClient};
-use rdkafka::{consumer::Consumer, producer::FutureRecord};
+use rdkafka::{
+    ClientConfig,
+    consumer::Consumer,
+    producer::{FutureProducer, FutureRecord, Producer},
+};
 use tonic::{Code, transport::Channel};
 
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -122,4 +126,30 @@ async fn records_are_kept_until_they_are_forwarded() {
     std::fs::write(broker.config_path(), settings).unwrap();
     ctl::text(&broker, &["config", "reload"]).unwrap();
     removed_to(&broker, "orders", 3 * RECORDS).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn records_behind_an_open_transaction_are_kept() {
+    let broker = Broker::start_with_config(SETTINGS).unwrap();
+    for command in [
+        "topic create orders -p 1 -c retention.ms=1",
+        "topic create other -p 1 -c retention.ms=1",
+        "forward start orders --job j --to kafka:9092 --external-worker",
+    ] {
+        ctl::text(&broker, &command.split(' ').collect::<Vec<_>>()).unwrap();
+    }
+    let open: FutureProducer = ClientConfig::new()
+        .set("bootstrap.servers", &broker.kafka)
+        .set("transactional.id", "open")
+        .create()
+        .unwrap();
+    open.init_transactions(PATIENCE).unwrap();
+    open.begin_transaction().unwrap();
+    let record = FutureRecord::<(), _>::to("orders").payload("a");
+    open.send(record, PATIENCE).await.unwrap();
+    for round in 1..=2 {
+        produce(&broker).await;
+        removed_to(&broker, "other", round * RECORDS).await;
+    }
+    assert_eq!(first_offset(&broker, "orders").unwrap(), 0);
 }

@@ -62,7 +62,7 @@ cluster nodes | | |
 cluster node | id | |
 cluster leaders | topic | |
 cluster health | | |
-cluster ping | http | | --http ADDRESS
+cluster ping | http | | ADDRESS
 cluster raft | | |
 cluster replicate | topics no-wait | |
 cluster can-stop | node | | 1

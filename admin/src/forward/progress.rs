@@ -21,6 +21,19 @@ pub(super) struct Progress {
     /// The leader epoch of the last record before `next_offset`, if it is known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) leader_epoch: Option<i32>,
+    /// The offset of the first record of that epoch, if the worker has seen the epoch change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) epoch_start: Option<i64>,
+}
+
+impl Progress {
+    /// Returns whether this is older than `other`. After an unclean election, a later epoch can have lower offsets.
+    fn is_before(&self, other: &Self) -> bool {
+        match (self.leader_epoch, other.leader_epoch) {
+            (Some(own), Some(theirs)) if own != theirs => own < theirs,
+            _ => self.next_offset < other.next_offset,
+        }
+    }
 }
 
 /// The worker that last started. A fenced worker finds out here whether another worker has replaced it.
@@ -107,8 +120,7 @@ impl Stored {
         for (place, known) in known.into_iter().filter(|(_, known)| known.next_offset > 0) {
             match self.partitions.get(&place) {
                 Some(own)
-                    if own.topic_id == known.topic_id
-                        && (is_exact || own.next_offset >= known.next_offset) =>
+                    if own.topic_id == known.topic_id && (is_exact || !own.is_before(&known)) =>
                 {
                     continue;
                 }
@@ -176,6 +188,7 @@ mod tests {
                     next_offset,
                     topic_id: Uuid::nil(),
                     leader_epoch: None,
+                    epoch_start: None,
                 },
             )
         };
@@ -202,6 +215,7 @@ mod tests {
         let progress = Progress {
             next_offset: 123,
             leader_epoch: Some(4),
+            epoch_start: None,
             topic_id: Uuid::nil(),
         };
         assert_eq!(

@@ -110,6 +110,7 @@ mod tests {
             next_offset: 5,
             topic_id: Uuid::nil(),
             leader_epoch: Some(2),
+            epoch_start: None,
         };
         let mut file = ProgressFile::open(&path).unwrap();
         assert_eq!(file.stored(&job), Stored::default());

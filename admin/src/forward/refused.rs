@@ -78,6 +78,11 @@ impl RefusedRecords {
         passed
     }
 
+    /// Forgets the record of a partition.
+    pub(super) fn forget(&mut self, place: &Place) {
+        self.0.remove(place);
+    }
+
     /// Forgets the records of a topic.
     pub(super) fn forget_topic(&mut self, topic: &str) {
         self.0.retain(|place, _| place.topic != topic);

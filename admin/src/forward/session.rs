@@ -173,10 +173,17 @@ impl<'w, 'a> Session<'w, 'a> {
             return;
         }
         let bounds = self.ask(|catalog| catalog.bounds(&unchecked));
+        let reported: BTreeMap<_, _> = self.worker.status().progress().into_iter().collect();
         for (place, bounds) in bounds.into_iter().flatten() {
-            let problem = self.partitions.start(&place, bounds);
-            if let Some(problem) = &problem {
+            let id = self.topics.get(&place.topic).map(|topic| topic.id);
+            let of_node = reported
+                .get(&place)
+                .filter(|known| Some(known.topic_id) == id);
+            let of_node = of_node.map(|known| known.next_offset);
+            if let Some(problem) = self.partitions.start(&place, bounds, of_node) {
                 output::warn(&format!("{place}: {problem}"));
+                self.worker.refused.forget(&place);
+                self.worker.status().set_partition_problem(&place, "");
             }
             let status = self.worker.status();
             if let Some(progress) = self.partitions.committed(&place) {

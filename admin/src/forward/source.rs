@@ -1,10 +1,13 @@
 //! Reads the node: its topics, and their records.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    time::Duration,
+};
 
 use anyhow::ensure;
 use rdkafka::{Offset, TopicPartitionList, bindings, consumer::Consumer, message::BorrowedMessage};
-use tokio::runtime::Handle;
+use tokio::{runtime::Handle, time::timeout};
 
 use super::partitions::Bounds;
 use crate::{
@@ -12,6 +15,9 @@ use crate::{
     kafka::{self, Reader},
     wire::{self, Cluster, Place, TopicInfo},
 };
+
+/// A node that hangs does not close its connections. After this time, the others do not list it anymore.
+const OLD_CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns a consumer of committed records.
 pub(super) fn reader(bootstrap: &Endpoint) -> anyhow::Result<Reader> {
@@ -125,7 +131,7 @@ impl Catalog {
         runtime.block_on(async {
             // The node closes a connection that was idle while the target was away.
             if let Some(mut cluster) = connection.take()
-                && let Ok(answer) = question(&mut cluster).await
+                && let Ok(Ok(answer)) = timeout(OLD_CONNECTION_TIMEOUT, question(&mut cluster)).await
             {
                 *connection = Some(cluster);
                 return Ok(answer);

@@ -61,6 +61,7 @@ impl Status {
                 next_offset: known.next_offset?,
                 topic_id: known.topic_id.parse().ok()?,
                 leader_epoch: known.leader_epoch,
+                epoch_start: None,
             };
             Some((place, progress))
         });
@@ -200,6 +201,7 @@ mod tests {
             next_offset,
             topic_id,
             leader_epoch: None,
+            epoch_start: None,
         };
         (place, progress)
     }

@@ -24,6 +24,8 @@ pub const LATEST: i64 = -1;
 pub struct EpochEnd {
     /// The first offset behind the epoch; `None` if the log does not know the epoch.
     pub offset: Option<i64>,
+    /// The epoch that ends there. It is an earlier one if the log has no records of the requested epoch.
+    pub epoch: i32,
     /// The epoch of the leader that has answered.
     pub current_epoch: i32,
 }
@@ -129,6 +131,7 @@ impl Cluster {
                             place,
                             EpochEnd {
                                 offset,
+                                epoch: end.leader_epoch,
                                 current_epoch,
                             },
                         );

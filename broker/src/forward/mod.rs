@@ -265,8 +265,13 @@ impl ForwardJobs {
             }
             let jobs = jobs.iter();
             let jobs = jobs.filter(|(topics, _)| matches_any(topics, topic_name));
+            // No job can have forwarded the records from an open transaction on.
+            let offsets = partition.offsets();
+            let unstable =
+                Some(offsets.visible_stable).filter(|stable| *stable < offsets.visible_end);
             let next = jobs.filter_map(|(_, progress)| {
-                unforwarded::first(partition, progress.next_in(partition)).map(|first| first.offset)
+                let first = unforwarded::first(partition, progress.next_in(partition));
+                first.map(|first| first.offset).or(unstable)
             });
             next.min().map(|from| NeededRecords {
                 from,

@@ -74,6 +74,16 @@ impl Capacity {
         }
     }
 
+    /// Returns the memory of all fetch sessions.
+    pub fn fetch_session_bytes(self) -> usize {
+        self.memory / 32
+    }
+
+    /// Returns the memory for the records of all replay streams.
+    pub fn replay_bytes(self) -> usize {
+        self.memory / 8
+    }
+
     /// Returns the connections of the gRPC port, and those of the HTTP port.
     pub fn admin_connections(self) -> SlotLimits {
         let all = (self.files / 16).clamp(CONNECTIONS_MIN, self.connections_by_memory());

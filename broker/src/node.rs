@@ -137,7 +137,9 @@ impl Node {
             loggers,
             metadata: metadata.clone(),
             member: member.clone(),
-            fetch_sessions: FetchSessions::default(),
+            fetch_sessions: FetchSessions::new(
+                crate::capacity::Capacity::of_process().fetch_session_bytes(),
+            ),
             registry: Arc::clone(&registry),
             groups: groups.clone(),
             fire,

@@ -54,6 +54,12 @@ def stalled_kafka_requests(trial: Trial) -> None:
                         assert not user, "the node has closed a connection that should wait"
                         unsent[connection] = 0
             check_growth(trial, before)
+    with trial.row("10 s of pause in a large Kafka request", "app") as row:
+        connection = row.kafka().socket
+        row.start_clock()
+        connection.sendall(MIB.to_bytes(4) + bytes(2))
+        assert not connection.recv(1)
+        row.stop_clock()
 
 
 def select_writable(connections: list[socket.socket]) -> list[socket.socket]:
@@ -89,7 +95,7 @@ def check_other_user(trial: Trial) -> None:
 def streams(trial: Trial) -> None:
     """Opens too many streams on one connection, and streams with large headers."""
     for user in CLIENTS:
-        with trial.row("256 streams and 64 running calls of a connection", user) as row:
+        with trial.row("256 open calls of a connection", user) as row:
             # The client opens all streams before it reads the settings of the node, which name the limit.
             channel = row.grpc()
             calls = [channel.start(WATCH_HEALTH, frame(b"")) if number < 256 else channel.open(WATCH_HEALTH) for number in range(2_560)]

@@ -59,6 +59,8 @@ const READ_BYTES_MAX: usize = 64 * 1024;
 const FRAME_STEP: usize = 1 << 20;
 /// After its last request, a connection has this long to send the remaining responses.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
+/// The longest pause within a large request. Other requests wait for its memory, and its link may be dead.
+const FRAME_PAUSE_MAX: Duration = Duration::from_secs(10);
 /// The reason for closing a connection without traffic.
 const IDLE: &str = "idle for too long";
 /// The reason for closing a connection whose writer has ended.
@@ -185,17 +187,14 @@ async fn read_requests<S: Service>(
                 if let Some(memory) = slot.memory()
                     && reserved.is_none()
                     && missing > READ_BYTES_MAX
+                    && let Some(bytes) = memory_of(&input.buffer)
                 {
-                    reserved = memory.reserve(input.buffer.len() + missing).await;
+                    // A muted connection takes no memory that others wait for.
+                    Box::pin(login.wait_while_muted(limits.idle)).await;
+                    reserved = memory.reserve(bytes).await;
                 }
                 let read = input.read(idle, timer.as_mut());
-                let read = match login.deadline() {
-                    None => read.await,
-                    Some(deadline) => Box::pin(timeout_at(deadline, read))
-                        .await
-                        .unwrap_or_else(|_late| Err(io::Error::other("the login takes too long"))),
-                };
-                match read {
+                match in_time(read, login.deadline(), reserved.is_some()).await {
                     Ok(0) => return None,
                     Ok(_) => continue,
                     Err(error) => return Some(error.to_string()),
@@ -205,8 +204,6 @@ async fn read_requests<S: Service>(
         service.on_bytes(frame.len() + frame::LENGTH_LEN, 0);
         let is_large = frame.len() > FRAME_STEP;
         if login.origin().is_muted() {
-            // Other clients must not wait for this one.
-            drop(reserved.take());
             Box::pin(login.wait_while_muted(limits.idle)).await;
         }
         let route = login.route(&frame, &**service);
@@ -262,6 +259,39 @@ async fn read_requests<S: Service>(
     None
 }
 
+/// Waits for a read. Fails at the deadline of the login, or if a frame that has memory of the port stalls.
+async fn in_time(
+    read: impl Future<Output = io::Result<usize>>,
+    login_deadline: Option<Instant>,
+    has_memory: bool,
+) -> io::Result<usize> {
+    let (deadline, why) = match login_deadline {
+        Some(deadline) => (deadline, "the login takes too long"),
+        None if has_memory => (
+            Instant::now() + FRAME_PAUSE_MAX,
+            "the rest of a large request does not arrive",
+        ),
+        None => return read.await,
+    };
+    let read = Box::pin(timeout_at(deadline, read)).await;
+    read.unwrap_or_else(|_late| Err(io::Error::other(why)))
+}
+
+/// Returns the memory that the frame at the start of the buffer takes until it is answered; `None` until its API is known.
+fn memory_of(buffer: &[u8]) -> Option<usize> {
+    let key = buffer.get(frame::LENGTH_LEN..frame::LENGTH_LEN + 2)?;
+    let is = |api| header::has_api_key(key, api);
+    // Most requests are lists of names and numbers, which take many times their size when they are decoded and answered.
+    let times = if is(ApiKey::Produce) || is(ApiKey::JoinGroup) || is(ApiKey::SyncGroup) {
+        1
+    } else if is(ApiKey::Fetch) {
+        8
+    } else {
+        64
+    };
+    Some(times * (buffer.len() + frame::missing(buffer)))
+}
+
 /// The half of a connection that reads, and the bytes that are not handled yet.
 struct Input {
     reader: ReadHalf,
@@ -292,7 +322,9 @@ impl Input {
                 *buffer = BytesMut::with_capacity(*read_bytes);
             }
         }
-        buffer.reserve(frame::missing(buffer).min(FRAME_STEP).max(*read_bytes));
+        // A large frame is counted when its API is known. Until then, only a little is read.
+        let missing = memory_of(buffer).map_or(0, |_| frame::missing(buffer));
+        buffer.reserve(missing.min(FRAME_STEP).max(*read_bytes));
         let room_left = buffer.capacity() - buffer.len();
         let read = tokio::select! {
             biased;

@@ -2,7 +2,7 @@
 //!
 //! `max.incremental.fetch.session.cache.slots` limits the sessions. If the cache is full, a new session replaces one that was not used for
 //! two minutes, or else the smallest one that is older than that and not larger than the new one. If there is none, the response has
-//! session id 0, and the client continues without a session. Source: Apache Kafka, `FetchSession`.
+//! session id 0, and the client continues without a session. Unlike Kafka, the node also limits the bytes of all sessions. Source: Apache Kafka, `FetchSession`.
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
@@ -25,6 +25,8 @@ use crate::metadata::Image;
 
 /// A session that was not used for this long can be replaced by any other, one that is older than this by a larger one.
 const EVICT_AFTER: Duration = Duration::from_mins(2);
+/// The memory of a partition in a session, without the name of its topic.
+const PARTITION_BYTES: usize = 512;
 const NO_SESSION: i32 = 0;
 const INITIAL_EPOCH: i32 = 0;
 const FINAL_EPOCH: i32 = -1;
@@ -67,6 +69,7 @@ struct Session {
     partitions: HashMap<Key, Cached>,
     order: BTreeMap<u64, Key>,
     next_turn: u64,
+    bytes: usize,
 }
 
 /// How a fetch uses sessions.
@@ -100,10 +103,21 @@ impl Context {
 }
 
 /// The fetch sessions of this node.
-#[derive(Debug, Default)]
-pub struct FetchSessions(Mutex<HashMap<i32, Session>>);
+#[derive(Debug)]
+pub struct FetchSessions {
+    all: Mutex<HashMap<i32, Session>>,
+    bytes_max: usize,
+}
 
 impl FetchSessions {
+    /// Returns an empty cache whose sessions take `bytes_max` at most.
+    pub fn new(bytes_max: usize) -> Self {
+        Self {
+            all: Mutex::default(),
+            bytes_max,
+        }
+    }
+
     /// Applies a request to its session. Returns the partitions to read.
     pub(super) fn begin(
         &self,
@@ -116,7 +130,7 @@ impl FetchSessions {
         let asked = asked(request);
         if epoch == INITIAL_EPOCH || epoch == FINAL_EPOCH || version < 7 {
             if id != NO_SESSION {
-                self.0.lock().remove(&id);
+                self.all.lock().remove(&id);
             }
             let kind = if epoch == FINAL_EPOCH || version < 7 {
                 Kind::Sessionless
@@ -128,7 +142,7 @@ impl FetchSessions {
                 partitions: asked,
             });
         }
-        let mut sessions = self.0.lock();
+        let mut sessions = self.all.lock();
         let session = sessions.get_mut(&id).ok_or(Kafka::FetchSessionIdNotFound)?;
         if session.epoch != epoch {
             return Err(Kafka::InvalidFetchSessionEpoch);
@@ -136,7 +150,13 @@ impl FetchSessions {
         if session.by_id != by_id {
             return Err(Kafka::FetchSessionTopicIdError);
         }
+        session.used = now;
+        let bytes_before = session.bytes;
         session.update(asked.clone(), request);
+        if session.bytes > bytes_before && !fits(&mut sessions, 0, self.bytes_max, now) {
+            sessions.remove(&id);
+        }
+        let session = sessions.get_mut(&id).ok_or(Kafka::FetchSessionIdNotFound)?;
         if session.partitions.is_empty() {
             sessions.remove(&id);
             return Ok(Context {
@@ -144,7 +164,6 @@ impl FetchSessions {
                 partitions: asked,
             });
         }
-        session.used = now;
         session.epoch = epoch.checked_add(1).unwrap_or(1);
         let all = session.order.values();
         let partitions = all.filter_map(|key| session.partitions.get(key));
@@ -166,8 +185,11 @@ impl FetchSessions {
         match context.kind {
             Kind::Sessionless => NO_SESSION,
             Kind::Full { by_id } => {
-                let mut sessions = self.0.lock();
-                if !has_room(&mut sessions, answers.len(), slots, now) {
+                let mut sessions = self.all.lock();
+                let bytes = answers.iter().map(|(asked, _)| asked.bytes()).sum();
+                if !fits(&mut sessions, bytes, self.bytes_max, now)
+                    || !has_room(&mut sessions, answers.len(), slots, now)
+                {
                     return NO_SESSION;
                 }
                 let mut session = Session::new(by_id, now);
@@ -180,7 +202,7 @@ impl FetchSessions {
                 id
             }
             Kind::Incremental { session: id } => {
-                if let Some(session) = self.0.lock().get_mut(&id) {
+                if let Some(session) = self.all.lock().get_mut(&id) {
                     answers.retain(|(asked, body)| session.told(asked, body, image));
                 }
                 id
@@ -190,7 +212,7 @@ impl FetchSessions {
 
     /// Returns the number of sessions.
     pub fn len(&self) -> usize {
-        self.0.lock().len()
+        self.all.lock().len()
     }
 
     /// Returns whether there are no sessions.
@@ -236,6 +258,10 @@ fn asked(request: &FetchRequest) -> Vec<Asked> {
 }
 
 impl Asked {
+    fn bytes(&self) -> usize {
+        PARTITION_BYTES + self.topic.len()
+    }
+
     fn key(&self) -> Key {
         (self.topic_id, self.topic.clone(), self.index)
     }
@@ -251,6 +277,7 @@ impl Session {
             partitions: HashMap::new(),
             order: BTreeMap::new(),
             next_turn: 0,
+            bytes: 0,
         }
     }
 
@@ -264,19 +291,25 @@ impl Session {
                 None => self.add(asked),
             }
         }
+        let count = self.partitions.len();
         for topic in &request.forgotten_topics_data {
             for index in &topic.partitions {
                 let key = (topic.topic_id, topic.topic.clone(), *index);
                 if let Some(cached) = self.partitions.remove(&key) {
                     self.order.remove(&cached.turn);
+                    self.bytes -= cached.asked.bytes();
                 }
             }
+        }
+        if self.partitions.len() < count {
+            self.partitions.shrink_to_fit();
         }
     }
 
     fn add(&mut self, asked: Asked) {
         let (key, turn) = (asked.key(), self.next_turn);
         self.next_turn += 1;
+        self.bytes += asked.bytes();
         self.order.insert(turn, key.clone());
         let cached = Cached {
             asked,
@@ -318,6 +351,15 @@ impl Session {
     }
 }
 
+/// Returns whether the sessions can have `more` bytes. Removes unused sessions if necessary.
+fn fits(sessions: &mut HashMap<i32, Session>, more: usize, bytes_max: usize, now: Instant) -> bool {
+    let bytes = |all: &HashMap<i32, Session>| more + all.values().map(|s| s.bytes).sum::<usize>();
+    if bytes(sessions) > bytes_max {
+        sessions.retain(|_, session| now.duration_since(session.used) <= EVICT_AFTER);
+    }
+    bytes(sessions) <= bytes_max
+}
+
 /// Returns whether a session with `size` partitions may be added. Removes another session if necessary.
 fn has_room(sessions: &mut HashMap<i32, Session>, size: usize, slots: usize, now: Instant) -> bool {
     if sessions.len() < slots {
@@ -354,151 +396,4 @@ fn new_id(sessions: &HashMap<i32, Session>) -> i32 {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::metadata::Command;
-    use kafka_compat::protocol::messages::fetch_request::{
-        FetchPartition, FetchTopic, ForgottenTopic,
-    };
-
-    fn request(session: i32, epoch: i32, partitions: &[i32]) -> FetchRequest {
-        let partitions = partitions
-            .iter()
-            .map(|i| FetchPartition::default().with_partition(*i));
-        let topic = FetchTopic::default()
-            .with_topic(TopicName("t".into()))
-            .with_partitions(partitions.collect());
-        FetchRequest::default()
-            .with_session_id(session)
-            .with_session_epoch(epoch)
-            .with_topics(vec![topic])
-    }
-
-    fn answer(context: &Context, records: &[i32]) -> Vec<(Asked, FetchPartitionBody)> {
-        let body = |index: i32| FetchPartitionBody {
-            high_watermark: 5,
-            log_start_offset: 0,
-            chunks: if records.contains(&index) {
-                vec![storage::log::Chunk::Bytes("x".into())]
-            } else {
-                Vec::new()
-            },
-            ..FetchPartitionBody::default()
-        };
-        let all = context.partitions.iter();
-        all.map(|asked| (asked.clone(), body(asked.index)))
-            .collect()
-    }
-
-    fn indexes(answers: &[(Asked, FetchPartitionBody)]) -> Vec<i32> {
-        answers.iter().map(|(asked, _)| asked.index).collect()
-    }
-
-    #[test]
-    fn only_changes_are_told_and_who_got_records_waits_for_the_others() {
-        let sessions = FetchSessions::default();
-        let now = Instant::now();
-        let full = sessions.begin(12, &request(0, 0, &[0, 1, 2]), now).unwrap();
-        let mut answers = answer(&full, &[]);
-        let id = sessions.finish(&full, &Image::default(), &mut answers, 10, now);
-        assert!(id != 0 && answers.len() == 3);
-        let next = sessions.begin(12, &request(id, 1, &[]), now).unwrap();
-        assert_eq!(next.partitions.len(), 3);
-        let mut answers = answer(&next, &[0]);
-        assert_eq!(
-            sessions.finish(&next, &Image::default(), &mut answers, 10, now),
-            id
-        );
-        assert_eq!(indexes(&answers), [0]);
-        let mut forget = request(id, 2, &[3]);
-        forget.forgotten_topics_data = vec![
-            ForgottenTopic::default()
-                .with_topic(TopicName("t".into()))
-                .with_partitions(vec![2]),
-        ];
-        let next = sessions.begin(12, &forget, now).unwrap();
-        assert_eq!(indexes(&answer(&next, &[])), [1, 0, 3]);
-        let refused = |epoch| {
-            sessions
-                .begin(12, &request(id, epoch, &[]), now)
-                .unwrap_err()
-        };
-        assert_eq!(refused(2), Kafka::InvalidFetchSessionEpoch);
-        let by_id = sessions.begin(13, &request(id, 3, &[]), now).unwrap_err();
-        assert_eq!(by_id, Kafka::FetchSessionTopicIdError);
-        let closed = sessions.begin(12, &request(id, -1, &[1]), now).unwrap();
-        assert_eq!(
-            sessions.finish(
-                &closed,
-                &Image::default(),
-                &mut answer(&closed, &[]),
-                10,
-                now
-            ),
-            0
-        );
-        assert_eq!(refused(3), Kafka::FetchSessionIdNotFound);
-    }
-
-    #[test]
-    fn a_session_remembers_the_name_of_a_topic_that_it_found_by_its_id() {
-        let sessions = FetchSessions::default();
-        let now = Instant::now();
-        let topic_id = TopicId::from_u128(7);
-        let mut image = Image::default();
-        image.apply(Command::CreateTopic {
-            name: "t".into(),
-            topic_id,
-            assignments: vec![vec![1]],
-            configs: BTreeMap::new(),
-        });
-        let asked = |session, epoch| {
-            let mut request = request(session, epoch, &[0]);
-            request.topics[0].topic_id = topic_id;
-            sessions.begin(13, &request, now).unwrap()
-        };
-        let first = asked(0, 0);
-        assert_eq!(first.partitions[0].known_as, None);
-        let id = sessions.finish(&first, &image, &mut answer(&first, &[]), 10, now);
-        // The same if the client sends the partition again.
-        let next = asked(id, 1);
-        assert_eq!(next.partitions[0].known_as, Some(TopicName("t".into())));
-    }
-
-    #[test]
-    fn a_full_cache_gives_way_to_larger_sessions_when_its_own_are_old_or_silent() {
-        let sessions = FetchSessions::default();
-        let start = Instant::now();
-        let open = |partitions: &[i32], now| {
-            let full = sessions.begin(12, &request(0, 0, partitions), now).unwrap();
-            sessions.finish(&full, &Image::default(), &mut answer(&full, &[]), 2, now)
-        };
-        let small = open(&[0], start);
-        let large = open(&[0, 1, 2], start);
-        assert_eq!(open(&[0, 1], start), 0, "both are young");
-        let later = start + EVICT_AFTER;
-        for id in [small, large] {
-            sessions.begin(12, &request(id, 1, &[]), later).unwrap();
-        }
-        let later = later + Duration::from_secs(1);
-        assert_ne!(open(&[0, 1], later), 0, "the small one is old");
-        assert!(sessions.begin(12, &request(small, 2, &[]), later).is_err());
-        let silent = later + EVICT_AFTER;
-        sessions.begin(12, &request(large, 2, &[]), silent).unwrap();
-        let after = silent + Duration::from_secs(1);
-        assert_ne!(open(&[0], after), 0, "one was silent");
-        assert_eq!(sessions.len(), 2);
-    }
-
-    #[test]
-    fn a_partition_named_twice_is_asked_for_once_as_it_was_said_last() {
-        let mut twice = request(0, 0, &[0, 1, 0]);
-        twice.topics[0].partitions[2].fetch_offset = 9;
-        let asked = asked(&twice);
-        let seen: Vec<_> = asked.iter().map(|a| (a.index, a.offset)).collect();
-        assert_eq!(seen, [(1, 0), (0, 9)]);
-        let bytes = |name: &TopicName| name.0.as_str().as_ptr();
-        let (own, read) = (&asked[0].topic, &twice.topics[0].topic);
-        assert_ne!(bytes(own), bytes(read), "it keeps the request");
-    }
-}
+mod tests;

@@ -16,6 +16,8 @@ use crate::auth::{Connection, connection::OpenCall};
 
 /// The bytes that a connection always may have, as on Kafka's port before a login.
 const CONNECTION_BYTES: usize = 512 << 10;
+/// The memory of a header besides its name and its value.
+const HEADER_OVERHEAD: usize = 128;
 /// Responses up to this size are not counted, so that a change is not refused after it was made.
 const SMALL_RESPONSE_BYTES: usize = 4 << 10;
 /// The memory of a replay stream that is not read: a response that is sent, and the records for the next one.
@@ -72,7 +74,7 @@ impl CallMemory {
     fn admit<B>(&self, request: &mut http::Request<B>) -> Result<(OpenCall, Reservation), Status> {
         let headers = request.headers().iter();
         let headers: usize = headers
-            .map(|(name, value)| name.as_str().len() + value.len())
+            .map(|(name, value)| HEADER_OVERHEAD + name.as_str().len() + value.len())
             .sum();
         let target = request
             .uri()

@@ -34,9 +34,10 @@ use super::{
 };
 use crate::{
     api::Broker,
+    capacity::Capacity,
     metadata::JobState,
     pace,
-    replay::{Form, Message as EncodedMessage, Plan, Replay, ReplayError, Stop},
+    replay::{Form, Message as EncodedMessage, Plan, Replay, ReplayError, ReplayMemory, Stop},
 };
 
 /// The path of [`Service::stream`], which the generated service does not serve.
@@ -57,6 +58,7 @@ pub(super) struct Service {
     /// Streams read in turns, on half of the cores. More at the same time would not be faster, and would evict data of producers from the CPU caches.
     turns: Arc<Semaphore>,
     throttle: Arc<ReplayThrottle>,
+    memory: ReplayMemory,
 }
 
 impl Service {
@@ -67,6 +69,7 @@ impl Service {
             stopped,
             turns: Arc::new(Semaphore::new((cores / 2).max(1))),
             throttle: Arc::new(ReplayThrottle::new(port)),
+            memory: ReplayMemory::new(Capacity::of_process().replay_bytes()),
         }
     }
 
@@ -141,7 +144,7 @@ impl Service {
             })
         };
         Ok(Streaming {
-            replay: Some(replay.await?),
+            replay: Some(replay.await?.within(&self.memory)),
             request,
             speed: (speed > 0.0).then_some(speed),
             since: None,
@@ -382,6 +385,7 @@ pub(super) fn replay_status(error: &ReplayError) -> Status {
             )
         }
         ReplayError::Held(error) => held_status(error),
+        ReplayError::Memory(_) => errors::exhausted("TOO_MANY_REQUESTS", message),
         ReplayError::Deleted => topic_not_found(message),
         ReplayError::Token | ReplayError::OldToken => invalid("resume_token", message),
         ReplayError::Read(_, ReadError::Corrupt { .. }) | ReplayError::Damaged { .. } => {

@@ -24,7 +24,7 @@ use tonic::{
     codegen::{Service, StdError, http},
     service::Routes,
 };
-use tower::{Layer, ServiceExt, limit::ConcurrencyLimitLayer};
+use tower::{Layer, ServiceExt};
 use tracing::warn;
 
 use super::{
@@ -43,8 +43,7 @@ use crate::{
 /// How often the server pings an idle connection.
 const KEEPALIVE_EVERY: Duration = Duration::from_mins(1);
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(20);
-/// The largest number of requests of a connection that are handled at the same time.
-const CONCURRENCY_MAX: usize = 64;
+/// The largest number of calls of a connection. All are handled at once: the unread requests of waiting calls would fill the window of the connection.
 const STREAMS_MAX: u32 = 256;
 /// The largest number of streams of a connection of another node.
 const NODE_STREAMS_MAX: u32 = 64 * 1024;
@@ -106,21 +105,15 @@ pub(super) async fn serve(
         let state = socket.state();
         let socket_state = Arc::clone(&state);
         // A node has a single connection for the calls of all its clients.
-        let (router, concurrency, streams) = match &client {
-            None => (
-                Router::of_node(calls.clone(), broker),
-                NODE_STREAMS_MAX as usize,
-                NODE_STREAMS_MAX,
-            ),
+        let (router, streams) = match &client {
+            None => (Router::of_node(calls.clone(), broker), NODE_STREAMS_MAX),
             Some(client) => (
                 Router::of_client(calls.clone(), nodes.clone(), broker, client.clone()),
-                CONCURRENCY_MAX,
                 STREAMS_MAX,
             ),
         };
         builder.max_concurrent_streams(streams);
-        let calls =
-            ConcurrencyLimitLayer::new(concurrency).layer(measure.layer(Deadlines.layer(router)));
+        let calls = measure.layer(Deadlines.layer(router));
         let memory = client.clone().map(CallMemory::new);
         let calls = tower::service_fn(move |mut request: http::Request<Incoming>| {
             request.extensions_mut().insert(Arc::clone(&state));

@@ -62,12 +62,14 @@ impl Replay {
         let message = &mut message.bytes;
         if !self.plan.copies_records() {
             let (taken, stop) = self.take(horizon, now)?;
+            self.count_memory()?;
             put_all(&taken, message);
             return Ok(stop);
         }
         let limit = self.plan.limit.unwrap_or(u64::MAX);
         let mut response = RecordWriter::new(message, limit.saturating_sub(self.streamed));
         let stop = self.write_batches(now, &mut response)?;
+        self.count_memory()?;
         self.streamed += response.count;
         Ok(stop)
     }
@@ -185,6 +187,8 @@ pub(super) struct Batch {
     span: Span,
     /// The decompressed rest of the records and their number; `None` before the first record.
     open: Option<(Bytes, i32)>,
+    /// The most bytes that `open` has had.
+    plain_bytes: usize,
 }
 
 impl Batch {
@@ -193,12 +197,18 @@ impl Batch {
             view,
             span,
             open: None,
+            plain_bytes: 0,
         }
     }
 
     /// Returns the next offset to copy.
     pub(super) fn next(&self) -> Offset {
         self.span.start
+    }
+
+    /// Returns the memory of the batch.
+    pub(super) fn bytes(&self) -> usize {
+        self.view.bytes.len().max(self.plain_bytes)
     }
 
     pub(super) fn is_compressed(&self) -> bool {
@@ -224,6 +234,7 @@ impl Batch {
                 header.records_count,
             ),
         };
+        self.plain_bytes = self.plain_bytes.max(rest.len());
         while left > 0 {
             let record = RecordRef::read(&rest).map_err(|_| damaged())?;
             let len = record.encoded.len();

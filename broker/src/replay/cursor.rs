@@ -18,6 +18,9 @@ use super::{
 };
 use crate::partition::Partition;
 
+/// How many times the size of a read its decoded records may take, unless one batch takes more.
+const DECODED_PER_READ_MAX: usize = 3;
+
 /// The position of a replay in one partition.
 #[derive(Debug)]
 pub(super) struct Cursor {
@@ -28,6 +31,8 @@ pub(super) struct Cursor {
     end: Option<Offset>,
     /// Decoded records that are not sent yet.
     ready: VecDeque<Replayed>,
+    /// The size of the batches of these records, without compression.
+    decoded_bytes: usize,
     /// Batches that were read, if their records are copied into responses without decoding. `None` if records are
     /// decoded.
     batches: Option<VecDeque<Batch>>,
@@ -76,6 +81,7 @@ impl Cursor {
             next,
             end,
             ready: VecDeque::new(),
+            decoded_bytes: 0,
             batches: None,
             is_exhausted: false,
         })
@@ -87,6 +93,7 @@ impl Cursor {
             next: span.start,
             end: span.end,
             ready: VecDeque::new(),
+            decoded_bytes: 0,
             batches: None,
             is_exhausted: false,
         }
@@ -132,7 +139,17 @@ impl Cursor {
     }
 
     pub(super) fn take(&mut self) -> Option<Replayed> {
-        self.ready.pop_front()
+        let first = self.ready.pop_front();
+        if self.ready.is_empty() {
+            (self.ready, self.decoded_bytes) = (VecDeque::new(), 0);
+        }
+        first
+    }
+
+    /// Returns the memory of the records that are not sent yet.
+    pub(super) fn bytes(&self) -> usize {
+        let batches: usize = self.batches.iter().flatten().map(Batch::bytes).sum();
+        batches + self.decoded_bytes + self.ready.capacity() * size_of::<Replayed>()
     }
 
     /// Returns whether the range is complete: no more records can follow.
@@ -200,6 +217,10 @@ impl Cursor {
             self.keep_wanted(&batch, &aborted, plan)
                 .ok_or_else(damaged)?;
             self.next = Offset(header.last_offset() + 1);
+            // Decoded records take many times the bytes that were read. The next read has the other batches.
+            if !self.ready.is_empty() && self.bytes() > max_bytes * DECODED_PER_READ_MAX {
+                break;
+            }
         }
         Ok(read.bytes)
     }
@@ -286,6 +307,7 @@ impl Cursor {
             return Some(());
         }
         let plain = records::plain(batch).ok()?;
+        let (plain_bytes, count) = (plain.len(), self.ready.len());
         for record in RecordIter::new(plain, header.records_count) {
             let record = record.ok()?;
             let offset = Offset(header.base_offset + i64::from(record.offset_delta));
@@ -300,6 +322,9 @@ impl Cursor {
                     is_pending: false,
                 });
             }
+        }
+        if self.ready.len() > count {
+            self.decoded_bytes += plain_bytes;
         }
         Some(())
     }

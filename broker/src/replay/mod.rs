@@ -9,6 +9,7 @@
 //! | [`copied_records`], [`encoding`] | copy records from the log into a response, if no filter has to decode them |
 //! | [`whole_batches`], [`message`] | responses with whole batches, which the kernel sends from the log's files |
 //! | [`held`], [`held_changes`] | held records, and what happened to them since the replay began |
+//! | [`memory`] | the limit of what all streams have read ahead |
 //! | [`wanted`] | the filter |
 //! | [`token`], [`estimate`] | resume tokens; the expected number of records and bytes |
 //! | [`job`] | replay jobs, which append the records to a topic |
@@ -20,6 +21,7 @@ pub mod estimate;
 mod held;
 mod held_changes;
 pub mod job;
+mod memory;
 mod message;
 mod token;
 mod wanted;
@@ -39,7 +41,7 @@ use self::{
     held::{HeldReplay, Read},
     held_changes::LogPosition,
 };
-pub use self::{message::Message, token::Token, wanted::Wanted};
+pub use self::{memory::ReplayMemory, message::Message, token::Token, wanted::Wanted};
 use crate::{held::HeldError, partition::Partition};
 
 /// The most bytes of records in a response, unless the first record is larger.
@@ -140,6 +142,11 @@ pub enum ReplayError {
     /// Held records cannot be read.
     #[error("held records: {0}")]
     Held(HeldError),
+    /// The streams of this node have too many records in memory.
+    #[error(
+        "the replay streams of this node may have {0} bytes of records in memory; replay fewer partitions at a time, or end other streams"
+    )]
+    Memory(usize),
     /// The topic was deleted.
     #[error("the topic was deleted")]
     Deleted,
@@ -182,6 +189,7 @@ pub struct Replay {
     plan: Plan,
     streamed: u64,
     read_bytes: usize,
+    memory: Option<memory::Share>,
 }
 
 impl Replay {
@@ -271,7 +279,25 @@ impl Replay {
             plan,
             streamed,
             read_bytes,
+            memory: None,
         }
+    }
+
+    /// Makes the replay fail if its records do not fit into `memory`.
+    #[must_use]
+    pub fn within(self, memory: &ReplayMemory) -> Self {
+        Self {
+            memory: Some(memory.share()),
+            ..self
+        }
+    }
+
+    /// Counts the records that are read and not sent.
+    fn count_memory(&mut self) -> Result<(), ReplayError> {
+        let bytes = self.cursors.iter().map(Cursor::bytes).sum();
+        self.memory
+            .as_mut()
+            .map_or(Ok(()), |memory| memory.set(bytes))
     }
 
     /// Returns the resume token for the position behind the last record that was returned.
@@ -400,7 +426,8 @@ impl Replay {
                 if read == 0 {
                     break;
                 }
-                *budget = budget.saturating_sub(read);
+                // The budget also limits what one response decompresses, since the memory is counted only after it.
+                *budget = budget.saturating_sub(read.max(cursor.bytes()));
             }
             let Some(first) = cursor.first() else {
                 if *budget == 0 {

@@ -13,15 +13,17 @@ class ForwardJob(Load):
     """The target is a single node that no fault disturbs."""
 
     name = "forward"
+    at_least_once = False
 
     def start(self) -> None:
         scratch = self.world.cluster.scratch
-        self.target = Broker(scratch / "target", scratch / "target.log")
+        self.target = Broker(scratch / f"{self.name}-target", scratch / f"{self.name}-target.log")
         self.world.resources.callback(self.target.kill)
         self.target.start()
         create_topic(self.target.kafka, self.name, 1)
         self.create(self.name, {**SHORT_SEGMENTS, "retention.ms": "3000"})
-        self.world.ctl("forward", "start", self.name, "--to", self.target.kafka, "--replace")
+        mode = ["--at-least-once"] if self.at_least_once else []
+        self.world.ctl("forward", "start", self.name, "--job", self.name, "--to", self.target.kafka, "--replace", *mode)
         self.sent: list[Sent] = []
         p = self.producer()
 
@@ -41,5 +43,14 @@ class ForwardJob(Load):
 
     def finish(self) -> None:
         found = self.forwarded()
+        if self.at_least_once:
+            found = Counter(set(found))
         if wrong := {sent.value: found[sent.value] for sent in self.sent if found[sent.value] != 1}:
             self.wrong(f"{len(wrong)} of {len(self.sent)} records are not in the target once: {list(wrong.items())[:10]}")
+
+
+class ForwardAtLeastOnce(ForwardJob):
+    """This job may write a record again, but must skip none."""
+
+    name = "forward-again"
+    at_least_once = True

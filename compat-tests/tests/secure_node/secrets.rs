@@ -34,6 +34,7 @@ fn no_output_has_a_secret_a_key_or_a_message_id() {
         format!("replay start t --into t -k {MARKER} -H h={MARKER} --set-header h={MARKER}"),
         format!("schedule cancel -t t -k {MARKER} --dry-run"),
         format!("dedup forget t {MARKER}"),
+        "forward start t --job j --to 127.0.0.1:1 --external-worker".to_owned(),
     ] {
         files.run(&node, "admin", &command).unwrap();
     }
@@ -62,8 +63,31 @@ fn no_output_has_a_secret_a_key_or_a_message_id() {
         printed.contains("requested ForgetMessageIdsRequest"),
         "the bundle has the audit log"
     );
+    assert!(printed.contains("requested the forward job j of"));
     for secret in [MARKER, PASSWORD, pem.lines().nth(1).unwrap()] {
         let line = printed.lines().find(|line| line.contains(secret));
         assert_eq!(line, None);
+    }
+}
+
+#[test]
+fn a_user_who_cannot_read_learns_no_key_by_cancelling() {
+    let files = Files::new("SASL_SSL", &[]);
+    let mut node = files.start();
+    node.stop().unwrap();
+    files.add_user(&node.data_dir(), &["app"]).unwrap();
+    node.restart().unwrap();
+    let run = |user, command| files.run(&node, user, command);
+    run("admin", "topic create t").unwrap();
+    run("admin", "acl add --user app --operation write --topic t").unwrap();
+    run("app", "schedule cancel -t t --all").unwrap();
+    let filtered = ["schedule cancel -t t -k a", "schedule cancel -t t -H a=b"];
+    for command in filtered {
+        let refused = run("app", command).unwrap_err().to_string();
+        assert!(refused.contains("Read"), "{refused}");
+    }
+    run("admin", "acl add --user app --operation read --topic t").unwrap();
+    for command in filtered {
+        run("app", command).unwrap();
     }
 }

@@ -24,8 +24,10 @@ use tracing::{error, info};
 use self::{admin::AdminThreads, open::Opened, tasks::Tasks};
 use crate::{
     allocator,
+    api::in_flight::InFlight,
     api::{Broker, FetchSessions},
     auth::{Auth, OpenListeners, bootstrap::Bootstrap},
+    capacity::Capacity,
     cluster::{ClusterMember, WaitReason},
     compaction,
     coordinator::CoordinatorOptions,
@@ -137,9 +139,9 @@ impl Node {
             loggers,
             metadata: metadata.clone(),
             member: member.clone(),
-            fetch_sessions: FetchSessions::new(
-                crate::capacity::Capacity::of_process().fetch_session_bytes(),
-            ),
+            fetch_sessions: FetchSessions::new(Capacity::of_process().fetch_session_bytes()),
+            new_partitions: InFlight::default(),
+            new_replay_jobs: InFlight::default(),
             registry: Arc::clone(&registry),
             groups: groups.clone(),
             fire,

@@ -65,7 +65,10 @@ def admin_sizes(trial: Trial) -> None:
             with trial.row(name, user) as row:
                 for path in paths:
                     row.start_clock()
-                    row.refused(row.grpc().call(path, message).outcome, rf"limit is:? {limit}\b")
+                    call = row.grpc().call(path, message)
+                    # tonic's reflection ends the stream without a response, and without an error.
+                    is_silent = "reflection" in path and not call.response
+                    row.refused(call.outcome, rf"limit is:? {limit}\b" + ("|^status 0$" if is_silent else ""))
 
 
 def request_fields() -> Iterator[tuple[str, Field]]:

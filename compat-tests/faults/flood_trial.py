@@ -32,6 +32,7 @@ SETTINGS = [
     "authorizer.class.name=StandardAuthorizer",
     "bootstrap.user=admin",
     f"bootstrap.password={scram.PASSWORD}",
+    "log.retention.check.interval.ms=1000",
     # With Kafka's default of 50, the kernel drops connections of a flood, and each of them waits a second.
     "socket.listen.backlog.size=4096",
 ]
@@ -147,8 +148,8 @@ class Trial(ExitStack):
             for operation in operations
         ]
         self.administer("CreateAcls", 2, {"Creations": acls})
-        # Each new segment needs a free file.
-        self.create_topic("orders", {"segment.ms": "100"})
+        # Each new segment needs a free file, and keeps it until retention removes the segment.
+        self.create_topic("orders", {"segment.ms": "200", "retention.ms": "1000", "file.delete.delay.ms": "0"})
         self.create_topic("app")
         self.producer = producer(self.node.kafka, **login("producer"), error_cb=self.producer_errors.append)
         self.produce()

@@ -38,7 +38,7 @@ use tracing::debug;
 use crate::{
     api_table,
     api_versions::{api_versions, unsupported},
-    frame,
+    frame::{self, FrameError},
     header::{self, RequestHeader},
     idle::Idle,
     login::{ConnectionLogin, Route},
@@ -179,6 +179,11 @@ async fn read_requests<S: Service>(
             &mut input.buffer,
             login.request_bytes_max(limits.request_bytes_max),
         ) {
+            Err(FrameError::TooLarge { len, max }) if login.deadline().is_some() => {
+                return log(&format!(
+                    "frame length {len} is above sasl.server.max.receive.size {max}"
+                ));
+            }
             Err(error) => return log(&error.to_string()),
             Ok(Some(frame)) => frame,
             Ok(None) => {

@@ -8,6 +8,7 @@ use storage::units::TopicId;
 use super::{
     Broker, Caller,
     error_code::{self, Kafka},
+    in_flight::Accepted,
     topic_name,
 };
 use crate::{
@@ -38,8 +39,8 @@ pub(super) const METADATA_TOPIC: &str = "__cluster_metadata";
 /// The most partitions that a topic may have on this node: each partition needs open files and memory.
 pub(super) const PARTITIONS_MAX: i32 = 10_000;
 
-/// Checks name, partitions and replication factor of a new topic.
-pub(super) fn check(broker: &Broker, wish: &Wish) -> Result<(), Refused> {
+/// Checks name, partitions and replication factor of a new topic. The result must be kept until the topic is created.
+pub(super) fn check(broker: &Broker, wish: &Wish) -> Result<Accepted<usize>, Refused> {
     if let Some(why) = topic_name::refuse(&wish.name) {
         return Err((Kafka::InvalidTopicException, why));
     }
@@ -69,7 +70,7 @@ pub(super) fn check(broker: &Broker, wish: &Wish) -> Result<(), Refused> {
         let why = format!("Number of partitions must be at most {PARTITIONS_MAX}.");
         return Err((Kafka::InvalidPartitions, why));
     }
-    check_files(&image, wish.partitions)?;
+    let accepted = check_files(broker, &wish.name, wish.partitions)?;
     if wish.replication_factor < 1 {
         let why = "Replication factor must be larger than 0, or -1 to use the default value.";
         return Err((Kafka::InvalidReplicationFactor, why.into()));
@@ -82,7 +83,7 @@ pub(super) fn check(broker: &Broker, wish: &Wish) -> Result<(), Refused> {
         );
         return Err((Kafka::InvalidReplicationFactor, why));
     }
-    Ok(())
+    Ok(accepted)
 }
 
 /// Checks a manual assignment of partitions, and returns it.
@@ -176,19 +177,27 @@ pub(super) fn place(broker: &Broker, new: NewPartitions) -> Vec<Vec<i32>> {
     placement::place(&candidates, new)
 }
 
-/// Checks that the node may open enough files for more partitions. Each partition needs at least one; connections and closed segments need
-/// some, too.
-pub(super) fn check_files(image: &Image, added: i32) -> Result<(), Refused> {
-    let limit = crate::capacity::files() as u64;
-    let now: usize = image.topics.values().map(|t| t.partitions.len()).sum();
-    let wanted = now as u64 + u64::try_from(added).unwrap_or(0);
-    if wanted <= limit / 2 {
-        return Ok(());
-    }
-    let why = format!(
-        "This broker has {now} partitions; with {added} more they would need over half of the {limit} files that it may open."
-    );
-    Err((Kafka::InvalidPartitions, why))
+/// Checks that the node may open enough files for a topic to have `count` partitions. Each partition needs at least one; connections and closed
+/// segments need some, too.
+pub(super) fn check_files(
+    broker: &Broker,
+    topic: &str,
+    count: i32,
+) -> Result<Accepted<usize>, Refused> {
+    let count = usize::try_from(count).unwrap_or(0);
+    broker.new_partitions.accept(topic, count, |changes| {
+        let (image, limit) = (broker.metadata.image(), crate::capacity::files());
+        let now: usize = image.topics.values().map(|t| t.partitions.len()).sum();
+        let of = |topic: &str| image.topics.get(topic).map_or(0, |t| t.partitions.len());
+        let added: usize = changes.iter().map(|(topic, count)| count.saturating_sub(of(topic))).sum();
+        if now + added <= limit / 2 {
+            return Ok(());
+        }
+        let why = format!(
+            "This broker has {now} partitions; with {added} more they would need over half of the {limit} files that it may open."
+        );
+        Err((Kafka::InvalidPartitions, why))
+    })
 }
 
 /// Returns the `min.insync.replicas` that a topic with so many replicas gets in a cluster that does not share its settings. `None` if it needs no value
@@ -250,7 +259,7 @@ pub(super) async fn on_demand(broker: &Broker, caller: &Caller, name: &str) -> R
         assignments: None,
     };
     let created = match check(broker, &wish) {
-        Ok(()) => {
+        Ok(_accepted) => {
             // Clients ask again after this error.
             caller
                 .mutate_partitions(usize::try_from(wish.partitions).unwrap_or(0), true)

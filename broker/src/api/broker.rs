@@ -8,6 +8,7 @@ use storage::units::TimestampMs;
 use tokio::time::timeout;
 
 use super::FetchSessions;
+use super::in_flight::InFlight;
 use crate::{
     auth::{Auth, Caller},
     cluster::ClusterMember,
@@ -47,6 +48,10 @@ pub struct Broker {
     pub member: Option<Arc<ClusterMember>>,
     /// The fetch sessions (KIP-227).
     pub fetch_sessions: FetchSessions,
+    /// The topics that this node creates or grows, each with its new number of partitions.
+    pub new_partitions: InFlight<usize>,
+    /// The replay jobs that this node creates, each with its user.
+    pub new_replay_jobs: InFlight<String>,
     /// The partitions that are open on this node.
     pub registry: Arc<Registry>,
     /// Tells the fire loops which partitions have new held records.

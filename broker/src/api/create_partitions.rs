@@ -78,6 +78,7 @@ async fn grow(
         .map_err(authorized::refused)?;
     loop {
         let (topic_id, existing, added) = check(broker, asked)?;
+        let _accepted = check_files(broker, &asked.name, asked.count)?;
         if validate_only {
             return Ok(());
         }
@@ -138,7 +139,6 @@ fn check(
         return Err((Kafka::InvalidPartitions, why));
     }
     let added = asked.count - now;
-    check_files(&image, added)?;
     if let Some(assignments) = &asked.assignments {
         if i32::try_from(assignments.len()).is_ok_and(|n| n != added) {
             let why = format!(

@@ -99,7 +99,7 @@ async fn make(
         configs: configs.clone(),
         assignments,
     };
-    auto_create::check(broker, &wish)?;
+    let _accepted = auto_create::check(broker, &wish)?;
     let id = if validate_only {
         // As in Kafka, validation returns an id, which the topic will not have.
         TopicId::new_v4()

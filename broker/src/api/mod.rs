@@ -53,6 +53,7 @@ mod find_coordinator;
 mod group_config;
 mod group_id;
 mod heartbeat;
+pub mod in_flight;
 pub(crate) mod incremental_alter_configs;
 mod init_producer_id;
 pub(crate) mod internal_topics;

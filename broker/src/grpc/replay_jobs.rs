@@ -19,7 +19,7 @@ use super::{
     replay_range::{spans, wanted},
 };
 use crate::{
-    api::Broker,
+    api::{Broker, in_flight::Accepted},
     auth::Caller,
     metadata::{JobDeliver, JobSpan, JobSpec, JobState, ReplayJob},
     replay::job::{self, JobError},
@@ -57,7 +57,7 @@ pub(super) async fn create(
     if let Some(job) = find(broker, &request).await? {
         return Ok(job);
     }
-    let user = check_share(broker, caller)?;
+    let (user, _accepted) = check_share(broker, caller, id)?;
     spec.spans = if let Some(spans) = found {
         spans
     } else {
@@ -76,20 +76,28 @@ pub(super) async fn create(
 }
 
 /// Fails if a user has too many jobs, and may not alter the cluster. Returns the user; nothing for a client without a login.
-fn check_share(broker: &Broker, caller: &Caller) -> Result<String, Status> {
+fn check_share(
+    broker: &Broker,
+    caller: &Caller,
+    id: &str,
+) -> Result<(String, Option<Accepted<String>>), Status> {
     let user = &caller.session().principal;
     if caller.session().user() == security::ANONYMOUS {
-        return Ok(String::new());
+        return Ok((String::new(), None));
     }
-    let image = broker.metadata.image();
-    let own = image.replay_jobs.values().filter(|job| job.user == *user);
-    if own.count() >= JOBS_PER_USER_MAX && !caller.may(Operation::Alter, Resource::CLUSTER) {
+    let accepted = broker.new_replay_jobs.accept(id, user.clone(), |mut users| {
+        let image = broker.metadata.image();
+        users.retain(|id, _| !image.replay_jobs.contains_key(id));
+        let users = users.values().chain(image.replay_jobs.values().map(|job| &job.user));
+        if users.filter(|of| *of == user).count() <= JOBS_PER_USER_MAX || caller.may(Operation::Alter, Resource::CLUSTER) {
+            return Ok(());
+        }
         let why = format!(
             "{user} has {JOBS_PER_USER_MAX} replay jobs, which is the limit for a user; delete some that have ended"
         );
-        return Err(status(Code::ResourceExhausted, "TOO_MANY_JOBS", why));
-    }
-    Ok(user.clone())
+        Err(status(Code::ResourceExhausted, "TOO_MANY_JOBS", why))
+    })?;
+    Ok((user.clone(), Some(accepted)))
 }
 
 /// Returns the job that the same request has created. Fails if another request has created a job with this id.

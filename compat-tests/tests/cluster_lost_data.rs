@@ -8,6 +8,7 @@
 use std::{fs, path::Path, time::Duration};
 
 use compat_tests::{client, cluster::Broker, nodes::Nodes, tool};
+use rdkafka::{Offset, consumer::Consumer};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 const OFFSETS: &str = "__consumer_offsets";
@@ -19,7 +20,12 @@ fn start() -> Nodes {
 
 /// Returns the values of the topic `t`.
 async fn values(cluster: &Nodes) -> Vec<String> {
-    let read = || client::read_all(&cluster.brokers[0].kafka, "t", TIMEOUT);
+    let kafka = &cluster.brokers[0].kafka;
+    let read = || {
+        // As in Kafka, a new leader answers fetches before it knows the high watermark, but does not name the last offset.
+        client::consumer(kafka, "t", Offset::Beginning)?.fetch_watermarks("t", 0, TIMEOUT)?;
+        client::read_all(kafka, "t", TIMEOUT)
+    };
     let found = cluster.until(read).await.unwrap();
     found.into_iter().map(|record| record.value).collect()
 }

@@ -1,9 +1,5 @@
 //! Checks that the metrics and the health of a cluster count followers, and do not count a former leader.
-#![expect(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "a test that cannot go on has failed"
-)]
+#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 use std::{fs, os::unix::fs::FileExt};
 
@@ -55,7 +51,7 @@ async fn the_log_of_a_follower_is_measured_and_scrubbed() {
     })
     .await;
 
-    let segments = fs::read_dir(cluster.data_dir(2).join("topics/t-0/segments")).unwrap();
+    let segments = fs::read_dir(cluster.data_dir(2).join("2/partitions/t-0/segments")).unwrap();
     let mut paths = segments.map(|entry| entry.unwrap().path());
     let segment = paths.find(|path| path.extension().is_some_and(|end| end == "log"));
     let file = fs::File::options().write(true).open(segment.unwrap());

@@ -141,7 +141,7 @@ fn a_container_that_cannot_work_says_what_to_do() {
 
 /// Serves the files of a folder by HTTPS, in a network namespace of its own. It ends when it is dropped.
 async fn https_server(folder: &Path) -> tokio::process::Child {
-    let serve = "ip link set lo up && exec openssl s_server -WWW -accept 127.0.0.1:8443 -cert node.pem > server.log";
+    let serve = "ip link set lo up && exec openssl s_server -WWW -accept 127.0.0.1:8443 -cert node.pem > server.log 2>&1";
     let server = tokio::process::Command::new("unshare")
         .args(["--net", "sh", "-c", serve])
         .current_dir(folder)
@@ -183,8 +183,14 @@ async fn the_image_has_certificate_authorities_and_is_healthy_with_tls() {
         "chronosdb",
     ];
     // A node reads the keys of the issuer at its start.
-    let (code, output) = podman.try_run(&[&["run", "--name=n1"], &options[..]].concat());
-    assert!(code != 0 && output.contains("UnknownIssuer"), "{output}");
+    podman.run(&[&["run", "--detach", "--name=n1"], &options[..]].concat());
+    let distrusts = || {
+        let log = podman.run(&["logs", "n1"]);
+        anyhow::ensure!(log.contains("UnknownIssuer"), "{log}");
+        Ok(())
+    };
+    tool::eventually(START_TIMEOUT, distrusts).await.unwrap();
+    podman.run(&["stop", "n1"]);
 
     let copy = path("bundle.crt").display().to_string();
     podman.run(&["cp", &format!("n1:{BUNDLE}"), &copy]);
@@ -195,7 +201,11 @@ async fn the_image_has_certificate_authorities_and_is_healthy_with_tls() {
     podman.run(&[&["run", "--detach", "--name=n2", &volume], &options[..]].concat());
     let healthy = || {
         let (code, output) = podman.try_run(&["healthcheck", "run", "n2"]);
-        anyhow::ensure!(code == 0, "{output}{}", podman.run(&["logs", "n2"]));
+        let log = podman.run(&["logs", "n2"]);
+        anyhow::ensure!(code == 0, "{output}{log}");
+        let served = fs::read_to_string(path("server.log"))?;
+        anyhow::ensure!(served.contains("FILE:keys.json"), "{served}{log}");
+        anyhow::ensure!(!log.contains("cannot read the keys"), "{log}");
         Ok(())
     };
     tool::eventually(START_TIMEOUT, healthy).await.unwrap();

@@ -31,6 +31,11 @@ pub fn files() -> usize {
     limit(Resource::Nofile)
 }
 
+/// Returns the most connections to other nodes for replay streams.
+pub fn replay_connections() -> usize {
+    (files() / 16).clamp(CONNECTIONS_MIN, 1 << 16)
+}
+
 /// Returns the first number in a file of the kernel.
 fn number_in(path: &str) -> Option<usize> {
     let text = fs::read_to_string(path).ok()?;

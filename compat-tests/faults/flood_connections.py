@@ -78,7 +78,6 @@ def ports(trial: Trial) -> None:
 def max_connections(trial: Trial) -> None:
     """Floods Kafka's port while one of Kafka's settings limits it."""
     limit = 20
-    trial.chronosctl("debug", "log-level", "kafka_compat::server", "debug")
     for setting in ("max.connections", "max.connections.per.ip"):
         for user in CLIENTS:
             with trial.row(f"`{setting}={limit}`", user) as row:

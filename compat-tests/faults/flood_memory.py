@@ -7,8 +7,8 @@ import socket
 import time
 from contextlib import suppress
 
-from common import wait_until
-from flood_trial import CLIENTS, KIB, MEMORY, MIB, TIMEOUT_S, Row, Trial
+from common import producer, wait_until
+from flood_trial import CLIENTS, KIB, MEMORY, MIB, TIMEOUT_S, Row, Trial, login
 from grpc_client import API, OK, Call, Channel, encode, frame
 
 LIST_HELD, STREAM_REPLAY = API + "ScheduleService/ListScheduledMessages", API + "ReplayService/StreamReplay"
@@ -101,8 +101,16 @@ def streams(trial: Trial) -> None:
             calls = [channel.start(WATCH_HEALTH, frame(b"")) if number < 256 else channel.open(WATCH_HEALTH) for number in range(2_560)]
             row.start_clock()
             channel.wait(lambda: calls[-1].outcome)
-            check_refusals(row, calls, "REFUSED_STREAM")
+            # HTTP/2 closes the connection if a thousand refusals wait to be sent.
+            check_refusals(row, calls, "REFUSED_STREAM|too_many_internal_resets")
             assert channel.h2.remote_settings.max_concurrent_streams == 256 >= sum(not call.outcome for call in calls)
+    with trial.row("250 open WatchSchedule calls that name 100,000 partitions each", "app") as row:
+        before, channel = trial.peak(), row.grpc()
+        for _ in range(250):
+            call = channel.start(API + "ScheduleService/WatchSchedule", frame(encode(1, "app") + encode(3, bytes(100_000))))
+            channel.wait(lambda: call.response or call.outcome)
+            assert not call.outcome, call.outcome
+        assert trial.peak() - before < 64 * MIB, "the node keeps the requests"
     with trial.row("512 KiB of open requests of a connection", None) as row:
         channel = row.grpc()
         for _ in range(160):
@@ -166,3 +174,12 @@ def unread_streams(trial: Trial) -> None:
                     row.refused(outcome, EXHAUSTED)
                 check_growth(trial, before)
                 check_other_user(trial)
+    client = producer(trial.node.kafka, **login("app"), **{"compression.type": "zstd", "message.max.bytes": 200 * MIB})
+    trial.create_topic("app-zeros")
+    client.produce("app-zeros", bytes(100 * MIB))
+    assert client.flush(TIMEOUT_S) == 0
+    with trial.row("128 MiB of replayed records: 20 unread streams of a record that decompresses to 100 MiB", "app") as row:
+        channel = row.grpc(reads=False)
+        calls = [channel.start(STREAM_REPLAY, frame(encode(1, "app-zeros"))) for _ in range(20)]
+        channel.wait(lambda: sum(bool(call.outcome) for call in calls) >= 19)
+        check_refusals(row, calls, f"{EXHAUSTED}.*{MEMORY // 8} bytes")

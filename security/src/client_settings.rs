@@ -1,8 +1,10 @@
 //! The rules for the settings of librdkafka with which a forward job connects to its target. The node and the worker both apply them.
 
-/// Parts of the names of settings that have a secret as value.
-const SECRET: [&str; 7] = [
-    "password",
+/// Parts of the names of settings that have a secret as value, also if `password` is misspelled.
+const SECRET: [&str; 9] = [
+    "passw",
+    "pasw",
+    "pwd",
     "passphrase",
     "secret",
     "key.pem",

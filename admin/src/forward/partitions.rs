@@ -26,6 +26,8 @@ pub(super) struct Partition {
     committed: Progress,
     /// The latest leader epoch whose log is known to continue the forwarded records.
     checked_epoch: i32,
+    /// Whether the log was checked because the next record has an earlier epoch than the last one.
+    is_earlier_epoch_checked: bool,
     /// The record that the target refused.
     refused: Option<Refusal>,
     state: State,
@@ -183,9 +185,12 @@ impl Partitions {
         let (Some(partition), Some(epoch)) = (self.all.get_mut(place), epoch) else {
             return false;
         };
-        let is_new = epoch > partition.checked_epoch;
+        let is_earlier =
+            Some(epoch) < partition.next.leader_epoch && !partition.is_earlier_epoch_checked;
+        let is_new = is_earlier || epoch > partition.checked_epoch;
         if is_new {
-            partition.checked_epoch = epoch;
+            partition.checked_epoch = partition.checked_epoch.max(epoch);
+            partition.is_earlier_epoch_checked |= is_earlier;
             self.check_again();
         }
         is_new
@@ -224,6 +229,7 @@ impl Partitions {
     /// Notes that the record at `offset` is skipped or in the open transaction.
     pub(super) fn read(&mut self, place: &Place, offset: i64, leader_epoch: Option<i32>) {
         if let Some(partition) = self.all.get_mut(place) {
+            partition.is_earlier_epoch_checked = false;
             let next = &mut partition.next;
             if next.leader_epoch != leader_epoch {
                 next.epoch_start = next.leader_epoch.map(|_| offset);
@@ -292,6 +298,7 @@ impl Partition {
     fn new(next: Progress) -> Self {
         Self {
             checked_epoch: NO_EPOCH,
+            is_earlier_epoch_checked: false,
             next,
             committed: next,
             refused: None,

@@ -155,6 +155,14 @@ impl<'w, 'a> Session<'w, 'a> {
             }
         }
         for (name, topic) in &topics {
+            // A new leader can have other records below the next offset, and none behind it.
+            if self
+                .topics
+                .get(name)
+                .is_some_and(|old| old.elections != topic.elections)
+            {
+                self.partitions.check_again();
+            }
             if self.topics.get(name).is_some_and(|old| old.id != topic.id) {
                 self.worker.refused.forget_topic(name);
                 output::warn(&format!(

@@ -60,6 +60,8 @@ pub struct TopicInfo {
     pub id: Uuid,
     /// The number of partitions.
     pub partitions: usize,
+    /// The sum of the leader epochs of all partitions. It changes with each election.
+    pub elections: i64,
 }
 
 /// The kind of a coordinator's key.
@@ -319,6 +321,11 @@ impl Cluster {
             let topic = TopicInfo {
                 id: told.topic_id,
                 partitions: told.partitions.len(),
+                elections: told
+                    .partitions
+                    .iter()
+                    .map(|p| i64::from(p.leader_epoch))
+                    .sum(),
             };
             (told.name.unwrap_or_default().to_string(), topic)
         });

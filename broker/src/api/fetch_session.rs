@@ -6,6 +6,7 @@
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
+    sync::Arc,
     time::Duration,
 };
 
@@ -18,7 +19,10 @@ use kafka_compat::{
 };
 use parking_lot::Mutex;
 use storage::units::TopicId;
-use tokio::time::Instant;
+use tokio::{
+    sync::{OwnedSemaphorePermit, Semaphore},
+    time::Instant,
+};
 
 use super::{error_code::Kafka, lookup};
 use crate::metadata::Image;
@@ -90,6 +94,7 @@ enum Kind {
 pub(super) struct Context {
     kind: Kind,
     pub(super) partitions: Vec<Asked>,
+    _memory: Option<OwnedSemaphorePermit>,
 }
 
 impl Context {
@@ -107,6 +112,8 @@ impl Context {
 pub struct FetchSessions {
     all: Mutex<HashMap<i32, Session>>,
     bytes_max: usize,
+    /// Limits the copies that running fetches have of their sessions. Small requests can make many of them.
+    copies: Arc<Semaphore>,
 }
 
 impl FetchSessions {
@@ -115,6 +122,7 @@ impl FetchSessions {
         Self {
             all: Mutex::default(),
             bytes_max,
+            copies: Arc::new(Semaphore::new(bytes_max.min(Semaphore::MAX_PERMITS))),
         }
     }
 
@@ -140,6 +148,7 @@ impl FetchSessions {
             return Ok(Context {
                 kind,
                 partitions: asked,
+                _memory: None,
             });
         }
         let mut sessions = self.all.lock();
@@ -162,14 +171,21 @@ impl FetchSessions {
             return Ok(Context {
                 kind: Kind::Sessionless,
                 partitions: asked,
+                _memory: None,
             });
         }
+        let bytes = u32::try_from(session.bytes).unwrap_or(u32::MAX);
+        let Ok(memory) = Arc::clone(&self.copies).try_acquire_many_owned(bytes) else {
+            sessions.remove(&id);
+            return Err(Kafka::FetchSessionIdNotFound);
+        };
         session.epoch = epoch.checked_add(1).unwrap_or(1);
         let all = session.order.values();
         let partitions = all.filter_map(|key| session.partitions.get(key));
         Ok(Context {
             kind: Kind::Incremental { session: id },
             partitions: partitions.map(|cached| cached.asked.clone()).collect(),
+            _memory: Some(memory),
         })
     }
 

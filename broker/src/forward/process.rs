@@ -47,7 +47,7 @@ impl WorkerCommand {
         let mut command = Command::new(&self.program);
         command
             .args(["--bootstrap", &self.kafka, "--admin", &self.grpc])
-            .args(["forward", "run", "--job", &self.job, "--until-input-ends"])
+            .args(["forward", "run", &format!("--job={}", self.job), "--until-input-ends"])
             // The input ends when the node stops or dies, and the worker ends with it.
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
@@ -94,6 +94,11 @@ impl WorkerCommand {
         };
         let last_line = last_line.await.unwrap_or_default();
         Some(match status {
+            Ok(_) if last_line.contains("--command-config") => {
+                format!(
+                    "{last_line}; for the workers of a node, the setting forward.worker.config names this file"
+                )
+            }
             // Behind a signal, the last message has nothing to do with the end.
             Ok(status) if status.code().is_some() && !last_line.is_empty() => last_line,
             Ok(status) => format!("the worker ended: {status}"),

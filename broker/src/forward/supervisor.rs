@@ -232,7 +232,10 @@ impl ForwardJobs {
             warn!(job = job.id, why, again_in = ?pause, "a forward worker ended");
             self.end_worker(&job, Some(why));
             tokio::select! {
-                () = is_true(&mut stop) => return job.id.clone(),
+                () = is_true(&mut stop) => {
+                    self.end_worker(&job, None);
+                    return job.id.clone();
+                }
                 () = sleep(pause) => {}
             }
             pause = (pause * 2).min(PAUSE_MAX);

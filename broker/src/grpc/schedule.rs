@@ -6,7 +6,7 @@ use futures::Stream;
 use proto::admin::v1::{self as pb, schedule_service_server::ScheduleService};
 use scheduler::TimerKey;
 use storage::units::{DueTime, ScheduleId, TimestampMs};
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use tonic::{Code, Request, Response, Status};
 
 use super::{
@@ -31,6 +31,8 @@ use crate::{
 /// A record may be rescheduled to at most this long before it was produced, since the clocks of client and node may differ.
 const CLOCK_SKEW_MAX_MS: i64 = 60_000;
 const CANCELS_MAX: usize = 100_000;
+/// How many pages with values are made at the same time.
+pub(super) const LARGE_PAGES_MAX: usize = 2;
 const BUCKETS_MAX: i32 = 1_000;
 const WATCH_LEAST: Duration = Duration::from_millis(100);
 /// The ends of the default buckets: 1 s, 10 s, 1 min, 10 min, 1 h, 6 h, 1 d, 7 d, 30 d, 365 d.
@@ -52,11 +54,17 @@ const GROWING_MS: [i64; 10] = [
 pub(super) struct Service {
     broker: Arc<Broker>,
     stopped: watch::Receiver<bool>,
+    /// The memory of a page is counted only when it is complete, so few pages with values are read at the same time.
+    large_pages: Arc<Semaphore>,
 }
 
 impl Service {
     pub(super) fn new(broker: Arc<Broker>, stopped: watch::Receiver<bool>) -> Self {
-        Self { broker, stopped }
+        Self {
+            broker,
+            stopped,
+            large_pages: Arc::new(Semaphore::new(LARGE_PAGES_MAX)),
+        }
     }
 
     fn now(&self) -> TimestampMs {
@@ -153,8 +161,13 @@ impl ScheduleService for Service {
         };
         let topic = request.filter.unwrap_or_default().topic;
         let with_values = request.with_values;
-        let (messages, next) =
-            blocking(move || page(&topic, &filter, from, size, with_values)).await?;
+        let turn = if with_values {
+            Arc::clone(&self.large_pages).acquire_owned().await.ok()
+        } else {
+            None
+        };
+        let read = move || Ok((page(&topic, &filter, from, size, with_values)?, turn));
+        let ((messages, next), _turn) = blocking(read).await?;
         Ok(Response::new(pb::ListScheduledMessagesResponse {
             messages,
             next_page_token: next.map_or_else(String::new, |at| pages::token(&at, &asked)),
@@ -331,7 +344,7 @@ impl ScheduleService for Service {
         &self,
         request: Request<pb::WatchScheduleRequest>,
     ) -> Result<Response<Self::WatchScheduleStream>, Status> {
-        let request = request.into_inner();
+        let request = compacted(request.into_inner());
         let interval = watch_interval(request.interval)?;
         lookup::partitions_or_all(&self.broker, &request.topic, &request.partitions)?;
         let service = self.clone();
@@ -339,6 +352,15 @@ impl ScheduleService for Service {
         let stream = watch(self.stopped.clone(), interval, count);
         Ok(Response::new(Box::pin(stream)))
     }
+}
+
+/// Returns a request that names each partition once. It stays in memory as long as its stream runs.
+pub(super) fn compacted(mut request: pb::WatchScheduleRequest) -> pb::WatchScheduleRequest {
+    let partitions = &mut request.partitions;
+    partitions.sort_unstable();
+    partitions.dedup();
+    partitions.shrink_to_fit();
+    request
 }
 
 /// Returns the time between two responses of `WatchSchedule`.

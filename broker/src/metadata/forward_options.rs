@@ -186,6 +186,7 @@ mod tests {
             ("sasl.password", "file:/run/secrets/kafka", true),
             ("sasl.password", "env:SECRET", true),
             ("sasl.password", "hunter2", false),
+            ("sasl.pasword", "hunter2", false),
             (
                 "sasl.jaas.config",
                 "M required password=\"hunter2\";",

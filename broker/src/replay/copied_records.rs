@@ -59,18 +59,22 @@ impl Replay {
         if self.plan.form == Form::Batches {
             return self.write_whole(now, message);
         }
-        let message = &mut message.bytes;
-        if !self.plan.copies_records() {
+        let stop = if self.plan.copies_records() {
+            let left = self
+                .plan
+                .limit
+                .unwrap_or(u64::MAX)
+                .saturating_sub(self.streamed);
+            let mut response = RecordWriter::new(&mut message.bytes, left);
+            let stop = self.write_batches(now, &mut response)?;
+            self.streamed += response.count;
+            stop
+        } else {
             let (taken, stop) = self.take(horizon, now)?;
-            self.count_memory()?;
-            put_all(&taken, message);
-            return Ok(stop);
-        }
-        let limit = self.plan.limit.unwrap_or(u64::MAX);
-        let mut response = RecordWriter::new(message, limit.saturating_sub(self.streamed));
-        let stop = self.write_batches(now, &mut response)?;
-        self.count_memory()?;
-        self.streamed += response.count;
+            put_all(&taken, &mut message.bytes);
+            stop
+        };
+        self.count_memory(message)?;
         Ok(stop)
     }
 

@@ -44,6 +44,16 @@ impl ReplayMemory {
 }
 
 impl Share {
+    /// Returns a part for a response, which can outlive its stream; `None` if the response is small.
+    pub(super) fn of_response(&self, bytes: usize) -> Result<Option<Self>, ReplayError> {
+        if bytes <= OWN_BYTES {
+            return Ok(None);
+        }
+        let mut share = self.of.share();
+        share.set(bytes)?;
+        Ok(Some(share))
+    }
+
     /// Notes that the stream has `bytes` now. Fails if they are not free.
     pub(super) fn set(&mut self, bytes: usize) -> Result<(), ReplayError> {
         let wanted = bytes.saturating_sub(OWN_BYTES);

@@ -2,7 +2,10 @@
 
 use std::io;
 
+use bytes::Bytes;
 use storage::log::Chunk;
+
+use super::memory::Share;
 
 /// A response that is written from front to back.
 #[derive(Debug, Default)]
@@ -11,6 +14,20 @@ pub struct Message {
     pub bytes: Vec<u8>,
     /// The parts in segment files, in order. Each has the number of bytes in memory before it.
     parts: Vec<(usize, Chunk)>,
+    /// Counts a large message until it is sent.
+    pub(super) memory: Option<Share>,
+}
+
+/// Bytes that are counted until they are freed.
+struct Counted {
+    bytes: Vec<u8>,
+    _memory: Share,
+}
+
+impl AsRef<[u8]> for Counted {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
 }
 
 /// A position in a message.
@@ -23,8 +40,10 @@ pub(super) struct Mark {
 impl Message {
     /// Begins a message with these bytes.
     pub fn with(bytes: Vec<u8>) -> Self {
-        let parts = Vec::new();
-        Self { bytes, parts }
+        Self {
+            bytes,
+            ..Self::default()
+        }
     }
 
     /// Returns the size of the message.
@@ -52,7 +71,13 @@ impl Message {
 
     /// Returns all parts of the message in order.
     pub fn into_chunks(self) -> impl Iterator<Item = Chunk> + Send {
-        let mut bytes = bytes::Bytes::from(self.bytes);
+        let mut bytes = match self.memory {
+            Some(memory) => Bytes::from_owner(Counted {
+                bytes: self.bytes,
+                _memory: memory,
+            }),
+            None => Bytes::from(self.bytes),
+        };
         let mut taken = 0;
         let ends = self.parts.into_iter().map(|(at, part)| (at, Some(part)));
         let rest = std::iter::once((usize::MAX, None));

@@ -292,12 +292,13 @@ impl Replay {
         }
     }
 
-    /// Counts the records that are read and not sent.
-    fn count_memory(&mut self) -> Result<(), ReplayError> {
-        let bytes = self.cursors.iter().map(Cursor::bytes).sum();
-        self.memory
-            .as_mut()
-            .map_or(Ok(()), |memory| memory.set(bytes))
+    /// Counts a response, and the records that are read and not in a response yet.
+    fn count_memory(&mut self, response: &mut Message) -> Result<(), ReplayError> {
+        if let Some(memory) = &mut self.memory {
+            memory.set(self.cursors.iter().map(Cursor::bytes).sum())?;
+            response.memory = memory.of_response(response.bytes.len())?;
+        }
+        Ok(())
     }
 
     /// Returns the resume token for the position behind the last record that was returned.

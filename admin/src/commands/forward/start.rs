@@ -89,9 +89,36 @@ pub(super) async fn run(
 ) -> anyhow::Result<ExitCode> {
     let request = args.into_request()?;
     let mut client = client(admin).await?;
+    let old = if request.replace {
+        get(&mut client, &request.job_id).await.ok()
+    } else {
+        None
+    };
     let answer = client.create_forward_job(request).await;
-    let job = answer.map_err(grpc::to_error)?.into_inner().job;
-    print(&mut client, format, job.unwrap_or_default()).await
+    let mut job = answer
+        .map_err(grpc::to_error)?
+        .into_inner()
+        .job
+        .unwrap_or_default();
+    let until = Instant::now() + REPORT_PATIENCE;
+    while old.as_ref().is_some_and(|old| has_old_report(&job, old)) && Instant::now() < until {
+        sleep(PAUSE).await;
+        job = get(&mut client, &job.job_id).await?;
+    }
+    print(&mut client, format, job).await
+}
+
+/// Returns whether a job with new options still shows what the node's worker for the old ones has reported.
+fn has_old_report(job: &pb::ForwardJob, old: &pb::ForwardJob) -> bool {
+    let is_same = match &old.worker {
+        Some(_) => job.worker == old.worker,
+        None => !old.problem.is_empty() && job.problem == old.problem,
+    };
+    let is_external = job
+        .options
+        .as_ref()
+        .is_some_and(|options| options.external_worker);
+    is_same && job.options != old.options && !is_external
 }
 
 /// Prints what a job does, when its worker has reported.

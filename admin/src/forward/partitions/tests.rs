@@ -13,7 +13,14 @@ fn place(partition: i32) -> Place {
 
 fn topics(id: u128, partitions: usize) -> BTreeMap<String, TopicInfo> {
     let id = Uuid::from_u128(id);
-    BTreeMap::from([("t".to_owned(), TopicInfo { id, partitions })])
+    BTreeMap::from([(
+        "t".to_owned(),
+        TopicInfo {
+            id,
+            partitions,
+            elections: 0,
+        },
+    )])
 }
 
 fn stored(id: u128, next_offset: i64) -> Stored {
@@ -161,6 +168,9 @@ fn a_partition_goes_back_to_the_start_of_an_epoch_that_the_leader_lacks() {
         partitions.read(&place(0), offset, Some(epoch));
     }
     partitions.commit();
+    partitions.has_new_leader(&place(0), Some(1));
+    assert!(partitions.has_new_leader(&place(0), Some(0)));
+    assert!(!partitions.has_new_leader(&place(0), Some(0)));
     let refusal = Refusal {
         offset: 15,
         cause: "too large".into(),

@@ -53,6 +53,9 @@ fn sessions_take_limited_memory() {
     let grown = sessions.begin(12, &request(id, 2, &[3]), later);
     assert_eq!(grown.err(), Some(Kafka::FetchSessionIdNotFound));
     assert!(sessions.is_empty());
+    let id = open(&[0, 1, 2], later);
+    let _waiting = sessions.begin(12, &request(id, 1, &[]), later).unwrap();
+    assert!(sessions.begin(12, &request(id, 2, &[]), later).is_err());
 }
 
 #[test]

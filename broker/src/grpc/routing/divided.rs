@@ -27,6 +27,11 @@ pub(super) trait Divided: Message + Default + Clone + 'static {
     /// Replaces the requested partitions.
     fn set_partitions(&mut self, partitions: Vec<i32>);
 
+    /// Returns whether the response can have many megabytes.
+    fn is_large(&self) -> bool {
+        false
+    }
+
     /// Returns the request for some of the partitions. `others` has the partitions that are asked for elsewhere.
     fn part(&self, partitions: &[i32], _others: &[i32]) -> Result<Self, Status> {
         let mut part = self.clone();
@@ -94,6 +99,12 @@ impl Cluster {
     pub(super) async fn divide<Q: Divided>(&self, call: &Call) -> http::Response<Body> {
         let Some(request) = call.decode::<Q>() else {
             return self.respond_here(call).await;
+        };
+        // The responses of the leaders are counted only when they are merged.
+        let _turn = if request.is_large() {
+            self.nodes.large_pages.acquire().await.ok()
+        } else {
+            None
         };
         let topic = request.topic();
         let mut attempts = self.attempts();

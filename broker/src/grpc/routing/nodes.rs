@@ -13,7 +13,7 @@ use http_body_util::BodyExt;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use prost::Message;
-use tokio::sync::watch;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tonic::{
     Status,
     codegen::{Service, http},
@@ -23,10 +23,12 @@ use tonic::{
 use super::{HttpRequest, ask, leader_of};
 use crate::{
     api::Broker,
+    capacity,
     grpc::{
         data::{Body, Data},
-        errors::{not_leader, unavailable},
+        errors::{exhausted, not_leader, unavailable},
         replay,
+        schedule::LARGE_PAGES_MAX,
     },
     peers::{CallError, Peers},
 };
@@ -47,6 +49,10 @@ pub(in crate::grpc) struct Nodes {
     pub(super) stopped: watch::Receiver<bool>,
     /// The connections, by address. Replay streams have connections of their own, since their clients may read slowly.
     channels: Mutex<HashMap<String, Channel>>,
+    /// Limits the connections of replay streams.
+    replay_connections: Arc<Semaphore>,
+    /// Limits the large pages that are merged at the same time.
+    pub(super) large_pages: Semaphore,
 }
 
 impl Nodes {
@@ -60,6 +66,8 @@ impl Nodes {
             broker: Arc::clone(broker),
             stopped: stopped.clone(),
             channels: Mutex::default(),
+            replay_connections: Arc::new(Semaphore::new(capacity::replay_connections())),
+            large_pages: Semaphore::new(LARGE_PAGES_MAX),
         }))
     }
 
@@ -68,6 +76,14 @@ impl Nodes {
         // This node ends the call at its deadline. The channel would do so at the same moment, with another error.
         request.headers_mut().remove("grpc-timeout");
         let is_replay = request.uri().path() == replay::STREAM;
+        let file = is_replay.then(|| Arc::clone(&self.replay_connections).try_acquire_owned());
+        let Ok(file) = file.transpose() else {
+            let most = capacity::replay_connections();
+            let why = format!(
+                "this node passes on {most} replay streams at most; end some, or ask the leader of each partition"
+            );
+            return exhausted("TOO_MANY_REQUESTS", why).into_http();
+        };
         let Some(mut channel) = self.channel(node, is_replay) else {
             let why = format!("node {node} does not belong to the cluster any more");
             return not_leader(why).into_http();
@@ -83,6 +99,7 @@ impl Nodes {
                     body,
                     node,
                     _channel: channel,
+                    _file: file,
                 };
                 relayed.boxed_unsync()
             }),
@@ -166,6 +183,7 @@ struct Relayed {
     node: i32,
     /// Keeps the connection open.
     _channel: Channel,
+    _file: Option<OwnedSemaphorePermit>,
 }
 
 impl http_body::Body for Relayed {

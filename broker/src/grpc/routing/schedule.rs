@@ -23,6 +23,7 @@ impl Cluster {
         let Some(request) = call.decode::<pb::WatchScheduleRequest>() else {
             return self.respond_here(call).await;
         };
+        let request = schedule::compacted(request);
         let interval = match schedule::watch_interval(request.interval) {
             Ok(interval) => interval,
             Err(status) => return response::<pb::WatchScheduleResponse>(Err(status)),
@@ -67,6 +68,10 @@ impl Divided for pb::ListScheduledMessagesRequest {
         if let Some(filter) = &mut self.filter {
             filter.partitions = partitions;
         }
+    }
+
+    fn is_large(&self) -> bool {
+        self.with_values
     }
 
     fn part(&self, partitions: &[i32], _others: &[i32]) -> Result<Self, Status> {

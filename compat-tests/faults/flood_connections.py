@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import socket
+import time
 import urllib.request
 from contextlib import suppress
 
@@ -11,7 +12,7 @@ from flood_trial import CLIENTS, TIMEOUT_S, Closed, Row, Trial, authorization
 from grpc_client import API, OK
 
 CONNECTIONS_MAX = {"Kafka": 256, "gRPC": 64, "HTTP": 64}
-IDLE_S = 5
+IDLE_S, LOGIN_GRACE_S = 5, 3
 VERSION = API + "MaintenanceService/GetVersion"
 # The node closes connections without a login after 30 s anyway.
 CLOSE_TIMEOUT_S = 15
@@ -72,6 +73,9 @@ def ports(trial: Trial) -> None:
             with trial.row(f"{limit} {port} connections", user) as row:
                 flood(row, port, limit)
                 row.logged(f"(?i){'PLAINTEXT' if port == 'Kafka' else port}.*the port takes {limit} connections")
+                if not user:
+                    # The flood comes from the operator's address, and its connections keep their place for a moment.
+                    time.sleep(LOGIN_GRACE_S)
                 operate(trial)
 
 

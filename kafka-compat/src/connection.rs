@@ -240,7 +240,9 @@ async fn read_requests<S: Service>(
             Ok(None) => continue,
             Err(why) => return log(&why),
         };
-        pending.request_memory = reserved.filter(|_| pending.request_bytes > 0);
+        // The members of a group wait for each other, so none may wait for the memory of another.
+        let is_of_group = matches!(pending.api, ApiKey::JoinGroup | ApiKey::SyncGroup);
+        pending.request_memory = reserved.filter(|_| pending.request_bytes > 0 && !is_of_group);
         // Responses to requests that arrived together are sent together.
         let left = match &input.reader {
             ReadHalf::Plain(socket) if !frame::follows(&input.buffer) => {

@@ -4,10 +4,14 @@
 //! uses a pipe of its own with one megabyte. This saves an eighth of the kernel's work, which is nearly the whole cost
 //! of a fetch (docs/benchmarks.md).
 
-use std::{fs::File, io, os::fd::OwnedFd};
+use std::{fs::File, io, os::fd::OwnedFd, sync::LazyLock};
 
-use rustix::pipe::{PipeFlags, SpliceFlags, fcntl_setpipe_size, pipe_with, splice};
+use rustix::{
+    pipe::{PipeFlags, SpliceFlags, fcntl_setpipe_size, pipe_with, splice},
+    process::{Resource, getrlimit},
+};
 use storage::log::FileSlice;
+use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::{cold_read, idle::Client};
 
@@ -27,7 +31,7 @@ const REST_MAX: u64 = 4096;
 pub(crate) struct Pipe {
     /// The two ends of the pipe, which is empty between two responses. `None` also if it cannot be opened: too many
     /// files or large pipes are open.
-    ends: Option<(OwnedFd, OwnedFd)>,
+    ends: Option<((OwnedFd, OwnedFd), SemaphorePermit<'static>)>,
     /// Whether a response used the pipe after the last call of `close_unless_used`.
     used: bool,
 }
@@ -52,11 +56,19 @@ impl Pipe {
     fn ends(&mut self) -> Option<&(OwnedFd, OwnedFd)> {
         self.used = true;
         if self.ends.is_none() {
-            self.ends = open().ok();
+            let permit = PIPES.try_acquire().ok()?;
+            self.ends = Some((open().ok()?, permit));
         }
-        self.ends.as_ref()
+        self.ends.as_ref().map(|(ends, _)| ends)
     }
 }
+
+/// Limits the pipes of all connections to a sixteenth of the open files. A response without a pipe is sent by `sendfile`.
+static PIPES: LazyLock<Semaphore> = LazyLock::new(|| {
+    let files = getrlimit(Resource::Nofile).current;
+    let files = files.and_then(|files| u32::try_from(files).ok());
+    Semaphore::new(files.unwrap_or(u32::MAX) as usize / 32)
+});
 
 /// Opens a pipe with a capacity of one megabyte. Returns its read end and its write end.
 pub fn open() -> io::Result<(OwnedFd, OwnedFd)> {

@@ -2,18 +2,28 @@
 //!
 //! If the port is full, a new connection replaces the oldest one without a login, of the address that has the most of them. If all have a login,
 //! it replaces the newest one of a client that has more than half of the port. Otherwise the new connection is refused.
+//!
+//! A login that has just begun is replaced only in favor of an address with fewer such connections. Otherwise many clients that connect at the
+//! same time would end each other's logins.
 
 use std::{
     collections::{BTreeMap, HashMap},
     net::IpAddr,
     sync::{Arc, OnceLock},
+    time::Duration,
 };
 
 use parking_lot::Mutex;
 use security::Session;
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+use tokio::{
+    sync::{Notify, OwnedSemaphorePermit, Semaphore},
+    time::Instant,
+};
 
 use crate::memory::{ClientMemory, PortMemory};
+
+/// How long a new connection keeps its slot without a login.
+const LOGIN_GRACE: Duration = Duration::from_secs(3);
 
 /// How many connections a port may have, and how much memory they share.
 #[derive(Clone, Copy, Debug)]
@@ -45,10 +55,17 @@ enum Client {
     User(String),
 }
 
+#[derive(Debug)]
+struct Open {
+    since: Instant,
+    /// The signal that closes the connection.
+    evicted: Arc<Notify>,
+}
+
 #[derive(Debug, Default)]
 struct Taken {
-    /// The connections of each client, oldest first, with the signal that closes them.
-    by_client: HashMap<Client, BTreeMap<u64, Arc<Notify>>>,
+    /// The connections of each client, oldest first.
+    by_client: HashMap<Client, BTreeMap<u64, Open>>,
     /// The memory of each client that has a login and a connection.
     memory: HashMap<Client, ClientMemory>,
     without_login: usize,
@@ -56,41 +73,51 @@ struct Taken {
 }
 
 impl Taken {
-    fn insert(&mut self, client: Client, id: u64, evicted: Arc<Notify>) {
+    fn insert(&mut self, client: Client, id: u64, open: Open) {
         self.without_login += usize::from(matches!(client, Client::WithoutLogin(_)));
-        self.by_client
-            .entry(client)
-            .or_default()
-            .insert(id, evicted);
+        self.by_client.entry(client).or_default().insert(id, open);
     }
 
-    fn remove(&mut self, client: &Client, id: u64) -> Option<Arc<Notify>> {
+    fn remove(&mut self, client: &Client, id: u64) -> Option<Open> {
         let of_client = self.by_client.get_mut(client)?;
-        let evicted = of_client.remove(&id)?;
+        let open = of_client.remove(&id)?;
         if of_client.is_empty() {
             self.by_client.remove(client);
             self.memory.remove(client);
         }
         self.without_login -= usize::from(matches!(client, Client::WithoutLogin(_)));
-        Some(evicted)
+        Some(open)
     }
 
     /// Closes a connection in favor of a new one from `ip`. Returns false if all connections stay.
-    fn evict(&mut self, ip: IpAddr, share: usize, among: impl Fn(&Client) -> bool) -> bool {
+    fn evict(
+        &mut self,
+        ip: IpAddr,
+        share: usize,
+        grace: Duration,
+        among: impl Fn(&Client) -> bool,
+    ) -> bool {
+        let own = self
+            .by_client
+            .get(&Client::WithoutLogin(ip))
+            .map_or(0, BTreeMap::len);
         let clients = self.by_client.iter().filter(|(client, _)| among(client));
         let largest = clients.max_by_key(|(client, connections)| {
             (matches!(client, Client::WithoutLogin(_)), connections.len())
         });
         let victim = largest.and_then(|(client, connections)| {
             let id = match client {
-                Client::WithoutLogin(_) => connections.keys().next(),
+                Client::WithoutLogin(_) => {
+                    let (id, oldest) = connections.first_key_value()?;
+                    (connections.len() > own + 1 || oldest.since.elapsed() >= grace).then_some(id)
+                }
                 _ if connections.len() <= share || *client == Client::Anonymous(ip) => None,
                 _ => connections.keys().next_back(),
             };
             Some((client.clone(), *id?))
         });
         let evicted = victim.and_then(|(client, id)| self.remove(&client, id));
-        evicted.inspect(|evicted| evicted.notify_one()).is_some()
+        evicted.inspect(|open| open.evicted.notify_one()).is_some()
     }
 }
 
@@ -120,7 +147,7 @@ impl Slots {
     /// Closes the oldest connection without a login, of `ip` or, with `of_any_address`, of the address that has the most. Returns false if there is none.
     pub(crate) fn evict_without_login(&self, ip: IpAddr, of_any_address: bool) -> bool {
         let among = |client: &Client| matches!(client, Client::WithoutLogin(of) if of_any_address || *of == ip);
-        self.taken.lock().evict(ip, 0, among)
+        self.taken.lock().evict(ip, 0, Duration::ZERO, among)
     }
 
     /// Returns the slot of a new connection, after the connection that it replaces is closed. Returns `None` if it is refused.
@@ -131,7 +158,7 @@ impl Slots {
             let mut taken = self.taken.lock();
             let is_full = self.free.available_permits() == 0
                 || taken.without_login >= self.limits.without_login;
-            if is_full && !taken.evict(ip, self.limits.all / 2, |_| true) {
+            if is_full && !taken.evict(ip, self.limits.all / 2, LOGIN_GRACE, |_| true) {
                 return None;
             }
         }
@@ -139,7 +166,11 @@ impl Slots {
         let (mut taken, evicted) = (self.taken.lock(), Arc::<Notify>::default());
         let id = taken.next_id;
         taken.next_id += 1;
-        taken.insert(Client::WithoutLogin(ip), id, Arc::clone(&evicted));
+        let open = Open {
+            since: Instant::now(),
+            evicted: Arc::clone(&evicted),
+        };
+        taken.insert(Client::WithoutLogin(ip), id, open);
         Some(Slot {
             slots: Arc::clone(self),
             id,
@@ -170,12 +201,12 @@ impl Slot {
             return;
         };
         let mut taken = self.slots.taken.lock();
-        if let Some(evicted) = taken.remove(&client, self.id) {
+        if let Some(open) = taken.remove(&client, self.id) {
             *client = match session.user() {
                 security::ANONYMOUS => Client::Anonymous(ip),
                 user => Client::User(user.to_owned()),
             };
-            taken.insert(client.clone(), self.id, evicted);
+            taken.insert(client.clone(), self.id, open);
             let memory = taken.memory.entry(client.clone());
             let memory = memory.or_insert_with(|| self.slots.memory.of_client());
             self.memory.get_or_init(|| memory.clone());
@@ -233,7 +264,7 @@ mod tests {
         open.iter().map(|slot| slot.id).collect()
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_flood_without_a_login_replaces_only_its_own_connections() {
         let (slots, mut open) = (
             Slots::new(SlotLimits {
@@ -248,7 +279,12 @@ mod tests {
         for _ in 0..20 {
             connect(&slots, &mut open, 1, None).await;
         }
-        assert_eq!(connect(&slots, &mut open, 1, None).await, [0, 1, 21, 22]);
+        let young = connect(&slots, &mut open, 1, None).await;
+        assert_eq!(young, [0, 1, 2, 3], "logins that have just begun stay");
+        tokio::time::advance(LOGIN_GRACE).await;
+        connect(&slots, &mut open, 1, None).await;
+        assert_eq!(connect(&slots, &mut open, 1, None).await, [0, 1, 4, 5]);
+        assert_eq!(connect(&slots, &mut open, 3, None).await, [0, 1, 5, 6]);
     }
 
     #[tokio::test]

@@ -64,6 +64,15 @@ fn check_client_setting(name: &str, value: &str) -> Result<(), String> {
             "{name} is a secret, which the node does not store; write it to a file and set {name}=file:PATH, or {name}=env:NAME for an environment variable of the node"
         ));
     }
+    let mut others = value
+        .split(',')
+        .skip(1)
+        .filter_map(|other| other.split_once('='));
+    if !is_secret(name) && others.any(|(other, _)| is_secret(other)) {
+        return Err(format!(
+            "the value of {name} has further settings; give each one by itself"
+        ));
+    }
     if value.len() > VALUE_LEN_MAX || value.contains(char::is_control) {
         return Err(format!(
             "{name}: allowed are up to {VALUE_LEN_MAX} bytes without line breaks"

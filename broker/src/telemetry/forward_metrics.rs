@@ -55,7 +55,7 @@ impl ForwardMetrics {
         Ok(Self {
             records: r.counters(
                 "chronos_forward_records_total",
-                "Records that a forward job wrote to the other cluster. Each node of a cluster has the whole number.",
+                "Records that a forward job wrote to the other cluster. Each node of a cluster counts all partitions; after a restart, from its first scrape on.",
                 &LABEL,
             )?,
             behind: r.gauges(

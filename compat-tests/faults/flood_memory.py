@@ -176,10 +176,15 @@ def unread_streams(trial: Trial) -> None:
                 check_other_user(trial)
     client = producer(trial.node.kafka, **login("app"), **{"compression.type": "zstd", "message.max.bytes": 200 * MIB})
     trial.create_topic("app-zeros")
-    client.produce("app-zeros", bytes(100 * MIB))
+    client.produce("app-zeros", bytes(20 * MIB))
     assert client.flush(TIMEOUT_S) == 0
-    with trial.row("128 MiB of replayed records: 20 unread streams of a record that decompresses to 100 MiB", "app") as row:
+    with trial.row("128 MiB of replayed records: 64 unread streams of a record that decompresses to 20 MiB", "app") as row:
         channel = row.grpc(reads=False)
-        calls = [channel.start(STREAM_REPLAY, frame(encode(1, "app-zeros"))) for _ in range(20)]
-        channel.wait(lambda: sum(bool(call.outcome) for call in calls) >= 19)
-        check_refusals(row, calls, f"{EXHAUSTED}.*{MEMORY // 8} bytes")
+        calls: list[Call] = []
+        for number in range(64):
+            row.start_clock()
+            calls.append(channel.start(STREAM_REPLAY, frame(encode(1, "app-zeros"))))
+            # Each stream has 4 MiB of its own, so eight of them fit.
+            channel.wait(lambda: sum(not call.outcome for call in calls) <= 8)
+            if number >= 8:
+                check_refusals(row, calls, f"{EXHAUSTED}.*{MEMORY // 8} bytes")

@@ -35,6 +35,7 @@ fn no_output_has_a_secret_a_key_or_a_message_id() {
         format!("schedule cancel -t t -k {MARKER} --dry-run"),
         format!("dedup forget t {MARKER}"),
         "forward start t --job j --to 127.0.0.1:1 --external-worker".to_owned(),
+        "forward stop j".to_owned(),
     ] {
         files.run(&node, "admin", &command).unwrap();
     }

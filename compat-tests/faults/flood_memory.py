@@ -174,6 +174,10 @@ def unread_streams(trial: Trial) -> None:
                     row.refused(outcome, EXHAUSTED)
                 check_growth(trial, before)
                 check_other_user(trial)
+
+
+def compressed_records(trial: Trial) -> None:
+    """Replays a small batch that is large without compression."""
     client = producer(trial.node.kafka, **login("app"), **{"compression.type": "zstd", "message.max.bytes": 200 * MIB})
     trial.create_topic("app-zeros")
     client.produce("app-zeros", bytes(20 * MIB))

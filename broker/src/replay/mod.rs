@@ -298,6 +298,12 @@ impl Replay {
             memory.set(self.cursors.iter().map(Cursor::bytes).sum())?;
             response.memory = memory.of_response(response.bytes.len())?;
         }
+        if response.memory.is_some() {
+            // Otherwise the resume token would double the buffer.
+            response
+                .bytes
+                .reserve_exact((1 + self.cursors.len()) * TOKEN_BYTES);
+        }
         Ok(())
     }
 

@@ -7,11 +7,12 @@ use bytes::Buf;
 use futures::stream;
 use http_body::{Body as _, Frame};
 use http_body_util::{BodyExt, StreamBody};
-use kafka_compat::memory::Reserved;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::Semaphore;
 use tonic::{Status, codegen::http};
 
-use super::{data::Body, errors::exhausted, field_limits, replay};
+use super::{
+    data::Body, encoded::STREAM_REPLAY, errors::exhausted, field_limits, reservation::Reservation,
+};
 use crate::auth::{Connection, connection::OpenCall};
 
 /// The bytes that a connection always may have, as on Kafka's port before a login.
@@ -30,13 +31,6 @@ pub(super) struct CallMemory {
     own: Arc<Semaphore>,
 }
 
-/// Counts memory until it is dropped.
-#[derive(Debug)]
-pub(super) enum Reservation {
-    OfConnection { _permit: OwnedSemaphorePermit },
-    OfUser { _reserved: Reserved },
-}
-
 impl CallMemory {
     pub(super) fn new(connection: Connection) -> Self {
         Self {
@@ -53,7 +47,7 @@ impl CallMemory {
     ) -> Result<http::Response<Body>, Status> {
         let admitted = self.admit(&mut request)?;
         let path = request.uri().path();
-        let (is_unary, is_replay) = (field_limits::is_unary(path), path == replay::STREAM);
+        let (is_unary, is_replay) = (field_limits::is_unary(path), path == STREAM_REPLAY);
         let (head, mut body) = respond(request).await.into_parts();
         let mut of_stream = None;
         if !body.is_end_stream() {

@@ -42,7 +42,7 @@ use tokio::{
 };
 use tracing::warn;
 
-use super::call_memory::Reservation;
+use super::reservation::Reservation;
 
 /// The body of a response.
 pub(super) type Body = UnsyncBoxBody<Data, tonic::Status>;

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | [`server`], [`starting`], [`data`], [`encoded`] | connections, also while the node starts; responses that are already encoded, or parts of log files that the kernel sends |
 //! | [`access`] | logins, and the permissions that each method needs |
-//! | [`call_memory`], [`field_limits`] | limits of all calls together, and of each field |
+//! | [`call_memory`], [`reservation`], [`field_limits`] | limits of all calls together, and of each field |
 //! | [`measured`], [`deadline`], [`throttle`] | for all calls: metrics, the client's deadline, and pauses while Kafka clients need the CPU |
 //! | [`topic`], [`group`], [`partition_offsets`], [`kafka`] | topics and groups: they call the handlers of [`crate::api`], so that both APIs have the same rules |
 //! | [`schedule`], [`schedule_filter`], [`scheduled_page`] | held records |
@@ -40,6 +40,7 @@ mod replay;
 mod replay_estimate;
 mod replay_jobs;
 mod replay_range;
+mod reservation;
 mod routing;
 mod schedule;
 mod schedule_filter;

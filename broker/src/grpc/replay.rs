@@ -40,9 +40,6 @@ use crate::{
     replay::{Form, Message as EncodedMessage, Plan, Replay, ReplayError, ReplayMemory, Stop},
 };
 
-/// The path of [`Service::stream`], which the generated service does not serve.
-pub(super) const STREAM: &str = "/chronos.admin.v1.ReplayService/StreamReplay";
-
 /// Marks a request of a node that merges the streams of several leaders. The first response then has no records, only the position at which the stream
 /// begins.
 pub(super) const PART: &str = "chronos-replay-part";

@@ -31,6 +31,7 @@ use super::{
     call_memory::CallMemory,
     data::{Body, Data, Socket},
     deadline::Deadlines,
+    encoded::STREAM_REPLAY,
     measured::Measure,
     replay,
     routing::{Nodes, Router},
@@ -189,7 +190,7 @@ where
     }
 
     fn call(&mut self, request: http::Request<B>) -> Self::Future {
-        if request.uri().path() == replay::STREAM {
+        if request.uri().path() == STREAM_REPLAY {
             let streams = self.streams.clone();
             return Box::pin(async move { Ok(streams.stream(request).await) });
         }

@@ -12,9 +12,10 @@ use tonic::{
 };
 
 use crate::grpc::{
-    call_memory::{CallMemory, Reservation},
+    call_memory::CallMemory,
     encoded::{HEAD_LEN, REQUEST_BYTES_MAX, not_compressed},
     field_limits,
+    reservation::Reservation,
 };
 
 /// How long a client may take to send its request.

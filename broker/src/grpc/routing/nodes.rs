@@ -26,8 +26,8 @@ use crate::{
     capacity,
     grpc::{
         data::{Body, Data},
+        encoded::STREAM_REPLAY,
         errors::{exhausted, not_leader, unavailable},
-        replay,
         schedule::LARGE_PAGES_MAX,
     },
     peers::{CallError, Peers},
@@ -75,7 +75,7 @@ impl Nodes {
     pub(super) async fn send(&self, node: i32, mut request: HttpRequest) -> http::Response<Body> {
         // This node ends the call at its deadline. The channel would do so at the same moment, with another error.
         request.headers_mut().remove("grpc-timeout");
-        let is_replay = request.uri().path() == replay::STREAM;
+        let is_replay = request.uri().path() == STREAM_REPLAY;
         let file = is_replay.then(|| Arc::clone(&self.replay_connections).try_acquire_owned());
         let Ok(file) = file.transpose() else {
             let most = capacity::replay_connections();

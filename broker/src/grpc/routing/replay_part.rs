@@ -9,7 +9,7 @@ use tonic::{Request, Status, codec::Streaming, metadata::MetadataValue};
 
 use super::Cluster;
 use crate::{
-    grpc::{conversions, replay},
+    grpc::{conversions, encoded::STREAM_REPLAY, replay},
     replay::Token,
 };
 
@@ -105,7 +105,7 @@ impl Part {
             which,
             partitions: own,
             sealed,
-            stream: cluster.open(leader, replay::STREAM, request).await?,
+            stream: cluster.open(leader, STREAM_REPLAY, request).await?,
             is_merged,
             unsent: VecDeque::new(),
             before: Token::default(),

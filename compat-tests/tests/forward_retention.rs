@@ -13,7 +13,7 @@ use rdkafka::{
 };
 use tonic::{Code, transport::Channel};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const RECORDS: i64 = 10;
 const SETTINGS: &str = "log.retention.check.interval.ms = 100\nlog.segment.delete.delay.ms = 0\n";
 
@@ -23,23 +23,23 @@ async fn connect(broker: &Broker) -> ForwardServiceClient<Channel> {
 }
 
 async fn produce(broker: &Broker) {
-    let producer = client::producer(&broker.kafka, PATIENCE).unwrap();
+    let producer = client::producer(&broker.kafka, TIMEOUT).unwrap();
     for topic in ["orders", "other"] {
         for _ in 0..RECORDS {
             let record = FutureRecord::<(), _>::to(topic).payload("a");
-            producer.send(record, PATIENCE).await.unwrap();
+            producer.send(record, TIMEOUT).await.unwrap();
         }
     }
 }
 
 fn first_offset(broker: &Broker, topic: &str) -> anyhow::Result<i64> {
     let consumer = client::consumer(&broker.kafka, topic, rdkafka::Offset::Beginning)?;
-    Ok(consumer.fetch_watermarks(topic, 0, PATIENCE)?.0)
+    Ok(consumer.fetch_watermarks(topic, 0, TIMEOUT)?.0)
 }
 
 /// Waits until retention has removed all records below `offset`.
 async fn removed_to(broker: &Broker, topic: &str, offset: i64) {
-    let removed = tool::eventually(PATIENCE, || {
+    let removed = tool::eventually(TIMEOUT, || {
         let first = first_offset(broker, topic)?;
         ensure!(first == offset, "{topic} begins at {first}");
         Ok(())
@@ -143,10 +143,10 @@ async fn records_behind_an_open_transaction_are_kept() {
         .set("transactional.id", "open")
         .create()
         .unwrap();
-    open.init_transactions(PATIENCE).unwrap();
+    open.init_transactions(TIMEOUT).unwrap();
     open.begin_transaction().unwrap();
     let record = FutureRecord::<(), _>::to("orders").payload("a");
-    open.send(record, PATIENCE).await.unwrap();
+    open.send(record, TIMEOUT).await.unwrap();
     for round in 1..=2 {
         produce(&broker).await;
         removed_to(&broker, "other", round * RECORDS).await;

@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// How long the worker may take for its first report.
-const REPORT_PATIENCE: Duration = Duration::from_secs(10);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(200);
 
 /// The options of `chronosctl forward start`.
@@ -100,7 +100,7 @@ pub(super) async fn run(
         .into_inner()
         .job
         .unwrap_or_default();
-    let until = Instant::now() + REPORT_PATIENCE;
+    let until = Instant::now() + REPORT_TIMEOUT;
     while old.as_ref().is_some_and(|old| has_old_report(&job, old)) && Instant::now() < until {
         sleep(PAUSE).await;
         job = get(&mut client, &job.job_id).await?;
@@ -137,7 +137,7 @@ async fn first_report(
     client: &mut Client,
     mut job: pb::ForwardJob,
 ) -> anyhow::Result<pb::ForwardJob> {
-    let until = Instant::now() + REPORT_PATIENCE;
+    let until = Instant::now() + REPORT_TIMEOUT;
     while is_starting(&job) && Instant::now() < until {
         sleep(PAUSE).await;
         job = get(client, &job.job_id).await?;

@@ -124,7 +124,7 @@ fn a_session_remembers_the_name_of_a_topic_that_it_found_by_its_id() {
     let first = asked(0, 0);
     assert_eq!(first.partitions[0].known_as, None);
     let id = sessions.finish(&first, &image, &mut answer(&first, &[]), 10, now);
-    // The same if the client sends the partition again.
+    // The session keeps the name of the topic when the client sends the partition again.
     let next = asked(id, 1);
     assert_eq!(next.partitions[0].known_as, Some(TopicName("t".into())));
 }

@@ -7,7 +7,7 @@
 use std::{
     alloc::{GlobalAlloc, Layout},
     cell::Cell,
-    ffi::c_void,
+    ffi::{c_int, c_long, c_void},
     time::{Duration, Instant},
 };
 
@@ -29,7 +29,27 @@ unsafe extern "C" {
     safe fn mi_malloc(size: usize) -> *mut c_void;
     safe fn mi_zalloc(size: usize) -> *mut c_void;
     fn mi_realloc(block: *mut c_void, size: usize) -> *mut c_void;
+    safe fn mi_option_set_default(option: c_int, value: c_long);
 }
+
+/// `mi_option_arena_reserve` in `mimalloc.h`.
+const OPTION_ARENA_KIB: c_int = 23;
+/// `mi_option_arena_max_object_size` in `mimalloc.h`.
+const OPTION_ARENA_BLOCK_MAX_KIB: c_int = 45;
+
+/// Makes arenas small, and keeps large blocks out of them. mimalloc never unmaps an arena, and `ulimit -d` counts
+/// its unused part, too. With the defaults, a request of 100 MiB ends a node that uses half of that limit.
+extern "C" fn limit_arenas() {
+    mi_option_set_default(OPTION_ARENA_KIB, 64 << 10);
+    mi_option_set_default(OPTION_ARENA_BLOCK_MAX_KIB, 8 << 10);
+}
+
+/// The constructors of RocksDB allocate before `main`, and would get an arena of 1 GiB.
+#[expect(unsafe_code, reason = "the section decides when the function runs")]
+#[used]
+// SAFETY: the function only writes two numbers, so it needs nothing that is initialized later.
+#[unsafe(link_section = ".preinit_array")]
+static BEFORE_CONSTRUCTORS: extern "C" fn() = limit_arenas;
 
 /// `malloc` aligns each block for all types that fit into it, up to this alignment.
 const MALLOC_ALIGNMENT: usize = 16;

@@ -51,7 +51,7 @@ verify: packages ## format, linters, documentation, layering; changes nothing
 	$(call timed,clippy,cargo clippy --workspace --all-targets --locked -- -D warnings)
 	$(call timed,documentation,env RUSTDOCFLAGS='-D warnings' cargo doc --workspace --no-deps --locked --quiet)
 	$(call timed,layering,cargo-deny --offline check bans licenses sources)
-	$(call timed,circles of imports,scripts/import_circles.py --limit 10)
+	$(call timed,circles of imports,scripts/import_circles.py)
 	$(call timed,linters of scripts,scripts/lint.sh)
 	$(call timed,messages in the manual,python3 -B scripts/check_messages.py)
 

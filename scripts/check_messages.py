@@ -49,7 +49,7 @@ def texts_of_code() -> str:
     """Returns all texts of the code, one per line, with "…" for each placeholder."""
     texts: list[str] = []
     for crate in CRATES:
-        for file in sorted((ROOT / crate / "src").rglob("*.rs")):
+        for file in sorted((ROOT / crate).glob("**/src/**/*.rs")):
             code = COMMENT.sub("", file.read_text(encoding="utf-8"))
             texts += (CONTINUED_LINE.sub("", text) for text in TEXT.findall(code.partition("#[cfg(test)]\nmod tests {")[0]))
     return "\n".join(PLACEHOLDER.sub("…", text) for text in texts)

@@ -14,7 +14,8 @@ from collections import defaultdict
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
-CRATES = ["storage", "replication", "scheduler", "kafka-compat", "proto", "output", "admin", "broker"]
+MANIFESTS = sorted([*ROOT.glob("*/Cargo.toml"), *ROOT.glob("broker/crates/*/Cargo.toml")])
+CRATES = [str(manifest.parent.relative_to(ROOT)) for manifest in MANIFESTS]
 COMMENT = re.compile(r"//[^\n]*|/\*.*?\*/", re.DOTALL)
 TEXT = re.compile(r'b?r(#*)".*?"\1|b?"(?:\\.|[^"\\])*"', re.DOTALL)
 ITEM = re.compile(
@@ -170,7 +171,7 @@ def circles(needs):
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--limit", type=int, default=10)
+    parser.add_argument("--limit", type=int, default=5)
     parser.add_argument("--show", action="store_true")
     parser.add_argument("crates", nargs="*", default=CRATES, metavar="CRATE")
     options = parser.parse_args()

@@ -13,26 +13,25 @@ use axum::{
 };
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::TokioIo;
+use jobs::forward::JobStatus;
+use partition::Partition;
 use security::acl::{Operation, Resource};
 use serde_json::json;
 use storage::units::TimestampMs;
-use tokio::{net::TcpListener, sync::watch, task::JoinSet, time::timeout};
+use telemetry::{ForwardFacts, ForwardJobFacts, LogFacts, NodeFacts, VisibleEnds};
+use tokio::{net::TcpListener, task::JoinSet, time::timeout};
+use tokio_util::sync::CancellationToken;
 use tower::ServiceExt;
 
 use crate::{
-    api::Broker,
+    Broker,
     auth::{
         Acceptor, Caller, Connection,
         connection::{HEADER_BYTES_MAX, LOGIN_TIMEOUT},
         header_login,
     },
-    build,
-    forward::JobStatus,
-    group::VisibleEnds,
-    health,
-    partition::Partition,
-    report,
-    telemetry::{ForwardFacts, ForwardJobFacts, LogFacts, NodeFacts},
+    diagnostics::{health, report},
+    process::build,
 };
 
 /// The pages that need no login.
@@ -45,7 +44,7 @@ const OVERDUE_MAX: u64 = 100_000;
 const STOP_GRACE: Duration = Duration::from_secs(1);
 
 /// Serves HTTP until the node stops.
-pub async fn serve(listener: TcpListener, broker: Arc<Broker>, stopped: watch::Receiver<bool>) {
+pub async fn serve(listener: TcpListener, broker: Arc<Broker>, stopped: CancellationToken) {
     let listener = Acceptor::new(listener, &broker.auth.listeners.http);
     let pages = Router::new()
         .route("/metrics", get(metrics))
@@ -67,12 +66,12 @@ async fn serve_pages(
     mut listener: Acceptor,
     pages: Router,
     idle_max: impl Fn() -> Duration,
-    stopped: watch::Receiver<bool>,
+    stopped: CancellationToken,
 ) {
     let mut connections = JoinSet::new();
     loop {
         let (stream, connection) = tokio::select! {
-            () = wait_for_stop(stopped.clone()) => break,
+            () = stopped.cancelled() => break,
             Some(_) = connections.join_next() => continue,
             accepted = listener.next() => accepted,
         };
@@ -90,7 +89,7 @@ async fn serve_pages(
         let server = http1::Builder::new()
             .max_buf_size(HEADER_BYTES_MAX as usize)
             .serve_connection(TokioIo::new(stream), respond);
-        connections.spawn(connection.serve(server, idle_max(), wait_for_stop(stopped.clone())));
+        connections.spawn(connection.serve(server, idle_max(), stopped.clone().cancelled_owned()));
     }
     drop(listener);
     let _ = timeout(STOP_GRACE, connections.join_all()).await;
@@ -109,13 +108,7 @@ pub async fn report_start(
         .route("/healthz", get(|| async { "ok\n" }))
         .route("/readyz", get(readyz))
         .fallback(|| async { (StatusCode::SERVICE_UNAVAILABLE, "the node is starting\n") });
-    let (_never, stopped) = watch::channel(false);
-    serve_pages(listener, pages, || LOGIN_TIMEOUT, stopped).await;
-}
-
-async fn wait_for_stop(mut stopped: watch::Receiver<bool>) {
-    // An error means that the sender is gone: the node has stopped.
-    let _ = stopped.wait_for(|stop| *stop).await;
+    serve_pages(listener, pages, || LOGIN_TIMEOUT, CancellationToken::new()).await;
 }
 
 /// Returns the values of a partition for the metrics. Blocks on the disk.
@@ -124,10 +117,12 @@ fn facts(partition: &Partition, now: TimestampMs) -> LogFacts<'_> {
     let backlog = partition.held().backlog(now, OVERDUE_MAX).ok();
     let since = backlog.and_then(|backlog| backlog.since);
     let late = since.map_or(0, |due| now.0.saturating_sub(due.0));
+    let held = partition.held().size();
     LogFacts {
         topic: &partition.topic,
         pinned_bytes: partition.pinned_bytes(),
-        pending: partition.held().size(),
+        held_records: held.records,
+        held_bytes: held.bytes,
         overdue: backlog.map_or(0, |backlog| backlog.due),
         oldest_overdue: Duration::from_millis(u64::try_from(late).unwrap_or(0)),
         timers_in_memory: backlog.map_or(0, |backlog| backlog.timers_in_memory),

@@ -4,8 +4,9 @@
 //! |---|---|---|---|---|
 //! | openraft's core, log and state-machine tasks (in `metadata`) | 1 each | the metadata log, the next image | `propose` | `Metadata::stop` |
 //! | `metadata-log` thread (in `metadata`) | 1 | syncing entries and votes | changes from openraft's core | with that core |
-//! | `cluster::member` | 1 in a cluster, and 1 for each other node | heartbeats, the lease, the controller's decisions | metadata images, answers, timers | shutdown |
-//! | `node::shared` | 1 in a cluster | the level, the declared settings | metadata images, reloads | shutdown |
+//! | `cluster::tasks` | 1 in a cluster, and 1 for each other node | heartbeats, the lease, the controller's decisions | metadata images, answers, timers | shutdown |
+//! | `peers::listener`, `peers::connection` (in `metadata`) | per connection between nodes | its socket | calls, responses | the other node disconnects, shutdown |
+//! | `replicas::following` (in `cluster`) | per partition that another node leads | copying its log | responses of the leader | the leader changes, shutdown |
 //! | `node::follow` | 1 | opening and removing partitions | metadata images | with the node |
 //! | `node::shared` | 1 in a cluster | the level of the folder and of connections, this node's settings in the metadata | metadata images, reloads | shutdown |
 //! | `firing::fire_loop` | 1 for each core, 4 at most | deadlines, firing | `FireHandle::watch`, commits, `timerfd` | shutdown |
@@ -17,16 +18,16 @@
 //! | `deleted-topics` thread (in `partition`) | 1 while there are deleted topics | removing their folders | `Registry::reconcile` | with the last folder |
 //! | connection reader and writer (in `kafka-compat`) | per connection | its socket | frames, responses | client disconnects, shutdown |
 //! | gRPC connections (in `grpc::server`, on threads of `node::admin`) | per connection | its socket | calls, responses | client disconnects, shutdown |
-//! | `coordinator::runtime` | 2: groups, transactions | loading, deadlines | metadata images, writes, a timer | shutdown |
-//! | group shard (mutex in `coordinator`) | per partition of `__consumer_offsets` | its groups | requests, deadlines | topic deleted |
-//! | transaction shard (mutex in `coordinator`) | per partition of `__transaction_state` | its transactional ids | requests, deadlines | topic deleted |
+//! | `coordinators::runtime` | 2: groups, transactions | loading, deadlines | metadata images, writes, a timer | shutdown |
+//! | group shard (mutex in `coordinators`) | per partition of `__consumer_offsets` | its groups | requests, deadlines | topic deleted |
+//! | transaction shard (mutex in `coordinators`) | per partition of `__transaction_state` | its transactional ids | requests, deadlines | topic deleted |
 //! | `Transactions::finish` | per transaction that ends | writing its markers and its final state | `Ending`s of shards | when written, shutdown |
-//! | `compaction` | 1 | compacting logs | a timer | shutdown |
-//! | `scrub` | 1 | finding damage in logs | a timer | shutdown |
+//! | `background::compaction` | 1 | compacting logs | a timer | shutdown |
+//! | `background::scrub` | 1 | finding damage in logs | a timer | shutdown |
 //! | `replay::job` | 1, and 1 for each running job | the progress of a job | metadata images | shutdown |
 //! | `forward::supervisor` | 1, and 1 for each running job | worker processes, the progress of jobs | metadata images, reports | shutdown |
 //! | `forward::in_settings` | 1 | the job that the settings define | a timer, reloads | shutdown |
-//! | `partition::message_id_task` | 1 | writing message ids to their index | number of ids in memory, a timer | shutdown |
+//! | `background::message_ids` | 1 | writing message ids to their index | number of ids in memory, a timer | shutdown |
 //! | `auth::listeners` | 1 | reading certificates and token keys again | a timer, reloads | shutdown |
 //! | `node::checkpoints` | 1 | checkpoints of logs | a timer | shutdown |
 //! | `node::sync_busy_logs` | 1 | syncing logs for which no client waits | a timer | shutdown |
@@ -34,43 +35,14 @@
 // The compiler needs this depth for the layout of futures that call the controller.
 #![recursion_limit = "256"]
 
-pub mod allocator;
 pub mod api;
 pub mod auth;
-mod block_on;
-pub mod build;
-pub mod capacity;
+mod broker;
 pub mod cli;
-pub mod cluster;
-pub mod compaction;
-pub mod coordinator;
-mod error_code;
-pub mod firing;
-pub mod forward;
-pub mod group;
+pub mod diagnostics;
 pub mod grpc;
-pub mod health;
-pub mod held;
 pub mod http;
-pub mod ids;
-pub mod level;
-pub mod message_ids;
-pub mod metadata;
 pub mod node;
-mod offset_and_epoch;
-pub mod pace;
-pub mod partition;
-pub mod peers;
-pub mod re2;
-pub mod reference;
-pub mod replay;
-pub mod replicas;
-pub mod report;
-pub mod requests;
-pub mod scrub;
-pub mod settings;
-pub mod support_bundle;
-pub mod telemetry;
-pub mod token;
-pub mod transaction;
-pub mod wal;
+pub mod process;
+
+pub use self::broker::Broker;

@@ -4,25 +4,22 @@
 #![recursion_limit = "256"]
 
 mod preloaded_clock;
-mod service_manager;
 
 use std::{io::Write, process::ExitCode, time::Duration};
 
 use anyhow::Context;
 use broker::{
-    allocator,
     auth::{OpenListeners, bootstrap::Bootstrap, user_file},
-    cli::{Cli, Command, ConfigCommand, Settings, UserCommand},
-    cluster::{self, WaitReason, join_address},
+    cli::{Cli, Command, ConfigCommand, Settings, UserCommand, reference, wal},
     node::Node,
-    reference,
-    settings::{Config, ConfigError, LiveConfig, Sources},
-    telemetry::Loggers,
-    wal,
+    process::{allocator, service_manager},
 };
 use clap::Parser;
+use cluster::WaitReason;
 use rustix::process::{Resource, getrlimit, setrlimit};
 use security::Protocol;
+use settings::{Config, ConfigError, LiveConfig, Sources, join_address};
+use telemetry::Loggers;
 use tokio::{
     signal::unix::{Signal, SignalKind, signal},
     time::Instant,
@@ -44,7 +41,7 @@ const DEFAULT_FILE: &str = "/etc/chronos/chronos.toml";
 
 fn main() -> ExitCode {
     preloaded_clock::allow();
-    allocator::disable_huge_pages();
+    partition::disable_huge_pages();
     let cli = Cli::parse();
     let result = match cli.command {
         Some(Command::Start) | None => return with_config(&cli.settings, run),
@@ -120,7 +117,7 @@ fn read_config(settings: &Settings) -> Result<LiveConfig, ConfigError> {
 fn run(config: &LiveConfig) -> anyhow::Result<()> {
     let loggers = Loggers::start(config.get().text("log.format").0 == "json");
     config.get().effective().warn_of_earlier();
-    broker::settings::warn_of_unknown_variables();
+    settings::warn_of_unknown_variables();
     for warning in config.get().effective().cluster_warnings() {
         tracing::warn!("{warning}");
     }

@@ -30,9 +30,9 @@ use security::{
 use tokio::{
     io::AsyncReadExt,
     net::TcpStream,
-    sync::watch,
     time::{Instant, Sleep, error::Elapsed, sleep, timeout, timeout_at},
 };
+use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
 use crate::{
@@ -74,14 +74,14 @@ pub(crate) async fn run<S: Service>(
     (peer, slot): (SocketAddr, &Arc<Slot>),
     service: Arc<S>,
     shared: &Shared,
-    mut shutdown: watch::Receiver<bool>,
+    shutdown: CancellationToken,
 ) {
     if stream.set_nodelay(true).is_err() {
         return;
     }
     let accepted = tokio::select! {
     biased;
-    _ = shutdown.wait_for(|stop| *stop) => return,
+    () = shutdown.cancelled() => return,
     () = slot.evicted() => return shared.log_full(peer),
     accepted = accept(stream, peer, &*service, shared) => accepted,
     };
@@ -103,7 +103,7 @@ pub(crate) async fn run<S: Service>(
     let mut write = tokio::spawn(writing);
     tokio::select! {
         biased;
-        _ = shutdown.wait_for(|stop| *stop) => {}
+        () = shutdown.cancelled() => {}
         () = service.interrupted() => return write.abort(),
         () = slot.evicted() => {
             shared.log_full(peer);

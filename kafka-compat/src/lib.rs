@@ -19,6 +19,7 @@ pub mod frame;
 pub mod guard;
 pub mod header;
 mod idle;
+pub mod limits;
 mod log_dirs_response;
 mod login;
 pub mod marker_request;

@@ -10,10 +10,8 @@ use std::{
 use futures::future::join_all;
 use parking_lot::Mutex;
 use security::{Listener, Session};
-use tokio::{
-    net::{TcpListener, TcpStream},
-    sync::watch,
-};
+use tokio::net::{TcpListener, TcpStream};
+use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
 use crate::{
@@ -26,23 +24,12 @@ use crate::{
 /// The pause after a failed accept, for example when there are too many open files.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// The current limits of connections.
-#[derive(Clone, Copy, Debug)]
-pub struct Limits {
-    /// The setting `socket.request.max.bytes`.
-    pub request_bytes_max: usize,
-    /// The setting `max.connections`.
-    pub connections_max: usize,
-    /// The setting `connections.max.idle.ms`.
-    pub idle: Duration,
-}
-
-/// Serves connections until `shutdown` is true.
+/// Serves connections until `shutdown` is cancelled.
 pub async fn serve<S: Service>(
     listeners: Vec<(TcpListener, Listener)>,
     service: Arc<S>,
     slots: SlotLimits,
-    shutdown: watch::Receiver<bool>,
+    shutdown: CancellationToken,
 ) {
     let (open, slots) = (Arc::new(Open::default()), Slots::new(slots));
     let accepting = listeners.into_iter().map(|(port, listener)| {
@@ -61,12 +48,12 @@ async fn accept<S: Service>(
     shared: Arc<Shared>,
     service: &Arc<S>,
     open: &Arc<Open>,
-    mut shutdown: watch::Receiver<bool>,
+    shutdown: CancellationToken,
 ) {
     loop {
         let (stream, peer) = tokio::select! {
             biased;
-            _ = shutdown.wait_for(|stop| *stop) => return,
+            () = shutdown.cancelled() => return,
             accepted = next_connection(&listener, &shared.listener.name) => accepted,
         };
         let ip = peer.ip().to_canonical();
@@ -84,7 +71,8 @@ async fn accept<S: Service>(
         if !shared.listener.requires_login {
             slot.log_in(&Session::anonymous(&shared.listener.name, ip));
         }
-        let (service, shutdown) = (Arc::clone(service), shutdown.clone());
+        // Each poll of a token locks it, so connections do not share one.
+        let (service, shutdown) = (Arc::clone(service), shutdown.child_token());
         let shared = Arc::clone(&shared);
         tokio::spawn(async move {
             let _counted = counted;

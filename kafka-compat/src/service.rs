@@ -5,7 +5,7 @@ use std::{future::Future, net::IpAddr, pin::Pin, sync::Arc, time::Duration};
 use kafka_protocol::messages::ApiKey;
 use security::{Session, sasl::LoginError, users::Users};
 
-use crate::{request::Request, response::Response, server::Limits};
+use crate::{limits::Limits, request::Request, response::Response};
 
 /// The result of handling a request.
 #[expect(

@@ -16,13 +16,14 @@ use kafka_compat::protocol::{
     },
     protocol::StrBytes,
 };
+use metadata::AccessCommand;
 use security::acl::{
     Acl, AclFilter, Operation, Pattern, PatternFilter, Permission, Resource, ResourceType,
 };
 use storage::blocking;
 
-use super::{Broker, Caller, authorized, auto_create::Refused, error_code::Kafka};
-use crate::{auth::change_access, metadata::AccessCommand};
+use super::{Caller, authorized, auto_create::Refused, error_code::Kafka};
+use crate::{Broker, auth::change_access};
 
 /// The code with which a filter selects all values.
 const ANY: i8 = 1;

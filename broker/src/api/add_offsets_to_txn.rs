@@ -3,12 +3,14 @@
 
 use std::sync::Arc;
 
+use coordinators::{partition_of, transaction::Partitions};
 use kafka_compat::protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
+use metadata::CONSUMER_OFFSETS;
 use security::acl::{Operation, Resource};
 use storage::units::Producer;
 
-use super::{Broker, Caller, transactional};
-use crate::{coordinator::partition_of, metadata::CONSUMER_OFFSETS, transaction::Partitions};
+use super::{Caller, transactional};
+use crate::Broker;
 
 /// The first version whose clients know `PRODUCER_FENCED`.
 const SAYS_FENCED: i16 = 2;

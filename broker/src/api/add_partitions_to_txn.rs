@@ -5,6 +5,7 @@
 
 use std::{collections::HashSet, sync::Arc};
 
+use coordinators::transaction::Partitions;
 use kafka_compat::protocol::{
     error::ResponseError as Kafka,
     messages::{
@@ -16,14 +17,12 @@ use kafka_compat::protocol::{
         },
     },
 };
+use metadata::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 use security::acl::{Operation, Resource};
 use storage::units::Producer;
 
-use super::{Broker, Caller, lookup, transactional};
-use crate::{
-    metadata::{CONSUMER_OFFSETS, TRANSACTION_STATE},
-    transaction::Partitions,
-};
+use super::{Caller, lookup, transactional};
+use crate::Broker;
 
 /// The first version with several transactions in a request.
 const BATCHED: i16 = 4;

@@ -12,15 +12,14 @@ use kafka_compat::protocol::{
     },
     protocol::StrBytes,
 };
+use metadata::AccessCommand;
 use security::{
     acl::{Operation, Resource},
     quota::{Entity, Kind, Name, Value},
 };
 
-use super::{
-    Broker, Caller, authorized, auto_create::Refused, error_code::Kafka, repeated::repeated,
-};
-use crate::{auth::change_access, metadata::AccessCommand};
+use super::{Caller, authorized, auto_create::Refused, error_code::Kafka, repeated::repeated};
+use crate::{Broker, auth::change_access};
 
 /// An entity as a request names it: the name for each type.
 type Named = BTreeMap<StrBytes, Option<StrBytes>>;

@@ -9,12 +9,13 @@ use kafka_compat::protocol::messages::{
 };
 
 use super::{
-    Broker, Caller,
+    Caller,
     auto_create::Refused,
     config_change::{self, BROKER_LOGGER, Changes},
     error_code::Kafka,
     repeated::repeated,
 };
+use crate::Broker;
 
 pub(super) async fn handle(
     broker: &Broker,

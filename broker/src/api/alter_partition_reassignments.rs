@@ -11,10 +11,11 @@ use kafka_compat::protocol::{
     },
     protocol::StrBytes,
 };
+use metadata::{Image, Topic};
 use security::acl::{Operation, Resource};
 
-use super::{Broker, Caller, authorized, auto_create::refuse_replicas, error_code::Kafka};
-use crate::metadata::{Image, Topic};
+use super::{Caller, authorized, auto_create::refuse_replicas, error_code::Kafka};
+use crate::Broker;
 
 pub(super) async fn handle(
     broker: &Broker,

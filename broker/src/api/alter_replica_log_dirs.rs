@@ -11,7 +11,8 @@ use kafka_compat::protocol::messages::{
 };
 use security::acl::{Operation, Resource};
 
-use super::{Broker, Caller, error_code::Kafka, lookup};
+use super::{Caller, error_code::Kafka, lookup};
+use crate::Broker;
 
 pub(super) fn handle(
     broker: &Broker,

@@ -14,14 +14,15 @@ use kafka_compat::protocol::{
     },
     protocol::StrBytes,
 };
+use metadata::AccessCommand;
 use security::{
     acl::{Operation, Resource},
     scram::{Credential, Hash, ITERATIONS},
     users::{SecretKey, Users},
 };
 
-use super::{Broker, Caller, authorized, auto_create::Refused, error_code::Kafka};
-use crate::{auth::change_access, metadata::AccessCommand};
+use super::{Caller, authorized, auto_create::Refused, error_code::Kafka};
+use crate::{Broker, auth::change_access};
 
 /// The new credential of a mechanism; `None` deletes it.
 type Change = (Hash, Option<Credential>);

@@ -2,23 +2,22 @@
 
 use std::collections::BTreeMap;
 
+use cluster::{
+    layout::REPLICAS,
+    placement::{self, Candidate, NewPartitions},
+};
 use kafka_compat::protocol::messages::BrokerId;
+use metadata::{Command, Image, Outcome};
+use settings::{DEFAULT_REPLICAS, Layer, MIN_INSYNC};
 use storage::units::TopicId;
 
 use super::{
-    Broker, Caller,
+    Caller,
     error_code::{self, Kafka},
     in_flight::Accepted,
     topic_name,
 };
-use crate::{
-    cluster::{
-        layout::REPLICAS,
-        placement::{self, Candidate, NewPartitions},
-    },
-    metadata::{Command, Image, Outcome},
-    settings::{DEFAULT_REPLICAS, Layer, MIN_INSYNC},
-};
+use crate::Broker;
 
 /// A topic to create, with defaults filled in.
 pub(super) struct Wish {
@@ -164,7 +163,7 @@ pub(super) fn place(broker: &Broker, new: NewPartitions) -> Vec<Vec<i32>> {
     if !image.has_members() {
         return vec![vec![broker.node_id]; new.count];
     }
-    let candidate = |(id, broker): (i32, &crate::metadata::Broker)| Candidate {
+    let candidate = |(id, broker): (i32, &metadata::Broker)| Candidate {
         id,
         rack: broker.rack.clone(),
     };
@@ -186,7 +185,7 @@ pub(super) fn check_files(
 ) -> Result<Accepted<usize>, Refused> {
     let count = usize::try_from(count).unwrap_or(0);
     broker.new_partitions.accept(topic, count, |changes| {
-        let (image, limit) = (broker.metadata.image(), crate::capacity::files());
+        let (image, limit) = (broker.metadata.image(), crate::process::capacity::files());
         let now: usize = image.topics.values().map(|t| t.partitions.len()).sum();
         let of = |topic: &str| image.topics.get(topic).map_or(0, |t| t.partitions.len());
         let added: usize = changes.iter().map(|(topic, count)| count.saturating_sub(of(topic))).sum();

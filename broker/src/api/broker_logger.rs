@@ -1,10 +1,9 @@
 //! The log levels of this node, as Kafka's broker loggers (KIP-412). Changes last until the node stops.
 
+use settings::{ConfigEntry, Kind, source};
+use telemetry::{LEVELS, Loggers};
+
 use super::{auto_create::Refused, config_change::Changes, error_code::Kafka};
-use crate::{
-    settings::{ConfigEntry, Kind, source},
-    telemetry::{LEVELS, Loggers},
-};
 
 /// Returns all loggers with their levels.
 pub(super) fn describe(loggers: &Loggers) -> Vec<ConfigEntry> {

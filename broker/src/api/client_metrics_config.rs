@@ -5,11 +5,10 @@
 
 use std::collections::BTreeMap;
 
+use coordinators::re2;
+use settings::{ConfigEntry, Kind, Synonym, list_items, source};
+
 use super::{auto_create::Refused, error_code::Kafka};
-use crate::{
-    re2,
-    settings::{ConfigEntry, Kind, Synonym, list_items, source},
-};
 
 const INTERVAL: &str = "interval.ms";
 const MATCH: &str = "match";

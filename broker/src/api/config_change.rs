@@ -4,10 +4,12 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use kafka_compat::protocol::protocol::StrBytes;
+use metadata::{Command, Outcome, Topic, alter};
 use security::acl::{Operation, Resource};
+use settings::{Config, Kind, find_key, topic_config};
 
 use super::{
-    Broker, Caller, authorized,
+    Caller, authorized,
     auto_create::Refused,
     broker_logger, client_metrics_config,
     error_code::{self, Kafka},
@@ -15,10 +17,7 @@ use super::{
     repeated::repeated,
     topic_name,
 };
-use crate::{
-    metadata::{Command, Outcome, Topic, alter},
-    settings::{Config, Kind, find_key, topic_config},
-};
+use crate::Broker;
 
 /// Resource types of Kafka's protocol.
 pub(super) const TOPIC: i8 = 2;

@@ -1,5 +1,6 @@
 //! ConsumerGroupDescribe (key 69): versions 0 and 1 (KIP-848). v1 adds the protocol that each member uses (KIP-1099).
 
+use coordinators::group::Refused;
 use kafka_compat::protocol::{
     messages::{
         ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, GroupId,
@@ -9,8 +10,8 @@ use kafka_compat::protocol::{
 };
 use security::acl::{Operation, Resource};
 
-use super::{Broker, Caller, authorized, error_code::Kafka, group_id, repeated::unique};
-use crate::group::Refused;
+use super::{Caller, authorized, error_code::Kafka, group_id, repeated::unique};
+use crate::Broker;
 
 pub(crate) fn handle(
     broker: &Broker,

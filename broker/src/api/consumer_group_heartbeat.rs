@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use coordinators::group::{self, ConsumerHeartbeatRequest, ConsumerHeartbeatResponse, Refused};
 use kafka_compat::protocol::{
     messages::{
         ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
@@ -13,8 +14,8 @@ use kafka_compat::protocol::{
 };
 use security::acl::{Operation, Resource};
 
-use super::{Broker, Caller};
-use crate::group::{self, ConsumerHeartbeatRequest, ConsumerHeartbeatResponse, Refused};
+use super::Caller;
+use crate::Broker;
 
 pub(super) async fn handle(
     broker: Arc<Broker>,

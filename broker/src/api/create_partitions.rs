@@ -1,5 +1,6 @@
 //! CreatePartitions (key 37): versions 0 to 3. Partitions are only added, and never to internal topics.
 
+use cluster::placement::NewPartitions;
 use kafka_compat::protocol::{
     messages::{
         CreatePartitionsRequest, CreatePartitionsResponse,
@@ -8,19 +9,17 @@ use kafka_compat::protocol::{
     },
     protocol::StrBytes,
 };
+use metadata::{Command, Image, Outcome};
 use security::acl::{Operation, Resource};
 use storage::units::TopicId;
 
 use super::{
-    Broker, Caller, authorized,
+    Caller, authorized,
     auto_create::{PARTITIONS_MAX, Refused, check_assignment, check_files, place},
     error_code::{self, Kafka},
     repeated::repeated,
 };
-use crate::{
-    cluster::placement::NewPartitions,
-    metadata::{Command, Image, Outcome},
-};
+use crate::Broker;
 
 /// The first version whose clients know `THROTTLING_QUOTA_EXCEEDED`.
 const KNOWS_QUOTA: i16 = 3;

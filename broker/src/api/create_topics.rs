@@ -14,15 +14,16 @@ use kafka_compat::protocol::{
     protocol::StrBytes,
 };
 use security::acl::{Operation, Resource};
+use settings::topic_config;
 use storage::units::TopicId;
 
 use super::{
-    Broker, Caller, authorized,
+    Caller, authorized,
     auto_create::{self, Refused, Wish},
     error_code::Kafka,
     repeated::repeated,
 };
-use crate::settings::topic_config;
+use crate::Broker;
 
 /// The first version with the settings in the response.
 const WITH_CONFIGS: i16 = 5;

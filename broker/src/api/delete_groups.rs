@@ -7,7 +7,8 @@ use kafka_compat::protocol::messages::{
 };
 use security::acl::{Operation, Resource};
 
-use super::{Broker, Caller, group_id};
+use super::{Caller, group_id};
+use crate::Broker;
 
 pub(crate) async fn handle(
     broker: Arc<Broker>,

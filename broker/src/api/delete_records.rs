@@ -11,16 +11,17 @@ use kafka_compat::protocol::messages::{
     DeleteRecordsRequest, DeleteRecordsResponse,
     delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult},
 };
+use partition::Partition;
 use security::acl::{Operation, Resource};
 use storage::units::Offset;
 use tokio::time::{Instant, timeout_at};
 
 use super::{
-    Broker, Caller,
+    Caller,
     error_code::{self, Kafka},
     lookup,
 };
-use crate::partition::Partition;
+use crate::Broker;
 
 const HIGH_WATERMARK: i64 = -1;
 const NONE: i64 = -1;

@@ -11,16 +11,17 @@ use kafka_compat::protocol::{
     },
     protocol::StrBytes,
 };
+use metadata::{Command, Image, Topic};
 use security::acl::{Operation, Resource};
 use storage::units::TopicId;
 
 use super::{
-    Broker, Caller, authorized,
+    Caller, authorized,
     error_code::{self, Kafka},
     lookup,
     repeated::repeated,
 };
-use crate::metadata::{Command, Image, Topic};
+use crate::Broker;
 
 /// The first version whose clients know `THROTTLING_QUOTA_EXCEEDED`.
 const KNOWS_QUOTA: i16 = 5;

@@ -16,7 +16,8 @@ use security::{
     quota::{Entity, Values},
 };
 
-use super::{Broker, Caller, auto_create::Refused, error_code::Kafka};
+use super::{Caller, auto_create::Refused, error_code::Kafka};
+use crate::Broker;
 
 const IP: &str = "ip";
 const ENTITIES: [&str; 3] = [IP, "user", "client-id"];

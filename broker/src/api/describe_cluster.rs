@@ -9,7 +9,8 @@ use kafka_compat::protocol::{
 };
 use security::acl::Resource;
 
-use super::{Broker, Caller, authorized, error_code::Kafka};
+use super::{Caller, authorized, error_code::Kafka};
+use crate::Broker;
 
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;

@@ -15,10 +15,11 @@ use kafka_compat::protocol::{
     protocol::StrBytes,
 };
 use security::acl::Operation;
+use settings::{ConfigEntry, Layer, source};
 use storage::blocking;
 
 use super::{
-    Broker, Caller,
+    Caller,
     auto_create::Refused,
     broker_logger, client_metrics_config,
     config_change::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC, authorize},
@@ -26,7 +27,7 @@ use super::{
     error_code::Kafka,
     group_config, topic_name,
 };
-use crate::settings::{ConfigEntry, Layer, source};
+use crate::Broker;
 
 /// Describing more resources takes milliseconds; the thread's other tasks then move to another thread.
 const INLINE_MAX: usize = 100;

@@ -9,7 +9,8 @@ use kafka_compat::protocol::{
 };
 use security::acl::{Operation, Resource};
 
-use super::{Broker, Caller, authorized, repeated::unique};
+use super::{Caller, authorized, repeated::unique};
+use crate::Broker;
 
 const DEAD: StrBytes = StrBytes::from_static_str("Dead");
 /// The first version with error messages.

@@ -13,11 +13,11 @@ use kafka_compat::protocol::{
     },
     protocol::StrBytes,
 };
-
 use security::acl::{Operation, Resource};
 use storage::log::Log;
 
-use super::{Broker, Caller};
+use super::Caller;
+use crate::Broker;
 
 pub(super) fn handle(
     broker: &Broker,

@@ -10,10 +10,11 @@ use kafka_compat::protocol::{
     },
     protocol::StrBytes,
 };
+use metadata::Image;
 use security::acl::Operation;
 
-use super::{Broker, Caller, authorized, error_code::Kafka, lookup, topic_name};
-use crate::metadata::Image;
+use super::{Caller, authorized, error_code::Kafka, lookup, topic_name};
+use crate::Broker;
 
 pub(super) fn handle(
     broker: &Broker,

@@ -7,11 +7,12 @@ use kafka_compat::protocol::{
     },
     protocol::StrBytes,
 };
+use metadata::QuorumReplica;
 use security::acl::{Operation, Resource};
 use uuid::Uuid;
 
-use super::{Broker, Caller, authorized, auto_create::METADATA_TOPIC, error_code::Kafka};
-use crate::metadata::QuorumReplica;
+use super::{Caller, authorized, auto_create::METADATA_TOPIC, error_code::Kafka};
+use crate::Broker;
 
 pub(super) async fn handle(
     broker: &Broker,

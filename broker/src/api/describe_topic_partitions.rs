@@ -12,10 +12,11 @@ use kafka_compat::protocol::{
     },
     protocol::StrBytes,
 };
+use metadata::{Image, Topic};
 use security::acl::{Operation, Resource};
 
-use super::{Broker, Caller, authorized, error_code::Kafka, topic_name};
-use crate::metadata::{Image, Topic};
+use super::{Caller, authorized, error_code::Kafka, topic_name};
+use crate::Broker;
 
 pub(super) fn handle(
     broker: &Broker,

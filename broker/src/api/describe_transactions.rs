@@ -1,6 +1,7 @@
 //! DescribeTransactions (key 65): version 0 (KIP-664). Returns the producers of transactional ids, and the partitions of their
 //! transactions.
 
+use coordinators::transaction::Transaction;
 use kafka_compat::protocol::{
     error::ResponseError as Kafka,
     messages::{
@@ -11,8 +12,8 @@ use kafka_compat::protocol::{
 };
 use security::acl::{Operation, Resource};
 
-use super::{Broker, Caller, lookup, repeated::unique};
-use crate::transaction::Transaction;
+use super::{Caller, lookup, repeated::unique};
+use crate::Broker;
 
 pub(super) fn handle(
     broker: &Broker,

@@ -12,10 +12,11 @@ use kafka_compat::protocol::{
 use security::acl::{Operation, Resource};
 
 use super::{
-    Broker, Caller,
+    Caller,
     error_code::Kafka,
     repeated::{repeated, unique},
 };
+use crate::Broker;
 
 pub(super) fn handle(
     broker: &Broker,

@@ -3,6 +3,7 @@
 
 use std::collections::HashMap;
 
+use cluster::Election;
 use kafka_compat::protocol::{
     messages::{
         ElectLeadersRequest, ElectLeadersResponse,
@@ -11,13 +12,11 @@ use kafka_compat::protocol::{
     },
     protocol::StrBytes,
 };
+use metadata::{Image, PartitionState};
 use security::acl::{Operation, Resource};
 
-use super::{Broker, Caller, authorized, auto_create::Refused, error_code::Kafka, lookup};
-use crate::{
-    cluster::Election,
-    metadata::{Image, PartitionState},
-};
+use super::{Caller, authorized, auto_create::Refused, error_code::Kafka, lookup};
+use crate::Broker;
 
 const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;

@@ -9,7 +9,8 @@ use kafka_compat::protocol::messages::{EndTxnRequest, EndTxnResponse, ProducerId
 use security::acl::{Operation, Resource};
 use storage::{control::MarkerKind, units::Producer};
 
-use super::{Broker, Caller, transactional};
+use super::{Caller, transactional};
+use crate::Broker;
 
 /// The first version whose clients know `PRODUCER_FENCED`.
 const SAYS_FENCED: i16 = 2;

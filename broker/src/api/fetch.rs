@@ -15,6 +15,8 @@ use kafka_compat::{
     fetch_response::{FetchBody, FetchPartitionBody, FetchTopicBody, NodeEndpoint},
     protocol::messages::FetchRequest,
 };
+use metadata::{Image, Topic};
+use partition::Partition;
 use security::acl::{Operation, Resource};
 use storage::{
     blocking,
@@ -27,15 +29,12 @@ use tokio::{
 };
 
 use super::{
-    Broker, Caller,
+    Caller,
     error_code::{self, Kafka},
     fetch_session::{Asked, Context},
     lookup::{self, NO_EPOCH},
 };
-use crate::{
-    metadata::{Image, Topic},
-    partition::Partition,
-};
+use crate::Broker;
 
 const READ_COMMITTED: i8 = 1;
 /// The first version whose clients know `KAFKA_STORAGE_ERROR`.

@@ -17,6 +17,7 @@ use kafka_compat::{
         protocol::StrBytes,
     },
 };
+use metadata::Image;
 use parking_lot::Mutex;
 use storage::units::TopicId;
 use tokio::{
@@ -25,7 +26,6 @@ use tokio::{
 };
 
 use super::{error_code::Kafka, lookup};
-use crate::metadata::Image;
 
 /// A session that was not used for this long can be replaced by any other, one that is older than this by a larger one.
 const EVICT_AFTER: Duration = Duration::from_mins(2);

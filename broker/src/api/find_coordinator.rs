@@ -9,13 +9,11 @@ use kafka_compat::protocol::{
     },
     protocol::StrBytes,
 };
+use metadata::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 use security::acl::{Operation, Resource};
 
-use super::{Broker, Caller, authorized, error_code::Kafka, internal_topics};
-use crate::{
-    coordinator,
-    metadata::{CONSUMER_OFFSETS, TRANSACTION_STATE},
-};
+use super::{Caller, authorized, error_code::Kafka, internal_topics};
+use crate::Broker;
 
 const MESSAGE: &str = "The coordinator is not available.";
 /// The highest key type: share groups, from v6 on (KIP-932).
@@ -91,7 +89,7 @@ pub(super) async fn handle(
 
 fn coordinator_of(broker: &Broker, caller: &Caller, topic: &str, key: &str) -> Coordinator {
     let image = broker.metadata.image();
-    let found = coordinator::node_of(&image, topic, key);
+    let found = coordinators::node_of(&image, topic, key);
     let found =
         found.and_then(|id| Some((id, image.brokers.get(&id)?.address(caller.listener())?)));
     let Some((id, (host, port))) = found else {

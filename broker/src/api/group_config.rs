@@ -5,12 +5,13 @@
 
 use std::collections::BTreeMap;
 
-use super::{auto_create::Refused, error_code::Kafka};
-use crate::settings::{
+use settings::{
     Config, ConfigEntry, Synonym,
     consumer_groups::{ASSIGNMENT_INTERVAL, HEARTBEAT_INTERVAL, SESSION_TIMEOUT},
     source,
 };
+
+use super::{auto_create::Refused, error_code::Kafka};
 
 /// The names of all settings, sorted.
 const NAMES: [&str; 3] = [ASSIGNMENT_INTERVAL, HEARTBEAT_INTERVAL, SESSION_TIMEOUT];

@@ -1,8 +1,7 @@
 //! The common part of the group APIs.
 
+use coordinators::group::Identity;
 use kafka_compat::protocol::{error::ResponseError as Kafka, protocol::StrBytes};
-
-use crate::group::Identity;
 
 /// Refuses an empty group id, as Kafka does for groups with members. Source: Apache Kafka, `GroupCoordinatorService.isGroupIdNotEmpty`.
 pub(super) fn refuse_empty(group: &str) -> Result<(), Kafka> {

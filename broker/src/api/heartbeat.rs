@@ -5,7 +5,8 @@ use std::sync::Arc;
 use kafka_compat::protocol::messages::{HeartbeatRequest, HeartbeatResponse};
 use security::acl::{Operation, Resource};
 
-use super::{Broker, Caller, group_id};
+use super::{Caller, group_id};
+use crate::Broker;
 
 pub(super) async fn handle(
     broker: Arc<Broker>,

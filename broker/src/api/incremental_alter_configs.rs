@@ -8,14 +8,15 @@ use kafka_compat::protocol::messages::{
     incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
     incremental_alter_configs_response::AlterConfigsResourceResponse,
 };
+use settings::Config;
 
 use super::{
-    Broker, Caller,
+    Caller,
     auto_create::Refused,
     config_change::{self, Changes, Target},
     error_code::Kafka,
 };
-use crate::settings::Config;
+use crate::Broker;
 
 const SET: i8 = 0;
 const DELETE: i8 = 1;

@@ -9,11 +9,8 @@ use kafka_compat::protocol::messages::{InitProducerIdRequest, InitProducerIdResp
 use security::acl::{Operation, Resource};
 use storage::units::Producer;
 
-use super::{
-    Broker, Caller,
-    error_code::{self, Kafka},
-    transactional,
-};
+use super::{Caller, error_code::Kafka, transactional};
+use crate::Broker;
 
 /// The first version whose clients know `PRODUCER_FENCED`.
 const SAYS_FENCED: i16 = 4;
@@ -59,7 +56,7 @@ async fn give(
     // As in Kafka, an idempotent producer that asks again gets a new id with epoch 0: without a transactional id, the broker cannot know
     // whether the old id is still in use.
     let id = broker.producer_ids.next(&broker.metadata).await;
-    let id = id.map_err(|e| error_code::of_producer_ids(&e))?;
+    let id = id.map_err(|e| coordinators::transaction::producer_id_error(&e))?;
     Ok(Producer { id, epoch: 0 })
 }
 

@@ -3,14 +3,14 @@
 
 use std::{collections::BTreeMap, future::Future, time::Duration};
 
+use metadata::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 use tokio::time::timeout;
 
 use super::{
-    Broker,
     auto_create::{self, Wish},
     error_code::Kafka,
 };
-use crate::metadata::{CONSUMER_OFFSETS, TRANSACTION_STATE};
+use crate::Broker;
 
 /// How long a request waits until a new coordinator is loaded.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(2);

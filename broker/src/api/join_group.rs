@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use coordinators::{group::JoinRequest, run_for_each};
 use kafka_compat::protocol::{
     error::ResponseError as Kafka,
     messages::{JoinGroupRequest, JoinGroupResponse},
@@ -13,8 +14,8 @@ use kafka_compat::protocol::{
 };
 use security::acl::{Operation, Resource};
 
-use super::{Broker, Caller, group_id};
-use crate::{coordinator::run_for_each, group::JoinRequest};
+use super::{Caller, group_id};
+use crate::Broker;
 
 pub(super) async fn handle(
     broker: Arc<Broker>,

@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
+use coordinators::group::Leaving;
 use kafka_compat::protocol::{
     error::ResponseError as Kafka,
     messages::{LeaveGroupRequest, LeaveGroupResponse, leave_group_response::MemberResponse},
 };
 use security::acl::{Operation, Resource};
 
-use super::{Broker, Caller, group_id};
-use crate::group::Leaving;
+use super::{Caller, group_id};
+use crate::Broker;
 
 pub(super) async fn handle(
     broker: Arc<Broker>,

@@ -10,10 +10,11 @@ use kafka_compat::protocol::{
 use security::acl::{Operation, Resource};
 
 use super::{
-    Broker, Caller,
+    Caller,
     config_change::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC},
     error_code::Kafka,
 };
+use crate::Broker;
 
 const ALL: [i8; 5] = [TOPIC, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP];
 

@@ -8,7 +8,8 @@ use kafka_compat::protocol::{
 };
 use security::acl::{Operation, Resource};
 
-use super::{Broker, Caller};
+use super::Caller;
+use crate::Broker;
 
 pub(super) fn handle(
     broker: &Broker,

@@ -15,16 +15,18 @@ use kafka_compat::{
     },
     records::{first_record_at_or_after, latest_record},
 };
+use metadata::Topic;
+use partition::Partition;
 use security::acl::Operation;
 use storage::{batch::BatchView, blocking, units::Offset};
 
 use super::{
-    Broker, Caller,
+    Caller,
     error_code::{self, Kafka},
     lookup,
     repeated::repeated,
 };
-use crate::{metadata::Topic, partition::Partition};
+use crate::Broker;
 
 const READ_COMMITTED: i8 = 1;
 const LATEST: i64 = -1;

@@ -6,10 +6,11 @@ use kafka_compat::protocol::messages::{
         OngoingPartitionReassignment, OngoingTopicReassignment,
     },
 };
+use metadata::{PartitionState, Topic};
 use security::acl::{Operation, Resource};
 
-use super::{Broker, Caller, authorized, lookup};
-use crate::metadata::{PartitionState, Topic};
+use super::{Caller, authorized, lookup};
+use crate::Broker;
 
 pub(super) fn handle(
     broker: &Broker,

@@ -3,6 +3,10 @@
 
 use std::collections::HashSet;
 
+use coordinators::{
+    re2,
+    transaction::{Listed, STATES},
+};
 use indexmap::IndexSet;
 use kafka_compat::protocol::{
     error::ResponseError as Kafka,
@@ -14,11 +18,8 @@ use kafka_compat::protocol::{
 };
 use security::acl::{Operation, Resource};
 
-use super::{Broker, Caller};
-use crate::{
-    re2,
-    transaction::{Listed, STATES},
-};
+use super::Caller;
+use crate::Broker;
 
 /// States that Kafka lists and that no id has here.
 const PASSING: [&str; 2] = ["PrepareEpochFence", "Dead"];

@@ -3,14 +3,13 @@
 use std::sync::Arc;
 
 use kafka_compat::protocol::{messages::TopicName, protocol::StrBytes};
+use metadata::{Image, Topic};
+use partition::{Partition, Slot};
 use security::acl::{Operation, Resource};
 use storage::units::{PartitionKey, TopicId};
 
-use super::{Broker, Caller, error_code::Kafka};
-use crate::{
-    metadata::{Image, Topic},
-    partition::{Partition, Slot},
-};
+use super::{Caller, error_code::Kafka};
+use crate::Broker;
 
 /// The epoch that a client sends if it does not know the leader epoch.
 pub(super) const NO_EPOCH: i32 = -1;

@@ -16,17 +16,18 @@ use kafka_compat::protocol::{
     },
     protocol::StrBytes,
 };
+use metadata::{Image, Topic};
 use security::acl::{Operation, Resource};
 use storage::units::TopicId;
 
 use super::{
-    Broker, Caller,
+    Caller,
     authorized::{self, NOT_ASKED},
     auto_create,
     error_code::Kafka,
     lookup, topic_name,
 };
-use crate::metadata::{Image, Topic};
+use crate::Broker;
 
 /// The first version in which topics can be named by id.
 const BY_ID: i16 = 12;

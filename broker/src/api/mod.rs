@@ -1,7 +1,7 @@
 //! Kafka's APIs: one match, one file per API.
 //!
 //! To add an API:
-//! 1. Add a row to the table in `kafka-compat/src/api_table.rs`, and Kafka's schema of the request to `kafka-compat/schema`.
+//! 1. Add a row to the table in `kafka-compat/src/api_table.rs`, and generate the table of its fields with `compat-tests/oracle/request_table.py`.
 //! 2. Write the handler in a new file of this folder, with [`ErrorCodes`] for its response. It asks the [`Caller`] for each
 //!    permission that Kafka asks for.
 //! 3. Call the handler in [`dispatch`], and add its `mod` line.
@@ -10,7 +10,7 @@
 //! `compat-tests/tests/every_version`, and has a seed for the fuzzer (`fuzz/record_seeds.py schema`).
 //!
 //! Each file opens with its versions, what it does and what is not done yet. Handlers get the shared state, [`Broker`], and read the metadata
-//! image and the partitions; only the metadata controller proposes changes. Produce appends its batches before it returns. A response
+//! image and the partitions; they propose changes of the metadata. Produce appends its batches before it returns. A response
 //! that has to wait, for a commit or for records, is a [`Reply::Later`]. The connection calls a handler after it has handled all earlier
 //! requests.
 
@@ -24,7 +24,6 @@ mod alter_replica_log_dirs;
 mod alter_user_scram_credentials;
 mod authorized;
 mod auto_create;
-mod broker;
 mod broker_logger;
 mod client_metrics_config;
 mod config_change;
@@ -47,6 +46,7 @@ mod describe_transactions;
 mod describe_user_scram_credentials;
 mod elect_leaders;
 mod end_txn;
+pub(crate) mod error_code;
 mod fetch;
 mod fetch_session;
 mod find_coordinator;
@@ -84,7 +84,6 @@ mod update_features;
 mod write_txn_markers;
 
 pub(crate) use auto_create::min_insync;
-pub use broker::Broker;
 pub use fetch_session::FetchSessions;
 pub(crate) use topic_settings::describe_topic;
 
@@ -93,14 +92,14 @@ use reply::{ErrorCodes, later, now};
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use kafka_compat::{
+    limits::Limits,
     protocol::messages::{ApiKey, RequestKind},
     request::{Request, RequestBody},
-    server::Limits,
     service::{LoginEvent, Reply, Service},
 };
 use security::{Session, users::Users};
 
-use crate::{auth::Caller, error_code};
+use crate::{Broker, auth::Caller};
 
 /// The connection's view of the broker.
 #[derive(Clone, Debug)]

@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use coordinators::group::Commit;
 use kafka_compat::protocol::{
     error::ResponseError as Kafka,
     messages::{
@@ -14,10 +15,10 @@ use kafka_compat::protocol::{
 use security::acl::{Operation, Resource};
 
 use super::{
-    Broker, Caller, group_id, lookup,
+    Caller, group_id, lookup,
     offset_commits::{self, OffsetCommits},
 };
-use crate::group::Commit;
+use crate::Broker;
 
 /// The first version with topic ids instead of names.
 const BY_ID: i16 = 10;

@@ -2,14 +2,15 @@
 
 use std::hash::Hash;
 
+use coordinators::group::Commit;
 use kafka_compat::protocol::protocol::StrBytes;
+use metadata::Topic;
 
 use super::{
-    Broker,
     error_code::Kafka,
     partitions_by_topic::{PartitionCode, PartitionsByTopic},
 };
-use crate::{group::Commit, metadata::Topic};
+use crate::Broker;
 
 /// The offsets of a request.
 pub(super) type OffsetCommits<T> = PartitionsByTopic<T, Commit>;

@@ -8,7 +8,8 @@ use kafka_compat::protocol::messages::{
 };
 use security::acl::{Operation, Resource};
 
-use super::{Broker, Caller, group_id, lookup, partitions_by_topic::PartitionsByTopic};
+use super::{Caller, group_id, lookup, partitions_by_topic::PartitionsByTopic};
+use crate::Broker;
 
 pub(super) async fn handle(
     broker: Arc<Broker>,

@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use coordinators::group::Committed;
 use kafka_compat::protocol::{
     error::ResponseError as Kafka,
     messages::{
@@ -20,12 +21,13 @@ use kafka_compat::protocol::{
     },
     protocol::StrBytes,
 };
+use metadata::Image;
 use security::acl::{Operation, Resource};
 use storage::units::TopicId;
 use tokio::time::timeout;
 
-use super::{Broker, Caller, lookup};
-use crate::{group::Committed, metadata::Image};
+use super::{Caller, lookup};
+use crate::Broker;
 
 /// The first version with several groups.
 const BATCHED: i16 = 8;

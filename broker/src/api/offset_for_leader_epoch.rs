@@ -6,15 +6,16 @@ use kafka_compat::protocol::messages::{
     offset_for_leader_epoch_request::OffsetForLeaderPartition,
     offset_for_leader_epoch_response::{EpochEndOffset, OffsetForLeaderTopicResult},
 };
+use metadata::Topic;
 use security::acl::{Operation, Resource};
 use storage::units::LeaderEpoch;
 
 use super::{
-    Broker, Caller,
+    Caller,
     error_code::Kafka,
     lookup::{self, NO_EPOCH},
 };
-use crate::metadata::Topic;
+use crate::Broker;
 
 pub(super) fn handle(
     broker: &Broker,

@@ -8,9 +8,9 @@
 use std::hash::Hash;
 
 use indexmap::IndexMap;
+use metadata::Topic;
 
 use super::{error_code::Kafka, group_id, lookup};
-use crate::metadata::Topic;
 
 /// A partition of a response: its number, and its error code, 0 for success.
 pub(super) type PartitionCode = (i32, i16);

@@ -6,7 +6,7 @@
 //!   [`crate::schedule`]).
 //! - v8 adds errors of single records (KIP-467). v10 adds hints at new leaders (KIP-951), which a single node does not need. v13 has topic
 //!   ids instead of names (KIP-516).
-//! - A record whose message id is already in the log is left out, and acknowledged as if it had been appended (see [`crate::message_ids`]).
+//! - A record whose message id is already in the log is left out, and acknowledged as if it had been appended (see [`partition::message_ids`]).
 //! - A batch of a transaction is appended when the coordinator knows that the partition is part of the transaction. The client has added
 //!   the partition before; from v12 on the broker adds it here (KIP-890), and later requests of the connection wait for that.
 
@@ -34,6 +34,8 @@ use kafka_compat::{
     response::Response,
     service::Reply,
 };
+use metadata::Image;
+use partition::{AppendedUnit, Partition};
 use security::acl::{Operation, Resource};
 use storage::{
     batch::BatchHeader,
@@ -43,15 +45,12 @@ use storage::{
 use tokio::time::{Instant, timeout_at};
 
 use super::{
-    Broker, Caller,
+    Caller,
     error_code::{self, Kafka},
     lookup, reply,
     transactional::{self, Support},
 };
-use crate::{
-    metadata::Image,
-    partition::{AppendedUnit, Partition},
-};
+use crate::Broker;
 
 const ACKS_ALL: i16 = -1;
 /// The first version whose client knows that its transaction is to be aborted, and the first that leaves it to the broker what

@@ -3,14 +3,15 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use coordinators::group::SyncRequest;
 use kafka_compat::protocol::{
     error::ResponseError as Kafka,
     messages::{SyncGroupRequest, SyncGroupResponse},
 };
 use security::acl::{Operation, Resource};
 
-use super::{Broker, Caller, group_id};
-use crate::group::SyncRequest;
+use super::{Caller, group_id};
+use crate::Broker;
 
 pub(super) async fn handle(
     broker: Arc<Broker>,

@@ -1,6 +1,6 @@
 //! Checks topic names. Source: Apache Kafka, `Topic.validate` and `Topic.hasCollision`.
 
-use crate::metadata::Image;
+use metadata::Image;
 
 const NAME_LEN_MAX: usize = 249;
 

@@ -2,21 +2,21 @@
 
 use std::time::Duration;
 
+use coordinators::transaction::{
+    Partitions, TransactionCall,
+    markers::{self, Node},
+};
+use metadata::{
+    TRANSACTION_STATE,
+    peers::{Payload, json},
+};
 use storage::{
     control::{Marker, MarkerKind},
     units::Producer,
 };
 
-use super::{Broker, error_code::Kafka, lookup};
-use crate::{
-    coordinator,
-    metadata::TRANSACTION_STATE,
-    peers::{Payload, json},
-    transaction::{
-        Partitions, TransactionCall,
-        markers::{self, Node},
-    },
-};
+use super::{error_code::Kafka, lookup};
+use crate::Broker;
 
 /// Replaces `PRODUCER_FENCED` by `INVALID_PRODUCER_EPOCH` for clients that do not know it.
 pub(super) fn or_older(code: Kafka, says_fenced: bool) -> Kafka {
@@ -69,7 +69,7 @@ pub(super) async fn take_part(
     partitions: Vec<(String, i32)>,
     support: Support,
 ) -> Vec<((String, i32), Result<(), Kafka>)> {
-    let coordinator = coordinator::node_of(&broker.metadata.image(), TRANSACTION_STATE, id);
+    let coordinator = coordinators::node_of(&broker.metadata.image(), TRANSACTION_STATE, id);
     let Some(node) = coordinator.filter(|node| *node != broker.node_id) else {
         return take_part_here(broker, id, producer, partitions, support).await;
     };

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use coordinators::group::Commit;
 use kafka_compat::protocol::{
     error::ResponseError as Kafka,
     messages::{
@@ -14,15 +15,16 @@ use kafka_compat::protocol::{
         },
     },
 };
+use metadata::CONSUMER_OFFSETS;
 use security::acl::{Operation, Resource};
 use storage::units::Producer;
 
 use super::{
-    Broker, Caller, group_id, lookup,
+    Caller, group_id, lookup,
     offset_commits::{self, OffsetCommits},
     transactional::{self, Support},
 };
-use crate::{group::Commit, metadata::CONSUMER_OFFSETS};
+use crate::Broker;
 
 /// The first version whose clients know `TRANSACTION_ABORTABLE`.
 const ABORTABLE: i16 = 4;

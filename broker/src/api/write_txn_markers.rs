@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use coordinators::transaction::markers::{self, Failed, Node};
 use indexmap::{IndexMap, IndexSet};
 use kafka_compat::{
     marker_request::{MarkerAsked, MarkerRequest},
@@ -19,8 +20,8 @@ use storage::{
     units::Producer,
 };
 
-use super::{Broker, Caller, error_code::Kafka, lookup};
-use crate::transaction::markers::{self, Failed, Node};
+use super::{Caller, error_code::Kafka, lookup};
+use crate::Broker;
 
 /// The producer epoch of a batch without a producer.
 const NO_EPOCH: i16 = -1;

@@ -8,11 +8,11 @@ use security::{
     Session,
     acl::{Decision, Operation, Resource},
 };
+use telemetry::{AUDIT, SecurityMetrics};
 use tokio::time::Instant;
 use tracing::{debug, info};
 
 use super::Caller;
-use crate::telemetry::{AUDIT, SecurityMetrics};
 
 /// A repeated refusal is logged once in this time. The next line of any refusal says how many were left out.
 const WINDOW: Duration = Duration::from_secs(10);

@@ -3,15 +3,13 @@
 use std::{fs::File, path::Path, sync::Arc};
 
 use anyhow::{Context, anyhow, bail};
+use metadata::{AccessCommand, NewUser};
 use security::{acl::Acl, users::SecretKey};
+use settings::{AccessConfig, Password};
 use tracing::{info, warn};
 
 use super::{Caller, acl_file, change_access, user_file};
-use crate::{
-    api::Broker,
-    metadata::{AccessCommand, NewUser},
-    settings::{AccessConfig, Password},
-};
+use crate::Broker;
 
 /// The first user and the first ACLs, as the settings name them.
 #[derive(Debug)]
@@ -59,7 +57,7 @@ impl Bootstrap {
             let changed = change_access(broker, &Caller::node(), command).await;
             changed.map_err(|(_, why)| anyhow!("cannot create the first users and ACLs: {why}"))?;
             for change in changes {
-                info!(target: crate::telemetry::AUDIT, change, "changed at the start");
+                info!(target: telemetry::AUDIT, change, "changed at the start");
             }
             anyhow::Ok(())
         };

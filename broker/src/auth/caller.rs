@@ -3,7 +3,9 @@
 use std::{borrow::Cow, net::Ipv4Addr, sync::Arc};
 
 use bytes::Bytes;
+use coordinators::group::Subscriber;
 use kafka_compat::{origin::Origin, protocol::messages::ApiKey, request::Request};
+use metadata::Access;
 use security::{
     Session,
     acl::{Decision, Operation, Resource, ResourceType, Rule},
@@ -11,7 +13,7 @@ use security::{
 };
 
 use super::{Auth, Throttle, audit};
-use crate::{error_code::Kafka, metadata::Access};
+use crate::api::error_code::Kafka;
 
 /// The client of a request. It has the ACLs and quotas of the moment when the request arrived.
 #[derive(Clone, Debug)]
@@ -247,5 +249,15 @@ impl Caller {
         if self.checks.is_some() {
             audit::change(self, change);
         }
+    }
+}
+
+impl Subscriber for Caller {
+    fn sees_topic(&self, name: &str) -> bool {
+        Self::sees_topic(self, name)
+    }
+
+    fn to_boxed(&self) -> Box<dyn Subscriber> {
+        Box::new(self.detached())
     }
 }

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use metadata::{AccessCommand, Command};
+
 use super::Caller;
 use crate::{
-    api::Broker,
-    error_code::{self, Kafka},
-    metadata::{AccessCommand, Command},
-    report,
+    Broker,
+    api::error_code::{self, Kafka},
+    diagnostics::report,
 };
 
 /// Proposes a change, and writes it to the audit log. An error has Kafka's code and a message.

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep_until};
 use tonic::codegen::http::{HeaderMap, header::AUTHORIZATION};
 
 use super::Connection;
-use crate::api::Broker;
+use crate::Broker;
 
 /// Why a request is not logged in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

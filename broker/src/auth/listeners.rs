@@ -11,10 +11,10 @@ use security::{
     tls::{ClientAuth, ServerTls},
     users::PasswordChecker,
 };
+use settings::{Config, ListenerConfig};
 use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
-
-use crate::settings::{Config, ListenerConfig};
 
 /// The interval at which certificates are compared with their files.
 const RELOAD_EVERY: Duration = Duration::from_secs(10);
@@ -105,7 +105,7 @@ impl OpenListeners {
     pub async fn reload_regularly(
         self,
         mut reloads: watch::Receiver<u64>,
-        mut stopped: watch::Receiver<bool>,
+        stopped: CancellationToken,
     ) {
         let validators = || self.validators.iter().map(|(_, validator)| validator);
         let certificates = async {
@@ -126,7 +126,7 @@ impl OpenListeners {
         let keys = join_all(validators().map(|validator| validator.refresh_regularly()));
         tokio::select! {
             biased;
-            _ = stopped.wait_for(|stop| *stop) => {}
+            () = stopped.cancelled() => {}
             _ = futures::future::join(certificates, keys) => {}
         }
     }

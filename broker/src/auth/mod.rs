@@ -29,11 +29,10 @@ pub use self::{
     acceptor::Acceptor, caller::Caller, connection::Connection, listeners::OpenListeners,
     throttle::Throttle,
 };
+use settings::{AccessConfig, Config};
+use telemetry::SecurityMetrics;
+
 use self::{audit::Audit, throttle::Meters};
-use crate::{
-    settings::{AccessConfig, Config},
-    telemetry::SecurityMetrics,
-};
 
 /// The most logins of gRPC and HTTP that are checked at the same time.
 const HEADER_LOGINS_MAX: usize = 64;

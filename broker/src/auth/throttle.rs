@@ -15,10 +15,10 @@ use kafka_compat::{
 };
 use parking_lot::Mutex;
 use security::quota::{Kind, Limit, Quotas, Rate, TokenBucket, Windows};
+use telemetry::SecurityMetrics;
 use tokio::time::Instant;
 
 use super::Auth;
-use crate::telemetry::SecurityMetrics;
 
 /// The clients that are measured together: the kind of the quota, and a user or address with a client id.
 type MeterKey = (Kind, (Option<String>, Option<String>));
@@ -261,8 +261,9 @@ async fn timed<T>(mut future: BoxFuture<'_, T>) -> (T, Duration) {
 
 #[cfg(test)]
 mod tests {
+    use telemetry::Metrics;
+
     use super::*;
-    use crate::telemetry::Metrics;
 
     /// One consumer of a user reads a little all the time, and another one reads batches that exceed the quota.
     #[tokio::test(start_paused = true)]

@@ -12,9 +12,9 @@ use std::{
 };
 
 use anyhow::{Context, bail, ensure};
+use metadata::NewUser;
+use settings::Config;
 use storage::{checkpoint, disk::RealDisk};
-
-use crate::{metadata::NewUser, settings::Config};
 
 const FILE: &str = "new-users.json";
 /// The longest password, in bytes.

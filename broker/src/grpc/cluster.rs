@@ -15,7 +15,10 @@ use super::{
     errors::{status, topic_not_found},
     pages,
 };
-use crate::{api::Broker, health, metadata, report};
+use crate::{
+    Broker,
+    diagnostics::{health, report},
+};
 
 /// The service.
 #[derive(Clone, Debug)]

@@ -1,11 +1,13 @@
-//! `DedupService`: looks up and forgets message ids. [`crate::partition`] does the work.
+//! `DedupService`: looks up and forgets message ids. [`partition`] does the work.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 use kafka_compat::{message_ids::MessageId, record_headers::ID_LEN_MAX};
+use partition::{Partition, held::HeldError, message_ids::Seen};
 use proto::admin::v1::{self as pb, dedup_service_server::DedupService};
 use storage::log::AppendError;
+use telemetry::Checks;
 use tonic::{Request, Response, Status};
 
 use super::{
@@ -14,9 +16,7 @@ use super::{
     lookup,
     names::checked_request_id,
 };
-use crate::{
-    api::Broker, held::HeldError, message_ids::Seen, partition::Partition, telemetry::Checks,
-};
+use crate::Broker;
 
 const IDS_MAX: usize = 10_000;
 

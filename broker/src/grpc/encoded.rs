@@ -11,6 +11,7 @@ use bytes::Bytes;
 use futures::{Stream, StreamExt, stream::BoxStream};
 use http_body::Frame;
 use http_body_util::BodyExt;
+use jobs::replay::Message;
 use proto::codec::Codec;
 use tonic::{
     Status,
@@ -23,7 +24,6 @@ use tonic::{
 };
 
 use super::data::{Body, Data, SocketState};
-use crate::replay::Message;
 
 /// The path of the method that the generated service does not serve, because its responses are encoded here.
 pub(super) const STREAM_REPLAY: &str = "/chronos.admin.v1.ReplayService/StreamReplay";

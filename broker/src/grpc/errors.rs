@@ -2,11 +2,10 @@
 
 use std::{collections::HashMap, time::Duration};
 
+use partition::held::HeldError;
 use storage::log::AppendError;
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt};
-
-use crate::held::HeldError;
 
 const DOMAIN: &str = "chronos";
 const NOT_LEADER: &str = "NOT_LEADER";

@@ -1,8 +1,11 @@
-//! `ForwardService`: checks requests, and converts jobs to messages. [`crate::forward`] manages the jobs.
+//! `ForwardService`: checks requests, and converts jobs to messages. [`jobs::forward`] manages the jobs.
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use jobs::forward::{ForwardError, JobStatus, PartitionReport, Report, Worker};
+use metadata::MetadataError;
 use proto::admin::v1 as pb;
+use settings::ForwardOptions;
 use storage::units::TopicId;
 use tonic::{Code, Request, Response, Status};
 
@@ -12,11 +15,7 @@ use super::{
     errors::{self, invalid, status},
     pages, run_blocking,
 };
-use crate::{
-    api::Broker,
-    forward::{ForwardError, JobStatus, PartitionReport, Report, Worker},
-    metadata::{ForwardOptions, MetadataError},
-};
+use crate::Broker;
 
 #[derive(Debug)]
 pub(super) struct Service {

@@ -5,14 +5,18 @@ use std::{
     sync::Arc,
 };
 
+use coordinators::{
+    group::{Committed, Listed, read_assignment},
+    node_of,
+};
 use kafka_compat::protocol::messages::{
     ConsumerGroupDescribeRequest, DeleteGroupsRequest, DescribeGroupsRequest, GroupId,
-    ListOffsetsRequest, OffsetCommitRequest, TopicName,
-    consumer_group_describe_response::{self as new},
-    describe_groups_response::{self as classic},
+    ListOffsetsRequest, OffsetCommitRequest, TopicName, consumer_group_describe_response as new,
+    describe_groups_response as classic,
     list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
     offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic},
 };
+use metadata::CONSUMER_OFFSETS;
 use prost::Message;
 use proto::admin::v1::{
     self as pb, group_service_server::GroupService, reset_group_offsets_request::Target,
@@ -31,12 +35,9 @@ use super::{
     routing::Nodes,
 };
 use crate::{
-    api::{self, Broker},
+    Broker,
+    api::{self, error_code::Kafka},
     auth::Caller,
-    coordinator::node_of,
-    error_code::Kafka,
-    group::{Committed, Listed, read_assignment},
-    metadata::CONSUMER_OFFSETS,
 };
 
 /// The versions of the requests that are sent to the handlers: the newest ones that have topic names.

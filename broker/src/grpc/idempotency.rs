@@ -7,6 +7,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use partition::request_ids::Requests;
 use prost::Message;
 use tokio::sync::OnceCell;
 use tonic::{Request, Response, Status};
@@ -15,7 +16,6 @@ use super::{
     errors::{invalid, stopping},
     names::checked_request_id,
 };
-use crate::requests::Requests;
 
 /// Responses of calls that ended, and cells for those of calls that still run.
 type Responses<A> = Mutex<Requests<Arc<OnceCell<A>>>>;

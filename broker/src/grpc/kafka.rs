@@ -4,7 +4,7 @@ use kafka_compat::protocol::protocol::StrBytes;
 use tonic::{Code, Status};
 
 use super::errors::{status, unavailable};
-use crate::error_code::Kafka;
+use crate::api::error_code::Kafka;
 
 /// Converts a text to the type that Kafka messages have.
 pub(super) fn text(text: &str) -> StrBytes {

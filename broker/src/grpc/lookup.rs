@@ -2,14 +2,12 @@
 
 use std::sync::Arc;
 
+use partition::{Partition, Slot};
 use storage::units::PartitionKey;
 use tonic::{Code, Status};
 
 use super::errors::{self, invalid, not_leader, status, topic_not_found};
-use crate::{
-    api::Broker,
-    partition::{Partition, Slot},
-};
+use crate::Broker;
 
 /// Returns a partition of a topic.
 pub(super) fn partition(

@@ -4,6 +4,7 @@ use std::{collections::HashMap, pin::Pin, sync::Arc, time::Duration};
 
 use futures::{Stream, StreamExt};
 use proto::admin::v1::{self as pb, maintenance_service_server::MaintenanceService};
+use telemetry::{LEVELS, Loggers};
 use tonic::{Code, Request, Response, Status};
 
 use super::{
@@ -12,10 +13,9 @@ use super::{
     settings,
 };
 use crate::{
-    api::Broker,
-    build,
-    support_bundle::{self, CHUNK_BYTES},
-    telemetry::{LEVELS, Loggers},
+    Broker,
+    diagnostics::support_bundle::{self, CHUNK_BYTES},
+    process::build,
 };
 
 /// The longest time for a temporary log level. If an operator forgets to reset it, its log lines could fill a disk.
@@ -158,7 +158,7 @@ impl MaintenanceService for Service {
         _: Request<pb::CreateSupportBundleRequest>,
     ) -> Result<Response<Self::CreateSupportBundleStream>, Status> {
         let broker = Arc::clone(&self.broker);
-        let ends = crate::report::visible_ends(&broker).await;
+        let ends = crate::diagnostics::report::visible_ends(&broker).await;
         let packed = super::run_blocking(move || support_bundle::pack(&broker, &ends)).await?;
         let packed = packed.map_err(|error| {
             status(

@@ -9,13 +9,13 @@ use std::{
 
 use futures::future::BoxFuture;
 use http_body_util::BodyExt;
+use telemetry::RpcMetrics;
 use tonic::{
     Code, Status,
     codegen::{Service, http},
 };
 
 use super::data::Body;
-use crate::telemetry::RpcMetrics;
 
 /// The label of all calls to unknown methods, since clients can send any name.
 const UNKNOWN: &str = "_unknown";

@@ -7,8 +7,8 @@
 //! | [`call_memory`], [`reservation`], [`field_limits`] | limits of all calls together, and of each field |
 //! | [`measured`], [`deadline`], [`throttle`] | for all calls: metrics, the client's deadline, and pauses while Kafka clients need the CPU |
 //! | [`topic`], [`group`], [`partition_offsets`], [`kafka`] | topics and groups: they call the handlers of [`crate::api`], so that both APIs have the same rules |
-//! | [`schedule`], [`schedule_filter`], [`scheduled_page`] | held records |
-//! | [`replay`], [`replay_range`], [`replay_estimate`], [`replay_jobs`] | replay and replay jobs |
+//! | [`schedule`] | held records |
+//! | [`replay`] | replay and replay jobs |
 //! | [`forward`] | forward jobs, and the reports of their workers |
 //! | [`dedup`], [`cluster`], [`maintenance`], [`settings`] | message ids; the cluster; settings, log levels, the support bundle |
 //! | [`routing`] | in a cluster: calls about partitions that other nodes lead |
@@ -37,14 +37,9 @@ mod names;
 mod pages;
 mod partition_offsets;
 mod replay;
-mod replay_estimate;
-mod replay_jobs;
-mod replay_range;
 mod reservation;
 mod routing;
 mod schedule;
-mod schedule_filter;
-mod scheduled_page;
 mod server;
 mod settings;
 mod starting;
@@ -61,11 +56,8 @@ use proto::admin::v1::{
     replay_service_server::ReplayServiceServer, schedule_service_server::ScheduleServiceServer,
     topic_service_server::TopicServiceServer,
 };
-use tokio::{
-    net::TcpListener,
-    runtime::Handle,
-    sync::{mpsc, watch},
-};
+use tokio::{net::TcpListener, runtime::Handle, sync::mpsc};
+use tokio_util::sync::CancellationToken;
 use tonic::{server::NamedService, service::Routes};
 use tonic_health::server::HealthReporter;
 
@@ -77,7 +69,7 @@ use self::{
     routing::Nodes,
     server::{Calls, Connections},
 };
-use crate::{api::Broker, auth::Acceptor};
+use crate::{Broker, auth::Acceptor};
 
 /// The largest response.
 const RESPONSE_BYTES_MAX: usize = 16 << 20;
@@ -124,13 +116,13 @@ impl Services {
     }
 }
 
-/// Serves gRPC clients until `stopped` is true. Then the health service reports `NOT_SERVING`. Replay streams pause while the runtime `port`, which
+/// Serves gRPC clients until `stopped` is cancelled. Then the health service reports `NOT_SERVING`. Replay streams pause while the runtime `port`, which
 /// serves Kafka clients, is busy.
 pub async fn serve(
     listener: TcpListener,
     broker: Arc<Broker>,
     port: Handle,
-    mut stopped: watch::Receiver<bool>,
+    stopped: CancellationToken,
 ) -> anyhow::Result<()> {
     let (health, health_service) = tonic_health::server::health_reporter();
     let reflection = || {
@@ -190,10 +182,10 @@ pub async fn serve(
     services.add(limited!(ReplayServiceServer(replay))).await;
     let Services { routes, names, .. } = services;
     let measure = Measure::new(broker.metrics.rpc().clone(), methods()?);
-    let mut cut = stopped.clone();
+    let cut = stopped.clone();
     let drained = async move {
         // An error means that the sender was dropped, because the node has stopped.
-        let _ = stopped.wait_for(|stop| *stop).await;
+        stopped.cancelled().await;
         for name in names.into_iter().chain([""]) {
             health
                 .set_service_status(name, tonic_health::ServingStatus::NotServing)
@@ -202,7 +194,7 @@ pub async fn serve(
     };
     // A client can keep a stream open forever, for example a health watch.
     let cut = async move {
-        let _ = cut.wait_for(|stop| *stop).await;
+        cut.cancelled().await;
         tokio::time::sleep(DRAIN_FOR).await;
     };
     let sources = Connections {

@@ -38,6 +38,9 @@ pub(super) fn checked_request_id(request_id: &str) -> Result<&[u8], Status> {
     Ok(request_id.as_bytes())
 }
 
+/// The methods of this API begin with this path. All of them have a single request message.
+pub(super) const API: &str = "/chronos.admin.v1.";
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,11 +1,12 @@
 //! Splits lists into pages. A page token has the start of the next page, and is only valid for the same request.
 
+use jobs::page_token;
+use partition::held::firing_order::Position;
 use prost::Message;
 use storage::units::{DueTime, ScheduleId};
 use tonic::Status;
 
 use super::errors::invalid;
-use crate::{held::firing_order::Position, token};
 
 const SIZE_DEFAULT: usize = 100;
 const SIZE_MAX: usize = 1_000;
@@ -152,12 +153,12 @@ pub(super) fn merge<M: Message, P: Place>(
 
 /// Returns the token of the page that starts with `first`.
 pub(super) fn token(first: &impl Place, request: &[u8]) -> String {
-    token::seal(&first.write(), request)
+    page_token::seal(&first.write(), request)
 }
 
 /// Returns the start of the page that a token stands for. Fails if the token is damaged or belongs to another request.
 pub(super) fn first<P: Place>(token: &str, request: &[u8]) -> Result<P, Status> {
-    let place = token::open(token, request).and_then(P::read);
+    let place = page_token::open(token, request).and_then(P::read);
     place.ok_or_else(|| {
         invalid(
             "page_token",

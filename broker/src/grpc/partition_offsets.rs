@@ -7,7 +7,7 @@ use proto::admin::v1 as pb;
 use tonic::Status;
 
 use super::{conversions, lookup, routing::Nodes};
-use crate::api::Broker;
+use crate::Broker;
 
 const GET_PARTITION: &str = "/chronos.admin.v1.TopicService/GetPartition";
 const OFFSETS_FOR_TIMES: &str = "/chronos.admin.v1.TopicService/ListOffsetsForTimes";

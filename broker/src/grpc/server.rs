@@ -37,7 +37,7 @@ use super::{
     routing::{Nodes, Router},
 };
 use crate::{
-    api::Broker,
+    Broker,
     auth::{Acceptor, Connection, connection::HEADER_BYTES_MAX},
 };
 

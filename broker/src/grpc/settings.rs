@@ -1,8 +1,7 @@
 //! Converts settings to messages.
 
 use proto::admin::v1::{Setting, SettingSource};
-
-use crate::settings::{Config, ConfigEntry, Layer, source};
+use settings::{Config, ConfigEntry, Layer, source};
 
 /// Returns all settings of the node.
 pub(super) fn node_settings(config: &Config) -> Vec<Setting> {

@@ -8,9 +8,8 @@
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use partition::background::pace;
 use tokio::runtime::Handle;
-
-use crate::pace;
 
 /// How often to check whether Kafka clients are served.
 const CHECK_EVERY: Duration = Duration::from_millis(10);

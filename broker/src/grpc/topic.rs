@@ -12,6 +12,8 @@ use kafka_compat::protocol::messages::{
     incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
     list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
 };
+use metadata::Topic;
+use partition::Slot;
 use prost::Message;
 use proto::admin::v1::{self as pb, topic_service_server::TopicService};
 use security::acl::{Operation, Resource};
@@ -27,11 +29,9 @@ use super::{
     lookup, pages, settings,
 };
 use crate::{
-    api::{self, Broker},
+    Broker,
+    api::{self, error_code::Kafka},
     auth::Caller,
-    error_code::Kafka,
-    metadata::Topic,
-    partition::Slot,
 };
 
 /// The versions of the requests that are sent to the handlers.

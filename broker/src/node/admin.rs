@@ -6,12 +6,12 @@ use std::{io, sync::Arc};
 use tokio::{
     net::TcpListener,
     runtime::{Handle, Runtime},
-    sync::watch,
     task::JoinHandle,
 };
+use tokio_util::sync::CancellationToken;
 use tracing::error;
 
-use crate::{allocator, api::Broker, grpc};
+use crate::{Broker, grpc, process::allocator};
 
 /// The threads that serve requests, and the threads that read logs for them.
 const THREADS: usize = 2;
@@ -45,7 +45,7 @@ impl AdminThreads {
         &self,
         listener: TcpListener,
         broker: Arc<Broker>,
-        stopped: watch::Receiver<bool>,
+        stopped: CancellationToken,
     ) -> Option<JoinHandle<()>> {
         let port = Handle::current();
         let serving = async move {

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use rustix::time::{ClockId, clock_gettime};
 use scheduler::Clock;
-use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -14,7 +14,7 @@ const STEP_MS: i64 = 500;
 const READ_MS_MAX: i64 = 50;
 
 /// Runs until the node stops.
-pub(super) async fn run(clock: Arc<dyn Clock>, mut stopped: watch::Receiver<bool>) {
+pub(super) async fn run(clock: Arc<dyn Clock>, stopped: CancellationToken) {
     let mut difference = ClockDifference::default();
     loop {
         let before = since_boot_ms();
@@ -26,7 +26,7 @@ pub(super) async fn run(clock: Arc<dyn Clock>, mut stopped: watch::Receiver<bool
             report(step_ms);
         }
         tokio::select! {
-            _ = stopped.wait_for(|stop| *stop) => return,
+            () = stopped.cancelled() => return,
             () = tokio::time::sleep(LOOK_EVERY) => {}
         }
     }

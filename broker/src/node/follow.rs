@@ -2,16 +2,13 @@
 
 use std::{sync::Arc, time::Duration};
 
+use cluster::replicas::ReplicaManager;
+use metadata::{Command, Metadata};
+use partition::Registry;
+use settings::LiveConfig;
 use storage::units::TopicId;
 use tokio::{sync::watch, time::timeout};
 use tracing::{error, warn};
-
-use crate::{
-    metadata::{Command, Metadata},
-    partition::Registry,
-    replicas::ReplicaManager,
-    settings::LiveConfig,
-};
 
 /// The time after which a partition is tried again that could not be opened or removed because of a temporary problem.
 const RETRY_AFTER: Duration = Duration::from_secs(5);

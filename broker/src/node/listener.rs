@@ -4,10 +4,9 @@ use std::{io, net::SocketAddr};
 
 use anyhow::anyhow;
 use rustix::net::sockopt::set_tcp_congestion;
+use settings::{Config, ListenerConfig};
 use tokio::net::{TcpListener, TcpSocket};
 use tracing::debug;
-
-use crate::settings::{Config, ListenerConfig};
 
 /// The TCP congestion control without pacing. Every Linux kernel has it.
 const WITHOUT_PACING: &str = "reno";

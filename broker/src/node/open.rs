@@ -3,7 +3,14 @@
 use std::{net::SocketAddr, sync::Arc};
 
 use anyhow::Context;
+use cluster::{ClientAddress, ClusterMember, replicas::ReplicaManager};
+use metadata::{Metadata, MetadataOptions, level::Level};
+use partition::{
+    Registry, RegistryOptions, firing::fire_loop::FireHandle, held::key_index::KeyIndex,
+    message_ids::MessageIdIndex,
+};
 use scheduler::{Clock, SystemClock};
+use settings::LiveConfig;
 use storage::{
     data_dir::DataDir,
     disk::{
@@ -13,22 +20,11 @@ use storage::{
     journal::Journal,
     log::{JournalOptions, Syncer, SyncerOptions},
 };
+use telemetry::Metrics;
 use tokio::runtime::Handle;
 use tracing::info;
 
 use super::shared::Shared;
-use crate::{
-    cluster::{ClientAddress, ClusterMember},
-    firing::fire_loop::FireHandle,
-    held::key_index::KeyIndex,
-    level::Level,
-    message_ids::MessageIdIndex,
-    metadata::{Metadata, MetadataOptions},
-    partition::{Registry, RegistryOptions},
-    replicas::ReplicaManager,
-    settings::LiveConfig,
-    telemetry::Metrics,
-};
 
 /// The number of threads that sync logs. With two, one slow log does not delay all others.
 const SYNC_THREADS: usize = 2;

@@ -2,28 +2,24 @@
 
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
+use cluster::{ClusterMember, WaitReason};
 use futures::FutureExt;
 use kafka_compat::server;
+use partition::Registry;
 use replication::takeover::FIRE_AHEAD_MS_MAX;
+use settings::LiveConfig;
 use storage::data_dir::DataDir;
-use tokio::{net::TcpListener, sync::watch, task::JoinError};
+use tokio::{net::TcpListener, task::JoinError};
+use tokio_util::sync::CancellationToken;
 
 use super::{
     admin::AdminThreads,
-    cluster,
     listener::{Port, Ports},
+    membership,
     open::{self, Opened},
     tasks::Tasks,
 };
-use crate::{
-    api::{Broker, KafkaService},
-    auth::OpenListeners,
-    capacity::Capacity,
-    cluster::{ClusterMember, WaitReason},
-    http,
-    partition::Registry,
-    settings::LiveConfig,
-};
+use crate::{Broker, api::KafkaService, auth::OpenListeners, http, process::capacity::Capacity};
 
 /// Binds the ports, opens the stored state, and listens for clients. In a cluster, connections of Kafka clients are refused until then, so
 /// that clients turn to other nodes.
@@ -32,10 +28,10 @@ pub(super) async fn open_with_ports(
     listeners: &OpenListeners,
     data_dir: &Arc<DataDir>,
     waits_for: WaitReason,
-    stopped: &watch::Receiver<bool>,
+    stopped: &CancellationToken,
 ) -> anyhow::Result<(Ports<TcpListener>, Opened, Option<Arc<ClusterMember>>)> {
     let config = live.get();
-    cluster::check_seeds(&config, data_dir)?;
+    membership::check_seeds(&config, data_dir)?;
     let Ports { kafka, http, grpc } = Ports::bind(&config)?;
     let kafka_at: Vec<SocketAddr> = kafka.iter().map(Port::address).collect::<Result<_, _>>()?;
     let listen = |ports: Vec<Port>| {
@@ -51,9 +47,9 @@ pub(super) async fn open_with_ports(
         tokio::time::sleep(time_until_fired_are_due(&opened.registry)).await;
         return Ok((Ports { kafka, http, grpc }, opened, None));
     };
-    let report = cluster::report_start(&waits_for, listeners, &http, &grpc)?;
+    let report = membership::report_start(&waits_for, listeners, &http, &grpc)?;
     let member =
-        cluster::listen(&config, settings, listeners, &kafka_at, waits_for, stopped).await?;
+        membership::listen(&config, settings, listeners, &kafka_at, waits_for, stopped).await?;
     let opened = open::open(live, data_dir, &kafka_at, Some(&member)).await?;
     drop(report);
     Ok((
@@ -86,7 +82,7 @@ impl Ports<TcpListener> {
         self,
         broker: &Arc<Broker>,
         tasks: &mut Tasks,
-        stopped: &watch::Receiver<bool>,
+        stopped: &CancellationToken,
     ) -> io::Result<AdminThreads> {
         let listeners = &broker.auth.listeners;
         let reload = listeners

@@ -3,15 +3,13 @@
 use std::{io, sync::Arc, time::Duration};
 
 use anyhow::{Context, bail};
+use cluster::{ClientAddress, ClusterMember};
+use metadata::{Command, Metadata};
+use settings::LiveConfig;
 use storage::data_dir::DataDir;
-use tokio::{sync::watch, time::sleep};
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
 use tracing::warn;
-
-use crate::{
-    cluster::{ClientAddress, ClusterMember},
-    metadata::{Command, Metadata},
-    settings::LiveConfig,
-};
 
 /// The pause before a step that has failed is repeated.
 const RETRY_AFTER: Duration = Duration::from_secs(2);
@@ -56,10 +54,10 @@ impl Shared {
     }
 
     /// Follows the level, and declares the settings of this node, until the node stops.
-    pub(super) async fn run(self, mut stopped: watch::Receiver<bool>) {
+    pub(super) async fn run(self, stopped: CancellationToken) {
         tokio::select! {
             biased;
-            _ = stopped.wait_for(|stop| *stop) => {}
+            () = stopped.cancelled() => {}
             () = self.follow_level() => {}
             () = self.declare_settings() => {}
         }

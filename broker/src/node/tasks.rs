@@ -4,7 +4,7 @@ use std::io;
 
 use tokio::{sync::oneshot, task::JoinSet};
 
-use crate::{allocator, health::FailedTasks};
+use crate::{diagnostics::health::FailedTasks, process::allocator};
 
 /// The running background tasks. They end by themselves when the node stops. The name of a task says what it does:
 /// "delivering held records".

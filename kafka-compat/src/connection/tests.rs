@@ -16,14 +16,15 @@ use tokio::{
     net::TcpListener,
     task::{JoinHandle, yield_now},
 };
+use tokio_util::sync::CancellationToken;
 
 use super::*;
 use crate::{
     error_log::ErrorLog,
+    limits::Limits,
     request::Request,
     response::Response,
     response_writer::{QueuedResponse, ResponseState},
-    server::Limits,
     service::Reply,
     slots::{SlotLimits, Slots},
 };
@@ -113,7 +114,7 @@ async fn connect(service: Recorder) -> (TcpStream, JoinHandle<()>) {
         listener: security::Listener::plaintext("PLAINTEXT"),
     };
     let served = tokio::spawn(async move {
-        let (_stop, shutdown) = watch::channel(false);
+        let shutdown = CancellationToken::new();
         let slot = Arc::new(shared.slots.take(peer.ip()).await.unwrap());
         run(socket, (peer, &slot), Arc::new(service), &shared, shutdown).await;
     });

@@ -23,7 +23,9 @@ use super::{
 };
 use crate::{
     disk::{Disk, DiskFile, OpenMode},
-    log::{SEGMENT_HEADER_LEN, SegmentHeader, failed_sync, is_half_made, segment_file_name},
+    log::{
+        SEGMENT_HEADER_LEN, SegmentHeader, commit::failed_sync, is_half_made, segment_file_name,
+    },
 };
 
 /// Number of threads that sync segments.

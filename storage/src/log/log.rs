@@ -6,7 +6,10 @@ use std::{
     path::PathBuf,
     sync::{
         Arc, Weak,
-        atomic::{AtomicI64, AtomicU32, AtomicU64, Ordering::Acquire},
+        atomic::{
+            AtomicI64, AtomicU32, AtomicU64,
+            Ordering::{Acquire, Relaxed},
+        },
     },
     thread,
     time::Duration,
@@ -16,22 +19,22 @@ use parking_lot::{Mutex, MutexGuard, RwLock};
 use tokio::sync::watch;
 
 use super::{
-    append_times::{AppendTimes, LogFiles},
-    checkpointing::Captured,
+    append::{
+        sequence_gaps::SequenceGaps,
+        times::{AppendTimes, LogFiles},
+    },
+    commit::{progress::Progress, syncer::Syncer, tail_copies::TailCopies},
     config::LogConfig,
-    leadership::Role,
-    message_ids::MessageIdNote,
     offsets::{Committed, Offsets},
-    open_segment::Segment,
-    preallocation::Preallocation,
-    producer_state::{ProducerInfo, Verdict},
-    progress::Progress,
-    segment::SEGMENT_HEADER_LEN,
-    sequence_gaps::SequenceGaps,
-    state::LogState,
-    syncer::Syncer,
-    tail_copies::TailCopies,
-    transactions::{FirstBatch, Guard, TransactionStart},
+    recovery::checkpoint_file::Captured,
+    replication::role::Role,
+    segment::{SEGMENT_HEADER_LEN, open::Segment, preallocation::Preallocation},
+    state::{
+        LogState,
+        message_ids::{MessageIdNote, NONE},
+        producers::{ProducerInfo, Verdict},
+        transactions::{FirstBatch, Guard, TransactionStart},
+    },
     unit::Origin,
 };
 use crate::{
@@ -100,7 +103,7 @@ pub struct Log {
 
 /// The state that only the holder of the writer's mutex uses.
 #[derive(Debug)]
-pub(super) struct Writer {
+pub(crate) struct Writer {
     pub(super) active: Arc<Segment>,
     pub(super) log_start: Offset,
     /// All frames below were deleted, hidden ones too. The log start can be lower.
@@ -367,5 +370,37 @@ impl Deref for SegmentsFrom {
 
     fn deref(&self) -> &[Arc<Segment>] {
         self.all.get(self.first..).unwrap_or_default()
+    }
+}
+
+impl Log {
+    /// Returns the offset below which no record has a message id; `None` if they could have one.
+    pub fn no_ids_below(&self) -> Option<Offset> {
+        let below = self.message_ids.none_below.load(Relaxed);
+        (below != NONE).then_some(Offset(below))
+    }
+
+    /// Returns whether records can have message ids.
+    pub fn may_have_message_ids(&self) -> bool {
+        self.message_ids.possible.load(Relaxed)
+    }
+
+    /// Returns whether [`Self::has_message_ids`] was called since the log was opened.
+    pub fn expects_message_ids(&self) -> bool {
+        self.may_have_message_ids() && !self.message_ids.is_unread.load(Relaxed)
+    }
+
+    /// Notes that records can have message ids: those that are appended from here on, and those that no [`Self::walk`] has read. All later
+    /// checkpoints of the log say so.
+    pub fn has_message_ids(&self) {
+        self.message_ids.is_unread.store(false, Relaxed);
+        self.message_ids.possible.store(true, Relaxed);
+    }
+
+    /// Notes that no record of the log has a message id. Nothing may be appended meanwhile.
+    pub fn has_no_message_ids(&self) {
+        let end = self.offsets().log_end;
+        self.message_ids.none_below.store(end.0, Relaxed);
+        self.message_ids.possible.store(false, Relaxed);
     }
 }

@@ -1,11 +1,11 @@
 //! The offsets that a log publishes.
 
-use super::{progress::Progress, transactions::TransactionStart};
+use super::{commit::progress::Progress, state::transactions::TransactionStart};
 use crate::units::{LeaderEpoch, Offset};
 
 /// Where readers stop. All units below are committed, and no unit is cut.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Committed {
+pub(crate) struct Committed {
     pub(super) high_watermark: Offset,
     pub(super) visible_end: Offset,
     /// First offset of the segment that the high watermark is in.

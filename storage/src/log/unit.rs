@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::transactions::Guard;
+use super::state::transactions::Guard;
 use crate::{
     batch::{BatchHeader, BatchView},
     control::Marker,

@@ -26,7 +26,7 @@ use tokio::{task::JoinSet, time::sleep};
 
 use super::{
     clock::Clock,
-    groups::{self, Cost, TxnArgs, Watch},
+    groups::{Cost, TxnArgs, Watch, setup},
     numbers::{Latencies, Quantiles},
     report,
 };
@@ -88,7 +88,7 @@ pub(super) async fn run(
     format: Format,
     args: &TxnArgs,
 ) -> anyhow::Result<ExitCode> {
-    let partitions = groups::make_topic(bootstrap, &args.subject).await?;
+    let partitions = setup::make_topic(bootstrap, &args.subject).await?;
     anyhow::ensure!(
         args.over <= partitions,
         "--over is larger than the topic's {partitions} partitions"
@@ -135,8 +135,8 @@ pub(super) async fn run(
 impl Producer {
     async fn start(bootstrap: &Endpoint, transactional: String, over: i32) -> anyhow::Result<Self> {
         let kind = CoordinatorKind::Transaction;
-        let address = groups::coordinator(bootstrap, kind, &transactional).await?;
-        let mut connection = Connection::open(&address, groups::CLIENT_ID).await?;
+        let address = setup::coordinator(bootstrap, kind, &transactional).await?;
+        let mut connection = Connection::open(&address, setup::CLIENT_ID).await?;
         let request = InitProducerIdRequest::default()
             .with_transactional_id(Some(wire::transactional(&transactional)))
             .with_transaction_timeout_ms(TIMEOUT_MS)

@@ -6,7 +6,7 @@ use output::Format;
 use proto::admin::v1::{self as pb, cluster_service_client::ClusterServiceClient};
 use serde::Serialize;
 
-use super::TIMEOUT;
+use super::client::TIMEOUT;
 use crate::{
     address::{self, ADMIN_PORT},
     command_config::Api,

@@ -6,7 +6,7 @@ use output::Format;
 use proto::admin::v1 as pb;
 use serde::Serialize;
 
-use super::Client;
+use super::client::Client;
 use crate::grpc;
 
 /// The reason with which a node refuses calls while it waits for the other nodes.

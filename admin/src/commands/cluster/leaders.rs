@@ -4,7 +4,7 @@ use output::Format;
 use proto::admin::v1 as pb;
 use serde::Serialize;
 
-use super::Client;
+use super::client::Client;
 use crate::grpc::{self, Channel};
 
 const PAGE: i32 = 1_000;

@@ -1,5 +1,6 @@
 //! `chronosctl cluster`: shows a cluster, and moves its leaders and replicas.
 
+mod client;
 mod doctor;
 mod health;
 mod leaders;
@@ -9,21 +10,17 @@ mod replicas;
 mod stop;
 mod upgrade;
 
-use std::{process::ExitCode, time::Duration};
+use std::process::ExitCode;
 
 use clap::Subcommand;
 use output::Format;
 use proto::admin::v1::{self as pb, cluster_service_client::ClusterServiceClient};
 use serde::Serialize;
 
-pub(super) use self::leaders::led_without_ids;
-use crate::{
-    grpc::{self, Channel},
-    target::Target,
-    wire::Place,
-};
+use self::client::TIMEOUT;
 
-const TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) use self::leaders::led_without_ids;
+use crate::{grpc, target::Target, wire::Place};
 
 /// A command about the cluster.
 #[derive(Debug, Subcommand)]
@@ -198,5 +195,3 @@ pub(super) async fn run(
     }
     Ok(ExitCode::SUCCESS)
 }
-
-type Client = ClusterServiceClient<Channel>;

@@ -12,7 +12,7 @@ use proto::admin::v1 as pb;
 use serde::Serialize;
 use tokio::time::Instant;
 
-use super::{Client, leaders};
+use super::{client::Client, leaders};
 use crate::{grpc, wire::Place};
 
 /// The interval at which the progress is read.

@@ -6,7 +6,7 @@ use output::Format;
 use proto::admin::v1 as pb;
 use serde::Serialize;
 
-use super::{Client, leaders};
+use super::{client::Client, leaders};
 use crate::grpc;
 
 /// The most reasons or partitions that are printed for people.

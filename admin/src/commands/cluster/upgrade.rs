@@ -6,7 +6,7 @@ use proto::admin::v1 as pb;
 use serde::Serialize;
 use tonic::Code;
 
-use super::Client;
+use super::client::Client;
 use crate::grpc;
 
 #[derive(Serialize)]

@@ -96,14 +96,14 @@ admin/src/forward/progress.rs: next_offset topic_id leader_epoch? epoch_start? l
 admin/src/forward/progress.rs: worker
 admin/src/contexts.rs: current contexts
 admin/src/contexts.rs: bootstrap admin command_config
-broker/src/wal/dump.rs: segment position kind base_offset last_offset bytes records codec leader_epoch producer_id producer_epoch base_sequence max_timestamp entries?
-broker/src/wal/dump.rs: offset due? action? timestamp? key? value? headers? key_base64? value_base64?
-broker/src/wal/verify.rs: partition ok segments frames held_records bytes next_offset damage
+broker/src/cli/wal/dump.rs: segment position kind base_offset last_offset bytes records codec leader_epoch producer_id producer_epoch base_sequence max_timestamp entries?
+broker/src/cli/wal/dump.rs: offset due? action? timestamp? key? value? headers? key_base64? value_base64?
+broker/src/cli/wal/verify.rs: partition ok segments frames held_records bytes next_offset damage
 output/src/record.rs: key value headers key_base64? value_base64? headers_base64?
 ";
 
 /// The folders with what `chronosctl` prints. `chronosctl wal` prints what `chronosdb wal` does.
-const FOLDERS: [&str; 3] = ["admin/src", "broker/src/wal", "output/src"];
+const FOLDERS: [&str; 3] = ["admin/src", "broker/src/cli/wal", "output/src"];
 
 /// Adds a line for each struct of a folder's sources: its file and its keys.
 fn collect(root: &Path, folder: &str, found: &mut Vec<String>) {

@@ -1,8 +1,9 @@
 //! Checks what the responses of a session have, and which sessions are kept.
 
-use super::*;
-use crate::metadata::Command;
 use kafka_compat::protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
+use metadata::Command;
+
+use super::*;
 
 fn request(session: i32, epoch: i32, partitions: &[i32]) -> FetchRequest {
     let partitions = partitions

@@ -1,34 +1,34 @@
-//! Appends the batch of one partition: checks it, and leaves out records whose message ids are already in the log.
+//! Gives the batch of one partition to its leader, and makes the response.
 
-mod limits;
-
-use std::{pin::pin, sync::Arc};
+use std::sync::Arc;
 
 use kafka_compat::{
     protocol::{
-        messages::produce_request::PartitionProduceData,
-        messages::produce_response::PartitionProduceResponse, protocol::StrBytes,
+        messages::{
+            produce_request::PartitionProduceData, produce_response::PartitionProduceResponse,
+        },
+        protocol::StrBytes,
     },
-    records::{self, Checked, HeldBatch, MessageIds, RecordRules, Refusal},
+    records::RecordRules,
 };
+use metadata::{PartitionState, Topic};
+use partition::{Partition, ProduceError, ProducedBatch, Slot};
+use settings::TopicConfig;
 use storage::{
-    batch::{BatchHeader, BatchView},
-    log::{AppendError, Guard, Origin},
-    units::{Offset, PartitionKey, TimestampMs},
+    batch::BatchHeader,
+    log::{AppendError, Guard},
+    units::{PartitionKey, TimestampMs},
 };
 use tokio::time::{Instant, timeout_at};
 
 use super::{
-    super::{Broker, error_code, error_code::Kafka, lookup},
+    super::{
+        error_code::{self, Kafka},
+        lookup,
+    },
     ACKS_ALL, Outcome,
 };
-use crate::{
-    held::accept::{self, Accepted},
-    message_ids::{Crowded, Found},
-    metadata::{PartitionState, Topic},
-    partition::{AppendedUnit, NotAppended, Once, Partition, Slot},
-    settings::TopicConfig,
-};
+use crate::Broker;
 
 /// The part of a request that holds for all batches.
 #[derive(Clone, Copy)]
@@ -38,57 +38,6 @@ pub(super) struct Request<'a> {
     pub(super) acks: i16,
     /// How long the request may wait until a partition is open, or until it is known whether a record is a duplicate.
     pub(super) deadline: Instant,
-}
-
-/// A batch that was appended.
-struct Appended {
-    unit: AppendedUnit,
-    held: u64,
-    cancels: bool,
-    /// The number of duplicates that were left out.
-    copies: usize,
-}
-
-/// Why a batch was not appended.
-enum Refused {
-    Records(Refusal),
-    Log(AppendError),
-    Other(Kafka, Option<String>),
-}
-
-impl Refused {
-    /// Returns whether the batch is right, and the node only cannot append it at this moment.
-    fn is_temporary(&self) -> bool {
-        match self {
-            Self::Records(_) | Self::Log(AppendError::SequenceGap { .. }) => false,
-            Self::Log(error) => error_code::of_append(error).is_retriable(),
-            Self::Other(code, _) => code.is_retriable(),
-        }
-    }
-}
-
-impl From<AppendError> for Refused {
-    fn from(error: AppendError) -> Self {
-        Self::Log(error)
-    }
-}
-
-impl From<Refusal> for Refused {
-    fn from(refusal: Refusal) -> Self {
-        Self::Records(refusal)
-    }
-}
-
-/// A batch to append.
-struct Batch<'a> {
-    broker: &'a Broker,
-    topic: &'a Topic,
-    partition: &'a Arc<Partition>,
-    config: &'a TopicConfig,
-    rules: &'a RecordRules,
-    guard: Option<Guard>,
-    acks_all: bool,
-    now: TimestampMs,
 }
 
 pub(super) async fn append(
@@ -137,9 +86,8 @@ pub(super) async fn append(
     let now = broker.now();
     let rules = rules(request, &partition, &config, now);
     let bytes = records.as_ref().map_or(0, bytes::Bytes::len);
-    let batch = Batch {
-        broker,
-        topic,
+    let batch = ProducedBatch {
+        registry: &broker.registry,
         partition: &partition,
         config: &config,
         rules: &rules,
@@ -147,21 +95,14 @@ pub(super) async fn append(
         acks_all: acks == ACKS_ALL,
         now,
     };
-    let checked = records::check_produce(records, &rules).map_err(Refused::from);
-    let appended = match checked {
-        Ok(checked) if checked.ids.found.is_empty() => batch.append_all(checked),
-        Ok(checked) => batch.append_once(checked, request.deadline).await,
-        Err(refused) => Err(refused),
-    };
-    match appended {
-        Ok((appended, count)) => {
+    match batch.append(records, request.deadline).await {
+        Ok(appended) => {
             let unit = appended.unit;
             let is_new = unit.duplicate_of.is_none();
             if is_new {
-                let copies = i32::try_from(appended.copies).unwrap_or(i32::MAX);
                 partition
                     .metrics
-                    .produced(count - copies, bytes, appended.held);
+                    .produced(appended.records, bytes, appended.held);
                 if appended.held > 0 || appended.cancels {
                     broker.fire.watch(&partition);
                 }
@@ -177,13 +118,13 @@ pub(super) async fn append(
                 })
                 .with_log_start_offset(unit.log_start.0);
             // The response to a retry or a duplicate waits until the original is committed, whatever the acks are.
-            let waits = acks == ACKS_ALL || !is_new || appended.copies > 0;
+            let waits = acks == ACKS_ALL || !is_new || appended.duplicates > 0;
             let waits = waits && !partition.may_answer(&unit);
             let wait = waits.then_some((partition, unit));
             Outcome { answer, wait }
         }
         Err(refused) => {
-            if refused.is_temporary() {
+            if is_temporary(&refused) {
                 expect_retry();
             }
             let outcome = refused_by(&partition, index, refused);
@@ -219,16 +160,27 @@ pub(super) async fn led_partition(
     }
 }
 
-fn refused_by(partition: &Partition, index: i32, refused: Refused) -> Outcome {
-    match refused {
-        Refused::Records(refusal) => {
+/// Returns whether the batch is right, and the node only cannot append it at this moment.
+fn is_temporary(error: &ProduceError) -> bool {
+    match error {
+        ProduceError::Records(_)
+        | ProduceError::Log(AppendError::SequenceGap { .. })
+        | ProduceError::Limit(_) => false,
+        ProduceError::Log(error) => error_code::of_append(error).is_retriable(),
+        ProduceError::Undecided | ProduceError::TooManyIds => true,
+    }
+}
+
+fn refused_by(partition: &Partition, index: i32, error: ProduceError) -> Outcome {
+    match error {
+        ProduceError::Records(refusal) => {
             partition.metrics.refused();
             let log_start = refusal.by_log.then(|| partition.offsets().log_start.0);
             let mut outcome = Outcome::refused(index, refusal);
             outcome.answer.log_start_offset = log_start.unwrap_or(-1);
             outcome
         }
-        Refused::Log(error) => {
+        ProduceError::Log(error) => {
             let mut outcome = Outcome::error(index, error_code::of_append(&error));
             // Kafka adds the log start offset to errors that the log itself found.
             if !matches!(error, AppendError::TooLarge) {
@@ -236,14 +188,14 @@ fn refused_by(partition: &Partition, index: i32, refused: Refused) -> Outcome {
             }
             outcome
         }
-        Refused::Other(code, why) => {
-            if code == Kafka::PolicyViolation {
-                partition.metrics.refused();
-            }
-            let mut outcome = Outcome::error(index, code);
-            outcome.answer.error_message = why.map(StrBytes::from_string);
+        ProduceError::Limit(why) => {
+            partition.metrics.refused();
+            let mut outcome = Outcome::error(index, Kafka::PolicyViolation);
+            outcome.answer.error_message = Some(StrBytes::from_string(why));
             outcome
         }
+        ProduceError::Undecided => Outcome::error(index, Kafka::RequestTimedOut),
+        ProduceError::TooManyIds => Outcome::error(index, Kafka::KafkaStorageError),
     }
 }
 
@@ -262,203 +214,6 @@ fn rules(
         aliases: Arc::clone(&settings.schedule_header_aliases),
         ..config.record_rules(&partition.topic, index, now.0, max_delay_ms)
     }
-}
-
-impl Batch<'_> {
-    /// Appends a batch without message ids. Also returns its number of records.
-    fn append_all(&self, checked: Checked) -> Result<(Appended, i32), Refused> {
-        let count = checked.batch.header.records_count;
-        let accepted = accept::accept(checked);
-        self.append(accepted, None)
-            .map(|appended| (appended, count))
-            .map_err(Stopped::into_refused)
-    }
-
-    /// Appends a batch with message ids, without records that the log already has. If that depends on an open transaction of another
-    /// producer, waits for its end.
-    async fn append_once(
-        &self,
-        checked: Checked,
-        deadline: Instant,
-    ) -> Result<(Appended, i32), Refused> {
-        let Checked {
-            batch,
-            held,
-            ids,
-            oldest,
-        } = checked;
-        let header = batch.header;
-        let count = header.records_count;
-        let producer_id = header.is_transactional().then_some(header.producer_id);
-        let mut whole = Some((batch, held));
-        let mut looks = false;
-        loop {
-            // Subscribes before the lookup, so that no end of a transaction is missed.
-            let mut ended = pin!(self.partition.transaction_ended());
-            ended.as_mut().enable();
-            if header.has_producer_id() && self.partition.log().has(&header) {
-                // The log recognizes a retry by its sequence, whatever its message ids are.
-                let mut accepted = self.without(&mut whole, &ids, &Found::default())?;
-                accepted.oldest = oldest;
-                let retried = self.append(accepted, None);
-                return retried
-                    .map(|appended| (appended, count))
-                    .map_err(Stopped::into_refused);
-            }
-            let stored = self.partition.stored_ids(&ids.found)?;
-            // Most message ids are new. The append itself finds out if one is not.
-            let found = if looks || !stored.taken.is_empty() {
-                let found = self
-                    .partition
-                    .look_at(&ids.found, &stored, producer_id, self.now);
-                let Some(found) = found else { continue };
-                found
-            } else {
-                Found::default()
-            };
-            let is_all = i32::try_from(found.copies.len()) == Ok(count);
-            let answer = is_all.then(|| one_after_another(&found)).flatten();
-            let stopped = if found.undecided {
-                NotAppended::Undecided
-            } else if answer.is_some() && !header.has_producer_id() {
-                let copies = found.copies.len();
-                self.partition
-                    .metrics
-                    .deduplicated(copies, copies, found.expired);
-                let mut unit = self.partition.copied(&found);
-                if self.acks_all {
-                    unit.confirmation = self.partition.request_confirmation();
-                }
-                return Ok((Appended::only_copies(unit, copies), count));
-            } else {
-                let mut accepted = self.without(&mut whole, &ids, &found)?;
-                accepted.answer = answer;
-                accepted.oldest = oldest;
-                let once = Once {
-                    ids: &ids.found,
-                    stored: &stored,
-                    copies: Some(&found.copies),
-                    producer_id,
-                };
-                match self.append(accepted, Some(&once)) {
-                    Ok(appended) => return Ok((appended, count)),
-                    // The batch may fit without its duplicates: try again after looking them up.
-                    Err(Stopped::Full(_)) if !looks => NotAppended::Changed,
-                    Err(Stopped::Full(refused) | Stopped::Refused(refused)) => {
-                        return Err(refused);
-                    }
-                    Err(Stopped::Not(stopped)) => stopped,
-                }
-            };
-            looks = true;
-            match stopped {
-                NotAppended::Undecided => {
-                    if timeout_at(deadline, ended).await.is_err() {
-                        return Err(Refused::Other(Kafka::RequestTimedOut, None));
-                    }
-                }
-                NotAppended::Crowded(Crowded::Open) => {
-                    let why = "open transactions have too many message ids";
-                    return Err(Refused::Other(Kafka::PolicyViolation, Some(why.to_owned())));
-                }
-                NotAppended::Crowded(Crowded::Memory) => {
-                    return Err(Refused::Other(Kafka::KafkaStorageError, None));
-                }
-                NotAppended::Changed => {}
-                NotAppended::Log(error) => return Err(error.into()),
-            }
-        }
-    }
-
-    /// Returns the batch without duplicates. If there are none, this is the checked batch, unless it was already used.
-    fn without(
-        &self,
-        whole: &mut Option<(BatchView, Option<HeldBatch>)>,
-        ids: &MessageIds,
-        found: &Found,
-    ) -> Result<Accepted, Refused> {
-        let places: Vec<i32> = found.copies.iter().map(|(place, _)| *place).collect();
-        if places.is_empty()
-            && let Some((batch, held)) = whole.take()
-        {
-            return Ok(accept::accept(Checked {
-                batch,
-                held,
-                ids: MessageIds::default(),
-                oldest: None,
-            }));
-        }
-        let checked = records::leave_out(ids, &places, self.rules)?;
-        let mut accepted = accept::accept(checked);
-        accepted.copies = places.len();
-        Ok(accepted)
-    }
-
-    fn append(&self, accepted: Accepted, once: Option<&Once<'_>>) -> Result<Appended, Stopped> {
-        let (held, copies) = (accepted.held(), accepted.copies);
-        if let Some(refused) = self.lacks_space(&accepted)?
-            && !self.partition.log().has(accepted.original())
-        {
-            return Err(Stopped::Full(refused));
-        }
-        let cancels = !accepted.cancels.is_empty();
-        let origin = Origin::Client { guard: self.guard };
-        match self.partition.append(accepted, origin, once, self.now) {
-            Ok(unit) => Ok(Appended {
-                unit,
-                held,
-                cancels,
-                copies,
-            }),
-            Err(NotAppended::Log(error)) => Err(Refused::Log(error).into()),
-            Err(stopped) => Err(Stopped::Not(stopped)),
-        }
-    }
-}
-
-/// Why an append did nothing.
-enum Stopped {
-    Refused(Refused),
-    /// The batch exceeds a limit of the topic or the disk's reserve.
-    Full(Refused),
-    Not(NotAppended),
-}
-
-impl From<Refused> for Stopped {
-    fn from(refused: Refused) -> Self {
-        Self::Refused(refused)
-    }
-}
-
-impl Stopped {
-    /// Returns the refusal of an append without message ids, which only the log and the limits can refuse.
-    fn into_refused(self) -> Refused {
-        match self {
-            Self::Refused(refused) | Self::Full(refused) => refused,
-            Self::Not(_) => Refused::Other(Kafka::UnknownServerError, None),
-        }
-    }
-}
-
-impl Appended {
-    /// Returns the result for a batch that has only duplicates: nothing was appended.
-    fn only_copies(unit: AppendedUnit, copies: usize) -> Self {
-        Self {
-            unit,
-            held: 0,
-            cancels: false,
-            copies,
-        }
-    }
-}
-
-/// Returns the offset of the first original if the originals have consecutive offsets in the duplicates' order. A response has one offset
-/// per batch, and clients derive the other records' offsets from it, even from -1 (librdkafka, franz-go). Any other offset would name
-/// unrelated records.
-fn one_after_another(found: &Found) -> Option<Offset> {
-    let (_, first) = *found.copies.first()?;
-    let follows = |(place, original): &(i32, Offset)| original.0 == first.0 + i64::from(*place);
-    found.copies.iter().all(follows).then_some(first)
 }
 
 /// Returns whether too few replicas are in sync. A partition cannot need more than it has (KIP-966).

@@ -20,7 +20,7 @@ use tonic::{
 use self::{permissions::Needs, revocable::Revocable};
 use super::{data::Body, errors::status, kafka, routing::Call};
 use crate::{
-    api::Broker,
+    Broker,
     auth::{
         Caller, Connection,
         header_login::{self, NotLoggedIn},

@@ -3,6 +3,8 @@
 use std::fmt::Debug;
 
 use bytes::Bytes;
+use jobs::replay::job::JobError;
+use metadata::Image;
 use prost::Message;
 use proto::admin::v1 as pb;
 use security::acl::{
@@ -18,12 +20,10 @@ use crate::{
     auth::Caller,
     grpc::{
         errors::invalid,
-        names::parse_scheduled_message,
-        replay_jobs::job_status,
-        routing::{API, Call},
+        names::{API, parse_scheduled_message},
+        replay::job_calls::job_status,
+        routing::Call,
     },
-    metadata::Image,
-    replay::job::JobError,
 };
 
 /// The most bytes of a request in the audit log.

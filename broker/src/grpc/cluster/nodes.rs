@@ -2,13 +2,13 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use metadata::Image;
 use proto::admin::v1 as pb;
 
 use super::conversions;
 use crate::{
-    api::Broker,
-    metadata::Image,
-    report::{self, NoReport, NodeReport},
+    Broker,
+    diagnostics::report::{self, NoReport, NodeReport},
 };
 
 /// The partitions of a node.

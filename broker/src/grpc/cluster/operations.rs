@@ -2,23 +2,26 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
+use cluster::{
+    ClusterMember, PartitionId,
+    layout::{self, Moves},
+    stop_check,
+};
+use metadata::{Command, Image, Topic};
 use proto::admin::v1 as pb;
+use settings::MIN_INSYNC;
 use tokio::time::{Instant, sleep, timeout_at};
 use tonic::{Code, Status};
 
 use super::reassignments::under_way;
 use crate::{
-    api::{Broker, min_insync},
-    cluster::{
-        ClusterMember, PartitionId,
-        layout::{self, Moves},
-        stop_check,
+    Broker,
+    api::min_insync,
+    diagnostics::{
+        health,
+        report::{self, NodeReport},
     },
     grpc::errors::{invalid, status, topic_not_found, unavailable},
-    health,
-    metadata::{Command, Image, Topic},
-    report::{self, NodeReport},
-    settings::MIN_INSYNC,
 };
 
 /// How long to wait for another controller.

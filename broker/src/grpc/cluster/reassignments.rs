@@ -2,14 +2,11 @@
 
 use std::sync::Arc;
 
+use cluster::{PartitionId, ReplicaBehind};
+use metadata::{Image, PartitionState, Topic};
 use proto::admin::v1 as pb;
 
-use crate::{
-    api::Broker,
-    cluster::PartitionId,
-    metadata::{Image, PartitionState, Topic},
-    report::{self, ReplicaBehind},
-};
+use crate::{Broker, diagnostics::report};
 
 /// The most partitions of a response.
 const LISTED_MAX: usize = 1_000;

@@ -2,11 +2,16 @@
 
 use std::sync::Arc;
 
+use metadata::level::Level;
 use proto::admin::v1 as pb;
 use tonic::{Code, Status};
 
 use super::operations::{member, not_agreed};
-use crate::{api::Broker, grpc::errors::status, health, level::Level, report};
+use crate::{
+    Broker,
+    diagnostics::{health, report},
+    grpc::errors::status,
+};
 
 pub(super) fn to_proto(level: Level) -> i32 {
     i32::try_from(level.0).unwrap_or(i32::MAX)

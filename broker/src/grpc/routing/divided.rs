@@ -3,15 +3,13 @@
 use std::collections::BTreeMap;
 
 use futures::future::join_all;
+use metadata::Image;
 use prost::Message;
 use proto::admin::v1 as pb;
 use tonic::{Status, codegen::http};
 
 use super::{Cluster, call::Call, is_moved, response};
-use crate::{
-    grpc::{data::Body, errors::not_leader},
-    metadata::Image,
-};
+use crate::grpc::{data::Body, errors::not_leader};
 
 /// A request that can be divided by partitions.
 pub(super) trait Divided: Message + Default + Clone + 'static {

@@ -3,16 +3,14 @@
 use std::time::Duration;
 
 use futures::future::join_all;
+use metadata::Image;
 use prost::Message;
 use proto::admin::v1 as pb;
 use tokio::time::timeout;
 use tonic::{Status, codegen::http};
 
 use super::{Cluster, call::Call, divided::all_leaders, leader_of, response};
-use crate::{
-    grpc::{data::Body, errors::is_not_leader},
-    metadata::Image,
-};
+use crate::grpc::{data::Body, errors::is_not_leader};
 
 const GET: &str = "/chronos.admin.v1.ForwardService/GetForwardJob";
 /// How long a leader may take to answer.

@@ -1,6 +1,8 @@
 //! Consumer groups. Each is managed by its coordinator.
 
+use coordinators::partition_of;
 use futures::future::try_join_all;
+use metadata::{CONSUMER_OFFSETS, Image};
 use prost::Message;
 use proto::admin::v1 as pb;
 use tonic::{Status, codegen::http};
@@ -11,11 +13,7 @@ use super::{
     divided::{ByLeader, by_leader, no_leader},
     is_moved, leader_of, response,
 };
-use crate::{
-    coordinator::partition_of,
-    grpc::{data::Body, pages},
-    metadata::{CONSUMER_OFFSETS, Image},
-};
+use crate::grpc::{data::Body, pages};
 
 /// Returns the id of the node that coordinates a group; -1 if there is none now, and `None` if there never was a group.
 pub(super) fn coordinator_of(image: &Image, group: &str) -> Option<i32> {

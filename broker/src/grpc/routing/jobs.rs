@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
+use jobs::replay::job::job_span;
+use metadata::Image;
 use proto::admin::v1 as pb;
 use tonic::{Status, codegen::http};
 
 use super::{Cluster, call::Call, divided::by_leader, is_moved, replay::Merged, response};
 use crate::{
     auth::Caller,
-    grpc::{data::Body, replay_jobs},
-    metadata::Image,
-    replay::job::job_span,
+    grpc::{data::Body, replay::job_calls},
 };
 
 impl Cluster {
@@ -45,7 +45,7 @@ impl Cluster {
         image: &Arc<Image>,
     ) -> Result<pb::ReplayJob, Status> {
         let broker = &self.nodes.broker;
-        if let Some(job) = replay_jobs::find(broker, &request).await? {
+        if let Some(job) = job_calls::find(broker, &request).await? {
             return Ok(job);
         }
         // A stream of the same range begins at the offsets that the job reads.
@@ -60,6 +60,6 @@ impl Cluster {
             .spans()
             .map(|(partition, span)| job_span(partition, span));
         let caller = self.caller.clone().unwrap_or_else(Caller::node);
-        replay_jobs::create(broker, &caller, request, Some(spans.collect())).await
+        job_calls::create(broker, &caller, request, Some(spans.collect())).await
     }
 }

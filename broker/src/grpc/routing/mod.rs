@@ -43,7 +43,12 @@ use tonic::{
     codegen::{Service, StdError, http},
 };
 
+use super::names::API;
+
 pub(super) use self::{call::Call, nodes::Nodes};
+use ::jobs::replay::Message as EncodedMessage;
+use metadata::Image;
+
 use super::{
     access::{self, Gate},
     data::Body,
@@ -52,19 +57,14 @@ use super::{
     server::Calls,
 };
 use crate::{
-    api::Broker,
+    Broker,
     auth::{Caller, Connection},
-    metadata::Image,
-    replay::Message as EncodedMessage,
 };
 
 /// How long a call waits for the next leader. An election takes about a second.
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// The longest pause before a call is sent again. A new leader may need a moment until it answers.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
-
-/// The methods of this API begin with this path. All of them have a single request message.
-pub(super) const API: &str = "/chronos.admin.v1.";
 
 type HttpRequest = http::Request<tonic::body::Body>;
 

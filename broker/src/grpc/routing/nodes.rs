@@ -11,9 +11,11 @@ use std::{
 use http_body::Frame;
 use http_body_util::BodyExt;
 use hyper_util::rt::TokioIo;
+use metadata::peers::{CallError, Peers};
 use parking_lot::Mutex;
 use prost::Message;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio_util::sync::CancellationToken;
 use tonic::{
     Status,
     codegen::{Service, http},
@@ -22,15 +24,14 @@ use tonic::{
 
 use super::{HttpRequest, ask, leader_of};
 use crate::{
-    api::Broker,
-    capacity,
+    Broker,
     grpc::{
         data::{Body, Data},
         encoded::STREAM_REPLAY,
         errors::{exhausted, not_leader, unavailable},
         schedule::LARGE_PAGES_MAX,
     },
-    peers::{CallError, Peers},
+    process::capacity,
 };
 
 /// The most bytes of a response that wait for a client which reads slowly.
@@ -46,7 +47,7 @@ const PING_TIMEOUT: Duration = Duration::from_secs(5);
 pub(in crate::grpc) struct Nodes {
     pub(super) broker: Arc<Broker>,
     /// Becomes true when this node stops.
-    pub(super) stopped: watch::Receiver<bool>,
+    pub(super) stopped: CancellationToken,
     /// The connections, by address. Replay streams have connections of their own, since their clients may read slowly.
     channels: Mutex<HashMap<String, Channel>>,
     /// Limits the connections of replay streams.
@@ -59,7 +60,7 @@ impl Nodes {
     /// Returns the other nodes; `None` if this node runs alone.
     pub(in crate::grpc) fn of(
         broker: &Arc<Broker>,
-        stopped: &watch::Receiver<bool>,
+        stopped: &CancellationToken,
     ) -> Option<Arc<Self>> {
         broker.member.as_ref()?;
         Some(Arc::new(Self {

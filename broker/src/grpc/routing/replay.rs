@@ -5,6 +5,8 @@
 use std::{sync::Arc, time::Duration};
 
 use futures::{FutureExt, future::select_all, stream};
+use jobs::replay::{Token, error::ReplayError, plan::Span};
+use metadata::Image;
 use proto::admin::v1 as pb;
 use tokio::time::{Instant, timeout_at};
 use tonic::{Code, Status, codegen::http};
@@ -16,15 +18,11 @@ use super::{
     encode, is_moved,
     replay_part::Part,
 };
-use crate::{
-    grpc::{
-        data::Body,
-        encoded,
-        errors::{is_not_leader, stopping},
-        replay::{self, HEARTBEAT},
-    },
-    metadata::Image,
-    replay::{ReplayError, Span, Token},
+use crate::grpc::{
+    data::Body,
+    encoded,
+    errors::{is_not_leader, stopping},
+    replay::{self, HEARTBEAT},
 };
 
 /// The most bytes of records in a response, unless the first record is larger.
@@ -89,7 +87,7 @@ impl Merged {
         replay::check(&request)?;
         let token = std::mem::take(&mut request.resume_token);
         let topic = image.topics.get(&request.topic);
-        let topic = topic.ok_or_else(|| replay::replay_status(&ReplayError::Deleted))?;
+        let topic = topic.ok_or_else(|| replay::status::replay_status(&ReplayError::Deleted))?;
         let sealed = replay::sealed(&request, topic.id);
         let mut partitions = request.partitions.clone();
         if partitions.is_empty() {
@@ -103,7 +101,8 @@ impl Merged {
         } else {
             let position = Token::open(&token, &sealed);
             let position = position.filter(|position| position.partitions() <= partitions.len());
-            let position = position.ok_or_else(|| replay::replay_status(&ReplayError::Token))?;
+            let position =
+                position.ok_or_else(|| replay::status::replay_status(&ReplayError::Token))?;
             // Partitions that were added later are not part of the replay.
             partitions.truncate(position.partitions());
             Some(position)
@@ -142,7 +141,8 @@ impl Merged {
     /// Lets each leader begin at a position; without one, at the start of the range.
     async fn open(&self, image: Arc<Image>, position: Option<&Token>) -> Result<Vec<Part>, Status> {
         let leaders = by_leader(&image, &self.request.topic, &self.partitions);
-        let leaders = leaders.ok_or_else(|| replay::replay_status(&ReplayError::Deleted))?;
+        let leaders =
+            leaders.ok_or_else(|| replay::status::replay_status(&ReplayError::Deleted))?;
         if let Some(partition) = leaders.get(&-1).and_then(|without| without.first()) {
             return Err(no_leader(&self.request.topic, *partition));
         }
@@ -181,7 +181,7 @@ impl Merged {
         if response
             .as_ref()
             .is_err_and(|e| e.code() == Code::Unavailable)
-            && !*self.cluster.nodes.stopped.borrow()
+            && !self.cluster.nodes.stopped.is_cancelled()
         {
             // A leader is gone. The next one continues.
             response = match self.reopen().await {
@@ -280,10 +280,10 @@ impl Merged {
             }
         }
         let received = select_all(missing);
-        let mut stopped = self.cluster.nodes.stopped.clone();
+        let stopped = self.cluster.nodes.stopped.clone();
         let received = tokio::select! {
             biased;
-            _ = stopped.wait_for(|stop| *stop) => return Err(stopping()),
+            () = stopped.cancelled() => return Err(stopping()),
             received = timeout_at(patience, received) => received.map(|(received, ..)| received),
         };
         match received {
@@ -299,10 +299,10 @@ impl Merged {
     }
 
     async fn sleep(&self, until: Instant) -> Result<(), Status> {
-        let mut stopped = self.cluster.nodes.stopped.clone();
+        let stopped = self.cluster.nodes.stopped.clone();
         tokio::select! {
             biased;
-            _ = stopped.wait_for(|stop| *stop) => Err(stopping()),
+            () = stopped.cancelled() => Err(stopping()),
             () = tokio::time::sleep_until(until) => Ok(()),
         }
     }

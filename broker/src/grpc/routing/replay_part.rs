@@ -2,16 +2,14 @@
 
 use std::collections::VecDeque;
 
+use jobs::replay::Token;
 use prost::Message;
 use proto::admin::v1 as pb;
 use storage::units::{Offset, TopicId};
 use tonic::{Request, Status, codec::Streaming, metadata::MetadataValue};
 
 use super::Cluster;
-use crate::{
-    grpc::{conversions, encoded::STREAM_REPLAY, replay},
-    replay::Token,
-};
+use crate::grpc::{conversions, encoded::STREAM_REPLAY, replay};
 
 /// The stream of a leader.
 pub(super) struct Part {

@@ -1,6 +1,7 @@
 //! Held records of several leaders.
 
 use futures::StreamExt;
+use partition::held::firing_order::Position;
 use prost::Message;
 use proto::admin::v1 as pb;
 use storage::units::{DueTime, ScheduleId};
@@ -12,10 +13,7 @@ use super::{
     divided::{Divided, Progress},
     encode, response,
 };
-use crate::{
-    grpc::{conversions, data::Body, encoded, errors::is_not_leader, pages, schedule},
-    held::firing_order::Position,
-};
+use crate::grpc::{conversions, data::Body, encoded, errors::is_not_leader, pages, schedule};
 
 impl Cluster {
     /// Streams the number of held records.

@@ -1,13 +1,14 @@
 //! Topics. All nodes know them, but only the leaders know the size of their partitions.
 
 use futures::future::join_all;
+use metadata::Image;
 use prost::Message;
 use proto::admin::v1 as pb;
 use tokio::time::timeout;
 use tonic::{Status, codegen::http};
 
 use super::{Cluster, TIMEOUT, call::Call, response};
-use crate::{grpc::data::Body, metadata::Image};
+use crate::grpc::data::Body;
 
 const GET_TOPIC: &str = "/chronos.admin.v1.TopicService/GetTopic";
 

@@ -13,7 +13,7 @@ use super::{
 use crate::{
     batch::{ATTR_DELETE_HORIZON, ATTR_TRANSACTIONAL, BatchHeader, BatchView, build_batch},
     frame::{HoldFrame, Holds, UnitHead},
-    log::{ReadError, ScanItem, producer_state::Producers},
+    log::{ReadError, ScanItem, state::producers::Producers},
     record::RecordRef,
     units::{Offset, ScheduleId},
 };

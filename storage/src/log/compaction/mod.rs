@@ -40,13 +40,15 @@ use self::{
 };
 pub(super) use self::{output::removed_offsets, state::compacted_to, swap::finish};
 use super::{
-    description::LogDescription,
     error::ReadError,
     log::{Log, Status},
-    open_segment::Segment,
     read::header_at,
-    scan::{ScanStop, Scanner},
-    segment::SEGMENT_HEADER_LEN,
+    replication::description::LogDescription,
+    segment::{
+        SEGMENT_HEADER_LEN,
+        open::Segment,
+        scan::{ScanStop, Scanner},
+    },
 };
 use crate::{
     batch::BatchView,

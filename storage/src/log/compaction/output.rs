@@ -18,9 +18,9 @@ use crate::{
     log::{
         ReadError, ScanItem,
         log::{Log, Status},
-        open_segment::Segment,
-        segment::{SEGMENT_HEADER_LEN, SegmentHeader, file_name},
-        segment_index::SegmentIndex,
+        segment::{
+            SEGMENT_HEADER_LEN, SegmentHeader, file_name, index::SegmentIndex, open::Segment,
+        },
     },
 };
 

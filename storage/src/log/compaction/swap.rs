@@ -15,9 +15,8 @@ use crate::{
     disk::{Disk, OpenMode},
     log::{
         log::{Log, Status},
-        open_segment::Segment,
         retention,
-        segment::file_name,
+        segment::{file_name, open::Segment},
     },
     units::Offset,
 };

@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::log::append_times::MARKS_MAX;
+use crate::log::append::times::MARKS_MAX;
 
 fn append_at(log: &Log, value: &str, now_ms: i64) -> i64 {
     match log.append(plain(0, &[value]), EPOCH, now_ms).unwrap() {

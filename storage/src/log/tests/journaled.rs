@@ -20,9 +20,11 @@ use crate::{
     journal::{Journal, JournalError, JournalRecovery},
     log::{
         AppendError, CopiedBytes, Noted, Origin, SEGMENT_HEADER_LEN, Shown,
-        journal_writer::JournalWriter,
-        journaling::{self, JournalOptions},
-        syncer::Queue,
+        commit::{
+            journal_writer::JournalWriter,
+            journaling::{self, JournalOptions},
+            syncer::Queue,
+        },
     },
 };
 

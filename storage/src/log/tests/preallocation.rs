@@ -1,7 +1,7 @@
 //! Tests of preallocated blocks, which are freed again, and of zeros behind the last unit, which recovery removes without a warning.
 
 use super::*;
-use crate::log::{SEGMENT_HEADER_LEN, preallocation::ZEROED_BYTES};
+use crate::log::{SEGMENT_HEADER_LEN, segment::preallocation::ZEROED_BYTES};
 
 /// Returns settings with segments that are large enough for preallocation.
 fn config(flush_policy: FlushPolicy) -> LogConfig {

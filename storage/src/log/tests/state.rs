@@ -6,7 +6,9 @@ use super::*;
 use crate::{
     batch::ATTR_TRANSACTIONAL,
     control::{Marker, MarkerKind},
-    log::{FirstBatch, Noted, Origin, leader_epochs::LeaderEpochs, segment_index::SegmentIndex},
+    log::{
+        FirstBatch, Noted, Origin, segment::index::SegmentIndex, state::leader_epochs::LeaderEpochs,
+    },
 };
 
 #[derive(Clone, Debug)]

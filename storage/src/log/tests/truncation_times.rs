@@ -7,7 +7,7 @@ use tempfile::TempDir;
 use super::*;
 use crate::{
     disk::RealDisk,
-    log::{JournalOptions, Role, clock::now},
+    log::{JournalOptions, Role, commit::clock::now},
 };
 
 /// The logs of a node with a journal.

@@ -59,13 +59,13 @@ pub(super) async fn run(
     format: Format,
     args: &CommitArgs,
 ) -> anyhow::Result<ExitCode> {
-    let partitions = super::make_topic(bootstrap, &args.subject).await?;
+    let partitions = super::setup::make_topic(bootstrap, &args.subject).await?;
     anyhow::ensure!(
         args.offsets <= partitions,
         "--offsets is larger than the topic's {partitions} partitions"
     );
-    let address = super::coordinator(bootstrap, CoordinatorKind::Group, &name(0)).await?;
-    let connections = super::connections(&address, args.connections).await?;
+    let address = super::setup::coordinator(bootstrap, CoordinatorKind::Group, &name(0)).await?;
+    let connections = super::setup::connections(&address, args.connections).await?;
     let work = Arc::new(Work {
         next: AtomicU64::new(0),
         commits: args.commits,

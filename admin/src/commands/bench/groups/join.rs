@@ -123,7 +123,7 @@ pub(super) async fn run(
     format: Format,
     args: &JoinArgs,
 ) -> anyhow::Result<ExitCode> {
-    let partitions = super::make_topic(bootstrap, &args.subject).await?;
+    let partitions = super::setup::make_topic(bootstrap, &args.subject).await?;
     let (mut stable_ms, mut latencies) = (Vec::new(), Latencies::new()?);
     let watch = Watch::start(args.subject.broker_pid)?;
     for round_number in 0..args.rounds {
@@ -151,8 +151,8 @@ async fn once(
     partitions: usize,
     id: &str,
 ) -> anyhow::Result<Duration> {
-    let address = super::coordinator(bootstrap, CoordinatorKind::Group, id).await?;
-    let connections = super::connections(&address, args.members).await?;
+    let address = super::setup::coordinator(bootstrap, CoordinatorKind::Group, id).await?;
+    let connections = super::setup::connections(&address, args.members).await?;
     let group = Group {
         id: id.to_owned(),
         topic: args.subject.topic.clone(),

@@ -7,7 +7,7 @@ use output::Format;
 use serde::Serialize;
 use tokio::time::sleep;
 
-use super::{CLIENT_ID, ReadyArgs, commit, join::AGAIN_AFTER};
+use super::{ReadyArgs, commit, join::AGAIN_AFTER, setup::CLIENT_ID};
 use crate::{
     commands::bench::{clock::Clock, numbers::round, report},
     endpoint::Endpoint,

@@ -1,0 +1,102 @@
+//! The controller's part in the start of a node: it registers the node, and lets it lead when it is ready.
+
+use std::collections::BTreeSet;
+
+use metadata::{Broker, Image, Member};
+use replication::registration;
+use tokio::time::timeout;
+use tracing::info;
+
+use super::{
+    Controller,
+    decisions::{Draft, PartitionId},
+};
+use crate::{
+    control::{ControlResponse, RegisterNode},
+    join::admission,
+};
+
+impl Controller {
+    /// Registers a start of a node. The node is fenced until it is ready.
+    pub(super) async fn register(&self, node: RegisterNode) -> ControlResponse {
+        let id = node.registration.node;
+        if self.metadata.is_leader() && !self.metadata.members().has(node.raft_id) {
+            let why = "the node was removed from the cluster; start it with an empty data folder";
+            return ControlResponse::NotAgreed(why.into());
+        }
+        let register = |draft: &mut Draft<'_>, image: &Image| {
+            let mut nodes = draft.nodes().clone();
+            // The node that forms the cluster may have run alone before, with all that it has.
+            let ran_alone = image.brokers.get(&id).is_some_and(|b| b.member.is_none());
+            if ran_alone {
+                nodes.remove(&id);
+            }
+            // Each registration changes the metadata, so that no two have the same version.
+            let broker_epoch = i64::try_from(image.version).unwrap_or(i64::MAX);
+            let is_empty = registration::register(&mut nodes, &node.registration, broker_epoch)
+                .map_err(ControlResponse::RegistrationRefused)?;
+            if is_empty && !ran_alone {
+                // Other replicas may have left the ISR since the node has joined.
+                admission::check_replicas(image, id).map_err(ControlResponse::NotAgreed)?;
+            }
+            let member = Member {
+                address: node.address.clone(),
+                raft_id: node.raft_id,
+                start: node.registration.start,
+                broker_epoch,
+                fenced: true,
+                drained: false,
+            };
+            let broker = Broker {
+                host: node.host.clone(),
+                port: node.port,
+                rack: node.rack.clone(),
+                listeners: node.listeners.clone(),
+                member: Some(member),
+            };
+            draft.set_broker(id, broker);
+            if is_empty && !ran_alone {
+                draft.leave_isr(id, None);
+            }
+            draft.resign_leaderships(&BTreeSet::from([id]));
+            Ok(broker_epoch)
+        };
+        match self.decide_from(register).await {
+            Ok((version, Ok(broker_epoch))) => {
+                self.on_heartbeat(id, broker_epoch, false);
+                info!(node = id, "a node has registered");
+                ControlResponse::Done { version }
+            }
+            Ok((_, Err(response))) | Err(response) => response,
+        }
+    }
+
+    /// Lets a node lead that is ready. Before, it leaves the ISR of partitions whose log may lack records.
+    pub(super) async fn unfence(
+        &self,
+        node: i32,
+        broker_epoch: i64,
+        damaged: &BTreeSet<PartitionId>,
+        maybe_shorter: &BTreeSet<PartitionId>,
+    ) -> ControlResponse {
+        if self.liveness.lock().has_failed(node) {
+            // The other nodes could not copy the partitions that it would lead.
+            return ControlResponse::NotAgreed(format!("the controller cannot call node {node}"));
+        }
+        let ready = |draft: &mut Draft<'_>, image: &Image| {
+            if draft.nodes().get(&node).map(|n| n.broker_epoch) == Some(broker_epoch) {
+                draft.leave_isr(node, Some(&admission::may_leave_isr(image, node, damaged)));
+                draft.leave_isr_of_others(node, maybe_shorter);
+                draft.set_fenced(node, false);
+                draft.elect_for(node);
+            }
+        };
+        self.on_heartbeat(node, broker_epoch, false);
+        let decided = self.decide_from(ready).await;
+        if decided.is_ok() {
+            // Nodes that report to be ready must survive the loss of this one. If this takes too long, `run` completes it.
+            let _ = timeout(self.timeouts.session, self.change_voters()).await;
+        }
+        decided.into()
+    }
+}

@@ -1,0 +1,80 @@
+//! Raises the level of the cluster: when it is formed, and when an operator finishes an upgrade.
+
+use metadata::{Image, level::Level, peers::Levels};
+use settings::SettingValues;
+
+use super::Controller;
+use crate::join::bootstrap::registered;
+
+impl Controller {
+    /// Gives a cluster that this node has just formed the level of this release, and this node's settings, unless a seed runs an earlier release.
+    ///
+    /// No node is admitted before the founder has registered, and the founder calls this before each registration. So a kill cannot skip the step, and no
+    /// node opens a partition before the metadata has the founder's settings.
+    pub(crate) async fn choose_first_level(
+        &self,
+        levels: &Levels,
+        settings: SettingValues,
+    ) -> Result<(), String> {
+        let image = self.metadata.image();
+        let is_alone = self.metadata.is_leader() && self.metadata.members().voters.len() == 1;
+        let is_new = is_alone && !image.has_members() && image.level < Level::LATEST;
+        if is_new && levels.earlier_releases().is_empty() {
+            self.raise_level(levels, settings).await?;
+        }
+        Ok(())
+    }
+
+    /// Raises the level, if the nodes are still in the starts that `checked` has. The caller has checked their releases and their `settings`.
+    pub(crate) async fn finish_upgrade(
+        &self,
+        checked: &Image,
+        levels: &Levels,
+        settings: SettingValues,
+    ) -> Result<(), String> {
+        // No node registers while this is held.
+        let _deciding = self.deciding.lock().await;
+        if self.metadata.catch_up().await.is_err() {
+            return Err("the controller has changed; try again".into());
+        }
+        if has_restarted(checked, &self.metadata.image(), &levels.earlier_releases()) {
+            return Err("a node has started or joined during the check; try again".into());
+        }
+        self.raise_level(levels, settings).await
+    }
+
+    async fn raise_level(&self, levels: &Levels, settings: SettingValues) -> Result<(), String> {
+        let raised = self.metadata.raise_level(settings).await;
+        raised.map_err(|error| error.to_string())?;
+        levels.raise_cluster(Level::LATEST);
+        Ok(())
+    }
+}
+
+/// Returns whether a node has started since the check. One that has gone back to an `earlier` release shows in its handshake before it registers.
+///
+/// A node that has joined and never registered does not count: it has no replica and no vote, and is refused later if its release is too early.
+fn has_restarted(checked: &Image, now: &Image, earlier: &[i32]) -> bool {
+    registered(checked) != registered(now)
+        || earlier.iter().any(|node| now.brokers.contains_key(node))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_check_is_outdated_after_any_start_of_a_registered_node() {
+        let checked = Image::of_three_nodes(&[]);
+        assert!(!has_restarted(&checked, &checked, &[]));
+        assert!(has_restarted(&checked, &checked, &[2]));
+        assert!(!has_restarted(&checked, &checked, &[4]));
+        let mut now = checked.clone();
+        let broker = now.brokers.get_mut(&2).unwrap();
+        broker.member.as_mut().unwrap().broker_epoch = 9;
+        assert!(has_restarted(&checked, &now, &[]));
+        let mut grown = checked.clone();
+        grown.brokers.insert(4, checked.brokers[&1].clone());
+        assert!(has_restarted(&checked, &grown, &[]));
+    }
+}

@@ -1,0 +1,43 @@
+//! A cluster of several nodes: how it is formed, which nodes are alive, and who leads its partitions.
+//!
+//! ```text
+//! start ──▶ join ── forms a cluster, or joins one ──▶ metadata (Raft) ──▶ registered ──▶ partitions open ──▶ ready
+//!                                                          ▲
+//! liveness ── heartbeats ──▶ controller ── ClusterChange ──┘
+//! ```
+//! [`member`] has the state of this node, and [`tasks`] runs it. [`join`] finds the other nodes through the seeds.
+//! The [`controller`] is the node that leads the metadata log. It applies the rules of the crate `replication` to the metadata.
+//! [`liveness`] decides from the answers to heartbeats whether this node may serve clients. [`replicas`] copies the logs.
+//! [`placement`] decides which nodes get the replicas of new partitions.
+//! For operators, [`layout`] plans how replicas move, [`stop_check`] finds what the stop of a node would interrupt, and [`operator`] asks the controller.
+
+mod client_address;
+mod client_requests;
+mod clock;
+mod control;
+mod controller;
+mod join;
+pub mod layout;
+mod liveness;
+mod log_reports;
+mod member;
+mod node_calls;
+mod operator;
+pub mod placement;
+mod readiness;
+pub mod replicas;
+pub mod stop_check;
+mod tasks;
+
+pub use client_address::ClientAddress;
+pub use client_requests::Election;
+pub use clock::ClusterClock;
+pub use controller::decisions::PartitionId;
+pub use join::address::validate;
+pub use join::member_file::is_member;
+pub use join::unjoined_nodes::UnjoinedNode;
+pub use join::waiting::WaitReason;
+pub use liveness::link_report::LinkReport;
+pub use liveness::{Excluded, NotServing};
+pub use member::ClusterMember;
+pub use operator::ReplicaBehind;

@@ -1,0 +1,137 @@
+//! Sends heartbeats to all other nodes, so that every node can become the controller without waiting.
+
+use std::{collections::HashMap, sync::Arc, time::Duration};
+
+use metadata::{
+    Metadata,
+    peers::{CallError, Kind, Purpose, json},
+};
+use scheduler::{Clock, SystemClock};
+use tokio::{task::JoinSet, time::Instant};
+use tokio_util::sync::CancellationToken;
+
+use crate::{
+    control::{ControlRequest, Heartbeat},
+    join::other_members,
+    member::ClusterMember,
+};
+
+/// The interval of heartbeats. It is no setting, so that nodes with different session timeouts work together.
+const INTERVAL: Duration = Duration::from_millis(500);
+/// The interval while a node refuses connections, until it is fenced.
+const REFUSED_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Sends heartbeats to all other nodes until this node stops.
+pub(crate) async fn run(
+    member: &Arc<ClusterMember>,
+    metadata: &Metadata,
+    stopped: CancellationToken,
+) {
+    let mut images = metadata.watch();
+    let mut known = HashMap::new();
+    let mut own = tokio::time::interval(INTERVAL);
+    // Dropping the set ends its tasks.
+    let mut tasks = JoinSet::new();
+    loop {
+        let others = {
+            let image = images.borrow_and_update();
+            member.follow_nodes(&image);
+            other_members(&image, member.node_id)
+        };
+        if others != known {
+            tasks.abort_all();
+            for (node, (address, broker_epoch)) in others.clone() {
+                let (member, metadata) = (Arc::clone(member), metadata.clone());
+                let target = Target {
+                    node,
+                    address,
+                    broker_epoch,
+                };
+                tasks.spawn(async move { beat(&member, &metadata, &target).await });
+            }
+            known = others;
+        }
+        tokio::select! {
+            biased;
+            () = stopped.cancelled() => return,
+            // This node is alive for itself, too.
+            _ = own.tick() => {
+                if let Some(own) = own_heartbeat(member, metadata) {
+                    member.on_heartbeat(&own);
+                }
+            }
+            changed = images.changed() => if changed.is_err() { return },
+        }
+    }
+}
+
+fn own_heartbeat(member: &ClusterMember, metadata: &Metadata) -> Option<Heartbeat> {
+    let image = metadata.image();
+    let broker = image.brokers.get(&member.node_id)?;
+    Some(Heartbeat {
+        node: member.node_id,
+        broker_epoch: broker.member.as_ref()?.broker_epoch,
+        wall_ms: SystemClock.wall().0,
+        leads_last: member.clock().is_off() || member.lacks_space() || member.stuck().is_some(),
+    })
+}
+
+/// Another node.
+struct Target {
+    node: i32,
+    address: String,
+    broker_epoch: i64,
+}
+
+async fn beat(member: &ClusterMember, metadata: &Metadata, target: &Target) {
+    let peer = member.peers.get(&target.address, Purpose::Control);
+    loop {
+        let heartbeat = own_heartbeat(member, metadata);
+        let Some(payload) = heartbeat.and_then(|heartbeat| json(&heartbeat).ok()) else {
+            // The metadata says that this node was removed.
+            return;
+        };
+        let sent_at = Instant::now();
+        let timeout = member.config.timeouts.session / 2;
+        let sent = peer.call(Kind::Heartbeat, payload, timeout).await;
+        let is_lost = matches!(
+            sent,
+            Err(CallError::ConnectionRefused { .. } | CallError::Unreachable { .. })
+        );
+        let answer = sent.as_ref().ok();
+        let answer = answer.map(|json| serde_json::from_slice(json).unwrap_or_default());
+        member.on_answer(target.node, answer, sent_at);
+        member.suspect(target.node, is_lost);
+        let is_fenced = || {
+            let image = metadata.image();
+            let broker = image.brokers.get(&target.node);
+            broker
+                .and_then(|broker| broker.member.as_ref())
+                .is_none_or(|member| member.fenced)
+        };
+        if matches!(sent, Err(CallError::ConnectionRefused { .. })) && !is_fenced() {
+            if metadata.quorum().leader == target.node {
+                metadata.ask_for_election().await;
+            }
+            let report = ControlRequest::Refuses {
+                node: target.node,
+                broker_epoch: target.broker_epoch,
+                noticed_by: member.node_id,
+            };
+            // If there is no controller yet, the next round reports it again.
+            member.control(report).await;
+            tokio::time::sleep(REFUSED_INTERVAL).await;
+            continue;
+        }
+        let pause = if is_lost && !is_fenced() {
+            REFUSED_INTERVAL
+        } else {
+            INTERVAL
+        };
+        tokio::select! {
+            () = tokio::time::sleep_until(sent_at + pause) => {}
+            // The process may have ended. The next call finds out.
+            () = peer.broken() => member.suspect(target.node, true),
+        }
+    }
+}

@@ -1,0 +1,119 @@
+//! Tells the controller which logs of this node cannot continue or lack message ids, and how long those are whose partition has no leader.
+
+use std::{
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
+
+use metadata::{Image, Metadata};
+use partition::Registry;
+use replication::election::{CandidateLog, last_choice_until};
+use storage::units::PartitionKey;
+use tokio_util::sync::CancellationToken;
+
+use crate::{
+    control::{ControlRequest, ReportedLog},
+    member::ClusterMember,
+};
+
+/// The interval at which the logs are searched.
+const SEARCH_EVERY: Duration = Duration::from_secs(1);
+
+/// Reports until the node stops. If the controller does not take a report, the next round sends it again.
+pub(super) async fn run(
+    member: &ClusterMember,
+    metadata: &Metadata,
+    registry: &Arc<Registry>,
+    stopped: CancellationToken,
+) {
+    loop {
+        tokio::select! {
+            biased;
+            () = stopped.cancelled() => return,
+            () = tokio::time::sleep(SEARCH_EVERY) => {}
+        }
+        let image = metadata.image();
+        let requests = [
+            failed_logs(&image, registry),
+            lacking_ids(&image, registry),
+            ends(&image, registry),
+        ];
+        for request in requests.into_iter().flatten() {
+            member.control(request).await;
+        }
+    }
+}
+
+/// Returns a request for the partitions whose log cannot continue here, or can again. Other nodes lead them then.
+fn failed_logs(image: &Image, registry: &Registry) -> Option<ControlRequest> {
+    let node = registry.node_id();
+    let failed = registry.failed_logs();
+    let mut partitions = Vec::new();
+    for topic in image.topics.values() {
+        for (index, partition) in (0i32..).zip(&topic.partitions) {
+            let has_failed = failed.contains(&(topic.id, index));
+            let is_here = partition.replicas.contains(&node);
+            if is_here && has_failed != partition.offline.contains(&node) {
+                partitions.push(((topic.id, index), has_failed));
+            }
+        }
+    }
+    (!partitions.is_empty()).then_some(ControlRequest::SetOffline { node, partitions })
+}
+
+/// Returns a request for the replicas that are about to lack message ids, and for those whose lacking ids have expired.
+fn lacking_ids(image: &Image, registry: &Registry) -> Option<ControlRequest> {
+    let (node, now_ms) = (registry.node_id(), registry.now().0);
+    let (mut lacking, mut expired) = (Vec::new(), Vec::new());
+    for replica in registry.following() {
+        // The replica sets it again until the metadata has it.
+        let at = replica.lacks_ids_to.swap(0, Relaxed);
+        lacking.extend((at > 0).then_some(((replica.key.topic, replica.key.index), at)));
+    }
+    for topic in image.topics.values() {
+        for (index, partition) in (0i32..).zip(&topic.partitions) {
+            let has_expired = |at: &&i64| {
+                let window_ms = registry.dedup_window_ms(PartitionKey {
+                    topic: topic.id,
+                    index,
+                });
+                window_ms.is_some_and(|window_ms| last_choice_until(**at, window_ms) <= now_ms)
+            };
+            let at = partition.lacking_ids.get(&node).filter(has_expired);
+            expired.extend(at.map(|at| ((topic.id, index), *at)));
+        }
+    }
+    let has_news = !lacking.is_empty() || !expired.is_empty();
+    has_news.then_some(ControlRequest::SetLackingIds {
+        node,
+        lacking,
+        expired,
+    })
+}
+
+/// Returns a request with the ends of the logs whose partition has no leader. The controller may elect one that is not in sync.
+fn ends(image: &Image, registry: &Registry) -> Option<ControlRequest> {
+    let node = registry.node_id();
+    let broker = image.brokers.get(&node)?;
+    let broker_epoch = broker.member.as_ref()?.broker_epoch;
+    let mut logs = Vec::new();
+    for replica in registry.following() {
+        let state = image.partition((replica.key.topic, replica.key.index));
+        let is_current = |epoch: i32| epoch == replica.epoch.0;
+        if state.is_some_and(|state| state.leader < 0 && is_current(state.leader_epoch))
+            && !replica.log.offsets().poisoned
+        {
+            let last_epoch = replica.log.leader_epochs().last().map_or(-1, |(e, _)| e.0);
+            logs.push(ReportedLog {
+                partition: (replica.key.topic, replica.key.index),
+                leader_epoch: replica.epoch.0,
+                log: CandidateLog {
+                    node,
+                    last_epoch,
+                    log_end: replica.log.offsets().log_end.0,
+                },
+            });
+        }
+    }
+    (!logs.is_empty()).then_some(ControlRequest::ReportLogs { broker_epoch, logs })
+}

@@ -1,0 +1,110 @@
+//! Asks the controller for what an operator wants. Any node takes such requests.
+
+use metadata::{Image, Metadata, peers::Levels};
+use serde::{Deserialize, Serialize};
+use settings::SettingValues;
+use storage::units::TopicId;
+
+use crate::{control::ControlRequest, controller::decisions::PartitionId, member::ClusterMember};
+
+impl ClusterMember {
+    /// Returns whether the clock of this node is too far from those of the others.
+    pub fn clock_is_off(&self) -> bool {
+        self.clock().is_off()
+    }
+
+    /// Returns the replicas of other nodes that lack records of partitions that this node leads.
+    pub fn replicas_behind(&self) -> Vec<ReplicaBehind> {
+        let behind = self.replicas().map(|replicas| replicas.behind());
+        let behind = behind.unwrap_or_default().into_iter();
+        let behind = behind.map(|(key, node, records)| ReplicaBehind {
+            topic: key.topic,
+            partition: key.index,
+            node,
+            records,
+        });
+        behind.collect()
+    }
+
+    /// Waits until this node has all changes that the controller has made.
+    pub async fn catch_up(&self) -> Result<(), String> {
+        self.change(ControlRequest::HandOver(vec![])).await
+    }
+
+    /// Lets the first replica of partitions lead, where it is in sync. Returns the number of partitions that another node leads from here on.
+    pub async fn lead_by_first_replicas(&self, metadata: &Metadata) -> Result<usize, String> {
+        let image = metadata.image();
+        let partitions = led_by_others(&image);
+        let count = partitions.len();
+        if count > 0 {
+            let request = ControlRequest::HandOver(partitions);
+            self.change(request).await?;
+        }
+        Ok(count)
+    }
+
+    /// Lets other nodes lead the partitions of a node until it starts again, or lets it lead again.
+    pub async fn set_drained(&self, node: i32, drained: bool) -> Result<(), String> {
+        let request = ControlRequest::SetDrained { node, drained };
+        self.change(request).await
+    }
+
+    /// Returns the levels of the cluster and of the other nodes.
+    pub fn levels(&self) -> &Levels {
+        &self.peers.identity().levels
+    }
+
+    /// Chooses the level of a cluster that this node has just formed. `settings` are the shared settings of this node.
+    pub async fn choose_first_level(&self, settings: SettingValues) -> Result<(), String> {
+        let controller = &self.state()?.controller;
+        controller.choose_first_level(self.levels(), settings).await
+    }
+
+    /// Raises the level of the cluster, if this node is the controller. All nodes of `checked` have that level, and these shared `settings`.
+    pub async fn finish_upgrade(
+        &self,
+        checked: &Image,
+        settings: SettingValues,
+    ) -> Result<(), String> {
+        let controller = &self.state()?.controller;
+        controller
+            .finish_upgrade(checked, self.levels(), settings)
+            .await
+    }
+
+    /// Removes a node that is stopped and has no replicas from the cluster.
+    pub async fn remove(&self, node: i32) -> Result<(), String> {
+        self.change(ControlRequest::Remove(node)).await
+    }
+}
+
+/// Returns the partitions whose first replica is in sync, has the message ids and does not lead, each with its leader epoch and this replica.
+fn led_by_others(image: &Image) -> Vec<(PartitionId, i32, i32)> {
+    let is_open = |node: &i32| image.open_brokers().any(|(id, _)| id == *node);
+    let mut found = Vec::new();
+    for topic in image.topics.values() {
+        for (index, partition) in (0i32..).zip(&topic.partitions) {
+            let first = partition.replicas.first().copied();
+            let can_lead =
+                |node: &i32| *node != partition.leader && image.live_isr(partition).contains(node);
+            let has_ids = |node: &i32| !partition.lacks_ids_of_leader(*node);
+            if let Some(first) = first.filter(can_lead).filter(has_ids).filter(is_open) {
+                found.push(((topic.id, index), partition.leader_epoch, first));
+            }
+        }
+    }
+    found
+}
+
+/// A replica that lacks records of its leader.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplicaBehind {
+    /// The topic.
+    pub topic: TopicId,
+    /// The partition.
+    pub partition: i32,
+    /// The node of the replica.
+    pub node: i32,
+    /// How many records the replica lacks.
+    pub records: i64,
+}

@@ -1,0 +1,126 @@
+//! Tells the controller that this node serves clients, and which of its logs may lack records.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use metadata::{Image, Metadata};
+use partition::Registry;
+use tokio::{sync::watch, time::timeout};
+use tokio_util::sync::CancellationToken;
+use tracing::warn;
+
+use crate::{
+    control::{ControlRequest, ControlResponse},
+    controller::decisions::PartitionId,
+    member::{ClusterMember, RETRY_AFTER},
+};
+
+/// How long the start waits for the controller. Without one, the node keeps asking, and `/readyz` reports that.
+const START_MAX: Duration = Duration::from_secs(5);
+
+/// Partitions whose log may lack committed records.
+#[derive(Debug)]
+pub(super) struct IncompleteLogs {
+    /// Their folders are missing.
+    damaged: watch::Receiver<BTreeSet<PartitionId>>,
+    /// They were not synced when the machine lost power.
+    maybe_shorter: BTreeSet<PartitionId>,
+}
+
+impl IncompleteLogs {
+    /// Returns the partitions whose folder is missing, and whose ISR has the node.
+    fn damaged_in_isr(&mut self, image: &Image, node: i32) -> BTreeSet<PartitionId> {
+        let is_in_isr =
+            |id: &PartitionId| image.partition(*id).is_some_and(|p| p.isr.contains(&node));
+        let damaged = self.damaged.borrow_and_update();
+        damaged.iter().copied().filter(is_in_isr).collect()
+    }
+}
+
+impl ClusterMember {
+    /// Returns whether the controller has counted this node as alive after its start. If the node is to vote on the metadata, it then does.
+    pub fn has_started(&self) -> bool {
+        *self.has_started.borrow()
+    }
+
+    /// Waits until [`Self::has_started`], for a few seconds at most.
+    pub async fn wait_until_started(&self) {
+        let mut started = self.has_started.subscribe();
+        let _ = timeout(START_MAX, started.wait_for(|started| *started)).await;
+    }
+
+    /// Returns the partitions whose log may lack committed records.
+    pub(super) fn find_lacking(&self, registry: &Registry) -> IncompleteLogs {
+        let lost_power = {
+            let file = self.file.lock();
+            file.as_ref()
+                .is_some_and(|file| file.content.may_lack_records)
+        };
+        IncompleteLogs {
+            damaged: registry.damaged(),
+            maybe_shorter: match self.metadata() {
+                Ok(metadata) if lost_power => registry.synced_late(&metadata.image()),
+                _ => BTreeSet::new(),
+            },
+        }
+    }
+
+    /// Tells the controller that this node serves clients, also after it was fenced by mistake. The same request takes replicas without a folder
+    /// out of their ISR.
+    pub(super) async fn stay_ready(
+        &self,
+        metadata: &Metadata,
+        mut lacking: IncompleteLogs,
+        stopped: CancellationToken,
+    ) {
+        let mut images = metadata.watch();
+        loop {
+            let (broker_epoch, damaged) = {
+                let image = images.borrow_and_update().clone();
+                let damaged = lacking.damaged_in_isr(&image, self.node_id);
+                let broker = image.brokers.get(&self.node_id);
+                let member = broker.and_then(|broker| broker.member.as_ref());
+                let member = member.filter(|member| member.fenced || !damaged.is_empty());
+                (member.map(|member| member.broker_epoch), damaged)
+            };
+            let Some(broker_epoch) = broker_epoch else {
+                self.has_started.send_replace(true);
+                tokio::select! {
+                    biased;
+                    () = stopped.cancelled() => return,
+                    changed = images.changed() => if changed.is_err() { return },
+                    Ok(()) = lacking.damaged.changed() => {}
+                }
+                continue;
+            };
+            let request = ControlRequest::Ready {
+                node: self.node_id,
+                broker_epoch,
+                damaged,
+                maybe_shorter: lacking.maybe_shorter.clone(),
+            };
+            if let ControlResponse::Done { version } = self.control(request).await {
+                metadata.applied(version).await;
+                self.note_ready();
+                // If the node is fenced later, its logs are as they were.
+                lacking.maybe_shorter.clear();
+            } else {
+                tokio::select! {
+                    biased;
+                    () = stopped.cancelled() => return,
+                    () = tokio::time::sleep(RETRY_AFTER) => {}
+                }
+            }
+        }
+    }
+
+    fn note_ready(&self) {
+        if let Some(file) = self.file.lock().as_mut()
+            && file.content.may_lack_records
+        {
+            file.content.may_lack_records = false;
+            if let Err(error) = file.write() {
+                warn!(%error, "cluster.json cannot be written");
+            }
+        }
+    }
+}

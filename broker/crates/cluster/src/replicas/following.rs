@@ -1,0 +1,275 @@
+//! Copies the log of a partition from its leader.
+
+use std::{sync::Arc, time::Duration};
+
+use anyhow::{Context, anyhow, bail};
+use bytes::Bytes;
+use metadata::{
+    Metadata, PartitionState,
+    peers::{Kind, Peer, json, split_head},
+};
+use partition::{Registry, Replica};
+use replication::{
+    fetch::FetchResponse,
+    follower::{self, Follower, Step},
+};
+use storage::{
+    blocking,
+    log::{Log, LogDescription, Role},
+    units::{Offset, PartitionKey},
+};
+use tokio::time::Instant;
+use tracing::{debug, error, info, warn};
+
+use super::{
+    lacking_ids,
+    messages::{
+        AckCall, DESCRIPTION_VERSION, FETCH_WAIT, FetchCall, FetchResult, KnownOffsets, epochs_of,
+        offsets_of,
+    },
+};
+
+/// How long a fetch waits for its response.
+const FETCH_TIMEOUT: Duration = FETCH_WAIT.saturating_mul(2);
+/// The pause after a failed fetch.
+const RETRY_AFTER: Duration = Duration::from_millis(50);
+/// A replica that has not copied anything for this time is reported.
+const REPORTED_AFTER: Duration = Duration::from_secs(10);
+/// The interval of further reports.
+const REPORT_EVERY: Duration = Duration::from_mins(5);
+/// The interval at which segments are removed that the leader does not have any more.
+const REMOVE_EVERY: Duration = Duration::from_secs(5);
+
+/// Copies the log of one partition, in one leader epoch.
+#[derive(Debug)]
+pub(super) struct ReplicaFetcher {
+    pub(super) registry: Arc<Registry>,
+    pub(super) metadata: Metadata,
+    /// The connection to the leader.
+    pub(super) peer: Arc<Peer>,
+    pub(super) replica: Arc<Replica>,
+    pub(super) follower: Follower,
+    /// The leader's high watermark.
+    pub(super) high_watermark: i64,
+    /// How far the leader's log was compacted when the last units were copied; `None` before its first response.
+    pub(super) compacted_to: Option<i64>,
+    /// When the removal of old segments was last requested.
+    pub(super) removed_at: Option<Instant>,
+}
+
+impl ReplicaFetcher {
+    /// Copies until the task is aborted, because the metadata has changed.
+    pub(super) async fn run(mut self) {
+        let mut last_problem = String::new();
+        let mut failing_since = None;
+        loop {
+            match self.fetch().await {
+                Ok(()) => {
+                    last_problem.clear();
+                    failing_since = None;
+                }
+                Err(problem) => {
+                    let since = failing_since.get_or_insert_with(Instant::now);
+                    if since.elapsed() > REPORTED_AFTER {
+                        warn!(topic = %self.replica.topic, partition = self.replica.key.index, problem = format!("{problem:#}"),
+                            "this replica gets no records from its leader");
+                        *since += REPORT_EVERY;
+                    }
+                    let problem = format!("{problem:#}");
+                    if problem != last_problem {
+                        debug!(topic = %self.replica.topic, partition = self.replica.key.index, problem, "cannot copy from the leader now");
+                        last_problem = problem;
+                    }
+                    tokio::time::sleep(RETRY_AFTER).await;
+                }
+            }
+        }
+    }
+
+    fn log(&self) -> &Arc<Log> {
+        &self.replica.log
+    }
+
+    /// Fetches once, and does what the response asks for.
+    async fn fetch(&mut self) -> anyhow::Result<()> {
+        let PartitionKey { topic, index } = self.replica.key;
+        let mut offsets = self.log().watch();
+        let request = self
+            .follower
+            .fetch(&offsets_of(self.log()), &epochs_of(self.log()));
+        let call = FetchCall {
+            topic,
+            partition: index,
+            request,
+            known: KnownOffsets {
+                high_watermark: self.high_watermark,
+                log_start: Some(self.log().offsets().log_start.0),
+                version: DESCRIPTION_VERSION,
+            },
+        };
+        let payload = json(&call).map_err(anyhow::Error::msg)?;
+        let response = {
+            let peer = Arc::clone(&self.peer);
+            let response = peer.call(Kind::Fetch, payload, FETCH_TIMEOUT);
+            tokio::pin!(response);
+            loop {
+                // Units that were synced after the request was made are acked at once.
+                self.ack().await;
+                tokio::select! {
+                    response = &mut response => break response,
+                    changed = offsets.changed() => changed.context("the log is closed")?,
+                }
+            }
+        };
+        let (FetchResult { result, log }, units) =
+            split_head(response?).map_err(anyhow::Error::msg)?;
+        let response = result.map_err(|refusal| anyhow!("the leader refuses: {refusal:?}"))?;
+        let leader = LogDescription {
+            first_kept: Offset(response.first_kept),
+            ..log
+        };
+        self.take_in(&response, &leader, units)
+    }
+
+    /// Tells the leader what was synced since the last fetch.
+    async fn ack(&mut self) {
+        let Some(ack) = self.follower.ack(&offsets_of(self.log())) else {
+            return;
+        };
+        let PartitionKey { topic, index } = self.replica.key;
+        let call = AckCall {
+            topic,
+            partition: index,
+            ack,
+        };
+        if let Ok(payload) = json(&call) {
+            // If this fails, so does the fetch. The next one has the same offset.
+            let _ = self.peer.notify(Kind::Ack, payload).await;
+        }
+    }
+
+    /// Changes the log as a response says.
+    fn take_in(
+        &mut self,
+        response: &FetchResponse,
+        leader: &LogDescription,
+        units: Bytes,
+    ) -> anyhow::Result<()> {
+        let (log, epoch) = (Arc::clone(self.log()), self.replica.epoch);
+        log.set_replicated_to(leader.replicated_to);
+        let (offsets, epochs) = (offsets_of(&log), epochs_of(&log));
+        let (topic, PartitionKey { topic: id, index }) = (&*self.replica.topic, self.replica.key);
+        let image = self.metadata.image();
+        let state = image.partition((id, index));
+        let unclean_epoch = state.and_then(|state| state.unclean_epoch);
+        let is_in_sync = |state: &PartitionState| state.isr.contains(&self.registry.node_id());
+        let can_continue = state.is_some_and(is_in_sync)
+            || follower::can_continue(&offsets, leader.compacted_to.0, self.compacted_to);
+        let decision = self
+            .follower
+            .respond(response, &offsets, &epochs, unclean_epoch);
+        match decision.step {
+            Step::Ignore => {}
+            Step::Append if can_continue => {
+                // On a full disk, the deletion frees the space for the next attempt.
+                let appended = self.append(leader, units);
+                if let Some(limit) = decision.commit_limit {
+                    log.limit_commit(epoch, Offset(limit));
+                    self.high_watermark = limit;
+                }
+                let deleted = self.delete(leader);
+                appended.and(deleted)?;
+            }
+            Step::Append | Step::StartAnew(_) => {
+                let is_lost = follower::may_have_lost(&offsets, &epochs, unclean_epoch);
+                // After a start, the index can be ahead of the high watermark.
+                let covered_to = self.registry.ids_covered_to(self.replica.key);
+                let misses_forget = leader.forgets_end.0 > offsets.high_watermark.max(covered_to.0);
+                let drops_ids = is_lost || misses_forget;
+                if follower::misses_records(&offsets, leader.first_kept.0, drops_ids) {
+                    lacking_ids::require_reported(
+                        &self.registry,
+                        &image,
+                        self.replica.key,
+                        leader,
+                    )?;
+                }
+                self.start_anew(leader, drops_ids)?;
+            }
+            Step::Truncate(to) => {
+                let truncated = blocking::run_in_place(|| -> anyhow::Result<_> {
+                    self.registry.forget_lost(&self.replica, Offset(to))?;
+                    Ok(log.truncate(Offset(to), self.registry.now().0)?)
+                })?;
+                info!(%topic, partition = index, from = offsets.log_end, to = truncated.log_end.0,
+                    "removed records that the new leader does not have");
+            }
+            Step::Diverged => {
+                error!(%topic, partition = index, ?offsets, ?epochs,
+                    "the log differs from the leader's below the high watermark; the replica does not continue");
+                bail!("the logs diverge below the high watermark");
+            }
+        }
+        Ok(())
+    }
+
+    fn append(&mut self, leader: &LogDescription, units: Bytes) -> anyhow::Result<()> {
+        let (log, now_ms) = (&self.replica.log, self.registry.now().0);
+        if leader.message_ids {
+            log.has_message_ids();
+        }
+        let mut appended = Ok(());
+        if !units.is_empty() {
+            // An append can wait for a sync, when it closes a segment.
+            appended = blocking::run_in_place(|| -> anyhow::Result<_> {
+                if log.lacks_compaction(leader) {
+                    log.follow_compaction(leader)?;
+                }
+                let times = &leader.append_times;
+                log.append_copied(units, times, self.replica.epoch, now_ms)?;
+                Ok(())
+            });
+        }
+        if !leader.message_ids {
+            // The leader has all records of this log. On a full disk, the removal of segments needs to know this.
+            log.has_no_message_ids();
+        }
+        appended?;
+        self.compacted_to = Some(leader.compacted_to.0);
+        Ok(())
+    }
+
+    /// Takes over the log start of the leader, which waits for that before it confirms a deletion. Requests the removal of segments that it does not have any more.
+    fn delete(&mut self, leader: &LogDescription) -> anyhow::Result<()> {
+        let log = &self.replica.log;
+        if log.lacks_deletion(leader) {
+            blocking::run_in_place(|| log.follow_deletion(leader))?;
+        }
+        let is_due = self
+            .removed_at
+            .is_none_or(|at| at.elapsed() >= REMOVE_EVERY);
+        if leader.first_kept > log.first_kept() && is_due && !log.lacks_deletion(leader) {
+            self.removed_at = Some(Instant::now());
+            // After a kill, the leader's high watermark can lie below frames that it had committed.
+            let settled_by = Offset(self.high_watermark).max(log.offsets().log_end);
+            let preparation = &self.replica.preparation;
+            preparation.remove_before(leader.first_kept, settled_by);
+        }
+        Ok(())
+    }
+
+    /// Replaces the log by an empty one. `drops_ids` says that its message ids may not count any more.
+    fn start_anew(&mut self, leader: &LogDescription, drops_ids: bool) -> anyhow::Result<()> {
+        let replica = &self.replica;
+        let new = blocking::run_in_place(|| -> anyhow::Result<_> {
+            self.registry.forget_log(replica, drops_ids)?;
+            Ok(replica.log.start_anew(leader, self.registry.now().0)?)
+        })?;
+        new.begin_epoch(replica.epoch, Role::Follower)?;
+        info!(topic = %replica.topic, partition = replica.key.index, first = leader.first_kept.0,
+            "copying the whole log from the leader");
+        self.replica = self.registry.replace_log(replica, &new);
+        self.follower.start_anew();
+        Ok(())
+    }
+}

@@ -1,0 +1,387 @@
+//! A partition that this node leads, and how far its other replicas are.
+
+use std::{ops::ControlFlow, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
+use partition::{OffsetAndEpoch, Partition};
+use replication::{
+    epochs::EpochHistory,
+    fetch::{self, Ack, FetchOutcome, FetchRefusal, FetchRequest, FetchResponse},
+    in_sync::{InSyncReplicas, LeaderLog, ReportedStart},
+    isr_change::{IsrProposal, IsrRefusal},
+    partition::{Nodes, PartitionState},
+    takeover::Takeover,
+};
+use storage::{
+    blocking,
+    log::{LogDescription, ReadError},
+    units::{LeaderEpoch, Offset},
+};
+use tokio::{
+    sync::Notify,
+    time::{Instant, sleep, timeout},
+};
+
+use super::messages::{FETCH_WAIT, KnownOffsets, epochs_of, offsets_of};
+
+/// The most bytes of a response, except for a larger unit.
+const FETCH_BYTES: usize = 1 << 20;
+/// A follower that is further behind may need the disk, and other tasks must not wait with it.
+const INLINE_READ_OFFSETS_MAX: i64 = 1_000;
+/// How long a new high watermark waits for records that it can be sent with.
+const HIGH_WATERMARK_WAIT: Duration = Duration::from_millis(100);
+/// The replicas in sync can change while a deletion waits for them, so that they are looked up again after this time.
+const DELETION_WAIT: Duration = Duration::from_millis(100);
+/// How long to wait for newer metadata before an ISR is proposed again.
+const PROPOSE_AGAIN: Duration = Duration::from_millis(200);
+
+/// A partition that this node leads, in one leader epoch.
+#[derive(Debug)]
+pub(super) struct LedPartition {
+    pub(super) partition: Arc<Partition>,
+    pub(super) epoch: LeaderEpoch,
+    /// The log end when this node began to lead.
+    began_at: Offset,
+    /// The time from which the clock of `replicas` counts.
+    started: Instant,
+    state: Mutex<State>,
+    /// Notified when another replica has a new log start offset.
+    log_start_moved: Notify,
+}
+
+#[derive(Debug)]
+struct State {
+    replicas: InSyncReplicas,
+    takeover: Takeover,
+    proposed_at: Option<Instant>,
+    /// Records of clients are refused up to this time, because another epoch is about to begin.
+    leaving_until: Option<Instant>,
+}
+
+/// The response to a fetch, the description of the log, and the units.
+pub(super) type Fetched = Result<(FetchResponse, LogDescription, Bytes), FetchRefusal>;
+
+impl LedPartition {
+    /// Begins to lead. `started` is the time from which all partitions count.
+    pub(super) fn new(
+        node: i32,
+        partition: Arc<Partition>,
+        rules: &PartitionState,
+        lag_max: Duration,
+        started: Instant,
+    ) -> Self {
+        let lag_ms_max = i64::try_from(lag_max.as_millis()).unwrap_or(i64::MAX);
+        let replicas = InSyncReplicas::new(node, rules, lag_ms_max, millis(started));
+        let first_fire = first_uncommitted_fire(&partition).map(|first| first.0);
+        let led = Self {
+            epoch: partition.leader_epoch(),
+            began_at: partition.began_at(),
+            partition,
+            started,
+            state: Mutex::new(State {
+                replicas,
+                takeover: Takeover::begin(first_fire, millis(started)),
+                proposed_at: None,
+                leaving_until: None,
+            }),
+            log_start_moved: Notify::new(),
+        };
+        led.limit(&led.state());
+        led
+    }
+
+    /// Locks the state. Its holder can wait for the log, and so for the disk.
+    fn state(&self) -> MutexGuard<'_, State> {
+        blocking::lock_in_place(&self.state)
+    }
+
+    /// Returns the time until which records of the last leader are withheld.
+    pub(super) fn withholds_until(&self) -> Option<Instant> {
+        let until_ms = self.state().takeover.withholds_until()?;
+        Some(self.started + Duration::from_millis(until_ms.unsigned_abs()))
+    }
+
+    /// Lets the log commit what is not withheld any more.
+    pub(super) fn release_withheld(&self) {
+        self.limit(&self.state());
+    }
+
+    /// Tells the log how far it may commit, and the requests that wait what the replicas have confirmed.
+    fn limit(&self, state: &State) {
+        let withheld_from = state.takeover.commit_limit(millis(self.started));
+        let end = state.replicas.commit_limit().min(withheld_from);
+        let confirmations = self.partition.confirmations();
+        confirmations.set_confirmed(self.epoch, state.replicas.confirmed());
+        let log = self.partition.log();
+        log.set_replicated_to(Offset(state.replicas.replicated_to()));
+        log.limit_commit(self.epoch, Offset(end));
+    }
+
+    /// Applies the new replicas and in-sync replicas of the partition.
+    pub(super) fn update(&self, rules: &PartitionState) {
+        let mut state = self.state();
+        state.replicas.update(rules);
+        self.limit(&state);
+    }
+
+    fn epochs(&self) -> EpochHistory {
+        let mut epochs = epochs_of(self.partition.log());
+        // Without an entry for the takeover, another leader could not tell where this one began.
+        if epochs.start_of(self.epoch.0).is_none() {
+            epochs.begin(self.epoch.0, self.began_at.0);
+        }
+        epochs
+    }
+
+    /// Compares the replica's log with this one, and notes how far the replica is.
+    pub(super) fn validate(
+        &self,
+        request: &FetchRequest,
+        known: KnownOffsets,
+        rules: &PartitionState,
+        nodes: &Nodes,
+    ) -> Result<FetchOutcome, FetchRefusal> {
+        let log = self.partition.log();
+        let outcome = fetch::validate(request, rules, nodes, &self.epochs(), &offsets_of(log))?;
+        if outcome == FetchOutcome::Append {
+            let mut state = self.state();
+            let (log_end, now) = (log.offsets().log_end.0, millis(self.started));
+            state.replicas.fetched(request, log_end, now);
+            let start = ReportedStart {
+                offset: known.log_start.unwrap_or(i64::MAX),
+                is_own: known.version == 0,
+            };
+            if state.replicas.report_start(request.node, start) {
+                self.log_start_moved.notify_waiters();
+            }
+            self.limit(&state);
+        }
+        Ok(outcome)
+    }
+
+    /// Returns the response to a fetch that was judged. Waits until there is something that the replica does not know.
+    pub(super) async fn fetch(
+        &self,
+        request: &FetchRequest,
+        outcome: FetchOutcome,
+        known: KnownOffsets,
+    ) -> Fetched {
+        let log = self.partition.log();
+        let from = Offset(request.offset);
+        let without_units = |outcome| self.respond(request, outcome, from, Bytes::new());
+        if outcome != FetchOutcome::Append {
+            return Ok(without_units(outcome));
+        }
+        self.wait_for_news(request, known).await;
+        if !self.is_current() {
+            return Err(FetchRefusal::FencedLeaderEpoch);
+        }
+        let read = || {
+            let compacted_to = log.compacted_to();
+            let read = log.read_for_replica(from, FETCH_BYTES, true)?;
+            let response = self.respond(request, outcome, read.end, read.to_bytes()?);
+            // The description must be that of the segment that was read.
+            let is_replaced = response.1.compacted_to != compacted_to;
+            Ok(if is_replaced {
+                without_units(outcome)
+            } else {
+                response
+            })
+        };
+        let is_short = log.offsets().log_end.0 - request.offset < INLINE_READ_OFFSETS_MAX;
+        let response = if is_short {
+            read()
+        } else {
+            blocking::run_in_place(read)
+        };
+        match response {
+            Ok(response) => Ok(response),
+            // Retention has removed the units meanwhile.
+            Err(ReadError::OutOfRange { .. }) => Ok(without_units(FetchOutcome::BelowFirstKept)),
+            Err(error) => {
+                tracing::error!(topic = %self.partition.topic, partition = self.partition.key.index, %error,
+                    "a replica cannot copy the log");
+                Err(FetchRefusal::NotAReplica)
+            }
+        }
+    }
+
+    /// Returns whether this node still leads in the same epoch.
+    pub(super) fn is_current(&self) -> bool {
+        self.partition.leads() && self.partition.leader_epoch() == self.epoch
+    }
+
+    /// Refuses records of clients up to this time. Returns the log end behind all that were taken.
+    pub(super) fn leave(&self, until: Instant) -> OffsetAndEpoch {
+        self.state().leaving_until = Some(until);
+        self.partition.leave(self.epoch);
+        OffsetAndEpoch {
+            offset: self.partition.offsets().log_end,
+            epoch: self.epoch,
+        }
+    }
+
+    /// Takes records of clients again if the time of [`Self::leave`] is over, and no other epoch has begun.
+    pub(super) fn stay(&self) {
+        let mut state = self.state();
+        let is_over = state.leaving_until.take_if(|at| *at <= Instant::now());
+        if is_over.is_some() {
+            self.partition.stay(self.epoch);
+        }
+    }
+
+    /// Waits until the replicas that can lead next have deleted the records below `start`, or for a short time. Returns whether they have.
+    pub(super) async fn wait_until_deleted(&self, start: Offset) -> bool {
+        let moved = self.log_start_moved.notified();
+        let has_deleted = self.state().replicas.deleted_to() >= start.0;
+        if !has_deleted {
+            let _ = timeout(DELETION_WAIT, moved).await;
+        }
+        has_deleted
+    }
+
+    async fn wait_for_news(&self, request: &FetchRequest, known: KnownOffsets) {
+        let log = self.partition.log();
+        let mut ends = log.watch_end();
+        let mut starts = log.watch();
+        // A replica deletes only records that it has.
+        let log_start = known
+            .log_start
+            .filter(|_| request.acked_end >= log.offsets().log_start.0);
+        let until = Instant::now() + FETCH_WAIT;
+        loop {
+            let offsets = log.offsets();
+            let is_known = known.high_watermark == offsets.high_watermark.0;
+            // If nothing is uncommitted, the high watermark changes only after an append.
+            let is_idle = is_known && offsets.high_watermark == offsets.log_end;
+            let wait = if is_idle {
+                until.saturating_duration_since(Instant::now())
+            } else {
+                HIGH_WATERMARK_WAIT
+            };
+            let is_deleted = |offsets: &storage::log::Offsets| {
+                log_start.is_some_and(|start| offsets.log_start.0 > start)
+            };
+            let has_news = tokio::select! {
+                _ = ends.wait_for(|end| end.0 > request.offset) => true,
+                _ = starts.wait_for(is_deleted) => true,
+                () = self.partition.confirmations().requested_after(request.confirmed) => true,
+                () = sleep(wait) => false,
+            };
+            let is_over = has_news || !is_known || Instant::now() >= until || !self.is_current();
+            if is_over {
+                return;
+            }
+        }
+    }
+
+    /// Returns a response with units that end at `end`.
+    fn respond(
+        &self,
+        request: &FetchRequest,
+        outcome: FetchOutcome,
+        end: Offset,
+        units: Bytes,
+    ) -> (FetchResponse, LogDescription, Bytes) {
+        let log = self.partition.log();
+        let description = log.describe(Offset(request.offset), end);
+        let response = FetchResponse {
+            broker_epoch: request.broker_epoch,
+            leader_epoch: self.epoch.0,
+            number: request.number,
+            confirm: self.partition.confirmations().requested(),
+            // It is read last, so that it is not below the log start.
+            high_watermark: log.offsets().high_watermark.0,
+            first_kept: description.first_kept.0,
+            outcome,
+        };
+        (response, description, units)
+    }
+
+    /// Takes in what a replica has synced.
+    pub(super) fn acked(&self, ack: &Ack) {
+        let mut state = self.state();
+        let log_end = self.partition.offsets().log_end.0;
+        state.replicas.acked(ack, log_end, millis(self.started));
+        self.limit(&state);
+    }
+
+    /// Returns whether another ISR should be proposed, or one is proposed.
+    pub(super) fn wants_isr_change(&self, nodes: &Nodes) -> bool {
+        let replicas = &mut self.state().replicas;
+        let (log, now) = (self.leader_log(), millis(self.started));
+        replicas.await_confirmation(self.partition.confirmations().requested(), now);
+        replicas.proposed().is_some() || replicas.wants_change(nodes, log, now)
+    }
+
+    /// Returns the replicas that lack records, each with their number.
+    pub(super) fn behind(&self, rules: &PartitionState) -> Vec<(i32, i64)> {
+        let state = self.state();
+        let log_end = self.partition.offsets().log_end.0;
+        let others = rules.replicas.iter().copied();
+        let behind = others.filter_map(|node| {
+            let records = log_end - state.replicas.synced_by(node)?;
+            (records > 0).then_some((node, records))
+        });
+        behind.collect()
+    }
+
+    fn leader_log(&self) -> LeaderLog {
+        let offsets = self.partition.offsets();
+        LeaderLog {
+            epoch_start: Some(self.began_at.0),
+            log_start: offsets.log_start.0,
+            high_watermark: offsets.high_watermark.0,
+            log_end: offsets.log_end.0,
+        }
+    }
+
+    /// Returns the ISR to propose to the controller, if it should change.
+    pub(super) fn propose(&self, nodes: &Nodes) -> Option<IsrProposal> {
+        let mut state = self.state();
+        // A new member counts from here on. Until it does, the log must not commit what that member lacks.
+        let durable = self.partition.log().freeze_commit(self.epoch)?;
+        let log = LeaderLog {
+            high_watermark: durable.0,
+            ..self.leader_log()
+        };
+        let now = millis(self.started);
+        let is_new = state.replicas.propose(nodes, log, now).is_some();
+        self.limit(&state);
+        let waits = state
+            .proposed_at
+            .is_some_and(|at| at.elapsed() < PROPOSE_AGAIN);
+        let proposal = state.replicas.proposed().cloned();
+        let proposal = proposal.filter(|_| is_new || !waits)?;
+        state.proposed_at = Some(Instant::now());
+        Some(proposal)
+    }
+
+    /// Takes in a refusal of the controller.
+    pub(super) fn refused(&self, proposal: &IsrProposal, refusal: IsrRefusal, nodes: &Nodes) {
+        self.state().replicas.refused(proposal, refusal, nodes);
+    }
+}
+
+/// Returns the first frame above the high watermark that delivers held records. The last leader may have written it before they were due.
+fn first_uncommitted_fire(partition: &Partition) -> Option<Offset> {
+    let from = partition.offsets().high_watermark;
+    let mut first = None;
+    let scanned =
+        partition
+            .log()
+            .scan_special_where(from, &|header| header.is_fire(), &mut |frame| {
+                first = Some(Offset(frame.header.base_offset));
+                ControlFlow::Break(())
+            });
+    match scanned {
+        Ok(()) => first,
+        // Everything is withheld, which is always right.
+        Err(_) => Some(from),
+    }
+}
+
+fn millis(since: Instant) -> i64 {
+    i64::try_from(since.elapsed().as_millis()).unwrap_or(i64::MAX)
+}

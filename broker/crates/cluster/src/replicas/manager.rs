@@ -1,0 +1,383 @@
+//! Begins and ends the roles of this node when the metadata changes.
+
+use std::{collections::HashMap, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use metadata::{
+    Image, Metadata, PartitionState,
+    peers::{Payload, Peers, Purpose, with_head},
+};
+use parking_lot::{Mutex, RwLock};
+use partition::{Registry, Replica, Slot};
+use replication::{
+    election,
+    follower::Follower,
+    isr_change::IsrProposal,
+    partition::{Nodes, PartitionState as Rules},
+};
+use settings::{ClusterConfig, ClusterTimeouts};
+use storage::{
+    log::LogDescription,
+    units::{Offset, PartitionKey},
+};
+use tokio::{
+    sync::{Notify, watch},
+    task::JoinHandle,
+    time::Instant,
+};
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    following::ReplicaFetcher,
+    leading::LedPartition,
+    messages::{AckCall, FetchCall, FetchResult, LeaderEpochOf},
+};
+
+/// The interval at which the leader searches for replicas that have fallen behind.
+const CHECK_EVERY: Duration = Duration::from_secs(1);
+
+/// A replica that copies its leader's log.
+#[derive(Debug)]
+struct Copying {
+    replica: Arc<Replica>,
+    broker_epoch: i64,
+    task: JoinHandle<()>,
+}
+
+/// Copies partitions to and from other nodes.
+#[derive(Debug)]
+pub struct ReplicaManager {
+    node: i32,
+    pub(super) metadata: Metadata,
+    registry: Arc<Registry>,
+    peers: Arc<Peers>,
+    lag_max: Duration,
+    pub(super) timeouts: ClusterTimeouts,
+    started: Instant,
+    led: RwLock<foldhash::HashMap<PartitionKey, Arc<LedPartition>>>,
+    /// The version of the metadata whose partitions `led` has.
+    pub(super) led_version: watch::Sender<u64>,
+    copying: Mutex<HashMap<PartitionKey, Copying>>,
+    /// Notified when an ISR may have to change.
+    isr_may_change: Notify,
+}
+
+/// An ISR that a leader proposes, with its partition.
+pub(crate) type Proposal = (PartitionKey, IsrProposal);
+
+impl ReplicaManager {
+    /// Returns a manager that does nothing until [`Self::follow`] is called.
+    pub fn new(
+        metadata: Metadata,
+        registry: Arc<Registry>,
+        peers: Arc<Peers>,
+        config: &ClusterConfig,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            node: registry.node_id(),
+            metadata,
+            registry,
+            peers,
+            lag_max: config.replica_lag_time_max,
+            timeouts: config.timeouts,
+            started: Instant::now(),
+            led: RwLock::default(),
+            led_version: watch::Sender::new(0),
+            copying: Mutex::default(),
+            isr_may_change: Notify::new(),
+        })
+    }
+
+    /// Returns whether the disk is too full for records of clients.
+    pub fn lacks_space(&self) -> bool {
+        self.registry.lacks_space(self.registry.now())
+    }
+
+    /// Ends copying partitions whose leader has changed. Their logs change only by the next role from here on.
+    pub async fn stop_outdated(&self, image: &Image) {
+        let outdated: Vec<Copying> = {
+            let mut copying = self.copying.lock();
+            let is_outdated = |key: &PartitionKey, copying: &mut Copying| {
+                let state = partition_of(image, *key);
+                state.is_none_or(|state| state.leader_epoch != copying.replica.epoch.0)
+            };
+            copying
+                .extract_if(is_outdated)
+                .map(|(_, copying)| copying)
+                .collect()
+        };
+        stop(outdated).await;
+    }
+
+    /// Ends copying all partitions.
+    pub async fn stop(&self) {
+        let all = std::mem::take(&mut *self.copying.lock());
+        stop(all.into_values().collect()).await;
+    }
+
+    /// Takes over the roles that the partitions of this node have after a change of the metadata.
+    pub async fn follow(self: &Arc<Self>, image: &Image) {
+        let nodes = image.nodes();
+        self.lead(image, &nodes);
+        let Some(own) = nodes.get(&self.node) else {
+            return;
+        };
+        let following = self.registry.following();
+        let mut outdated = Vec::new();
+        for replica in &following {
+            let leader = replica.leader.and_then(|leader| image.brokers.get(&leader));
+            let address = leader.and_then(|broker| Some(&broker.member.as_ref()?.address));
+            let mut copying = self.copying.lock();
+            let is_current = copying.get(&replica.key).is_some_and(|copying| {
+                copying.replica.id == replica.id
+                    && copying.broker_epoch == own.broker_epoch
+                    && !copying.task.is_finished()
+            });
+            if is_current {
+                continue;
+            }
+            let before = copying.remove(&replica.key);
+            let Some(address) = address else {
+                outdated.extend(before);
+                continue;
+            };
+            let copier = ReplicaFetcher {
+                registry: Arc::clone(&self.registry),
+                metadata: self.metadata.clone(),
+                peer: self.peers.get(address, Purpose::Replication),
+                replica: Arc::clone(replica),
+                follower: Follower::new(self.node, own.broker_epoch),
+                high_watermark: -1,
+                compacted_to: None,
+                removed_at: None,
+            };
+            let task = tokio::spawn(async move {
+                // Two tasks must not change the same log.
+                stop(before.into_iter().collect()).await;
+                copier.run().await;
+            });
+            copying.insert(
+                replica.key,
+                Copying {
+                    replica: Arc::clone(replica),
+                    broker_epoch: own.broker_epoch,
+                    task,
+                },
+            );
+        }
+        stop(outdated).await;
+    }
+
+    /// Begins to lead partitions, and takes in the changes of others.
+    fn lead(self: &Arc<Self>, image: &Image, nodes: &Nodes) {
+        let online = self.registry.online();
+        let mut led = self.led.write();
+        led.retain(|key, led| {
+            let slot = self.registry.get(*key);
+            let is_open = |slot: &Slot| matches!(slot, Slot::Online(partition) if Arc::ptr_eq(partition, &led.partition));
+            led.is_current() && slot.as_ref().is_some_and(is_open)
+        });
+        let mut changed = Vec::new();
+        for partition in online {
+            let Some(rules) = rules_of(image, partition.key) else {
+                continue;
+            };
+            partition.set_enough_replicas(rules.can_commit(nodes));
+            let key = partition.key;
+            let known = led.get(&key).filter(|led| {
+                Arc::ptr_eq(&led.partition, &partition) && led.epoch == partition.leader_epoch()
+            });
+            if let Some(known) = known {
+                changed.push((Arc::clone(known), rules));
+                continue;
+            }
+            if !partition.leads() || rules.leader_epoch != partition.leader_epoch().0 {
+                continue;
+            }
+            // The election timeout is longer than a round trip and two syncs. A follower that closes a segment needs more syncs.
+            partition
+                .log()
+                .set_replica_timeout(self.timeouts.election * 2);
+            let new = LedPartition::new(self.node, partition, &rules, self.lag_max, self.started);
+            let new = Arc::new(new);
+            if let Some(until) = new.withholds_until() {
+                let new = Arc::clone(&new);
+                tokio::spawn(async move {
+                    tokio::time::sleep_until(until).await;
+                    new.release_withheld();
+                });
+            }
+            led.insert(key, new);
+        }
+        drop(led);
+        self.led_version.send_replace(image.version);
+        // An update can wait for the disk. Fetches of other partitions must not wait with it.
+        for (led, rules) in changed {
+            led.update(&rules);
+        }
+        self.isr_may_change.notify_one();
+    }
+
+    /// Returns the id of this node.
+    pub fn node(&self) -> i32 {
+        self.node
+    }
+
+    /// Returns the leader epochs of the partitions that another node can lead, each with that node.
+    pub fn next_leaders(&self) -> Vec<(LeaderEpochOf, i32)> {
+        let image = self.metadata.image();
+        let nodes = image.nodes();
+        let drained: Vec<i32> = image.drained_nodes().collect();
+        let led = self.led.read();
+        let moving = led.iter().filter_map(|(key, led)| {
+            let mut rules = rules_of(&image, *key)?;
+            rules.isr.retain(|node| *node != self.node);
+            let next = election::best(&rules, &nodes, &drained)?;
+            let epoch = LeaderEpochOf {
+                topic: key.topic,
+                partition: key.index,
+                epoch: led.epoch.0,
+            };
+            Some((epoch, next))
+        });
+        moving.collect()
+    }
+
+    pub(super) fn led(&self, key: PartitionKey) -> Option<Arc<LedPartition>> {
+        self.led.read().get(&key).map(Arc::clone)
+    }
+
+    /// Answers a fetch of another replica.
+    pub async fn handle_fetch(&self, payload: &[u8]) -> Result<Payload, String> {
+        let FetchCall {
+            topic,
+            partition: index,
+            request,
+            known,
+        } = serde_json::from_slice(payload).map_err(|error| error.to_string())?;
+        let key = PartitionKey { topic, index };
+        let led = self
+            .led(key)
+            .ok_or("this node does not lead the partition")?;
+        let image = self.metadata.image();
+        let rules = rules_of(&image, key).ok_or("the partition does not exist")?;
+        let nodes = image.nodes();
+        let fetched = match led.validate(&request, known, &rules, &nodes) {
+            Ok(outcome) => {
+                if !rules.isr.contains(&request.node) && led.wants_isr_change(&nodes) {
+                    self.isr_may_change.notify_one();
+                }
+                led.fetch(&request, outcome, known).await
+            }
+            Err(refusal) => Err(refusal),
+        };
+        let (result, mut log, units) = match fetched {
+            Ok((response, log, units)) => (Ok(response), log, units),
+            Err(refusal) => (Err(refusal), LogDescription::default(), Bytes::new()),
+        };
+        // The ids that this node lacks are not in its log, and other replicas may have them.
+        log.message_ids |= rules.lacking_ids.contains_key(&self.node);
+        with_head(&FetchResult { result, log }, units)
+    }
+
+    /// Waits until all replicas in sync have deleted the records below `start`. Returns false if another node leads the partition.
+    pub async fn wait_until_deleted(&self, key: PartitionKey, start: Offset) -> bool {
+        if let Some(led) = self.led(key) {
+            // An idle replica that does not fetch any more leaves the ISR because of this.
+            led.partition.request_confirmation();
+        }
+        loop {
+            let Some(led) = self.led(key).filter(|led| led.is_current()) else {
+                return false;
+            };
+            if led.wait_until_deleted(start).await {
+                return true;
+            }
+        }
+    }
+
+    /// Takes in what another replica has synced.
+    pub fn handle_ack(&self, payload: &[u8]) -> Result<(), String> {
+        let AckCall {
+            topic,
+            partition: index,
+            ack,
+        } = serde_json::from_slice(payload).map_err(|error| error.to_string())?;
+        if let Some(led) = self.led(PartitionKey { topic, index }) {
+            led.acked(&ack);
+        }
+        Ok(())
+    }
+
+    /// Waits until the controller must be asked to change an ISR. Returns what to propose.
+    pub async fn next_proposals(&self, stopped: &CancellationToken) -> Option<Vec<Proposal>> {
+        loop {
+            tokio::select! {
+                biased;
+                () = stopped.cancelled() => return None,
+                () = self.isr_may_change.notified() => {}
+                () = tokio::time::sleep(CHECK_EVERY) => {}
+            }
+            let nodes = self.metadata.image().nodes();
+            let mut wanting: Vec<_> = self.led.read().values().map(Arc::clone).collect();
+            wanting.retain(|led| led.wants_isr_change(&nodes));
+            let proposals = wanting
+                .iter()
+                .filter_map(|led| Some((led.partition.key, led.propose(&nodes)?)));
+            let proposals: Vec<Proposal> = proposals.collect();
+            if !proposals.is_empty() {
+                return Some(proposals);
+            }
+        }
+    }
+
+    /// Returns the replicas of other nodes that are not in sync and lack records of partitions that this node leads, each with their number.
+    pub fn behind(&self) -> Vec<(PartitionKey, i32, i64)> {
+        let image = self.metadata.image();
+        let led: Vec<Arc<LedPartition>> = self.led.read().values().map(Arc::clone).collect();
+        let mut found = Vec::new();
+        for led in led {
+            let key = led.partition.key;
+            let Some(rules) = rules_of(&image, key).filter(|r| r.isr.len() < r.replicas.len())
+            else {
+                continue;
+            };
+            let behind = led.behind(&rules).into_iter();
+            let lacking = behind.filter(|(node, _)| !rules.isr.contains(node));
+            found.extend(lacking.map(|(node, records)| (key, node, records)));
+        }
+        found
+    }
+
+    /// Takes in the controller's refusal of a proposal.
+    pub fn refused(
+        &self,
+        (key, proposal): &Proposal,
+        refusal: replication::isr_change::IsrRefusal,
+    ) {
+        if let Some(led) = self.led(*key) {
+            led.refused(proposal, refusal, &self.metadata.image().nodes());
+        }
+    }
+}
+
+/// Ends tasks, and waits until they have ended.
+async fn stop(outdated: Vec<Copying>) {
+    for copying in &outdated {
+        copying.task.abort();
+    }
+    for copying in outdated {
+        // The task was aborted.
+        let _ = copying.task.await;
+    }
+}
+
+fn partition_of(image: &Image, key: PartitionKey) -> Option<&PartitionState> {
+    image.partition((key.topic, key.index))
+}
+
+fn rules_of(image: &Image, key: PartitionKey) -> Option<Rules> {
+    let topic = image.topic_by_id(key.topic)?;
+    let state = partition_of(image, key)?;
+    Some(image.rules(topic, state))
+}

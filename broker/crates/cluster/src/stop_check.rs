@@ -1,0 +1,138 @@
+//! Finds what would not work while a node is stopped.
+
+use std::collections::BTreeSet;
+
+use metadata::{Image, Members};
+
+/// A reason not to stop a node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Obstacle {
+    /// The partition, such as "orders-3"; empty for the metadata.
+    pub subject: String,
+    /// The reason.
+    pub message: String,
+}
+
+/// Returns the reasons not to stop a node. A partition that does not work already is none. `impaired` are the nodes that could not help to elect a
+/// controller, because their links are blocked or too slow.
+pub fn obstacles(
+    image: &Image,
+    members: &Members,
+    impaired: &BTreeSet<i32>,
+    node: i32,
+) -> Vec<Obstacle> {
+    let mut found: Vec<Obstacle> = of_metadata(image, members, impaired, node)
+        .into_iter()
+        .collect();
+    let nodes = image.nodes();
+    for topic in image.topics.values() {
+        for (index, partition) in (0i32..).zip(&topic.partitions) {
+            let rules = image.rules(topic, partition);
+            let live = rules.live_isr(&nodes);
+            if !live.contains(&node) {
+                continue;
+            }
+            let (left, needed) = (live.len() - 1, rules.min_isr());
+            let name = &topic.name;
+            let message = if partition.replicas.len() == 1 {
+                format!(
+                    "it is on this node only; run chronosctl cluster replicate {name}, if there are other nodes"
+                )
+            } else if left == 0 {
+                "no other replica is in sync".to_owned()
+            } else if left < needed && live.len() >= needed {
+                format!("replicas in sync would be {left}, and min.insync.replicas is {needed}")
+            } else {
+                continue;
+            };
+            found.push(Obstacle {
+                subject: format!("{name}-{index}"),
+                message,
+            });
+        }
+    }
+    found
+}
+
+fn of_metadata(
+    image: &Image,
+    members: &Members,
+    impaired: &BTreeSet<i32>,
+    node: i32,
+) -> Option<Obstacle> {
+    let is_live = |id: &&i32| image.is_live(**id);
+    let live = members.voters.values().filter(is_live);
+    let others: Vec<&i32> = live.filter(|id| **id != node).collect();
+    let left = others.iter().filter(|id| !impaired.contains(id)).count();
+    let state = if left < others.len() {
+        "work together; chronosctl cluster health says why"
+    } else {
+        "be alive"
+    };
+    let (all, votes) = (
+        members.voters.len(),
+        members.voters.values().any(|id| *id == node),
+    );
+    (votes && left <= all / 2).then(|| Obstacle {
+        subject: String::new(),
+        message: format!(
+            "no topic could be created or get another leader: {left} of the {all} nodes that vote on the metadata would {state}"
+        ),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use metadata::Command;
+    use storage::units::TopicId;
+
+    use super::*;
+
+    /// Returns nodes of which the `fenced` one is lost, and a topic with these replicas.
+    fn image(fenced: i32, replicas: Vec<i32>) -> Image {
+        let mut image = Image::of_three_nodes(&[fenced]);
+        image.apply(Command::CreateTopic {
+            name: "t".into(),
+            topic_id: TopicId::from_u128(1),
+            assignments: vec![replicas],
+            configs: BTreeMap::from([("min.insync.replicas".into(), "2".into())]),
+        });
+        image
+    }
+
+    fn subjects(image: &Image, node: i32) -> Vec<String> {
+        subjects_with(image, &BTreeSet::new(), node)
+    }
+
+    fn subjects_with(image: &Image, impaired: &BTreeSet<i32>, node: i32) -> Vec<String> {
+        let members = Members {
+            voters: BTreeMap::from([(1, 1), (2, 2), (3, 3)]),
+            ..Members::default()
+        };
+        let found = obstacles(image, &members, impaired, node).into_iter();
+        found.map(|obstacle| obstacle.subject).collect()
+    }
+
+    #[test]
+    fn one_of_three_nodes_can_stop() {
+        assert_eq!(subjects(&image(0, vec![1, 2, 3]), 1), [""; 0]);
+        assert_eq!(subjects(&image(0, vec![1]), 2), [""; 0]);
+    }
+
+    #[test]
+    fn a_voter_that_lags_does_not_count_for_the_majority() {
+        let image = image(0, vec![1, 2, 3]);
+        assert_eq!(subjects_with(&image, &[3].into(), 2), [""]);
+        assert_eq!(subjects_with(&image, &[3].into(), 3), [""; 0]);
+    }
+
+    #[test]
+    fn a_node_that_is_needed_cannot_stop() {
+        assert_eq!(subjects(&image(0, vec![1]), 1), ["t-0"]);
+        assert_eq!(subjects(&image(0, vec![1, 2]), 1), ["t-0"]);
+        assert_eq!(subjects(&image(3, vec![1, 2, 3]), 1), ["", "t-0"]);
+        assert_eq!(subjects(&image(3, vec![1, 2, 3]), 3), [""; 0], "it is lost");
+    }
+}

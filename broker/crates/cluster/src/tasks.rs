@@ -1,0 +1,158 @@
+//! The tasks of this node as a member of a cluster, from its start to its stop.
+
+use std::{path::Path, sync::Arc, time::Duration};
+
+use metadata::{
+    Metadata,
+    peers::{self, Identity, Transport},
+};
+use partition::Registry;
+use settings::ClusterConfig;
+use tokio::{net::TcpListener, time::timeout};
+use tokio_util::sync::CancellationToken;
+use tracing::{error, info};
+
+use crate::{
+    control::{ControlRequest, ControlResponse},
+    join::{self, address, moved_nodes, waiting::WaitReason},
+    liveness::heartbeats,
+    log_reports,
+    member::ClusterMember,
+};
+
+/// How long the tasks of a node that stops may take.
+const STOP_MAX: Duration = Duration::from_millis(500);
+
+impl ClusterMember {
+    /// Begins to listen for other nodes. Waits until the name of this node resolves.
+    pub async fn listen(
+        node_id: i32,
+        config: ClusterConfig,
+        transport: Transport,
+        bind: impl FnOnce(std::net::SocketAddr) -> anyhow::Result<TcpListener>,
+        waits_for: WaitReason,
+        stopped: CancellationToken,
+    ) -> anyhow::Result<Arc<Self>> {
+        let secret = config.read_secret()?;
+        let own = address::find(&config, &waits_for).await?;
+        config.check_secret(own.listen)?;
+        let listener = bind(own.listen)?;
+        let identity = Identity::new(node_id, secret.expose(), transport);
+        let member = Arc::new(Self::new(
+            node_id,
+            config,
+            own.advertised,
+            Arc::clone(&identity),
+            waits_for,
+        ));
+        info!(address = member.address, listen = %own.listen, "listening for other nodes");
+        tokio::spawn(moved_nodes::run(Arc::clone(&member), stopped.clone()));
+        let handler = Arc::clone(&member);
+        tokio::spawn(peers::serve(listener, identity, handler, stopped));
+        Ok(member)
+    }
+
+    /// Forms or joins a cluster, and opens the metadata. Waits as long as that takes.
+    pub async fn open_metadata(&self, dir: &Path) -> anyhow::Result<Metadata> {
+        let (metadata, file) = join::open(self, dir).await?;
+        *self.file.lock() = Some(file);
+        Ok(metadata)
+    }
+
+    /// Sends heartbeats, and runs the controller while this node is the Raft leader.
+    pub async fn run(self: Arc<Self>, registry: Arc<Registry>, stopped: CancellationToken) {
+        let Ok(state) = self.state() else { return };
+        let lacking = self.find_lacking(&registry);
+        let stop = stopped.clone();
+        let tasks = async {
+            tokio::join!(
+                state.controller.run(stopped.clone()),
+                heartbeats::run(&self, &state.metadata, stopped.clone()),
+                self.stay_ready(&state.metadata, lacking, stopped.clone()),
+                self.change_isrs(&state.metadata, stopped.clone()),
+                log_reports::run(&self, &state.metadata, &registry, stopped.clone()),
+                end_with_metadata(&state.metadata, stopped),
+            )
+        };
+        // A task can wait for an answer or for metadata that never arrive, because the other nodes stop, too.
+        let too_long = async {
+            stop.cancelled().await;
+            tokio::time::sleep(STOP_MAX).await;
+        };
+        tokio::select! {
+            _ = tasks => {}
+            () = too_long => {}
+            () = self.renew_lease(&state.metadata, &registry) => {}
+            () = state.metadata.send_heartbeats(self.config.timeouts.heartbeat_interval) => {}
+        }
+    }
+
+    /// Asks the controller to change the ISRs of partitions that this node leads.
+    async fn change_isrs(&self, metadata: &Metadata, stopped: CancellationToken) {
+        let Ok(replicas) = self.replicas() else {
+            return;
+        };
+        while let Some(proposals) = replicas.next_proposals(&stopped).await {
+            let changes = proposals.iter().map(|(key, proposal)| {
+                let id = (key.topic, key.index);
+                (id, proposal.clone())
+            });
+            let request = ControlRequest::ChangeIsr(changes.collect());
+            // Without a result, the leader proposes the same again.
+            if let ControlResponse::IsrChanged { version, results } = self.control(request).await {
+                for (proposal, result) in proposals.iter().zip(results) {
+                    if let Err(refusal) = result {
+                        replicas.refused(proposal, refusal);
+                    }
+                }
+                metadata.applied(version).await;
+            }
+        }
+    }
+
+    /// Lets other nodes lead the partitions and the metadata of this one, before it stops.
+    pub async fn hand_over(&self) {
+        let (Ok(state), Ok(replicas)) = (self.state(), self.replicas()) else {
+            return;
+        };
+        let session = self.config.timeouts.session;
+        let moving = replicas.next_leaders();
+        let epochs: Vec<_> = moving.iter().map(|(epoch, _)| *epoch).collect();
+        if !replicas
+            .drain(epochs)
+            .await
+            .is_ok_and(|left| left.is_empty())
+        {
+            info!("this node stops before all its records are committed");
+        }
+        let partitions: Vec<_> = moving
+            .iter()
+            .map(|(of, next)| ((of.topic, of.partition), of.epoch, *next))
+            .collect();
+        if !partitions.is_empty() {
+            let count = partitions.len();
+            let request = self.control(ControlRequest::HandOver(partitions));
+            if let Ok(ControlResponse::Done { .. }) = timeout(session, request).await {
+                info!(
+                    partitions = count,
+                    "other nodes lead the partitions of this one"
+                );
+            }
+        }
+        if state.metadata.is_leader() {
+            state.metadata.transfer_leadership(session).await;
+        }
+    }
+}
+
+/// Ends the process if its metadata log fails. It would otherwise serve clients with old metadata.
+async fn end_with_metadata(metadata: &Metadata, stopped: CancellationToken) {
+    tokio::select! {
+        biased;
+        () = stopped.cancelled() => {}
+        () = metadata.ended() => {
+            error!("the metadata log has failed; the process ends, and can be started again");
+            std::process::exit(1);
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! Calls between the nodes of a cluster for transactions.
+//!
+//! The node that coordinates a transaction asks the leaders of its partitions to write markers. The leader of a partition asks the coordinator whether the
+//! partition is part of the transaction.
+
+use std::time::Duration;
+
+use metadata::{
+    Metadata,
+    peers::{CallError, Kind, json},
+};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use storage::{
+    control::{Marker, MarkerKind},
+    units::Producer,
+};
+
+use super::markers::{Failed, Place};
+
+/// How long another node may take.
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A call to another node.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum TransactionCall {
+    /// Writes markers. The response is a list of [`Written`].
+    WriteMarkers {
+        /// The id of the producer.
+        producer_id: i64,
+        /// Its epoch.
+        producer_epoch: i16,
+        /// Whether the transaction is committed.
+        commit: bool,
+        /// The coordinator epoch.
+        coordinator_epoch: i32,
+        /// The transaction version.
+        transaction_version: i16,
+        /// The partitions.
+        places: Vec<Place>,
+    },
+    /// Makes sure that partitions are part of a transaction. The response is a list of error codes; 0 stands for success.
+    TakePart {
+        /// The transactional id.
+        id: String,
+        /// The id of the producer.
+        producer_id: i64,
+        /// Its epoch.
+        producer_epoch: i16,
+        /// The partitions.
+        places: Vec<Place>,
+        /// The version of transactions that the producer expects, see `Support` of the Kafka API.
+        support: u8,
+    },
+}
+
+/// The result of writing a marker.
+pub(crate) type Written = (Place, Result<(), Failed>);
+
+impl TransactionCall {
+    /// Returns the call that writes markers.
+    pub(super) fn write_markers(producer: Producer, marker: Marker, places: Vec<Place>) -> Self {
+        Self::WriteMarkers {
+            producer_id: producer.id,
+            producer_epoch: producer.epoch,
+            commit: marker.kind == MarkerKind::Commit,
+            coordinator_epoch: marker.coordinator_epoch,
+            transaction_version: marker.transaction_version,
+            places,
+        }
+    }
+
+    /// Calls a node. An error is a message for the log.
+    pub async fn call<T: DeserializeOwned>(
+        &self,
+        metadata: &Metadata,
+        node: i32,
+    ) -> Result<T, String> {
+        let called = metadata.call_broker(node, Kind::Transaction, json(self)?, TIMEOUT);
+        let response = unless_fenced(metadata, node, called).await?;
+        serde_json::from_slice(&response).map_err(|error| error.to_string())
+    }
+}
+
+/// Waits for a call until its node is fenced: a node that stands still does not close its connection, and another one has its work then.
+async fn unless_fenced<T>(
+    metadata: &Metadata,
+    node: i32,
+    call: impl Future<Output = Result<T, CallError>>,
+) -> Result<T, String> {
+    let mut images = metadata.watch();
+    let is_fenced = images.wait_for(|image| !image.is_live(node));
+    tokio::select! {
+        biased;
+        response = call => response.map_err(|error| error.to_string()),
+        _ = is_fenced => Err(format!("node {node} is lost")),
+    }
+}

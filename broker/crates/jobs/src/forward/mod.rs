@@ -1,0 +1,301 @@
+//! Manages forward jobs: they write records of this cluster to another Kafka cluster, the target. See `docs/beside-kafka.md`.
+//!
+//! ```text
+//! settings, gRPC ──> metadata: the jobs ──> supervisor ──starts──> worker process (`chronosctl forward run`) ──> target
+//!                                                                      │ each second
+//!                    retention <── progress <── ForwardJobs::report <──┘
+//! ```
+//! The node does not link a Kafka client: only the worker writes to the target, where it also finds its progress. The node knows the progress
+//! from the worker's reports. It needs it to keep records that are not forwarded yet. In a cluster, the controller runs the workers and saves the
+//! progress, and each node gets the reports.
+
+mod in_settings;
+mod process;
+mod progress;
+mod stalls;
+mod status;
+mod supervisor;
+mod topics;
+mod unforwarded;
+
+use std::{collections::HashMap, sync::Arc, time::Duration};
+
+use parking_lot::Mutex;
+use scheduler::Clock;
+use storage::log::NeededRecords;
+use thiserror::Error;
+
+use self::{progress::Live, stalls::Stalls, status::PartitionProblems, topics::matches_any};
+pub use self::{
+    progress::{PartitionReport, Report, Worker},
+    status::{JobStatus, PartitionStatus},
+    supervisor::NodeAddresses,
+};
+use metadata::{
+    Command, ForwardCommand, ForwardJob, ForwardProgress, Metadata, MetadataError, Outcome,
+};
+use partition::{Partition, Registry};
+use settings::{ForwardOptions, LiveConfig};
+
+/// The highest number of jobs.
+const JOBS_MAX: usize = 100;
+
+/// The reason why a job cannot be created or changed.
+#[derive(Debug, Error)]
+pub enum ForwardError {
+    /// There is another job with this id.
+    #[error(
+        "there is a job {0} with other options; change it with --replace, or name another job with --job"
+    )]
+    Exists(String),
+    /// There is no job with this id.
+    #[error("there is no forward job {0}")]
+    NotFound(String),
+    /// The highest number of jobs is reached.
+    #[error("there are {JOBS_MAX} forward jobs; stop some of them")]
+    TooMany,
+    /// The settings of the node define the job.
+    #[error(
+        "the settings of the node define the job {0}; remove forward.topics and forward.bootstrap.servers there, or pause it"
+    )]
+    InSettings(String),
+    /// Another worker has started for the job.
+    #[error("another worker has started for the job {0}")]
+    Replaced(String),
+    /// The metadata could not be changed.
+    #[error(transparent)]
+    Metadata(#[from] MetadataError),
+}
+
+/// All forward jobs of a node. All clones share the same state.
+#[derive(Clone, Debug)]
+pub struct ForwardJobs {
+    metadata: Metadata,
+    registry: Arc<Registry>,
+    config: LiveConfig,
+    clock: Arc<dyn Clock>,
+    /// The last reports of the workers, by job.
+    live: Arc<Mutex<HashMap<String, Live>>>,
+    /// Since when partitions of this node wait, by job.
+    stalls: Arc<Mutex<HashMap<String, Stalls>>>,
+}
+
+impl ForwardJobs {
+    /// Creates the list of jobs. Their workers start only after [`Self::run`] is called.
+    pub fn new(
+        metadata: &Metadata,
+        registry: &Arc<Registry>,
+        config: &LiveConfig,
+        clock: &Arc<dyn Clock>,
+    ) -> Self {
+        Self {
+            metadata: metadata.clone(),
+            registry: Arc::clone(registry),
+            config: config.clone(),
+            clock: Arc::clone(clock),
+            live: Arc::default(),
+            stalls: Arc::default(),
+        }
+    }
+
+    fn job(&self, id: &str) -> Result<Arc<ForwardJob>, ForwardError> {
+        let image = self.metadata.image();
+        let job = image.forward_jobs.get(id).cloned();
+        job.ok_or_else(|| ForwardError::NotFound(id.to_owned()))
+    }
+
+    /// Returns the state of a job. Blocks on the disk.
+    pub fn get(&self, id: &str) -> Result<JobStatus, ForwardError> {
+        let job = self.job(id)?;
+        Ok(self.status(&job))
+    }
+
+    /// Returns the state of all jobs, ordered by id. Blocks on the disk.
+    pub fn list(&self) -> Vec<JobStatus> {
+        let image = self.metadata.image();
+        let jobs = image.forward_jobs.values();
+        jobs.map(|job| self.status(job)).collect()
+    }
+
+    fn status(&self, job: &Arc<ForwardJob>) -> JobStatus {
+        let live = self.live(job);
+        let (image, now) = (self.metadata.image(), self.clock.wall());
+        let mut status = JobStatus::new(Arc::clone(job), &live, &image, &self.registry, now);
+        if !self.runs_workers() {
+            status.problem.clear();
+        }
+        // Time in which the job is known to wait does not count.
+        let is_explained = job.is_paused || live.worker().is_none() || !live.problem.is_empty();
+        let mut stalls = self.stalls.lock();
+        let stalls = stalls.entry(job.id.clone()).or_default();
+        stalls.report(&mut status.partitions, is_explained, live.unmoved_for());
+        status
+    }
+
+    /// Returns whether this node runs the workers. Two workers of one job would fence each other, and a controller that is cut off does not
+    /// learn of the next one.
+    fn runs_workers(&self) -> bool {
+        !self.metadata.image().has_members()
+            || (self.metadata.is_leader() && self.registry.lease().is_valid())
+    }
+
+    /// Returns what is known of a job's worker and progress.
+    fn live(&self, job: &ForwardJob) -> Live {
+        let live = self.live.lock().get(&job.id).cloned();
+        let live = live.filter(|live| live.is_of(job) && (live.is_recent() || self.runs_workers()));
+        live.unwrap_or_else(|| Live::new(job))
+    }
+
+    /// Creates a job. If there is one with the same options, returns that one; if they differ, changes them only with `replace`.
+    pub async fn create(
+        &self,
+        id: &str,
+        options: ForwardOptions,
+        replace: bool,
+    ) -> Result<Arc<ForwardJob>, ForwardError> {
+        let known = |job: Arc<ForwardJob>| {
+            if job.options == options {
+                Ok(job)
+            } else {
+                Err(ForwardError::Exists(id.to_owned()))
+            }
+        };
+        if let Ok(job) = self.job(id) {
+            if !replace || job.options == options {
+                return known(job);
+            }
+            if job.in_settings {
+                return Err(ForwardError::InSettings(id.to_owned()));
+            }
+            let job = Box::new(self.new_job(id, options.clone(), false));
+            self.propose(id, ForwardCommand::Define { job }).await?;
+            return self.job(id).and_then(known);
+        }
+        if self.metadata.image().forward_jobs.len() >= JOBS_MAX {
+            return Err(ForwardError::TooMany);
+        }
+        let job = Box::new(self.new_job(id, options.clone(), false));
+        self.propose(id, ForwardCommand::Create { job }).await?;
+        // Another request may have been faster.
+        self.job(id).and_then(known)
+    }
+
+    fn new_job(&self, id: &str, options: ForwardOptions, in_settings: bool) -> ForwardJob {
+        ForwardJob {
+            id: id.to_owned(),
+            options,
+            in_settings,
+            node: self.config.get().node_id,
+            created_ms: self.clock.wall().0,
+            is_paused: false,
+            progress: ForwardProgress::default(),
+        }
+    }
+
+    /// Pauses or resumes a job.
+    pub async fn set_paused(&self, id: &str, is_paused: bool) -> Result<(), ForwardError> {
+        let id = id.to_owned();
+        self.propose(&id.clone(), ForwardCommand::SetPaused { id, is_paused })
+            .await
+    }
+
+    /// Deletes a job.
+    pub async fn remove(&self, id: &str) -> Result<(), ForwardError> {
+        if self.job(id)?.in_settings {
+            return Err(ForwardError::InSettings(id.to_owned()));
+        }
+        self.propose(id, ForwardCommand::Remove { id: id.to_owned() })
+            .await
+    }
+
+    async fn propose(&self, id: &str, command: ForwardCommand) -> Result<(), ForwardError> {
+        let command = Command::ForwardJob(command);
+        match self.metadata.propose(command).await? {
+            Outcome::NoSuchJob => Err(ForwardError::NotFound(id.to_owned())),
+            _ => Ok(()),
+        }
+    }
+
+    /// Takes the report of a worker.
+    pub fn report(&self, id: &str, mut report: Report) -> Result<(), ForwardError> {
+        let job = self.job(id)?;
+        if report.job_created_ms != job.created_ms {
+            return Err(ForwardError::NotFound(id.to_owned()));
+        }
+        let (image, runs_workers) = (self.metadata.image(), self.runs_workers());
+        report.partitions.retain(|reported| {
+            let topic = image.topic_by_id(reported.topic);
+            topic.is_some_and(|topic| {
+                usize::try_from(reported.partition)
+                    .is_ok_and(|index| index < topic.partitions.len())
+            })
+        });
+        let mut all = self.live.lock();
+        let live = Live::of(&mut all, &job);
+        if !runs_workers {
+            // The controller has accepted the report, and those of two workers can overtake each other on their way here.
+            live.forget_replaced();
+        }
+        if live.take(report) {
+            Ok(())
+        } else {
+            Err(ForwardError::Replaced(id.to_owned()))
+        }
+    }
+
+    /// Returns a function that finds the records of a partition that a job has not forwarded yet. Retention keeps them up to the limits of
+    /// the settings.
+    pub fn needed(&self) -> impl Fn(&Partition) -> Option<NeededRecords> {
+        let image = self.metadata.image();
+        let jobs = image.forward_jobs.values();
+        let jobs: Vec<_> = jobs
+            .map(|job| (job.options.topics.clone(), self.live(job).progress))
+            .collect();
+        let config = self.config.get();
+        move |partition| {
+            let topic_name = &*partition.topic;
+            if image.topics.get(topic_name).is_none_or(|t| t.internal) {
+                return None;
+            }
+            let jobs = jobs.iter();
+            let jobs = jobs.filter(|(topics, _)| matches_any(topics, topic_name));
+            // Even a job that has forwarded everything needs the records of open transactions, and those that are appended from now on.
+            let undecided = partition.offsets().last_stable;
+            let next = jobs.map(|(_, progress)| {
+                let first = unforwarded::first(partition, progress::next_in(progress, partition));
+                first.map_or(undecided, |first| first.offset)
+            });
+            next.min().map(|from| NeededRecords {
+                from,
+                retention_ms: config.forward.retention_ms,
+                retention_bytes: config.forward.retention_bytes,
+            })
+        }
+    }
+
+    /// Saves the progress of all jobs in the metadata, so that retention knows it after a restart.
+    async fn save_progress(&self) {
+        let image = self.metadata.image();
+        for job in image.forward_jobs.values() {
+            let mut progress = self.live(job).progress;
+            let exists = |topic| image.topic_by_id(topic).is_some();
+            progress.next.retain(|topic, _| exists(*topic));
+            progress.leader_epochs.retain(|topic, _| exists(*topic));
+            if progress == job.progress {
+                continue;
+            }
+            let advance = ForwardCommand::Advance {
+                id: job.id.clone(),
+                created_ms: job.created_ms,
+                progress,
+            };
+            if let Err(error) = self.propose(&job.id, advance).await {
+                // The next interval tries again. After a restart, the worker reports the progress anyway.
+                tracing::debug!(job = job.id, %error, "cannot save the progress of a forward job");
+            }
+        }
+    }
+}
+
+/// How long the report of a worker counts. Workers report every second.
+const REPORT_VALID_FOR: Duration = Duration::from_secs(10);

@@ -1,0 +1,187 @@
+//! Describes a job: its worker, its progress, and its problems.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use metadata::{ForwardJob, Image};
+use partition::{Registry, Slot};
+use storage::units::{Offset, PartitionKey, TimestampMs, TopicId};
+
+use super::{
+    Worker,
+    progress::{Live, next_in},
+    topics::matches_any,
+    unforwarded::{self, Unforwarded},
+};
+
+/// Why partitions wait.
+pub(super) type PartitionProblems = BTreeMap<(TopicId, i32), String>;
+
+/// The state of a job. Its numbers count the partitions that this node leads.
+#[derive(Clone, Debug)]
+pub struct JobStatus {
+    /// The job, with the progress that is saved.
+    pub job: Arc<ForwardJob>,
+    /// The id of this node.
+    pub node: i32,
+    /// The worker, if it has reported in the last seconds.
+    pub worker: Option<Worker>,
+    /// Why nothing is forwarded; empty if there is no problem.
+    pub problem: String,
+    /// The number of forwarded records.
+    pub records: u64,
+    /// The number of offsets that are not forwarded.
+    pub behind: i64,
+    /// How long the oldest record that is not forwarded has been there.
+    pub lag: Option<Duration>,
+    /// Bytes of expired segments that are kept for this job.
+    pub retained_bytes: u64,
+    /// The partitions of all topics that match, sorted by topic and number.
+    pub partitions: Vec<PartitionStatus>,
+}
+
+/// The state of a partition.
+#[derive(Clone, Debug)]
+pub struct PartitionStatus {
+    /// The name of the topic.
+    pub topic: String,
+    /// The topic's id, and the number of the partition.
+    pub key: PartitionKey,
+    /// The first offset that is not forwarded, if it is known.
+    pub next: Option<Offset>,
+    /// The leader epoch of the last record before `next`, if it is known.
+    pub leader_epoch: Option<i32>,
+    /// The end of what can be forwarded.
+    pub end: Offset,
+    /// Whether this node leads the partition, and has counted its records.
+    pub is_counted: bool,
+    /// The offset of the first record that is not forwarded, if this node has counted one.
+    pub(super) waits_at: Option<Offset>,
+    /// Why the partition waits; empty if it does not.
+    pub problem: String,
+}
+
+impl JobStatus {
+    /// Blocks on the disk.
+    pub(super) fn new(
+        job: Arc<ForwardJob>,
+        live: &Live,
+        image: &Image,
+        registry: &Registry,
+        now: TimestampMs,
+    ) -> Self {
+        let mut status = Self {
+            node: registry.node_id(),
+            worker: live.worker().cloned(),
+            problem: problem(&job, live),
+            records: live.progress.records,
+            behind: 0,
+            lag: None,
+            retained_bytes: 0,
+            partitions: Vec::new(),
+            job,
+        };
+        let topics = image.topics.values();
+        let patterns = status.job.options.topics.clone();
+        for topic in topics.filter(|t| !t.internal && matches_any(&patterns, &t.name)) {
+            for index in 0..i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX) {
+                let key = PartitionKey {
+                    topic: topic.id,
+                    index,
+                };
+                let next = live.progress.next_of(key);
+                let mut partition = PartitionStatus {
+                    topic: topic.name.clone(),
+                    key,
+                    next,
+                    leader_epoch: live.progress.leader_epoch_of(key),
+                    end: next.unwrap_or(Offset(0)),
+                    is_counted: false,
+                    waits_at: None,
+                    problem: String::new(),
+                };
+                if let Some(problem) = live.partition_problems.get(&(topic.id, index)) {
+                    partition.problem.clone_from(problem);
+                }
+                match registry.get(key) {
+                    // A new leader does not know yet where the partition ends.
+                    Some(Slot::Online(open))
+                        if open.knows_committed() && registry.lease().is_valid() =>
+                    {
+                        let offsets = open.offsets();
+                        partition.is_counted = true;
+                        partition.end = offsets.visible_stable;
+                        status.retained_bytes += open.needed_bytes();
+                        let first = unforwarded::first(&open, next_in(&live.progress, &open));
+                        status.add(first, &mut partition, now);
+                        // Records behind an open transaction cannot be forwarded yet.
+                        if offsets.visible_end > offsets.visible_stable {
+                            status.behind += offsets.visible_end.0 - offsets.visible_stable.0;
+                            partition.waits_at.get_or_insert(offsets.visible_stable);
+                        }
+                    }
+                    Some(Slot::Offline { why, .. }) if !image.has_members() => {
+                        partition.is_counted = true;
+                        partition.problem = why.to_string();
+                    }
+                    Some(Slot::Online(_) | Slot::Offline { .. } | Slot::Following(_)) | None => {}
+                }
+                status.partitions.push(partition);
+            }
+        }
+        status
+    }
+
+    fn add(
+        &mut self,
+        first: Option<Unforwarded>,
+        partition: &mut PartitionStatus,
+        now: TimestampMs,
+    ) {
+        let Some(first) = first else {
+            // Only markers and aborted records are left.
+            partition.next = partition.next.map(|_| partition.end);
+            return;
+        };
+        partition.waits_at = Some(first.offset);
+        self.behind += (partition.end.0 - first.offset.0).max(0);
+        let age = now.0.saturating_sub(first.timestamp);
+        let age = Duration::from_millis(u64::try_from(age).unwrap_or(0));
+        self.lag = Some(self.lag.map_or(age, |lag| lag.max(age)));
+    }
+
+    /// Returns the problem of the job, then those of this node's partitions. In a cluster, only the controller knows a problem of the job.
+    pub fn problems(&self) -> impl Iterator<Item = String> {
+        let own = Some(self.problem.clone()).filter(|problem| !problem.is_empty());
+        let partitions = self.partitions.iter();
+        let partitions =
+            partitions.filter(|partition| partition.is_counted && !partition.problem.is_empty());
+        own.into_iter().chain(partitions.map(|partition| {
+            let PartitionStatus {
+                topic,
+                key,
+                problem,
+                ..
+            } = partition;
+            format!("{topic}-{}: {problem}", key.index)
+        }))
+    }
+}
+
+fn problem(job: &ForwardJob, live: &Live) -> String {
+    if job.is_paused {
+        String::new()
+    } else if let Some(failure) = &live.failure {
+        failure.clone()
+    } else if live.worker().is_some() {
+        live.problem.clone()
+    } else if job.options.external_worker {
+        format!(
+            "no worker has reported; start one with `chronosctl forward run --job {}`",
+            job.id
+        )
+    } else if live.is_silent() {
+        "the worker does not report; the log of the node has its messages".to_owned()
+    } else {
+        String::new()
+    }
+}

@@ -1,0 +1,214 @@
+//! Defines forward jobs as the metadata stores them. Names of fields must not change, because logs of earlier releases have them.
+
+use std::{collections::BTreeMap, fmt, sync::Arc};
+
+use serde::{Deserialize, Serialize};
+use settings::ForwardOptions;
+use storage::units::{Offset, PartitionKey, TopicId};
+
+use crate::outcome::Outcome;
+
+/// A forward job: its worker writes records of this cluster to another Kafka cluster, the target.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ForwardJob {
+    /// The id of the job.
+    pub id: String,
+    /// The options of the job.
+    pub options: ForwardOptions,
+    /// Whether the settings of the node define the job.
+    pub in_settings: bool,
+    /// The id of the node that has defined the job last.
+    pub node: i32,
+    /// The time at which the job was created. It tells a job from an earlier one with the same id.
+    pub created_ms: i64,
+    /// Whether a client has paused the job.
+    pub is_paused: bool,
+    /// The progress of the job.
+    pub progress: ForwardProgress,
+}
+
+/// How far a forward job is. The target decides where a worker continues; retention needs to know it, too, when the target is away.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ForwardProgress {
+    /// The number of forwarded records.
+    pub records: u64,
+    /// The part of `records` that workers before the last one forwarded.
+    pub records_before: u64,
+    /// The id of the last worker. It counts its records from its own start on.
+    pub worker: String,
+    /// The first offset that is not forwarded, by topic and partition.
+    pub next: BTreeMap<TopicId, BTreeMap<i32, i64>>,
+    /// The leader epoch of the last record before `next`, where it is known.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub leader_epochs: BTreeMap<TopicId, BTreeMap<i32, i32>>,
+}
+
+impl ForwardProgress {
+    /// Returns the first offset that is not forwarded.
+    pub fn next_of(&self, key: PartitionKey) -> Option<Offset> {
+        let next = self.next.get(&key.topic)?.get(&key.index)?;
+        Some(Offset(*next))
+    }
+
+    /// Returns the leader epoch of the last record that is forwarded.
+    pub fn leader_epoch_of(&self, key: PartitionKey) -> Option<i32> {
+        self.leader_epochs.get(&key.topic)?.get(&key.index).copied()
+    }
+}
+
+/// A change of a forward job.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ForwardCommand {
+    /// Creates a job.
+    Create {
+        /// The new job.
+        job: Box<ForwardJob>,
+    },
+    /// Gives a job the options that the settings define. Creates the job if there is none.
+    Define {
+        /// The job. An existing one stays paused. If the target is the same, it also keeps its creation time and its progress.
+        job: Box<ForwardJob>,
+    },
+    /// Pauses or resumes a job.
+    SetPaused {
+        /// The id of the job.
+        id: String,
+        /// Whether the job is to be paused.
+        is_paused: bool,
+    },
+    /// Saves the progress of a job.
+    Advance {
+        /// The id of the job.
+        id: String,
+        /// The time at which the job was created.
+        created_ms: i64,
+        /// The new progress.
+        progress: ForwardProgress,
+    },
+    /// Deletes a job.
+    Remove {
+        /// The id of the job.
+        id: String,
+    },
+}
+
+impl fmt::Display for ForwardCommand {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Create { job } => write!(f, "create {:?}", job.id),
+            Self::Define { job } => write!(f, "define {:?}", job.id),
+            Self::SetPaused {
+                id,
+                is_paused: true,
+            } => write!(f, "pause {id:?}"),
+            Self::SetPaused { id, .. } => write!(f, "resume {id:?}"),
+            Self::Advance { id, .. } => write!(f, "advance {id:?}"),
+            Self::Remove { id } => write!(f, "remove {id:?}"),
+        }
+    }
+}
+
+impl ForwardCommand {
+    /// Applies the change. As for all metadata, this must be deterministic.
+    pub(super) fn apply(self, jobs: &mut BTreeMap<String, Arc<ForwardJob>>) -> Outcome {
+        match self {
+            Self::Create { job } => {
+                if jobs.contains_key(&job.id) {
+                    return Outcome::JobExists;
+                }
+                jobs.insert(job.id.clone(), Arc::new(*job));
+                Outcome::Done
+            }
+            Self::Define { job } => {
+                let mut job = *job;
+                if let Some(known) = jobs.get(&job.id) {
+                    job.is_paused = known.is_paused;
+                    if known.options.bootstrap_servers == job.options.bootstrap_servers {
+                        job.created_ms = known.created_ms;
+                        job.progress = known.progress.clone();
+                    }
+                }
+                jobs.insert(job.id.clone(), Arc::new(job));
+                Outcome::Done
+            }
+            Self::SetPaused { id, is_paused } => {
+                let Some(job) = jobs.get_mut(&id) else {
+                    return Outcome::NoSuchJob;
+                };
+                Arc::make_mut(job).is_paused = is_paused;
+                Outcome::Done
+            }
+            Self::Advance {
+                id,
+                created_ms,
+                progress,
+            } => {
+                let job = jobs.get_mut(&id);
+                let Some(job) = job.filter(|job| job.created_ms == created_ms) else {
+                    return Outcome::NoSuchJob;
+                };
+                Arc::make_mut(job).progress = progress;
+                Outcome::Done
+            }
+            Self::Remove { id } => match jobs.remove(&id) {
+                Some(_) => Outcome::Done,
+                None => Outcome::NoSuchJob,
+            },
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn job(to: &str, created_ms: i64) -> Box<ForwardJob> {
+        Box::new(ForwardJob {
+            id: "j".into(),
+            options: ForwardOptions {
+                bootstrap_servers: to.into(),
+                ..ForwardOptions::default()
+            },
+            in_settings: false,
+            node: 1,
+            created_ms,
+            is_paused: false,
+            progress: ForwardProgress::default(),
+        })
+    }
+
+    #[test]
+    fn a_job_keeps_its_progress_when_the_settings_define_it_anew() {
+        let mut jobs = BTreeMap::new();
+        let create = ForwardCommand::Create { job: job("a:1", 1) };
+        assert_eq!(create.clone().apply(&mut jobs), Outcome::Done);
+        assert_eq!(create.apply(&mut jobs), Outcome::JobExists);
+        let advance = |created_ms| ForwardCommand::Advance {
+            id: "j".into(),
+            created_ms,
+            progress: ForwardProgress {
+                records: 5,
+                ..ForwardProgress::default()
+            },
+        };
+        assert_eq!(advance(2).apply(&mut jobs), Outcome::NoSuchJob);
+        assert_eq!(advance(1).apply(&mut jobs), Outcome::Done);
+        let pause = ForwardCommand::SetPaused {
+            id: "j".into(),
+            is_paused: true,
+        };
+        assert_eq!(pause.clone().apply(&mut jobs), Outcome::Done);
+        for (to, expected) in [("a:1", (5, 1)), ("b:1", (0, 9))] {
+            let define = ForwardCommand::Define { job: job(to, 9) };
+            assert_eq!(define.apply(&mut jobs), Outcome::Done);
+            let job = &jobs["j"];
+            assert_eq!((job.progress.records, job.created_ms), expected);
+            assert!(job.is_paused);
+        }
+        let remove = ForwardCommand::Remove { id: "j".into() };
+        assert_eq!(remove.clone().apply(&mut jobs), Outcome::Done);
+        assert_eq!(remove.apply(&mut jobs), Outcome::NoSuchJob);
+        assert_eq!(pause.apply(&mut jobs), Outcome::NoSuchJob);
+    }
+}

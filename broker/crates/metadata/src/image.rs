@@ -1,0 +1,376 @@
+//! Defines the metadata of one moment, and how a command changes it.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use serde::{Deserialize, Serialize};
+use storage::units::{PartitionKey, TopicId};
+
+use crate::{
+    access::Access,
+    cluster_change::Broker,
+    command::Command,
+    forward_job::ForwardJob,
+    internal_topics::is_internal,
+    level::{Level, LevelTooLow},
+    outcome::Outcome,
+    partition_state::PartitionState,
+    replay_job::ReplayJob,
+    shared_settings::SharedSettings,
+};
+
+/// The cluster metadata of one moment.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Image {
+    /// The number of applied commands.
+    pub version: u64,
+    /// The id of the cluster: 22 characters, as in Kafka.
+    pub cluster_id: String,
+    /// The id of the broker that is the controller.
+    pub controller: i32,
+    /// The brokers by id.
+    pub brokers: BTreeMap<i32, Broker>,
+    /// The topics by name.
+    pub topics: BTreeMap<String, Arc<Topic>>,
+    /// Deleted topics whose folders may still exist.
+    pub deleting: BTreeMap<TopicId, Arc<Topic>>,
+    /// The first producer id that is not reserved yet.
+    pub next_producer_id: i64,
+    /// Settings that clients have changed, by the id of the broker; "" for all brokers.
+    #[serde(default)]
+    pub broker_configs: BTreeMap<String, BTreeMap<String, String>>,
+    /// The settings of consumer groups, by group id.
+    #[serde(default)]
+    pub group_configs: BTreeMap<String, BTreeMap<String, String>>,
+    /// The settings of client metrics subscriptions, by name.
+    #[serde(default)]
+    pub client_metrics_configs: BTreeMap<String, BTreeMap<String, String>>,
+    /// The replay jobs by id.
+    #[serde(default)]
+    pub replay_jobs: BTreeMap<String, Arc<ReplayJob>>,
+    /// The forward jobs by id.
+    #[serde(default)]
+    pub forward_jobs: BTreeMap<String, Arc<ForwardJob>>,
+    /// The users, ACLs and quotas.
+    #[serde(default, skip_serializing_if = "Access::is_unused")]
+    pub access: Arc<Access>,
+    /// The level of the cluster.
+    #[serde(
+        default,
+        skip_serializing_if = "Level::is_first",
+        deserialize_with = "Level::deserialize_supported"
+    )]
+    pub level: Level,
+    /// The settings that all nodes use. Empty below [`Level::SHARED_SETTINGS`].
+    #[serde(default, skip_serializing_if = "SharedSettings::is_empty")]
+    pub shared_settings: Arc<SharedSettings>,
+    /// The names of `topics` by id. Derived, not stored.
+    #[serde(skip)]
+    names: BTreeMap<TopicId, String>,
+}
+
+/// A topic.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Topic {
+    /// The name of the topic.
+    pub name: String,
+    /// The id of the topic.
+    pub id: TopicId,
+    /// The partitions, by number.
+    pub partitions: Vec<PartitionState>,
+    /// The settings that differ from the defaults.
+    pub configs: BTreeMap<String, String>,
+    /// Whether the broker keeps its own state in this topic.
+    pub internal: bool,
+}
+
+impl Image {
+    /// Returns the id of the node that leads a partition.
+    pub fn leader_of(&self, key: PartitionKey) -> Option<i32> {
+        let topic = self.topic_by_id(key.topic)?;
+        let partition = topic.partitions.get(usize::try_from(key.index).ok()?)?;
+        (partition.leader >= 0).then_some(partition.leader)
+    }
+
+    /// Returns the topic with this id.
+    pub fn topic_by_id(&self, id: TopicId) -> Option<&Arc<Topic>> {
+        self.topics.get(self.names.get(&id)?)
+    }
+
+    /// Returns a stored image with its derived fields filled in.
+    #[must_use]
+    pub fn restored(mut self) -> Self {
+        let names = self.topics.values().map(|t| (t.id, t.name.clone()));
+        self.names = names.collect();
+        self
+    }
+
+    /// Fails if the level of the cluster does not allow a command.
+    pub(super) fn check_level(&self, command: &Command) -> Result<(), LevelTooLow> {
+        self.level
+            .require(command.level(), format_args!("the change '{command}'"))
+    }
+
+    /// Applies one command. This is deterministic: the same commands result in the same image on every node.
+    pub fn apply(&mut self, command: Command) -> Outcome {
+        self.version += 1;
+        match command {
+            Command::InitCluster { cluster_id } => {
+                self.cluster_id = cluster_id;
+                Outcome::Done
+            }
+            Command::RegisterBroker {
+                id,
+                host,
+                port,
+                rack,
+                listeners,
+            } => {
+                self.controller = id;
+                let broker = Broker {
+                    host,
+                    port,
+                    rack,
+                    listeners,
+                    member: None,
+                };
+                self.brokers.insert(id, broker);
+                Outcome::Done
+            }
+            Command::CreateTopic {
+                name,
+                topic_id,
+                assignments,
+                configs,
+            } => {
+                if self.topics.contains_key(&name) {
+                    return Outcome::TopicExists;
+                }
+                let partitions = self.new_partitions(assignments);
+                let internal = is_internal(&name);
+                let topic = Topic {
+                    name: name.clone(),
+                    id: topic_id,
+                    partitions,
+                    configs,
+                    internal,
+                };
+                self.names.insert(topic_id, name.clone());
+                self.topics.insert(name, Arc::new(topic));
+                Outcome::Done
+            }
+            Command::DeleteTopic { topic_id } => {
+                let Some(topic) = self.topic_by_id(topic_id).cloned() else {
+                    return Outcome::NoSuchTopic;
+                };
+                self.topics.remove(&topic.name);
+                self.names.remove(&topic_id);
+                self.deleting.insert(topic_id, topic);
+                Outcome::Done
+            }
+            Command::TopicFilesRemoved { topic_id, broker } => self.remove_files(topic_id, broker),
+            Command::CreatePartitions {
+                topic_id,
+                added,
+                existing,
+            } => {
+                let now = self.topic_by_id(topic_id).map(|t| t.partitions.len());
+                if now.is_some() && existing.is_some() && now != existing {
+                    return Outcome::OtherPartitions;
+                }
+                let added = self.new_partitions(added);
+                self.edit(topic_id, |topic| {
+                    topic.partitions.extend(added);
+                })
+            }
+            Command::AlterTopicConfig { topic_id, changes } => {
+                self.edit(topic_id, |topic| alter(&mut topic.configs, changes))
+            }
+            Command::AlterBrokerConfig { broker, changes } => {
+                alter_of(&mut self.broker_configs, broker, changes)
+            }
+            Command::AlterGroupConfig { group, changes } => {
+                alter_of(&mut self.group_configs, group, changes)
+            }
+            Command::AlterClientMetricsConfig {
+                subscription,
+                changes,
+            } => alter_of(&mut self.client_metrics_configs, subscription, changes),
+            Command::AllocateProducerIds { count } => {
+                let first = self.next_producer_id;
+                self.next_producer_id += count;
+                Outcome::ProducerIds { first, count }
+            }
+            Command::ChangeCluster(change) => change.apply(self),
+            Command::ReplayJob(command) => command.apply(&mut self.replay_jobs),
+            Command::ForwardJob(command) => command.apply(&mut self.forward_jobs),
+            Command::Access(command) => command.apply(Arc::make_mut(&mut self.access)),
+            Command::RaiseLevel { level, settings } => self.raise_level(level, settings),
+            Command::DeclareSettings { node, settings } => self.declare_settings(node, settings),
+        }
+    }
+
+    /// Notes that a broker has removed its folders of a deleted topic. The topic is forgotten when no broker has any.
+    fn remove_files(&mut self, id: TopicId, broker: Option<i32>) -> Outcome {
+        let Some(topic) = self.deleting.get_mut(&id) else {
+            return Outcome::NoSuchTopic;
+        };
+        let partitions = &mut Arc::make_mut(topic).partitions;
+        for partition in &mut *partitions {
+            let is_other = |replica: &i32| broker.is_some_and(|broker| *replica != broker);
+            partition.replicas.retain(is_other);
+        }
+        if partitions
+            .iter()
+            .all(|partition| partition.replicas.is_empty())
+        {
+            self.deleting.remove(&id);
+        }
+        Outcome::Done
+    }
+
+    fn edit(&mut self, id: TopicId, change: impl FnOnce(&mut Topic)) -> Outcome {
+        let name = self.names.get(&id);
+        match name.and_then(|name| self.topics.get_mut(name)) {
+            Some(topic) => {
+                change(Arc::make_mut(topic));
+                Outcome::Done
+            }
+            None => Outcome::NoSuchTopic,
+        }
+    }
+}
+
+/// Changes settings; `None` removes a setting.
+pub fn alter(configs: &mut BTreeMap<String, String>, changes: BTreeMap<String, Option<String>>) {
+    for (key, value) in changes {
+        match value {
+            Some(value) => configs.insert(key, value),
+            None => configs.remove(&key),
+        };
+    }
+}
+
+/// Changes the settings of a broker, group or subscription. Its entry is removed when it has no settings left.
+fn alter_of(
+    all: &mut BTreeMap<String, BTreeMap<String, String>>,
+    name: String,
+    changes: BTreeMap<String, Option<String>>,
+) -> Outcome {
+    alter(all.entry(name).or_default(), changes);
+    all.retain(|_, configs| !configs.is_empty());
+    Outcome::Done
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn create(name: &str, id: u128) -> Command {
+        Command::CreateTopic {
+            name: name.into(),
+            topic_id: TopicId::from_u128(id),
+            assignments: vec![vec![1], vec![1]],
+            configs: BTreeMap::from([("retention.ms".into(), "5".into())]),
+        }
+    }
+
+    #[test]
+    fn a_name_is_taken_once_and_free_again_after_deletion() {
+        let mut image = Image::default();
+        let first = TopicId::from_u128(1);
+        assert_eq!(image.apply(create("t", 1)), Outcome::Done);
+        assert_eq!(image.apply(create("t", 2)), Outcome::TopicExists);
+        assert_eq!(image.topics["t"].id, first);
+        assert_eq!(
+            image.apply(Command::DeleteTopic { topic_id: first }),
+            Outcome::Done
+        );
+        assert_eq!(image.apply(create("t", 2)), Outcome::Done);
+        assert!(
+            image.deleting.contains_key(&first),
+            "its folders are not gone yet"
+        );
+        assert_eq!(
+            image.apply(Command::TopicFilesRemoved {
+                topic_id: first,
+                broker: None
+            }),
+            Outcome::Done
+        );
+        assert_eq!(
+            image.apply(Command::DeleteTopic { topic_id: first }),
+            Outcome::NoSuchTopic
+        );
+        assert!(image.deleting.is_empty());
+        assert_eq!(image.version, 6);
+    }
+
+    #[test]
+    fn a_topic_grows_and_its_settings_change() {
+        let mut image = Image::default();
+        let topic_id = TopicId::from_u128(1);
+        image.apply(create("t", 1));
+        // The command as release 0.1 has written it.
+        let grow = r#"{"create_partitions":{"topic_id":"00000000-0000-0000-0000-000000000001","added":[[1]]}}"#;
+        image.apply(serde_json::from_str(grow).unwrap());
+        let changes = BTreeMap::from([
+            ("retention.ms".into(), None),
+            ("a".into(), Some("b".into())),
+        ]);
+        image.apply(Command::AlterTopicConfig { topic_id, changes });
+        assert_eq!(image.topics["t"].partitions.len(), 3);
+        assert_eq!(
+            image.topics["t"].configs,
+            BTreeMap::from([("a".into(), "b".into())])
+        );
+    }
+
+    /// Two clients have seen 2 partitions, and both ask for 12.
+    #[test]
+    fn a_topic_grows_only_from_the_number_of_partitions_that_the_client_saw() {
+        let mut image = Image::default();
+        image.apply(create("t", 1));
+        let grow = Command::CreatePartitions {
+            topic_id: TopicId::from_u128(1),
+            added: vec![vec![1]; 10],
+            existing: Some(2),
+        };
+        assert_eq!(image.apply(grow.clone()), Outcome::Done);
+        assert_eq!(image.apply(grow), Outcome::OtherPartitions);
+        assert_eq!(image.topics["t"].partitions.len(), 12);
+    }
+
+    #[test]
+    fn a_subscription_exists_while_it_has_settings() {
+        let mut image = Image::default();
+        let mut alter = |value: Option<&str>| {
+            image.apply(Command::AlterClientMetricsConfig {
+                subscription: "s".into(),
+                changes: BTreeMap::from([("interval.ms".into(), value.map(Into::into))]),
+            });
+            image.client_metrics_configs.len()
+        };
+        assert_eq!(alter(Some("500")), 1);
+        assert_eq!(alter(None), 0);
+    }
+
+    #[test]
+    fn producer_ids_are_never_given_twice() {
+        let mut image = Image::default();
+        let give = Command::AllocateProducerIds { count: 10 };
+        assert_eq!(
+            image.apply(give.clone()),
+            Outcome::ProducerIds {
+                first: 0,
+                count: 10
+            }
+        );
+        assert_eq!(
+            image.apply(give),
+            Outcome::ProducerIds {
+                first: 10,
+                count: 10
+            }
+        );
+    }
+}

@@ -1,0 +1,55 @@
+//! Keeps the cluster metadata (topics, partitions, brokers, settings) as a Raft state machine.
+//!
+//! ```text
+//! handlers ── propose(Command) ──> handle ──> openraft ──> log_store ──> log_writer: entry synced, hard state synced ── agreed
+//!                                                │
+//!                                                └──> state_machine ── Image::apply (pure) ──> Image ── watch ──> all
+//! ```
+//! The metadata of each moment is one immutable [`Image`]. Only [`image::Image::apply`] creates the next one, from the commands of the
+//! log, in order. The log and its snapshots are in the key-value store (`kv/`), the hard state of Raft is in `raft/`. Only this crate
+//! uses openraft. With one voter, a command is agreed as soon as it is durable. With several nodes, [`raft::network`] connects their logs, any node
+//! takes commands ([`proposing`]), and [`membership`] decides which nodes vote.
+
+mod access;
+mod cluster_change;
+mod command;
+mod error;
+mod forward_job;
+mod handle;
+mod image;
+mod internal_topics;
+pub mod level;
+mod membership;
+mod outcome;
+mod partition_state;
+pub mod peers;
+mod producer_ids;
+mod proposing;
+mod quorum;
+mod raft;
+mod replay_job;
+mod report;
+mod shared_settings;
+#[cfg(test)]
+mod tests;
+
+pub use access::{Access, AccessCommand, NewUser};
+pub use cluster_change::Endpoints;
+pub use cluster_change::{Broker, ClusterChange, Member, PartitionChange};
+pub use command::Command;
+pub use error::MetadataError;
+pub use forward_job::{ForwardCommand, ForwardJob, ForwardProgress};
+pub use handle::random_uuid;
+pub use handle::{MemberOptions, Metadata, MetadataOptions};
+pub use image::alter;
+pub use image::{Image, Topic};
+pub use internal_topics::{CONSUMER_OFFSETS, TRANSACTION_STATE, is_internal};
+pub use membership::Members;
+pub use outcome::Outcome;
+pub use partition_state::{PartitionState, REPLICAS};
+pub use producer_ids::ProducerIds;
+pub use quorum::{Quorum, QuorumReplica};
+pub use raft::types::RaftNode;
+pub use replay_job::{JobCommand, JobDeliver, JobProgress, JobSpan, JobSpec, JobState, ReplayJob};
+pub use report::REPORT_TIMEOUT;
+pub use shared_settings::SharedSettings;

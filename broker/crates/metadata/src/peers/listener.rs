@@ -1,0 +1,183 @@
+//! Serves calls of other nodes.
+
+use std::{future::Future, sync::Arc};
+
+use bytes::Bytes;
+use kafka_compat::{error_log::ErrorLog, server::next_connection};
+use security::tls::{self, Stream, WriteHalf};
+use tokio::{
+    net::{TcpListener, TcpStream},
+    sync::{Semaphore, mpsc},
+    time::timeout,
+};
+use tokio_util::sync::CancellationToken;
+use tracing::debug;
+
+use super::{
+    connection::write_messages,
+    handshake::{self, HandshakeError, Hello, Identity},
+    message::{DONE, FAILED, Incoming, Kind, Outgoing, Payload, Reader, WITHOUT_RESPONSE},
+    peer::Purpose,
+};
+
+/// The name of this listener in the log.
+const LISTENER: &str = "cluster.listen";
+/// Connections whose handshake is not complete. More are closed at once, so that strangers cannot take all open files.
+const HANDSHAKES_MAX: usize = 64;
+
+/// Responses that wait to be written.
+const QUEUE_LEN: usize = 1024;
+
+/// The node that calls.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Caller {
+    /// The node's id.
+    pub node_id: i32,
+    /// Whether the node belongs to the same cluster. If not, it may only ask to join.
+    pub is_member: bool,
+}
+
+/// Handles the calls of other nodes.
+pub trait Handler: Send + Sync + 'static {
+    /// Handles a call. An error is a message for the other node's log.
+    fn handle(
+        &self,
+        caller: Caller,
+        kind: Kind,
+        payload: Bytes,
+    ) -> impl Future<Output = Result<Payload, String>> + Send;
+
+    /// Takes a connection on which another node of the cluster calls the gRPC API. Without a server, the connection is closed.
+    fn serve_grpc(&self, _connection: Stream) {}
+}
+
+/// Serves connections until `stopped` is cancelled.
+pub async fn serve<H: Handler>(
+    listener: TcpListener,
+    identity: Arc<Identity>,
+    handler: Arc<H>,
+    stopped: CancellationToken,
+) {
+    let handshakes = Arc::new(Semaphore::new(HANDSHAKES_MAX));
+    let error_log = Arc::new(ErrorLog::default());
+    loop {
+        let (stream, address) = tokio::select! {
+            biased;
+            () = stopped.cancelled() => return,
+            accepted = next_connection(&listener, LISTENER) => accepted,
+        };
+        let Ok(permit) = Arc::clone(&handshakes).try_acquire_owned() else {
+            debug!(%address, "too many connections without a handshake; this one is closed");
+            continue;
+        };
+        let (identity, handler) = (Arc::clone(&identity), Arc::clone(&handler));
+        let error_log = Arc::clone(&error_log);
+        let stopped = stopped.clone();
+        tokio::spawn(async move {
+            let serve = async {
+                let Some((hello, reader, writer)) = greet(stream, &identity, &error_log).await
+                else {
+                    return;
+                };
+                drop(permit);
+                if hello.purpose == Purpose::Grpc {
+                    let is_member = hello.cluster.is_some() && hello.cluster == identity.cluster();
+                    // The other node sends nothing before the end of the handshake.
+                    let (reader, _nothing) = reader.into_parts();
+                    if let (true, Some(connection)) = (is_member, Stream::reunite(reader, writer)) {
+                        handler.serve_grpc(connection);
+                    }
+                    return;
+                }
+                serve_connection(&hello, reader, writer, &identity, &handler).await;
+            };
+            tokio::select! {
+                biased;
+                () = stopped.cancelled() => {}
+                () = serve => {}
+            }
+        });
+    }
+}
+
+type ReadHalf = Reader<tls::ReadHalf>;
+
+async fn greet(
+    socket: TcpStream,
+    identity: &Identity,
+    error_log: &ErrorLog,
+) -> Option<(Hello, ReadHalf, WriteHalf)> {
+    let address = socket.peer_addr().ok()?;
+    let greeted = async {
+        let stream = identity.transport.accept(socket).await?;
+        let binding = stream.channel_binding();
+        let (reader, mut writer) = stream.into_split();
+        let mut reader = Reader::new(reader);
+        let hello = handshake::answer(identity, binding, &mut reader, &mut writer).await?;
+        identity.transport.count_accepted(binding.is_some());
+        Ok((hello, reader, writer))
+    };
+    match timeout(identity.transport.timeouts.request(), greeted).await {
+        Ok(Ok(greeted)) => Some(greeted),
+        Ok(Err(HandshakeError::Refused(why))) => {
+            error_log.closed(LISTENER, address, &why);
+            None
+        }
+        Ok(Err(HandshakeError::Io(_))) | Err(_) => None,
+    }
+}
+
+/// Handles the calls of a connection at the same time. Their responses are sent as they are ready.
+async fn serve_connection<H: Handler>(
+    hello: &Hello,
+    mut reader: ReadHalf,
+    writer: WriteHalf,
+    identity: &Arc<Identity>,
+    handler: &Arc<H>,
+) {
+    let (responses, queue) = mpsc::channel(QUEUE_LEN);
+    let read = async {
+        while let Ok(Some(message)) = reader.next().await {
+            // The cluster may have raised its level since the handshake. The next handshake names the reason.
+            if !identity.levels.allows_release(hello.level) {
+                return;
+            }
+            // This node may have joined the cluster since the handshake.
+            let is_member = hello.cluster.is_some() && hello.cluster == identity.cluster();
+            let caller = Caller {
+                node_id: hello.node_id,
+                is_member,
+            };
+            let (handler, responses) = (Arc::clone(handler), responses.clone());
+            tokio::spawn(async move {
+                let has_response = message.call != WITHOUT_RESPONSE;
+                let response = respond(&*handler, caller, message).await;
+                if !has_response {
+                    return;
+                }
+                // The connection may have ended.
+                let _ = responses.send(response).await;
+            });
+        }
+    };
+    tokio::select! {
+        () = read => {}
+        _ended = write_messages(writer, queue) => {}
+    }
+}
+
+async fn respond(handler: &impl Handler, caller: Caller, message: Incoming) -> Outgoing {
+    let result = match Kind::of(message.kind) {
+        Some(kind) => handler.handle(caller, kind, message.payload).await,
+        None => Err(format!("calls of kind {} are not known", message.kind)),
+    };
+    let (kind, payload) = match result {
+        Ok(payload) => (DONE, payload),
+        Err(why) => (FAILED, why.into_bytes().into()),
+    };
+    Outgoing {
+        call: message.call,
+        kind,
+        payload,
+    }
+}

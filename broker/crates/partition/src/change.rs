@@ -1,0 +1,268 @@
+//! Cancels and reschedules held records. Each change is a CANCEL frame in the log, so changes and fires have one order. The client gets the
+//! result when that frame is committed.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use scheduler::TimerEntry;
+use storage::{
+    frame::{CancelAction, CancelEntry, CancelFrame},
+    log::{Frame, Log, Unit},
+    units::{DueTime, Offset, ScheduleId, TimestampMs},
+};
+
+use crate::{
+    Partition,
+    held::{
+        HeldError, HeldState,
+        change_request::{Change, ChangeRequest, ChangeResult, Outcome, PreparedChange},
+        settled::{self, Settled},
+    },
+};
+
+/// The most records of a partition that may be rescheduled: their due times are kept in memory, 48 bytes each.
+const MOVED_MAX: usize = 1_000_000;
+/// The most records that are changed under one lock of the held records, since producers wait for it.
+const RECORDS_PER_LOCK: usize = 1_000;
+
+impl Partition {
+    /// Cancels held records. Returns an outcome for each, in the given order. A request that is repeated with its id gets the result of the first
+    /// one.
+    pub async fn cancel(
+        self: &Arc<Self>,
+        ids: &[ScheduleId],
+        request_id: &[u8],
+        now: TimestampMs,
+    ) -> Result<Vec<Outcome>, HeldError> {
+        let request = ChangeRequest {
+            change: Change::Cancel,
+            expected: None,
+            request_id,
+        };
+        self.change_all(ids, request, now).await
+    }
+
+    /// Reschedules a held record to another time, which may be the current one.
+    pub async fn reschedule(
+        self: &Arc<Self>,
+        id: ScheduleId,
+        request: ChangeRequest<'_>,
+        now: TimestampMs,
+    ) -> Result<Outcome, HeldError> {
+        if self.held.may_have_moved(id, request.request_id) {
+            let (change, request_id) = (request.change, request.request_id.to_vec());
+            let moved = self.blocking(move |partition| {
+                let ids = BTreeSet::from([id]);
+                let moved = settled::find(&partition.log, ids, false, change, &request_id)?;
+                Ok(moved.outcomes.get(&id) == Some(&Outcome::Done))
+            });
+            // The request was made before the node's last start. Others may have rescheduled the record since.
+            if moved.await? {
+                return Ok(Outcome::Done);
+            }
+        }
+        let outcomes = self.change_all(&[id], request, now).await?;
+        Ok(outcomes.first().copied().unwrap_or(Outcome::NotFound))
+    }
+
+    async fn change_all(
+        self: &Arc<Self>,
+        ids: &[ScheduleId],
+        request: ChangeRequest<'_>,
+        now: TimestampMs,
+    ) -> Result<Vec<Outcome>, HeldError> {
+        let all_ids = ids.to_vec();
+        let request_id = request.request_id.to_vec();
+        let (change, expected) = (request.change, request.expected);
+        let settled = self.blocking(move |partition| {
+            let request = ChangeRequest {
+                change,
+                expected,
+                request_id: &request_id,
+            };
+            let records = partition.held.due_times(&all_ids)?;
+            let result = partition.change_in_steps(&PreparedChange::new(request, &records), now)?;
+            all_outcomes(&partition.log, &records, &result, change, &request_id)
+        });
+        let settled = settled.await?;
+        let committed_at = self.in_epoch(settled.committed_at);
+        self.committed(committed_at)
+            .await
+            .map_err(HeldError::Append)?;
+        if !settled.outcomes.values().any(|o| *o == Outcome::Done) {
+            let confirmed = self.confirmed(self.request_confirmation()).await;
+            confirmed.map_err(HeldError::Append)?;
+        }
+        let outcome = |id: &ScheduleId| {
+            let known = settled.outcomes.get(id).copied();
+            known.unwrap_or(Outcome::NotFound)
+        };
+        Ok(ids.iter().map(outcome).collect())
+    }
+
+    async fn blocking<T: Send + 'static>(
+        self: &Arc<Self>,
+        task: impl FnOnce(&Self) -> Result<T, HeldError> + Send + 'static,
+    ) -> Result<T, HeldError> {
+        let partition = Arc::clone(self);
+        tokio::task::spawn_blocking(move || task(&partition))
+            .await
+            .map_err(|_stopping| HeldError::Closed)?
+    }
+
+    /// Changes the records in several steps, so that producers and the fire loop can lock the held records in between.
+    fn change_in_steps(
+        &self,
+        change: &PreparedChange<'_>,
+        now: TimestampMs,
+    ) -> Result<ChangeResult, HeldError> {
+        let mut result = ChangeResult::default();
+        loop {
+            match self.change(change, result.outcomes.len(), now)? {
+                Some(next) => result.extend(&next),
+                None => self.held.wait_for_hand(),
+            }
+            if result.outcomes.len() >= change.records.len() {
+                return Ok(result);
+            }
+        }
+    }
+
+    /// Cancels or reschedules the next records of a request with one CANCEL frame. The first `done` records are skipped. Returns `None` if
+    /// the fire loop is firing one of the records; the caller must then try again.
+    pub fn change(
+        &self,
+        change: &PreparedChange<'_>,
+        done: usize,
+        now: TimestampMs,
+    ) -> Result<Option<ChangeResult>, HeldError> {
+        let PreparedChange {
+            request,
+            records,
+            fingerprint,
+        } = *change;
+        let next = records.get(done..).unwrap_or_default();
+        let next = next.get(..RECORDS_PER_LOCK).unwrap_or(next);
+        let places = self.held.read_places(next);
+        let mut held = self.held.lock();
+        if held.closed {
+            return Err(HeldError::Closed);
+        }
+        let known = held.requests.find_mut(request.request_id, fingerprint)?;
+        if let Some(known) = known {
+            // This request was handled before, or is being handled by another task. Its outcomes are used.
+            let outcomes = known.outcomes.get(done..).unwrap_or_default().to_vec();
+            if !outcomes.is_empty() || next.is_empty() {
+                return Ok(Some(ChangeResult {
+                    outcomes,
+                    committed_at: known.committed_at,
+                }));
+            }
+        }
+        let mut found = Vec::new();
+        let mut result = ChangeResult::default();
+        for (id, hold_due) in next {
+            let Some(entry) = held.locate(*id, *hold_due, &places.places)? else {
+                if held.is_in_hand(*id) {
+                    return Ok(None);
+                }
+                result.outcomes.push(None);
+                continue;
+            };
+            let due = entry.key.due;
+            if request.expected.is_some_and(|expected| expected != due) {
+                result.outcomes.push(Some(Outcome::DueDiffers(due)));
+                continue;
+            }
+            result.outcomes.push(Some(Outcome::Done));
+            found.push(entry);
+        }
+        let moves = matches!(request.change, Change::MoveTo(_));
+        if moves && held.timers.moved_len() + found.len() > MOVED_MAX {
+            return Err(HeldError::TooManyMoved);
+        }
+        if !found.is_empty() {
+            result.committed_at = self.append_cancel(&mut held, &found, request, now)?;
+        }
+        let requests = &mut held.requests;
+        if done == 0 {
+            requests.remember(request.request_id, fingerprint, records.len(), &result);
+        } else if let Some(known) = requests.find_mut(request.request_id, fingerprint)?
+            && known.outcomes.len() == done
+        {
+            known.extend(&result);
+        }
+        Ok(Some(result))
+    }
+
+    fn append_cancel(
+        &self,
+        held: &mut HeldState,
+        found: &[TimerEntry],
+        request: ChangeRequest<'_>,
+        now: TimestampMs,
+    ) -> Result<Offset, HeldError> {
+        let action = match request.change {
+            Change::Cancel => CancelAction::Cancelled,
+            Change::MoveTo(due) | Change::Now(due) => CancelAction::Rescheduled(due),
+        };
+        let entries = found.iter().map(|entry| CancelEntry {
+            id: entry.key.id,
+            due: Some(entry.key.due),
+            action,
+        });
+        let frame = CancelFrame {
+            request_id: request.request_id.to_vec().into(),
+            entries: entries.collect(),
+        };
+        let (header, body) = frame.into_frame(now);
+        let unit = Unit {
+            frames: vec![Frame { header, body }],
+        };
+        let appended = self.append_own(unit, now).map_err(HeldError::Append)?;
+        held.change(found, request.change);
+        match request.change {
+            Change::Cancel => self.metrics.cancelled(found.len()),
+            Change::MoveTo(_) | Change::Now(_) => self.metrics.rescheduled(found.len()),
+        }
+        Ok(appended.committed_at.offset)
+    }
+}
+
+/// Returns the outcomes of a request. For records that are not held, they are read from the log. The log also has requests with an id that were
+/// made before the node's last start, and what they changed.
+fn all_outcomes(
+    log: &Log,
+    records: &[(ScheduleId, Option<DueTime>)],
+    result: &ChangeResult,
+    change: Change,
+    request_id: &[u8],
+) -> Result<Settled, HeldError> {
+    let has_id = !request_id.is_empty();
+    let gone = 0..log.first_kept().0;
+    let mut sought = BTreeSet::new();
+    // FIRE frames are not read for records whose HOLD is gone: only a repeated request can be found for them.
+    let mut fires = false;
+    for ((id, hold_due), outcome) in records.iter().zip(&result.outcomes) {
+        let is_sought = match outcome {
+            // The log may have the request, though the HOLD is gone.
+            None => hold_due.is_some() || has_id && gone.contains(&id.0),
+            // The record is already due at the requested time. The same request may have done that before the node's last start.
+            Some(Outcome::DueDiffers(due)) => has_id && change == Change::MoveTo(*due),
+            Some(_) => false,
+        };
+        if is_sought {
+            fires |= outcome.is_none() && hold_due.is_some();
+            sought.insert(*id);
+        }
+    }
+    let mut settled = settled::find(log, sought, fires, change, request_id)?;
+    settled.committed_at = settled.committed_at.max(result.committed_at);
+    for ((id, _), outcome) in records.iter().zip(&result.outcomes) {
+        if let Some(outcome) = outcome
+            && settled.outcomes.get(id) != Some(&Outcome::Done)
+        {
+            settled.outcomes.insert(*id, *outcome);
+        }
+    }
+    Ok(settled)
+}

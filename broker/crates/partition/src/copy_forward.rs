@@ -1,0 +1,247 @@
+//! Empties old segments: the few held records in them are copied to the log's end, so that the segments can be deleted. See
+//! `docs/adr/0009-copy-forward.md`.
+//!
+//! The timers and records are read while others may change them. Then the held records are locked. Records that were changed meanwhile are
+//! left out, and the copies are appended, so each copied record is held at that point of the log. When the copies are committed, the timers
+//! get the new places. Until then, and if anything fails, the old places count and keep their segments.
+
+use std::{sync::atomic::Ordering, time::Duration};
+
+use scheduler::{Place, Snapshot, StoreError, TimerKey};
+use storage::{
+    log::{AppendError, Pinned, Unit},
+    units::{DueTime, Offset, TimestampMs},
+};
+use thiserror::Error;
+
+use crate::{
+    Partition,
+    background::block_on::block_on,
+    held::{
+        CopyingForward, RecoveryError,
+        copy_forward::{self, Batch, CopyFrame, Survivors},
+        hold_cache::{HoldCache, HoldError},
+    },
+};
+
+/// The bytes of HOLD frames that are kept while their records are read.
+const HOLDS_BYTES_MAX: usize = 1 << 20;
+/// If all timers were read and no segment was worth emptying, they are read again after this time.
+const LOOK_AGAIN_MS: i64 = 3_600_000;
+/// A synced frame is committed within this time, unless the log is poisoned.
+const COMMITTED_WITHIN: Duration = Duration::from_secs(1);
+const END: DueTime = DueTime(i64::MAX);
+
+/// Why segments were not emptied. No record is lost: the segments stay.
+#[derive(Debug, Error)]
+pub(super) enum CopyError {
+    /// A record could not be read.
+    #[error(transparent)]
+    Read(#[from] HoldError),
+    /// The timer files could not be read.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// The copies could not be appended.
+    #[error("appending: {0}")]
+    Append(#[from] AppendError),
+    /// The timers could not be updated.
+    #[error(transparent)]
+    Timers(#[from] RecoveryError),
+    /// The copies are in the log, but may never be committed.
+    #[error("the copies are not committed")]
+    NotCommitted,
+    /// Too many records were settled or rescheduled meanwhile, or the timers were built again.
+    #[error("too many records changed meanwhile")]
+    GivenUp,
+}
+
+/// The result of a pass over the timers.
+#[derive(Default)]
+struct Copied {
+    records: usize,
+    /// Records that cannot be read: they keep their segments.
+    unread: usize,
+}
+
+impl Partition {
+    /// Copies held records forward from segments that have few of them. Returns whether the segments can be deleted. Blocks on the disk.
+    pub(super) fn copy_forward(
+        &self,
+        pinned: &[Pinned],
+        now: TimestampMs,
+    ) -> Result<bool, CopyError> {
+        let Some(below) = self.worth_emptying(pinned, now)? else {
+            return Ok(false);
+        };
+        let snapshot = {
+            let mut held = self.held.lock();
+            if held.closed || held.copying.is_some() {
+                return Ok(false);
+            }
+            held.copying = Some(CopyingForward::new(below));
+            held.timers.snapshot()
+        };
+        let copied = self.copy_all(&snapshot, below, now);
+        let mut held = self.held.lock();
+        let copying = held.copying.take();
+        let Copied { records, unread } = copied?;
+        if copying.is_none() {
+            return Err(CopyError::GivenUp);
+        }
+        if unread == 0 {
+            held.timers.none_below(&snapshot, below);
+        }
+        drop(held);
+        tracing::info!(topic = %self.topic, partition = self.key.index, records, below = below.0,
+            "held records were copied forward");
+        Ok(unread == 0)
+    }
+
+    /// Returns the end of the segments that are worth emptying.
+    fn worth_emptying(
+        &self,
+        pinned: &[Pinned],
+        now: TimestampMs,
+    ) -> Result<Option<Offset>, StoreError> {
+        let all = pinned.last().map(|segment| segment.end);
+        let size = self.held.size();
+        if size.records <= copy_forward::MOVED_MAX
+            && copy_forward::is_little(size.with_entries(), pinned)
+        {
+            return Ok(all);
+        }
+        if now.0 < self.copy_again_at.load(Ordering::Relaxed) {
+            return Ok(None);
+        }
+        let snapshot = self.held.lock().timers.snapshot();
+        let mut survivors = vec![Survivors::default(); pinned.len()];
+        let mut moved = 0;
+        snapshot.for_each(TimerKey::FIRST, END, &mut |entry| {
+            let at = pinned.partition_point(|segment| segment.end <= entry.place.hold);
+            moved += u64::from(entry.place.moved);
+            if let Some(survivors) = survivors.get_mut(at) {
+                survivors.bytes += copy_forward::size(entry.place);
+                survivors.unmoved += u64::from(!entry.place.moved);
+            }
+            true
+        })?;
+        let room = copy_forward::MOVED_MAX.saturating_sub(moved);
+        let count = copy_forward::worth_emptying(pinned, &survivors, room);
+        if count == 0 {
+            self.copy_again_at
+                .store(now.0.saturating_add(LOOK_AGAIN_MS), Ordering::Relaxed);
+        }
+        let last = count.checked_sub(1).and_then(|last| pinned.get(last));
+        Ok(last.map(|segment| segment.end))
+    }
+
+    fn copy_all(
+        &self,
+        snapshot: &Snapshot,
+        below: Offset,
+        now: TimestampMs,
+    ) -> Result<Copied, CopyError> {
+        let mut holds = HoldCache::new(HOLDS_BYTES_MAX);
+        let mut copied = Copied::default();
+        let mut batch = Batch::default();
+        let mut failed = None;
+        snapshot.for_each(TimerKey::FIRST, END, &mut |entry| {
+            if entry.place.hold >= below {
+                return true;
+            }
+            if !batch.takes(&entry) {
+                let full = std::mem::take(&mut batch);
+                if let Err(error) = self.copy_batch(full, &mut holds, now, &mut copied) {
+                    failed = Some(error);
+                    return false;
+                }
+            }
+            batch.push(entry);
+            true
+        })?;
+        if let Some(error) = failed {
+            return Err(error);
+        }
+        self.copy_batch(batch, &mut holds, now, &mut copied)?;
+        Ok(copied)
+    }
+
+    fn copy_batch(
+        &self,
+        batch: Batch,
+        holds: &mut HoldCache,
+        now: TimestampMs,
+        copied: &mut Copied,
+    ) -> Result<(), CopyError> {
+        let mut entries = batch.into_entries();
+        loop {
+            {
+                let held = self.held.lock();
+                let copying = held.copying.as_ref().ok_or(CopyError::GivenUp)?;
+                entries.retain(|entry| !copying.has_changed(entry));
+            }
+            let Some(copy) = copy_forward::build(&self.held, holds, &entries, now)? else {
+                return Ok(());
+            };
+            for (entry, error) in &copy.unread {
+                tracing::error!(topic = %self.topic, partition = self.key.index,
+                    schedule_id = entry.key.id.0, %error, "a held record cannot be copied forward");
+            }
+            let (count, unread) = (copy.records.len(), copy.unread.len());
+            if count == 0 || self.append_copy(copy, now)? {
+                copied.records += count;
+                copied.unread += unread;
+                break;
+            }
+        }
+        if !self.log.sync() {
+            return Err(CopyError::NotCommitted);
+        }
+        // The copies are durable. But they are not committed while FIRE frames before them are not visible yet, since those were appended
+        // before their records are due.
+        if let Some(end) = self.uncommitted_copy()? {
+            block_on(
+                COMMITTED_WITHIN.max(self.log.replica_timeout()),
+                self.committed(self.in_epoch(end)),
+            )
+            .transpose()?;
+        }
+        self.held.promote_committed(now)?;
+        match self.uncommitted_copy()? {
+            None => Ok(()),
+            Some(_) => Err(CopyError::NotCommitted),
+        }
+    }
+
+    /// Returns the log end at which all copies are committed; `None` if they are already.
+    fn uncommitted_copy(&self) -> Result<Option<Offset>, CopyError> {
+        let held = self.held.lock();
+        held.copying.as_ref().ok_or(CopyError::GivenUp)?;
+        Ok(held.uncommitted_copies_end())
+    }
+
+    /// Appends the frame. Returns false if one of its records was changed since the frame was built.
+    fn append_copy(&self, copy: CopyFrame, now: TimestampMs) -> Result<bool, CopyError> {
+        let mut held = self.held.lock();
+        if held.closed {
+            return Err(CopyError::GivenUp);
+        }
+        let copying = held.copying.as_ref().ok_or(CopyError::GivenUp)?;
+        let mut records = copy.records.iter();
+        if records.any(|(entry, _)| copying.has_changed(entry)) {
+            return Ok(false);
+        }
+        let unit = Unit {
+            frames: vec![copy.frame],
+        };
+        let end = self.append_own(unit, now)?.committed_at.offset;
+        let bytes = copy.records.iter().map(|(_, place)| u64::from(place.bytes));
+        self.metrics.carried(copy.records.len(), bytes.sum());
+        // The frame takes one offset.
+        let hold = Offset(end.0 - 1);
+        let records = copy.records.into_iter();
+        let records = records.map(|(entry, place)| (entry, Place { hold, ..place }));
+        held.copy_forward(end, records.collect());
+        Ok(true)
+    }
+}

@@ -1,0 +1,443 @@
+//! The message ids of a partition. Duplicates are detected under the lock that orders its appends.
+
+pub(crate) mod flush;
+
+use std::{
+    hash::{DefaultHasher, Hash, Hasher},
+    sync::Arc,
+};
+
+use bytes::Bytes;
+use kafka_compat::message_ids::{MessageId, MessageIdHash};
+use parking_lot::Mutex;
+use storage::{
+    blocking,
+    control::MarkerKind,
+    frame::ForgetFrame,
+    kv::{KvError, runs::Owner},
+    log::{AppendError, Frame, Unit},
+    units::{Offset, TimestampMs},
+};
+use thiserror::Error;
+use tokio::sync::{Notify, futures::Notified};
+
+use self::flush::{Flushed, flush};
+use crate::{
+    OffsetAndEpoch, Partition,
+    held::HeldError,
+    leadership::AppendedUnit,
+    message_ids::{Crowded, Found, Leaving, MessageIdIndex, RecentIds, Seen, Stored, Taken},
+    offset_and_epoch::has_replicas,
+    request_ids::Requests,
+};
+
+/// The message ids that a partition starts with.
+#[derive(Debug)]
+pub struct DedupState {
+    /// The ids in the partition's log that the index does not have.
+    pub recent: RecentIds,
+    /// The index of all partitions.
+    pub index: Arc<MessageIdIndex>,
+}
+
+/// The message ids of a partition.
+#[derive(Debug)]
+pub(super) struct Dedup {
+    recent: Mutex<RecentIds>,
+    pub(super) index: Arc<MessageIdIndex>,
+    /// Notified when a transaction has ended.
+    ended: Notify,
+    requests: Mutex<Requests<(Vec<Seen>, Offset)>>,
+}
+
+/// The number and size of a partition's message ids.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct IdsSize {
+    /// The number of ids in memory.
+    pub in_memory: u64,
+    /// The approximate number of ids in the index.
+    pub stored: u64,
+    /// The approximate size of the ids in the index, in bytes.
+    pub stored_bytes: u64,
+    /// When the first id was taken.
+    pub since_ms: Option<i64>,
+}
+
+/// The message ids of a batch, and what a lookup before its append found.
+#[derive(Clone, Copy, Debug)]
+pub struct Once<'a> {
+    /// The ids, each with the position of its record in the batch.
+    pub ids: &'a [(i32, MessageId)],
+    /// The result of their lookup in the index.
+    pub stored: &'a Stored,
+    /// The duplicates that were left out of the batch. `None` if duplicates are appended like other records: then the first record with an
+    /// id keeps it.
+    pub copies: Option<&'a [(i32, Offset)]>,
+    /// The producer of the batch's transaction; `None` if it is in none.
+    pub producer_id: Option<i64>,
+}
+
+/// The message ids that a partition writes to the index.
+#[derive(Debug)]
+pub(super) struct LeavingIds {
+    pub(super) ids: Leaving,
+    /// When the first id was taken.
+    pub(super) since_ms: i64,
+    /// The log end. The index may have the ids once the log is durable up to here.
+    pub(super) log_end: OffsetAndEpoch,
+}
+
+/// Why a batch is not appended.
+#[derive(Debug, Error)]
+pub enum NotAppended {
+    /// The log refused the batch.
+    #[error(transparent)]
+    Log(#[from] AppendError),
+    /// The result of the lookup is outdated. The caller must look up the message ids again.
+    #[error("what the log has changed meanwhile")]
+    Changed,
+    /// An open transaction has one of the message ids, so nobody knows yet whether the batch has a duplicate.
+    #[error("an open transaction has one of the message ids")]
+    Undecided,
+    /// No more message ids can be kept in memory.
+    #[error("too many message ids are in memory")]
+    Crowded(Crowded),
+}
+
+impl Dedup {
+    pub(super) fn new(state: DedupState) -> Self {
+        Self {
+            recent: Mutex::new(state.recent),
+            index: state.index,
+            ended: Notify::new(),
+            requests: Mutex::default(),
+        }
+    }
+
+    /// Changes the ids in memory, and tells the index how many there are.
+    fn change<T>(&self, recent: &mut RecentIds, change: impl FnOnce(&mut RecentIds) -> T) -> T {
+        let before = (recent.size(), recent.open_len());
+        let done = change(recent);
+        self.index.count(before, (recent.size(), recent.open_len()));
+        done
+    }
+}
+
+/// Returns the error of an append whose message ids could not be looked up in the index.
+fn unread(error: &KvError) -> AppendError {
+    AppendError::Io(std::io::Error::other(error.to_string()))
+}
+
+impl Partition {
+    /// Returns how long message ids are kept, in milliseconds; 0 if they are not kept.
+    pub fn dedup_window_ms(&self) -> i64 {
+        self.config().dedup_window_ms
+    }
+
+    /// Returns the hash function for message ids; `None` if the topic keeps none.
+    pub fn id_hash(&self) -> Option<MessageIdHash> {
+        (self.dedup_window_ms() > 0).then(|| self.dedup.index.hash())
+    }
+
+    /// Looks up these ids in the index. May read from the disk.
+    pub fn stored_ids(&self, ids: &[(i32, MessageId)]) -> Result<Stored, AppendError> {
+        let (owner, generation) = {
+            let recent = blocking::lock_in_place(&self.dedup.recent);
+            (recent.owner, recent.generation())
+        };
+        let stored = self.dedup.index.stored(owner, ids, generation);
+        stored.map_err(|error| unread(&error))
+    }
+
+    /// Finds the duplicates among the ids of a batch. Returns `None` if `stored` is outdated: the index must be read again.
+    pub fn look_at(
+        &self,
+        ids: &[(i32, MessageId)],
+        stored: &Stored,
+        producer_id: Option<i64>,
+        now: TimestampMs,
+    ) -> Option<Found> {
+        let window_ms = self.dedup_window_ms();
+        let recent = blocking::lock_in_place(&self.dedup.recent);
+        recent.look(ids, stored, producer_id, now.0, window_ms)
+    }
+
+    /// Returns a future that is ready when the next transaction ends.
+    pub fn transaction_ended(&self) -> Notified<'_> {
+        self.dedup.ended.notified()
+    }
+
+    /// Returns the result for a batch that has only duplicates and is not appended. Its offset is that of the first original.
+    pub fn copied(&self, found: &Found) -> AppendedUnit {
+        let offsets = self.offsets();
+        let first = found.copies.first();
+        AppendedUnit {
+            base_offset: first.map_or(Offset(0), |(_, original)| *original),
+            unit_base: offsets.log_end,
+            committed_at: self.in_epoch(if found.of_recent {
+                offsets.log_end
+            } else {
+                Offset(0)
+            }),
+            confirmation: None,
+            is_unread: false,
+            log_start: offsets.log_start,
+            duplicate_of: None,
+        }
+    }
+
+    /// Appends a batch if its message ids are still as the lookup found them, and takes the ids. `append` is called while the ids are
+    /// locked.
+    pub(super) fn once(
+        &self,
+        once: &Once<'_>,
+        now: TimestampMs,
+        append: impl FnOnce() -> Result<AppendedUnit, AppendError>,
+    ) -> Result<AppendedUnit, NotAppended> {
+        let window_ms = self.dedup_window_ms();
+        let mut recent = blocking::lock_in_place(&self.dedup.recent);
+        let found = recent.look(once.ids, once.stored, once.producer_id, now.0, window_ms);
+        let found = found.ok_or(NotAppended::Changed)?;
+        if let Some(copies) = once.copies {
+            if found.undecided {
+                return Err(NotAppended::Undecided);
+            }
+            if found.copies != copies {
+                return Err(NotAppended::Changed);
+            }
+        }
+        let room = self
+            .dedup
+            .index
+            .has_room(once.ids.len(), once.producer_id.is_some());
+        room.map_err(NotAppended::Crowded)?;
+        // This must come before the append: a checkpoint that covers the batch must say that the log may have message ids.
+        self.log().has_message_ids();
+        let appended = append()?;
+        if appended.duplicate_of.is_none() {
+            let base = appended.unit_base.0;
+            let taken = |(place, id): &(i32, MessageId)| {
+                let taken = Taken {
+                    offset: Offset(base + i64::from(*place)),
+                    at_ms: now.0,
+                };
+                (*id, taken)
+            };
+            self.dedup.change(&mut recent, |recent| {
+                let ids = once.ids.iter().map(taken);
+                recent.take_all(ids, once.stored, once.producer_id, window_ms);
+            });
+        }
+        if once.copies.is_some() {
+            self.metrics
+                .deduplicated(once.ids.len(), found.copies.len(), found.expired);
+        }
+        Ok(appended)
+    }
+
+    /// Keeps or frees the message ids of a transaction that ended. The caller must hold the lock under which the marker was appended.
+    pub(super) fn end_ids(&self, producer_id: i64, kind: MarkerKind) {
+        let mut recent = blocking::lock_in_place(&self.dedup.recent);
+        self.dedup.change(&mut recent, |recent| {
+            recent.end_transaction(producer_id, kind);
+        });
+        drop(recent);
+        self.dedup.ended.notify_waiters();
+    }
+
+    /// Returns the state of these message ids. May read from the disk.
+    pub fn seen_ids(&self, ids: &[MessageId], now: TimestampMs) -> Result<Vec<Seen>, AppendError> {
+        let asked: Vec<_> = ids.iter().map(|id| (0, *id)).collect();
+        loop {
+            let stored = self.stored_ids(&asked)?;
+            let recent = blocking::lock_in_place(&self.dedup.recent);
+            if recent.generation() == stored.generation {
+                return Ok(self.all_seen(&recent, ids, &stored, now));
+            }
+        }
+    }
+
+    fn all_seen(
+        &self,
+        recent: &RecentIds,
+        ids: &[MessageId],
+        stored: &Stored,
+        now: TimestampMs,
+    ) -> Vec<Seen> {
+        let window_ms = self.dedup_window_ms();
+        let ids = ids.iter().enumerate();
+        ids.map(|(at, id)| {
+            let stored = stored.taken.get(at).copied().flatten();
+            recent.seen(*id, stored, now.0, window_ms).0
+        })
+        .collect()
+    }
+
+    /// Frees those of these message ids that records have. Returns the previous state of each id, and the log end that must be committed
+    /// before the client gets it. If this replica `lacks_ids`, it also frees those that it does not know: other replicas may have them.
+    pub fn forget_ids(
+        &self,
+        ids: &[Bytes],
+        request_id: &Bytes,
+        lacks_ids: bool,
+        now: TimestampMs,
+    ) -> Result<(Vec<Seen>, Offset), HeldError> {
+        let mut fingerprint = DefaultHasher::new();
+        ids.hash(&mut fingerprint);
+        let fingerprint = fingerprint.finish();
+        let hash = self.dedup.index.hash();
+        let hashes: Vec<MessageId> = ids.iter().map(|id| hash.of(id)).collect();
+        let asked: Vec<_> = hashes.iter().map(|id| (0, *id)).collect();
+        loop {
+            let stored = self.stored_ids(&asked).map_err(HeldError::Append)?;
+            let _order = self.held.lock();
+            let mut requests = self.dedup.requests.lock();
+            if let Some(known) = requests.find(request_id, fingerprint)? {
+                return Ok(known);
+            }
+            let mut recent = blocking::lock_in_place(&self.dedup.recent);
+            if recent.generation() != stored.generation {
+                continue;
+            }
+            let seen = self.all_seen(&recent, &hashes, &stored, now);
+            let is_repeated = recent.has_freed(request_id);
+            let taken = |seen: &Seen| match seen {
+                Seen::Taken(_) => !is_repeated,
+                Seen::Never => !is_repeated && lacks_ids,
+                Seen::Open { .. } => false,
+            };
+            let free: Vec<Bytes> = ids
+                .iter()
+                .zip(&seen)
+                .filter(|(_, seen)| taken(seen))
+                .map(|(id, _)| id.clone())
+                .collect();
+            if free.is_empty() {
+                let answered = (seen, self.offsets().log_end);
+                requests.remember(request_id, fingerprint, ids.len(), &answered);
+                return Ok(answered);
+            }
+            let frame = ForgetFrame {
+                request_id: request_id.clone(),
+                message_ids: free,
+            };
+            let (header, body) = frame.into_frame(now);
+            let frames = vec![Frame { header, body }];
+            self.log().has_message_ids();
+            let appended = self.append_own(Unit { frames }, now);
+            let appended = appended.map_err(HeldError::Append)?;
+            self.dedup.change(&mut recent, |recent| {
+                let ids = hashes.iter().zip(&seen).filter(|(_, seen)| taken(seen));
+                recent.forget(ids.map(|(id, _)| *id), request_id, now);
+            });
+            let answered = (seen, appended.committed_at.offset);
+            requests.remember(request_id, fingerprint, ids.len(), &answered);
+            return Ok(answered);
+        }
+    }
+
+    /// Returns the ids to write to the index; `None` if there is nothing to write.
+    pub(super) fn ids_leave(&self) -> Option<LeavingIds> {
+        // While the held records are locked, the partition does not stop to lead.
+        let held = self.held.lock();
+        if held.closed {
+            return None;
+        }
+        let mut recent = blocking::lock_in_place(&self.dedup.recent);
+        let log_end = OffsetAndEpoch::end_of(&self.log);
+        drop(held);
+        if !recent.has_recent() && !recent.is_behind(log_end.offset) {
+            return None;
+        }
+        Some(LeavingIds {
+            since_ms: recent.since_ms.unwrap_or(0),
+            ids: recent.leave(log_end.offset),
+            log_end,
+        })
+    }
+
+    /// Writes the ids of records in closed segments to the index before retention or compaction removes such records: the log would lose
+    /// them otherwise. Blocks on the disk. A crash after the removal loses the ids that stay in memory.
+    pub fn save_ids_before_removal(&self) -> Flushed {
+        let closed_to = self.log().closed_to();
+        // With other replicas, ids in the index are dropped at a start if they end before the log begins.
+        let is_needed = {
+            let recent = blocking::lock_in_place(&self.dedup.recent);
+            recent.has_ids_below(closed_to)
+                || has_replicas(&self.log) && recent.is_behind(closed_to)
+        };
+        if is_needed {
+            flush(&self.dedup.index, &[self])
+        } else {
+            Flushed::All
+        }
+    }
+
+    /// Returns the first offset of a record with a message id in an open transaction.
+    pub(super) fn first_open_id(&self) -> Option<Offset> {
+        blocking::lock_in_place(&self.dedup.recent).first_open()
+    }
+
+    /// Notes that the index has the ids that [`Self::ids_leave`] returned.
+    pub fn ids_left(&self, owner: Owner, covers_to: Offset) {
+        let mut recent = blocking::lock_in_place(&self.dedup.recent);
+        self.dedup
+            .change(&mut recent, |recent| recent.left(owner, covers_to));
+        drop(recent);
+        self.dedup
+            .index
+            .keep_for(Some(owner), self.dedup_window_ms());
+    }
+
+    /// Notes that the ids that [`Self::ids_leave`] returned could not be written to the index.
+    pub fn ids_stayed(&self) {
+        let mut recent = blocking::lock_in_place(&self.dedup.recent);
+        self.dedup.change(&mut recent, RecentIds::stayed);
+    }
+
+    /// Changes how long message ids are kept.
+    pub(super) fn keep_ids_for(&self, window_ms: i64) {
+        if window_ms == 0 {
+            // New records are not searched for message ids, so checkpoints must say that the log may have some.
+            self.log().has_message_ids();
+        }
+        let owner = {
+            let mut recent = blocking::lock_in_place(&self.dedup.recent);
+            recent.has_gap |= window_ms == 0;
+            recent.owner
+        };
+        self.dedup.index.keep_for(owner, window_ms);
+    }
+
+    /// Drops the ids in memory.
+    pub(super) fn drop_ids(&self) {
+        let mut recent = blocking::lock_in_place(&self.dedup.recent);
+        self.dedup
+            .change(&mut recent, |recent| *recent = RecentIds::default());
+        drop(recent);
+        self.dedup.ended.notify_waiters();
+    }
+
+    /// Waits until no ids are written to the index.
+    pub(super) fn wait_for_flush(&self) {
+        drop(self.dedup.index.running.lock());
+    }
+
+    /// Returns the number and size of the partition's message ids.
+    pub fn ids_size(&self) -> IdsSize {
+        let (in_memory, owner, since_ms) = {
+            let recent = blocking::lock_in_place(&self.dedup.recent);
+            (recent.size() as u64, recent.owner, recent.since_ms)
+        };
+        let (stored, stored_bytes) = self.dedup.index.stored_size(owner);
+        IdsSize {
+            in_memory,
+            stored,
+            stored_bytes,
+            since_ms,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

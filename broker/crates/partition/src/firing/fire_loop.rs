@@ -1,0 +1,376 @@
+//! The tasks that fire held records. Each partition of the node belongs to one of them.
+//!
+//! A loop has a deadline in its timing wheel for each of its partitions that has held records. [`FireHandle::watch`] tells it of a partition with new ones.
+//! The loop waits until these are committed, sleeps until shortly before the first one is due, and appends FIRE frames.
+//! [`super::show_loop`] makes them visible when they are due.
+
+mod inbox;
+mod write;
+
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+    time::Duration,
+};
+
+use futures::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
+use scheduler::{Clock, NextDue, TimingWheel};
+use storage::units::{PartitionKey, TimestampMs};
+use tokio_util::sync::CancellationToken;
+use tracing::error;
+
+use super::{
+    fair_queue::FairQueue, fire::FIRE_BYTES_MAX, fired_ahead::FiredFrame, lead_time::FireTime,
+    show_loop::ShowHandle, wall_timer::WallTimer,
+};
+use crate::{
+    Partition,
+    held::{RecoveryError, hold_cache::HoldCache},
+};
+
+/// The most records that a partition fires in its turn. This limits the memory of a burst, and other partitions need not wait long.
+const RECORDS_PER_TURN_MAX: usize = 2_000;
+/// The longest sleep, in milliseconds. Then the clock is read again: it may have been set, or the machine suspended.
+const SLEEP_MS_MAX: i64 = 1_000;
+/// A partition that could not append (disk full) is tried again after this.
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+
+/// Records that lie on a bad sector are read again after this time.
+const READ_AGAIN_AFTER: Duration = Duration::from_mins(1);
+
+/// The approximate number of bytes that a turn appends. Then other tasks of the runtime run.
+pub(super) const BYTES_PER_TURN: usize = 4 * FIRE_BYTES_MAX;
+/// The bytes of HOLD frames that all loops keep in memory.
+const HOLDS_BYTES_MAX: usize = 8 << 20;
+
+pub use self::inbox::FireHandle;
+use self::inbox::Inbox;
+
+/// An event that the loop waits for, besides due times.
+enum Event {
+    /// The oldest uncommitted records of a partition are committed, or never will be (false).
+    Committed(Arc<Partition>, bool),
+    /// A FIRE frame is committed, so its records are visible; or it never will be.
+    Fired {
+        frame: FiredFrame,
+        committed: bool,
+        /// Whether the frame was appended in time. Then its records can only be late because the disk is slow.
+        by_disk: bool,
+    },
+    /// It is time to try a partition again.
+    Retry(Arc<Partition>),
+    /// It is time to read records again that the disk did not return.
+    RetryUnreadable(Arc<Partition>),
+}
+
+/// A partition with committed held records.
+struct Tracked {
+    partition: Arc<Partition>,
+    /// The first record to fire.
+    next: NextDue,
+    /// When that record is fired.
+    fire_at: i64,
+}
+
+/// The result of a partition's turn.
+enum Fired {
+    /// This number of bytes was appended.
+    Appended(usize),
+    /// No record could be fired.
+    Nothing,
+    /// The partition is tried again when an event says so.
+    Later,
+}
+
+/// A fire loop.
+pub struct FireLoop {
+    handle: FireHandle,
+    /// The number of the loop, which has the inbox of that number.
+    number: usize,
+    clock: Arc<dyn Clock>,
+    /// When the first records of partitions are fired.
+    deadlines: TimingWheel<PartitionKey>,
+    tracked: HashMap<PartitionKey, Tracked>,
+    /// Partitions with uncommitted records, each with a `Committed` to come.
+    awaited: HashSet<PartitionKey>,
+    /// Partitions with a FIRE frame whose records are due, but that is not committed. Records that become due meanwhile go into the next frame: under
+    /// load, frames become larger, not more, as in a group commit.
+    firing: HashSet<PartitionKey>,
+    /// Partitions that could not fire, each with a `Retry` to come.
+    retrying: HashSet<PartitionKey>,
+    /// Partitions with records that the disk did not return, each with a `RetryUnreadable` to come.
+    unreadable: HashSet<PartitionKey>,
+    events: FuturesUnordered<BoxFuture<'static, Event>>,
+    show: ShowHandle,
+    holds: HoldCache,
+    queue: FairQueue,
+    /// The size of a record in the last frame. It tells how many records fit in the next one.
+    record_bytes: usize,
+}
+
+impl std::fmt::Debug for FireLoop {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("FireLoop")
+            .field("deadlines", &self.deadlines.count())
+            .finish_non_exhaustive()
+    }
+}
+
+impl FireLoop {
+    fn new(handle: FireHandle, number: usize, clock: Arc<dyn Clock>, show: ShowHandle) -> Self {
+        let holds = HoldCache::new(HOLDS_BYTES_MAX / handle.0.len());
+        Self {
+            handle,
+            number,
+            clock,
+            deadlines: TimingWheel::default(),
+            tracked: HashMap::new(),
+            awaited: HashSet::new(),
+            firing: HashSet::new(),
+            retrying: HashSet::new(),
+            unreadable: HashSet::new(),
+            events: FuturesUnordered::new(),
+            show,
+            holds,
+            queue: FairQueue::default(),
+            record_bytes: 0,
+        }
+    }
+
+    /// Runs until the node stops. Records that are due later stay in the log and fire after the next start.
+    pub async fn run(mut self, shutdown: CancellationToken) {
+        let mut timer = WallTimer::disarmed();
+        let handle = self.handle.clone();
+        let Some(inbox) = handle.0.get(self.number) else {
+            return;
+        };
+        loop {
+            let now = self.clock.wall();
+            let next = self.deadlines.next().unwrap_or(i64::MAX);
+            let wake_at = TimestampMs(next.min(now.0 + SLEEP_MS_MAX));
+            if next > now.0 {
+                tokio::select! {
+                    biased;
+                    () = shutdown.cancelled() => return,
+                    () = inbox.changed.notified() => {}
+                    Some(event) = self.events.next() => self.on_event(event),
+                    () = timer.sleep_until(wake_at, &*self.clock), if next < i64::MAX => {}
+                }
+            } else if shutdown.is_cancelled() {
+                return;
+            } else {
+                // More records are due. Other tasks, such as requests that arrived meanwhile, run first.
+                tokio::task::yield_now().await;
+            }
+            self.turn();
+        }
+    }
+
+    /// Fires records that are due, for a limited time.
+    pub(crate) fn turn(&mut self) {
+        while let Some(Some(event)) = self.events.next().now_or_never() {
+            self.on_event(event);
+        }
+        let inbox = self.handle.0.get(self.number);
+        let (changed, late) = inbox.map(Inbox::take).unwrap_or_default();
+        for frame in late {
+            // The next records of the partition wait for this frame.
+            self.forget(frame.partition.key);
+            self.await_commit(frame, true);
+        }
+        for partition in changed {
+            self.track(&partition);
+        }
+        self.fire_due();
+        self.show.lead_time().learn();
+    }
+
+    fn await_commit(&mut self, frame: FiredFrame, by_disk: bool) {
+        self.firing.insert(frame.partition.key);
+        self.events.push(
+            async move {
+                let committed = frame.partition.committed(frame.end).await.is_ok();
+                Event::Fired {
+                    frame,
+                    committed,
+                    by_disk,
+                }
+            }
+            .boxed(),
+        );
+    }
+
+    fn on_event(&mut self, event: Event) {
+        match event {
+            Event::Committed(partition, committed) => {
+                self.awaited.remove(&partition.key);
+                if committed {
+                    self.track(&partition);
+                }
+            }
+            Event::Fired {
+                frame,
+                committed,
+                by_disk,
+            } => {
+                let partition = &frame.partition;
+                self.firing.remove(&partition.key);
+                self.track(partition);
+                if committed {
+                    let now = self.clock.wall();
+                    let teaches = by_disk && partition.is_synced_at_once();
+                    if let Some(last) = frame.dues.last().filter(|_| teaches) {
+                        let is_shared = partition.is_shared(now);
+                        self.show.lead_time().was_late(is_shared, now.0 - last.0);
+                    }
+                    frame.count_fired(now);
+                }
+            }
+            Event::RetryUnreadable(partition) => {
+                self.unreadable.remove(&partition.key);
+                partition.held().retry_unreadable();
+                self.track(&partition);
+            }
+            Event::Retry(partition) => {
+                self.retrying.remove(&partition.key);
+                self.track(&partition);
+            }
+        }
+    }
+
+    /// Updates the deadline of a partition, and waits for the commit of its uncommitted records.
+    fn track(&mut self, partition: &Arc<Partition>) {
+        let key = partition.key;
+        let tracked = self.tracked.get(&key);
+        let is_replaced = tracked.is_some_and(|t| !Arc::ptr_eq(&t.partition, partition));
+        if is_replaced && partition.held().lock().closed {
+            return;
+        }
+        self.forget(key);
+        let now = self.clock.wall();
+        let next = match partition.held().promote_committed(now) {
+            Ok(next) => next,
+            Err(error) => {
+                self.retry_after(partition, &error);
+                None
+            }
+        };
+        let waits = self.firing.contains(&key) || self.retrying.contains(&key);
+        if let Some(next) = next.filter(|_| !waits) {
+            let fire_at = self.fire_time(partition, next, now).fire_at(next.due);
+            let partition = Arc::clone(partition);
+            self.deadlines.set(key, fire_at);
+            let tracked = Tracked {
+                partition,
+                next,
+                fire_at,
+            };
+            self.tracked.insert(key, tracked);
+        }
+        if let Some(at) = partition.held().uncommitted_front()
+            && self.awaited.insert(key)
+        {
+            let at = partition.in_epoch(at);
+            let partition = Arc::clone(partition);
+            self.events.push(
+                async move {
+                    let committed = partition.committed(at).await.is_ok();
+                    Event::Committed(partition, committed)
+                }
+                .boxed(),
+            );
+        }
+    }
+
+    fn forget(&mut self, key: PartitionKey) -> Option<Tracked> {
+        let tracked = self.tracked.remove(&key)?;
+        self.deadlines.cancel(&key);
+        Some(tracked)
+    }
+
+    /// Returns when the next records of a partition are fired, as far as that is known now.
+    fn fire_time(&self, partition: &Partition, next: NextDue, now: TimestampMs) -> FireTime {
+        if !partition.is_synced_at_once() {
+            return FireTime::default();
+        }
+        let alone = self.show.lead_time().fire_time(false, next.is_burst);
+        let then = alone.fire_at(next.due).max(now.0);
+        if partition.is_shared(TimestampMs(then)) {
+            self.show.lead_time().fire_time(true, next.is_burst)
+        } else {
+            alone
+        }
+    }
+
+    fn fire_due(&mut self) {
+        let now = self.clock.wall();
+        let due: Vec<_> = std::iter::from_fn(|| self.deadlines.pop(now.0)).collect();
+        if due.is_empty() {
+            self.queue.clear();
+        }
+        let mut bytes = 0;
+        for key in self.queue.order(due) {
+            if bytes >= BYTES_PER_TURN {
+                // The partition has its turn next time.
+                if let Some(tracked) = self.tracked.get(&key) {
+                    self.deadlines.set(key, tracked.fire_at);
+                }
+                continue;
+            }
+            self.queue.give(key);
+            let Some(Tracked {
+                partition, next, ..
+            }) = self.forget(key)
+            else {
+                continue;
+            };
+            let fire_time = self.fire_time(&partition, next, now);
+            if fire_time.fire_at(next.due) > now.0 {
+                // The partition gets ordinary records now. They must not wait for held records that are due later.
+                self.track(&partition);
+                continue;
+            }
+            let up_to = if next.is_burst {
+                next.due.0
+            } else {
+                fire_time.last_due(now).max(next.due.0)
+            };
+            let fired = self.fire(&partition, now, TimestampMs(up_to.max(now.0)));
+            if let Fired::Appended(frame) = fired {
+                bytes += frame;
+            }
+            match fired {
+                Fired::Appended(_) | Fired::Nothing => self.track(&partition),
+                Fired::Later => {}
+            }
+        }
+    }
+
+    fn retry_after(&mut self, partition: &Arc<Partition>, error: &RecoveryError) {
+        error!(topic = %partition.topic, partition = partition.key.index, %error,
+               "the held records of a partition cannot be read now");
+        self.retry(partition);
+    }
+
+    fn retry_unreadable(&mut self, partition: &Arc<Partition>) {
+        if self.unreadable.insert(partition.key) {
+            let event = Event::RetryUnreadable(Arc::clone(partition));
+            self.send_after(READ_AGAIN_AFTER, event);
+        }
+    }
+
+    /// Tries a partition again after a while.
+    fn retry(&mut self, partition: &Arc<Partition>) {
+        if self.retrying.insert(partition.key) {
+            self.send_after(RETRY_AFTER, Event::Retry(Arc::clone(partition)));
+        }
+    }
+
+    fn send_after(&mut self, span: Duration, event: Event) {
+        let later = async move {
+            tokio::time::sleep(span).await;
+            event
+        };
+        self.events.push(later.boxed());
+    }
+}

@@ -1,0 +1,80 @@
+//! Passes partitions with held records to the fire loops.
+
+use std::{collections::HashMap, sync::Arc};
+
+use parking_lot::Mutex;
+use scheduler::Clock;
+use storage::units::PartitionKey;
+use tokio::sync::Notify;
+
+use super::FireLoop;
+use crate::{
+    Partition,
+    firing::{fired_ahead::FiredFrame, show_loop::ShowLoop},
+};
+
+/// Passes partitions to the fire loops. A clone is cheap.
+#[derive(Clone, Debug)]
+pub struct FireHandle(pub(super) Arc<[Inbox]>);
+
+/// Partitions and frames that a fire loop must handle.
+#[derive(Debug, Default)]
+pub(super) struct Inbox {
+    /// Partitions whose held records changed.
+    partitions: Mutex<HashMap<PartitionKey, Arc<Partition>>>,
+    /// FIRE frames that were not durable when their records were due. Only frames that were fired ahead can be among them.
+    late: Mutex<Vec<FiredFrame>>,
+    /// Notified when a partition or a frame was added.
+    pub(super) changed: Notify,
+}
+
+impl FireHandle {
+    /// Creates the inboxes of so many loops, at least of one.
+    pub fn new(loops: usize) -> Self {
+        Self((0..loops.max(1)).map(|_| Inbox::default()).collect())
+    }
+
+    /// Tells the fire loop of a partition that its held records changed.
+    pub fn watch(&self, partition: &Arc<Partition>) {
+        if let Some(inbox) = self.inbox(partition.key) {
+            let partition = Arc::clone(partition);
+            inbox.partitions.lock().insert(partition.key, partition);
+            inbox.changed.notify_one();
+        }
+    }
+
+    /// Passes a frame back to its fire loop, which waits until it is durable. Its records are due already.
+    pub(in crate::firing) fn was_not_durable(&self, frame: FiredFrame) {
+        if let Some(inbox) = self.inbox(frame.partition.key) {
+            inbox.late.lock().push(frame);
+            inbox.changed.notify_one();
+        }
+    }
+
+    /// Returns the inbox of the loop that fires the records of a partition.
+    fn inbox(&self, key: PartitionKey) -> Option<&Inbox> {
+        let (_, low) = key.topic.as_u64_pair();
+        // The partitions of a topic are spread over all loops, since their records are often due at the same time.
+        let number = low.wrapping_add(u64::from(key.index.cast_unsigned()));
+        let at = usize::try_from(number % self.0.len() as u64).unwrap_or(0);
+        self.0.get(at)
+    }
+
+    /// Creates the fire loops, and the loop that makes fired records visible.
+    pub fn loops(&self, clock: &Arc<dyn Clock>) -> (Vec<FireLoop>, ShowLoop) {
+        let (show, show_loop) = ShowLoop::new(self.clone(), Arc::clone(clock));
+        let fire_loop =
+            |number| FireLoop::new(self.clone(), number, Arc::clone(clock), show.clone());
+        ((0..self.0.len()).map(fire_loop).collect(), show_loop)
+    }
+}
+
+impl Inbox {
+    /// Takes the partitions whose held records changed, and the frames that were not durable when their records were due.
+    pub(super) fn take(&self) -> (Vec<Arc<Partition>>, Vec<FiredFrame>) {
+        let mut partitions = self.partitions.lock();
+        let partitions = partitions.drain().map(|(_, partition)| partition);
+        let partitions = partitions.collect();
+        (partitions, std::mem::take(&mut self.late.lock()))
+    }
+}

@@ -1,0 +1,103 @@
+//! Why requests about held records fail, and why held records cannot be recovered.
+
+use scheduler::StoreError;
+use storage::{
+    frame::FrameError,
+    kv::KvError,
+    log::{AppendError, ReadError},
+    units::Offset,
+};
+use thiserror::Error;
+
+use crate::request_ids::Reused;
+
+/// Why the held records of a partition cannot be read from its log. The partition stays offline then: a guess would lose a record or deliver it
+/// twice.
+#[derive(Debug, Error)]
+pub enum RecoveryError {
+    /// The log could not be read.
+    #[error("reading hidden and FIRE frames: {0}")]
+    Read(#[from] ReadError),
+    /// A hidden frame could not be decoded.
+    #[error("frame at offset {0}: {1}")]
+    Frame(Offset, FrameError),
+    /// The records of a FIRE frame do not name the held records that they deliver.
+    #[error("FIRE frame at offset {0} does not name what it settles")]
+    Fire(Offset),
+    /// The index of schedule keys could not be written.
+    #[error("schedule keys: {0}")]
+    Keys(KvError),
+    /// The timer files could not be written or read.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+}
+
+impl RecoveryError {
+    /// Returns whether a later attempt may succeed: the file system failed.
+    pub fn is_passing(&self) -> bool {
+        matches!(
+            self,
+            Self::Read(ReadError::Io(_)) | Self::Store(StoreError::Io(_))
+        )
+    }
+}
+
+/// Why a request about held records failed.
+#[derive(Debug, Error)]
+pub enum HeldError {
+    /// The topic was deleted, or the node stops.
+    #[error("the partition is closed")]
+    Closed,
+    /// The log could not be read.
+    #[error("reading: {0}")]
+    Read(#[from] ReadError),
+    /// A frame could not be decoded.
+    #[error("the frame at offset {0}: {1}")]
+    Frame(Offset, FrameError),
+    /// The timer files could not be read.
+    #[error("the timer store: {0}")]
+    Store(String),
+    /// The CANCEL frame could not be appended.
+    #[error("appending: {0}")]
+    Append(AppendError),
+    /// Another request had the same id.
+    #[error("the request id was used for another request")]
+    RequestIdReused,
+    /// Too many records are rescheduled: their due times are kept in memory.
+    #[error(
+        "a million records of the partition wait for a time that they were moved to: cancel them, and hold new ones instead"
+    )]
+    TooManyMoved,
+}
+
+impl HeldError {
+    /// Returns whether the log is damaged at the record's place.
+    pub fn is_damage(&self) -> bool {
+        matches!(
+            self,
+            Self::Read(ReadError::Corrupt { .. }) | Self::Frame(..)
+        )
+    }
+}
+
+impl From<Reused> for HeldError {
+    fn from(_: Reused) -> Self {
+        Self::RequestIdReused
+    }
+}
+
+impl From<StoreError> for HeldError {
+    fn from(error: StoreError) -> Self {
+        Self::Store(error.to_string())
+    }
+}
+
+impl From<RecoveryError> for HeldError {
+    fn from(error: RecoveryError) -> Self {
+        match error {
+            RecoveryError::Read(error) => Self::Read(error),
+            RecoveryError::Frame(at, error) => Self::Frame(at, error),
+            error => Self::Store(error.to_string()),
+        }
+    }
+}

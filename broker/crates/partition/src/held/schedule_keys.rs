@@ -1,0 +1,231 @@
+//! Finds held records by their schedule keys. An entry of the key index counts only if the timers and the record's HOLD agree with it.
+
+use bytes::Bytes;
+use kafka_compat::record_headers::SCHEDULE_KEY;
+use scheduler::TimerEntry;
+use storage::{
+    log::AppendError,
+    units::{DueTime, Offset, ScheduleId},
+};
+
+use super::{
+    HeldRecords, HeldState,
+    find::{ReadPlaces, UNLOCKED_LOOKUP_MIN},
+    key_index::Keyed,
+    read::Loader,
+    state::refused,
+};
+
+/// The held records of many schedule keys, looked up before the partition was locked.
+#[derive(Debug, Default)]
+pub(super) struct KeyedRecords {
+    /// The lookup is valid while the partition has had this many appends with schedule keys; `None` if nothing was looked up.
+    keyed_appends: Option<u64>,
+    /// Sorted by id.
+    records: Vec<(ScheduleId, Option<DueTime>)>,
+    places: ReadPlaces,
+}
+
+impl KeyedRecords {
+    /// Returns whether the timer files have changed after the lookup. After a mere append with schedule keys, few records have to be looked
+    /// up again.
+    pub(super) fn is_outdated(&self, state: &HeldState) -> bool {
+        self.places.is_outdated(state)
+    }
+
+    /// Returns whether the lookup found this record, and that its HOLD has its schedule key.
+    fn has(&self, id: ScheduleId) -> bool {
+        let found = self.records.binary_search_by_key(&id, |(id, _)| *id);
+        found.is_ok()
+    }
+}
+
+impl HeldRecords {
+    /// Looks up the held records of many schedule keys before the partition is locked. Blocks on the disk.
+    pub(super) fn find_keyed(&self, keys: &[Bytes]) -> Result<KeyedRecords, AppendError> {
+        if keys.len() < UNLOCKED_LOOKUP_MIN {
+            return Ok(KeyedRecords::default());
+        }
+        let keyed_appends = self.lock().keyed_appends;
+        let mut found = Vec::new();
+        for key in keys {
+            let keyed = self.keys.get(self.key, key).map_err(refused)?;
+            found.extend(keyed.map(|keyed| (keyed, key)));
+        }
+        // Sorted by id, so that each HOLD is read once.
+        found.sort_unstable_by_key(|(keyed, _)| keyed.id);
+        let record = |keyed: &Keyed| (keyed.id, Some(keyed.due));
+        let asked: Vec<_> = found.iter().map(|(keyed, _)| record(keyed)).collect();
+        let places = self.read_places(&asked);
+        let mut loader = Loader::new(self);
+        let mut records = Vec::with_capacity(found.len());
+        for (keyed, key) in &found {
+            let is_valid = keyed.is_of_this_run || {
+                let entry = self
+                    .lock()
+                    .locate_all(&[record(keyed)], &places.places)?
+                    .pop();
+                entry.map_or(Ok(false), |entry| has_key(&mut loader, &entry, key))?
+            };
+            if is_valid {
+                records.push(record(keyed));
+            }
+        }
+        Ok(KeyedRecords {
+            keyed_appends: Some(keyed_appends),
+            records,
+            places,
+        })
+    }
+
+    /// Returns the held records with these schedule keys: those that the index names, if the timers and the HOLD agree.
+    pub(super) fn waiting_under(
+        &self,
+        state: &mut HeldState,
+        keys: &[Bytes],
+        found: &KeyedRecords,
+    ) -> Result<Vec<TimerEntry>, AppendError> {
+        if found.keyed_appends == Some(state.keyed_appends) {
+            return state.locate_all(&found.records, &found.places.places);
+        }
+        let mut waiting = Vec::new();
+        let mut loader = Loader::new(self);
+        for key in keys {
+            let keyed = self.keys.get(self.key, key).map_err(refused)?;
+            let Some(Keyed {
+                id,
+                due,
+                is_of_this_run,
+            }) = keyed
+            else {
+                continue;
+            };
+            let located = state.locate(id, Some(due), &found.places.places);
+            // The HOLDs of nearly all records were read before the partition was locked.
+            let is_valid = is_of_this_run || found.has(id);
+            if let Some(entry) = located.map_err(refused)?
+                && (is_valid || has_key(&mut loader, &entry, key)?)
+            {
+                waiting.push(entry);
+            }
+        }
+        Ok(waiting)
+    }
+
+    /// Notes in the index that the records appended at `base` are the newest of their schedule keys.
+    pub fn remember_keys(
+        &self,
+        state: &mut HeldState,
+        held: &[(Bytes, i32, DueTime)],
+        base: Offset,
+    ) {
+        state.keyed_appends += u64::from(!held.is_empty());
+        let keyed = held.iter().map(|(key, delta, due)| {
+            let id = ScheduleId(base.0 + i64::from(*delta));
+            (&key[..], id, *due)
+        });
+        if let Err(error) = self.keys.put(self.key, keyed) {
+            // The records are held anyway, but newer records with their keys would not replace them.
+            tracing::error!(topic = %self.topic, partition = self.key.index, %error,
+                "schedule keys could not be written down");
+        }
+    }
+
+    /// Removes schedule keys from the index whose records are not held any more. A key with a newer record stays.
+    pub fn forget_keys(&self, settled: &[(Bytes, ScheduleId)]) {
+        // Producers wait while the held records are locked, so each lock covers only a few keys.
+        for some in settled.chunks(32) {
+            // The lock keeps newer records with these keys out between the lookup and the removal.
+            let state = self.lock();
+            if state.closed {
+                // The next role writes keys without this lock.
+                return;
+            }
+            if let Err(error) = self.keys.remove(self.key, some) {
+                // A lookup of such a key finds that its record is not held.
+                tracing::warn!(topic = %self.topic, partition = self.key.index, %error,
+                    "cannot remove the schedule keys of delivered records");
+            }
+        }
+    }
+}
+
+/// Returns whether a held record has this schedule key. After a power loss, the index may name an id that was lost with the log's end, and
+/// that another record has now.
+fn has_key(loader: &mut Loader<'_>, entry: &TimerEntry, key: &Bytes) -> Result<bool, AppendError> {
+    let held = match loader.read(entry) {
+        // The key of a damaged record is unknown.
+        Err(error) if error.is_damage() => None,
+        held => held.map_err(refused)?,
+    };
+    Ok(held.is_some_and(|held| held.record.last_header(SCHEDULE_KEY) == Some(&Some(key.clone()))))
+}
+
+#[cfg(test)]
+mod tests {
+    use storage::units::TimestampMs;
+
+    use super::*;
+    use crate::testing::{HOUR, T0, World};
+
+    fn hold(world: &World, key: &str) {
+        let headers = vec![
+            ("chronos-deliver-at", (T0 + HOUR).to_string()),
+            (SCHEDULE_KEY, key.to_owned()),
+        ];
+        world.produce(&[(headers, "v")]).unwrap();
+    }
+
+    /// Another producer's append comes between the lookup and the lock. All producers of the partition wait while it is locked.
+    #[tokio::test]
+    async fn an_outdated_lookup_is_checked_without_reading_the_log() {
+        let mut world = World::new();
+        let keys: Vec<_> = (0..100).map(|key| format!("key-{key}")).collect();
+        for key in &keys {
+            hold(&world, key);
+        }
+        world.tick(T0);
+        let now = TimestampMs(T0);
+        assert!(world.partition.held().checkpoint_timers(1, now).unwrap());
+        let world = world.restarted(T0);
+        let held = world.partition.held();
+        let keys: Vec<_> = keys.into_iter().map(Bytes::from).collect();
+        let found = held.find_keyed(&keys).unwrap();
+        hold(&world, "key-7");
+        let reads = world.disk.counters().reads;
+        let mut state = held.lock();
+        let waiting = held.waiting_under(&mut state, &keys, &found).unwrap();
+        drop(state);
+        let ids: Vec<_> = waiting.iter().map(|entry| entry.key.id.0).collect();
+        let expected: Vec<_> = (0..100).map(|id| if id == 7 { 100 } else { id }).collect();
+        assert_eq!(ids, expected);
+        assert_eq!(world.disk.counters().reads, reads);
+        // A checkpoint changes the timer files.
+        let found = held.find_keyed(&keys).unwrap();
+        assert!(!found.is_outdated(&held.lock()));
+        held.promote_committed(now).unwrap();
+        assert!(held.checkpoint_timers(1, now).unwrap());
+        assert!(found.is_outdated(&held.lock()));
+    }
+
+    /// The log is read for the timers alone. Producers look keys up meanwhile, and it may fail halfway.
+    #[tokio::test]
+    async fn building_the_timers_again_changes_no_schedule_key() {
+        let mut world = World::new();
+        hold(&world, "key");
+        hold(&world, "key");
+        world.tick(T0);
+        let held = world.partition.held();
+        for read in 1.. {
+            held.lock().is_damaged = true;
+            world.disk.fail_read(read);
+            let built = held.checkpoint_timers(u64::MAX, TimestampMs(T0));
+            let keyed = held.keys.get(held.key, b"key").unwrap();
+            assert_eq!(keyed.map(|keyed| keyed.id), Some(ScheduleId(1)), "{read}");
+            if built.is_ok() {
+                assert!(read > 2, "{read}");
+                return;
+            }
+        }
+    }
+}

@@ -1,0 +1,312 @@
+//! The state of a partition's held records: which are held, and which the fire loop is firing.
+//!
+//! Each kind of frame in the log has one method here, which applies its effect on held records:
+//!
+//! | frame | method |
+//! |---|---|
+//! | HOLD | [`HeldState::hold`], in a transaction [`HeldState::hold_in_transaction`] |
+//! | HOLD with copies of held records | [`HeldState::copy_forward`] |
+//! | FIRE | [`HeldState::fire`] |
+//! | CANCEL | [`HeldState::change`] |
+//! | marker of a transaction | [`HeldState::end_transaction`] |
+//!
+//! Partitions call them when they append, and [`HeldState::apply_frame`] calls them for frames that are read from the log.
+
+use std::{
+    collections::{BTreeMap, HashSet},
+    io,
+};
+
+use scheduler::{Marks, Place, RunPlaces, StoreError, TimerEntry, TimerKey, TimerStore};
+use storage::{
+    control::MarkerKind,
+    log::AppendError,
+    units::{DueTime, Offset, ScheduleId, TimestampMs},
+};
+
+use super::{
+    change_request::{Change, ChangeResult},
+    copying::{CopyingForward, UncommittedCopies},
+    transactional::Transactional,
+    uncommitted::Uncommitted,
+};
+use crate::request_ids::Requests;
+
+/// The held records of a partition.
+///
+/// *Invariant*: a held record is in exactly one of `transactional`, `uncommitted`, `timers`, `in_hand` and `unreadable`. A record that is
+/// in none of them was fired, cancelled, or dropped with an aborted transaction.
+#[derive(Debug)]
+pub struct HeldState {
+    /// Held records of open transactions.
+    pub(super) transactional: Transactional,
+    /// Held records that are appended but not committed.
+    pub(super) uncommitted: Uncommitted,
+    /// Copies of held records that are appended but not committed. The records are in `timers`, too.
+    pub(super) copies: UncommittedCopies,
+    /// Committed records by due time.
+    pub timers: TimerStore,
+    /// How much of the log the timer files covered when they were opened.
+    pub(super) checkpoint: Marks,
+    /// The first offset that the log had when the timer files were opened.
+    pub(super) first_kept: Offset,
+    /// Due records that the fire loop has taken out of `timers`. Their FIRE frames are not appended yet.
+    pub(super) in_hand: Vec<TimerEntry>,
+    /// Due records that could not be read from the log. After a bad sector, the fire loop tries them again; other records are tried again
+    /// after a restart, or when they are rescheduled.
+    pub(super) unreadable: BTreeMap<ScheduleId, TimerEntry>,
+    /// The last requests that changed held records, with their results.
+    pub(crate) requests: Requests<ChangeResult>,
+    /// Old segments whose records are being copied forward.
+    pub copying: Option<CopyingForward>,
+    /// Whether a lookup found a damaged block in the timer files. If so, the next checkpoint rebuilds them from the log.
+    pub(super) is_damaged: bool,
+    /// The number of appends with schedule keys so far.
+    pub(super) keyed_appends: u64,
+    /// Increases when the timer files may have changed. Places that were read from them before are then outdated.
+    pub(super) files_version: u64,
+    /// Whether the topic was deleted.
+    pub closed: bool,
+}
+
+impl HeldState {
+    /// Creates the state of a partition whose held records are all in `timers`. `checkpoint` says how much of the log the timers cover, and
+    /// `first_kept` is the first offset of the log.
+    pub(super) fn new(timers: TimerStore, checkpoint: Marks, first_kept: Offset) -> Self {
+        Self {
+            transactional: Transactional::default(),
+            uncommitted: Uncommitted::default(),
+            copies: UncommittedCopies::default(),
+            timers,
+            checkpoint,
+            first_kept,
+            in_hand: Vec::new(),
+            unreadable: BTreeMap::new(),
+            requests: Requests::default(),
+            copying: None,
+            is_damaged: false,
+            keyed_appends: 0,
+            files_version: 0,
+            closed: false,
+        }
+    }
+
+    /// Forgets all records: the topic was deleted, or another node leads the partition.
+    pub(crate) fn close(&mut self) {
+        self.closed = true;
+        self.transactional = Transactional::default();
+        self.uncommitted.clear();
+    }
+
+    /// Returns whether the fire loop has a record in hand.
+    pub fn is_in_hand(&self, id: ScheduleId) -> bool {
+        self.in_hand.iter().any(|entry| entry.key.id == id)
+    }
+
+    /// Returns the timers of the given records, each with the due time of its HOLD, if known. Leaves out records that are not held, and
+    /// those that the fire loop is firing.
+    pub(super) fn locate_all(
+        &mut self,
+        asked: &[(ScheduleId, Option<DueTime>)],
+        known: &RunPlaces,
+    ) -> Result<Vec<TimerEntry>, AppendError> {
+        let mut found = Vec::new();
+        for (id, hold_due) in asked {
+            let located = self.locate(*id, *hold_due, known);
+            found.extend(located.map_err(refused)?);
+        }
+        Ok(found)
+    }
+
+    /// Holds the records of a HOLD frame, which are sorted by id. They are committed when the log is committed up to `end`.
+    pub fn hold(&mut self, end: Offset, records: Vec<TimerEntry>) {
+        if !records.is_empty() {
+            self.uncommitted.push(end, records);
+        }
+    }
+
+    /// Holds the records of a HOLD frame until the end of their producer's transaction.
+    pub fn hold_in_transaction(&mut self, producer_id: i64, records: Vec<TimerEntry>) {
+        if !records.is_empty() {
+            self.transactional.hold(producer_id, records);
+        }
+    }
+
+    /// Ends a producer's transaction, whose marker has the time `at` and ends at `end`. A commit keeps its held records until they are due;
+    /// an abort drops them. Returns whether any held records were committed.
+    pub fn end_transaction(
+        &mut self,
+        producer_id: i64,
+        kind: MarkerKind,
+        at: TimestampMs,
+        end: Offset,
+    ) -> bool {
+        let committed = self.transactional.end(producer_id, kind, at);
+        let has_records = !committed.is_empty();
+        self.hold(end, committed);
+        has_records
+    }
+
+    /// Adds the records that a HOLD frame has copies of. Their timers get the new places when the log is committed up to `end`.
+    pub fn copy_forward(&mut self, end: Offset, records: Vec<(TimerEntry, Place)>) {
+        if !records.is_empty() {
+            self.copies.push(end, records);
+        }
+    }
+
+    /// Removes the records that a FIRE frame delivers. If this node appended the frame, the fire loop has them in hand.
+    pub fn fire(&mut self, fired: &[TimerKey]) -> Result<(), StoreError> {
+        if !self.in_hand.is_empty() {
+            let fired: HashSet<_> = fired.iter().collect();
+            self.in_hand.retain(|entry| !fired.contains(&entry.key));
+            return Ok(());
+        }
+        for key in fired {
+            self.copies.remove(key.id);
+            if let Some(entry) = self.uncommitted.find(key.id).copied() {
+                self.uncommitted.change(&[entry], |_| None);
+            } else {
+                self.timers.settle(*key)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Cancels or reschedules held records, as a CANCEL frame says.
+    pub fn change(&mut self, records: &[TimerEntry], change: Change) {
+        self.add_changed(records);
+        let moved = |TimerEntry { key, place }| match change {
+            Change::Cancel => None,
+            Change::MoveTo(due) | Change::Now(due) => Some(TimerEntry {
+                key: TimerKey { due, ..key },
+                place: Place {
+                    moved: true,
+                    ..place
+                },
+            }),
+        };
+        for entry in self.uncommitted.change(records, moved) {
+            if self.unreadable.remove(&entry.key.id).is_none() {
+                self.timers.remove(entry);
+            }
+            if let Some(entry) = moved(entry) {
+                self.timers.insert(entry);
+            }
+        }
+    }
+
+    /// Moves records to the timers when their frames are committed, and updates the places of copied records. `committed` is the high
+    /// watermark.
+    pub fn promote(&mut self, committed: Offset) -> Result<(), StoreError> {
+        while let Some((end, records)) = self.uncommitted.take_committed(committed) {
+            // If a transaction was open at the checkpoint, a start also reads frames that the checkpoint covers.
+            let may_be_known = end <= self.checkpoint.settled_to;
+            for entry in records {
+                if !may_be_known || !self.is_in_timers(entry.key)? {
+                    self.timers.insert(entry);
+                }
+            }
+        }
+        while let Some(records) = self.copies.take_committed(committed) {
+            for (entry, place) in records {
+                self.timers.relocate(entry, place);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether the timers have a record. `due` is the due time in its HOLD; the record may have been rescheduled.
+    fn is_in_timers(&mut self, TimerKey { due, id }: TimerKey) -> Result<bool, StoreError> {
+        let due = self.timers.moved_to(id).unwrap_or(due);
+        Ok(self.timers.get(TimerKey { due, id })?.is_some())
+    }
+
+    /// Returns the log end that must be committed so that all copies of held records are; `None` if they are already.
+    pub fn uncommitted_copies_end(&self) -> Option<Offset> {
+        self.copies.last_end()
+    }
+
+    /// Returns the first HOLD frame with a record that is not in the timers yet.
+    pub(super) fn first_outside(&self) -> Option<Offset> {
+        let uncommitted = self.uncommitted.iter().map(|entry| entry.place.hold).min();
+        let transactional = self.transactional.first_hold();
+        uncommitted.into_iter().chain(transactional).min()
+    }
+
+    /// Returns how much of the log the timers cover.
+    pub(super) fn marks(&self, log_end: Offset) -> Marks {
+        // A frame with copies takes one offset.
+        let copy = self.copies.next_end().map(|end| Offset(end.0 - 1));
+        Marks {
+            replay_from: self
+                .first_outside()
+                .into_iter()
+                .chain(copy)
+                .min()
+                .unwrap_or(log_end),
+            settled_to: log_end,
+        }
+    }
+
+    /// Notes that records are settled, rescheduled or taken by the fire loop, which makes copies of them outdated.
+    pub(super) fn add_changed(&mut self, entries: &[TimerEntry]) {
+        for entry in entries {
+            self.copies.remove(entry.key.id);
+        }
+        if let Some(copying) = &mut self.copying
+            && !copying.add_changed(entries)
+        {
+            self.copying = None;
+        }
+    }
+
+    /// Returns the due time of each held record, and whether it belongs to an open transaction.
+    #[cfg(test)]
+    pub(super) fn contents(&mut self) -> BTreeMap<ScheduleId, (DueTime, bool)> {
+        let end = DueTime(i64::MAX);
+        let mut held = self.timers.scan(TimerKey::FIRST, end, usize::MAX).unwrap();
+        assert_eq!(held.len(), self.timers.len());
+        held.extend(self.uncommitted.iter());
+        held.extend(self.in_hand.iter().chain(self.unreadable.values()));
+        let of = |entry: &TimerEntry, is_open| (entry.key.id, (entry.key.due, is_open));
+        let open = self.transactional.iter().map(|entry| of(entry, true));
+        let held = held.iter().map(|entry| of(entry, false));
+        held.chain(open).collect()
+    }
+
+    /// Returns the timer of a held record if it has exactly this due time. May read from the disk.
+    pub(super) fn find_timer(&mut self, key: TimerKey) -> Result<Option<TimerEntry>, StoreError> {
+        let uncommitted = self.uncommitted.find(key.id);
+        if let Some(entry) = uncommitted.filter(|entry| entry.key == key) {
+            return Ok(Some(*entry));
+        }
+        let place = self.timers.get(key)?;
+        Ok(place.map(|place| TimerEntry { key, place }))
+    }
+
+    /// Returns the timer of a held record. `hold_due` is the due time of its HOLD, if known. Places in `known` are not read from the timer
+    /// files again.
+    pub fn locate(
+        &mut self,
+        id: ScheduleId,
+        hold_due: Option<DueTime>,
+        known: &RunPlaces,
+    ) -> Result<Option<TimerEntry>, StoreError> {
+        let elsewhere = self.uncommitted.find(id);
+        if let Some(entry) = elsewhere.or_else(|| self.unreadable.get(&id)) {
+            return Ok(Some(*entry));
+        }
+        let Some(due) = self.timers.moved_to(id).or(hold_due) else {
+            return Ok(None);
+        };
+        let key = TimerKey { due, id };
+        let place = self.timers.get_known(key, known);
+        self.is_damaged |= matches!(place, Err(StoreError::Damaged));
+        Ok(place?.map(|place| TimerEntry { key, place }))
+    }
+}
+
+/// Returns the error of an append that failed because held records could not be looked up.
+pub(super) fn refused(error: impl std::error::Error + Send + Sync + 'static) -> AppendError {
+    AppendError::Io(io::Error::other(error))
+}

@@ -1,0 +1,52 @@
+//! Partitions of this node.
+//!
+//! ```text
+//! metadata image ──> registry (opens, closes, removes) ──> Partition ──┬─> Log          append, read, offsets
+//!                                                                      └─> HeldRecords  held records not yet fired
+//! ```
+//! A [`Partition`] is shared by handlers, the fire loop and the registry. Its log has a mutex for its writer and views for
+//! its readers; its held records have a mutex that is locked around an append, or for the
+//! read of a few timer blocks. No lock is held across an await.
+//!
+//! | module | job |
+//! |---|---|
+//! | [`registry`] | opens, closes and removes partitions |
+//! | [`produce`] | appends the batch of a producer |
+//! | [`held`], [`firing`] | know the held records of a partition; deliver them |
+//! | [`message_ids`], [`dedup`] | the index of message ids; their use by a partition |
+//! | [`background`] | compaction, the search for damage, and the writes to that index |
+
+pub mod background;
+mod change;
+mod confirmations;
+mod copy_forward;
+mod dedup;
+pub mod firing;
+pub mod held;
+mod huge_pages;
+mod leadership;
+mod lease;
+pub mod message_ids;
+mod offset_and_epoch;
+mod partition;
+mod produce;
+pub mod registry;
+mod replica;
+pub mod request_ids;
+#[cfg(any(test, feature = "testing"))]
+#[doc(hidden)]
+pub mod testing;
+#[cfg(test)]
+mod tests;
+
+pub use dedup::flush::Flushed;
+pub use dedup::{DedupState, NotAppended, Once};
+pub use huge_pages::disable_huge_pages;
+pub use leadership::AppendedUnit;
+pub use lease::Lease;
+pub use offset_and_epoch::OffsetAndEpoch;
+pub use partition::{Ended, Partition};
+pub use produce::{AppendedBatch, ProduceError, ProducedBatch};
+pub use registry::missing_folder::{how_to_give_up, waits_for_replica};
+pub use registry::{BUSY_LOG_BYTES, Offline, Registry, RegistryOptions, Slot, UNSYNCED_BYTES};
+pub use replica::Replica;

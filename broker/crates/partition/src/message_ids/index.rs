@@ -1,0 +1,494 @@
+//! The message ids of all partitions of a node: the RocksDB store `index/message-ids`, and the filter in front of it.
+//!
+//! An owner is a number that stands for a partition. An id is stored as a hash with a secret key. An entry is the record that has the id.
+//! ```text
+//! key                                              value
+//! owner u32 | hash of the id 16                    offset i64 (-1: the id was forgotten) | time of acceptance i64
+//! 0 u32 | "p" | topic id 16 | partition i32        owner u32 | covered to i64: the store has all ids of records below this offset
+//!                                                  | time of the last change i64 | time of the first id i64
+//! 0 u32 | "key"                                    key of the hash 16
+//! 0 u32 | "next"                                   next owner u64 | name of the last run that has ids 16
+//! ```
+
+mod upkeep;
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    path::{Path, PathBuf},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+    },
+};
+
+use kafka_compat::message_ids::{MessageId, MessageIdHash};
+use parking_lot::{Mutex, RwLock};
+use scheduler::Clock;
+use storage::{
+    blocking,
+    kv::{
+        KvError,
+        runs::{Owner, Run, Runs},
+    },
+    units::{Offset, PartitionKey},
+};
+use telemetry::{IndexStats, Metrics};
+use tokio::sync::Notify;
+use tracing::{info, warn};
+use uuid::Uuid;
+
+use super::{
+    filter::Filter,
+    saved_filter::{RunName, SavedFilter},
+    state::{Leaving, Stored},
+    taken::Taken,
+};
+use crate::background::pace;
+
+/// When this many ids are in memory (4 MB or more), they are written to the index.
+pub(super) const IDS_IN_MEMORY: u64 = 128 * 1024;
+/// The most ids in memory. They can become so many if the index cannot be written, for example because its disk is full. Further records
+/// with message ids are refused.
+const IDS_IN_MEMORY_MAX: u64 = 2 * 1024 * 1024;
+/// The most ids of open transactions in memory, of all partitions together.
+const OPEN_IDS_MAX: u64 = 1024 * 1024;
+/// The name of the mark that has the key of the hash.
+const KEY: &[u8] = b"key";
+/// The name of the mark that has the number of the next owner, and behind it the name of the last run with ids. Both are in one mark, since
+/// releases that do not know run names write this mark with each run, too. After such a run, the mark has no name, and the saved filter is
+/// not used.
+const NEXT: &[u8] = b"next";
+/// The names of the marks of partitions begin with this.
+const PARTITION: &[u8] = b"p";
+
+/// The message ids of all partitions. Their memory is limited, however many there are.
+#[derive(Debug)]
+pub struct MessageIdIndex {
+    path: PathBuf,
+    hash: MessageIdHash,
+    clock: Arc<dyn Clock>,
+    metrics: Arc<Metrics>,
+    /// Created with the first run.
+    store: RwLock<Option<Arc<Runs>>>,
+    filter: Filter,
+    saved_filter: Mutex<SavedFilter>,
+    /// A new filter that is being filled. It gets the ids of runs, too.
+    filling: Mutex<Option<Arc<Filter>>>,
+    /// Locked while the saved filter is read. Partitions that are being opened may need it, and so may the upkeep task.
+    reading: Mutex<()>,
+    /// Whether the filter has all ids of the store. Only then can lookups use it.
+    filter_is_whole: AtomicBool,
+    partitions: Mutex<BTreeMap<PartitionKey, Mark>>,
+    windows: Windows,
+    next_owner: AtomicU64,
+    /// The number of ids in memory, of all partitions.
+    in_memory: AtomicU64,
+    /// The number of those ids that belong to open transactions.
+    open: AtomicU64,
+    /// Notified when many ids are in memory.
+    pub crowded: Notify,
+    /// Locked while a run is written to the store: there can be only one at a time.
+    pub running: Mutex<()>,
+}
+
+/// How long the ids of each owner are kept, in milliseconds. RocksDB drops older ids when it merges files.
+type Windows = Arc<RwLock<HashMap<Owner, i64>>>;
+
+/// How much of a partition's log the index covers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Mark {
+    /// The number that stands for the partition in the index.
+    pub owner: Owner,
+    /// The index has the ids of all records below this offset.
+    pub covered_to: Offset,
+    /// When the mark was written.
+    pub at_ms: i64,
+    /// When the first id of the partition was taken.
+    pub since_ms: i64,
+}
+
+impl MessageIdIndex {
+    /// Opens the index in a folder. If there is none, it is created with the first run. An index that cannot be read is deleted: the logs
+    /// have all ids.
+    pub fn open(
+        path: &Path,
+        clock: Arc<dyn Clock>,
+        metrics: Arc<Metrics>,
+    ) -> Result<Self, KvError> {
+        let windows = Windows::default();
+        let mut opened = None;
+        if path.join("CURRENT").exists() {
+            match open_store(path, &windows, &clock).and_then(Opened::read) {
+                Ok(found) => opened = Some(found),
+                Err(error) => {
+                    warn!(%error, "the index of message ids cannot be read: it is made anew from the logs");
+                    std::fs::remove_dir_all(path).map_err(|source| KvError::Io {
+                        path: path.to_path_buf(),
+                        source,
+                    })?;
+                }
+            }
+        }
+        let opened = opened.unwrap_or_else(Opened::nothing);
+        let is_empty = opened.store.is_none();
+        let saved = SavedFilter::open(path.with_extension("filter"), opened.key, opened.last_run);
+        Ok(Self {
+            path: path.to_path_buf(),
+            hash: MessageIdHash { key: opened.key },
+            clock,
+            metrics,
+            store: RwLock::new(opened.store),
+            filter: Filter::default(),
+            saved_filter: Mutex::new(saved),
+            filling: Mutex::default(),
+            reading: Mutex::new(()),
+            filter_is_whole: AtomicBool::new(is_empty),
+            partitions: Mutex::new(opened.partitions),
+            windows,
+            next_owner: AtomicU64::new(opened.next_owner),
+            in_memory: AtomicU64::new(0),
+            open: AtomicU64::new(0),
+            crowded: Notify::new(),
+            running: Mutex::new(()),
+        })
+    }
+
+    /// Returns the hash function for message ids.
+    pub fn hash(&self) -> MessageIdHash {
+        self.hash
+    }
+
+    /// Returns how much of a partition's log the index covers; `None` if it never had ids of the partition.
+    pub fn mark(&self, partition: PartitionKey) -> Option<Mark> {
+        self.partitions.lock().get(&partition).copied()
+    }
+
+    /// Removes all ids of a partition from the index. This is needed if the index has ids of records that the log does not have.
+    pub fn disown(&self, partition: PartitionKey) -> Result<(), KvError> {
+        let Some(mark) = self.partitions.lock().remove(&partition) else {
+            return Ok(());
+        };
+        self.windows.write().remove(&mark.owner);
+        match &*self.store.read() {
+            Some(store) => store.remove_owner(mark.owner, &[mark_name(partition)]),
+            None => Ok(()),
+        }
+    }
+
+    /// Removes the ids of a deleted topic.
+    pub fn remove_topic(&self, topic: storage::units::TopicId) -> Result<(), KvError> {
+        // A run that is being written could add ids of the topic again.
+        let _one = self.running.lock();
+        let of_topic: Vec<PartitionKey> = {
+            let partitions = self.partitions.lock();
+            let keys = partitions.keys();
+            keys.filter(|key| key.topic == topic).copied().collect()
+        };
+        of_topic.into_iter().try_for_each(|key| self.disown(key))
+    }
+
+    /// Sets how long the ids of an owner are kept.
+    pub fn keep_for(&self, owner: Option<Owner>, window_ms: i64) {
+        if let Some(owner) = owner {
+            self.windows.write().insert(owner, window_ms);
+        }
+    }
+
+    /// Looks up the records of these ids in the index. The result has the given generation. May read from the disk.
+    pub fn stored(
+        &self,
+        owner: Option<Owner>,
+        ids: &[(i32, MessageId)],
+        generation: u64,
+    ) -> Result<Stored, KvError> {
+        let nothing = Stored {
+            taken: Vec::new(),
+            generation,
+        };
+        let (Some(owner), Some(store)) = (owner, self.store.read().clone()) else {
+            return Ok(nothing);
+        };
+        let places = if self.filter_is_whole.load(Relaxed) {
+            let mixed = ids.iter().map(|(_, id)| mixed(owner, *id));
+            self.filter.may_have_of(mixed)
+        } else {
+            (0..ids.len()).collect()
+        };
+        if places.is_empty() {
+            return Ok(nothing);
+        }
+        let started = pace::now();
+        let mut asked: Vec<(MessageId, usize)> = places
+            .iter()
+            .filter_map(|at| Some((ids.get(*at)?.1, *at)))
+            .collect();
+        asked.sort_unstable();
+        let names: Vec<MessageId> = asked.iter().map(|(id, _)| *id).collect();
+        let values = blocking::run_in_place(|| store.get_many(owner, &names))?;
+        let mut taken = vec![None; ids.len()];
+        for ((_, at), value) in asked.iter().zip(values) {
+            if let (Some(slot), Some(value)) = (taken.get_mut(*at), value) {
+                *slot = Some(Taken::from_value(&value));
+            }
+        }
+        self.metrics.dedup().looked_up(started.elapsed());
+        Ok(Stored { taken, generation })
+    }
+
+    /// Returns an error if so many more ids cannot be kept in memory.
+    pub fn has_room(&self, ids: usize, of_transaction: bool) -> Result<(), Crowded> {
+        let more = ids as u64;
+        if self.in_memory.load(Relaxed) + more > IDS_IN_MEMORY_MAX {
+            return Err(Crowded::Memory);
+        }
+        if of_transaction && self.open.load(Relaxed) + more > OPEN_IDS_MAX {
+            return Err(Crowded::Open);
+        }
+        Ok(())
+    }
+
+    /// Updates the counts of ids in memory after those of a partition changed. `before` and `after` each have the number of its ids, and of
+    /// those in open transactions.
+    pub fn count(&self, before: (usize, usize), after: (usize, usize)) {
+        let moved = |counter: &AtomicU64, before: usize, after: usize| {
+            let (before, after) = (before as u64, after as u64);
+            counter.fetch_add(after.wrapping_sub(before), Relaxed);
+        };
+        moved(&self.open, before.1, after.1);
+        moved(&self.in_memory, before.0, after.0);
+        if self.is_crowded() {
+            self.crowded.notify_one();
+        }
+    }
+
+    /// Returns whether so many ids are in memory that they must be written to the store.
+    pub fn is_crowded(&self) -> bool {
+        self.in_memory.load(Relaxed) >= IDS_IN_MEMORY + self.open.load(Relaxed)
+    }
+
+    /// Writes ids that partitions had in memory to the store, and how much of their logs it covers then. The store gets all of that or
+    /// nothing. The caller must hold `running`, and the records of the ids must be synced in their logs. Returns the owner of each
+    /// partition.
+    pub fn take_in(&self, leaving: &[(PartitionKey, Leaving, i64)]) -> Result<Vec<Owner>, KvError> {
+        let store = self.made()?;
+        let now = self.clock.wall().0;
+        let mut run = Run::default();
+        let mut owners = Vec::with_capacity(leaving.len());
+        let mut marks = BTreeMap::new();
+        for (partition, leaving, since_ms) in leaving {
+            let known = self.mark(*partition);
+            let owner = known.map_or_else(|| self.new_owner(), |mark| mark.owner);
+            let mark = Mark {
+                owner,
+                covered_to: leaving.covers_to,
+                at_ms: now,
+                since_ms: known.map_or(*since_ms, |mark| mark.since_ms.min(*since_ms)),
+            };
+            if !leaving.ids.is_empty() {
+                let ids = leaving.ids.iter();
+                let entries = ids.map(|(id, taken)| (*id, taken.to_value()));
+                run.entries.insert(owner, entries.collect());
+            }
+            run.marks.insert(mark_name(*partition), mark.encode());
+            marks.insert(*partition, mark);
+            owners.push(owner);
+        }
+        run.marks.insert(KEY.to_vec(), self.hash.key.to_vec());
+        let ids = run.entries.iter().flat_map(|(owner, entries)| {
+            let ids = entries.iter();
+            ids.map(|(id, _)| mixed(*owner, *id))
+        });
+        let ids: Vec<u128> = ids.collect();
+        // The filter gets the ids before the store does. Otherwise, a lookup in between would miss them.
+        let filling = self.filling.lock().clone();
+        for filter in [Some(&self.filter), filling.as_deref()]
+            .into_iter()
+            .flatten()
+        {
+            filter.add(ids.iter().copied());
+        }
+        if run.entries.is_empty() {
+            let last = self.saved_filter.lock().last();
+            run.marks.insert(NEXT.to_vec(), self.next_mark(last));
+            store.mark_lazily(&run.marks)?;
+        } else {
+            self.take_in_run(&store, run, &ids)?;
+        }
+        self.partitions.lock().extend(marks);
+        Ok(owners)
+    }
+
+    fn next_mark(&self, last_run: Option<RunName>) -> Vec<u8> {
+        let mut mark = self.next_owner.load(Relaxed).to_be_bytes().to_vec();
+        mark.extend(last_run.into_iter().flat_map(RunName::to_be_bytes));
+        mark
+    }
+
+    /// Returns the size of the index.
+    pub fn stats(&self) -> IndexStats {
+        let store = self.store.read().clone();
+        IndexStats {
+            store: store.map(|store| store.usage()).unwrap_or_default(),
+            in_memory: self.in_memory.load(Relaxed),
+            filter_bytes: self.filter.memory(),
+            filter_is_whole: self.filter_is_whole.load(Relaxed),
+        }
+    }
+
+    /// Returns approximately how many ids of a partition are in the store, and their size in bytes.
+    pub fn stored_size(&self, owner: Option<Owner>) -> (u64, u64) {
+        let store = self.store.read().clone();
+        match (owner, store) {
+            (Some(owner), Some(store)) => store.size_of(owner),
+            _ => (0, 0),
+        }
+    }
+
+    fn made(&self) -> Result<Arc<Runs>, KvError> {
+        if let Some(store) = &*self.store.read() {
+            return Ok(Arc::clone(store));
+        }
+        let made = open_store(&self.path, &self.windows, &self.clock)?;
+        info!(folder = %self.path.display(), "made the index of message ids");
+        *self.store.write() = Some(Arc::clone(&made));
+        Ok(made)
+    }
+
+    fn new_owner(&self) -> Owner {
+        let number = self.next_owner.fetch_add(1, Relaxed);
+        Owner(u32::try_from(number).unwrap_or(u32::MAX))
+    }
+}
+
+/// Why a record with a message id is refused for now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Crowded {
+    /// Too many ids are in memory, since the index cannot be written: its disk is full, or fails.
+    Memory,
+    /// Open transactions have too many ids.
+    Open,
+}
+
+/// The content of an opened store.
+struct Opened {
+    store: Option<Arc<Runs>>,
+    key: [u8; 16],
+    next_owner: u64,
+    last_run: Option<RunName>,
+    partitions: BTreeMap<PartitionKey, Mark>,
+}
+
+impl Opened {
+    fn nothing() -> Self {
+        Self {
+            store: None,
+            key: *Uuid::new_v4().as_bytes(),
+            next_owner: 1,
+            last_run: None,
+            partitions: BTreeMap::new(),
+        }
+    }
+
+    fn read(store: Arc<Runs>) -> Result<Self, KvError> {
+        let key = store.mark(KEY)?;
+        let Some(key) = key.and_then(|key| <[u8; 16]>::try_from(key).ok()) else {
+            // The node stopped before the first run was written.
+            return Ok(Self {
+                store: Some(store),
+                ..Self::nothing()
+            });
+        };
+        let next = store.mark(NEXT)?.unwrap_or_default();
+        let (next, last_run) = match next.split_first_chunk() {
+            Some((next, run)) => (Some(u64::from_be_bytes(*next)), run.first_chunk()),
+            None => (None, None),
+        };
+        let last_run = last_run.map(|run| RunName::from_be_bytes(*run));
+        let marks = store.marks(PARTITION)?;
+        let partitions: BTreeMap<_, _> = marks
+            .iter()
+            .filter_map(|(name, mark)| Some((partition_of(name)?, Mark::decode(mark)?)))
+            .collect();
+        let largest = partitions
+            .values()
+            .map(|mark| u64::from(mark.owner.0))
+            .max();
+        Ok(Self {
+            store: Some(store),
+            key,
+            next_owner: next.unwrap_or(1).max(largest.map_or(1, |owner| owner + 1)),
+            last_run,
+            partitions,
+        })
+    }
+}
+
+impl Mark {
+    fn encode(&self) -> Vec<u8> {
+        let numbers = [self.covered_to.0, self.at_ms, self.since_ms];
+        let numbers = numbers.into_iter().flat_map(i64::to_be_bytes);
+        self.owner
+            .0
+            .to_be_bytes()
+            .into_iter()
+            .chain(numbers)
+            .collect()
+    }
+
+    fn decode(bytes: &[u8]) -> Option<Self> {
+        let (owner, rest) = bytes.split_first_chunk::<4>()?;
+        let mut numbers = rest.chunks_exact(8).map(|number| {
+            let number = number.first_chunk().copied().unwrap_or_default();
+            i64::from_be_bytes(number)
+        });
+        Some(Self {
+            owner: Owner(u32::from_be_bytes(*owner)),
+            covered_to: Offset(numbers.next()?),
+            at_ms: numbers.next()?,
+            since_ms: numbers.next()?,
+        })
+    }
+}
+
+fn open_store(
+    path: &Path,
+    windows: &Windows,
+    clock: &Arc<dyn Clock>,
+) -> Result<Arc<Runs>, KvError> {
+    let (windows, clock) = (Arc::clone(windows), Arc::clone(clock));
+    // RocksDB calls the rule for each entry that it merges. Successive entries mostly have the same owner, so its window is remembered.
+    let last = Mutex::new((Owner(0), None, 0u32, 0i64));
+    let rule = move |owner: Owner, value: &[u8; 16]| {
+        let mut last = last.lock();
+        let (whose, window, asked, now) = &mut *last;
+        if *whose != owner || *asked == 0 {
+            (*whose, *window) = (owner, windows.read().get(&owner).copied());
+            (*asked, *now) = (1024, clock.wall().0);
+        }
+        *asked -= 1;
+        // The window of a partition that is not open yet is unknown. Its ids are kept.
+        window.is_some_and(|window| Taken::from_value(value).is_past(*now, window))
+    };
+    Runs::open(path, Arc::new(rule)).map(Arc::new)
+}
+
+fn mark_name(partition: PartitionKey) -> Vec<u8> {
+    let mut name = PARTITION.to_vec();
+    name.extend_from_slice(partition.topic.as_bytes());
+    name.extend_from_slice(&partition.index.to_be_bytes());
+    name
+}
+
+fn partition_of(name: &[u8]) -> Option<PartitionKey> {
+    let (topic, index) = name.split_first_chunk::<16>()?;
+    Some(PartitionKey {
+        topic: Uuid::from_bytes(*topic),
+        index: i32::from_be_bytes(*index.first_chunk()?),
+    })
+}
+
+/// Returns an id as the filter has it. The same id differs between partitions.
+fn mixed(owner: Owner, id: MessageId) -> u128 {
+    const SPREAD: u128 = 0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835;
+    id ^ u128::from(owner.0).wrapping_mul(SPREAD)
+}

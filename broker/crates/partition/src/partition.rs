@@ -1,0 +1,453 @@
+//! A partition: its log, its held records and its message ids.
+
+use std::{
+    collections::HashSet,
+    io,
+    sync::{
+        Arc,
+        atomic::{AtomicI64, AtomicU64, Ordering},
+    },
+};
+
+use parking_lot::RwLock;
+use scheduler::TimerEntry;
+use settings::TopicConfig;
+use storage::{
+    control::Marker,
+    frame::{CancelAction, CancelEntry},
+    log::{
+        AppendError, FlushPolicy, Frame, Log, NeededRecords, Noted, Offsets, Origin, Retained,
+        RetentionRules, Role, Unit,
+    },
+    units::{LeaderEpoch, Offset, PartitionKey, Producer, TimestampMs},
+};
+use telemetry::TopicMetrics;
+
+use crate::{
+    OffsetAndEpoch,
+    confirmations::{Confirmation, Confirmations},
+    dedup::{Dedup, DedupState, NotAppended, Once, flush::Flushed},
+    held::{HeldRecords, SettledRecords, accept::Accepted, change_request::Change},
+    leadership::{AppendedUnit, Leadership},
+    offset_and_epoch::{has_replicas, reached, replicas_lag},
+};
+
+/// A partition counts as having ordinary records for this time after the last one.
+const SHARED_FOR_MS: i64 = 2_000;
+
+/// The result of appending the marker of a transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Ended {
+    /// The marker is committed when the high watermark has reached this offset, in this epoch.
+    pub committed_at: OffsetAndEpoch,
+    /// Whether the marker committed held records. Then the fire loop must be told of the partition.
+    pub arms: bool,
+}
+
+/// A partition that is open on this node.
+#[derive(Debug)]
+pub struct Partition {
+    /// The topic id and the partition's index.
+    pub key: PartitionKey,
+    /// The topic's name.
+    pub topic: Arc<str>,
+    pub(super) log: Arc<Log>,
+    pub(super) held: HeldRecords,
+    leadership: Leadership,
+    /// The topic's counters.
+    pub metrics: TopicMetrics,
+    config: RwLock<Arc<TopicConfig>>,
+    pinned_bytes: AtomicU64,
+    needed: RwLock<Option<NeededRecords>>,
+    needed_bytes: AtomicU64,
+    /// When the last record that is not held was produced, in milliseconds.
+    produced_at: AtomicI64,
+    /// Held records are not copied forward before this time, in milliseconds.
+    pub(super) copy_again_at: AtomicI64,
+    pub(super) dedup: Dedup,
+}
+
+impl Partition {
+    /// Creates a partition over an open log, whose held records and message ids are known.
+    pub fn new(
+        held: HeldRecords,
+        ids: DedupState,
+        leader_epoch: LeaderEpoch,
+        config: Arc<TopicConfig>,
+        metrics: TopicMetrics,
+    ) -> Self {
+        Self {
+            key: held.key,
+            topic: Arc::clone(&held.topic),
+            log: Arc::clone(held.log()),
+            leadership: Leadership::new(Arc::clone(held.log()), leader_epoch),
+            held,
+            metrics,
+            config: RwLock::new(config),
+            pinned_bytes: AtomicU64::new(0),
+            needed: RwLock::default(),
+            needed_bytes: AtomicU64::new(0),
+            produced_at: AtomicI64::new(i64::MIN),
+            copy_again_at: AtomicI64::new(0),
+            dedup: Dedup::new(ids),
+        }
+    }
+
+    /// Returns the log.
+    pub fn log(&self) -> &Arc<Log> {
+        &self.log
+    }
+
+    /// Returns the held records.
+    pub fn held(&self) -> &HeldRecords {
+        &self.held
+    }
+
+    /// Returns the leader epoch.
+    pub fn leader_epoch(&self) -> LeaderEpoch {
+        self.leadership.epoch()
+    }
+
+    /// Returns whether this node leads the partition.
+    pub fn leads(&self) -> bool {
+        self.leadership.leads()
+    }
+
+    /// Returns the log end at which this node began to lead.
+    pub fn began_at(&self) -> Offset {
+        self.leadership.began_at()
+    }
+
+    /// Returns whether everything that earlier leaders have committed is known to be committed. Until then the last offset is not known.
+    pub fn knows_committed(&self) -> bool {
+        self.offsets().high_watermark >= self.began_at()
+    }
+
+    /// Returns whether another node is about to lead the partition, so that it takes no records of clients.
+    pub fn is_leaving(&self) -> bool {
+        self.leadership.is_leaving()
+    }
+
+    /// Refuses records of clients in this epoch, because it is about to end. Waits for an append that is under way.
+    pub fn leave(&self, epoch: LeaderEpoch) {
+        self.leadership.leave(epoch);
+        drop(self.held.lock());
+    }
+
+    /// Takes records of clients again, if this epoch continues.
+    pub fn stay(&self, epoch: LeaderEpoch) {
+        self.leadership.stay(epoch);
+    }
+
+    /// Returns whether so many replicas are alive that records can be committed.
+    pub fn has_enough_replicas(&self) -> bool {
+        self.leadership.has_enough_replicas()
+    }
+
+    /// Sets whether enough replicas are alive.
+    pub fn set_enough_replicas(&self, enough: bool) {
+        self.leadership.set_enough_replicas(enough);
+    }
+
+    /// Returns the offset in the leader epoch. State that this partition has in memory is always of that epoch, since a new leader drops it.
+    pub fn in_epoch(&self, offset: Offset) -> OffsetAndEpoch {
+        let epoch = self.leader_epoch();
+        OffsetAndEpoch { offset, epoch }
+    }
+
+    /// Continues to lead the partition in a later epoch. All tasks that wait for offsets of the earlier one fail.
+    pub fn begin_epoch(&self, epoch: LeaderEpoch) -> Result<Offsets, AppendError> {
+        self.leadership.begin_epoch(epoch)
+    }
+
+    /// Stops leading the partition: another node leads it in `epoch`. Returns its log, which takes the units of that leader from here on.
+    ///
+    /// The held records and message ids in memory are dropped, because the new leader may lack the frames that changed them. When this node
+    /// leads again, it opens a new partition over the log. Blocks on the disk.
+    pub fn step_down(&self, epoch: LeaderEpoch) -> Result<Arc<Log>, AppendError> {
+        {
+            let mut held = self.held.lock();
+            self.leadership.end_epoch(epoch, Role::Follower)?;
+            // Held records that are still open belong to the epoch before.
+            held.close();
+        }
+        self.drop_derived();
+        self.wait_for_flush();
+        Ok(Arc::clone(&self.log))
+    }
+
+    /// Returns the topic's settings.
+    pub fn config(&self) -> Arc<TopicConfig> {
+        Arc::clone(&self.config.read())
+    }
+
+    /// Takes over new settings.
+    pub fn set_config(&self, config: Arc<TopicConfig>) {
+        self.log.set_config(config.log_config());
+        self.keep_ids_for(config.dedup_window_ms);
+        *self.config.write() = config;
+    }
+
+    /// Returns whether ordinary records are being produced to the partition, too. They wait behind FIRE frames that are not due yet.
+    pub fn is_shared(&self, now: TimestampMs) -> bool {
+        let since = now
+            .0
+            .saturating_sub(self.produced_at.load(Ordering::Relaxed));
+        since < SHARED_FOR_MS
+    }
+
+    /// Returns whether the log commits only records that are synced.
+    pub fn is_synced_at_once(&self) -> bool {
+        self.config.read().log_config().flush_policy == FlushPolicy::Ack
+    }
+
+    /// Returns the current offsets of the log.
+    pub fn offsets(&self) -> Offsets {
+        self.log.offsets()
+    }
+
+    /// Appends a batch of a producer, in one unit with the cancels of held records that it asks for. If the batch is in a transaction, its
+    /// held records wait for the marker. With `once`, the batch is appended only if its message ids are still as the lookup found them.
+    pub fn append(
+        &self,
+        accepted: Accepted,
+        origin: Origin,
+        once: Option<&Once<'_>>,
+        now: TimestampMs,
+    ) -> Result<AppendedUnit, NotAppended> {
+        // The state of held records must change in log order, so it is locked during the append.
+        let (mut held, found) = self.held.lock_and_find(&accepted)?;
+        if self.is_leaving() {
+            let current = self.leader_epoch();
+            return Err(AppendError::Fenced { current }.into());
+        }
+        let SettledRecords {
+            cancelled: mut settled,
+            replaced,
+        } = found;
+        let cancelled = settled.len();
+        let ids: HashSet<_> = settled.iter().map(|entry| entry.key.id).collect();
+        let replaced = replaced.into_iter();
+        settled.extend(replaced.filter(|entry| !ids.contains(&entry.key.id)));
+        let entry = |(at, settled): (usize, &TimerEntry)| CancelEntry {
+            id: settled.key.id,
+            due: Some(settled.key.due),
+            action: if at < cancelled {
+                CancelAction::Cancelled
+            } else {
+                CancelAction::Replaced
+            },
+        };
+        let entries = settled.iter().enumerate().map(entry).collect();
+        let is_unread = !accepted.has_ordinary();
+        if !is_unread {
+            self.produced_at.store(now.0, Ordering::Relaxed);
+        }
+        let held_keys = accepted.held_keys();
+        let original = *accepted.original();
+        let (answer, oldest) = (accepted.answer, accepted.oldest);
+        let (unit, timers) = accepted.into_unit(entries, now);
+        let noted = Noted {
+            oldest,
+            ..Noted::default()
+        };
+        let append = || self.leadership.append(unit, noted, now, origin);
+        let mut appended = match once {
+            Some(once) => self.once(once, now, append)?,
+            None => append()?,
+        };
+        if appended.duplicate_of.is_none() {
+            self.metrics.cancelled(settled.len());
+            if !settled.is_empty() {
+                held.change(&settled, Change::Cancel);
+            }
+            let timers = timers(appended.unit_base);
+            if original.is_transactional() {
+                held.hold_in_transaction(original.producer_id, timers);
+            } else {
+                held.hold(appended.committed_at.offset, timers);
+            }
+            self.held
+                .remember_keys(&mut held, &held_keys, appended.unit_base);
+            appended.is_unread = is_unread;
+            appended.base_offset = answer.unwrap_or(appended.base_offset);
+        }
+        Ok(appended)
+    }
+
+    /// Appends a FIRE frame, whose records the fire loop has in hand.
+    pub fn append_fire(
+        &self,
+        frame: Frame,
+        noted: Noted<'_>,
+        now: TimestampMs,
+    ) -> Result<AppendedUnit, AppendError> {
+        let frames = vec![frame];
+        self.leadership
+            .append(Unit { frames }, noted, now, Origin::CLIENT)
+    }
+
+    /// Appends the marker of a producer's transaction. A commit lets its held records fire when they are due; an abort drops them.
+    pub fn append_marker(
+        &self,
+        producer: Producer,
+        marker: Marker,
+        now: TimestampMs,
+    ) -> Result<Ended, AppendError> {
+        let unit = Unit {
+            frames: vec![marker.frame(producer.id, producer.epoch, now.0)],
+        };
+        let mut held = self.held.lock();
+        let appended = self.append_as(unit, now, Origin::Marker(marker))?;
+        let committed_at = appended.committed_at;
+        let arms = held.end_transaction(producer.id, marker.kind, now, committed_at.offset);
+        self.end_ids(producer.id, marker.kind);
+        Ok(Ended { committed_at, arms })
+    }
+
+    /// Appends a unit of the broker itself, which has no records to hold.
+    pub fn append_own(&self, unit: Unit, now: TimestampMs) -> Result<AppendedUnit, AppendError> {
+        self.append_as(unit, now, Origin::CLIENT)
+    }
+
+    /// Appends a unit without records to hold, with the checks that its origin requires.
+    pub fn append_as(
+        &self,
+        unit: Unit,
+        now: TimestampMs,
+        origin: Origin,
+    ) -> Result<AppendedUnit, AppendError> {
+        self.leadership.append(unit, Noted::default(), now, origin)
+    }
+
+    /// Sets which records somebody still needs, so that retention keeps them.
+    pub fn set_needed(&self, needed: Option<NeededRecords>) {
+        *self.needed.write() = needed;
+    }
+
+    /// Removes the records that the topic's retention does not keep, up to those that are needed. Blocks on the disk.
+    pub fn retain(&self, now_ms: i64) -> io::Result<Retained> {
+        let rules = RetentionRules {
+            needed: *self.needed.read(),
+            ..self.config().retention
+        };
+        let retained = self.retain_by(&rules, now_ms)?;
+        self.needed_bytes
+            .store(retained.needed_bytes, Ordering::Relaxed);
+        Ok(retained)
+    }
+
+    /// Removes the segments whose records a client has deleted, and no others: only a retention pass knows which are needed. Blocks on the disk.
+    pub fn remove_deleted(&self, now_ms: i64) -> io::Result<Retained> {
+        let rules = RetentionRules {
+            retention_ms: None,
+            retention_bytes: None,
+            ..self.config().retention
+        };
+        self.retain_by(&rules, now_ms)
+    }
+
+    fn retain_by(&self, rules: &RetentionRules, now_ms: i64) -> io::Result<Retained> {
+        // The removed segments may have frames that settled records. Without a new checkpoint, the next start would take these records for held.
+        let oldest_needed = || {
+            // The index does not take these ids, even if their transaction ends during the flush.
+            let open_id = self.first_open_id();
+            // Retention continues if the index fails, since a full disk needs the space.
+            if self.save_ids_before_removal() == Flushed::ReplicasLag {
+                return Err(replicas_lag());
+            }
+            let hold = self.held.checkpoint_for_removal(TimestampMs(now_ms))?;
+            Ok(hold.into_iter().chain(open_id).min())
+        };
+        let retained = self.log.retain(rules, now_ms, &oldest_needed)?;
+        self.pinned_bytes
+            .store(retained.pinned_bytes(), Ordering::Relaxed);
+        Ok(retained)
+    }
+
+    /// Removes the records that the topic's retention does not keep, up to those that are needed. If only a few held records keep old segments,
+    /// these records are copied forward first. Blocks on the disk.
+    pub fn retain_or_copy_forward(&self, now: TimestampMs) -> io::Result<Retained> {
+        let retained = self.retain(now.0)?;
+        if retained.pinned.is_empty() {
+            return Ok(retained);
+        }
+        match self.copy_forward(&retained.pinned, now) {
+            Ok(true) => self.retain(now.0),
+            Ok(false) => Ok(retained),
+            Err(error) => {
+                tracing::warn!(topic = %self.topic, partition = self.key.index, %error,
+                    "held records could not be copied forward; they keep their segments");
+                Ok(retained)
+            }
+        }
+    }
+
+    /// Returns the number of bytes below the log start offset that the last retention kept for held records.
+    pub fn pinned_bytes(&self) -> u64 {
+        self.pinned_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Returns the bytes of the expired segments that the last retention kept because somebody still needs their records.
+    pub fn needed_bytes(&self) -> u64 {
+        self.needed_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether the response to an append may be sent.
+    pub fn may_answer(&self, appended: &AppendedUnit) -> bool {
+        let is_confirmed = |wanted| self.confirmations().has(wanted);
+        matches!(
+            self.leadership.may_answer(appended, &self.log.offsets()),
+            Ok(true)
+        ) && appended.confirmation.is_none_or(is_confirmed)
+    }
+
+    /// Waits until the response to an append may be sent. If the unit may never be committed, returns the error that an append would get.
+    pub async fn answerable(&self, appended: &AppendedUnit) -> Result<(), AppendError> {
+        reached(&self.log, |offsets| {
+            self.leadership.may_answer(appended, offsets)
+        })
+        .await?;
+        self.confirmed(appended.confirmation).await
+    }
+
+    /// Returns the numbers with which the replicas confirm that this node leads.
+    pub fn confirmations(&self) -> &Confirmations {
+        &self.leadership.confirmations
+    }
+
+    /// Asks the replicas to confirm that this node still leads. Returns `None` on a single node.
+    pub fn request_confirmation(&self) -> Option<Confirmation> {
+        has_replicas(&self.log).then(|| self.confirmations().request())
+    }
+
+    /// Waits until the replicas have confirmed that this node leads. If they never will, returns the error that an append would get.
+    pub async fn confirmed(&self, wanted: Option<Confirmation>) -> Result<(), AppendError> {
+        let Some(wanted) = wanted else { return Ok(()) };
+        let never = OffsetAndEpoch {
+            offset: Offset(i64::MAX),
+            epoch: wanted.epoch,
+        };
+        tokio::select! {
+            () = self.confirmations().wait_for(wanted) => Ok(()),
+            ended = self.committed(never) => ended,
+        }
+    }
+
+    /// Waits until the high watermark is `at` or more. If it may never be, returns the error that an append would get.
+    pub async fn committed(&self, at: OffsetAndEpoch) -> Result<(), AppendError> {
+        reached(&self.log, |offsets| at.is_committed(offsets)).await
+    }
+
+    /// Closes the partition: its topic was deleted. Nothing is appended or fired any more.
+    pub fn close(&self) {
+        self.log.abandon();
+        self.held.close();
+        self.drop_derived();
+    }
+
+    fn drop_derived(&self) {
+        self.drop_ids();
+        self.held.wait_for_checkpoint();
+    }
+}

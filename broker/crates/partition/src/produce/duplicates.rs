@@ -1,0 +1,134 @@
+//! Leaves out the records of a batch whose message ids the log already has.
+
+use std::pin::pin;
+
+use kafka_compat::records::{self, Checked, HeldBatch, MessageIds, Refusal};
+use storage::{batch::BatchView, units::Offset};
+use tokio::time::{Instant, timeout_at};
+
+use super::{AppendedBatch, Attempt, ProduceError, ProducedBatch};
+use crate::{
+    Once,
+    held::accept::{self, Accepted},
+    message_ids::Found,
+};
+
+impl ProducedBatch<'_> {
+    /// Appends a batch with message ids. If a duplicate depends on an open transaction of another producer, waits for its end.
+    pub(super) async fn append_without_duplicates(
+        &self,
+        checked: Checked,
+        deadline: Instant,
+    ) -> Result<AppendedBatch, ProduceError> {
+        let Checked {
+            batch,
+            held,
+            ids,
+            oldest,
+        } = checked;
+        let (partition, header) = (self.partition, batch.header);
+        let count = header.records_count;
+        let producer_id = header.is_transactional().then_some(header.producer_id);
+        let mut whole = Some((batch, held));
+        let mut is_first = true;
+        loop {
+            // Subscribes before the lookup, so that no end of a transaction is missed.
+            let mut ended = pin!(partition.transaction_ended());
+            ended.as_mut().enable();
+            if header.has_producer_id() && partition.log().has(&header) {
+                // The log recognizes a retry by its sequence, whatever its message ids are.
+                let mut accepted = self.without(&mut whole, &ids, &Found::default())?;
+                accepted.oldest = oldest;
+                return self.attempt(accepted, count, None)?.into_result();
+            }
+            let stored = partition.stored_ids(&ids.found)?;
+            // Most message ids are new. The append itself finds out if one is not.
+            let found = if is_first && stored.taken.is_empty() {
+                Some(Found::default())
+            } else {
+                partition.look_at(&ids.found, &stored, producer_id, self.now)
+            };
+            let Some(found) = found else { continue };
+            let is_all = i32::try_from(found.copies.len()) == Ok(count);
+            let answer = is_all.then(|| one_after_another(&found)).flatten();
+            let attempt = if found.undecided {
+                Attempt::Undecided
+            } else if answer.is_some() && !header.has_producer_id() {
+                return Ok(self.only_duplicates(&found));
+            } else {
+                let mut accepted = self.without(&mut whole, &ids, &found)?;
+                accepted.answer = answer;
+                accepted.oldest = oldest;
+                let once = Once {
+                    ids: &ids.found,
+                    stored: &stored,
+                    copies: Some(&found.copies),
+                    producer_id,
+                };
+                self.attempt(accepted, count, Some(&once))?
+            };
+            match attempt {
+                Attempt::Appended(appended) => return Ok(appended),
+                Attempt::Full(error) if !is_first => return Err(error),
+                // A batch that is too large may fit without its duplicates.
+                Attempt::Full(_) | Attempt::Outdated => {}
+                Attempt::Undecided => {
+                    let ended = timeout_at(deadline, ended).await;
+                    ended.map_err(|_late| ProduceError::Undecided)?;
+                }
+            }
+            is_first = false;
+        }
+    }
+
+    /// Returns the result for a batch that has only duplicates: nothing is appended.
+    fn only_duplicates(&self, found: &Found) -> AppendedBatch {
+        let (partition, duplicates) = (self.partition, found.copies.len());
+        partition
+            .metrics
+            .deduplicated(duplicates, duplicates, found.expired);
+        let mut unit = partition.copied(found);
+        if self.acks_all {
+            unit.confirmation = partition.request_confirmation();
+        }
+        AppendedBatch {
+            unit,
+            records: 0,
+            held: 0,
+            cancels: false,
+            duplicates,
+        }
+    }
+
+    /// Returns the batch without duplicates. If there are none, this is the checked batch, unless it was already used.
+    fn without(
+        &self,
+        whole: &mut Option<(BatchView, Option<HeldBatch>)>,
+        ids: &MessageIds,
+        found: &Found,
+    ) -> Result<Accepted, Refusal> {
+        let places: Vec<i32> = found.copies.iter().map(|(place, _)| *place).collect();
+        if places.is_empty()
+            && let Some((batch, held)) = whole.take()
+        {
+            return Ok(accept::accept(Checked {
+                batch,
+                held,
+                ids: MessageIds::default(),
+                oldest: None,
+            }));
+        }
+        let mut accepted = accept::accept(records::leave_out(ids, &places, self.rules)?);
+        accepted.copies = places.len();
+        Ok(accepted)
+    }
+}
+
+/// Returns the offset of the first original if the originals have consecutive offsets in the duplicates' order. A response has one offset
+/// per batch, and clients derive the other records' offsets from it, even from -1 (librdkafka, franz-go). Any other offset would name
+/// unrelated records.
+fn one_after_another(found: &Found) -> Option<Offset> {
+    let (_, first) = *found.copies.first()?;
+    let follows = |(place, original): &(i32, Offset)| original.0 == first.0 + i64::from(*place);
+    found.copies.iter().all(follows).then_some(first)
+}

@@ -1,0 +1,152 @@
+//! Appends the batch of a producer: checks its records and the limits, and leaves out duplicates.
+
+mod duplicates;
+mod limits;
+
+use bytes::Bytes;
+use kafka_compat::records::{self, RecordRules, Refusal};
+use settings::TopicConfig;
+use storage::{
+    log::{AppendError, Guard, Origin},
+    units::TimestampMs,
+};
+use tokio::time::Instant;
+
+use crate::{
+    AppendedUnit, NotAppended, Once, Partition, Registry,
+    held::accept::{self, Accepted},
+    message_ids::Crowded,
+};
+
+/// Where and how a producer's batch is appended.
+#[derive(Debug)]
+pub struct ProducedBatch<'a> {
+    /// The partitions of this node.
+    pub registry: &'a Registry,
+    /// The partition, which this node leads.
+    pub partition: &'a Partition,
+    /// The settings of the topic.
+    pub config: &'a TopicConfig,
+    /// The rules for the records.
+    pub rules: &'a RecordRules,
+    /// The proof that the coordinator knows this partition of the batch's transaction.
+    pub guard: Option<Guard>,
+    /// Whether the producer waits for all replicas.
+    pub acks_all: bool,
+    /// The time of the append.
+    pub now: TimestampMs,
+}
+
+/// A batch that the log has.
+#[derive(Debug)]
+pub struct AppendedBatch {
+    /// The place of the batch in the log.
+    pub unit: AppendedUnit,
+    /// The number of records, without duplicates.
+    pub records: i32,
+    /// The number of held records.
+    pub held: u64,
+    /// Whether the batch cancels held records.
+    pub cancels: bool,
+    /// The number of duplicates that were left out.
+    pub duplicates: usize,
+}
+
+/// Why a batch was not appended.
+#[derive(Debug)]
+pub enum ProduceError {
+    /// A record is invalid.
+    Records(Refusal),
+    /// The log refused the batch.
+    Log(AppendError),
+    /// The batch exceeds the limit that the text names.
+    Limit(String),
+    /// An open transaction of another producer has one of the message ids, and has not ended in time.
+    Undecided,
+    /// No more message ids can be kept in memory.
+    TooManyIds,
+}
+
+impl From<AppendError> for ProduceError {
+    fn from(error: AppendError) -> Self {
+        Self::Log(error)
+    }
+}
+
+impl From<Refusal> for ProduceError {
+    fn from(refusal: Refusal) -> Self {
+        Self::Records(refusal)
+    }
+}
+
+/// The result of one attempt to append.
+enum Attempt {
+    Appended(AppendedBatch),
+    /// The batch exceeds a limit of the topic or the disk's reserve.
+    Full(ProduceError),
+    /// The lookup of the message ids is outdated.
+    Outdated,
+    /// An open transaction has one of the message ids.
+    Undecided,
+}
+
+impl Attempt {
+    /// Returns the result of an append that did not depend on message ids.
+    fn into_result(self) -> Result<AppendedBatch, ProduceError> {
+        match self {
+            Self::Appended(appended) => Ok(appended),
+            Self::Full(error) => Err(error),
+            Self::Outdated | Self::Undecided => Err(ProduceError::Undecided),
+        }
+    }
+}
+
+impl ProducedBatch<'_> {
+    /// Appends the records. Waits until `deadline` if an open transaction decides whether one of them is a duplicate.
+    pub async fn append(
+        &self,
+        records: Option<Bytes>,
+        deadline: Instant,
+    ) -> Result<AppendedBatch, ProduceError> {
+        let checked = records::check_produce(records, self.rules)?;
+        if !checked.ids.found.is_empty() {
+            return self.append_without_duplicates(checked, deadline).await;
+        }
+        let count = checked.batch.header.records_count;
+        self.attempt(accept::accept(checked), count, None)?
+            .into_result()
+    }
+
+    /// Appends what is left of a batch of `count` records, if it fits.
+    fn attempt(
+        &self,
+        accepted: Accepted,
+        count: i32,
+        once: Option<&Once<'_>>,
+    ) -> Result<Attempt, ProduceError> {
+        if let Some(error) = self.lacks_space(&accepted)?
+            && !self.partition.log().has(accepted.original())
+        {
+            return Ok(Attempt::Full(error));
+        }
+        let (held, duplicates) = (accepted.held(), accepted.copies);
+        let cancels = !accepted.cancels.is_empty();
+        let origin = Origin::Client { guard: self.guard };
+        match self.partition.append(accepted, origin, once, self.now) {
+            Ok(unit) => Ok(Attempt::Appended(AppendedBatch {
+                unit,
+                records: count - i32::try_from(duplicates).unwrap_or(count),
+                held,
+                cancels,
+                duplicates,
+            })),
+            Err(NotAppended::Changed) => Ok(Attempt::Outdated),
+            Err(NotAppended::Undecided) => Ok(Attempt::Undecided),
+            Err(NotAppended::Log(error)) => Err(error.into()),
+            Err(NotAppended::Crowded(Crowded::Memory)) => Err(ProduceError::TooManyIds),
+            Err(NotAppended::Crowded(Crowded::Open)) => Err(ProduceError::Limit(
+                "open transactions have too many message ids".to_owned(),
+            )),
+        }
+    }
+}

@@ -1,0 +1,515 @@
+//! The partitions that are open on this node, and the upkeep of all of them.
+
+mod created_partitions;
+mod deleted;
+mod folder_owner;
+pub(crate) mod missing_folder;
+mod parallel;
+pub mod prepare;
+mod reconcile;
+mod removal;
+mod reserve;
+
+use std::{
+    collections::{BTreeSet, HashMap},
+    io,
+    sync::{Arc, atomic::AtomicBool},
+};
+
+use metadata::{Image, Topic};
+use parking_lot::{Mutex, RwLock};
+use scheduler::Clock;
+use settings::{Config, LiveConfig, TopicConfig};
+use storage::{
+    data_dir::DataDir,
+    disk::Disk,
+    log::{FlushPolicy, Log, NeededRecords, Syncer},
+    units::{Offset, PartitionKey, TimestampMs, TopicId},
+};
+use telemetry::Metrics;
+use tokio::sync::watch;
+use tracing::{error, info, warn};
+
+use self::{
+    created_partitions::CreatedPartitions,
+    deleted::DeletedFolders,
+    parallel::for_each_parallel,
+    reserve::{Reserve, has_free_reserves},
+};
+use crate::{
+    Lease,
+    dedup::flush::flush_all,
+    firing::fire_loop::FireHandle,
+    held::{accept::PendingSize, key_index::KeyIndex},
+    message_ids::MessageIdIndex,
+    partition::Partition,
+    replica::Replica,
+};
+
+/// A log gets a checkpoint when it has this many bytes since its last one. A start reads four such logs in less than 200 ms.
+pub const BUSY_LOG_BYTES: u64 = 64 << 20;
+
+/// If the flush policy of a log leaves syncs to the system, the broker syncs the log whenever this many bytes are not durable. After a
+/// crash, a start must sync the rest. Without this limit, that took half a second on a busy disk.
+pub const UNSYNCED_BYTES: u64 = 16 << 20;
+
+/// Logs free their preallocated blocks when the disk has less than this many times the reserve left.
+const RESERVES_LOW: u64 = 2;
+
+/// The settings and services that partitions are opened with.
+#[derive(Debug)]
+pub struct RegistryOptions {
+    /// The folder with the partition folders.
+    pub data_dir: Arc<DataDir>,
+    /// This node's id.
+    pub node_id: i32,
+    /// Whether the node belongs to a cluster of several nodes.
+    pub is_member: bool,
+    /// The file system.
+    pub disk: Arc<dyn Disk>,
+    /// The group commit that all logs share.
+    pub syncer: Syncer,
+    /// The wall clock.
+    pub clock: Arc<dyn Clock>,
+    /// The broker settings, which are also the defaults of topic settings.
+    pub config: LiveConfig,
+    /// Notifies the fire loops.
+    pub fire: FireHandle,
+    /// The metrics.
+    pub metrics: Arc<Metrics>,
+    /// The index of schedule keys.
+    pub keys: Arc<KeyIndex>,
+    /// The index of message ids.
+    pub dedup: Arc<MessageIdIndex>,
+}
+
+/// A partition of this node.
+#[derive(Clone, Debug)]
+pub enum Slot {
+    /// The partition is open, and this node leads it.
+    Online(Arc<Partition>),
+    /// Another node leads the partition, and this one copies its log.
+    Following(Arc<Replica>),
+    /// The partition could not be opened. The reason is in the log and in `/readyz`.
+    Offline {
+        /// The topic's name.
+        topic: Arc<str>,
+        /// The reason.
+        why: Arc<str>,
+        /// Whether the cause may go away by itself. Then the next reconcile tries again.
+        passing: bool,
+    },
+}
+
+/// The partitions of this node. Request handlers look them up. Only [`Registry::reconcile`] opens and closes them, and one task calls it.
+#[derive(Debug)]
+pub struct Registry {
+    pub(super) options: RegistryOptions,
+    pub(super) created: CreatedPartitions,
+    pub(super) deleted: DeletedFolders,
+    pub(super) slots: RwLock<foldhash::HashMap<PartitionKey, Slot>>,
+    /// The topics and settings of the last image.
+    pub(super) followed: Mutex<Followed>,
+    /// Whether the last reconcile could not remove the folders of a deleted topic.
+    pub(super) removal_failed: AtomicBool,
+    reserve: Reserve,
+    lease: Lease,
+    /// The partitions whose folder is missing, and whose ISR this node must leave.
+    pub(super) damaged: watch::Sender<BTreeSet<(TopicId, i32)>>,
+    /// The partitions that are not opened because their folder was missing or incomplete.
+    pub(super) lost_folders: Mutex<BTreeSet<PartitionKey>>,
+    /// The version of the last image.
+    pub(super) reconciled: watch::Sender<u64>,
+}
+
+/// A partition that cannot be read or written.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Offline {
+    /// The topic and the partition's index, for example `orders-3`.
+    pub partition: String,
+    /// The reason.
+    pub why: String,
+}
+
+/// The number of threads that close partitions. Closing one waits for about a dozen syncs, and the node handles no requests meanwhile.
+const CLOSE_THREADS: usize = 16;
+
+/// The topics and settings that the last reconcile applied. The next one skips topics that have not changed.
+#[derive(Debug, Default)]
+pub(super) struct Followed {
+    pub(super) topics: HashMap<TopicId, Arc<Topic>>,
+    pub(super) config: Option<Arc<Config>>,
+    /// Whether the node stops. No partition is opened or changes its role any more.
+    pub(super) is_closed: bool,
+}
+
+impl Registry {
+    /// Creates a registry without open partitions.
+    pub fn new(options: RegistryOptions) -> Self {
+        let topics = options.data_dir.path().join("topics");
+        Self {
+            created: CreatedPartitions::new(topics, Arc::clone(&options.disk)),
+            deleted: DeletedFolders::new(Arc::clone(&options.data_dir), Arc::clone(&options.disk)),
+            options,
+            slots: RwLock::default(),
+            followed: Mutex::default(),
+            removal_failed: AtomicBool::new(false),
+            reserve: Reserve::default(),
+            lease: Lease::default(),
+            damaged: watch::Sender::default(),
+            lost_folders: Mutex::default(),
+            reconciled: watch::Sender::new(0),
+        }
+    }
+
+    /// Returns the time until which this node may answer as a leader.
+    pub fn lease(&self) -> &Lease {
+        &self.lease
+    }
+
+    /// Returns this node's id.
+    pub fn node_id(&self) -> i32 {
+        self.options.node_id
+    }
+
+    /// Returns whether the node belongs to a cluster of several nodes.
+    pub fn is_member(&self) -> bool {
+        self.options.is_member
+    }
+
+    /// Returns a partition, if this node has it.
+    pub fn get(&self, key: PartitionKey) -> Option<Slot> {
+        self.slots.read().get(&key).cloned()
+    }
+
+    /// Returns the number and size of the held records in a topic's partitions on this node.
+    pub fn pending_size(&self, topic: TopicId) -> PendingSize {
+        self.slots_where(|key| key.topic == topic)
+            .iter()
+            .map(|(_, slot)| match slot {
+                Slot::Online(partition) => partition.held().size(),
+                Slot::Following(_) | Slot::Offline { .. } => PendingSize::default(),
+            })
+            .fold(PendingSize::default(), |sum, size| sum + size)
+    }
+
+    /// Returns all open partitions.
+    pub fn online(&self) -> Vec<Arc<Partition>> {
+        let slots = self.slots.read();
+        slots
+            .values()
+            .filter_map(|slot| match slot {
+                Slot::Online(partition) => Some(Arc::clone(partition)),
+                Slot::Following(_) | Slot::Offline { .. } => None,
+            })
+            .collect()
+    }
+
+    /// Returns the partitions that other nodes lead.
+    pub fn following(&self) -> Vec<Arc<Replica>> {
+        let slots = self.slots.read();
+        let following = slots.values().filter_map(|slot| match slot {
+            Slot::Following(replica) => Some(Arc::clone(replica)),
+            Slot::Online(_) | Slot::Offline { .. } => None,
+        });
+        following.collect()
+    }
+
+    /// Returns the logs of all open partitions, whichever node leads them, each with its topic and index.
+    pub fn logs(&self) -> Vec<(Arc<Log>, Arc<str>, i32)> {
+        let slots = self.slots.read();
+        let logs = slots.iter().filter_map(|(key, slot)| match slot {
+            Slot::Online(partition) => {
+                let (log, topic) = (partition.log(), &partition.topic);
+                Some((Arc::clone(log), Arc::clone(topic), key.index))
+            }
+            Slot::Following(replica) => {
+                let topic = Arc::clone(&replica.topic);
+                Some((Arc::clone(&replica.log), topic, key.index))
+            }
+            Slot::Offline { .. } => None,
+        });
+        logs.collect()
+    }
+
+    /// Returns the partitions whose logs cannot continue.
+    pub fn failed_logs(&self) -> BTreeSet<(TopicId, i32)> {
+        let has_failed = |slot: &Slot| match slot {
+            Slot::Online(partition) => partition.offsets().poisoned,
+            Slot::Following(replica) => replica.log.offsets().poisoned,
+            Slot::Offline { .. } => true,
+        };
+        let slots = self.slots.read();
+        let failed = slots.iter().filter(|(_, slot)| has_failed(slot));
+        failed.map(|(key, _)| (key.topic, key.index)).collect()
+    }
+
+    /// Returns the partitions whose log may have lost committed records in a power loss, also those that are not open.
+    pub fn synced_late(&self, image: &Image) -> BTreeSet<(TopicId, i32)> {
+        let defaults = self.options.config.get();
+        let mut late = BTreeSet::new();
+        for topic in image.topics.values() {
+            let config = TopicConfig::resolve(&topic.configs, &defaults);
+            if config.log_config().flush_policy != FlushPolicy::Ack {
+                let partitions = (0i32..).zip(&topic.partitions);
+                let here = partitions.filter(|(_, p)| p.replicas.contains(&self.options.node_id));
+                late.extend(here.map(|(index, _)| (topic.id, index)));
+            }
+        }
+        late
+    }
+
+    /// Returns a receiver for the partitions whose folder is missing. Each gets a new log when this node has left its ISR.
+    pub fn damaged(&self) -> watch::Receiver<BTreeSet<(TopicId, i32)>> {
+        self.damaged.subscribe()
+    }
+
+    /// Replaces the log of a partition that another node leads, because it was copied anew. Returns the partition with the new log.
+    pub fn replace_log(&self, replica: &Replica, log: &Arc<Log>) -> Arc<Replica> {
+        let with_log = |old: &Replica| {
+            // The settings may have changed since the new log was made.
+            log.set_config(old.config.log_config());
+            Arc::new(Replica {
+                log: Arc::clone(log),
+                preparation: Arc::default(),
+                ..old.clone()
+            })
+        };
+        if let Some(Slot::Following(old)) = self.slots.write().get_mut(&replica.key)
+            && old.epoch == replica.epoch
+        {
+            *old = with_log(old);
+            return Arc::clone(old);
+        }
+        with_log(replica)
+    }
+
+    /// Changes the settings of a partition that another node leads. Copying its log goes on.
+    pub(super) fn configure_replica(&self, key: PartitionKey, config: &Arc<TopicConfig>) {
+        if let Some(Slot::Following(replica)) = self.slots.write().get_mut(&key) {
+            replica.log.set_config(config.log_config());
+            self.keep_ids_for(key, config);
+            *replica = Arc::new(Replica {
+                config: Arc::clone(config),
+                ..Replica::clone(replica)
+            });
+        }
+    }
+
+    /// Returns the partitions that could not be opened or whose logs have failed, each with the reason.
+    pub fn offline(&self) -> Vec<Offline> {
+        self.slots_where(|_| true)
+            .iter()
+            .filter_map(|(key, slot)| match slot {
+                Slot::Offline { topic, why, .. } => Some(Offline {
+                    partition: format!("{topic}-{}", key.index),
+                    why: why.to_string(),
+                }),
+                Slot::Following(replica) => replica.log.is_poisoned().map(|why| Offline {
+                    partition: format!("{}-{}", replica.topic, key.index),
+                    why,
+                }),
+                Slot::Online(p) => p.log().is_poisoned().map(|why| Offline {
+                    partition: format!("{}-{}", p.topic, p.key.index),
+                    why,
+                }),
+            })
+            .collect()
+    }
+
+    /// Returns copies of slots. The caller may wait for a partition's locks, and must not keep the map locked meanwhile.
+    fn slots_where(&self, wanted: impl Fn(&PartitionKey) -> bool) -> Vec<(PartitionKey, Slot)> {
+        let slots = self.slots.read();
+        let found = slots.iter().filter(|(key, _)| wanted(key));
+        found.map(|(key, slot)| (*key, slot.clone())).collect()
+    }
+
+    /// Returns a receiver for the versions of the metadata that the partitions of this node follow.
+    pub fn watch(&self) -> watch::Receiver<u64> {
+        self.reconciled.subscribe()
+    }
+
+    /// Waits until the partitions of this node follow the metadata image of this version.
+    pub async fn reconciled_to(&self, version: u64) {
+        // An error means that the node stops. Then no client gets the caller's response.
+        let _ = self
+            .reconciled
+            .subscribe()
+            .wait_for(|v| *v >= version)
+            .await;
+    }
+
+    /// Syncs, checkpoints and closes every log, so that the next start does not have to read them.
+    pub fn close(&self) {
+        // This waits for a reconcile that is under way.
+        self.followed.lock().is_closed = true;
+        let now = self.options.clock.wall();
+        let online = self.online();
+        for_each_parallel(CLOSE_THREADS, &online, |partition| {
+            checkpoint_timers_of(partition, 1, now);
+            if let Err(error) = partition.log().close(now.0) {
+                error!(topic = %partition.topic, partition = partition.key.index, %error,
+                       "closing the log failed; the next start recovers it");
+            }
+        });
+        for_each_parallel(CLOSE_THREADS, &self.following(), |replica| {
+            self.save_ids_at_stop(replica);
+            if let Err(error) = replica.log.close(now.0) {
+                error!(topic = %replica.topic, partition = replica.key.index, %error,
+                       "closing the log failed; the next start recovers it");
+            }
+        });
+        // The logs are closed and durable, so the index need not wait for their syncs.
+        flush_all(&self.options.dedup, &online);
+    }
+
+    /// Writes a checkpoint of each log that has this many bytes since its last one. This limits what a start reads after a crash.
+    pub fn checkpoint_where(&self, bytes: u64) {
+        let now = self.options.clock.wall();
+        for (log, topic, partition) in self.logs() {
+            if let Err(error) = log.checkpoint_if_long(bytes, now.0) {
+                warn!(%topic, partition, %error, "checkpoint failed");
+            }
+        }
+    }
+
+    /// Syncs each log of which this many bytes are not durable. This limits what a start syncs after a crash. Returns whether there was
+    /// such a log.
+    pub fn sync_where(&self, bytes: u64) -> bool {
+        let logs = self.logs().into_iter();
+        logs.filter(|(log, ..)| log.sync_if_long(bytes)).count() > 0
+    }
+
+    /// Writes a checkpoint of the timers of each partition in which this many changed since the last one.
+    pub fn checkpoint_timers(&self, changes: u64) {
+        let now = self.options.clock.wall();
+        for partition in self.online() {
+            checkpoint_timers_of(&partition, changes, now);
+        }
+    }
+
+    /// Returns the wall time.
+    pub fn now(&self) -> TimestampMs {
+        self.options.clock.wall()
+    }
+
+    /// Applies the retention rules to every log. `needed` returns the records of a partition that somebody has not read yet.
+    pub fn retain(&self, needed: &dyn Fn(&Partition) -> Option<NeededRecords>) {
+        for partition in self.online() {
+            let now = self.options.clock.wall();
+            let (needed, start) = (needed(&partition), partition.offsets().log_start);
+            partition.set_needed(needed);
+            // It is interrupted if another node leads the partition by now.
+            if let Err(error) = partition.retain_or_copy_forward(now)
+                && error.kind() != io::ErrorKind::Interrupted
+            {
+                warn!(topic = %partition.topic, partition = partition.key.index, %error, "retention failed");
+            }
+            let end = partition.offsets().log_start;
+            if let Some(first) = needed
+                .map(|needed| needed.from.max(start))
+                .filter(|first| *first < end)
+            {
+                warn!(topic = %partition.topic, partition = partition.key.index, first_offset = first.0, end_offset = end.0,
+                      "retention has removed records that a forward job has not forwarded; raise forward.retention.ms or forward.retention.bytes");
+            }
+        }
+        self.sweep_keys();
+    }
+
+    /// Removes schedule keys without a held record from the index if there may be many.
+    fn sweep_keys(&self) {
+        let online = self.online();
+        let pending = online.iter().map(|p| p.held().size().records).sum();
+        if !self.options.keys.needs_sweep(pending) {
+            return;
+        }
+        let has_keys = |key| !matches!(self.options.keys.is_ahead(key, Offset(0)), Ok(false));
+        let mut is_complete = true;
+        let mut report = |topic: &str, partition: i32, swept: io::Result<usize>| match swept {
+            Ok(0) => {}
+            Ok(keys) => info!(
+                topic,
+                partition, keys, "removed schedule keys without held records"
+            ),
+            Err(error)
+                if matches!(
+                    error.kind(),
+                    io::ErrorKind::Interrupted | io::ErrorKind::TimedOut
+                ) =>
+            {
+                is_complete = false;
+            }
+            Err(error) => {
+                warn!(topic, partition, %error, "cannot remove schedule keys without held records");
+            }
+        };
+        for partition in online.iter().filter(|partition| has_keys(partition.key)) {
+            report(
+                &partition.topic,
+                partition.key.index,
+                partition.held().sweep_keys(),
+            );
+        }
+        for replica in self
+            .following()
+            .iter()
+            .filter(|replica| has_keys(replica.key))
+        {
+            report(
+                &replica.topic,
+                replica.key.index,
+                self.sweep_keys_of(replica),
+            );
+        }
+        // The next retention check repeats a sweep that has met a change of leaders.
+        if is_complete {
+            self.options.keys.finish_sweep();
+        }
+    }
+
+    /// Unlinks removed files whose delay is over.
+    pub fn reap(&self) {
+        let now = self.options.clock.wall();
+        for (log, ..) in self.logs() {
+            log.reap(now.0);
+        }
+    }
+
+    /// Returns the size of the file system and its free space, in bytes.
+    pub fn disk_bytes(&self) -> Option<(i64, i64)> {
+        let stat = rustix::fs::statvfs(self.options.data_dir.path()).ok()?;
+        let bytes = |blocks: u64| i64::try_from(blocks.saturating_mul(stat.f_frsize)).ok();
+        Some((bytes(stat.f_blocks)?, bytes(stat.f_bavail)?))
+    }
+
+    /// Returns whether records of clients must be refused, so that held records can still be delivered and cancelled.
+    pub fn lacks_space(&self, now: TimestampMs) -> bool {
+        self.reserve.is_touched(now, || self.disk_bytes())
+    }
+
+    /// Frees the preallocated blocks of all logs if the disk has little more than the reserve left. Blocks on the disk.
+    pub fn free_preallocated(&self) {
+        let has_enough = |space| has_free_reserves(RESERVES_LOW, space);
+        if self.disk_bytes().is_none_or(has_enough) {
+            return;
+        }
+        for (log, topic, partition) in self.logs() {
+            if let Err(error) = log.free_preallocated() {
+                warn!(%topic, partition, %error, "the log's preallocated blocks could not be freed");
+            }
+        }
+    }
+}
+
+fn checkpoint_timers_of(partition: &Partition, changes: u64, now: TimestampMs) {
+    if let Err(error) = partition.held().checkpoint_timers(changes, now)
+        && error.kind() != io::ErrorKind::TimedOut
+    {
+        warn!(topic = %partition.topic, partition = partition.key.index, %error,
+              "the timers' checkpoint failed; the next start replays more of the log");
+    }
+}
+
+#[cfg(test)]
+mod tests;

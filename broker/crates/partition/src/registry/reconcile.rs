@@ -1,0 +1,415 @@
+//! Opens and removes partitions, so that this node has those of the metadata image.
+//!
+//! A folder is made when the image has the partition. [`super::missing_folder`] decides about folders that were lost, and [`super::removal`]
+//! removes folders.
+
+use std::{
+    collections::BTreeSet,
+    io,
+    sync::{Arc, atomic::Ordering},
+};
+
+use metadata::{Image, Topic};
+use scheduler::StoreOptions;
+use settings::{Config, TopicConfig};
+use storage::{
+    kv::KvError,
+    log::{AppendError, Log, LogOptions, NeededRecords, OpenError, Remains, Role, remains},
+    units::{LeaderEpoch, Offset, PartitionKey, TopicId},
+};
+use thiserror::Error;
+use tracing::{error, info, warn};
+
+use super::{
+    BUSY_LOG_BYTES, Registry, Slot, folder_owner::claim, missing_folder::MissingFolder,
+    parallel::for_each_parallel,
+};
+use crate::{
+    dedup::DedupState,
+    held::{HeldRecords, RecoveryError},
+    message_ids,
+    offset_and_epoch::has_replicas,
+    partition::Partition,
+    replica::Replica,
+};
+
+/// If a start changed more timers than this, it writes a checkpoint of them at once.
+const CHANGED_TIMERS_MAX: u64 = 4 * 1024;
+/// The number of partitions that are opened at the same time. With twice as many, two thousand partitions open a fifth sooner, but a megabyte more
+/// of memory pages stays in use when their topic is gone.
+const OPEN_THREADS: usize = 4;
+
+/// A partition that is to be opened, or whose leader has changed.
+struct Missing<'a> {
+    topic: &'a Topic,
+    key: PartitionKey,
+    epoch: LeaderEpoch,
+    /// The node that leads; `None` while there is no leader.
+    leader: Option<i32>,
+    config: Arc<TopicConfig>,
+    /// Why no new log may be made in the place of a lost one; `None` if the log can be opened.
+    lost: Option<MissingFolder>,
+}
+
+/// Why a partition is offline.
+#[derive(Debug, Error)]
+enum OpenFailed {
+    #[error(transparent)]
+    Log(#[from] OpenError),
+    #[error("cannot take part in leader epoch: {0}")]
+    Epoch(#[from] AppendError),
+    #[error("writing partition.json: {0}")]
+    Claim(io::Error),
+    #[error("removing a folder without segments: {0}")]
+    Folder(#[from] io::Error),
+    #[error(transparent)]
+    Index(#[from] KvError),
+    #[error(transparent)]
+    Missing(MissingFolder),
+    #[error(transparent)]
+    Held(#[from] RecoveryError),
+    #[error(transparent)]
+    MessageIds(#[from] message_ids::RecoveryError),
+}
+
+impl OpenFailed {
+    /// Returns whether a later attempt may succeed. The disk may have space again, a file descriptor may be free, or the folder of an older
+    /// topic may be removed by then.
+    fn is_passing(&self) -> bool {
+        match self {
+            Self::Log(error) => {
+                matches!(error, OpenError::Io { .. } | OpenError::WrongTopicId { .. })
+            }
+            // The next image has a later epoch.
+            Self::Claim(_) | Self::Folder(_) | Self::Epoch(_) | Self::Index(_) => true,
+            Self::Missing(folder) => folder.is_passing(),
+            Self::Held(error) => error.is_passing(),
+            Self::MessageIds(error) => error.is_passing(),
+        }
+    }
+}
+
+impl Registry {
+    /// Opens and removes partitions so that this node has those of the image. Returns the deleted topics whose folders are gone. Blocks on the disk.
+    pub fn reconcile(&self, image: &Image) -> Vec<TopicId> {
+        let removed = self.remove_deleted(image);
+        self.options
+            .config
+            .follow(&image.broker_configs, &image.shared_settings.agreed);
+        self.open_topics(image);
+        self.reconciled.send_replace(image.version);
+        removed
+    }
+
+    /// Returns whether the next [`Self::reconcile`] may do what the last one could not.
+    pub fn wants_retry(&self) -> bool {
+        let passing = |slot: &Slot| matches!(slot, Slot::Offline { passing: true, .. });
+        self.removal_failed.load(Ordering::Relaxed) || self.slots.read().values().any(passing)
+    }
+
+    fn open_topics(&self, image: &Image) {
+        let retry = self.wants_retry();
+        let config = self.options.config.get();
+        let mut followed = self.followed.lock();
+        if followed.is_closed {
+            return;
+        }
+        let same_config = followed
+            .config
+            .as_deref()
+            .is_some_and(|c| c.is_same_as(&config));
+        let lacks_notes = followed.config.is_none() && !self.created.has_folder();
+        let mut work = Vec::new();
+        for topic in image.topics.values() {
+            let before = followed.topics.insert(topic.id, Arc::clone(topic));
+            let unchanged = before.is_some_and(|before| Arc::ptr_eq(&before, topic));
+            if retry || !same_config || !unchanged {
+                self.follow_topic(image, topic, &config, lacks_notes, &mut work);
+            }
+        }
+        followed.config = Some(config);
+        if lacks_notes
+            && work.is_empty()
+            && self.options.is_member
+            && let Err(error) = self.created.make_folder()
+        {
+            warn!(%error, "cannot make the folder topics; it is made with the first topic");
+        }
+        self.note_damaged(&work);
+        for_each_parallel(OPEN_THREADS, &work, |missing| self.open_missing(missing));
+        work.dedup_by_key(|missing| missing.topic.id);
+        for missing in &work {
+            self.record_created(missing.topic);
+        }
+    }
+
+    /// Publishes which replicas must leave the ISR. They are offline until then, so each reconcile has them in `work`.
+    fn note_damaged(&self, work: &[Missing<'_>]) {
+        let damaged: BTreeSet<_> = work
+            .iter()
+            .filter(|missing| matches!(missing.lost, Some(MissingFolder::InSync(_))))
+            .map(|missing| (missing.key.topic, missing.key.index))
+            .collect();
+        if *self.damaged.borrow() != damaged {
+            self.damaged.send_replace(damaged);
+        }
+    }
+
+    /// Gives the topic's settings to its open partitions, and adds the partitions that are not open to `work`.
+    fn follow_topic<'a>(
+        &self,
+        image: &Image,
+        topic: &'a Topic,
+        broker: &Config,
+        lacks_notes: bool,
+        work: &mut Vec<Missing<'a>>,
+    ) {
+        let config = Arc::new(TopicConfig::resolve(&topic.configs, broker));
+        for (index, replica) in (0i32..).zip(&topic.partitions) {
+            let key = PartitionKey {
+                topic: topic.id,
+                index,
+            };
+            if !replica.replicas.contains(&self.options.node_id) {
+                if self.get(key).is_some()
+                    && let Err(error) = self.remove_moved(topic, key)
+                {
+                    warn!(topic = topic.name, partition = index, %error, "the folder of a replica that other nodes have now cannot be removed");
+                }
+                continue;
+            }
+            let leader = (replica.leader >= 0).then_some(replica.leader);
+            let leads = !self.options.is_member || leader == Some(self.options.node_id);
+            let lost = match self.get(key) {
+                Some(Slot::Online(partition))
+                    if leads && partition.leader_epoch().0 == replica.leader_epoch =>
+                {
+                    if *partition.config() != *config {
+                        partition.set_config(Arc::clone(&config));
+                    }
+                    continue;
+                }
+                Some(Slot::Following(following))
+                    if !leads && following.epoch.0 == replica.leader_epoch =>
+                {
+                    if following.config != config {
+                        self.configure_replica(key, &config);
+                    }
+                    continue;
+                }
+                Some(Slot::Offline { passing: false, .. }) => continue,
+                Some(Slot::Online(_) | Slot::Following(_)) => None,
+                Some(Slot::Offline { .. }) | None => {
+                    self.missing_folder(image, topic, (index, replica), lacks_notes)
+                }
+            };
+            work.push(Missing {
+                topic,
+                key,
+                epoch: LeaderEpoch(replica.leader_epoch),
+                leader,
+                config: Arc::clone(&config),
+                lost,
+            });
+        }
+    }
+
+    /// Writes down that a topic's partitions were created, once all of them are open.
+    fn record_created(&self, topic: &Topic) {
+        let count = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
+        let here = (0i32..)
+            .zip(&topic.partitions)
+            .filter(|(_, partition)| partition.replicas.contains(&self.options.node_id));
+        let mut keys = here.map(|(index, _)| PartitionKey {
+            topic: topic.id,
+            index,
+        });
+        let is_open = |slot| matches!(slot, Some(Slot::Online(_) | Slot::Following(_)));
+        let all_open = keys.all(|key| is_open(self.get(key)));
+        if all_open && let Err(error) = self.created.record(topic.id, count) {
+            warn!(topic = topic.name, %error, "a partition folder that gets lost would not be missed");
+        }
+    }
+
+    fn open_missing(&self, missing: &Missing<'_>) {
+        let (topic, key) = (missing.topic, &missing.key);
+        let opened = if self.options.is_member {
+            self.take_role(missing)
+        } else {
+            self.open(missing).map(Slot::Online)
+        };
+        let slot = match opened {
+            Ok(slot) => slot,
+            Err(error) => {
+                let passing = error.is_passing();
+                let why: Arc<str> = error.to_string().into();
+                let is_logged = matches!(self.get(*key), Some(Slot::Offline { why: before, .. }) if before == why);
+                if !is_logged {
+                    error!(topic = topic.name, partition = key.index, %error, passing,
+                           "partition is offline");
+                }
+                Slot::Offline {
+                    topic: topic.name.as_str().into(),
+                    why,
+                    passing,
+                }
+            }
+        };
+        self.slots.write().insert(*key, slot);
+    }
+
+    /// Begins to lead or follow a partition of a cluster.
+    fn take_role(&self, missing: &Missing<'_>) -> Result<Slot, OpenFailed> {
+        let Missing {
+            topic,
+            key,
+            epoch,
+            leader,
+            config,
+            ..
+        } = missing;
+        let leads = *leader == Some(self.options.node_id);
+        let log = match self.get(*key) {
+            Some(Slot::Online(partition)) if leads => {
+                partition.begin_epoch(*epoch)?;
+                partition.set_config(Arc::clone(config));
+                // The fire loop has stopped to wait for offsets of the earlier epoch.
+                self.options.fire.watch(&partition);
+                return Ok(Slot::Online(partition));
+            }
+            Some(Slot::Online(partition)) => partition.step_down(*epoch)?,
+            Some(Slot::Following(replica)) => {
+                replica.preparation.stop();
+                Arc::clone(&replica.log)
+            }
+            Some(Slot::Offline { .. }) | None => self.open_log(missing)?,
+        };
+        let role = if leads { Role::Leader } else { Role::Follower };
+        log.set_config(config.log_config());
+        log.begin_epoch(*epoch, role)?;
+        if leads {
+            return Ok(Slot::Online(self.lead(missing, &log)?));
+        }
+        self.keep_ids_for(*key, config);
+        Ok(Slot::Following(Arc::new(Replica {
+            key: *key,
+            topic: topic.name.as_str().into(),
+            log,
+            epoch: *epoch,
+            id: rand::random(),
+            leader: *leader,
+            config: Arc::clone(config),
+            preparation: Arc::default(),
+            lacks_ids_to: Arc::default(),
+        })))
+    }
+
+    fn open(&self, missing: &Missing<'_>) -> Result<Arc<Partition>, OpenFailed> {
+        let log = self.open_log(missing)?;
+        self.lead(missing, &log)
+    }
+
+    fn open_log(&self, missing: &Missing<'_>) -> Result<Arc<Log>, OpenFailed> {
+        let Missing {
+            topic, key, config, ..
+        } = missing;
+        let o = &self.options;
+        let dir = o.data_dir.partition_dir(&topic.name, key.index);
+        if let Some(folder) = &missing.lost {
+            return Err(OpenFailed::Missing(folder.clone()));
+        }
+        if o.is_member && o.disk.exists(&dir) && remains(&*o.disk, &dir)? == Remains::Nothing {
+            // A new log would end before the log start that the other files have.
+            let name = format!("{}-{}", key.topic, key.index);
+            self.deleted.take(&dir, &name)?;
+        }
+        let options = LogOptions {
+            dir: dir.clone(),
+            topic_id: key.topic,
+            partition: key.index,
+            config: config.log_config(),
+            disk: Arc::clone(&o.disk),
+            syncer: o.syncer.clone(),
+            now_ms: o.clock.wall().0,
+        };
+        let (log, report) = if o.is_member {
+            Log::open_replica(options, Offset(0))?
+        } else {
+            Log::open(options)?
+        };
+        if report.cut_bytes > 0 {
+            warn!(
+                topic = topic.name,
+                partition = key.index,
+                cut_bytes = report.cut_bytes,
+                "a torn tail was cut from the log"
+            );
+        }
+        claim(&*o.disk, &dir, topic, key.index).map_err(OpenFailed::Claim)?;
+        if o.is_member && log.offsets().log_end == Offset(0) {
+            // The indexes can have entries of a folder that was lost.
+            self.forget_indexed(*key)?;
+        }
+        Ok(log)
+    }
+
+    /// Returns the partition over an open log, which this node leads. Finds the held records and message ids of the log up to its end: with other
+    /// replicas, all of it may be committed. In that case, the leader epoch must have begun in the log. Blocks on the disk.
+    fn lead(&self, missing: &Missing<'_>, log: &Arc<Log>) -> Result<Arc<Partition>, OpenFailed> {
+        let Missing {
+            topic,
+            key,
+            epoch,
+            config,
+            ..
+        } = missing;
+        let key = *key;
+        let o = &self.options;
+        let dir = o.data_dir.partition_dir(&topic.name, key.index);
+        let timers = StoreOptions::new(dir.join("timers"), Arc::clone(&o.disk));
+        let (name, keys) = (Arc::from(topic.name.as_str()), Arc::clone(&o.keys));
+        let held = HeldRecords::open(key, name, Arc::clone(log), timers, keys, o.clock.wall())?;
+        let rules = message_ids::Rules {
+            partition: key,
+            // Internal topics have no message ids.
+            window_ms: if topic.internal {
+                0
+            } else {
+                config.dedup_window_ms
+            },
+            now: o.clock.wall(),
+        };
+        let recent = message_ids::open(log, &o.dedup, rules)?;
+        let waiting = held.lock().timers.len();
+        let ids = DedupState {
+            recent,
+            index: Arc::clone(&o.dedup),
+        };
+        let metrics = o.metrics.topic(&topic.name);
+        let partition = Partition::new(held, ids, *epoch, Arc::clone(config), metrics);
+        // The first retention pass finds out which records are needed.
+        partition.set_needed(Some(NeededRecords::ALL));
+        let partition = Arc::new(partition);
+        // A node that is killed again and again must not read more of the logs each time.
+        let now = o.clock.wall();
+        if let Err(error) = partition.log().checkpoint_if_long(BUSY_LOG_BYTES, now.0) {
+            warn!(topic = topic.name, partition = key.index, %error, "the log could not be checkpointed");
+        }
+        // With replicas, it would have to wait until they have the log's end.
+        if !has_replicas(partition.log())
+            && let Err(error) = partition.held().checkpoint_timers(CHANGED_TIMERS_MAX, now)
+        {
+            warn!(topic = topic.name, partition = key.index, %error, "timers could not be checkpointed");
+        }
+        if waiting > 0 || partition.held().uncommitted_front().is_some() {
+            info!(
+                topic = topic.name,
+                partition = key.index,
+                pending = waiting,
+                "held records found"
+            );
+            o.fire.watch(&partition);
+        }
+        Ok(partition)
+    }
+}

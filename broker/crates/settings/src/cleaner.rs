@@ -1,0 +1,36 @@
+//! The settings of log compaction.
+
+use std::time::Duration;
+
+use storage::log::BYTES_PER_KEY;
+
+use crate::{ConfigError, Loaded};
+
+/// The settings of the cleaner, which compacts logs.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct CleanerConfig {
+    /// `log.cleaner.enable`
+    pub enabled: bool,
+    /// `log.cleaner.backoff.ms`
+    pub backoff: Duration,
+    /// `log.cleaner.dedupe.buffer.size`
+    pub dedupe_buffer_bytes: usize,
+    /// `log.cleaner.io.max.bytes.per.second`
+    pub bytes_per_second: f64,
+}
+
+impl CleanerConfig {
+    pub(super) fn read(l: &Loaded) -> Result<Self, ConfigError> {
+        Ok(Self {
+            enabled: l.flag("log.cleaner.enable")?,
+            backoff: l.millis("log.cleaner.backoff.ms")?,
+            dedupe_buffer_bytes: l.number("log.cleaner.dedupe.buffer.size")?,
+            bytes_per_second: l.number("log.cleaner.io.max.bytes.per.second")?,
+        })
+    }
+
+    /// Returns how many different keys one pass over a log can remember.
+    pub fn keys_max(&self) -> usize {
+        (self.dedupe_buffer_bytes / BYTES_PER_KEY).max(1)
+    }
+}

@@ -1,0 +1,216 @@
+//! The settings of forwarding to another Kafka cluster.
+
+use std::{collections::BTreeMap, path::PathBuf};
+
+use security::{client_settings::is_secret, secret::is_reference};
+
+use crate::{ConfigError, ForwardOptions, Loaded};
+
+const CLIENT: &str = "forward.client";
+
+/// The settings of forwarding.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ForwardConfig {
+    /// The forward job that the settings define: its id and its options.
+    pub job: Option<(String, ForwardOptions)>,
+    /// `forward.retention.ms`; `None` for no limit.
+    pub retention_ms: Option<i64>,
+    /// `forward.retention.bytes`; `None` for no limit.
+    pub retention_bytes: Option<u64>,
+    /// `forward.worker`
+    pub worker: Option<PathBuf>,
+    /// `forward.worker.config`
+    pub worker_config: Option<PathBuf>,
+}
+
+impl ForwardConfig {
+    pub(super) fn read(l: &Loaded) -> Result<Self, ConfigError> {
+        Ok(Self {
+            job: job(l)?,
+            retention_ms: Some(l.number("forward.retention.ms")?).filter(|ms| *ms >= 0),
+            retention_bytes: l.number::<i64>("forward.retention.bytes")?.try_into().ok(),
+            worker: l.given("forward.worker").map(Into::into),
+            worker_config: l.given("forward.worker.config").map(Into::into),
+        })
+    }
+}
+
+fn job(l: &Loaded) -> Result<Option<(String, ForwardOptions)>, ConfigError> {
+    let options = ForwardOptions {
+        topics: list(l.text("forward.topics")),
+        bootstrap_servers: list(l.text("forward.bootstrap.servers")).join(","),
+        topic_prefix: l.text("forward.topic.prefix").to_owned(),
+        all_records: l.flag("forward.all.records")?,
+        dead_letter_topic: l.text("forward.dead.letter.topic").to_owned(),
+        client_settings: client_settings(l.text(CLIENT)),
+        at_least_once: l.flag("forward.at.least.once")?,
+        external_worker: false,
+    };
+    // Secrets must not get into the settings that the node shows, even if they define no job.
+    options
+        .check_client_settings()
+        .map_err(|why| l.invalid_hidden(CLIENT, &why))?;
+    match (options.bootstrap_servers.is_empty(), options.topics.len()) {
+        (true, 0) => return Ok(None),
+        (true, _) => {
+            let why = "set forward.bootstrap.servers, too: the cluster that the topics go to";
+            return Err(l.invalid("forward.topics", why));
+        }
+        (false, 0) => {
+            let why = "set forward.topics, too: for example forward.topics=*";
+            return Err(l.invalid("forward.bootstrap.servers", why));
+        }
+        (false, _) => {}
+    }
+    let id = l.text("forward.job");
+    if !ForwardOptions::is_job_id(id) {
+        let why = "allowed are up to 100 letters, digits, '.', '_' and '-'";
+        return Err(l.invalid("forward.job", why));
+    }
+    options.check().map_err(|invalid| {
+        let key = match invalid.field {
+            "topics" => "forward.topics",
+            "bootstrap_servers" => "forward.bootstrap.servers",
+            "topic_prefix" => "forward.topic.prefix",
+            "dead_letter_topic" => "forward.dead.letter.topic",
+            // The value may have a secret.
+            _ => return l.invalid_hidden(CLIENT, &invalid.why),
+        };
+        l.invalid(key, &invalid.why)
+    })?;
+    Ok(Some((id.to_owned(), options)))
+}
+
+fn list(text: &str) -> Vec<String> {
+    let items = text.split([',', ' ']).map(str::trim);
+    items
+        .filter(|item| !item.is_empty())
+        .map(str::to_owned)
+        .collect()
+}
+
+/// Returns whether a text can be the name of a setting of librdkafka. Most names have a dot.
+fn is_client_setting(text: &str) -> bool {
+    let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "._".contains(c);
+    text.chars().all(is_allowed)
+        && (text.contains('.') || ["acks", "debug", "retries"].contains(&text))
+}
+
+/// Parses `KEY=VALUE`, separated by commas. A part that does not begin with the name of a setting belongs to the value before it, as in
+/// `debug=broker,security`.
+fn client_settings(text: &str) -> BTreeMap<String, String> {
+    let mut settings: Vec<(String, String)> = Vec::new();
+    for part in text.split(',') {
+        let pair = part.split_once('=');
+        let pair = pair.filter(|(name, _)| settings.is_empty() || is_client_setting(name.trim()));
+        match (pair, settings.last_mut()) {
+            (Some((name, value)), _) => {
+                settings.push((name.trim().to_owned(), value.trim().to_owned()));
+            }
+            (None, Some((_, value))) => {
+                value.push(',');
+                value.push_str(part.trim());
+            }
+            (None, None) if part.trim().is_empty() => {}
+            (None, None) => settings.push((part.trim().to_owned(), String::new())),
+        }
+    }
+    settings.into_iter().collect()
+}
+
+/// Returns the part of `forward.client` that a setting is: all of it, or one such as `forward.client.sasl.mechanism`. Returns `None` for other
+/// settings.
+pub(super) fn client_part(name: &str, value: &str) -> Option<String> {
+    match name.strip_prefix(CLIENT)? {
+        "" => Some(value.to_owned()),
+        rest => Some(format!("{}={value}", rest.strip_prefix('.')?)),
+    }
+}
+
+/// Returns the part of `forward.client` for an environment variable such as `CHRONOS_FORWARD_CLIENT_SASL_MECHANISM`. A secret stays in the
+/// variable, where the worker reads it.
+pub(super) fn client_part_of_env(variable: &str, value: &str) -> Option<String> {
+    let name = variable.strip_prefix("CHRONOS_FORWARD_CLIENT_")?;
+    let name = name.to_ascii_lowercase().replace('_', ".");
+    Some(if is_secret(&name) && !is_reference(value) {
+        format!("{name}=env:{variable}")
+    } else {
+        format!("{name}={value}")
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Config, load};
+
+    fn read(file: &str, env: &[(&str, &str)]) -> Result<ForwardConfig, String> {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("c.toml");
+        std::fs::write(&path, file).unwrap();
+        let env: Vec<_> = env
+            .iter()
+            .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
+            .collect();
+        let loaded = load(Some(&path), &env, &[]).map_err(|error| error.to_string())?;
+        let config = Config::new(loaded).map_err(|error| error.to_string())?;
+        Ok(config.forward)
+    }
+
+    #[test]
+    fn a_section_of_the_file_defines_a_job() {
+        let file = r#"
+            [forward]
+            bootstrap.servers = ["kafka-1:9092", "kafka-2:9092"]
+            topics = "orders, payments-*"
+            client.security.protocol = "SASL_SSL"
+            client.debug = "broker,security"
+            client.sasl.oauthbearer.extensions = "logicalCluster=a,identityPoolId=b"
+        "#;
+        let secret = ("CHRONOS_FORWARD_CLIENT_SASL_PASSWORD", "hunter2");
+        let (id, options) = read(file, &[secret]).unwrap().job.unwrap();
+        assert_eq!(id, "default");
+        assert_eq!(options.bootstrap_servers, "kafka-1:9092,kafka-2:9092");
+        assert_eq!(options.topics, ["orders", "payments-*"]);
+        let client: Vec<_> = options.client_settings.into_iter().collect();
+        let expected = [
+            ("debug", "broker,security"),
+            (
+                "sasl.oauthbearer.extensions",
+                "logicalCluster=a,identityPoolId=b",
+            ),
+            ("sasl.password", "env:CHRONOS_FORWARD_CLIENT_SASL_PASSWORD"),
+            ("security.protocol", "SASL_SSL"),
+        ];
+        let expected = expected.map(|(name, value)| (name.to_owned(), value.to_owned()));
+        assert_eq!(client, expected);
+        assert_eq!(read("", &[]).unwrap().job, None);
+    }
+
+    #[test]
+    fn a_job_that_lacks_something_is_refused_without_secrets() {
+        for (file, expected) in [
+            ("forward.topics = \"a\"", "forward.bootstrap.servers"),
+            (
+                "forward.client = \"sasl.username=a sasl.password=hunter2\"",
+                "further settings",
+            ),
+            (
+                "forward.client = \"sasl.password:hunter2\"",
+                "write KEY=VALUE",
+            ),
+            ("forward.bootstrap.servers = \"a:1\"", "forward.topics"),
+            (
+                "forward.topics = \"a\"\nforward.bootstrap.servers = \"a:1\"\nforward.client.sasl.password = \"hunter2\"",
+                "sasl.password is a secret",
+            ),
+            (
+                "forward.client.sasl.password = \"hunter2\"",
+                "sasl.password is a secret",
+            ),
+        ] {
+            let why = read(file, &[]).unwrap_err();
+            assert!(why.contains(expected) && !why.contains("hunter2"), "{why}");
+        }
+    }
+}

@@ -1,0 +1,247 @@
+//! The options of forward jobs, and their checks. The metadata stores the options, so the names of their fields must not change.
+
+use std::collections::BTreeMap;
+
+use security::{
+    client_settings::{check_name, is_secret, name_only},
+    secret::is_reference,
+};
+use serde::{Deserialize, Serialize};
+
+const LIST_MAX: usize = 100;
+const NAME_LEN_MAX: usize = 249;
+const VALUE_LEN_MAX: usize = 4_096;
+/// Settings that run a command, load a library, or ask the metadata service of a cloud. Clients of the node must not be able to do that.
+const LOCAL: [&str; 5] = [
+    "plugin.library.paths",
+    "sasl.oauthbearer.metadata.authentication.type",
+    "sasl.kerberos.kinit.cmd",
+    "ssl.engine.location",
+    "ssl.providers",
+];
+
+/// An option that is not valid.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct InvalidOption {
+    /// The field of [`ForwardOptions`].
+    pub field: &'static str,
+    /// The reason, without secrets.
+    pub why: String,
+}
+
+fn is_name_char(c: char) -> bool {
+    c.is_ascii_alphanumeric() || "._-".contains(c)
+}
+
+fn check_topic(pattern: &str) -> Result<(), String> {
+    if pattern == ".*" {
+        return Err("for all topics, write * instead of .*".into());
+    }
+    let is_allowed = |c: char| is_name_char(c) || c == '*';
+    if (1..=NAME_LEN_MAX).contains(&pattern.len()) && pattern.chars().all(is_allowed) {
+        Ok(())
+    } else {
+        Err(format!(
+            "'{}' is not a topic name; allowed are letters, digits, '.', '_' and '-', and * for any text",
+            pattern.escape_debug()
+        ))
+    }
+}
+
+fn check_client_setting(name: &str, value: &str) -> Result<(), String> {
+    let is_name = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "._".contains(c);
+    if name.is_empty() || !name.chars().all(is_name) {
+        return Err(format!(
+            "'{}' is not a setting of librdkafka; write KEY=VALUE",
+            name_only(name)
+        ));
+    }
+    check_name(name)?;
+    if LOCAL.contains(&name) {
+        return Err(format!(
+            "{name} uses programs or rights of the node's machine; it is allowed only with `chronosctl forward run --to`"
+        ));
+    }
+    if is_secret(name) && !is_reference(value) {
+        return Err(format!(
+            "{name} is a secret, which the node does not store; write it to a file and set {name}=file:PATH, or {name}=env:NAME for an environment variable of the node"
+        ));
+    }
+    let mut others = value
+        .split([',', ';', ' '])
+        .skip(1)
+        .filter_map(|other| other.split_once('='));
+    if !is_secret(name) && others.any(|(other, _)| is_secret(other)) {
+        return Err(format!(
+            "the value of {name} has further settings; give each one by itself"
+        ));
+    }
+    if value.len() > VALUE_LEN_MAX || value.contains(char::is_control) {
+        return Err(format!(
+            "{name}: allowed are up to {VALUE_LEN_MAX} bytes without line breaks"
+        ));
+    }
+    Ok(())
+}
+
+impl ForwardOptions {
+    /// Returns whether a text can be the id of a job.
+    pub fn is_job_id(text: &str) -> bool {
+        (1..=100).contains(&text.len()) && text.chars().all(is_name_char)
+    }
+
+    /// Returns the options as clients and support may see them. Earlier releases have stored secrets that this one refuses.
+    #[must_use]
+    pub fn without_secrets(&self) -> Self {
+        let mut options = self.clone();
+        for (name, value) in &mut options.client_settings {
+            if is_secret(name) && !is_reference(value) {
+                *value = "…".into();
+            }
+        }
+        options
+    }
+
+    /// Fails if an option is not valid.
+    pub fn check(&self) -> Result<(), InvalidOption> {
+        let invalid = |field| move |why| InvalidOption { field, why };
+        let topics = invalid("topics");
+        if !(1..=LIST_MAX).contains(&self.topics.len()) {
+            return Err(topics(format!(
+                "name 1 to {LIST_MAX} topics, or a pattern with *"
+            )));
+        }
+        for topic in &self.topics {
+            check_topic(topic).map_err(topics)?;
+        }
+        let servers = &self.bootstrap_servers;
+        if servers.is_empty() || servers.len() > VALUE_LEN_MAX {
+            let why = "name the other Kafka cluster: HOST:PORT, separated by commas";
+            return Err(invalid("bootstrap_servers")(why.into()));
+        }
+        if let Some(wrong) = servers
+            .chars()
+            .find(|c| !is_name_char(*c) && !"[]:,".contains(*c))
+        {
+            let why =
+                format!("has the character {wrong:?}; allowed is HOST:PORT, separated by commas");
+            return Err(invalid("bootstrap_servers")(why));
+        }
+        for (field, name) in [
+            ("topic_prefix", &self.topic_prefix),
+            ("dead_letter_topic", &self.dead_letter_topic),
+        ] {
+            if name.len() > NAME_LEN_MAX || !name.chars().all(is_name_char) {
+                let why = "allowed are letters, digits, '.', '_' and '-'";
+                return Err(invalid(field)(why.into()));
+            }
+        }
+        self.check_client_settings()
+            .map_err(invalid("client_settings"))
+    }
+
+    /// Fails with a reason if a setting of the target's client is not allowed.
+    pub fn check_client_settings(&self) -> Result<(), String> {
+        if self.client_settings.len() > LIST_MAX {
+            return Err(format!("has more than {LIST_MAX} settings"));
+        }
+        let mut settings = self.client_settings.iter();
+        settings.try_for_each(|(name, value)| check_client_setting(name, value))
+    }
+}
+
+/// The options of a forward job.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ForwardOptions {
+    /// Names of topics, or patterns in which `*` stands for any text.
+    pub topics: Vec<String>,
+    /// The addresses of the target.
+    pub bootstrap_servers: String,
+    /// The text before the names of the topics in the target.
+    pub topic_prefix: String,
+    /// Whether ordinary records are forwarded, too.
+    pub all_records: bool,
+    /// The topic for records that the target refuses; empty if there is none.
+    pub dead_letter_topic: String,
+    /// The settings of the target's client. They have no secrets, only where to read them.
+    pub client_settings: BTreeMap<String, String>,
+    /// Whether a crash may duplicate records.
+    pub at_least_once: bool,
+    /// Whether the worker runs elsewhere, so that the node does not start it.
+    pub external_worker: bool,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn options() -> ForwardOptions {
+        ForwardOptions {
+            topics: vec!["orders".into()],
+            bootstrap_servers: "kafka:9092,[::1]:9093".into(),
+            ..ForwardOptions::default()
+        }
+    }
+
+    fn field(options: &ForwardOptions) -> Option<&'static str> {
+        options.check().err().map(|invalid| invalid.field)
+    }
+
+    #[test]
+    fn wrong_options_are_refused() {
+        assert_eq!(field(&options()), None);
+        for topics in [&[][..], &[""], &["a b"], &[".*"], &["(a|b)"]] {
+            let topics = topics.iter().map(|topic| (*topic).to_owned()).collect();
+            let options = ForwardOptions {
+                topics,
+                ..options()
+            };
+            assert_eq!(field(&options), Some("topics"));
+        }
+        for servers in ["", "kafka 9092", "http://kafka:9092"] {
+            let options = ForwardOptions {
+                bootstrap_servers: servers.into(),
+                ..options()
+            };
+            assert_eq!(field(&options), Some("bootstrap_servers"), "{servers}");
+        }
+        let options = ForwardOptions {
+            topic_prefix: "a/".into(),
+            ..options()
+        };
+        assert_eq!(field(&options), Some("topic_prefix"));
+    }
+
+    #[test]
+    fn secrets_are_refused_without_repeating_them() {
+        for (name, value, is_allowed) in [
+            ("security.protocol", "SASL_SSL", true),
+            ("sasl.password", "file:/run/secrets/kafka", true),
+            ("sasl.password", "env:SECRET", true),
+            ("sasl.password", "hunter2", false),
+            ("sasl.pasword", "hunter2", false),
+            (
+                "sasl.jaas.config",
+                "M required password=\"hunter2\";",
+                false,
+            ),
+            ("acks", "1", false),
+            ("ssl.truststore.location", "a.jks", false),
+            ("ssl.key.pem", "hunter2", false),
+            ("sasl.oauthbearer.client.secret", "hunter2", false),
+            ("plugin.library.paths", "hunter2", false),
+            ("debug", "hunter2\n", false),
+        ] {
+            let options = ForwardOptions {
+                client_settings: [(name.to_owned(), value.to_owned())].into(),
+                ..options()
+            };
+            let checked = options.check();
+            assert_eq!(checked.is_ok(), is_allowed, "{name}");
+            let why = checked.err().map(|invalid| invalid.why);
+            assert!(!why.unwrap_or_default().contains("hunter2"), "{name}");
+            let shown = format!("{:?}", options.without_secrets());
+            assert!(!(is_secret(name) && shown.contains("hunter2")), "{shown}");
+        }
+    }
+}

@@ -1,0 +1,67 @@
+//! The settings of a cluster of several nodes.
+
+use super::key::{Key, key};
+use crate::kind::{I64, Kind};
+
+pub(super) const KEYS: [Key; 10] = [
+    key(
+        "cluster.seeds",
+        Kind::Text,
+        "",
+        "Addresses of the nodes that form the cluster: HOST:PORT, separated by commas, the same on each node. One name can stand for all nodes. Without them, the node runs alone.",
+    ),
+    key(
+        "cluster.listen",
+        Kind::Text,
+        "",
+        "Address for the other nodes: ADDRESS:PORT. Needed if it does not follow from cluster.seeds, because several or none of them belong to this machine.",
+    ),
+    key(
+        "cluster.advertised",
+        Kind::Text,
+        "",
+        "Address at which the other nodes reach this one: HOST:PORT. By default it is the seed of this node, or else cluster.listen. Needed behind NAT.",
+    ),
+    key(
+        "cluster.secret",
+        Kind::Secret,
+        "",
+        "Secret that all nodes of the cluster know, or file:PATH or env:NAME to read it from there. Needed if cluster.listen or cluster.advertised is not a loopback address.",
+    ),
+    key(
+        "cluster.clock.skew.max.ms",
+        Kind::Long(1, I64),
+        "1000",
+        "How far the clock of a node may be from those of the others, in milliseconds. Beyond that, the node leads only if no other can.",
+    ),
+    key(
+        "cluster.heartbeat.interval.ms",
+        Kind::Long(10, 10_000),
+        "100",
+        "Interval of the controller's heartbeats to the other voters, in milliseconds. At most half of cluster.election.timeout.ms.",
+    ),
+    key(
+        "cluster.election.timeout.ms",
+        Kind::Long(100, 60_000),
+        "300",
+        "Time for one round of an election of the controller, in milliseconds. It must be longer than a round trip and two syncs together.",
+    ),
+    key(
+        "cluster.session.timeout.ms",
+        Kind::Long(2_000, 300_000),
+        "2000",
+        "Silence in either direction after which a node is lost, and after which a node without a majority stops serving clients, in milliseconds.",
+    ),
+    key(
+        "replica.lag.time.max.ms",
+        Kind::Long(1, I64),
+        "10000",
+        "How long a replica may lack records of its leader before it is no longer in sync, in milliseconds.",
+    ),
+    key(
+        "broker.rack",
+        Kind::Text,
+        "",
+        "Rack of this node. The replicas of a partition are placed in different racks.",
+    ),
+];

@@ -1,0 +1,31 @@
+//! The settings of held records and message ids.
+
+use super::key::{Key, key};
+use crate::kind::{I32, I64, Kind};
+
+pub(super) const KEYS: [Key; 4] = [
+    key(
+        "dedup.index.interval.ms",
+        Kind::Int(1, I32),
+        "10000",
+        "Longest time that message ids stay in memory before they are written to their index, in milliseconds. After a crash, the node reads newer ones from the logs.",
+    ),
+    key(
+        "dedup.window.ms",
+        Kind::Long(0, I64),
+        "604800000",
+        "How long a message id is remembered, in milliseconds (7 days). A record whose chronos-message-id is remembered is a duplicate and is not appended. 0 turns this off.",
+    ),
+    key(
+        "schedule.max.delay.ms",
+        Kind::Long(0, I64),
+        "31622400000",
+        "Longest delay of a held record, in milliseconds (366 days).",
+    ),
+    key(
+        "schedule.header.aliases",
+        Kind::Text,
+        "",
+        "Headers of other schedulers that set a delivery time as well: a comma-separated list of NAME:UNIT. Units are s and ms (since 1970), after-s and after-ms (from now).",
+    ),
+];

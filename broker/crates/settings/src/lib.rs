@@ -1,0 +1,65 @@
+//! The settings of the node and of its topics.
+//!
+//! ```text
+//! defaults, settings file, environment, --set, changes by clients ──load──> Loaded (text) ──> Config (typed) ──> LiveConfig
+//! Config, own settings of a topic ──> TopicConfig (typed)
+//! ```
+//! If several sources have a value for a setting, the last of them is in force. Settings have Kafka's names where Kafka has the setting; in the
+//! environment, `a.b` is `CHRONOS_A_B`. The node does not start if a setting is unknown, or if settings contradict each other.
+//! In a cluster, the defaults of topics on which the nodes have agreed replace those of the node's file, environment and `--set`.
+//!
+//! [`keys()`] returns the table of all settings of the node. [`topic_config`] has the table of topic settings.
+
+mod access;
+mod address;
+mod altered;
+mod cleaner;
+mod cluster;
+mod cluster_timeouts;
+mod config;
+pub mod consumer_groups;
+mod earlier;
+mod entry;
+mod forward;
+mod forward_options;
+mod groups;
+mod keys;
+mod kind;
+mod listeners;
+mod live;
+mod load;
+mod overrides;
+mod protection;
+mod shared;
+mod shared_names;
+mod suggest;
+#[cfg(test)]
+mod tests;
+pub mod topic_config;
+mod transactions;
+mod values;
+
+pub use access::{AccessConfig, Password};
+pub use address::join_address;
+pub use cleaner::CleanerConfig;
+pub use cluster::ClusterConfig;
+pub use cluster_timeouts::ClusterTimeouts;
+pub use config::Config;
+pub use consumer_groups::{Assignor, Assignors, ConsumerConfig, Migration};
+pub use earlier::earlier_value;
+pub use entry::{ConfigEntry, Synonym, source};
+pub use forward::ForwardConfig;
+pub use forward_options::{ForwardOptions, InvalidOption};
+pub use groups::GroupConfig;
+pub use keys::{CODECS, Key, find_key, keys};
+pub use kind::{Kind, list_items};
+pub use listeners::{ListenerConfig, Listeners, PLAINTEXT};
+pub use live::LiveConfig;
+pub use load::{Change, ConfigError, Layer, Loaded, Sources, load, warn_of_unknown_variables};
+pub use overrides::Overrides;
+pub use protection::{Protection, SaslConfig};
+pub use shared_names::{
+    DEFAULT_REPLICAS, MIN_INSYNC, OF_CONTROLLER, SettingValues, UNCLEAN_ELECTIONS,
+};
+pub use topic_config::TopicConfig;
+pub use transactions::TransactionConfig;

@@ -1,0 +1,278 @@
+//! The table of topic settings: those of Kafka 4.3 with its types, limits and defaults, and our own, which begin with `chronos.`.
+
+use crate::{CODECS, Config, Kind};
+
+/// A setting of a topic.
+pub(super) struct Key {
+    pub(super) name: &'static str,
+    pub(super) kind: Kind,
+    pub(super) default: Fallback,
+    pub(super) doc: &'static str,
+    /// Only the default is supported: any other value is refused.
+    pub(super) fixed: bool,
+}
+
+/// The default of a topic setting.
+#[derive(Clone, Copy)]
+pub(super) enum Fallback {
+    /// The value of the broker setting with this name.
+    Broker(&'static str),
+    /// The value of the broker setting with this name; if it is unset, the result of the function.
+    BrokerOr(&'static str, fn(&Config) -> String),
+    /// This value.
+    Value(&'static str),
+}
+
+use Fallback::{Broker, BrokerOr, Value};
+
+const fn acts(name: &'static str, kind: Kind, default: Fallback, doc: &'static str) -> Key {
+    Key {
+        name,
+        kind,
+        default,
+        doc,
+        fixed: false,
+    }
+}
+
+const fn later(name: &'static str, kind: Kind, default: Fallback, doc: &'static str) -> Key {
+    Key {
+        fixed: true,
+        ..acts(name, kind, default, doc)
+    }
+}
+
+const I32: i64 = i32::MAX as i64;
+const I64: i64 = i64::MAX;
+
+/// All topic settings, sorted by name.
+pub(super) const TOPIC_KEYS: [Key; 38] = [
+    acts(
+        "chronos.dedup.window.ms",
+        Kind::Long(0, I64),
+        Broker("dedup.window.ms"),
+        "How long a message id is remembered, in milliseconds. A record whose chronos-message-id is remembered in its partition is a duplicate and is not appended. 0 turns this off.",
+    ),
+    acts(
+        "chronos.schedule.enable",
+        Kind::Bool,
+        Value("true"),
+        "Act on the chronos- headers of produced records. If false, records are appended at once, and duplicates are not detected.",
+    ),
+    acts(
+        "chronos.schedule.max.pending.bytes",
+        Kind::Long(-1, I64),
+        Value("-1"),
+        "Largest total size of the topic's held records, in bytes. In a cluster, each node counts the partitions that it leads. A batch that would exceed it is refused. -1 sets no limit.",
+    ),
+    acts(
+        "chronos.schedule.max.pending.records",
+        Kind::Long(-1, I64),
+        Value("-1"),
+        "Largest number of held records in the topic. In a cluster, each node counts the partitions that it leads. A batch that would exceed it is refused. -1 sets no limit.",
+    ),
+    acts(
+        "cleanup.policy",
+        Kind::ListOf(&["compact", "delete"]),
+        Broker("log.cleanup.policy"),
+        "How old records are removed: delete removes whole segments, compact keeps only the last record of each key. Both may be set, or neither.",
+    ),
+    acts(
+        "compression.gzip.level",
+        Kind::IntOrMinusOne(1, 9),
+        Broker("compression.gzip.level"),
+        "Compression level if compression.type is gzip. -1 selects gzip's default.",
+    ),
+    acts(
+        "compression.lz4.level",
+        Kind::Int(1, 17),
+        Broker("compression.lz4.level"),
+        "Compression level if compression.type is lz4.",
+    ),
+    acts(
+        "compression.type",
+        Kind::OneOf(&CODECS),
+        Broker("compression.type"),
+        "Codec of stored batches. With producer, batches stay as they were sent.",
+    ),
+    acts(
+        "compression.zstd.level",
+        Kind::Int(-131_072, 22),
+        Broker("compression.zstd.level"),
+        "Compression level if compression.type is zstd.",
+    ),
+    acts(
+        "delete.retention.ms",
+        Kind::Long(0, I64),
+        Broker("log.cleaner.delete.retention.ms"),
+        "How long compaction keeps a tombstone (a record that deletes its key), in milliseconds.",
+    ),
+    acts(
+        "file.delete.delay.ms",
+        Kind::Long(0, I64),
+        Broker("log.segment.delete.delay.ms"),
+        "How long a deleted segment file stays on the disk, in milliseconds.",
+    ),
+    acts(
+        "flush.messages",
+        Kind::Long(1, I64),
+        Broker("log.flush.interval.messages"),
+        "Sync a log after so many messages. The last of them is acknowledged after the sync.",
+    ),
+    acts(
+        "flush.ms",
+        Kind::Long(0, I64),
+        BrokerOr("log.flush.interval.ms", |_| I64.to_string()),
+        "Longest time before an append is synced, in milliseconds.",
+    ),
+    acts(
+        "flush.policy",
+        Kind::OneOf(&["ack", "interval", "os"]),
+        Broker("flush.policy"),
+        "When an append is committed. With ack: when it is synced to disk. With interval and os: at once; interval also syncs each log every flush.interval.ms.",
+    ),
+    later(
+        "follower.replication.throttled.replicas",
+        Kind::ListOf(&[]),
+        Value(""),
+        "Replicas whose replication is throttled on the follower.",
+    ),
+    acts(
+        "index.interval.bytes",
+        Kind::Int(0, I32),
+        Broker("log.index.interval.bytes"),
+        "Number of log bytes between two index entries.",
+    ),
+    later(
+        "leader.replication.throttled.replicas",
+        Kind::ListOf(&[]),
+        Value(""),
+        "Replicas whose replication is throttled on the leader.",
+    ),
+    later(
+        "local.retention.bytes",
+        Kind::Long(-2, I64),
+        Broker("log.local.retention.bytes"),
+        "Tiered storage: size of the segments that stay on the local disk, in bytes.",
+    ),
+    later(
+        "local.retention.ms",
+        Kind::Long(-2, I64),
+        Broker("log.local.retention.ms"),
+        "Tiered storage: how long segments stay on the local disk, in milliseconds.",
+    ),
+    acts(
+        "max.compaction.lag.ms",
+        Kind::Long(1, I64),
+        Broker("log.cleaner.max.compaction.lag.ms"),
+        "Age at which a record must be compacted, in milliseconds.",
+    ),
+    acts(
+        "max.message.bytes",
+        Kind::Int(0, I32),
+        Broker("message.max.bytes"),
+        "Largest record batch, in bytes.",
+    ),
+    acts(
+        "message.timestamp.after.max.ms",
+        Kind::Long(0, I64),
+        Broker("log.message.timestamp.after.max.ms"),
+        "How far in the future a record's timestamp may be, in milliseconds.",
+    ),
+    acts(
+        "message.timestamp.before.max.ms",
+        Kind::Long(0, I64),
+        Broker("log.message.timestamp.before.max.ms"),
+        "How old a record's timestamp may be when it is produced, in milliseconds.",
+    ),
+    acts(
+        "message.timestamp.type",
+        Kind::OneOf(&["CreateTime", "LogAppendTime"]),
+        Broker("log.message.timestamp.type"),
+        "Whether a record's timestamp is the time when the producer created it or the time when the node appended it.",
+    ),
+    acts(
+        "min.cleanable.dirty.ratio",
+        Kind::Double(0.0, 1.0),
+        Broker("log.cleaner.min.cleanable.ratio"),
+        "Share of a log that must be new since its last compaction before it is compacted again.",
+    ),
+    acts(
+        "min.compaction.lag.ms",
+        Kind::Long(0, I64),
+        Broker("log.cleaner.min.compaction.lag.ms"),
+        "Age that a record must have before it is compacted, in milliseconds.",
+    ),
+    acts(
+        "min.insync.replicas",
+        Kind::Int(1, I32),
+        Broker("min.insync.replicas"),
+        "Number of replicas that must have a record before a producer with acks=all gets a response.",
+    ),
+    later(
+        "preallocate",
+        Kind::Bool,
+        Broker("log.preallocate"),
+        "Allocate all space of a segment when it is created.",
+    ),
+    later(
+        "remote.log.copy.disable",
+        Kind::Bool,
+        Value("false"),
+        "Tiered storage: stop copying segments to it.",
+    ),
+    later(
+        "remote.log.delete.on.disable",
+        Kind::Bool,
+        Value("false"),
+        "Tiered storage: delete the copied segments when it is turned off.",
+    ),
+    later(
+        "remote.storage.enable",
+        Kind::Bool,
+        Value("false"),
+        "Tiered storage: copy closed segments to it.",
+    ),
+    acts(
+        "retention.bytes",
+        Kind::Long(i64::MIN, I64),
+        Broker("log.retention.bytes"),
+        "Size at which a partition's oldest segments are removed, in bytes. -1 sets no limit.",
+    ),
+    acts(
+        "retention.ms",
+        Kind::Long(-1, I64),
+        BrokerOr("log.retention.ms", |b| b.retention_ms.to_string()),
+        "How long records are kept, in milliseconds. -1 keeps them for ever.",
+    ),
+    acts(
+        "segment.bytes",
+        Kind::Int(1024 * 1024, I32),
+        Broker("log.segment.bytes"),
+        "Size at which a segment is closed, in bytes.",
+    ),
+    later(
+        "segment.index.bytes",
+        Kind::Int(4, I32),
+        Broker("log.index.size.max.bytes"),
+        "Largest index of a segment, in bytes.",
+    ),
+    later(
+        "segment.jitter.ms",
+        Kind::Long(0, I64),
+        Value("0"),
+        "Largest random time by which segment.ms is shortened, in milliseconds.",
+    ),
+    acts(
+        "segment.ms",
+        Kind::Long(1, I64),
+        BrokerOr("log.roll.ms", |b| b.segment_ms.to_string()),
+        "Age at which a segment is closed, in milliseconds.",
+    ),
+    acts(
+        "unclean.leader.election.enable",
+        Kind::Bool,
+        Broker("unclean.leader.election.enable"),
+        "Allow a replica that lacks records to become the leader.",
+    ),
+];

@@ -1,0 +1,356 @@
+//! The settings of topics. A topic that has no value of its own uses the value of a broker setting.
+//!
+//! Settings of Kafka that have no effect here are known, but only their defaults are allowed: a client must not believe that another value
+//! works.
+
+mod keys;
+mod resolve;
+
+use std::collections::BTreeMap;
+
+pub use resolve::TopicConfig;
+
+use self::keys::{Fallback, Key, TOPIC_KEYS};
+use crate::{Config, ConfigEntry, Kind, Synonym, earlier_value, find_key, source};
+
+/// Checks the settings of a topic. An error says in Kafka's words what is wrong. Source: Apache Kafka, `LogConfig.validate`.
+pub fn validate(own: &BTreeMap<String, String>, broker: &Config) -> Result<(), String> {
+    validate_changed(own, |_| true, broker)
+}
+
+/// Checks only the changed settings of a topic: an earlier release may have allowed values of the others that this one refuses.
+pub fn validate_changed(
+    own: &BTreeMap<String, String>,
+    is_changed: impl Fn(&str) -> bool,
+    broker: &Config,
+) -> Result<(), String> {
+    for (name, value) in own.iter().filter(|(name, _)| is_changed(name)) {
+        validate_one(name, value)?;
+    }
+    if !(is_changed("min.compaction.lag.ms") || is_changed("max.compaction.lag.ms")) {
+        return Ok(());
+    }
+    let lag = |name: &str| value(name, own, broker).trim().parse::<i64>().unwrap_or(0);
+    let (min, max) = (lag("min.compaction.lag.ms"), lag("max.compaction.lag.ms"));
+    if min > max {
+        return Err(format!(
+            "conflict topic config setting min.compaction.lag.ms ({min}) > max.compaction.lag.ms ({max})"
+        ));
+    }
+    Ok(())
+}
+
+fn validate_one(name: &str, value: &str) -> Result<(), String> {
+    // Kafka ignores blanks, too.
+    let value = value.trim();
+    let key = find(name).ok_or_else(|| format!("Unknown topic config name: {name}"))?;
+    if let Some(why) = key.kind.refuse(value) {
+        return Err(format!(
+            "Invalid value {value} for configuration {name}: {why}"
+        ));
+    }
+    if let Some(default) = key.fixed.then(|| key.built_in()).filter(|d| value != *d) {
+        return Err(format!(
+            "Configuration {name} is known, but only {default} is supported"
+        ));
+    }
+    Ok(())
+}
+
+/// Returns the value in force of a setting that is a list; `None` for other settings.
+pub fn list_value(name: &str, own: &BTreeMap<String, String>, broker: &Config) -> Option<String> {
+    let key = find(name)?;
+    matches!(key.kind, Kind::ListOf(_)).then(|| value(name, own, broker))
+}
+
+/// Returns all settings of a topic for DescribeConfigs.
+pub fn describe(own: &BTreeMap<String, String>, broker: &Config) -> Vec<ConfigEntry> {
+    TOPIC_KEYS
+        .iter()
+        .map(|key| key.entry(own, broker))
+        .collect()
+}
+
+/// Returns the names of the broker settings that are defaults of topic settings, and can have several values.
+pub(super) fn broker_defaults() -> impl Iterator<Item = &'static str> {
+    let keys = TOPIC_KEYS.iter().filter(|key| !key.fixed);
+    keys.filter_map(|key| match key.default {
+        Fallback::Broker(name) | Fallback::BrokerOr(name, _) => Some(name),
+        Fallback::Value(_) => None,
+    })
+}
+
+/// A row of the reference page of topic settings.
+#[derive(Clone, Debug)]
+pub struct TableRow {
+    /// The name of the setting.
+    pub name: &'static str,
+    /// The values that the setting may have.
+    pub kind: Kind,
+    /// The default, as Markdown.
+    pub default: String,
+    /// What the setting does, with its unit.
+    pub doc: &'static str,
+    /// Only the default is supported: any other value is refused.
+    pub fixed: bool,
+}
+
+/// Returns the rows of the reference page, sorted by name.
+pub fn table() -> impl Iterator<Item = TableRow> {
+    TOPIC_KEYS.iter().map(|key| TableRow {
+        name: key.name,
+        kind: key.kind,
+        default: match key.default {
+            Fallback::Value("") => "none".into(),
+            Fallback::Value(value) => format!("`{value}`"),
+            Fallback::Broker(name) | Fallback::BrokerOr(name, _) => {
+                format!("the node's [`{name}`](configuration.md)")
+            }
+        },
+        doc: key.doc,
+        fixed: key.fixed,
+    })
+}
+
+/// Returns the value in force of a setting; an empty text if no setting has this name.
+fn value(name: &str, own: &BTreeMap<String, String>, broker: &Config) -> String {
+    let default = || find(name).map_or_else(String::new, |key| key.default_of(broker));
+    own.get(name).map_or_else(default, |value| {
+        earlier_value(name, value).unwrap_or(value).to_owned()
+    })
+}
+
+fn find(name: &str) -> Option<&'static Key> {
+    TOPIC_KEYS.iter().find(|key| key.name == name)
+}
+
+impl Key {
+    fn default_of(&self, broker: &Config) -> String {
+        match self.default {
+            Fallback::Value(value) => value.to_owned(),
+            Fallback::Broker(name) => broker.text(name).0.to_owned(),
+            Fallback::BrokerOr(name, or) => match broker.text(name).0 {
+                "" => or(broker),
+                value => value.to_owned(),
+            },
+        }
+    }
+
+    /// Returns the default of a broker without settings of its own.
+    fn built_in(&self) -> &'static str {
+        match self.default {
+            Fallback::Value(value) => value,
+            Fallback::Broker(name) | Fallback::BrokerOr(name, _) => {
+                find_key(name).map_or("", |key| key.default)
+            }
+        }
+    }
+
+    fn entry(&self, own: &BTreeMap<String, String>, broker: &Config) -> ConfigEntry {
+        let mine = own.get(self.name);
+        let mut synonyms: Vec<Synonym> = mine
+            .map(|value| Synonym {
+                name: self.name.to_owned(),
+                value: Some(value.clone()),
+                source: source::TOPIC,
+            })
+            .into_iter()
+            .collect();
+        if let Fallback::Broker(name) | Fallback::BrokerOr(name, _) = self.default {
+            synonyms.extend(broker.synonyms(name));
+        }
+        let source = synonyms.first().map_or(source::DEFAULT, |s| s.source);
+        ConfigEntry {
+            name: self.name.to_owned(),
+            value: Some(value(self.name, own, broker)),
+            read_only: false,
+            source,
+            sensitive: false,
+            synonyms,
+            kind: self.kind,
+            doc: self.doc.to_owned(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use storage::log::FlushPolicy;
+
+    use super::*;
+
+    fn broker(set: &[&str]) -> Config {
+        let set: Vec<String> = set.iter().map(|s| (*s).to_owned()).collect();
+        Config::new(crate::load(None, &[], &set).unwrap()).unwrap()
+    }
+
+    #[test]
+    fn every_default_is_allowed_and_every_key_described() {
+        let broker = broker(&[]);
+        for entry in describe(&BTreeMap::new(), &broker) {
+            assert_eq!(entry.source, source::DEFAULT);
+            let own = BTreeMap::from([(entry.name, entry.value.unwrap())]);
+            assert_eq!(validate(&own, &broker), Ok(()), "{own:?}");
+        }
+    }
+
+    #[test]
+    fn a_topics_own_value_wins_over_the_brokers() {
+        let broker = broker(&["message.max.bytes=5000", "flush.policy=os"]);
+        let own = BTreeMap::from([
+            ("max.message.bytes".to_owned(), "77".to_owned()),
+            ("chronos.schedule.enable".to_owned(), "false".to_owned()),
+        ]);
+        let config = TopicConfig::resolve(&own, &broker);
+        assert_eq!(config.max_message_bytes, 77);
+        assert!(!config.schedule_enable);
+        assert_eq!(config.log_config().flush_policy, FlushPolicy::Os);
+        let described = describe(&own, &broker);
+        let entry = described
+            .iter()
+            .find(|e| e.name == "max.message.bytes")
+            .unwrap();
+        let synonyms: Vec<_> = entry
+            .synonyms
+            .iter()
+            .map(|s| (s.name.as_str(), s.source))
+            .collect();
+        assert_eq!(
+            synonyms,
+            [
+                ("max.message.bytes", 1),
+                ("message.max.bytes", 4),
+                ("message.max.bytes", 5)
+            ]
+        );
+    }
+
+    #[test]
+    fn a_segment_closes_in_time_to_be_compacted() {
+        let resolved = |own: &[(&str, &str)]| {
+            let own = own.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned()));
+            TopicConfig::resolve(&own.collect(), &broker(&[]))
+                .log_config()
+                .segment_ms
+        };
+        let (compact, lag) = (
+            ("cleanup.policy", "compact,delete"),
+            ("max.compaction.lag.ms", "3000"),
+        );
+        assert_eq!(resolved(&[compact, lag]), 3_000);
+        assert_eq!(resolved(&[compact, lag, ("segment.ms", "2000")]), 2_000);
+        assert_eq!(resolved(&[lag]), 604_800_000);
+    }
+
+    #[test]
+    fn each_setting_of_the_broker_that_changes_while_it_runs_reaches_its_topics() {
+        let compacted: &[&str] = &["log.cleanup.policy=compact"];
+        // A new value, and what lets the setting act.
+        let rows: [(&str, &str, &[&str]); 26] = [
+            ("compression.gzip.level", "5", &["compression.type=gzip"]),
+            ("compression.lz4.level", "5", &["compression.type=lz4"]),
+            ("compression.type", "zstd", &[]),
+            ("compression.zstd.level", "5", &["compression.type=zstd"]),
+            ("flush.interval.ms", "5", &["flush.policy=interval"]),
+            ("flush.policy", "os", &[]),
+            ("log.cleaner.dedupe.buffer.size", "5000000", compacted),
+            ("log.cleaner.delete.retention.ms", "5", compacted),
+            ("log.cleaner.max.compaction.lag.ms", "5", compacted),
+            ("log.cleaner.min.cleanable.ratio", "0.3", compacted),
+            ("log.cleaner.min.compaction.lag.ms", "5", compacted),
+            ("log.cleanup.policy", "compact", &[]),
+            ("log.flush.interval.messages", "5", &[]),
+            ("log.flush.interval.ms", "5", &["flush.policy=os"]),
+            ("log.index.interval.bytes", "5", &[]),
+            ("log.message.timestamp.after.max.ms", "5", &[]),
+            ("log.message.timestamp.before.max.ms", "5", &[]),
+            ("log.message.timestamp.type", "LogAppendTime", &[]),
+            ("log.retention.bytes", "5", &[]),
+            ("log.retention.ms", "5", &[]),
+            ("log.roll.ms", "5", &[]),
+            ("log.segment.bytes", "5000000", &[]),
+            ("log.segment.delete.delay.ms", "5", &[]),
+            ("message.max.bytes", "5", &[]),
+            ("min.insync.replicas", "2", &[]),
+            ("producer.id.expiration.ms", "5", &[]),
+        ];
+        let none = BTreeMap::new();
+        for (key, value, beside) in rows {
+            let start = broker(beside);
+            let all = BTreeMap::from([(key.to_owned(), value.to_owned())]);
+            let changed = start.with_dynamic(&all, &none).unwrap();
+            let resolved = |broker: &Config| TopicConfig::resolve(&none, broker);
+            assert_ne!(resolved(&start), resolved(&changed), "{key}");
+        }
+        let reaches = |name: &str| rows.iter().any(|(key, ..)| *key == name);
+        let dynamic = crate::keys().filter(|key| key.dynamic);
+        let others = dynamic.map(|key| key.name).filter(|name| !reaches(name));
+        assert_eq!(
+            others.collect::<Vec<_>>(),
+            [
+                "unclean.leader.election.enable",
+                "max.connections",
+                "max.connections.per.ip",
+                "max.connections.per.ip.overrides",
+                "log.cleaner.backoff.ms",
+                "log.cleaner.io.max.bytes.per.second",
+                "group.consumer.assignment.interval.ms",
+                "transaction.partition.verification.enable",
+                "forward.bootstrap.servers",
+                "forward.topics",
+                "forward.client",
+                "forward.topic.prefix",
+                "forward.all.records",
+                "forward.dead.letter.topic",
+                "forward.at.least.once",
+                "forward.job",
+                "forward.retention.ms",
+                "forward.retention.bytes",
+            ]
+        );
+    }
+
+    #[test]
+    fn what_cannot_be_is_refused_also_where_two_settings_make_it() {
+        let broker = broker(&["log.cleaner.max.compaction.lag.ms=50"]);
+        let told = |own: &[(&str, &str)]| {
+            let own = own.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned()));
+            validate(&own.collect(), &broker).err().unwrap_or_default()
+        };
+        assert_eq!(told(&[("cleanup.policy", "compact,delete")]), "");
+        // As Kafka.
+        assert_eq!(told(&[("cleanup.policy", "delete, delete")]), "");
+        assert_eq!(told(&[("nope", "1")]), "Unknown topic config name: nope");
+        assert_ne!(told(&[("segment.bytes", "x")]), "");
+        assert_ne!(told(&[("preallocate", "true")]), "", "nothing acts on it");
+        let (least, most) = ("min.compaction.lag.ms", "max.compaction.lag.ms");
+        assert_eq!(
+            told(&[(least, "60")]),
+            format!("conflict topic config setting {least} (60) > {most} (50)")
+        );
+        assert_eq!(told(&[(least, "60"), (most, "60")]), "");
+    }
+
+    #[test]
+    fn what_an_earlier_release_took_keeps_no_other_setting_from_being_changed() {
+        let broker = broker(&["compression.type=gzip"]);
+        let old = [
+            ("compression.gzip.level", "0"),
+            ("max.compaction.lag.ms", "5"),
+            ("min.compaction.lag.ms", "6"),
+            ("retention.ms", "5"),
+        ];
+        let own: BTreeMap<_, _> = old.map(|(k, v)| (k.to_owned(), v.to_owned())).into();
+        for (name, is_refused) in [
+            ("retention.ms", false),
+            ("compression.gzip.level", true),
+            ("min.compaction.lag.ms", true),
+        ] {
+            let refused = validate_changed(&own, |changed| changed == name, &broker);
+            assert_eq!(refused.is_err(), is_refused, "{name}");
+        }
+        let none = BTreeMap::new();
+        let codec = |own| TopicConfig::resolve(own, &broker).codec;
+        assert_eq!(codec(&own), codec(&none), "0 is read as the default");
+    }
+}

@@ -1,0 +1,30 @@
+//! Logs and metrics.
+
+mod compaction_metrics;
+mod dedup_metrics;
+mod forward_metrics;
+mod group_census;
+mod group_metrics;
+mod logs;
+mod metrics;
+mod node_metrics;
+mod process;
+mod recent_lines;
+mod register;
+mod replica_metrics;
+mod rpc_metrics;
+mod schedule_metrics;
+mod security_metrics;
+
+pub use dedup_metrics::{Checks, DedupMetrics, IndexStats};
+pub use forward_metrics::{ForwardFacts, ForwardJobFacts};
+pub use group_census::{Census, VisibleEnds};
+pub use group_metrics::GroupMetrics;
+pub use logs::AUDIT;
+pub use logs::{LEVELS, Loggers};
+pub use metrics::{LogFacts, Metrics, TopicMetrics};
+pub use node_metrics::NodeFacts;
+pub use process::Usage;
+pub use register::Described;
+pub use rpc_metrics::RpcMetrics;
+pub use security_metrics::SecurityMetrics;

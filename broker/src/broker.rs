@@ -1,0 +1,121 @@
+//! The state that all handlers of Kafka and gRPC requests share.
+
+use std::{sync::Arc, time::Duration};
+
+use cluster::ClusterMember;
+use coordinators::{group::Groups, transaction::Transactions};
+use jobs::{forward::ForwardJobs, replay::job::ReplayJobs};
+use kafka_compat::error_log::ErrorLog;
+use metadata::{Command, Image, Metadata, MetadataError, Outcome, ProducerIds};
+use partition::{Registry, firing::fire_loop::FireHandle, message_ids::MessageIdIndex};
+use scheduler::Clock;
+use settings::LiveConfig;
+use storage::units::TimestampMs;
+use telemetry::{Loggers, Metrics};
+use tokio::time::timeout;
+
+use crate::{
+    api::{FetchSessions, in_flight::InFlight},
+    auth::{Auth, Caller},
+    diagnostics::health::FailedTasks,
+};
+
+/// How long a request waits for the latest metadata. A controller on a slow link needs a few round trips.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The shared state of all request handlers. Each field locks what it has to by itself.
+#[derive(Debug)]
+pub struct Broker {
+    /// The id of this node.
+    pub node_id: i32,
+    /// The logins, ACLs and quotas of this node.
+    pub auth: Arc<Auth>,
+    /// The path of the data folder, as DescribeLogDirs returns it.
+    pub log_dir: String,
+    /// The settings of this node.
+    pub config: LiveConfig,
+    /// The log levels, which clients can change.
+    pub loggers: Loggers,
+    /// The cluster metadata.
+    pub metadata: Metadata,
+    /// The node as a member of a cluster; `None` if it runs alone.
+    pub member: Option<Arc<ClusterMember>>,
+    /// The fetch sessions (KIP-227).
+    pub fetch_sessions: FetchSessions,
+    /// The topics that this node creates or grows, each with its new number of partitions.
+    pub new_partitions: InFlight<usize>,
+    /// The replay jobs that this node creates, each with its user.
+    pub new_replay_jobs: InFlight<String>,
+    /// The partitions that are open on this node.
+    pub registry: Arc<Registry>,
+    /// Tells the fire loops which partitions have new held records.
+    pub fire: FireHandle,
+    /// The consumer groups.
+    pub groups: Groups,
+    /// The transactions.
+    pub transactions: Transactions,
+    /// Allocates producer ids.
+    pub producer_ids: Arc<ProducerIds>,
+    /// The wall clock.
+    pub clock: Arc<dyn Clock>,
+    /// The forward jobs.
+    pub forward_jobs: ForwardJobs,
+    /// The replay jobs.
+    pub replay_jobs: ReplayJobs,
+    /// The index of message ids.
+    pub dedup: Arc<MessageIdIndex>,
+    /// The metrics of this node.
+    pub metrics: Arc<Metrics>,
+    /// The background tasks that failed.
+    pub failed_tasks: FailedTasks,
+    /// Logs why records are refused.
+    pub error_log: ErrorLog,
+}
+
+impl Broker {
+    /// Returns the id of the node that decides about the cluster, as clients see it.
+    pub(crate) fn controller(&self, image: &Image) -> i32 {
+        if !image.has_members() {
+            return image.controller;
+        }
+        // Every node takes requests for the controller, so any live one is right while there is no leader.
+        let leader = self.metadata.quorum().leader;
+        if leader < 0 { self.node_id } else { leader }
+    }
+
+    /// Returns the client of a gRPC method or an HTTP path.
+    pub(crate) fn caller(&self, session: security::Session, api: &str) -> Caller {
+        Caller::of_session(&self.auth, &self.metadata.image().access, session, api)
+    }
+
+    /// Returns the time for new records. The nodes of a cluster agree about it, so that a record which is held is not due already.
+    pub(crate) fn now(&self) -> TimestampMs {
+        match &self.member {
+            Some(member) => member.clock().for_new_records(),
+            None => self.clock.wall(),
+        }
+    }
+
+    /// Gets the latest metadata from the controller. If none responds, this node continues with the image that it has.
+    pub(crate) async fn catch_up(&self) {
+        if let Some(member) = &self.member {
+            // The box keeps the futures of all requests small.
+            let _ = Box::pin(timeout(CATCH_UP_TIMEOUT, member.catch_up())).await;
+        }
+    }
+
+    /// Gets the latest metadata, unless the image has all that an admin request names. Another node may have created a topic a moment ago.
+    pub(super) async fn catch_up_unless(&self, is_known: impl FnOnce(&Image) -> bool) {
+        if !is_known(&self.metadata.image()) {
+            self.catch_up().await;
+        }
+    }
+
+    /// Changes the metadata. Returns once the open partitions of this node match it.
+    pub(super) async fn change_metadata(&self, command: Command) -> Result<Outcome, MetadataError> {
+        let outcome = self.metadata.propose(command).await?;
+        let version = self.metadata.image().version;
+        self.registry.reconciled_to(version).await;
+        Ok(outcome)
+    }
+}

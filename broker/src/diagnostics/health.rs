@@ -1,0 +1,308 @@
+//! Finds the problems of a node, and those of a cluster.
+
+mod agreement;
+mod cluster;
+mod few_replicas;
+mod links;
+
+use std::{fmt, panic::AssertUnwindSafe, sync::Arc};
+
+use futures::FutureExt;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use tracing::error;
+
+pub use self::{agreement::check_upgrade, cluster::problems_of_cluster, links::problems_of_links};
+
+use ::cluster::{ClusterMember, Excluded, NotServing};
+use metadata::JobState;
+use partition::{Offline, Partition};
+
+use crate::Broker;
+
+/// The most problems that are reported.
+const PROBLEMS_MAX: usize = 1_000;
+/// Held records that have been due for longer than this are reported.
+const OVERDUE_MS: i64 = 5_000;
+/// A disk with less free space is reported: it will soon refuse produce requests.
+const FREE_BYTES_MIN: i64 = 1 << 30;
+/// A disk with less free space than this is reported if it is also less than a twentieth of the disk.
+const FREE_BYTES_LOW: i64 = 10 << 30;
+const FREE_SHARE_LOW: i64 = 20;
+/// The problem of a node that reaches most voters, while none of them can change the metadata.
+const NO_CONTROLLER: &str = "no node leads the metadata; if this lasts, links or disks are too slow for cluster.election.timeout.ms";
+
+/// The severity of a problem.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Gravity {
+    /// The node works, but somebody should check it.
+    Degraded,
+    /// A part of the node does not work.
+    Unhealthy,
+}
+
+/// The kind of a problem. A node drops a whole report that has a kind which it does not know, so only [`problems_of_cluster`] may find new kinds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Reason {
+    /// A partition is offline.
+    PartitionOffline,
+    /// The metadata log has no leader.
+    NoLeader,
+    /// A background task of the node failed.
+    TaskFailed,
+    /// A log has bytes that do not match their checksum.
+    Damaged,
+    /// The disk is nearly full.
+    DiskLow,
+    /// Held records are late.
+    Overdue,
+    /// A replay job cannot go on.
+    ReplayJobFailed,
+    /// A forward job or one of its partitions waits.
+    ForwardJobWaits,
+    /// A node does not take part in the cluster.
+    NodeLost,
+    /// Fewer replicas of a partition are in sync than `min.insync.replicas`.
+    UnderMinIsr,
+    /// A replica lacks records.
+    NotInSync,
+    /// A topic is on one node only.
+    OneReplica,
+    /// The clock of a node is too far from those of the others.
+    ClockDiffers,
+    /// Calls between two running nodes do not arrive.
+    LinkBlocked,
+    /// A link or a disk is too slow for the timeouts of the cluster.
+    TooSlow,
+    /// A topic has two replicas, and could have three.
+    TwoReplicas,
+    /// Nodes have different values of a setting that must be the same.
+    SettingsDiffer,
+    /// All nodes run a release above the level of the cluster.
+    UpgradeNotFinished,
+}
+
+impl Reason {
+    /// Returns the name of the kind for programs.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::PartitionOffline => "PARTITION_OFFLINE",
+            Self::NoLeader => "NO_LEADER",
+            Self::TaskFailed => "TASK_FAILED",
+            Self::Damaged => "DAMAGED",
+            Self::DiskLow => "DISK_LOW",
+            Self::Overdue => "OVERDUE",
+            Self::ReplayJobFailed => "REPLAY_JOB_FAILED",
+            Self::ForwardJobWaits => "FORWARD_JOB_WAITS",
+            Self::NodeLost => "NODE_LOST",
+            Self::UnderMinIsr => "UNDER_MIN_ISR",
+            Self::NotInSync => "NOT_IN_SYNC",
+            Self::OneReplica => "ONE_REPLICA",
+            Self::ClockDiffers => "CLOCK_DIFFERS",
+            Self::LinkBlocked => "LINK_BLOCKED",
+            Self::TooSlow => "TOO_SLOW",
+            Self::TwoReplicas => "TWO_REPLICAS",
+            Self::SettingsDiffer => "SETTINGS_DIFFER",
+            Self::UpgradeNotFinished => "UPGRADE_NOT_FINISHED",
+        }
+    }
+
+    /// Returns the severity of the kind.
+    pub const fn gravity(self) -> Gravity {
+        match self {
+            Self::PartitionOffline | Self::NoLeader | Self::TaskFailed | Self::UnderMinIsr => {
+                Gravity::Unhealthy
+            }
+            Self::Damaged
+            | Self::DiskLow
+            | Self::Overdue
+            | Self::ReplayJobFailed
+            | Self::ForwardJobWaits
+            | Self::NodeLost
+            | Self::NotInSync
+            | Self::OneReplica
+            | Self::LinkBlocked
+            | Self::TooSlow
+            | Self::TwoReplicas
+            | Self::SettingsDiffer
+            | Self::UpgradeNotFinished
+            | Self::ClockDiffers => Gravity::Degraded,
+        }
+    }
+}
+
+/// A problem of a node or of the cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Problem {
+    /// The kind of the problem.
+    pub reason: Reason,
+    /// A partition such as "orders-3", a topic, or the id of a job; empty if the problem affects the whole node.
+    pub subject: String,
+    /// A description of the problem.
+    pub message: String,
+    /// The node that has the problem, where problems of several nodes are reported together.
+    #[serde(default)]
+    pub node: Option<i32>,
+}
+
+impl fmt::Display for Problem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if !self.subject.is_empty() {
+            write!(f, "{}: ", self.subject)?;
+        }
+        f.write_str(&self.message)
+    }
+}
+
+fn problem(reason: Reason, subject: impl Into<String>, message: impl Into<String>) -> Problem {
+    Problem {
+        reason,
+        subject: subject.into(),
+        message: message.into(),
+        node: None,
+    }
+}
+
+/// The background tasks that failed. All clones share one list.
+#[derive(Clone, Debug, Default)]
+pub struct FailedTasks(Arc<Mutex<Vec<&'static str>>>);
+
+impl FailedTasks {
+    /// Runs `task` to its end, and records a panic. `name` says what the task does: "delivering held records".
+    pub async fn watch(self, name: &'static str, task: impl Future<Output = ()>) {
+        if AssertUnwindSafe(task).catch_unwind().await.is_err() {
+            self.add(name);
+        }
+    }
+
+    /// Records that the task failed.
+    pub fn add(&self, name: &'static str) {
+        error!(task = name, "a background task failed; restart the node");
+        self.0.lock().push(name);
+    }
+
+    fn problems(&self) -> Vec<Problem> {
+        let failed = self.0.lock();
+        let problem = |name: &&str| {
+            let why = format!("{name} ended with an internal error; restart the node");
+            problem(Reason::TaskFailed, "", why)
+        };
+        failed.iter().map(problem).collect()
+    }
+}
+
+/// Returns whether the metadata log has a leader that can commit changes, as far as this node can tell.
+pub fn has_metadata_leader(broker: &Broker) -> bool {
+    match &broker.member {
+        Some(member) => member.has_controller(),
+        None => broker.metadata.quorum().leader >= 0,
+    }
+}
+
+/// Returns why a node of a cluster is not ready.
+fn of_member(broker: &Broker, member: &ClusterMember) -> Option<Problem> {
+    let image = broker.metadata.image();
+    let (reason, why) = match member.not_serving() {
+        Some(why @ NotServing::NoAnswers) => (Reason::NoLeader, why.to_string()),
+        Some(why @ NotServing::HangingDisk) => (Reason::TooSlow, why.to_string()),
+        Some(why) => (Reason::NodeLost, why.to_string()),
+        None if !member.has_controller() => (Reason::NoLeader, NO_CONTROLLER.to_owned()),
+        None if !member.has_started() => (Reason::NodeLost, "the node is starting".to_owned()),
+        None if image.is_live(broker.node_id) => return None,
+        None => (Reason::NodeLost, Excluded::Fenced.to_string()),
+    };
+    Some(problem(reason, "", why))
+}
+
+/// Returns the problems because of which `/readyz` reports that the node is not ready.
+pub fn not_ready_because(broker: &Broker) -> Vec<Problem> {
+    let mut found = broker.failed_tasks.problems();
+    if let Some(member) = &broker.member {
+        found.extend(of_member(broker, member));
+    } else if !has_metadata_leader(broker) {
+        let why = "the metadata log has no leader; restart the node";
+        found.push(problem(Reason::NoLeader, "", why));
+    }
+    for offline in broker.registry.offline() {
+        let Offline { partition, why } = offline;
+        found.push(problem(Reason::PartitionOffline, partition, why));
+    }
+    found
+}
+
+/// Returns all problems of this node, the most severe first. Blocks on the disk.
+pub fn problems(broker: &Broker) -> Vec<Problem> {
+    let mut found = not_ready_because(broker);
+    found.extend(broker.registry.disk_bytes().and_then(disk));
+    let now_ms = broker.clock.wall();
+    for (log, topic, index) in broker.registry.logs() {
+        let damaged = log.damaged();
+        if damaged > 0 {
+            let why = format!("the log has {damaged} damaged places, found by their checksums");
+            found.push(problem(Reason::Damaged, format!("{topic}-{index}"), why));
+        }
+    }
+    for partition in broker.registry.online() {
+        if let Some(late_ms) = late(&partition, now_ms) {
+            let name = format!("{}-{}", partition.topic, partition.key.index);
+            let why = format!("a held record has been due for {} s", late_ms / 1_000);
+            found.push(problem(Reason::Overdue, name, why));
+        }
+    }
+    for job in broker.replay_jobs.list() {
+        if let JobState::Failed { why } = &job.state {
+            found.push(problem(Reason::ReplayJobFailed, job.id.as_str(), why));
+        }
+    }
+    for status in broker.forward_jobs.list() {
+        let waits = status.problems();
+        let id = status.job.id.as_str();
+        found.extend(waits.map(|why| problem(Reason::ForwardJobWaits, id, why)));
+    }
+    found.truncate(PROBLEMS_MAX);
+    found
+}
+
+/// Returns for how many milliseconds the first held record has been due, if that is too long.
+fn late(partition: &Partition, now: storage::units::TimestampMs) -> Option<i64> {
+    // An error of the timer store is already logged.
+    let since = partition.held().backlog(now, 1).ok()?.since?;
+    let late_ms = now.0.saturating_sub(since.0);
+    (late_ms > OVERDUE_MS).then_some(late_ms)
+}
+
+fn disk((total, free): (i64, i64)) -> Option<Problem> {
+    let is_low = free < FREE_BYTES_MIN || free < FREE_BYTES_LOW && free < total / FREE_SHARE_LOW;
+    let why = format!("{free} of {total} bytes are free");
+    is_low.then(|| problem(Reason::DiskLow, "", why))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_task_that_panics_is_a_problem_and_one_that_ends_is_none() {
+        let failed = FailedTasks::default();
+        failed.clone().watch("compacting logs", async {}).await;
+        assert_eq!(failed.problems(), []);
+        let name = "delivering held records";
+        let task = async { panic!("on purpose") };
+        failed.clone().watch(name, task).await;
+        let problems = failed.problems();
+        assert_eq!(problems.len(), 1);
+        assert!(problems[0].to_string().contains(name), "{problems:?}");
+        assert_eq!(problems[0].reason.gravity(), Gravity::Unhealthy);
+    }
+
+    #[test]
+    fn a_disk_is_low_below_a_gibibyte_or_a_small_share() {
+        let gib = 1 << 30;
+        for (total, free) in [(100, 50), (2_000, 12), (100, 9), (16, 2)] {
+            assert_eq!(disk((total * gib, free * gib)), None, "{free} of {total}");
+        }
+        let low = disk((2_000 * gib, 9 * gib)).unwrap();
+        assert_eq!(low.reason, Reason::DiskLow);
+        assert_eq!(disk((4 * gib, gib - 1)).unwrap().reason, Reason::DiskLow);
+    }
+}

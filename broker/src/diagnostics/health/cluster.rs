@@ -1,0 +1,295 @@
+//! Finds the problems that concern several nodes.
+
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+};
+
+use cluster::{UnjoinedNode, layout::without_node};
+use metadata::{Image, PartitionState, Topic};
+use replication::partition::Nodes;
+use storage::units::TopicId;
+
+use super::{PROBLEMS_MAX, Problem, Reason, agreement, few_replicas, problem, problems_of_links};
+use crate::diagnostics::report::{NoReport, Reports};
+
+/// If more replicas of a node are not in sync, only their number is shown.
+const REPLICAS_SHOWN_MAX: usize = 5;
+
+/// How many records replicas lack, by topic, partition and node.
+type Behind = BTreeMap<(TopicId, i32, i32), i64>;
+
+/// Returns the problems of the whole cluster, the most severe first.
+pub fn problems_of_cluster(
+    image: &Image,
+    reports: Reports,
+    outsiders: Vec<UnjoinedNode>,
+    lagging: &BTreeSet<i32>,
+) -> Vec<Problem> {
+    let mut behind = Behind::new();
+    for replica in reports.values().flatten().flat_map(|r| &r.behind) {
+        let id = (replica.topic, replica.partition, replica.node);
+        behind.insert(id, replica.records);
+    }
+    let mut found = lost_nodes(image, &reports);
+    // The cause is more useful than the fact that the node does not respond.
+    found.retain(|lost| outsiders.iter().all(|outsider| outsider.node != lost.node));
+    for cause in problems_of_links(image, &reports, lagging, None) {
+        if outsiders.iter().any(|outsider| outsider.node == cause.node) {
+            continue;
+        }
+        let is_blocked = cause.reason == Reason::LinkBlocked;
+        match found.iter_mut().find(|known| {
+            is_blocked && known.reason == Reason::NodeLost && known.node == cause.node
+        }) {
+            Some(lost) => lost.message = cause.message,
+            None => found.push(cause),
+        }
+    }
+    found.extend(
+        outsiders
+            .into_iter()
+            .map(|UnjoinedNode { node, why }| Problem {
+                node,
+                ..problem(Reason::NodeLost, "", why)
+            }),
+    );
+    let nodes = image.nodes();
+    for topic in image.topics.values() {
+        found.extend(few_replicas::problem_of(image, &reports, topic));
+        for (index, partition) in (0i32..).zip(&topic.partitions) {
+            let cluster = Cluster {
+                nodes: &nodes,
+                behind: &behind,
+                image,
+            };
+            found.extend(cluster.problems(topic, index, partition));
+        }
+    }
+    count_replicas(&mut found);
+    found.extend(agreement::problems(image, &reports));
+    found.extend(of_single_nodes(reports, &found));
+    found.sort_by_key(|problem| Reverse(problem.reason.gravity()));
+    found.truncate(PROBLEMS_MAX);
+    found
+}
+
+/// Replaces many replicas of a node that are not in sync by one problem: the node has just started.
+fn count_replicas(found: &mut Vec<Problem>) {
+    let mut counts: BTreeMap<i32, usize> = BTreeMap::new();
+    let is_behind = |problem: &Problem| problem.reason == Reason::NotInSync;
+    for node in found.iter().filter(|p| is_behind(p)).filter_map(|p| p.node) {
+        *counts.entry(node).or_default() += 1;
+    }
+    counts.retain(|_, count| *count > REPLICAS_SHOWN_MAX);
+    found.retain(|p| !is_behind(p) || p.node.is_none_or(|node| !counts.contains_key(&node)));
+    found.extend(counts.into_iter().map(|(node, count)| Problem {
+        node: Some(node),
+        ..problem(
+            Reason::NotInSync,
+            "",
+            format!("{count} of its replicas are not in sync yet"),
+        )
+    }));
+}
+
+/// Returns the problems that nodes report about themselves, without those that are already `known`.
+fn of_single_nodes(reports: Reports, known: &[Problem]) -> Vec<Problem> {
+    let mut seen: BTreeSet<(Reason, String)> = known
+        .iter()
+        .filter(|problem| !problem.subject.is_empty())
+        .map(|problem| (problem.reason, problem.subject.clone()))
+        .collect();
+    let mut found = Vec::new();
+    for (node, report) in reports {
+        let Ok(report) = report else { continue };
+        if report.clock_is_off {
+            let why = "its clock differs from those of the other nodes, which lead its partitions if they can; synchronize it, for example with chrony";
+            found.push(Problem {
+                node: Some(node),
+                ..problem(Reason::ClockDiffers, "", why)
+            });
+        }
+        for problem in report.problems {
+            // Every node reports a job that has failed.
+            let id = (problem.reason, problem.subject.clone());
+            if problem.subject.is_empty() || seen.insert(id) {
+                found.push(Problem {
+                    node: Some(node),
+                    ..problem
+                });
+            }
+        }
+    }
+    found
+}
+
+fn lost_nodes(image: &Image, reports: &Reports) -> Vec<Problem> {
+    let problem = |(id, broker): (&i32, &metadata::Broker)| {
+        let is_fenced = broker.member.as_ref().is_some_and(|member| member.fenced);
+        let address = format!("{}:{}", broker.host, broker.port);
+        let why = match reports.get(id) {
+            Some(Err(NoReport::Silent)) if without_node(image, *id).is_ok() => format!(
+                "{address} does not respond; start the node again, or give up its replicas with chronosctl cluster remove {id}"
+            ),
+            Some(Err(NoReport::Silent)) => format!(
+                "{address} does not respond; start the node again, with an empty data folder if its disk is lost"
+            ),
+            _ if is_fenced => {
+                format!("{address} does not serve clients yet; its /readyz says why")
+            }
+            _ => return None,
+        };
+        Some(Problem {
+            node: Some(*id),
+            ..problem(Reason::NodeLost, "", why)
+        })
+    };
+    image.brokers.iter().filter_map(problem).collect()
+}
+
+/// The state of a partition, from which its problems follow.
+struct Cluster<'a> {
+    nodes: &'a Nodes,
+    behind: &'a Behind,
+    image: &'a Image,
+}
+
+impl Cluster<'_> {
+    fn problems(&self, topic: &Topic, index: i32, partition: &PartitionState) -> Vec<Problem> {
+        let rules = self.image.rules(topic, partition);
+        let live = rules.live_isr(self.nodes);
+        let name = format!("{}-{index}", topic.name);
+        if !live.contains(&partition.leader) {
+            let why = match list(&partition.isr) {
+                isr if isr.is_empty() => "it has no leader, and no replica has all records".into(),
+                isr => format!(
+                    "it has no leader until node {isr} is alive and has its log; /readyz of a running node says what it lacks"
+                ),
+            };
+            return vec![problem(Reason::PartitionOffline, name, why)];
+        }
+        let mut found = Vec::new();
+        if live.len() < rules.min_isr() {
+            let why = format!(
+                "{} in sync, but min.insync.replicas is {}: producers with acks=all are refused, and held records wait",
+                replicas(live.len()),
+                rules.min_isr()
+            );
+            found.push(problem(Reason::UnderMinIsr, name.as_str(), why));
+        }
+        let is_new = |node: &i32| {
+            let before = partition.reassignment.as_ref();
+            before.is_some_and(|(before, _)| !before.contains(node))
+        };
+        let lacks = |node: &i32| !live.contains(node) && !is_new(node);
+        // The replicas of lost nodes are reported with their node.
+        let is_live = |node: &i32| self.nodes.get(node).is_some_and(|node| !node.fenced);
+        for node in &partition.replicas {
+            if lacks(node) && is_live(node) {
+                let records = self.behind.get(&(topic.id, index, *node));
+                let why = match records {
+                    Some(records) => {
+                        format!("its replica is not in sync: it lacks {records} records")
+                    }
+                    None => "its replica is not in sync yet".to_owned(),
+                };
+                found.push(Problem {
+                    node: Some(*node),
+                    ..problem(Reason::NotInSync, name.as_str(), why)
+                });
+            }
+        }
+        found
+    }
+}
+
+fn replicas(count: usize) -> String {
+    match count {
+        1 => "1 replica is".into(),
+        _ => format!("{count} replicas are"),
+    }
+}
+
+fn list(nodes: &[i32]) -> String {
+    let nodes: Vec<String> = nodes.iter().map(ToString::to_string).collect();
+    nodes.join(" or ")
+}
+
+#[cfg(test)]
+mod tests {
+    use cluster::ReplicaBehind;
+    use metadata::Command;
+
+    use super::*;
+    use crate::diagnostics::report::NodeReport;
+
+    /// Returns three nodes, of which the last is lost, and topics with these replicas.
+    fn image(topics: &[(&str, Vec<i32>)]) -> Image {
+        let mut image = Image::of_three_nodes(&[3]);
+        for ((name, replicas), id) in topics.iter().zip(1..) {
+            image.apply(Command::CreateTopic {
+                name: (*name).into(),
+                topic_id: TopicId::from_u128(id),
+                assignments: vec![replicas.clone()],
+                configs: BTreeMap::from([("min.insync.replicas".into(), "2".into())]),
+            });
+        }
+        image
+    }
+
+    fn found(image: &Image, reports: Reports) -> Vec<(Reason, String)> {
+        let problems =
+            problems_of_cluster(image, reports, Vec::new(), &BTreeSet::new()).into_iter();
+        problems.map(|p| (p.reason, p.subject)).collect()
+    }
+
+    #[test]
+    fn a_lost_node_and_what_follows_from_it_are_reported() {
+        let image = image(&[
+            ("alone", vec![3]),
+            ("one", vec![1]),
+            ("three", vec![1, 2, 3]),
+            ("two", vec![2, 3]),
+        ]);
+        let subject = |reason, name: &str| (reason, name.to_owned());
+        let expected = [
+            subject(Reason::PartitionOffline, "alone-0"),
+            subject(Reason::UnderMinIsr, "two-0"),
+            subject(Reason::NodeLost, ""),
+            subject(Reason::OneReplica, "alone"),
+            subject(Reason::OneReplica, "one"),
+        ];
+        assert_eq!(found(&image, Reports::new()), expected);
+    }
+
+    #[test]
+    fn a_replica_that_lacks_records_is_reported_with_their_number() {
+        let mut image = image(&[("t", vec![1, 2])]);
+        let topic = std::sync::Arc::make_mut(image.topics.get_mut("t").unwrap());
+        topic.partitions[0].isr = vec![1];
+        topic.configs.clear();
+        let report = NodeReport {
+            behind: vec![ReplicaBehind {
+                topic: topic.id,
+                partition: 0,
+                node: 2,
+                records: 7,
+            }],
+            clock_is_off: true,
+            ..NodeReport::default()
+        };
+        let problems = problems_of_cluster(
+            &image,
+            Reports::from([(1, Ok(report))]),
+            Vec::new(),
+            &BTreeSet::new(),
+        );
+        let lacks = problems.iter().find(|p| p.reason == Reason::NotInSync);
+        let lacks = lacks.unwrap();
+        assert_eq!((lacks.node, lacks.subject.as_str()), (Some(2), "t-0"));
+        assert!(lacks.message.contains("7 records"), "{}", lacks.message);
+        let clock = problems.iter().find(|p| p.reason == Reason::ClockDiffers);
+        assert_eq!(clock.unwrap().node, Some(1));
+    }
+}

@@ -1,0 +1,4 @@
+//! Finds and reports the state of a node and its cluster: problems, reports for other nodes, the support bundle.
+pub mod health;
+pub mod report;
+pub mod support_bundle;

@@ -1,0 +1,198 @@
+//! The report of each node about itself, so that any node can describe the whole cluster.
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+};
+
+use bytes::Bytes;
+use cluster::{LinkReport, ReplicaBehind};
+use futures::future::join_all;
+use metadata::{
+    CONSUMER_OFFSETS, Image, REPORT_TIMEOUT,
+    level::Level,
+    peers::{CallError, Kind, Payload, json},
+};
+use partition::Partition;
+use serde::{Deserialize, Serialize};
+use settings::SettingValues;
+use storage::units::{Offset, TopicId};
+use telemetry::{Usage, VisibleEnds};
+
+use super::health::{self, Problem};
+use crate::{Broker, process::build};
+
+/// The request for the visible ends instead of the report.
+const ENDS: &[u8] = b"ends";
+
+/// The state of a node.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct NodeReport {
+    /// The version of the program.
+    pub version: String,
+    /// The time since the start of the process.
+    pub uptime_ms: i64,
+    /// The resident memory.
+    pub resident_bytes: i64,
+    /// The processor time since the start.
+    pub cpu_ms: i64,
+    /// The size of the disk of the data folder; 0 if it is not known.
+    pub disk_bytes: i64,
+    /// The free bytes on this disk.
+    pub disk_free_bytes: i64,
+    /// The size of the logs that the node leads or copies.
+    pub log_bytes: i64,
+    /// The number of partitions that the node serves.
+    pub online_partitions: usize,
+    /// The number of partitions that the node cannot serve.
+    pub offline_partitions: usize,
+    /// Whether the clock is too far from those of the other nodes.
+    pub clock_is_off: bool,
+    /// The problems of the node.
+    pub problems: Vec<Problem>,
+    /// The replicas of other nodes that lack records of partitions that this node leads.
+    pub behind: Vec<ReplicaBehind>,
+    /// Whether the release of the node can read users, ACLs and quotas in the metadata.
+    pub knows_access: bool,
+    /// The links of the node to the others.
+    pub links: LinkReport,
+    /// The level of the node's release.
+    pub level: Level,
+    /// The defaults of topics in the node's settings file. Releases of the first level send none.
+    pub shared_settings: SettingValues,
+    /// The settings that each node uses by itself, and that should be the same on all. Releases of the first level send none.
+    pub own_settings: SettingValues,
+    /// The forward job that the settings of the node define.
+    pub forward_job: Option<String>,
+}
+
+/// The reports of nodes, or why a node has sent none.
+pub type Reports = BTreeMap<i32, Result<NodeReport, NoReport>>;
+
+/// Why a node has sent no report.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NoReport {
+    /// The node does not respond.
+    Silent,
+    /// The node responds, but it is starting.
+    Starting,
+}
+
+/// Returns the report of this node. Blocks on the disk.
+pub fn own(broker: &Broker) -> NodeReport {
+    let used = Usage::now();
+    let all = broker.registry.online();
+    let is_well = |partition: &&Arc<Partition>| partition.log().is_poisoned().is_none();
+    let (disk_bytes, disk_free_bytes) = broker.registry.disk_bytes().unwrap_or_default();
+    #[expect(
+        clippy::cast_possible_truncation,
+        reason = "centuries of processor time"
+    )]
+    let cpu_ms = (used.cpu_seconds * 1_000.0) as i64;
+    let logs = broker.registry.logs();
+    let log_bytes: u64 = logs.iter().map(|(log, ..)| log.size_bytes()).sum();
+    let member = broker.member.as_ref();
+    let file = broker.config.of_file();
+    NodeReport {
+        version: build::VERSION.into(),
+        uptime_ms: i64::try_from(broker.metrics.uptime().as_millis()).unwrap_or(i64::MAX),
+        resident_bytes: used.resident_bytes,
+        cpu_ms,
+        disk_bytes,
+        disk_free_bytes,
+        log_bytes: i64::try_from(log_bytes).unwrap_or(i64::MAX),
+        online_partitions: all.iter().filter(is_well).count(),
+        // The registry also counts partitions with a failed log as offline.
+        offline_partitions: broker.registry.offline().len(),
+        clock_is_off: member.is_some_and(|member| member.clock_is_off()),
+        knows_access: true,
+        links: member
+            .map(|member| member.link_report())
+            .unwrap_or_default(),
+        level: Level::LATEST,
+        shared_settings: file.shared_values(),
+        own_settings: file.own_values(),
+        forward_job: (broker.config.get().forward.job.as_ref()).map(|(id, _)| id.clone()),
+        problems: health::problems(broker),
+        behind: member.map_or_else(Vec::new, |member| member.replicas_behind()),
+    }
+}
+
+/// Returns the reports of all nodes of the cluster, or only of `node`.
+pub async fn of_nodes(broker: &Arc<Broker>, image: &Image, node: Option<i32>) -> Reports {
+    let ids = image.brokers.keys().copied();
+    let ids = ids.filter(|id| node.is_none_or(|node| node == *id));
+    let reports = ids.map(|id| async move { (id, of_node(broker, id).await) });
+    join_all(reports).await.into_iter().collect()
+}
+
+async fn of_node(broker: &Arc<Broker>, id: i32) -> Result<NodeReport, NoReport> {
+    if id == broker.node_id {
+        let broker = Arc::clone(broker);
+        let own = tokio::task::spawn_blocking(move || own(&broker));
+        // The task was cancelled, because the node stops.
+        return own.await.map_err(|_| NoReport::Starting);
+    }
+    let report = broker.metadata.report_of(id).await;
+    report.map_err(|error| match error {
+        CallError::Failed(_) => NoReport::Starting,
+        _ => NoReport::Silent,
+    })
+}
+
+/// The visible ends of the partitions that a node leads.
+type Ends = Vec<(TopicId, i32, i64)>;
+
+fn own_ends(broker: &Broker) -> Ends {
+    let online = broker.registry.online().into_iter();
+    online
+        .map(|p| (p.key.topic, p.key.index, p.offsets().visible_end.0))
+        .collect()
+}
+
+/// Returns the visible ends of all partitions of the cluster, as their leaders report them.
+pub async fn visible_ends(broker: &Broker) -> VisibleEnds {
+    let image = broker.metadata.image();
+    let has_groups = image.topics.contains_key(CONSUMER_OFFSETS);
+    let others = image.live_brokers().map(|(id, _)| id);
+    let others = others.filter(|id| has_groups && image.has_members() && *id != broker.node_id);
+    let calls = others.map(|id| {
+        let request = Bytes::from_static(ENDS).into();
+        broker
+            .metadata
+            .call_broker(id, Kind::Report, request, REPORT_TIMEOUT)
+    });
+    let answers = join_all(calls.collect::<Vec<_>>())
+        .await
+        .into_iter()
+        .flatten();
+    // An earlier release answers with its report.
+    let ends =
+        answers.flat_map(|answer| serde_json::from_slice::<Ends>(&answer).unwrap_or_default());
+    let ends = ends.chain(own_ends(broker));
+    let ends: HashMap<_, _> = ends
+        .map(|(topic, index, end)| ((topic, index), Offset(end)))
+        .collect();
+    let mut all = Vec::new();
+    for topic in image.topics.values() {
+        let name: Arc<str> = topic.name.as_str().into();
+        for (index, _) in (0..).zip(&topic.partitions) {
+            all.push((
+                Arc::clone(&name),
+                index,
+                ends.get(&(topic.id, index)).copied(),
+            ));
+        }
+    }
+    all.into_iter().collect()
+}
+
+/// Answers another node that asks for a report, or for the visible ends.
+pub async fn answer(broker: Arc<Broker>, request: &[u8]) -> Result<Payload, String> {
+    if request == ENDS {
+        return json(&own_ends(&broker));
+    }
+    let own = tokio::task::spawn_blocking(move || own(&broker));
+    json(&own.await.map_err(|error| error.to_string())?)
+}

@@ -1,0 +1,102 @@
+//! Filters held records as a request asks.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use partition::{
+    Partition,
+    held::{
+        HeldError,
+        read::{HeldRecord, Loader},
+    },
+};
+use proto::admin::v1 as pb;
+use scheduler::TimerKey;
+use storage::units::{DueTime, ScheduleId};
+use tonic::Status;
+
+use crate::{
+    Broker,
+    grpc::{conversions::optional_wall_ms, errors::invalid, lookup},
+};
+
+/// The largest number of records in a CANCEL frame of a bulk cancel.
+const BULK: usize = 1_000;
+
+/// A valid filter.
+pub(super) struct Filter {
+    pub(super) partitions: Vec<Arc<Partition>>,
+    pub(super) after: DueTime,
+    pub(super) before: DueTime,
+    key: Option<Bytes>,
+    header: Option<pb::Header>,
+}
+
+impl Filter {
+    pub(super) fn new(
+        broker: &Broker,
+        filter: Option<&pb::ScheduleFilter>,
+    ) -> Result<Self, Status> {
+        let filter = filter.ok_or_else(|| invalid("filter", "this field is required"))?;
+        if filter.topic.is_empty() {
+            return Err(invalid("filter.topic", "this field is required"));
+        }
+        let after = optional_wall_ms("filter.deliver_after", filter.deliver_after.as_ref())?;
+        let before = optional_wall_ms("filter.deliver_before", filter.deliver_before.as_ref())?;
+        if let (Some(after), Some(before)) = (after, before)
+            && after > before
+        {
+            let why = "must not be before deliver_after";
+            return Err(invalid("filter.deliver_before", why));
+        }
+        Ok(Self {
+            partitions: lookup::partitions(broker, &filter.topic, &filter.partitions)?,
+            after: DueTime(after.unwrap_or(0)),
+            before: DueTime(before.unwrap_or(i64::MAX)),
+            key: filter.key.clone(),
+            header: filter.header.clone(),
+        })
+    }
+
+    /// Whether the filter needs the content of records, so that they must be read.
+    pub(super) fn looks_into_records(&self) -> bool {
+        self.key.is_some() || self.header.is_some()
+    }
+
+    pub(super) fn fits(&self, held: &HeldRecord) -> bool {
+        let key = self.key.as_ref();
+        if key.is_some() && held.record.key.as_ref() != key {
+            return false;
+        }
+        self.header.as_ref().is_none_or(|header| {
+            held.record
+                .last_header(&header.key)
+                .is_some_and(|value| *value == header.value)
+        })
+    }
+}
+
+/// Returns the next records from `from` on that match the filter, and the last key that was checked; `None` if there are no more.
+pub(super) fn fitting(
+    filter: &Filter,
+    partition: &Partition,
+    from: TimerKey,
+) -> Result<(Vec<ScheduleId>, Option<TimerKey>), HeldError> {
+    let entries = partition.held().list(from, filter.before, BULK)?;
+    let last = entries
+        .last()
+        .map(|entry| entry.key)
+        .filter(|_| entries.len() == BULK);
+    let ids = if filter.looks_into_records() {
+        let mut loader = Loader::new(partition.held());
+        let mut ids = Vec::new();
+        for entry in &entries {
+            let held = loader.load_if_whole(entry)?;
+            ids.extend(held.filter(|held| filter.fits(held)).map(|held| held.id));
+        }
+        ids
+    } else {
+        entries.iter().map(|entry| entry.key.id).collect()
+    };
+    Ok((ids, last))
+}

@@ -1,0 +1,460 @@
+//! `ScheduleService`: lists, cancels and reschedules held records. [`partition`] does the work.
+
+mod filter;
+mod page;
+
+use std::{collections::HashMap, pin::Pin, sync::Arc, time::Duration};
+
+use futures::Stream;
+use partition::held::{
+    HeldError,
+    change_request::{Change, ChangeRequest, Outcome},
+    firing_order::Position,
+    read::Held,
+};
+use proto::admin::v1::{self as pb, schedule_service_server::ScheduleService};
+use scheduler::TimerKey;
+use storage::units::{DueTime, ScheduleId, TimestampMs};
+use tokio::sync::Semaphore;
+use tokio_util::sync::CancellationToken;
+use tonic::{Code, Request, Response, Status};
+
+use self::{
+    filter::{Filter, fitting},
+    page::{message, page},
+};
+use super::{
+    conversions::{optional_wall_ms, timestamp, to_i64, to_wall_ms},
+    errors::{self, held_status, invalid, status},
+    lookup,
+    names::{checked_request_id, parse_scheduled_message},
+    pages,
+};
+use crate::Broker;
+
+/// A record may be rescheduled to at most this long before it was produced, since the clocks of client and node may differ.
+const CLOCK_SKEW_MAX_MS: i64 = 60_000;
+const CANCELS_MAX: usize = 100_000;
+/// How many pages with values are made at the same time.
+pub(super) const LARGE_PAGES_MAX: usize = 2;
+const BUCKETS_MAX: i32 = 1_000;
+const WATCH_LEAST: Duration = Duration::from_millis(100);
+/// The ends of the default buckets: 1 s, 10 s, 1 min, 10 min, 1 h, 6 h, 1 d, 7 d, 30 d, 365 d.
+const GROWING_MS: [i64; 10] = [
+    1_000,
+    10_000,
+    60_000,
+    600_000,
+    3_600_000,
+    21_600_000,
+    86_400_000,
+    604_800_000,
+    2_592_000_000,
+    31_536_000_000,
+];
+
+/// The service.
+#[derive(Clone, Debug)]
+pub(super) struct Service {
+    broker: Arc<Broker>,
+    stopped: CancellationToken,
+    /// The memory of a page is counted only when it is complete, so few pages with values are read at the same time.
+    large_pages: Arc<Semaphore>,
+}
+
+impl Service {
+    pub(super) fn new(broker: Arc<Broker>, stopped: CancellationToken) -> Self {
+        Self {
+            broker,
+            stopped,
+            large_pages: Arc::new(Semaphore::new(LARGE_PAGES_MAX)),
+        }
+    }
+
+    fn now(&self) -> TimestampMs {
+        self.broker.now()
+    }
+
+    async fn move_to(
+        &self,
+        name: &str,
+        change: Change,
+        expected: Option<DueTime>,
+        request_id: &str,
+    ) -> Result<(), Status> {
+        let request_id = checked_request_id(request_id)?.to_vec();
+        let (topic, index, id) = parse_scheduled_message(name)?;
+        let partition = lookup::partition(&self.broker, topic, index)?;
+        let now = self.now();
+        let max_delay = self.broker.config.get().schedule_max_delay_ms;
+        if let Change::MoveTo(due) = change
+            && due.0.saturating_sub(now.0) > max_delay
+        {
+            let why = format!(
+                "deliver_time is further ahead than schedule.max.delay.ms allows: {max_delay} ms"
+            );
+            return Err(status(Code::InvalidArgument, "TOO_FAR", why));
+        }
+        if let Change::MoveTo(due) = change
+            && due.0 < now.0
+        {
+            let of = Arc::clone(&partition);
+            let held = blocking(move || of.held().find(id)).await?;
+            let created = held.map_or(i64::MIN, |held| held.created.0);
+            if (due.0.saturating_add(CLOCK_SKEW_MAX_MS)..=now.0).contains(&created) {
+                let why = format!(
+                    "must not be before the record was produced ({created} ms); to deliver it at once, call DeliverScheduledMessageNow"
+                );
+                return Err(invalid("deliver_time", why));
+            }
+        }
+        let fire = self.broker.fire.clone();
+        // A task of its own notifies the fire loop of the appended change even if the client goes away.
+        let moved = tokio::spawn(async move {
+            let request = ChangeRequest {
+                change,
+                expected,
+                request_id: &request_id,
+            };
+            let moved = partition.reschedule(id, request, now).await;
+            fire.watch(&partition);
+            moved
+        });
+        let moved = moved
+            .await
+            .map_err(|_stopping| held_status(&HeldError::Closed))?;
+        match moved.map_err(|e| held_status(&e))? {
+            Outcome::Done => Ok(()),
+            Outcome::AlreadyFired(offset) => Err(already_delivered(name, offset.0)),
+            Outcome::NotFound => Err(not_found(name)),
+            Outcome::DueDiffers(due) => {
+                let why = format!("{name} has another delivery time: {} ms", due.0);
+                let metadata = HashMap::from([("deliver_time_ms".to_owned(), due.0.to_string())]);
+                Err(errors::with(
+                    Code::Aborted,
+                    "DELIVER_TIME_DIFFERS",
+                    why,
+                    metadata,
+                ))
+            }
+        }
+    }
+}
+
+async fn blocking<T: Send + 'static>(
+    task: impl FnOnce() -> Result<T, HeldError> + Send + 'static,
+) -> Result<T, Status> {
+    let done = super::run_blocking(task).await?;
+    done.map_err(|error| held_status(&error))
+}
+
+#[tonic::async_trait]
+impl ScheduleService for Service {
+    async fn list_scheduled_messages(
+        &self,
+        request: Request<pb::ListScheduledMessagesRequest>,
+    ) -> Result<Response<pb::ListScheduledMessagesResponse>, Status> {
+        let request = request.into_inner();
+        let filter = Filter::new(&self.broker, request.filter.as_ref())?;
+        let size = pages::size(request.page_size)?;
+        let asked = prost::Message::encode_to_vec(&request.filter.clone().unwrap_or_default());
+        let from = if request.page_token.is_empty() {
+            Position::at(filter.after)
+        } else {
+            pages::first(&request.page_token, &asked)?
+        };
+        let topic = request.filter.unwrap_or_default().topic;
+        let with_values = request.with_values;
+        let turn = if with_values {
+            Arc::clone(&self.large_pages).acquire_owned().await.ok()
+        } else {
+            None
+        };
+        let read = move || Ok((page(&topic, &filter, from, size, with_values)?, turn));
+        let ((messages, next), _turn) = blocking(read).await?;
+        Ok(Response::new(pb::ListScheduledMessagesResponse {
+            messages,
+            next_page_token: next.map_or_else(String::new, |at| pages::token(&at, &asked)),
+        }))
+    }
+
+    async fn get_scheduled_message(
+        &self,
+        request: Request<pb::GetScheduledMessageRequest>,
+    ) -> Result<Response<pb::GetScheduledMessageResponse>, Status> {
+        let name = request.into_inner().name;
+        let (topic, index, id) = parse_scheduled_message(&name)?;
+        let partition = lookup::partition(&self.broker, topic, index)?;
+        match blocking(move || partition.held().get(id)).await? {
+            Held::Pending(held) => Ok(Response::new(pb::GetScheduledMessageResponse {
+                message: Some(message(topic, index, &held, true)),
+            })),
+            Held::Fired(offset) => Err(already_delivered(&name, offset.0)),
+            Held::NotFound => Err(not_found(&name)),
+        }
+    }
+
+    async fn cancel_scheduled_messages(
+        &self,
+        request: Request<pb::CancelScheduledMessagesRequest>,
+    ) -> Result<Response<pb::CancelScheduledMessagesResponse>, Status> {
+        let request = request.into_inner();
+        let request_id = checked_request_id(&request.request_id)?;
+        if request.schedule_ids.len() > CANCELS_MAX {
+            return Err(invalid(
+                "schedule_ids",
+                format!("must have at most {CANCELS_MAX} ids"),
+            ));
+        }
+        let partition = lookup::partition(&self.broker, &request.topic, request.partition)?;
+        let ids: Vec<ScheduleId> = request
+            .schedule_ids
+            .iter()
+            .copied()
+            .map(ScheduleId)
+            .collect();
+        let outcomes = partition.cancel(&ids, request_id, self.now()).await;
+        let outcomes = outcomes.map_err(|e| held_status(&e))?;
+        let outcome = |(id, outcome): (&i64, Outcome)| {
+            let (result, delivered_offset) = match outcome {
+                Outcome::Done => (pb::CancelResult::Cancelled, None),
+                Outcome::AlreadyFired(at) => (pb::CancelResult::AlreadyDelivered, Some(at.0)),
+                Outcome::NotFound | Outcome::DueDiffers(_) => (pb::CancelResult::NotFound, None),
+            };
+            pb::CancelOutcome {
+                schedule_id: *id,
+                result: result.into(),
+                delivered_offset,
+            }
+        };
+        let outcomes = request.schedule_ids.iter().zip(outcomes).map(outcome);
+        Ok(Response::new(pb::CancelScheduledMessagesResponse {
+            outcomes: outcomes.collect(),
+        }))
+    }
+
+    async fn reschedule_scheduled_message(
+        &self,
+        request: Request<pb::RescheduleScheduledMessageRequest>,
+    ) -> Result<Response<pb::RescheduleScheduledMessageResponse>, Status> {
+        let request = request.into_inner();
+        let to = request.deliver_time.as_ref();
+        let to = to.ok_or_else(|| invalid("deliver_time", "this field is required"))?;
+        let due = DueTime(to_wall_ms("deliver_time", to)?);
+        let expected = request.expected_deliver_time.as_ref();
+        let expected = optional_wall_ms("expected_deliver_time", expected)?.map(DueTime);
+        let to = Change::MoveTo(due);
+        self.move_to(&request.name, to, expected, &request.request_id)
+            .await?;
+        Ok(Response::new(pb::RescheduleScheduledMessageResponse {
+            deliver_time: Some(timestamp(due.0)),
+        }))
+    }
+
+    async fn deliver_scheduled_message_now(
+        &self,
+        request: Request<pb::DeliverScheduledMessageNowRequest>,
+    ) -> Result<Response<pb::DeliverScheduledMessageNowResponse>, Status> {
+        let request = request.into_inner();
+        let due = DueTime(self.now().0);
+        self.move_to(&request.name, Change::Now(due), None, &request.request_id)
+            .await?;
+        Ok(Response::new(pb::DeliverScheduledMessageNowResponse {
+            deliver_time: Some(timestamp(due.0)),
+        }))
+    }
+
+    async fn batch_cancel_scheduled_messages(
+        &self,
+        request: Request<pb::BatchCancelScheduledMessagesRequest>,
+    ) -> Result<Response<pb::BatchCancelScheduledMessagesResponse>, Status> {
+        let request = request.into_inner();
+        let filter = Arc::new(Filter::new(&self.broker, request.filter.as_ref())?);
+        let mut answer = pb::BatchCancelScheduledMessagesResponse::default();
+        for partition in &filter.partitions {
+            let mut from = TimerKey {
+                due: filter.after,
+                id: ScheduleId(0),
+            };
+            loop {
+                let (asked, of) = (Arc::clone(&filter), Arc::clone(partition));
+                let (ids, last) = blocking(move || fitting(&asked, &of, from)).await?;
+                answer.matched += to_i64(ids.len() as u64);
+                if !request.dry_run && !ids.is_empty() {
+                    let outcomes = partition.cancel(&ids, b"", self.now()).await;
+                    let outcomes = outcomes.map_err(|e| held_status(&e))?;
+                    let done = outcomes.iter().filter(|o| **o == Outcome::Done).count();
+                    answer.cancelled += to_i64(done as u64);
+                }
+                let Some(last) = last else { break };
+                from = TimerKey {
+                    id: ScheduleId(last.id.0 + 1),
+                    ..last
+                };
+            }
+        }
+        Ok(Response::new(answer))
+    }
+
+    async fn get_schedule_stats(
+        &self,
+        request: Request<pb::GetScheduleStatsRequest>,
+    ) -> Result<Response<pb::GetScheduleStatsResponse>, Status> {
+        let request = request.into_inner();
+        let (partitions, unavailable_partitions) =
+            lookup::partitions_or_all(&self.broker, &request.topic, &request.partitions)?;
+        let edges = edges(&request, self.now())?;
+        let of = edges.clone();
+        let counts = blocking(move || {
+            let mut sums = vec![0u64; of.len() + 1];
+            for partition in partitions {
+                for (sum, count) in sums.iter_mut().zip(partition.held().histogram(&of)?) {
+                    *sum += count;
+                }
+            }
+            Ok(sums)
+        })
+        .await?;
+        let lateness = |share| {
+            let late = self.broker.metrics.lateness(share)?;
+            prost_types::Duration::try_from(late).ok()
+        };
+        let starts = std::iter::once(None).chain(edges.iter().copied().map(Some));
+        let ends = edges.iter().copied().map(Some).chain([None]);
+        let buckets =
+            starts
+                .zip(ends)
+                .zip(&counts)
+                .map(|((start, end), count)| pb::ScheduleBucket {
+                    start_time: start.map(|at| timestamp(at.0)),
+                    end_time: end.map(|at| timestamp(at.0)),
+                    count: to_i64(*count),
+                });
+        Ok(Response::new(pb::GetScheduleStatsResponse {
+            pending: to_i64(counts.iter().sum()),
+            overdue: to_i64(counts.first().copied().unwrap_or(0)),
+            buckets: buckets.collect(),
+            unavailable_partitions,
+            lateness_p50: lateness(0.5),
+            lateness_p99: lateness(0.99),
+            lateness_p999: lateness(0.999),
+        }))
+    }
+
+    type WatchScheduleStream =
+        Pin<Box<dyn Stream<Item = Result<pb::WatchScheduleResponse, Status>> + Send>>;
+
+    async fn watch_schedule(
+        &self,
+        request: Request<pb::WatchScheduleRequest>,
+    ) -> Result<Response<Self::WatchScheduleStream>, Status> {
+        let request = compacted(request.into_inner());
+        let interval = watch_interval(request.interval)?;
+        lookup::partitions_or_all(&self.broker, &request.topic, &request.partitions)?;
+        let service = self.clone();
+        let count = move || counts_now(service.clone(), request.clone());
+        let stream = watch(self.stopped.clone(), interval, count);
+        Ok(Response::new(Box::pin(stream)))
+    }
+}
+
+/// Returns a request that names each partition once. It stays in memory as long as its stream runs.
+pub(super) fn compacted(mut request: pb::WatchScheduleRequest) -> pb::WatchScheduleRequest {
+    let partitions = &mut request.partitions;
+    partitions.sort_unstable();
+    partitions.dedup();
+    partitions.shrink_to_fit();
+    request
+}
+
+/// Returns the time between two responses of `WatchSchedule`.
+pub(super) fn watch_interval(asked: Option<prost_types::Duration>) -> Result<Duration, Status> {
+    match asked {
+        None => Ok(Duration::from_secs(1)),
+        Some(span) => Duration::try_from(span)
+            .map(|span| span.max(WATCH_LEAST))
+            .map_err(|_| invalid("interval", "must not be negative")),
+    }
+}
+
+/// Counts at once and then at intervals, until `stopped` is cancelled.
+pub(super) fn watch<F: Future>(
+    stopped: CancellationToken,
+    interval: Duration,
+    count: impl Fn() -> F,
+) -> impl Stream<Item = F::Output> {
+    let begun = (stopped, count, true);
+    futures::stream::unfold(begun, move |(stopped, count, first)| async move {
+        if !first {
+            tokio::select! {
+                () = stopped.cancelled() => return None,
+                () = tokio::time::sleep(interval) => {}
+            }
+        }
+        Some((count().await, (stopped, count, false)))
+    })
+}
+
+async fn counts_now(
+    service: Service,
+    request: pb::WatchScheduleRequest,
+) -> Result<pb::WatchScheduleResponse, Status> {
+    let (partitions, unavailable_partitions) =
+        lookup::partitions_or_all(&service.broker, &request.topic, &request.partitions)?;
+    let now = service.now();
+    blocking(move || {
+        let (mut pending, mut next) = (0, None::<DueTime>);
+        for partition in partitions {
+            pending += partition.held().size().records;
+            let found = partition
+                .held()
+                .list(TimerKey::FIRST, DueTime(i64::MAX), 1)?;
+            let due = found.first().map(|entry| entry.key.due);
+            next = [next, due].into_iter().flatten().min();
+        }
+        Ok(pb::WatchScheduleResponse {
+            time: Some(timestamp(now.0)),
+            pending: i64::try_from(pending).unwrap_or(i64::MAX),
+            next_deliver_time: next.map(|due| timestamp(due.0)),
+            unavailable_partitions,
+        })
+    })
+    .await
+}
+
+/// Returns the limits between the buckets of a histogram. The first one is the current time.
+fn edges(request: &pb::GetScheduleStatsRequest, now: TimestampMs) -> Result<Vec<DueTime>, Status> {
+    let first = DueTime(now.0.saturating_add(1));
+    let Some(width) = request.bucket_width else {
+        let grown = GROWING_MS
+            .iter()
+            .map(|ms| DueTime(now.0.saturating_add(*ms)));
+        return Ok(std::iter::once(first).chain(grown).collect());
+    };
+    let width = Duration::try_from(width)
+        .ok()
+        .and_then(|w| i64::try_from(w.as_millis()).ok());
+    let width = width.filter(|ms| *ms > 0);
+    let width = width.ok_or_else(|| invalid("bucket_width", "must be at least a millisecond"))?;
+    let count = match request.buckets {
+        0 => 24,
+        1..=BUCKETS_MAX => request.buckets,
+        _ => {
+            return Err(invalid("buckets", format!("must be 1 to {BUCKETS_MAX}")));
+        }
+    };
+    let ends =
+        (1..=i64::from(count)).map(|n| DueTime(now.0.saturating_add(n.saturating_mul(width))));
+    Ok(std::iter::once(first).chain(ends).collect())
+}
+
+fn already_delivered(name: &str, offset: i64) -> Status {
+    let why = format!("{name} was delivered at offset {offset}");
+    let metadata = HashMap::from([("offset".to_owned(), offset.to_string())]);
+    errors::with(Code::FailedPrecondition, "ALREADY_DELIVERED", why, metadata)
+}
+
+fn not_found(name: &str) -> Status {
+    let why = format!("{name} is not held: it was cancelled, never held, or removed from the log");
+    status(Code::NotFound, "NOT_FOUND", why)
+}

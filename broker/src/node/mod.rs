@@ -1,0 +1,414 @@
+//! Starts all parts of a node in order, and stops them in reverse order.
+//!
+//! The order is: data folder, metadata, partitions, delivery of held records, listeners. The node also starts if a
+//! partition cannot be opened.
+
+mod admin;
+mod clock_watch;
+mod follow;
+mod listener;
+mod membership;
+mod open;
+mod serve;
+mod shared;
+mod tasks;
+
+use std::{net::SocketAddr, sync::Arc, time::Duration};
+
+use cluster::{ClusterMember, WaitReason, replicas::ReplicaManager};
+use coordinators::{
+    CoordinatorOptions,
+    group::Groups,
+    transaction::{self, Transactions},
+};
+use jobs::{
+    forward::{ForwardJobs, NodeAddresses},
+    replay::job::{self, ReplayJobs},
+};
+use kafka_compat::error_log::ErrorLog;
+use metadata::{CONSUMER_OFFSETS, Metadata, TRANSACTION_STATE};
+use partition::{
+    BUSY_LOG_BYTES, Registry, UNSYNCED_BYTES,
+    background::{compaction, message_ids, scrub},
+    firing::fire_loop::FireHandle,
+    registry::prepare,
+};
+use scheduler::Clock;
+use settings::LiveConfig;
+use storage::{data_dir::DataDir, log::Syncer};
+use telemetry::{Loggers, Metrics};
+use tokio::{task::JoinHandle, time::Instant};
+use tokio_util::sync::{CancellationToken, DropGuard};
+use tracing::{error, info};
+
+use self::{admin::AdminThreads, open::Opened, tasks::Tasks};
+use crate::{
+    Broker,
+    api::{FetchSessions, in_flight::InFlight},
+    auth::{Auth, OpenListeners, bootstrap::Bootstrap},
+    process::{allocator, capacity::Capacity},
+};
+
+/// The number of changed timers after which a partition writes a checkpoint of its timers. A start has to apply at most
+/// this many changes again, and those of the last [`BUSY_LOG_INTERVAL`].
+const BUSY_TIMER_CHANGES: u64 = 16 * 1024;
+
+/// The interval at which logs with many changes are searched.
+const BUSY_LOG_INTERVAL: Duration = Duration::from_secs(1);
+/// The same interval while there are such logs. A disk needs a tenth of a second to write what one log receives in this
+/// time.
+const BUSY_LOG_INTERVAL_SHORT: Duration = Duration::from_millis(250);
+
+/// The interval at which removed files are deleted whose delay is over.
+const DELETION_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A running node.
+#[derive(Debug)]
+pub struct Node {
+    /// The addresses for Kafka clients, in the order of `listeners`.
+    pub kafka: Vec<SocketAddr>,
+    /// The address for metrics and health checks.
+    pub http: SocketAddr,
+    /// The address of the gRPC admin API.
+    pub grpc: SocketAddr,
+    metadata: Metadata,
+    registry: Arc<Registry>,
+    shutdown: DropGuard,
+    syncer: Syncer,
+    tasks: Tasks,
+    admin: AdminThreads,
+    reconcile: JoinHandle<()>,
+    /// The node in its cluster; `None` if it runs alone.
+    member: Option<Arc<ClusterMember>>,
+    replicas: Option<Arc<ReplicaManager>>,
+    // This must be the last field: no other part may use the folder after it is unlocked.
+    _data_dir: Arc<DataDir>,
+}
+
+impl Node {
+    /// Starts a node. Clients are served when this returns. Until then, `waits_for` says why a node of a cluster waits.
+    pub async fn start(
+        live: LiveConfig,
+        loggers: Loggers,
+        waits_for: WaitReason,
+    ) -> anyhow::Result<Self> {
+        let config = live.get();
+        // A mistake in one of these files changes nothing.
+        let (listeners, bootstrap) = (
+            OpenListeners::open(&config)?,
+            Bootstrap::read(&config.access)?,
+        );
+        // The folder is locked first: a second node with the same folder must not take the ports.
+        membership::check_node_id(&config)?;
+        let data_dir = Arc::new(DataDir::open(&config.data_dir, config.node_id)?);
+        let log_dir = std::path::absolute(&config.data_dir)?;
+        info!(folder = %log_dir.display(), node = config.node_id, "data folder");
+        let stopped = CancellationToken::new();
+        // A start that fails stops its tasks, too.
+        let shutdown = stopped.clone().drop_guard();
+        let (ports, opened, member) =
+            serve::open_with_ports(&live, &listeners, &data_dir, waits_for, &stopped).await?;
+        let at = ports.addresses()?;
+        let Opened {
+            metrics,
+            clock,
+            metadata,
+            syncer,
+            fire,
+            dedup,
+            registry,
+            replicas,
+        } = opened;
+
+        let mut tasks = Tasks::default();
+        let delivery_clock = membership::delivery_clock(member.as_ref(), &clock);
+        start_delivery(&mut tasks, &fire, &delivery_clock, &stopped)?;
+        let (ids, interval) = (Arc::clone(&dedup), config.dedup_index_interval);
+        let index_ids = message_ids::run(Arc::clone(&registry), ids, interval, stopped.clone());
+        tasks.spawn("indexing message ids", index_ids);
+        let groups = groups(&metadata, &registry, &clock, &live, &metrics);
+        tasks.spawn("managing groups", groups.clone().run(stopped.clone()));
+        let context = transaction::TransactionContext {
+            metadata: metadata.clone(),
+            registry: Arc::clone(&registry),
+            groups: groups.clone(),
+            fire: fire.clone(),
+            producer_ids: Arc::default(),
+            config: live.clone(),
+        };
+        let (transactions, replay_jobs) = start_jobs(&context, &clock, &mut tasks, &stopped);
+        let forward_jobs = ForwardJobs::new(&metadata, &registry, &live, &clock);
+        let broker = Arc::new(Broker {
+            node_id: config.node_id,
+            auth: Arc::new(Auth::new(&config, listeners, metrics.security())),
+            log_dir: log_dir.display().to_string(),
+            config: live.clone(),
+            loggers,
+            metadata: metadata.clone(),
+            member: member.clone(),
+            fetch_sessions: FetchSessions::new(Capacity::of_process().fetch_session_bytes()),
+            new_partitions: InFlight::default(),
+            new_replay_jobs: InFlight::default(),
+            registry: Arc::clone(&registry),
+            groups: groups.clone(),
+            fire,
+            transactions,
+            producer_ids: context.producer_ids,
+            clock,
+            replay_jobs,
+            forward_jobs,
+            dedup,
+            metrics,
+            failed_tasks: tasks.failed(),
+            error_log: ErrorLog::default(),
+        });
+        membership::set_call_handler(member.as_ref(), &broker);
+        let watch_clock = clock_watch::run(Arc::clone(&broker.clock), stopped.clone());
+        tasks.spawn("watching the clock", watch_clock);
+        bootstrap.apply(&broker, data_dir.path()).await?;
+        let admin = ports.serve(&broker, &mut tasks, &stopped)?;
+        let addresses = NodeAddresses::new(&config, &at.kafka, at.grpc, &data_dir);
+        let run_workers = broker.forward_jobs.clone().run(addresses, stopped.clone());
+        tasks.spawn("running forward jobs", run_workers);
+        maintain(&mut tasks, &broker, &stopped);
+        let follow = follow::run(
+            Arc::clone(&registry),
+            metadata.clone(),
+            live,
+            replicas.clone(),
+        );
+        let reconcile = tokio::spawn(tasks.failed().watch("opening partitions", follow));
+        membership::take_part(&broker, &data_dir, &mut tasks, stopped);
+        Ok(Self {
+            kafka: at.kafka,
+            http: at.http,
+            grpc: at.grpc,
+            metadata,
+            registry,
+            shutdown,
+            syncer,
+            tasks,
+            admin,
+            reconcile,
+            member,
+            replicas,
+            _data_dir: data_dir,
+        })
+    }
+
+    /// Waits until the other nodes of a cluster count on this one, for a few seconds at most.
+    pub async fn wait_for_cluster(&self) {
+        if let Some(member) = &self.member {
+            member.wait_until_started().await;
+        }
+    }
+
+    /// Stops the node: first the listeners, then the logs are closed.
+    pub async fn stop(mut self) {
+        info!("stopping");
+        if let Some(member) = &self.member {
+            member.hand_over().await;
+        }
+        drop(self.shutdown);
+        self.tasks.join().await;
+        drop(self.admin);
+        self.reconcile.abort();
+        if let Some(replicas) = &self.replicas {
+            replicas.stop().await;
+        }
+        self.metadata.stop().await;
+        let registry = Arc::clone(&self.registry);
+        let syncer = self.syncer;
+        let close = move || {
+            registry.close();
+            syncer.close_journal();
+        };
+        if let Err(error) = tokio::task::spawn_blocking(close).await {
+            error!(%error, "cannot close the logs; the next start recovers them");
+        } else if let Some(member) = &self.member {
+            member.stop();
+        }
+        info!("stopped");
+    }
+}
+
+/// Starts to manage transactions and replay jobs.
+fn start_jobs(
+    context: &transaction::TransactionContext,
+    clock: &Arc<dyn Clock>,
+    tasks: &mut Tasks,
+    stopped: &CancellationToken,
+) -> (Transactions, ReplayJobs) {
+    let transactions = transactions(context.clone(), clock);
+    let run_transactions = transactions.clone().run(stopped.clone());
+    tasks.spawn("managing transactions", run_transactions);
+    let replay_jobs = replay_jobs(context, clock, stopped);
+    let run_jobs = replay_jobs.clone().run();
+    tasks.spawn("running replay jobs", run_jobs);
+    (transactions, replay_jobs)
+}
+
+/// Creates the coordinator of consumer groups. It loads the groups later.
+fn groups(
+    metadata: &Metadata,
+    registry: &Arc<Registry>,
+    clock: &Arc<dyn Clock>,
+    live: &LiveConfig,
+    metrics: &Metrics,
+) -> Groups {
+    let options = CoordinatorOptions {
+        topic: CONSUMER_OFFSETS,
+        metadata: metadata.clone(),
+        registry: Arc::clone(registry),
+        clock: Arc::clone(clock),
+    };
+    Groups::new(options, live.clone(), metrics.groups().clone())
+}
+
+/// Creates the coordinator of transactions. It loads them later.
+fn transactions(context: transaction::TransactionContext, clock: &Arc<dyn Clock>) -> Transactions {
+    let options = CoordinatorOptions {
+        topic: TRANSACTION_STATE,
+        metadata: context.metadata.clone(),
+        registry: Arc::clone(&context.registry),
+        clock: Arc::clone(clock),
+    };
+    Transactions::new(options, context)
+}
+
+/// Creates the list of replay jobs, which use the same parts as transactions.
+fn replay_jobs(
+    context: &transaction::TransactionContext,
+    clock: &Arc<dyn Clock>,
+    stopped: &CancellationToken,
+) -> ReplayJobs {
+    ReplayJobs::new(job::JobContext {
+        metadata: context.metadata.clone(),
+        registry: Arc::clone(&context.registry),
+        fire: context.fire.clone(),
+        producer_ids: Arc::clone(&context.producer_ids),
+        config: context.config.clone(),
+        clock: Arc::clone(clock),
+        stopped: stopped.clone(),
+    })
+}
+
+/// Starts the loops that deliver held records. Each loop has its own thread: a burst keeps it busy for milliseconds, and clients must not
+/// wait for that.
+fn start_delivery(
+    tasks: &mut Tasks,
+    fire: &FireHandle,
+    clock: &Arc<dyn Clock>,
+    stopped: &CancellationToken,
+) -> std::io::Result<()> {
+    const NAME: &str = "delivering held records";
+    let (fire_loops, show_loop) = fire.loops(clock);
+    for fire_loop in fire_loops {
+        tasks.spawn_thread(NAME, "fire", fire_loop.run(stopped.clone()))?;
+    }
+    tasks.spawn_thread(NAME, "show", show_loop.run())
+}
+
+/// Starts the tasks that maintain logs.
+fn maintain(tasks: &mut Tasks, broker: &Broker, stopped: &CancellationToken) {
+    let (registry, stopped) = (|| Arc::clone(&broker.registry), || stopped.clone());
+    let (live, metrics) = (&broker.config, Arc::clone(&broker.metrics));
+    let checkpoints = checkpoints(registry(), live.get().checkpoint_interval, stopped());
+    tasks.spawn("checkpointing logs", checkpoints);
+    tasks.spawn("syncing logs", sync_busy_logs(registry(), stopped()));
+    if registry().is_member() {
+        tasks.spawn("preparing to lead", prepare::run(registry(), stopped()));
+    }
+    let compact = compaction::run(registry(), live.clone(), Arc::clone(&metrics), stopped());
+    tasks.spawn("compacting logs", compact);
+    let scrub = scrub::run(registry(), live.clone(), metrics, stopped());
+    tasks.spawn("searching logs for damage", scrub);
+    let retention = retention(
+        registry(),
+        live.clone(),
+        broker.forward_jobs.clone(),
+        stopped(),
+    );
+    tasks.spawn("applying retention", retention);
+}
+
+/// Writes checkpoints of all logs every `log.flush.offset.checkpoint.interval.ms`, and more often of logs with many
+/// appends. A start after a crash reads only what is newer than the checkpoint.
+async fn checkpoints(registry: Arc<Registry>, every: Duration, stopped: CancellationToken) {
+    let mut all_at = Instant::now() + every;
+    loop {
+        tokio::select! {
+            biased;
+            () = stopped.cancelled() => return,
+            () = tokio::time::sleep(every.min(BUSY_LOG_INTERVAL)) => {}
+        }
+        let all = Instant::now() >= all_at;
+        if all {
+            all_at = Instant::now() + every;
+        }
+        let least = if all { 0 } else { BUSY_LOG_BYTES };
+        let registry = Arc::clone(&registry);
+        let task = move || {
+            registry.checkpoint_where(least);
+            registry.checkpoint_timers(BUSY_TIMER_CHANGES);
+            // Partitions are opened on these threads, and nothing else returns the unused memory of the threads.
+            allocator::return_unused_memory();
+        };
+        if let Err(error) = tokio::task::spawn_blocking(task).await {
+            error!(%error, "cannot write checkpoints; the next start reads more of the logs");
+        }
+    }
+}
+
+/// Syncs logs that have many unsynced bytes.
+async fn sync_busy_logs(registry: Arc<Registry>, stopped: CancellationToken) {
+    let mut rest = BUSY_LOG_INTERVAL;
+    loop {
+        tokio::select! {
+            biased;
+            () = stopped.cancelled() => return,
+            () = tokio::time::sleep(rest) => {}
+        }
+        let registry = Arc::clone(&registry);
+        let task = move || registry.sync_where(UNSYNCED_BYTES);
+        rest = match tokio::task::spawn_blocking(task).await {
+            Ok(true) => BUSY_LOG_INTERVAL_SHORT,
+            Ok(false) | Err(_) => BUSY_LOG_INTERVAL,
+        };
+    }
+}
+
+/// Applies retention every `log.retention.check.interval.ms`, and deletes removed files when their delay is over.
+async fn retention(
+    registry: Arc<Registry>,
+    config: LiveConfig,
+    forward_jobs: ForwardJobs,
+    stopped: CancellationToken,
+) {
+    let mut looked = Instant::now();
+    loop {
+        let every = config.get().retention_check_interval;
+        tokio::select! {
+            biased;
+            () = stopped.cancelled() => return,
+            () = tokio::time::sleep(every.min(DELETION_INTERVAL)) => {}
+        }
+        let look = looked.elapsed() >= every;
+        if look {
+            looked = Instant::now();
+        }
+        let (registry, forward_jobs) = (Arc::clone(&registry), forward_jobs.clone());
+        let task = move || {
+            registry.free_preallocated();
+            if look {
+                registry.retain(&forward_jobs.needed());
+            } else {
+                registry.reap();
+            }
+            allocator::return_unused_memory();
+        };
+        if let Err(error) = tokio::task::spawn_blocking(task).await {
+            error!(%error, "cannot remove expired records; the next check tries again");
+        }
+    }
+}

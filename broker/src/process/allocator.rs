@@ -1,0 +1,116 @@
+//! Sets up mimalloc as the allocator, and lets it return unused memory to the system.
+//!
+//! mimalloc keeps freed memory in the thread that freed it, and returns it to the system after a second. It does both
+//! only while the program allocates. An idle node allocates nothing, so it would keep the memory of its last busy
+//! second: with a million held records, this was a third of its memory.
+
+use std::{
+    alloc::{GlobalAlloc, Layout},
+    cell::Cell,
+    ffi::{c_int, c_long, c_void},
+    time::{Duration, Instant},
+};
+
+use mimalloc::MiMalloc;
+use partition::background::pace;
+
+/// The shortest time between two collections of a thread. If a thread needs the returned memory again, it pays a page
+/// fault for each 4 KB.
+const COLLECTION_INTERVAL: Duration = Duration::from_millis(250);
+
+#[expect(
+    unsafe_code,
+    reason = "the mimalloc crate does not export these functions"
+)]
+// SAFETY: these declarations equal those in `mimalloc.h` of the library that the crate links.
+unsafe extern "C" {
+    safe fn mi_collect(force: bool);
+    safe fn mi_malloc(size: usize) -> *mut c_void;
+    safe fn mi_zalloc(size: usize) -> *mut c_void;
+    fn mi_realloc(block: *mut c_void, size: usize) -> *mut c_void;
+    safe fn mi_option_set_default(option: c_int, value: c_long);
+}
+
+/// `mi_option_arena_reserve` in `mimalloc.h`.
+const OPTION_ARENA_KIB: c_int = 23;
+/// `mi_option_arena_max_object_size` in `mimalloc.h`.
+const OPTION_ARENA_BLOCK_MAX_KIB: c_int = 45;
+
+/// Makes arenas small, and keeps large blocks out of them. mimalloc never unmaps an arena, and `ulimit -d` counts
+/// its unused part, too. With the defaults, a request of 100 MiB ends a node that uses half of that limit.
+extern "C" fn limit_arenas() {
+    mi_option_set_default(OPTION_ARENA_KIB, 64 << 10);
+    mi_option_set_default(OPTION_ARENA_BLOCK_MAX_KIB, 8 << 10);
+}
+
+/// The constructors of RocksDB allocate before `main`, and would get an arena of 1 GiB.
+#[expect(unsafe_code, reason = "the section decides when the function runs")]
+#[used]
+// SAFETY: the function only writes two numbers, so it needs nothing that is initialized later.
+#[unsafe(link_section = ".preinit_array")]
+static BEFORE_CONSTRUCTORS: extern "C" fn() = limit_arenas;
+
+/// `malloc` aligns each block for all types that fit into it, up to this alignment.
+const MALLOC_ALIGNMENT: usize = 16;
+
+/// Allocates with mimalloc. Its crate passes an alignment with each call. That takes twice as long, and wastes memory
+/// for sizes that are no multiple of the alignment.
+#[derive(Debug)]
+pub struct Allocator;
+
+fn needs_no_alignment(size: usize, align: usize) -> bool {
+    align <= MALLOC_ALIGNMENT && size >= align
+}
+
+#[expect(unsafe_code, reason = "the trait is unsafe")]
+// SAFETY: all blocks come from mimalloc, so each of its functions can free them. The functions without an alignment are
+// only called if every block of that size has the right one.
+unsafe impl GlobalAlloc for Allocator {
+    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+        if needs_no_alignment(layout.size(), layout.align()) {
+            return mi_malloc(layout.size()).cast();
+        }
+        // SAFETY: the caller guarantees what this function requires.
+        unsafe { MiMalloc.alloc(layout) }
+    }
+
+    unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
+        if needs_no_alignment(layout.size(), layout.align()) {
+            return mi_zalloc(layout.size()).cast();
+        }
+        // SAFETY: the caller guarantees what this function requires.
+        unsafe { MiMalloc.alloc_zeroed(layout) }
+    }
+
+    unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
+        // SAFETY: the caller guarantees what this function requires.
+        unsafe { MiMalloc.dealloc(block, layout) }
+    }
+
+    unsafe fn realloc(&self, block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
+        // SAFETY: the caller guarantees what this function requires.
+        unsafe {
+            if needs_no_alignment(size, layout.align()) {
+                return mi_realloc(block.cast(), size).cast();
+            }
+            MiMalloc.realloc(block, layout, size)
+        }
+    }
+}
+
+thread_local! {
+    static LAST_COLLECTION: Cell<Option<Instant>> = const { Cell::new(None) };
+}
+
+/// Returns the unused memory of this thread to the system. It must be called by each thread of a runtime when the
+/// thread has nothing to do, because each has its own memory. Only a forced collection includes pages that are or were
+/// full.
+pub fn return_unused_memory() {
+    if LAST_COLLECTION
+        .get()
+        .is_none_or(|at| at.elapsed() >= COLLECTION_INTERVAL)
+    {
+        LAST_COLLECTION.set(Some(pace::now()));
+        mi_collect(true);
+    }
+}

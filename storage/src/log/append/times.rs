@@ -1,0 +1,306 @@
+//! When records were appended, to a second. Ranges by the time of the append need it, because batches have the timestamps of their producers.
+//!
+//! ```text
+//! index/append-times      marks, 24 bytes each, in order
+//!
+//!  0  offset    i64   records below it were appended at `time` or before, records from it on at `time` or later
+//!  8  time      i64   milliseconds of wall time
+//! 16  crc       u32   CRC32C of the topic's id and of bytes 0 to 15
+//! 20  reserved  u32   0
+//! ```
+//! A mark is written with the first append of a second. It is not synced, and no append waits for it or fails with it. If marks are lost or
+//! damaged, a range begins earlier and ends later, never the other way. When there are many, every second one of the older half is left out,
+//! so the times of old records are known to some seconds. Segments have their creation time, too. If the wall clock was set back, times stand
+//! still until it has caught up. A replica stores the marks of its leader.
+
+use std::{
+    io::{self, IoSlice},
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    disk::{Disk, DiskFile, OpenMode},
+    units::{Offset, TopicId},
+};
+
+const MARK: usize = 24;
+const MARK_LEN: u64 = MARK as u64;
+/// The shortest time between two marks.
+const EVERY_MS: i64 = 1_000;
+/// The largest number of marks: 1.5 MB.
+pub(crate) const MARKS_MAX: u64 = 1 << 16;
+
+/// The first append of a second.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AppendMark {
+    /// Its first offset.
+    pub offset: Offset,
+    /// Its wall time.
+    pub ms: i64,
+}
+
+impl AppendMark {
+    fn encode(self, topic: TopicId) -> [u8; MARK] {
+        let mut bytes = [0; MARK];
+        let (body, rest) = bytes.split_at_mut(16);
+        let (offset, ms) = body.split_at_mut(8);
+        offset.copy_from_slice(&self.offset.0.to_be_bytes());
+        ms.copy_from_slice(&self.ms.to_be_bytes());
+        let crc = checksum(topic, body);
+        if let Some(to) = rest.first_chunk_mut() {
+            *to = crc.to_be_bytes();
+        }
+        bytes
+    }
+
+    fn decode(bytes: &[u8; MARK], topic: TopicId) -> Option<Self> {
+        let (body, rest) = bytes.split_at(16);
+        let crc = u32::from_be_bytes(*rest.first_chunk()?);
+        if crc != checksum(topic, body) {
+            return None;
+        }
+        Some(Self {
+            offset: Offset(i64::from_be_bytes(*body.first_chunk()?)),
+            ms: i64::from_be_bytes(*body.last_chunk()?),
+        })
+    }
+}
+
+/// Returns the time by which the record at `offset` was appended, from some marks of its log. Without a mark for it, that is `now_ms`.
+pub(crate) fn appended_by(marks: &[AppendMark], offset: Offset, now_ms: i64) -> i64 {
+    let after = marks.partition_point(|mark| mark.offset <= offset);
+    let mark = after.checked_sub(1).and_then(|at| marks.get(at));
+    mark.map_or(now_ms, |mark| now_ms.min(mark.ms + EVERY_MS))
+}
+
+fn checksum(topic: TopicId, body: &[u8]) -> u32 {
+    crc32c::crc32c_append(crc32c::crc32c(topic.as_bytes()), body)
+}
+
+fn path(dir: &Path) -> PathBuf {
+    dir.join("index").join("append-times")
+}
+
+/// What a log's files need: the disk, the partition's folder, and the topic.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct LogFiles<'a> {
+    pub(crate) disk: &'a dyn Disk,
+    pub(crate) dir: &'a Path,
+    pub(crate) topic: TopicId,
+}
+
+/// Writes the marks.
+#[derive(Debug, Default)]
+pub(crate) struct AppendTimes {
+    count: u64,
+    pub(crate) last: Option<AppendMark>,
+    /// The time of the latest append, or a later time.
+    latest_ms: i64,
+    /// The file could not be read. No marks are written until the log is opened again.
+    is_broken: bool,
+    /// The last mark could not be written.
+    has_failed: bool,
+}
+
+impl AppendTimes {
+    /// Finds the last valid mark and cuts off the marks behind it, which are damaged or describe appends that were lost. The caller knows that
+    /// nothing was appended after `latest_ms`.
+    pub(crate) fn open(log: LogFiles<'_>, log_end: Offset, latest_ms: i64) -> Self {
+        let opened = Self::find(log, log_end).unwrap_or_else(|error| {
+            tracing::warn!(log = %log.dir.display(), %error, "the times of appends cannot be read: ranges by time can be larger than necessary");
+            Self {
+                is_broken: true,
+                ..Self::default()
+            }
+        });
+        // `latest_ms` may be the time of this start, and the clock may have been set back before it.
+        let second = opened.last.map_or(i64::MIN, |last| last.ms + EVERY_MS);
+        Self {
+            latest_ms: latest_ms.max(second),
+            ..opened
+        }
+    }
+
+    /// Returns the time of the latest append, or a later time.
+    pub(crate) fn latest_ms(&self) -> i64 {
+        self.latest_ms
+    }
+
+    fn find(log: LogFiles<'_>, log_end: Offset) -> io::Result<Self> {
+        let path = path(log.dir);
+        if !log.disk.exists(&path) {
+            return Ok(Self::default());
+        }
+        let file = log.disk.open(&path, OpenMode::ReadWrite)?;
+        let len = file.len()?;
+        let mut count = len / MARK_LEN;
+        let mut last = None;
+        while count > 0 {
+            let mark = read(&*file, count - 1, log.topic)?;
+            if let Some(mark) = mark.filter(|mark| mark.offset <= log_end) {
+                last = Some(mark);
+                break;
+            }
+            count -= 1;
+        }
+        if len != count * MARK_LEN {
+            file.set_len(count * MARK_LEN)?;
+            // Without a sync, a power loss could bring these marks back when the log has other records at their offsets.
+            file.sync_data()?;
+        }
+        Ok(Self {
+            count,
+            last,
+            ..Self::default()
+        })
+    }
+
+    /// Notes an append at this offset and time. Writes a mark if it is the first one of a second.
+    pub(super) fn observe(
+        &mut self,
+        log: LogFiles<'_>,
+        offset: Offset,
+        now_ms: i64,
+        log_start: Offset,
+    ) {
+        self.latest_ms = self.latest_ms.max(now_ms);
+        let is_due = self.last.is_none_or(|last| now_ms - last.ms >= EVERY_MS);
+        if !is_due || self.is_broken {
+            return;
+        }
+        // A mark of the leader can lie below one that this node has made when it led.
+        let offset = self.last.map_or(offset, |last| last.offset.max(offset));
+        let mark = AppendMark { offset, ms: now_ms };
+        // If the mark cannot be written, the next attempt comes a second later. Until then ranges are larger than necessary, never smaller.
+        self.last = Some(mark);
+        let written = log
+            .disk
+            .open(&path(log.dir), OpenMode::Create)
+            .and_then(|file| {
+                let bytes = mark.encode(log.topic);
+                file.write_all_at(&mut [IoSlice::new(&bytes)], self.count * MARK_LEN)
+            });
+        let written = written.and_then(|()| {
+            self.count += 1;
+            if self.count < MARKS_MAX {
+                return Ok(());
+            }
+            self.thin(log, log_start)
+        });
+        if let (Err(error), false) = (&written, self.has_failed) {
+            tracing::info!(log = %log.dir.display(), %error, "the times of some appends are not kept");
+        }
+        self.has_failed = written.is_err();
+    }
+
+    /// Notes that units were copied at this time. The leader has appended them before.
+    pub(crate) fn copied_at(&mut self, now_ms: i64) {
+        self.latest_ms = self.latest_ms.max(now_ms);
+    }
+
+    /// Removes the marks of deleted records, and every second mark of the older half of the rest. The new file is not synced: after a power loss
+    /// there is the old file, or marks whose checksums are wrong.
+    fn thin(&mut self, log: LogFiles<'_>, log_start: Offset) -> io::Result<()> {
+        let path = path(log.dir);
+        let file = log.disk.open(&path, OpenMode::Read)?;
+        let len = usize::try_from(self.count * MARK_LEN).map_err(io::Error::other)?;
+        let bytes = file.read_vec(len, 0)?;
+        let offset_of = |mark: &[u8]| mark.first_chunk().map(|bytes| i64::from_be_bytes(*bytes));
+        let marks: Vec<&[u8]> = bytes.chunks_exact(MARK).collect();
+        let is_removed = |mark: &&&[u8]| offset_of(mark).is_some_and(|at| at <= log_start.0);
+        // The last mark at or before the log start is kept, since it has the time of the first records.
+        let dead = marks
+            .iter()
+            .take_while(is_removed)
+            .count()
+            .saturating_sub(1);
+        let live = marks.get(dead..).unwrap_or_default();
+        let (older, newer) = live.split_at(live.len() / 2);
+        let kept = older.iter().step_by(2).chain(newer);
+        let kept: Vec<u8> = kept.flat_map(|mark| mark.iter().copied()).collect();
+        let beside = path.with_file_name("append-times.new");
+        let new = log.disk.open(&beside, OpenMode::Create)?;
+        new.set_len(0)?;
+        new.write_all_at(&mut [IoSlice::new(&kept)], 0)?;
+        log.disk.rename(&beside, &path)?;
+        self.count = kept.len() as u64 / MARK_LEN;
+        Ok(())
+    }
+}
+
+fn read(file: &dyn DiskFile, at: u64, topic: TopicId) -> io::Result<Option<AppendMark>> {
+    let mut bytes = [0; MARK];
+    file.read_exact_at(&mut bytes, at * MARK_LEN)?;
+    Ok(AppendMark::decode(&bytes, topic))
+}
+
+/// Searches the marks of a log.
+pub(crate) struct Marks {
+    file: Arc<dyn DiskFile>,
+    count: u64,
+    topic: TopicId,
+}
+
+impl Marks {
+    /// Opens the marks of a log; `None` if there are none. The writer can add marks or replace the file at the same time.
+    pub(crate) fn open(log: LogFiles<'_>) -> io::Result<Option<Self>> {
+        let path = path(log.dir);
+        if !log.disk.exists(&path) {
+            return Ok(None);
+        }
+        let file = log.disk.open(&path, OpenMode::Read)?;
+        let count = file.len()? / MARK_LEN;
+        Ok((count > 0).then_some(Self {
+            file,
+            count,
+            topic: log.topic,
+        }))
+    }
+
+    /// Returns the number of the first mark for which `is_reached` is true, or the number of marks if there is none. It must be true for all later
+    /// marks, too. Returns `None` if a mark is damaged.
+    pub(crate) fn first(&self, is_reached: impl Fn(AppendMark) -> bool) -> io::Result<Option<u64>> {
+        let (mut low, mut high) = (0, self.count);
+        while low < high {
+            let middle = low + (high - low) / 2;
+            match read(&*self.file, middle, self.topic)? {
+                None => return Ok(None),
+                Some(mark) if is_reached(mark) => high = middle,
+                Some(_) => low = middle + 1,
+            }
+        }
+        Ok(Some(low))
+    }
+
+    /// Returns a mark; `None` if there is no such mark, or it is damaged.
+    pub(crate) fn get(&self, at: u64) -> io::Result<Option<AppendMark>> {
+        if at >= self.count {
+            return Ok(None);
+        }
+        read(&*self.file, at, self.topic)
+    }
+
+    fn of_range(&self, from: Offset, to: Offset) -> io::Result<Vec<AppendMark>> {
+        let first = self.first(|mark| mark.offset > from)?;
+        let end = self.first(|mark| mark.offset >= to)?;
+        let first = first.unwrap_or(0).saturating_sub(1);
+        let count = end.unwrap_or(self.count).saturating_sub(first);
+        let len = usize::try_from(count * MARK_LEN).map_err(io::Error::other)?;
+        let bytes = self.file.read_vec(len, first * MARK_LEN)?;
+        let marks = bytes.as_chunks::<MARK>().0.iter();
+        let marks = marks.filter_map(|mark| AppendMark::decode(mark, self.topic));
+        Ok(marks.filter(|mark| mark.offset < to).collect())
+    }
+}
+
+impl LogFiles<'_> {
+    /// Returns the marks of the units from `from` up to `to`, beginning with the last one at or before `from`. Leaves out those that cannot be read.
+    pub(crate) fn marks(self, from: Offset, to: Offset) -> Vec<AppendMark> {
+        let marks = Marks::open(self).ok().flatten();
+        let marks = marks.and_then(|marks| marks.of_range(from, to).ok());
+        marks.unwrap_or_default()
+    }
+}

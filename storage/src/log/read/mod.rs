@@ -1,0 +1,498 @@
+//! Reads a log: finds batches with the indexes and returns slices of segment files, without decoding records.
+
+pub(super) mod by_time;
+pub(super) mod estimate;
+pub(super) mod scrub;
+pub(super) mod stored_hold;
+pub(super) mod walk;
+
+use std::{
+    io,
+    ops::{ControlFlow, Range},
+    sync::{Arc, Weak},
+};
+
+use bytes::Bytes;
+
+use super::{
+    commit::tail_copies::SegmentPlace, error::ReadError, log::Log, offsets::Committed,
+    segment::open::Segment, state::transactions::AbortedTransaction,
+};
+use crate::{
+    batch::{BatchHeader, BatchView, HEADER_LEN},
+    disk::DiskFile,
+    units::Offset,
+};
+
+/// The frames that a reader gets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReadUpTo {
+    /// Committed visible frames, for consumers.
+    Visible,
+    /// Committed visible frames up to the last stable offset, for consumers with `read_committed`.
+    Stable,
+    /// All committed frames, for the broker itself.
+    All,
+}
+
+/// A part of a segment file.
+#[derive(Clone, Debug)]
+pub struct FileSlice {
+    /// The file.
+    pub file: Arc<dyn DiskFile>,
+    /// Start of the slice in the file.
+    pub position: u64,
+    /// Length of the slice.
+    pub len: usize,
+}
+
+impl FileSlice {
+    /// Reads the bytes.
+    pub fn read(&self) -> io::Result<Bytes> {
+        self.file.read_vec(self.len, self.position).map(Bytes::from)
+    }
+}
+
+/// A frame in a segment file, of which only the header was read. Its segment can be removed while it exists.
+#[derive(Clone, Debug)]
+pub struct StoredFrame {
+    /// Its header.
+    pub header: BatchHeader,
+    position: u64,
+    segment: Weak<Segment>,
+    segment_first_offset: Offset,
+}
+
+impl StoredFrame {
+    /// Returns the number of bytes behind the header.
+    pub fn body_len(&self) -> usize {
+        self.header.total_len() - HEADER_LEN
+    }
+
+    /// Whether the segment was removed.
+    pub fn is_gone(&self) -> bool {
+        self.segment.strong_count() == 0
+    }
+
+    /// Returns the position of a byte of the body.
+    pub(super) fn place_of(&self, from: usize) -> SegmentPlace {
+        SegmentPlace {
+            segment: self.segment_first_offset,
+            position: self.position + (HEADER_LEN + from) as u64,
+        }
+    }
+
+    /// Fills `buf` with the body's bytes from `from` on, without verifying a checksum. Fails if the body ends before, or the segment was removed.
+    pub fn read_exact_at(&self, buf: &mut [u8], from: usize) -> io::Result<()> {
+        if from.saturating_add(buf.len()) > self.body_len() {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        let segment = self.segment.upgrade().ok_or(io::ErrorKind::NotFound)?;
+        let at = self.position + (HEADER_LEN + from) as u64;
+        segment.file.read_exact_at(buf, at)
+    }
+}
+
+/// A part of a [`ReadResult`].
+#[derive(Clone, Debug)]
+pub enum Chunk {
+    /// Bytes in memory.
+    Bytes(Bytes),
+    /// Bytes in a file.
+    File(FileSlice),
+}
+
+impl Chunk {
+    /// Returns the number of bytes.
+    pub fn len(&self) -> usize {
+        match self {
+            Self::Bytes(bytes) => bytes.len(),
+            Self::File(slice) => slice.len,
+        }
+    }
+
+    /// Whether the chunk has no bytes.
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// Fills `buf` with the bytes from `at` on. Fails if the chunk ends before.
+    pub fn read_exact_at(&self, buf: &mut [u8], at: usize) -> io::Result<()> {
+        if at.saturating_add(buf.len()) > self.len() {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        match self {
+            Self::Bytes(bytes) => buf.copy_from_slice(bytes.get(at..at + buf.len()).unwrap_or(&[])),
+            Self::File(slice) => slice.file.read_exact_at(buf, slice.position + at as u64)?,
+        }
+        Ok(())
+    }
+
+    /// Returns a part of the chunk. Panics if the range is beyond its end, like a slice.
+    #[must_use]
+    pub fn slice(&self, part: Range<usize>) -> Self {
+        match self {
+            Self::Bytes(bytes) => Self::Bytes(bytes.slice(part)),
+            Self::File(slice) => {
+                assert!(part.start <= part.end && part.end <= slice.len);
+                Self::File(FileSlice {
+                    file: Arc::clone(&slice.file),
+                    position: slice.position + part.start as u64,
+                    len: part.len(),
+                })
+            }
+        }
+    }
+}
+
+/// The result of a read: batches in order, of which the last one can be incomplete.
+#[derive(Clone, Debug, Default)]
+pub struct ReadResult {
+    /// The parts, in order.
+    pub chunks: Vec<Chunk>,
+    /// Base offset of the first batch.
+    pub first_offset: Option<Offset>,
+    /// Bytes in all chunks.
+    pub bytes: usize,
+    /// The offsets of all records in the chunks are below this.
+    pub end: Offset,
+    /// Another segment has more committed records. A read ends with its segment, so a fetch should not wait for new records.
+    pub has_more: bool,
+}
+
+impl ReadResult {
+    /// Reads all chunks, so that they are in the page cache.
+    pub fn read_ahead(&self) -> io::Result<()> {
+        let mut scratch = [0; 16 << 10];
+        for chunk in &self.chunks {
+            for at in (0..chunk.len()).step_by(scratch.len()) {
+                let len = scratch.len().min(chunk.len() - at);
+                let (some, _) = scratch.split_at_mut(len);
+                chunk.read_exact_at(some, at)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads all chunks into memory.
+    pub fn to_bytes(&self) -> io::Result<Bytes> {
+        // Most results have one chunk, which needs no copy.
+        match self.chunks.as_slice() {
+            [Chunk::File(slice)] => return slice.read(),
+            [Chunk::Bytes(bytes)] => return Ok(bytes.clone()),
+            _ => {}
+        }
+        let mut bytes = Vec::with_capacity(self.bytes);
+        for chunk in &self.chunks {
+            match chunk {
+                Chunk::Bytes(some) => bytes.extend_from_slice(some),
+                Chunk::File(slice) => {
+                    slice
+                        .file
+                        .read_more(&mut bytes, slice.len, slice.position)?;
+                }
+            }
+        }
+        Ok(bytes.into())
+    }
+}
+
+impl Log {
+    /// Returns up to `max_bytes` of batches, beginning with the one that has `from`. With `min_one` the first batch is complete, whatever its size
+    /// is. An offset without a record, or between the visible end and the log end, is valid: the result begins behind it or is empty.
+    pub fn read(
+        &self,
+        from: Offset,
+        max_bytes: usize,
+        upto: ReadUpTo,
+        min_one: bool,
+    ) -> Result<ReadResult, ReadError> {
+        let offsets = self.offsets();
+        if from < offsets.log_start || from > offsets.log_end {
+            return Err(ReadError::OutOfRange {
+                log_start: offsets.log_start,
+                log_end: offsets.log_end,
+            });
+        }
+        let committed = match upto {
+            ReadUpTo::Stable => self.stable(),
+            ReadUpTo::Visible | ReadUpTo::All => self.committed(),
+        };
+        let nothing_new = match upto {
+            ReadUpTo::Stable | ReadUpTo::Visible => from >= committed.visible_end,
+            ReadUpTo::All => from >= committed.high_watermark,
+        };
+        if nothing_new {
+            return Ok(ReadResult::default());
+        }
+        for segment in self.segments_from(from).iter() {
+            let Some(limit) = limit(segment, &committed) else {
+                break;
+            };
+            if let Some((position, header)) = find(segment, from, limit, upto)? {
+                let mut found = slices(segment, position, &header, limit, max_bytes, upto, min_one);
+                found.has_more = found.bytes > 0 && segment.first_offset < committed.segment;
+                return Ok(found);
+            }
+        }
+        Ok(ReadResult::default())
+    }
+
+    /// Whether the page cache has the bytes that a read would return. Checks only the first and the last one, because the kernel reads ahead what
+    /// is between them. Does not wait for the disk.
+    pub fn is_cached(&self, from: Offset, bytes: usize) -> bool {
+        self.segments_from(from).first().is_none_or(|segment| {
+            let (position, size) = {
+                let index = segment.index.read();
+                (index.position_for_offset(from), index.size)
+            };
+            let last = size.min(position + bytes as u64).saturating_sub(1);
+            [position.min(last), last]
+                .into_iter()
+                .all(|at| segment.file.is_cached(at))
+        })
+    }
+
+    /// Returns the aborted transactions that overlap `[from, end)`, in the order of their markers.
+    pub fn aborted_transactions(&self, from: Offset, end: Offset) -> Vec<AbortedTransaction> {
+        let mut found = Vec::new();
+        'all: for segment in self.segments_from(from).iter() {
+            let index = segment.index.read();
+            for aborted in &index.aborted {
+                if aborted.marker >= from && aborted.first_offset < end {
+                    found.push(*aborted);
+                }
+                // Transactions with later markers began at this last stable offset or behind it.
+                if aborted.last_stable >= end {
+                    break 'all;
+                }
+            }
+        }
+        found
+    }
+
+    /// Returns the frame that has `offset`, visible or hidden. If several frames of a unit have it, returns the HOLD.
+    ///
+    /// Frames above the high watermark are found, too. After a kill, a replica begins with the high watermark of its last checkpoint, and
+    /// frames above it can be committed.
+    pub fn batch_at(&self, offset: Offset) -> Result<Option<BatchView>, ReadError> {
+        self.with_frame_at(offset, |segment, position, header| {
+            load(segment, position, &header)
+        })
+    }
+
+    /// Returns the frame that has `offset`, like [`Self::batch_at`], but reads only its header.
+    pub fn frame_at(&self, offset: Offset) -> Result<Option<StoredFrame>, ReadError> {
+        self.with_frame_at(offset, |segment, position, header| {
+            Ok(StoredFrame {
+                header,
+                position,
+                segment: Arc::downgrade(segment),
+                segment_first_offset: segment.first_offset,
+            })
+        })
+    }
+
+    /// Calls `read` with the segment, the position and the header of the frame that has `offset`.
+    fn with_frame_at<T>(
+        &self,
+        offset: Offset,
+        read: impl FnOnce(&Arc<Segment>, u64, BatchHeader) -> Result<T, ReadError>,
+    ) -> Result<Option<T>, ReadError> {
+        for segment in self.segments_from(offset).iter() {
+            let size = segment.index.read().size;
+            if let Some((position, header)) = find(segment, offset, size, ReadUpTo::All)? {
+                let covers = header.base_offset <= offset.0;
+                return covers.then(|| read(segment, position, header)).transpose();
+            }
+        }
+        Ok(None)
+    }
+
+    /// Calls `each` with the hidden and FIRE frames from `from` to the log end, in log order. Segments without any are not read.
+    pub fn scan_special(
+        &self,
+        from: Offset,
+        each: &mut dyn FnMut(BatchView) -> ControlFlow<()>,
+    ) -> Result<(), ReadError> {
+        self.scan_special_where(from, &|_| true, each)
+    }
+
+    /// Works like [`Self::scan_special`], but reads only the headers of frames that are not `wanted`.
+    pub fn scan_special_where(
+        &self,
+        from: Offset,
+        wanted: &dyn Fn(&BatchHeader) -> bool,
+        each: &mut dyn FnMut(BatchView) -> ControlFlow<()>,
+    ) -> Result<(), ReadError> {
+        for segment in self.segments_from(from).iter() {
+            let positions = segment.index.read().specials_from(from);
+            for position in positions {
+                let header = header_at(segment, u64::from(position))?;
+                if header.last_offset() < from.0 || !wanted(&header) {
+                    continue;
+                }
+                if each(load(segment, u64::from(position), &header)?).is_break() {
+                    return Ok(());
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns the position where the committed part of a segment ends; `None` if nothing of the segment is committed.
+pub(super) fn limit(segment: &Segment, committed: &Committed) -> Option<u64> {
+    match segment.first_offset.cmp(&committed.segment) {
+        std::cmp::Ordering::Less => Some(segment.index.read().size),
+        std::cmp::Ordering::Equal => {
+            let index = segment.index.read();
+            // Compaction may have made the segment smaller than it was when it was committed.
+            let is_whole = committed.high_watermark >= index.next_offset;
+            Some(if is_whole {
+                index.size
+            } else {
+                committed.position
+            })
+        }
+        std::cmp::Ordering::Greater => None,
+    }
+}
+
+/// Finds the first frame that `upto` allows and whose last offset is `from` or more.
+fn find(
+    segment: &Segment,
+    from: Offset,
+    limit: u64,
+    upto: ReadUpTo,
+) -> Result<Option<(u64, BatchHeader)>, ReadError> {
+    let mut position = segment.index.read().position_for_offset(from);
+    loop {
+        if upto != ReadUpTo::All {
+            position = segment.index.read().skip_hidden(position);
+        }
+        if position >= limit {
+            return Ok(None);
+        }
+        if let Some(damage) = segment.damage_at(position) {
+            if from <= damage.last {
+                return Err(corrupt(segment, damage.start, damage.why));
+            }
+            position = damage.end;
+            continue;
+        }
+        let header = header_at(segment, position)?;
+        if header.last_offset() >= from.0 {
+            return Ok(Some((position, header)));
+        }
+        position += header.total_len() as u64;
+    }
+}
+
+/// Returns slices of the segment from a batch on, up to `max_bytes` and without runs of hidden frames.
+fn slices(
+    segment: &Segment,
+    from: u64,
+    first: &BatchHeader,
+    limit: u64,
+    max_bytes: usize,
+    upto: ReadUpTo,
+    min_one: bool,
+) -> ReadResult {
+    // Clients take a response with only a part of a batch for a damaged one. Source: Apache Kafka, `ReplicaManager`.
+    if !min_one && first.total_len() > max_bytes {
+        return ReadResult::default();
+    }
+    let mut result = ReadResult {
+        first_offset: Some(Offset(first.base_offset)),
+        ..ReadResult::default()
+    };
+    let mut left = if min_one {
+        max_bytes.max(first.total_len())
+    } else {
+        max_bytes
+    };
+    let index = segment.index.read();
+    // A read that begins before damaged bytes ends there. Only a read that begins in them fails.
+    let limit = segment.damage_after(from).map_or(limit, |at| limit.min(at));
+    let (mut position, mut read_to) = (from, from);
+    while left > 0 && position < limit {
+        let end = match upto {
+            ReadUpTo::Stable | ReadUpTo::Visible => index.visible_until(position, limit),
+            ReadUpTo::All => limit,
+        };
+        let len = usize::try_from(end - position)
+            .unwrap_or(usize::MAX)
+            .min(left);
+        if len > 0 {
+            let file = Arc::clone(&segment.file);
+            result.chunks.push(Chunk::File(FileSlice {
+                file,
+                position,
+                len,
+            }));
+            result.bytes += len;
+            left -= len;
+            read_to = position + len as u64;
+        }
+        position = match upto {
+            ReadUpTo::Stable | ReadUpTo::Visible => index.skip_hidden(end),
+            ReadUpTo::All => end,
+        };
+    }
+    result.end = index.offset_behind(read_to);
+    result
+}
+
+/// Reads the header of a batch. Fails if its length or offsets do not fit the segment, since a reader that followed a damaged header would skip
+/// records.
+pub(super) fn header_at(segment: &Segment, position: u64) -> Result<BatchHeader, ReadError> {
+    let (size, next_offset) = {
+        let index = segment.index.read();
+        (index.size, index.next_offset)
+    };
+    let misfit = || {
+        let why = "the batch's length or offsets do not fit the segment";
+        corrupt(segment, position, why.into())
+    };
+    if position + HEADER_LEN as u64 > size {
+        return Err(misfit());
+    }
+    let mut bytes = [0; HEADER_LEN];
+    segment.file.read_exact_at(&mut bytes, position)?;
+    let header =
+        BatchHeader::parse(&bytes).map_err(|e| corrupt(segment, position, e.to_string()))?;
+    let fits = position + header.total_len() as u64 <= size
+        && header.base_offset >= segment.first_offset.0
+        && header.last_offset_delta >= 0
+        && header.last_offset() < next_offset.0;
+    if fits { Ok(header) } else { Err(misfit()) }
+}
+
+pub(super) fn load(
+    segment: &Segment,
+    position: u64,
+    header: &BatchHeader,
+) -> Result<BatchView, ReadError> {
+    let mut bytes = vec![0; header.total_len()];
+    segment.file.read_exact_at(&mut bytes, position)?;
+    let batch =
+        BatchView::parse(bytes.into()).map_err(|e| corrupt(segment, position, e.to_string()))?;
+    if batch.verify_crc() {
+        Ok(batch)
+    } else {
+        Err(corrupt(
+            segment,
+            position,
+            "the batch's checksum does not fit".into(),
+        ))
+    }
+}
+
+pub(super) fn corrupt(segment: &Segment, position: u64, why: String) -> ReadError {
+    ReadError::Corrupt {
+        segment: segment.path.clone(),
+        position,
+        why,
+    }
+}

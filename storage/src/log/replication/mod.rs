@@ -1,0 +1,10 @@
+//! The log as a replica: [`leadership`] fences appends and limits commits, [`read`] and [`append_copied`] copy units, [`description`] has what
+//! the units do not say, and [`truncate`] removes what a new leader lacks.
+mod append_copied;
+pub(super) mod description;
+pub(super) mod leadership;
+mod read;
+pub(super) mod role;
+mod start_anew;
+pub(super) mod truncate;
+pub(super) mod unit_ends;

@@ -1,0 +1,137 @@
+//! Reads for replicas: whole units up to the log end, as they are stored.
+
+use std::{io, sync::Arc};
+
+use tokio::sync::watch;
+
+use crate::{
+    batch::HEADER_LEN,
+    frame::UnitHead,
+    log::{
+        error::ReadError,
+        log::Log,
+        read::{Chunk, FileSlice, ReadResult, corrupt, header_at},
+        segment::open::Segment,
+    },
+    units::Offset,
+};
+
+/// A unit in a segment.
+pub(super) struct StoredUnit {
+    pub(super) first: Offset,
+    /// One past its last offset.
+    next: Offset,
+    pub(super) position: u64,
+    /// The end of all its frames.
+    end: u64,
+}
+
+impl Log {
+    /// Returns a receiver for the log end, which also has what is not committed yet. Replicas wait for it; [`Log::watch`] does not report it.
+    pub fn watch_end(&self) -> watch::Receiver<Offset> {
+        let receiver = self.appended.subscribe();
+        let writer = self.writer();
+        // While nobody waits, appends do not update it.
+        self.appended.send_replace(writer.state.log_end);
+        receiver
+    }
+
+    /// Returns units from the one that has `from` on, also hidden and uncommitted ones. A unit is never split. If the first one has more than
+    /// `max_bytes`, it is returned alone with `min_one`, and otherwise nothing is. A replica that starts anew reads from [`Log::first_kept`] on.
+    ///
+    /// The first unit can begin before `from` only if compaction has merged removed offsets there. [`Log::append_copied`] takes such a unit.
+    pub fn read_for_replica(
+        &self,
+        from: Offset,
+        max_bytes: usize,
+        min_one: bool,
+    ) -> Result<ReadResult, ReadError> {
+        let log_end = self.offsets().log_end;
+        let segments = self.segments_from(from);
+        let first_kept = self.first_kept();
+        if from < first_kept || from > log_end {
+            return Err(ReadError::OutOfRange {
+                log_start: first_kept,
+                log_end,
+            });
+        }
+        for (i, segment) in segments.iter().enumerate() {
+            let (size, next_offset) = {
+                let index = segment.index.read();
+                (index.size, index.next_offset)
+            };
+            let Some(unit) = find_unit(segment, from, size)? else {
+                continue;
+            };
+            let max_end = unit.position + max_bytes as u64;
+            let (end, next) = if size <= max_end {
+                (size, next_offset)
+            } else if unit.end > max_end && !min_one {
+                return Ok(ReadResult::default());
+            } else {
+                // The index has the start of a unit for each few KiB.
+                let known = segment.index.read().last_start_up_to(max_end);
+                known
+                    .filter(|(at, _)| *at > unit.end)
+                    .unwrap_or((unit.end, unit.next))
+            };
+            if let Some(damage) = segment.damage_after(unit.position).filter(|at| *at < end) {
+                return Err(corrupt(segment, damage, "a scrub found damage".into()));
+            }
+            let bytes = usize::try_from(end - unit.position).map_err(io::Error::other)?;
+            return Ok(ReadResult {
+                chunks: vec![Chunk::File(FileSlice {
+                    file: Arc::clone(&segment.file),
+                    position: unit.position,
+                    len: bytes,
+                })],
+                first_offset: Some(unit.first),
+                bytes,
+                end: next,
+                has_more: i + 1 < segments.len(),
+            });
+        }
+        Ok(ReadResult::default())
+    }
+}
+
+/// Finds the unit that has `from`, or the next one behind it.
+pub(super) fn find_unit(
+    segment: &Segment,
+    from: Offset,
+    size: u64,
+) -> Result<Option<StoredUnit>, ReadError> {
+    let mut position = segment.index.read().position_for_offset(from);
+    while position < size {
+        if let Some(damage) = segment.damage_at(position) {
+            return Err(corrupt(segment, damage.start, damage.why));
+        }
+        let unit = unit_at(segment, position)?;
+        if unit.next > from {
+            return Ok(Some(unit));
+        }
+        position = unit.end;
+    }
+    Ok(None)
+}
+
+fn unit_at(segment: &Segment, position: u64) -> Result<StoredUnit, ReadError> {
+    let header = header_at(segment, position)?;
+    let mut end = position + header.total_len() as u64;
+    if header.is_hidden() {
+        let mut head = [0; UnitHead::LEN];
+        let len = head.len().min(header.total_len() - HEADER_LEN);
+        let (head, _) = head.split_at_mut(len);
+        let body = position + HEADER_LEN as u64;
+        segment.file.read_exact_at(head, body)?;
+        let head = UnitHead::parse(&header, head)
+            .map_err(|error| corrupt(segment, position, error.to_string()))?;
+        end += head.map_or(0, |head| u64::from(head.following_bytes));
+    }
+    Ok(StoredUnit {
+        first: Offset(header.base_offset),
+        next: Offset(header.last_offset() + 1),
+        position,
+        end,
+    })
+}

@@ -29,7 +29,7 @@ use crate::{
     endpoint::Endpoint,
     kafka::{TIMEOUT, TokenSource},
     time,
-    wire::{self, Cluster, Code, Place},
+    wire::{self, Cluster, Code, TopicPartition},
 };
 
 /// The last version of Produce that names topics: later ones have their ids.
@@ -103,7 +103,7 @@ impl Producer {
     /// Sends a record that the broker refused over a connection that returns the broker's message. The broker has not stored the record, so it
     /// cannot be stored twice.
     async fn send_again(&self, record: &OwnedMessage, batch: Bytes) -> anyhow::Result<Delivery> {
-        let place = Place {
+        let place = TopicPartition {
             topic: record.topic().to_owned(),
             partition: record.partition(),
         };

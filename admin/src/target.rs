@@ -54,7 +54,7 @@ enum Side {
 }
 
 /// An address of a node.
-struct Found {
+struct NodeAddress {
     address: String,
     /// The given address of the other side, if this one is the default port on its host.
     derived_from: Option<String>,
@@ -93,7 +93,7 @@ impl Target {
 
     /// Returns an address. Fails if it is derived from the other one and belongs to another cluster.
     async fn checked(&self, side: Side) -> anyhow::Result<Endpoint> {
-        let Found {
+        let NodeAddress {
             address,
             derived_from,
         } = self.find(side, read_contexts)?;
@@ -167,7 +167,7 @@ impl Target {
         &self,
         side: Side,
         contexts: impl Fn() -> anyhow::Result<Contexts>,
-    ) -> anyhow::Result<Found> {
+    ) -> anyhow::Result<NodeAddress> {
         let Self {
             typed, environment, ..
         } = self;
@@ -216,8 +216,8 @@ impl Side {
         }
     }
 
-    fn given(self, address: &str) -> anyhow::Result<Found> {
-        Ok(Found {
+    fn given(self, address: &str) -> anyhow::Result<NodeAddress> {
+        Ok(NodeAddress {
             address: self.complete(address)?,
             derived_from: None,
         })
@@ -246,7 +246,7 @@ impl Side {
     }
 
     /// Returns this side's address of a node. If the node has only the other side's address, this side is on the same host.
-    fn of(self, node: &Node) -> anyhow::Result<Found> {
+    fn of(self, node: &Node) -> anyhow::Result<NodeAddress> {
         if let Some(address) = self.address(node) {
             return self.given(address);
         }
@@ -258,7 +258,7 @@ impl Side {
             Self::Kafka => KAFKA_PORT,
             Self::Admin => ADMIN_PORT,
         };
-        Ok(Found {
+        Ok(NodeAddress {
             address: address::with_port(&other, port),
             derived_from: Some(other),
         })

@@ -242,7 +242,7 @@ fn announce(node: &Node, config: &Config) {
         .write_all(text.as_bytes())
         .and_then(|()| stdout.flush())
     {
-        tracing::warn!(%error, "cannot write to standard output; the node goes on");
+        tracing::warn!(%error, "cannot write to standard output; the node keeps running");
     }
 }
 

@@ -14,7 +14,7 @@ use rdkafka::{
 
 /// A record as a consumer gets it.
 #[derive(Clone, Debug)]
-pub struct Found {
+pub struct Consumed {
     /// The offset of the record.
     pub offset: i64,
     /// The value as text.
@@ -123,7 +123,7 @@ pub fn consumer(brokers: &str, topic: &str, from: Offset) -> anyhow::Result<Base
 }
 
 /// Reads all records of partition 0 of `topic`.
-pub fn read_all(brokers: &str, topic: &str, patience: Duration) -> anyhow::Result<Vec<Found>> {
+pub fn read_all(brokers: &str, topic: &str, patience: Duration) -> anyhow::Result<Vec<Consumed>> {
     let consumer = consumer(brokers, topic, Offset::Beginning)?;
     let mut found = Vec::new();
     loop {
@@ -140,14 +140,14 @@ pub fn read_all(brokers: &str, topic: &str, patience: Duration) -> anyhow::Resul
 }
 
 /// Returns the parts of a record that tests check.
-pub fn to_found(message: &impl Message) -> Found {
+pub fn to_found(message: &impl Message) -> Consumed {
     let due_at = message.headers().and_then(|headers| {
         headers
             .iter()
             .filter(|h| h.key == "chronos-due-at")
             .find_map(|h| std::str::from_utf8(h.value?).ok()?.parse().ok())
     });
-    Found {
+    Consumed {
         offset: message.offset(),
         value: String::from_utf8_lossy(message.payload().unwrap_or_default()).into_owned(),
         due_at,

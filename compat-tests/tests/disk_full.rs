@@ -300,7 +300,7 @@ async fn a_replay_job_waits_for_free_space() {
     assert_eq!(numbers, expected, "each once, in order");
 }
 
-fn check(found: &[client::Found], due: i64) {
+fn check(found: &[client::Consumed], due: i64) {
     let mut values: Vec<&str> = found.iter().map(|f| f.value.as_str()).collect();
     values.sort_unstable();
     let mut expected: Vec<String> = (0..20).map(|i| format!("held {i}")).collect();

@@ -103,7 +103,7 @@ async fn every_held_record_fires_exactly_once_and_never_early() {
     tokio::time::sleep(Duration::from_millis(500)).await;
     stop.store(true, Ordering::Relaxed);
     let arrivals = following.await.unwrap().unwrap();
-    let lateness = |f: &client::Found| Some(arrivals.get(&f.value)? - due_at[f.value.as_str()]);
+    let lateness = |f: &client::Consumed| Some(arrivals.get(&f.value)? - due_at[f.value.as_str()]);
     // The timestamp of a delivered record is its due time, or the time of its append if it was over a second late.
     // Neither may be before the due time.
     let early = found

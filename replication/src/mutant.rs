@@ -13,7 +13,7 @@ pub enum Mutant {
     NoEpochEntryAtTakeover,
     /// A follower reports appended records as synced.
     AckBeforeSync,
-    /// A restarted leader goes on in its old epoch.
+    /// A restarted leader continues in its old epoch.
     OldEpochAfterRestart,
     /// If no member of the ISR is alive, the last leader is elected although it is dead.
     ElectDeadLeader,

@@ -13,8 +13,8 @@ pub mod wheel;
 
 pub use clock::{Clock, ManualClock, SystemClock};
 pub use store::{
-    Checkpoint, Marks, NextDue, Place, RunPlaces, RunReader, Snapshot, StoreError, StoreOptions,
-    TimerEntry, TimerStore,
+    Checkpoint, HoldPlace, Marks, NextDue, RunPlaces, RunReader, Snapshot, StoreError,
+    StoreOptions, TimerEntry, TimerStore,
 };
 pub use timer_key::TimerKey;
 pub use wheel::TimingWheel;

@@ -154,7 +154,7 @@ pub(super) async fn run(
                 ..pb::GetDedupStatsRequest::default()
             };
             let stats = client.get_dedup_stats(request).await;
-            return told(format, &stats.map_err(grpc::to_error)?.into_inner());
+            return print_stats(format, &stats.map_err(grpc::to_error)?.into_inner());
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -302,7 +302,7 @@ fn forgotten(format: Format, uses: Vec<UseRow>) -> anyhow::Result<ExitCode> {
     })
 }
 
-fn told(format: Format, stats: &pb::GetDedupStatsResponse) -> anyhow::Result<ExitCode> {
+fn print_stats(format: Format, stats: &pb::GetDedupStatsResponse) -> anyhow::Result<ExitCode> {
     let topics = stats.topics.iter().map(|topic| {
         let window_ms = topic.window.as_ref().map_or(0, duration_ms);
         TopicRow {

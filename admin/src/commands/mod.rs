@@ -53,7 +53,7 @@ pub use replay::{
     StreamArgs as ReplayStreamArgs,
 };
 pub use rpc::RpcArgs;
-pub use schedule::{Filter as ScheduleFilter, Place as SchedulePlace, ScheduleCommand};
+pub use schedule::{Filter as ScheduleFilter, RecordChoice, ScheduleCommand};
 pub use top::TopArgs;
 pub use topic::TopicChange;
 pub use txn::{AbortArgs, TxnCommand};

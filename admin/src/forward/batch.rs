@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::wire::Place;
+use crate::wire::TopicPartition;
 
 const RECORDS_MAX: usize = 5_000;
 const BYTES_MAX: usize = 4 << 20;
@@ -14,7 +14,7 @@ const AGE_MAX: Duration = Duration::from_millis(100);
 #[derive(Debug)]
 pub(super) struct Batch {
     /// The partition and the offset of the first record.
-    pub(super) first: (Place, i64),
+    pub(super) first: (TopicPartition, i64),
     records: usize,
     bytes: usize,
     since: Instant,
@@ -22,7 +22,7 @@ pub(super) struct Batch {
 
 impl Batch {
     /// Begins a batch with its first record.
-    pub(super) fn new(first: (Place, i64), bytes: usize, now: Instant) -> Self {
+    pub(super) fn new(first: (TopicPartition, i64), bytes: usize, now: Instant) -> Self {
         Self {
             first,
             records: 1,
@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     fn batch(records: usize, bytes: usize) -> Batch {
-        let place = Place {
+        let place = TopicPartition {
             topic: "t".into(),
             partition: 0,
         };

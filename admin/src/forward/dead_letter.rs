@@ -5,10 +5,14 @@ use rdkafka::{
     message::{BorrowedHeaders, BorrowedMessage, Header, OwnedHeaders},
 };
 
-use crate::wire::Place;
+use crate::wire::TopicPartition;
 
 /// Returns the headers of a record, followed by why the target has refused it and where it is in the node.
-pub(super) fn headers(record: &BorrowedMessage<'_>, place: &Place, cause: &str) -> OwnedHeaders {
+pub(super) fn headers(
+    record: &BorrowedMessage<'_>,
+    place: &TopicPartition,
+    cause: &str,
+) -> OwnedHeaders {
     let own = record
         .headers()
         .map_or_else(OwnedHeaders::new, BorrowedHeaders::detach);

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use super::progress::{Progress, Stored};
-use crate::wire::{EpochEnd, Place, TopicInfo};
+use crate::wire::{EpochEnd, TopicInfo, TopicPartition};
 
 /// Stands for an unknown leader epoch in Kafka's protocol.
 const NO_EPOCH: i32 = -1;
@@ -59,9 +59,9 @@ pub(super) struct Refusal {
 /// All partitions of the job.
 #[derive(Debug)]
 pub(super) struct Partitions {
-    all: BTreeMap<Place, Partition>,
+    all: BTreeMap<TopicPartition, Partition>,
     /// The progress that the target has, also of partitions that are gone and may come back.
-    stored: HashMap<Place, Progress>,
+    stored: HashMap<TopicPartition, Progress>,
 }
 
 impl Partitions {
@@ -91,7 +91,7 @@ impl Partitions {
         let mut is_changed = self.all.len() != count;
         for (name, topic) in topics {
             for partition in 0..i32::try_from(topic.partitions).unwrap_or(i32::MAX) {
-                let place = Place {
+                let place = TopicPartition {
                     topic: name.clone(),
                     partition,
                 };
@@ -113,7 +113,7 @@ impl Partitions {
     }
 
     /// Returns the partitions whose start [`Self::start`] must check, with the leader epoch of their last record.
-    pub(super) fn unchecked(&self) -> HashMap<Place, i32> {
+    pub(super) fn unchecked(&self) -> HashMap<TopicPartition, i32> {
         let all = self.all.iter();
         let unchecked = all.filter(|(_, partition)| partition.state == State::Unchecked);
         unchecked
@@ -130,7 +130,7 @@ impl Partitions {
     /// records are missing.
     pub(super) fn start(
         &mut self,
-        place: &Place,
+        place: &TopicPartition,
         bounds: Bounds,
         of_node: Option<i64>,
     ) -> Option<String> {
@@ -187,7 +187,7 @@ impl Partitions {
     /// returns a sentence.
     pub(super) fn compare_last(
         &mut self,
-        place: &Place,
+        place: &TopicPartition,
         offset: i64,
         timestamp: Option<i64>,
     ) -> Option<String> {
@@ -220,14 +220,14 @@ impl Partitions {
     }
 
     /// Returns the progress that the node may learn. Until the last record is compared, it must keep its own: the job may have to go back there.
-    pub(super) fn confirmed(&self, place: &Place) -> Option<Progress> {
+    pub(super) fn confirmed(&self, place: &TopicPartition) -> Option<Progress> {
         let partition = self.all.get(place)?;
         (!partition.reads_last || partition.of_node.is_none()).then_some(partition.committed)
     }
 
     /// Returns whether a record is the first one of a leader whose log is not checked. Its log may lack forwarded records, and have others at
     /// their offsets. All partitions are checked again then, because a node mostly takes over many of them.
-    pub(super) fn has_new_leader(&mut self, place: &Place, epoch: Option<i32>) -> bool {
+    pub(super) fn has_new_leader(&mut self, place: &TopicPartition, epoch: Option<i32>) -> bool {
         let (Some(partition), Some(epoch)) = (self.all.get_mut(place), epoch) else {
             return false;
         };
@@ -252,7 +252,7 @@ impl Partitions {
     }
 
     /// Returns the offset from which each partition is to be read.
-    pub(super) fn positions(&self) -> impl Iterator<Item = (&Place, i64)> {
+    pub(super) fn positions(&self) -> impl Iterator<Item = (&TopicPartition, i64)> {
         let all = self.all.iter();
         let read = all.filter(|(_, partition)| partition.state == State::Read);
         read.map(|(place, partition)| {
@@ -264,7 +264,7 @@ impl Partitions {
     }
 
     /// Returns whether the record at `offset` is the next one of its partition. Records of partitions that wait or are read again are not.
-    pub(super) fn is_next(&self, place: &Place, offset: i64) -> bool {
+    pub(super) fn is_next(&self, place: &TopicPartition, offset: i64) -> bool {
         let partition = self.all.get(place);
         partition.is_some_and(|partition| {
             offset >= partition.next.next_offset && partition.state == State::Read
@@ -272,7 +272,7 @@ impl Partitions {
     }
 
     /// Returns why the target refused the record at `offset`, if it did.
-    pub(super) fn refusal(&self, place: &Place, offset: i64) -> Option<&Refusal> {
+    pub(super) fn refusal(&self, place: &TopicPartition, offset: i64) -> Option<&Refusal> {
         let refused = self.all.get(place)?.refused.as_ref();
         refused.filter(|refused| refused.offset == offset)
     }
@@ -280,7 +280,7 @@ impl Partitions {
     /// Notes that the record at `offset` is skipped or in the open transaction.
     pub(super) fn read(
         &mut self,
-        place: &Place,
+        place: &TopicPartition,
         offset: i64,
         leader_epoch: Option<i32>,
         timestamp: Option<i64>,
@@ -299,21 +299,21 @@ impl Partitions {
     }
 
     /// Notes that the target refused a record.
-    pub(super) fn refuse(&mut self, place: &Place, refusal: Refusal) {
+    pub(super) fn refuse(&mut self, place: &TopicPartition, refusal: Refusal) {
         if let Some(partition) = self.all.get_mut(place) {
             partition.refused = Some(refusal);
         }
     }
 
     /// Stops reading a partition until [`Self::resume`].
-    pub(super) fn wait(&mut self, place: &Place) {
+    pub(super) fn wait(&mut self, place: &TopicPartition) {
         if let Some(partition) = self.all.get_mut(place) {
             partition.state = State::Waiting;
         }
     }
 
     /// Reads a waiting partition again, beginning with the record that the target refused.
-    pub(super) fn resume(&mut self, place: &Place) {
+    pub(super) fn resume(&mut self, place: &TopicPartition) {
         let partition = self.all.get_mut(place);
         if let Some(partition) = partition.filter(|partition| partition.state == State::Waiting) {
             partition.state = State::Unchecked;
@@ -322,12 +322,12 @@ impl Partitions {
     }
 
     /// Returns the committed progress of a partition.
-    pub(super) fn committed(&self, place: &Place) -> Option<Progress> {
+    pub(super) fn committed(&self, place: &TopicPartition) -> Option<Progress> {
         Some(self.all.get(place)?.committed)
     }
 
     /// Returns the progress that is not committed.
-    pub(super) fn uncommitted(&self) -> Vec<(Place, Progress)> {
+    pub(super) fn uncommitted(&self) -> Vec<(TopicPartition, Progress)> {
         let changed = self.all.iter();
         let changed = changed
             .filter(|(_, partition)| partition.next != partition.committed || partition.is_moved);

@@ -6,7 +6,7 @@ use anyhow::ensure;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::wire::Place;
+use crate::wire::TopicPartition;
 
 /// The topic of the target that stores the progress of all jobs.
 pub(super) const TOPIC: &str = "chronos-forward-progress";
@@ -48,7 +48,7 @@ pub(super) struct Owner {
 /// The stored progress of a job.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Stored {
-    pub(super) partitions: HashMap<Place, Progress>,
+    pub(super) partitions: HashMap<TopicPartition, Progress>,
     pub(super) owner: Option<Uuid>,
 }
 
@@ -95,16 +95,16 @@ impl Job {
     }
 
     /// Returns the key of a partition's progress.
-    pub(super) fn key(&self, place: &Place) -> String {
-        let Place { topic, partition } = place;
+    pub(super) fn key(&self, place: &TopicPartition) -> String {
+        let TopicPartition { topic, partition } = place;
         format!("{}/{topic}/{partition}", self.owner_key())
     }
 
     /// Returns the partition that a key is about, if it is one of this job.
-    pub(super) fn place(&self, key: &str) -> Option<Place> {
+    pub(super) fn place(&self, key: &str) -> Option<TopicPartition> {
         let key = key.strip_prefix(&self.owner_key())?.strip_prefix('/')?;
         let (topic, partition) = key.split_once('/')?;
-        Some(Place {
+        Some(TopicPartition {
             topic: topic.to_owned(),
             partition: partition.parse().ok()?,
         })
@@ -116,9 +116,9 @@ impl Stored {
     /// entries. With `is_exact`, an entry counts even if it is lower. Returns the entries that were added or raised.
     pub(super) fn complete(
         &mut self,
-        known: Vec<(Place, Progress)>,
+        known: Vec<(TopicPartition, Progress)>,
         is_exact: bool,
-    ) -> Vec<(Place, Progress)> {
+    ) -> Vec<(TopicPartition, Progress)> {
         let mut added = Vec::new();
         for (place, known) in known.into_iter().filter(|(_, known)| known.next_offset > 0) {
             match self.partitions.get(&place) {
@@ -152,8 +152,8 @@ impl Stored {
 mod tests {
     use super::*;
 
-    fn place(topic: &str, partition: i32) -> Place {
-        Place {
+    fn place(topic: &str, partition: i32) -> TopicPartition {
+        TopicPartition {
             topic: topic.into(),
             partition,
         }

@@ -10,7 +10,7 @@ use std::{
 use anyhow::{Context, bail};
 
 use super::progress::{Job, Progress, Stored};
-use crate::wire::Place;
+use crate::wire::TopicPartition;
 
 /// The file, which one worker at a time can use.
 #[derive(Debug)]
@@ -63,7 +63,11 @@ impl ProgressFile {
     }
 
     /// Replaces the file, and syncs it.
-    pub(super) fn write(&mut self, job: &Job, changed: &[(Place, Progress)]) -> anyhow::Result<()> {
+    pub(super) fn write(
+        &mut self,
+        job: &Job,
+        changed: &[(TopicPartition, Progress)],
+    ) -> anyhow::Result<()> {
         for (place, progress) in changed {
             self.entries.insert(job.key(place), *progress);
         }
@@ -102,7 +106,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("progress.json");
         let job = Job::new("c", "j").unwrap();
-        let place = Place {
+        let place = TopicPartition {
             topic: "t".into(),
             partition: 1,
         };

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use tokio::time::Instant;
 
-use crate::wire::Place;
+use crate::wire::TopicPartition;
 
 /// The pause before the second attempt. It doubles with each further attempt.
 const PAUSE_MIN: Duration = Duration::from_secs(10);
@@ -14,7 +14,7 @@ const TOGETHER: Duration = Duration::from_secs(5);
 
 /// The partitions that wait because the target refuses their next record.
 #[derive(Debug, Default)]
-pub(super) struct RefusedRecords(BTreeMap<Place, RefusedRecord>);
+pub(super) struct RefusedRecords(BTreeMap<TopicPartition, RefusedRecord>);
 
 #[derive(Debug)]
 struct RefusedRecord {
@@ -27,7 +27,13 @@ struct RefusedRecord {
 
 impl RefusedRecords {
     /// Notes that the target refuses a record. Returns whether this or its cause is new.
-    pub(super) fn add(&mut self, place: &Place, offset: i64, cause: &str, now: Instant) -> bool {
+    pub(super) fn add(
+        &mut self,
+        place: &TopicPartition,
+        offset: i64,
+        cause: &str,
+        now: Instant,
+    ) -> bool {
         let known = self.0.get(place).filter(|known| known.offset == offset);
         let pause = known.map_or(PAUSE_MIN, |known| (known.pause * 2).min(PAUSE_MAX));
         let is_new = known.is_none_or(|known| known.cause != cause);
@@ -42,14 +48,14 @@ impl RefusedRecords {
     }
 
     /// Returns whether the target has refused this record before.
-    pub(super) fn contains(&self, place: &Place, offset: i64) -> bool {
+    pub(super) fn contains(&self, place: &TopicPartition, offset: i64) -> bool {
         let known = self.0.get(place);
         known.is_some_and(|known| known.offset == offset)
     }
 
     /// Returns the partitions whose record is to be tried again. If one is due, those that follow soon come with it, because the consumer drops
     /// what it has fetched each time.
-    pub(super) fn take_due(&mut self, now: Instant) -> Vec<Place> {
+    pub(super) fn take_due(&mut self, now: Instant) -> Vec<TopicPartition> {
         let times = self.0.values().filter_map(|refused| refused.retry_at);
         if times.min().is_none_or(|first| first > now) {
             return Vec::new();
@@ -65,8 +71,8 @@ impl RefusedRecords {
     /// Forgets the records below the committed offsets, and those of partitions without one. Returns the partitions of the former.
     pub(super) fn take_committed(
         &mut self,
-        committed: impl Fn(&Place) -> Option<i64>,
-    ) -> Vec<Place> {
+        committed: impl Fn(&TopicPartition) -> Option<i64>,
+    ) -> Vec<TopicPartition> {
         let mut passed = Vec::new();
         self.0.retain(|place, refused| match committed(place) {
             Some(next) if next > refused.offset => {
@@ -79,7 +85,7 @@ impl RefusedRecords {
     }
 
     /// Forgets the record of a partition.
-    pub(super) fn forget(&mut self, place: &Place) {
+    pub(super) fn forget(&mut self, place: &TopicPartition) {
         self.0.remove(place);
     }
 
@@ -93,8 +99,8 @@ impl RefusedRecords {
 mod tests {
     use super::*;
 
-    fn place(partition: i32) -> Place {
-        Place {
+    fn place(partition: i32) -> TopicPartition {
+        TopicPartition {
             topic: "t".into(),
             partition,
         }
@@ -130,7 +136,7 @@ mod tests {
         for partition in 0..3 {
             refused.add(&place(partition), 5, "too large", now);
         }
-        let committed = |place: &Place| match place.partition {
+        let committed = |place: &TopicPartition| match place.partition {
             0 => Some(5),
             1 => Some(6),
             _ => None,

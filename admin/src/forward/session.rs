@@ -24,7 +24,7 @@ use super::{
 use crate::{
     kafka::Reader,
     record_headers,
-    wire::{Place, TopicInfo},
+    wire::{TopicInfo, TopicPartition},
 };
 
 /// How long a poll waits for records when no transaction is open.
@@ -35,7 +35,7 @@ const REFRESH_EVERY: Duration = Duration::from_secs(1);
 /// Where records come from, and go to if their headers name no topic.
 #[derive(Debug)]
 struct Origin {
-    place: Place,
+    place: TopicPartition,
     target_topic: String,
 }
 
@@ -137,7 +137,7 @@ impl<'w, 'a> Session<'w, 'a> {
             .filter(|origin| origin.place.partition == partition && origin.place.topic == topic);
         let origin = known.unwrap_or_else(|| {
             Rc::new(Origin {
-                place: Place {
+                place: TopicPartition {
                     topic: topic.to_owned(),
                     partition,
                 },
@@ -229,7 +229,7 @@ impl<'w, 'a> Session<'w, 'a> {
     }
 
     /// Notes that a record is skipped or in the open transaction.
-    fn note_read(&mut self, place: &Place, record: &BorrowedMessage<'_>) {
+    fn note_read(&mut self, place: &TopicPartition, record: &BorrowedMessage<'_>) {
         let (epoch, timestamp) = (source::leader_epoch(record), record.timestamp().to_millis());
         self.partitions
             .read(place, record.offset(), epoch, timestamp);
@@ -244,7 +244,7 @@ impl<'w, 'a> Session<'w, 'a> {
     fn send(
         &mut self,
         record: &BorrowedMessage<'_>,
-        place: &Place,
+        place: &TopicPartition,
         destination: Destination<'_>,
         headers: Option<OwnedHeaders>,
     ) -> Result<(), Failure> {
@@ -278,7 +278,7 @@ impl<'w, 'a> Session<'w, 'a> {
     fn refuse(
         &mut self,
         record: &BorrowedMessage<'_>,
-        place: &Place,
+        place: &TopicPartition,
         cause: &str,
     ) -> Result<(), Failure> {
         let offset = record.offset();
@@ -308,7 +308,7 @@ impl<'w, 'a> Session<'w, 'a> {
     }
 
     /// Stops reading a partition until its next record is tried again.
-    fn wait(&mut self, place: &Place, offset: i64, cause: &str) {
+    fn wait(&mut self, place: &TopicPartition, offset: i64, cause: &str) {
         let refused = &mut self.worker.refused;
         if refused.add(place, offset, cause, Instant::now()) {
             output::warn(&format!(

@@ -13,7 +13,7 @@ use super::partitions::Bounds;
 use crate::{
     endpoint::Endpoint,
     kafka::{self, Reader},
-    wire::{self, Cluster, Place, TopicInfo},
+    wire::{self, Cluster, TopicInfo, TopicPartition},
 };
 
 /// A node that hangs does not close its connections. After this time, the others do not list it anymore.
@@ -36,7 +36,7 @@ pub(super) fn reader(bootstrap: &Endpoint) -> anyhow::Result<Reader> {
 /// Makes the consumer read these partitions, and nothing that it has fetched before.
 pub(super) fn assign<'a>(
     reader: &Reader,
-    positions: impl Iterator<Item = (&'a Place, i64)>,
+    positions: impl Iterator<Item = (&'a TopicPartition, i64)>,
 ) -> anyhow::Result<()> {
     let mut assigned = TopicPartitionList::new();
     for (place, next) in positions {
@@ -88,9 +88,9 @@ impl Catalog {
     /// Returns the bounds of logs, and where the given leader epochs end in them. Leaves out partitions whose offsets are not known yet.
     pub(super) fn bounds(
         &mut self,
-        epochs: &HashMap<Place, i32>,
-    ) -> anyhow::Result<Vec<(Place, Bounds)>> {
-        let ask_for = |at: i64| -> Vec<(Place, i64)> {
+        epochs: &HashMap<TopicPartition, i32>,
+    ) -> anyhow::Result<Vec<(TopicPartition, Bounds)>> {
+        let ask_for = |at: i64| -> Vec<(TopicPartition, i64)> {
             epochs.keys().map(|place| (place.clone(), at)).collect()
         };
         let (earliest, latest) = (ask_for(wire::EARLIEST), ask_for(wire::LATEST));

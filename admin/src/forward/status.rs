@@ -9,7 +9,7 @@ use proto::admin::v1 as pb;
 use tokio::sync::Notify;
 
 use super::progress::Progress;
-use crate::wire::Place;
+use crate::wire::TopicPartition;
 
 /// The status of a worker.
 #[derive(Debug, Default)]
@@ -25,7 +25,7 @@ struct Known {
     /// The problems of clusters, by the name of the cluster.
     problems: BTreeMap<String, String>,
     records: usize,
-    partitions: BTreeMap<Place, Partition>,
+    partitions: BTreeMap<TopicPartition, Partition>,
     /// Counts the changes of partitions.
     version: u64,
 }
@@ -53,7 +53,7 @@ impl Status {
     /// Returns the status of a new worker, with the progress that the node knows.
     pub fn of_job(job: &pb::ForwardJob) -> Self {
         let progress = job.partitions.iter().filter_map(|known| {
-            let place = Place {
+            let place = TopicPartition {
                 topic: known.topic.clone(),
                 partition: known.partition,
             };
@@ -72,7 +72,7 @@ impl Status {
     }
 
     /// Returns the committed progress of all partitions.
-    pub(super) fn progress(&self) -> Vec<(Place, Progress)> {
+    pub(super) fn progress(&self) -> Vec<(TopicPartition, Progress)> {
         let known = self.known();
         let partitions = known.partitions.iter();
         partitions
@@ -119,7 +119,7 @@ impl Status {
     /// Notes the committed progress of partitions.
     pub(super) fn set_progress<'a>(
         &self,
-        progress: impl IntoIterator<Item = &'a (Place, Progress)>,
+        progress: impl IntoIterator<Item = &'a (TopicPartition, Progress)>,
     ) {
         let known = &mut *self.known();
         known.version += 1;
@@ -139,7 +139,7 @@ impl Status {
     }
 
     /// Notes why a partition waits, or with an empty text that it does not.
-    pub(super) fn set_partition_problem(&self, place: &Place, problem: &str) {
+    pub(super) fn set_partition_problem(&self, place: &TopicPartition, problem: &str) {
         let known = &mut *self.known();
         let Some(partition) = known.partitions.get_mut(place) else {
             return;
@@ -153,7 +153,7 @@ impl Status {
     }
 
     /// Forgets the partitions that the worker does not forward any more.
-    pub(super) fn retain(&self, is_forwarded: impl Fn(&Place) -> bool) {
+    pub(super) fn retain(&self, is_forwarded: impl Fn(&TopicPartition) -> bool) {
         self.known()
             .partitions
             .retain(|place, _| is_forwarded(place));
@@ -192,8 +192,8 @@ mod tests {
 
     use super::*;
 
-    fn progress(partition: i32, next_offset: i64, topic_id: u128) -> (Place, Progress) {
-        let place = Place {
+    fn progress(partition: i32, next_offset: i64, topic_id: u128) -> (TopicPartition, Progress) {
+        let place = TopicPartition {
             topic: "t".into(),
             partition,
         };

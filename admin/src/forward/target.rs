@@ -22,7 +22,7 @@ use super::{
     progress_topic,
     stop::Stop,
 };
-use crate::wire::Place;
+use crate::wire::TopicPartition;
 
 /// How long one attempt may take, before the worker looks whether it shall stop.
 const ATTEMPT: Duration = Duration::from_secs(1);
@@ -405,7 +405,7 @@ impl<'a> Target<'a> {
     /// Commits the transaction, with the progress that it makes.
     pub(super) fn commit(
         &mut self,
-        progress: &[(Place, Progress)],
+        progress: &[(TopicPartition, Progress)],
         outage: &mut Outage,
     ) -> Result<(), Failure> {
         let job = self.connection.job;

@@ -190,7 +190,7 @@ impl<'a> Worker<'a> {
         }
     }
 
-    /// Fails if another worker has replaced this one. Otherwise the target has ended a transaction that took too long, and the worker goes on.
+    /// Fails if another worker has replaced this one. Otherwise the target has ended a transaction that took too long, and the worker continues.
     fn check_successor(&mut self) -> anyhow::Result<()> {
         self.stop.wait(SUCCESSOR_TIMEOUT);
         match self.connection().owner() {

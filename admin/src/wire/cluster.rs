@@ -40,14 +40,14 @@ const LOSS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A partition of a topic.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Place {
+pub struct TopicPartition {
     /// The topic.
     pub topic: String,
     /// Its partition.
     pub partition: i32,
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for TopicPartition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}-{}", self.topic, self.partition)
     }
@@ -83,11 +83,11 @@ fn addresses(answer: &MetadataResponse) -> BTreeMap<i32, String> {
 /// Returns the partitions of all topics.
 pub(super) fn partitions_of(
     answer: MetadataResponse,
-) -> impl Iterator<Item = (Place, MetadataResponsePartition)> {
+) -> impl Iterator<Item = (TopicPartition, MetadataResponsePartition)> {
     answer.topics.into_iter().flat_map(|topic| {
         let name = topic.name.unwrap_or_default();
         topic.partitions.into_iter().map(move |partition| {
-            let place = Place {
+            let place = TopicPartition {
                 topic: name.to_string(),
                 partition: partition.partition_index,
             };
@@ -97,7 +97,7 @@ pub(super) fn partitions_of(
 }
 
 /// Returns the leader of each partition.
-pub(super) fn leaders_of(answer: MetadataResponse) -> BTreeMap<Place, i32> {
+pub(super) fn leaders_of(answer: MetadataResponse) -> BTreeMap<TopicPartition, i32> {
     partitions_of(answer)
         .map(|(place, partition)| (place, partition.leader_id.0))
         .collect()
@@ -306,7 +306,7 @@ impl Cluster {
     pub async fn leaders(
         &mut self,
         topics: Option<&BTreeSet<String>>,
-    ) -> anyhow::Result<BTreeMap<Place, i32>> {
+    ) -> anyhow::Result<BTreeMap<TopicPartition, i32>> {
         let answer = self.metadata(topics).await?;
         check_allowed(&answer)?;
         Ok(leaders_of(answer))

@@ -10,7 +10,7 @@ mod connection;
 mod login;
 mod offsets;
 
-pub use cluster::{Cluster, CoordinatorKind, Place, TopicInfo};
+pub use cluster::{Cluster, CoordinatorKind, TopicInfo, TopicPartition};
 pub use code::{Code, denied};
 pub use connection::Connection;
 pub use offsets::{EARLIEST, EpochEnd, LATEST};

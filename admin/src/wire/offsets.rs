@@ -9,7 +9,7 @@ use kafka_protocol::messages::{
 };
 
 use super::{
-    Cluster, Code, Place,
+    Cluster, Code, TopicPartition,
     cluster::{leaders_of, partitions_of},
     topic,
 };
@@ -35,8 +35,8 @@ impl Cluster {
     /// partitions that do not exist, have no leader, or that the user may not describe.
     pub async fn offsets(
         &mut self,
-        asked: &[(Place, i64)],
-    ) -> anyhow::Result<HashMap<Place, Result<i64, Code>>> {
+        asked: &[(TopicPartition, i64)],
+    ) -> anyhow::Result<HashMap<TopicPartition, Result<i64, Code>>> {
         let topics: BTreeSet<String> = asked.iter().map(|(place, _)| place.topic.clone()).collect();
         if topics.is_empty() {
             return Ok(HashMap::new());
@@ -68,7 +68,7 @@ impl Cluster {
             let answer = self.broker(leader).await?.ask_up_to(&request, 7).await?;
             for told in answer.topics {
                 for partition in told.partitions {
-                    let place = Place {
+                    let place = TopicPartition {
                         topic: told.name.to_string(),
                         partition: partition.partition_index,
                     };
@@ -88,8 +88,8 @@ impl Cluster {
     /// Returns where a leader epoch ends in each partition (KIP-320). Leaves out partitions whose leader cannot say that now.
     pub async fn epoch_ends(
         &mut self,
-        epochs: &HashMap<Place, i32>,
-    ) -> anyhow::Result<HashMap<Place, EpochEnd>> {
+        epochs: &HashMap<TopicPartition, i32>,
+    ) -> anyhow::Result<HashMap<TopicPartition, EpochEnd>> {
         let topics = epochs.keys().map(|place| place.topic.clone()).collect();
         let mut by_leader: BTreeMap<i32, BTreeMap<String, Vec<OffsetForLeaderPartition>>> =
             BTreeMap::new();
@@ -121,7 +121,7 @@ impl Cluster {
                 .with_topics(topics.collect());
             for topic in self.broker(leader).await?.ask(&request).await?.topics {
                 for end in topic.partitions.iter().filter(|end| end.error_code == 0) {
-                    let place = Place {
+                    let place = TopicPartition {
                         topic: topic.topic.to_string(),
                         partition: end.partition,
                     };

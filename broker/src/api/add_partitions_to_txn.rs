@@ -81,7 +81,7 @@ async fn one(
             Resource::transactional_id(&asked.transactional_id),
         )
     {
-        return told(&asked.topics, |_, _| code.code());
+        return to_results(&asked.topics, |_, _| code.code());
     }
     // Clients add the topic of groups with AddOffsetsToTxn instead.
     let is_denied = |topic: &&str| {
@@ -108,7 +108,7 @@ async fn one(
         .iter()
         .any(|(topic, index)| refusal(topic, *index).is_some())
     {
-        return told(&asked.topics, |topic, index| {
+        return to_results(&asked.topics, |topic, index| {
             refusal(topic, index)
                 .unwrap_or(Kafka::OperationNotAttempted)
                 .code()
@@ -124,9 +124,9 @@ async fn one(
         let verified = broker.transactions.verify(id, producer, &all);
         let mut each = match verified {
             Ok(each) => each.into_iter(),
-            Err(code) => return told(&asked.topics, |_, _| older(code)),
+            Err(code) => return to_results(&asked.topics, |_, _| older(code)),
         };
-        return told(&asked.topics, |_, _| {
+        return to_results(&asked.topics, |_, _| {
             each.next().unwrap_or(Ok(())).err().map_or(0, older)
         });
     }
@@ -141,7 +141,7 @@ async fn one(
     };
     let adding = broker.transactions.add(id, producer, &partitions, client);
     let code = adding.await.err().map_or(0, older);
-    told(&asked.topics, |_, _| code)
+    to_results(&asked.topics, |_, _| code)
 }
 
 fn places(topics: &[AddPartitionsToTxnTopic]) -> Vec<(String, i32)> {
@@ -152,7 +152,7 @@ fn places(topics: &[AddPartitionsToTxnTopic]) -> Vec<(String, i32)> {
     topics.collect()
 }
 
-fn told(
+fn to_results(
     topics: &[AddPartitionsToTxnTopic],
     mut code: impl FnMut(&str, i32) -> i16,
 ) -> Vec<AddPartitionsToTxnTopicResult> {

@@ -25,12 +25,12 @@ pub(crate) fn handle(
         match described {
             Ok(group) if !sees_topics(caller, &group) => {
 let why = "The group has described topic(s) that the client is not authorized to describe.";
-told(id, Refused { code: Kafka::TopicAuthorizationFailed, why: Some(why.into()) })
+refused_group(id, Refused { code: Kafka::TopicAuthorizationFailed, why: Some(why.into()) })
 }
 Ok(group) => group.with_authorized_operations(authorized::operations(caller, Resource::group(id),
                 request.include_authorized_operations,
             )),
-            Err(refused) => told(id, refused),
+            Err(refused) => refused_group(id, refused),
         }
     });
     ConsumerGroupDescribeResponse::default().with_groups(groups.collect())
@@ -46,7 +46,7 @@ fn sees_topics(caller: &Caller, group: &DescribedGroup) -> bool {
     topics.all(|topic| caller.sees_topic(&topic.topic_name))
 }
 
-fn told(id: &GroupId, refused: Refused) -> DescribedGroup {
+fn refused_group(id: &GroupId, refused: Refused) -> DescribedGroup {
     DescribedGroup::default()
         .with_group_id(id.clone())
         .with_error_code(refused.code.code())

@@ -24,7 +24,7 @@ pub(super) async fn handle(
     request: ConsumerGroupHeartbeatRequest,
 ) -> ConsumerGroupHeartbeatResponse {
     match heartbeat(&broker, version, &caller, &request).await {
-        Ok(answer) => told(answer),
+        Ok(answer) => to_response(answer),
         Err(Refused { code, why }) => ConsumerGroupHeartbeatResponse::default()
             .with_error_code(code.code())
             .with_error_message(why.map(StrBytes::from_string)),
@@ -67,7 +67,7 @@ async fn heartbeat(
     broker.groups.consumer_heartbeat(asked, caller).await
 }
 
-fn told(answer: ConsumerHeartbeatResponse) -> ConsumerGroupHeartbeatResponse {
+fn to_response(answer: ConsumerHeartbeatResponse) -> ConsumerGroupHeartbeatResponse {
     let assignment = answer.assignment.map(|topics| {
         let topics = topics.into_iter().map(|(topic, partitions)| {
             TopicPartitions::default()

@@ -34,7 +34,7 @@ pub(super) fn handle(
             match producers(broker, caller, asked.name.0.as_str(), *index) {
                 Ok(producers) => answer.with_active_producers(producers),
                 Err(code) => answer.with_error_code(code.code()).with_error_message(
-                    told(code, &image, asked.name.0.as_str())
+                    has_message(code, &image, asked.name.0.as_str())
                         .then(|| StrBytes::from_string(authorized::refused(code).1)),
                 ),
             }
@@ -48,7 +48,7 @@ pub(super) fn handle(
 }
 
 /// Returns whether Kafka sends a message with the error: for topics it does, for partitions it does not.
-fn told(code: Kafka, image: &Image, name: &str) -> bool {
+fn has_message(code: Kafka, image: &Image, name: &str) -> bool {
     [
         Kafka::InvalidTopicException,
         Kafka::TopicAuthorizationFailed,

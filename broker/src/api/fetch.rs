@@ -31,7 +31,7 @@ use tokio::{
 use super::{
     Caller,
     error_code::{self, Kafka},
-    fetch_session::{Asked, Context},
+    fetch_session::{FetchPlan, FetchedPartition},
     lookup::{self, NO_EPOCH},
 };
 use crate::Broker;
@@ -129,9 +129,9 @@ struct Ask {
 
 /// One pass over the requested partitions.
 struct Round {
-    answers: Vec<(Asked, FetchPartitionBody)>,
+    answers: Vec<(FetchedPartition, FetchPartitionBody)>,
     /// Partitions that do not exist. They are listed last, and do not end the wait.
-    unknown: Vec<(Asked, FetchPartitionBody)>,
+    unknown: Vec<(FetchedPartition, FetchPartitionBody)>,
     bytes: usize,
     failed: bool,
     /// Whether a partition has more records in a later segment.
@@ -143,7 +143,7 @@ struct Round {
 }
 
 impl Round {
-    fn read(broker: &Broker, ask: &Ask, context: &Context) -> Self {
+    fn read(broker: &Broker, ask: &Ask, context: &FetchPlan) -> Self {
         let image = broker.metadata.image();
         let mut left = ask.max_bytes.min(broker.config.get().fetch_max_bytes);
         let mut round = Self {
@@ -197,7 +197,7 @@ impl Round {
         broker: &Broker,
         ask: &Ask,
         topic: &Topic,
-        asked: &Asked,
+        asked: &FetchedPartition,
         left: usize,
     ) -> Result<FetchPartitionBody, Kafka> {
         if ask.from_replica {
@@ -224,7 +224,7 @@ impl Round {
         Ok(body)
     }
 
-    fn answer(self, broker: &Broker, ask: &Ask, context: &Context) -> FetchBody {
+    fn answer(self, broker: &Broker, ask: &Ask, context: &FetchPlan) -> FetchBody {
         if ask
             .caller
             .throttle()
@@ -276,7 +276,12 @@ impl Round {
 }
 
 /// Returns an error for a partition, with the leader if the client asked the wrong broker (KIP-951).
-fn failed(topic: &Topic, asked: &Asked, code: Kafka, version: i16) -> FetchPartitionBody {
+fn failed(
+    topic: &Topic,
+    asked: &FetchedPartition,
+    code: Kafka,
+    version: i16,
+) -> FetchPartitionBody {
     let code = match code {
         // Older clients do not retry after KAFKA_STORAGE_ERROR, so they get the same error as from Kafka.
         Kafka::KafkaStorageError if version < STORAGE_ERRORS => Kafka::NotLeaderOrFollower,
@@ -310,7 +315,7 @@ fn nodes(image: &Image, listener: &str) -> Vec<NodeEndpoint> {
 fn read_partition(
     partition: &Partition,
     topic: &Topic,
-    asked: &Asked,
+    asked: &FetchedPartition,
     (left, upto, is_first): (usize, ReadUpTo, bool),
     seen: Offset,
 ) -> Result<(FetchPartitionBody, bool), Kafka> {
@@ -365,7 +370,10 @@ fn read_partition(
 
 /// Returns the epoch and offset where the client's log diverges from this one (KIP-595), if the last epoch that the client knows ended
 /// earlier here.
-fn diverging(partition: &Partition, asked: &Asked) -> Result<Option<(LeaderEpoch, Offset)>, Kafka> {
+fn diverging(
+    partition: &Partition,
+    asked: &FetchedPartition,
+) -> Result<Option<(LeaderEpoch, Offset)>, Kafka> {
     if asked.last_epoch < 0 {
         return Ok(None);
     }

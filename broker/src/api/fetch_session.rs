@@ -38,7 +38,7 @@ const TOPIC_IDS: i16 = 13;
 
 /// A partition of a fetch request.
 #[derive(Clone, Debug)]
-pub(super) struct Asked {
+pub(super) struct FetchedPartition {
     pub(super) topic: TopicName,
     pub(super) topic_id: TopicId,
     pub(super) index: i32,
@@ -56,7 +56,7 @@ type Key = (TopicId, TopicName, i32);
 /// The state of a partition in a session.
 #[derive(Debug)]
 struct Cached {
-    asked: Asked,
+    asked: FetchedPartition,
     /// The partition's position in the order of the session. A partition that returned records moves to the end.
     turn: u64,
     /// The high watermark of the last response; -1 makes the next response include the partition.
@@ -91,13 +91,13 @@ enum Kind {
 
 /// A fetch with its partitions, in their order.
 #[derive(Debug)]
-pub(super) struct Context {
+pub(super) struct FetchPlan {
     kind: Kind,
-    pub(super) partitions: Vec<Asked>,
+    pub(super) partitions: Vec<FetchedPartition>,
     _memory: Option<OwnedSemaphorePermit>,
 }
 
-impl Context {
+impl FetchPlan {
     /// Returns the session that the client continues, or 0.
     pub(super) fn session_id(&self) -> i32 {
         match self.kind {
@@ -132,7 +132,7 @@ impl FetchSessions {
         version: i16,
         request: &FetchRequest,
         now: Instant,
-    ) -> Result<Context, Kafka> {
+    ) -> Result<FetchPlan, Kafka> {
         let by_id = version >= TOPIC_IDS;
         let (id, epoch) = (request.session_id, request.session_epoch);
         let asked = asked(request);
@@ -145,7 +145,7 @@ impl FetchSessions {
             } else {
                 Kind::Full { by_id }
             };
-            return Ok(Context {
+            return Ok(FetchPlan {
                 kind,
                 partitions: asked,
                 _memory: None,
@@ -168,7 +168,7 @@ impl FetchSessions {
         let session = sessions.get_mut(&id).ok_or(Kafka::FetchSessionIdNotFound)?;
         if session.partitions.is_empty() {
             sessions.remove(&id);
-            return Ok(Context {
+            return Ok(FetchPlan {
                 kind: Kind::Sessionless,
                 partitions: asked,
                 _memory: None,
@@ -182,7 +182,7 @@ impl FetchSessions {
         session.epoch = epoch.checked_add(1).unwrap_or(1);
         let all = session.order.values();
         let partitions = all.filter_map(|key| session.partitions.get(key));
-        Ok(Context {
+        Ok(FetchPlan {
             kind: Kind::Incremental { session: id },
             partitions: partitions.map(|cached| cached.asked.clone()).collect(),
             _memory: Some(memory),
@@ -192,9 +192,9 @@ impl FetchSessions {
     /// Prepares a response: removes partitions without news, and sets the session id.
     pub(super) fn finish(
         &self,
-        context: &Context,
+        context: &FetchPlan,
         image: &Image,
-        answers: &mut Vec<(Asked, FetchPartitionBody)>,
+        answers: &mut Vec<(FetchedPartition, FetchPartitionBody)>,
         slots: usize,
         now: Instant,
     ) -> i32 {
@@ -204,14 +204,14 @@ impl FetchSessions {
                 let mut sessions = self.all.lock();
                 let bytes = answers.iter().map(|(asked, _)| asked.bytes()).sum();
                 if !fits(&mut sessions, bytes, self.bytes_max, now)
-                    || !has_room(&mut sessions, answers.len(), slots, now)
+                    || !has_space(&mut sessions, answers.len(), slots, now)
                 {
                     return NO_SESSION;
                 }
                 let mut session = Session::new(by_id, now);
                 for (asked, body) in &*answers {
                     session.add(asked.clone());
-                    session.told(asked, body, image);
+                    session.update_partition(asked, body, image);
                 }
                 let id = new_id(&sessions);
                 sessions.insert(id, session);
@@ -219,7 +219,7 @@ impl FetchSessions {
             }
             Kind::Incremental { session: id } => {
                 if let Some(session) = self.all.lock().get_mut(&id) {
-                    answers.retain(|(asked, body)| session.told(asked, body, image));
+                    answers.retain(|(asked, body)| session.update_partition(asked, body, image));
                 }
                 id
             }
@@ -238,14 +238,14 @@ impl FetchSessions {
 }
 
 /// Returns the partitions of a request. If one is named twice, the last entry counts.
-fn asked(request: &FetchRequest) -> Vec<Asked> {
+fn asked(request: &FetchRequest) -> Vec<FetchedPartition> {
     let count = request.topics.iter().map(|t| t.partitions.len()).sum();
     let mut asked = Vec::with_capacity(count);
     for topic in &request.topics {
         // A copy: the name in the request would keep the request's frame in memory while the fetch waits or the session exists.
         let name = TopicName(StrBytes::from_string(topic.topic.0.to_string()));
         for p in &topic.partitions {
-            asked.push(Asked {
+            asked.push(FetchedPartition {
                 topic: name.clone(),
                 topic_id: topic.topic_id,
                 index: p.partition,
@@ -259,7 +259,7 @@ fn asked(request: &FetchRequest) -> Vec<Asked> {
     }
     if asked.len() > 1 {
         let mut seen = HashSet::with_capacity(asked.len());
-        let mut kept: Vec<Asked> = asked
+        let mut kept: Vec<FetchedPartition> = asked
             .iter()
             .rev()
             .filter(|a| seen.insert((a.topic_id, &a.topic, a.index)))
@@ -273,7 +273,7 @@ fn asked(request: &FetchRequest) -> Vec<Asked> {
     asked
 }
 
-impl Asked {
+impl FetchedPartition {
     fn bytes(&self) -> usize {
         PARTITION_BYTES + self.topic.len()
     }
@@ -297,12 +297,12 @@ impl Session {
         }
     }
 
-    fn update(&mut self, asked: Vec<Asked>, request: &FetchRequest) {
+    fn update(&mut self, asked: Vec<FetchedPartition>, request: &FetchRequest) {
         for asked in asked {
             match self.partitions.get_mut(&asked.key()) {
                 Some(cached) => {
                     let known_as = cached.asked.known_as.take();
-                    cached.asked = Asked { known_as, ..asked };
+                    cached.asked = FetchedPartition { known_as, ..asked };
                 }
                 None => self.add(asked),
             }
@@ -322,7 +322,7 @@ impl Session {
         }
     }
 
-    fn add(&mut self, asked: Asked) {
+    fn add(&mut self, asked: FetchedPartition) {
         let (key, turn) = (asked.key(), self.next_turn);
         self.next_turn += 1;
         self.bytes += asked.bytes();
@@ -338,7 +338,12 @@ impl Session {
 
     /// Updates the state of a partition. Returns whether the response has news of it. A partition with records moves to the end of the
     /// order, so that the next response begins with others.
-    fn told(&mut self, asked: &Asked, body: &FetchPartitionBody, image: &Image) -> bool {
+    fn update_partition(
+        &mut self,
+        asked: &FetchedPartition,
+        body: &FetchPartitionBody,
+        image: &Image,
+    ) -> bool {
         let Some(cached) = self.partitions.get_mut(&asked.key()) else {
             return true;
         };
@@ -377,7 +382,12 @@ fn fits(sessions: &mut HashMap<i32, Session>, more: usize, bytes_max: usize, now
 }
 
 /// Returns whether a session with `size` partitions may be added. Removes another session if necessary.
-fn has_room(sessions: &mut HashMap<i32, Session>, size: usize, slots: usize, now: Instant) -> bool {
+fn has_space(
+    sessions: &mut HashMap<i32, Session>,
+    size: usize,
+    slots: usize,
+    now: Instant,
+) -> bool {
     if sessions.len() < slots {
         return true;
     }

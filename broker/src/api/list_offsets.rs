@@ -36,13 +36,13 @@ const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
 const EARLIEST_PENDING_UPLOAD: i64 = -6;
 
-struct Found {
+struct FoundOffset {
     timestamp: i64,
     offset: i64,
     leader_epoch: i32,
 }
 
-impl Found {
+impl FoundOffset {
     const NONE: Self = Self {
         timestamp: -1,
         offset: -1,
@@ -93,7 +93,7 @@ pub(crate) fn handle(
             };
             let (code, found) = match found {
                 Ok(found) => (0, found),
-                Err(code) => (code.code(), Found::NONE),
+                Err(code) => (code.code(), FoundOffset::NONE),
             };
             partitions.push(
                 ListOffsetsPartitionResponse::default()
@@ -122,11 +122,11 @@ fn find(
     epoch: i32,
     timestamp: i64,
     is_stable: bool,
-) -> Result<Found, Kafka> {
+) -> Result<FoundOffset, Kafka> {
     let partition = lookup::partition(broker, topic, index, epoch)?;
     let offsets = partition.offsets();
     let at = |offset: i64| {
-        Ok(Found {
+        Ok(FoundOffset {
             timestamp: -1,
             offset,
             leader_epoch: partition.leader_epoch().0,
@@ -142,11 +142,11 @@ fn find(
     } else {
         Kafka::LeaderNotAvailable
     };
-    let below = |found: Found| {
+    let below = |found: FoundOffset| {
         if (0..end.0).contains(&found.offset) {
             Ok(found)
         } else if partition.knows_committed() {
-            Ok(Found::NONE)
+            Ok(FoundOffset::NONE)
         } else {
             // A new leader may have such a record, and does not know yet whether it is committed.
             Err(not_available)
@@ -160,15 +160,15 @@ fn find(
             blocking::run_in_place(|| by_max_timestamp(&partition)).and_then(below)
         }
         EARLIEST_LOCAL if version >= 8 => at(offsets.log_start.0),
-        LATEST_TIERED if version >= 9 => Ok(Found::NONE),
-        EARLIEST_PENDING_UPLOAD if version >= 11 => Ok(Found::NONE),
+        LATEST_TIERED if version >= 9 => Ok(FoundOffset::NONE),
+        EARLIEST_PENDING_UPLOAD if version >= 11 => Ok(FoundOffset::NONE),
         t if t < 0 => Err(Kafka::UnsupportedVersion),
         // The lookup may read from the disk, and it decompresses a batch.
         t => blocking::run_in_place(|| by_time(&partition, t)).and_then(below),
     }
 }
 
-fn by_time(partition: &Partition, timestamp: i64) -> Result<Found, Kafka> {
+fn by_time(partition: &Partition, timestamp: i64) -> Result<FoundOffset, Kafka> {
     let log = partition.log();
     let mut from = log.offsets().log_start;
     // A batch can match by the timestamp of a record that was deleted from its front.
@@ -183,14 +183,14 @@ fn by_time(partition: &Partition, timestamp: i64) -> Result<Found, Kafka> {
         }
         from = Offset(batch.header.last_offset() + 1);
     }
-    Ok(Found::NONE)
+    Ok(FoundOffset::NONE)
 }
 
-fn by_max_timestamp(partition: &Partition) -> Result<Found, Kafka> {
+fn by_max_timestamp(partition: &Partition) -> Result<FoundOffset, Kafka> {
     let log = partition.log();
     let from = log.offsets().log_start;
     match log.max_timestamp().map_err(|e| error_code::of_read(&e))? {
-        None => Ok(Found::NONE),
+        None => Ok(FoundOffset::NONE),
         Some(batch) => {
             // The record with the largest timestamp may have been deleted from the front of the batch.
             let max = batch.header.max_timestamp;
@@ -199,15 +199,15 @@ fn by_max_timestamp(partition: &Partition) -> Result<Found, Kafka> {
                 found => found,
             };
             let record = record.map_err(|_| Kafka::CorruptMessage)?;
-            Ok(record.map_or(Found::NONE, |(offset, timestamp)| {
+            Ok(record.map_or(FoundOffset::NONE, |(offset, timestamp)| {
                 found(&batch, offset, timestamp)
             }))
         }
     }
 }
 
-fn found(batch: &BatchView, offset: i64, timestamp: i64) -> Found {
-    Found {
+fn found(batch: &BatchView, offset: i64, timestamp: i64) -> FoundOffset {
+    FoundOffset {
         timestamp,
         offset,
         leader_epoch: batch.header.leader_epoch,

@@ -110,11 +110,11 @@ pub(super) async fn handle(
         let mut outcomes = Vec::with_capacity(data.partition_data.len());
         for partition in last_of_each(data.partition_data) {
             outcomes.push(match (refused, topic) {
-                (Some(code), _) => Outcome::told(partition.index, &whole(code)),
+                (Some(code), _) => Outcome::with_message(partition.index, &whole(code)),
                 (None, Err(code)) => Outcome::error(partition.index, code),
                 (None, Ok(topic)) => match parts.remove(&(topic.id, partition.index)).transpose() {
                     Ok(guard) => append::append(shared, topic, partition, guard).await,
-                    Err(refused) => Outcome::told(partition.index, &refused),
+                    Err(refused) => Outcome::with_message(partition.index, &refused),
                 },
             });
         }
@@ -359,7 +359,7 @@ impl Outcome {
         Self { answer, wait: None }
     }
 
-    fn told(index: i32, refused: &Refused) -> Self {
+    fn with_message(index: i32, refused: &Refused) -> Self {
         let mut outcome = Self::error(index, refused.code);
         outcome.answer.error_message = refused.message.clone().map(StrBytes::from_string);
         outcome

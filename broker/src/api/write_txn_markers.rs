@@ -50,7 +50,7 @@ pub(super) async fn handle(
             known.extend(codes);
         }
     }
-    let markers = by_producer.into_iter().map(told).collect();
+    let markers = by_producer.into_iter().map(to_result).collect();
     WriteTxnMarkersResponse::default().with_markers(markers)
 }
 
@@ -100,7 +100,7 @@ async fn one(broker: &Broker, allowed: Result<(), Kafka>, asked: &MarkerAsked) -
 }
 
 /// Returns the results of a producer.
-fn told((producer, codes): (i64, Codes)) -> WritableTxnMarkerResult {
+fn to_result((producer, codes): (i64, Codes)) -> WritableTxnMarkerResult {
     let mut by_topic: IndexMap<String, Vec<WritableTxnMarkerPartitionResult>> = IndexMap::new();
     for ((topic, index), code) in codes {
         let result = WritableTxnMarkerPartitionResult::default()

@@ -128,14 +128,14 @@ impl ClusterService for Service {
         let of_member = async {
             match &self.broker.member {
                 Some(member) => {
-                    tokio::join!(member.outsiders(&image), member.lagging_voters(&image))
+                    tokio::join!(member.unjoined_nodes(&image), member.lagging_voters(&image))
                 }
                 None => Default::default(),
             }
         };
-        let (reports, (outsiders, lagging)) =
+        let (reports, (unjoined_nodes, lagging)) =
             tokio::join!(report::of_nodes(&self.broker, &image, None), of_member);
-        let problems = health::problems_of_cluster(&image, reports, outsiders, &lagging);
+        let problems = health::problems_of_cluster(&image, reports, unjoined_nodes, &lagging);
         let worst = problems
             .iter()
             .map(|problem| problem.reason.gravity())

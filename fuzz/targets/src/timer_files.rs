@@ -8,7 +8,7 @@ use std::{
 };
 
 use scheduler::{
-    Marks, Place, StoreOptions, TimerEntry, TimerKey, TimerStore,
+    HoldPlace, Marks, StoreOptions, TimerEntry, TimerKey, TimerStore,
     store::{seal_block, seal_manifest},
 };
 use storage::{
@@ -65,7 +65,7 @@ fn entry(id: i64, due: i64) -> TimerEntry {
             due: DueTime(due),
             id: ScheduleId(id),
         },
-        place: Place {
+        place: HoldPlace {
             hold: Offset(id - id % 5),
             index: 1,
             moved: id % 9 == 0,

@@ -28,7 +28,9 @@ pub(super) fn deliver_at(value: &[u8]) -> Result<i64, HeaderRefused> {
         ));
     };
     if millis < MILLIS_MIN {
-        return Err(malformed("is no time in milliseconds (is it in seconds?)"));
+        return Err(malformed(
+            "is not a valid time in milliseconds (is it in seconds?)",
+        ));
     }
     Ok(millis)
 }

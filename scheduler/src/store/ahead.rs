@@ -12,7 +12,7 @@ impl TimerStore {
     }
 
     /// Returns the next due time, and whether `burst_min` or more known records have this due time.
-    pub fn next_herd(&mut self, burst_min: usize) -> Result<Option<NextDue>, StoreError> {
+    pub fn next_burst(&mut self, burst_min: usize) -> Result<Option<NextDue>, StoreError> {
         let Some(due) = self.next_deadline()? else {
             return Ok(None);
         };

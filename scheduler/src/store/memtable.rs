@@ -4,7 +4,7 @@
 use storage::units::TimestampMs;
 
 use super::{
-    Place, StoreError, TimerStore,
+    HoldPlace, StoreError, TimerStore,
     run::{self, Known},
     run_places::next_generation,
     span::Span,
@@ -73,7 +73,8 @@ impl TimerStore {
         }
         // A stable sort, because the later one of equal keys counts. It is fast if batches came in order.
         self.unsorted.sort_by_key(|(key, _)| *key);
-        let is_repeated = |pair: &[(TimerKey, Place)]| matches!(pair, [(a, _), (b, _)] if a == b);
+        let is_repeated =
+            |pair: &[(TimerKey, HoldPlace)]| matches!(pair, [(a, _), (b, _)] if a == b);
         if self.unsorted.windows(2).any(is_repeated) {
             return None;
         }

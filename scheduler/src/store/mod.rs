@@ -49,7 +49,7 @@ use crate::timer_key::TimerKey;
 
 /// The place of a held record in its log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct HoldPlace {
     /// The base offset of the HOLD frame.
     pub hold: Offset,
     /// The index of the record in that frame.
@@ -66,7 +66,7 @@ pub struct TimerEntry {
     /// The position in firing order.
     pub key: TimerKey,
     /// The place in the log.
-    pub place: Place,
+    pub place: HoldPlace,
 }
 
 /// The next due time.
@@ -93,10 +93,10 @@ pub enum StoreError {
 #[derive(Debug)]
 pub struct TimerStore {
     options: StoreOptions,
-    memtable: BTreeMap<TimerKey, Place>,
+    memtable: BTreeMap<TimerKey, HoldPlace>,
     /// Timers that are newer than the memtable, in the order of their arrival. Most are written as a run without a
     /// lookup before, so sorting them into a tree would be wasted work.
-    unsorted: Vec<(TimerKey, Place)>,
+    unsorted: Vec<(TimerKey, HoldPlace)>,
     /// The first key of `unsorted` in firing order.
     unsorted_first: Option<TimerKey>,
     /// Removed keys that runs may still have. Entries of the memtable are newer.
@@ -112,7 +112,7 @@ pub struct TimerStore {
     /// All timers of the runs up to this key have fired. Each run has its own floor in addition.
     done: Option<TimerKey>,
     /// The next timers of the runs behind `done`, read ahead.
-    ahead: VecDeque<(TimerKey, Place)>,
+    ahead: VecDeque<(TimerKey, HoldPlace)>,
     merge: Option<Merge>,
     /// A due time that many records have. When only few of them are left, they still count as part of the burst.
     burst: Option<DueTime>,
@@ -168,7 +168,7 @@ impl TimerStore {
     }
 
     /// Returns the place of the held record with this key, or `None` if there is none.
-    pub fn get(&mut self, key: TimerKey) -> Result<Option<Place>, StoreError> {
+    pub fn get(&mut self, key: TimerKey) -> Result<Option<HoldPlace>, StoreError> {
         self.sort_new_timers();
         if let Some(place) = self.memtable.get(&key) {
             return Ok(Some(*place));
@@ -186,7 +186,7 @@ impl TimerStore {
         Ok(None)
     }
 
-    fn count_removed(&mut self, place: Place) {
+    fn count_removed(&mut self, place: HoldPlace) {
         self.pending = self.pending.saturating_sub(1);
         self.pending_bytes = self.pending_bytes.saturating_sub(u64::from(place.bytes));
     }
@@ -246,7 +246,7 @@ impl TimerStore {
     }
 
     /// Changes the place of a held record that was copied forward.
-    pub fn relocate(&mut self, entry: TimerEntry, to: Place) {
+    pub fn relocate(&mut self, entry: TimerEntry, to: HoldPlace) {
         self.remove(entry);
         self.insert(TimerEntry { place: to, ..entry });
     }

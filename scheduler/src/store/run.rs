@@ -17,7 +17,7 @@ use storage::{
     units::{Offset, ScheduleId},
 };
 
-use super::{Place, StoreError, span::FileName};
+use super::{HoldPlace, StoreError, span::FileName};
 use crate::timer_key::TimerKey;
 
 pub(super) const BLOCK_LEN: usize = 4096;
@@ -28,7 +28,7 @@ const REMOVED: u32 = u32::MAX;
 const MOVED: u32 = 1 << 31;
 
 /// The place of the record with a key, or `None` if the key was removed.
-pub(super) type Known = Option<Place>;
+pub(super) type Known = Option<HoldPlace>;
 
 /// The properties of a run, as the manifest has them.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -242,7 +242,7 @@ fn entry(bytes: &[u8]) -> Option<(TimerKey, Known)> {
     let (index, bytes) = index.split_first_chunk()?;
     let index = u32::from_be_bytes(*index);
     let bytes = u32::from_be_bytes(*bytes.first_chunk()?);
-    let known = (index != REMOVED).then(|| Place {
+    let known = (index != REMOVED).then(|| HoldPlace {
         hold: Offset(i64::from_be_bytes(*hold)),
         index: index & !MOVED,
         moved: index & MOVED != 0,

@@ -6,7 +6,7 @@ use std::{
     sync::atomic::{AtomicU64, Ordering},
 };
 
-use super::{Place, StoreError, TimerStore, run::Run};
+use super::{HoldPlace, StoreError, TimerStore, run::Run};
 use crate::timer_key::TimerKey;
 
 /// A copy of the list of runs of a store.
@@ -22,7 +22,7 @@ pub struct RunReader {
 pub struct RunPlaces {
     /// The generation of the store when the runs were read; 0 if none were read.
     generation: u64,
-    places: HashMap<TimerKey, Option<Place>>,
+    places: HashMap<TimerKey, Option<HoldPlace>>,
 }
 
 impl RunReader {
@@ -73,7 +73,7 @@ impl TimerStore {
         &mut self,
         key: TimerKey,
         known: &RunPlaces,
-    ) -> Result<Option<Place>, StoreError> {
+    ) -> Result<Option<HoldPlace>, StoreError> {
         self.sort_new_timers();
         let in_runs = known.places.get(&key);
         match in_runs.filter(|_| known.generation == self.generation) {

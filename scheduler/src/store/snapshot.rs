@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use storage::units::{DueTime, ScheduleId};
 
-use super::{Place, StoreError, TimerEntry, merge::Merge, run::Run};
+use super::{HoldPlace, StoreError, TimerEntry, merge::Merge, run::Run};
 use crate::timer_key::TimerKey;
 
 /// A copy of the state of a store. The runs stay readable, even if their files are deleted.
 #[derive(Clone, Debug)]
 pub struct Snapshot {
-    pub(super) memtable: BTreeMap<TimerKey, Place>,
+    pub(super) memtable: BTreeMap<TimerKey, HoldPlace>,
     pub(super) removed: BTreeSet<TimerKey>,
     pub(super) runs: Vec<Run>,
     pub(super) done: Option<TimerKey>,
@@ -46,7 +46,7 @@ impl Snapshot {
 /// A borrowed state of a store. The memtable is newer than the removed keys, and these are newer than the runs.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct View<'a> {
-    pub(super) memtable: &'a BTreeMap<TimerKey, Place>,
+    pub(super) memtable: &'a BTreeMap<TimerKey, HoldPlace>,
     pub(super) removed: &'a BTreeSet<TimerKey>,
     pub(super) runs: &'a [Run],
     pub(super) done: Option<TimerKey>,
@@ -91,7 +91,7 @@ impl View<'_> {
     }
 
     /// Returns the next timer of the runs that was not removed and is not in the memtable.
-    fn next_live(&self, merge: &mut Merge) -> Result<Option<(TimerKey, Place)>, StoreError> {
+    fn next_live(&self, merge: &mut Merge) -> Result<Option<(TimerKey, HoldPlace)>, StoreError> {
         while let Some((key, known)) = merge.next()? {
             if let Some(place) = known
                 && !self.memtable.contains_key(&key)

@@ -42,7 +42,7 @@ fn key(due: i64, id: i64) -> TimerKey {
 }
 
 fn entry(due: i64, id: i64) -> TimerEntry {
-    let place = Place {
+    let place = HoldPlace {
         hold: Offset(id - id % 3),
         index: 7,
         moved: id % 5 == 0,
@@ -86,7 +86,7 @@ fn a_burst_fires_each_record_once_in_produced_order() {
     let usual = || StoreOptions::new(PathBuf::from("/data/timers"), Arc::new(disk.clone()));
     let mut store = TimerStore::create(usual()).unwrap();
     for id in 0..burst {
-        let place = Place {
+        let place = HoldPlace {
             hold: Offset(id),
             index: 0,
             moved: false,
@@ -132,7 +132,7 @@ fn a_hold_that_is_copied_forward_counts_once() {
         if on_disk {
             store.flush(TimestampMs(NOW)).unwrap();
         }
-        let to = Place {
+        let to = HoldPlace {
             hold: Offset(99),
             index: 4,
             moved: true,

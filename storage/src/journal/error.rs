@@ -19,7 +19,7 @@ pub enum JournalError {
     },
     /// A segment is damaged, or shorter than it was when the journal was written.
     #[error(
-        "{segment}: {why}, and the journal goes on at {position}; to start without that, move the folder `journal` away"
+        "{segment}: {why}, and the journal continues at {position}; to start without that, move the folder `journal` away"
     )]
     Segment {
         /// The segment's file.

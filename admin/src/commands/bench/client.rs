@@ -45,7 +45,7 @@ pub(super) type Record<'a> = BaseRecord<'a, [u8], [u8], usize>;
 pub(super) struct Acks {
     clock: Clock,
     done: Done,
-    told: Mutex<Told>,
+    results: Mutex<ProduceResults>,
     sent_records: AtomicU64,
     sent_requests: AtomicU64,
     tokens: TokenSource,
@@ -53,7 +53,7 @@ pub(super) struct Acks {
 
 /// The results of a producer's records.
 #[derive(Clone, Debug)]
-pub(super) struct Told {
+pub(super) struct ProduceResults {
     pub(super) latencies: Latencies,
     pub(super) acked: u64,
     pub(super) errors: u64,
@@ -62,7 +62,7 @@ pub(super) struct Told {
     pub(super) behind: u64,
 }
 
-impl Told {
+impl ProduceResults {
     fn new() -> anyhow::Result<Self> {
         Ok(Self {
             latencies: Latencies::new()?,
@@ -77,21 +77,21 @@ impl Told {
     pub(super) fn sum<'a>(all: impl IntoIterator<Item = &'a Producer>) -> anyhow::Result<Self> {
         let mut sum = Self::new()?;
         for producer in all {
-            let told = producer.context().told()?;
-            sum.latencies.merge(&told.latencies)?;
-            sum.acked += told.acked;
-            sum.errors += told.errors;
-            sum.behind += told.behind;
-            sum.first_error = sum.first_error.or(told.first_error);
+            let results = producer.context().results()?;
+            sum.latencies.merge(&results.latencies)?;
+            sum.acked += results.acked;
+            sum.errors += results.errors;
+            sum.behind += results.behind;
+            sum.first_error = sum.first_error.or(results.first_error);
         }
         Ok(sum)
     }
 }
 
 impl Acks {
-    fn told(&self) -> anyhow::Result<Told> {
-        let told = self.told.lock();
-        Ok(told
+    fn results(&self) -> anyhow::Result<ProduceResults> {
+        let results = self.results.lock();
+        Ok(results
             .map_err(|_| anyhow::anyhow!("a callback failed"))?
             .clone())
     }
@@ -130,23 +130,23 @@ impl ProducerContext for Acks {
     type DeliveryOpaque = usize;
 
     fn delivery(&self, result: &DeliveryResult<'_>, time: usize) {
-        let Ok(mut told) = self.told.lock() else {
+        let Ok(mut results) = self.results.lock() else {
             return;
         };
         if let Err((error, _)) = result {
-            told.errors += 1;
-            told.first_error.get_or_insert_with(|| error.to_string());
+            results.errors += 1;
+            results.first_error.get_or_insert_with(|| error.to_string());
             return;
         }
         if time == WARMS_UP {
             return;
         }
-        told.acked += 1;
+        results.acked += 1;
         self.done.add();
         if time > COUNTED {
             let (now, time) = (self.clock.nanos(), u64::try_from(time).unwrap_or(u64::MAX));
-            told.behind += u64::from(now > time);
-            told.latencies.record_nanos(now.saturating_sub(time));
+            results.behind += u64::from(now > time);
+            results.latencies.record_nanos(now.saturating_sub(time));
         }
     }
 }
@@ -195,7 +195,7 @@ pub(super) fn producer(
     Ok(config.create_with_context(Acks {
         clock,
         done,
-        told: Mutex::new(Told::new()?),
+        results: Mutex::new(ProduceResults::new()?),
         sent_records: AtomicU64::new(0),
         sent_requests: AtomicU64::new(0),
         tokens: TokenSource::new(bootstrap),
@@ -249,8 +249,8 @@ pub(super) fn warm_up(producer: &Producer, topic: &Topic, value: &[u8]) -> anyho
         send(producer, record)?;
     }
     drain(producer)?;
-    let told = producer.context().told()?;
-    match told.first_error {
+    let results = producer.context().results()?;
+    match results.first_error {
         None => Ok(()),
         Some(error) => anyhow::bail!("the broker refused a record: {error}"),
     }

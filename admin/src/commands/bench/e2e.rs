@@ -12,7 +12,7 @@ use serde::Serialize;
 use super::{
     E2eArgs,
     broker::{self, Topic},
-    client::{self, COUNTED, Producer, Record, Told},
+    client::{self, COUNTED, ProduceResults, Producer, Record},
     clock::{Clock, Pace, wait_until},
     load,
     monitor::{Done, End, Monitor},
@@ -85,15 +85,15 @@ pub(super) async fn run(
             Ok((lag.quantiles(), arrivals))
         })
     })?;
-    let told = Told::sum([&producer])?;
+    let results = ProduceResults::sum([&producer])?;
     let missing = flow.all() - arrivals.seen.distinct;
     let bytes = arrivals.seen.distinct * args.value_bytes as u64;
     let result = Outcome {
         subject: Subject::new("e2e", bootstrap, &topic, &args),
         rates: Rates::new(arrivals.seen.distinct, bytes, &usage),
         sent: flow.all(),
-        errors: told.errors,
-        first_error: told.first_error,
+        errors: results.errors,
+        first_error: results.first_error,
         missing,
         duplicates: arrivals.seen.duplicates,
         latency: arrivals.latencies.quantiles(),

@@ -22,7 +22,7 @@ use serde::Serialize;
 use super::{
     HeldArgs,
     broker::{self, Topic},
-    client::{self, Producer, Record, Told},
+    client::{self, ProduceResults, Producer, Record},
     clock::Clock,
     e2e, load,
     monitor::{Done, End, Monitor},
@@ -109,16 +109,16 @@ pub(super) async fn run(
             Ok((sent?, arrivals, waking))
         })
     })?;
-    let told = Told::sum([&producer])?;
+    let results = ProduceResults::sum([&producer])?;
     let seen = &arrivals.seen;
     let bytes = seen.distinct * args.value_bytes as u64;
     let result = Outcome {
         subject: Subject::new("held", bootstrap, &topic, &args),
         rates: Rates::new(seen.distinct, bytes, &usage),
         send_seconds: round(send_seconds),
-        errors: told.errors,
-        first_error: told.first_error,
-        acked_after_due: told.behind,
+        errors: results.errors,
+        first_error: results.first_error,
+        acked_after_due: results.behind,
         early: arrivals.early,
         max_early_us: arrivals.max_early_us,
         missing: args.records - seen.distinct,

@@ -13,7 +13,7 @@ use serde::Serialize;
 use super::{
     ProduceArgs,
     broker::{self, Topic},
-    client::{self, COUNTED, Producer, Record, Told},
+    client::{self, COUNTED, ProduceResults, Producer, Record},
     clock::{Clock, Pace, wait_until},
     load::{self, Cuts, Ids, Keys, SPREAD},
     monitor::{Done, End, Monitor},
@@ -97,17 +97,17 @@ pub(super) async fn run(
         })
         .map(|((), usage)| (workers.iter().map(|w| w.sent).sum::<u64>(), usage))?;
 
-    let told = Told::sum(&producers)?;
-    let bytes = told.acked * args.value_bytes as u64;
-    let lost = all_sent - told.acked - told.errors;
+    let results = ProduceResults::sum(&producers)?;
+    let bytes = results.acked * args.value_bytes as u64;
+    let lost = all_sent - results.acked - results.errors;
     let result = Outcome {
         subject: Subject::new("produce", bootstrap, &topic, &args),
-        rates: Rates::new(told.acked, bytes, &usage),
-        errors: told.errors + lost,
-        first_error: told.first_error,
+        rates: Rates::new(results.acked, bytes, &usage),
+        errors: results.errors + lost,
+        first_error: results.first_error,
         records_per_request: records_per_request(&producers, &topic),
-        latency: told.latencies.quantiles(),
-        cost: Cost::new(told.acked, bytes, &usage),
+        latency: results.latencies.quantiles(),
+        cost: Cost::new(results.acked, bytes, &usage),
     };
     report::print(format, &result)?;
     Ok(if result.errors == 0 {

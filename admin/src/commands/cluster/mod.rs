@@ -20,7 +20,7 @@ use serde::Serialize;
 use self::client::TIMEOUT;
 
 pub(super) use self::leaders::led_without_ids;
-use crate::{grpc, target::Target, wire::Place};
+use crate::{grpc, target::Target, wire::TopicPartition};
 
 /// A command about the cluster.
 #[derive(Debug, Subcommand)]
@@ -79,7 +79,7 @@ pub enum ClusterCommand {
     Move {
         /// The partition, such as orders-3
         #[arg(value_name = "TOPIC-PARTITION", value_parser = replicas::partition)]
-        partition: Place,
+        partition: TopicPartition,
         /// The ids of the nodes; the first one leads
         #[arg(long, value_name = "NODES", value_delimiter = ',', required = true)]
         to: Vec<i32>,

@@ -13,7 +13,7 @@ use serde::Serialize;
 use tokio::time::Instant;
 
 use super::{client::Client, leaders};
-use crate::{grpc, wire::Place};
+use crate::{grpc, wire::TopicPartition};
 
 /// The interval at which the progress is read.
 const POLL: Duration = Duration::from_millis(500);
@@ -25,19 +25,19 @@ const WAITING_MAX: Duration = Duration::from_secs(10);
 const REPLICAS: usize = 3;
 
 /// Reads a partition as users write it: `orders-3`.
-pub(super) fn partition(text: &str) -> Result<Place, String> {
+pub(super) fn partition(text: &str) -> Result<TopicPartition, String> {
     let parts = text.rsplit_once('-');
     let parts = parts.and_then(|(topic, index)| Some((topic, index.parse().ok()?)));
     let parts = parts.filter(|(topic, _): &(&str, i32)| !topic.is_empty());
     let (topic, partition) = parts.ok_or("write the topic, '-' and the partition: orders-3")?;
-    Ok(Place {
+    Ok(TopicPartition {
         topic: topic.to_owned(),
         partition,
     })
 }
 
-fn place(moved: &pb::Reassignment) -> Place {
-    Place {
+fn place(moved: &pb::Reassignment) -> TopicPartition {
+    TopicPartition {
         topic: moved.topic.clone(),
         partition: moved.partition,
     }
@@ -82,7 +82,7 @@ pub(super) async fn replicate(
 pub(super) async fn move_partition(
     client: &mut Client,
     format: Format,
-    partition: Place,
+    partition: TopicPartition,
     to: Vec<i32>,
     wait: bool,
 ) -> anyhow::Result<()> {
@@ -212,7 +212,7 @@ async fn follow(
     if !wait || begun.is_empty() {
         return Ok(());
     }
-    let places: BTreeSet<Place> = begun.iter().map(place).collect();
+    let places: BTreeSet<TopicPartition> = begun.iter().map(place).collect();
     let replaces_line = format.is_for_people() && stdout().is_terminal();
     let mut last = String::new();
     let mut copied_at = Instant::now();

@@ -4,10 +4,10 @@
 
 use std::collections::BTreeSet;
 
-use crate::wire::Place;
+use crate::wire::TopicPartition;
 
 /// Returns the partitions of an assignment, or `None` if the bytes are not a consumer's assignment.
-pub(in crate::commands) fn places(bytes: &[u8]) -> Option<BTreeSet<Place>> {
+pub(in crate::commands) fn places(bytes: &[u8]) -> Option<BTreeSet<TopicPartition>> {
     if bytes.is_empty() {
         return Some(BTreeSet::new());
     }
@@ -23,7 +23,7 @@ pub(in crate::commands) fn places(bytes: &[u8]) -> Option<BTreeSet<Place>> {
         for _ in 0..number::<4>(&mut left)? {
             let partition = i32::try_from(number::<4>(&mut left)?).ok()?;
             let topic = topic.to_owned();
-            places.insert(Place { topic, partition });
+            places.insert(TopicPartition { topic, partition });
         }
     }
     Some(places)

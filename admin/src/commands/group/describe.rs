@@ -13,7 +13,7 @@ use super::{
     described::{self, Group, Member},
     lag,
 };
-use crate::wire::{Cluster, Place};
+use crate::wire::{Cluster, TopicPartition};
 
 /// The tables to show.
 #[derive(Clone, Copy)]
@@ -77,7 +77,8 @@ pub(super) async fn run(
             BTreeMap::new()
         };
         let readers = readers(&group);
-        let places: BTreeSet<&Place> = committed.keys().chain(readers.keys().copied()).collect();
+        let places: BTreeSet<&TopicPartition> =
+            committed.keys().chain(readers.keys().copied()).collect();
         let ends = lag::ends(cluster, places.iter().copied()).await?;
         offsets.extend(places.into_iter().map(|place| {
             let reader = readers.get(place);
@@ -119,7 +120,7 @@ pub(super) async fn run(
 }
 
 /// Returns the member that each partition is assigned to.
-fn readers(group: &Group) -> BTreeMap<&Place, &Member> {
+fn readers(group: &Group) -> BTreeMap<&TopicPartition, &Member> {
     let members = group.members.iter().flatten();
     let assigned = members.flat_map(|member| {
         let places = member.assigned.iter().flatten();

@@ -13,7 +13,7 @@ use kafka_protocol::{
 };
 
 use super::assignment;
-use crate::wire::{self, Cluster, Code, CoordinatorKind, Place};
+use crate::wire::{self, Cluster, Code, CoordinatorKind, TopicPartition};
 
 /// The number of groups in one request.
 const AT_ONCE: usize = 500;
@@ -46,7 +46,7 @@ pub(super) struct Member {
     /// The member epoch; only newer protocols have it.
     pub(super) epoch: Option<i32>,
     /// `None` if the assignment is not a list of partitions.
-    pub(super) assigned: Option<BTreeSet<Place>>,
+    pub(super) assigned: Option<BTreeSet<TopicPartition>>,
 }
 
 impl Group {
@@ -143,11 +143,11 @@ fn places<'a, T: 'a>(
     topics: impl Iterator<Item = &'a T>,
     name: impl Fn(&T) -> String,
     partitions: impl Fn(&T) -> &Vec<i32>,
-) -> BTreeSet<Place> {
+) -> BTreeSet<TopicPartition> {
     let mut places = BTreeSet::new();
     for told in topics {
         for partition in partitions(told) {
-            places.insert(Place {
+            places.insert(TopicPartition {
                 topic: name(told),
                 partition: *partition,
             });

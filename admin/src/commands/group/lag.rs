@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_protocol::messages::{OffsetFetchRequest, OffsetFetchResponse};
 
-use crate::wire::{self, Cluster, Code, CoordinatorKind, LATEST, Place};
+use crate::wire::{self, Cluster, Code, CoordinatorKind, LATEST, TopicPartition};
 
 /// The last version of OffsetFetch with one group per request, which every broker supports.
 const OFFSET_FETCH_MAX: i16 = 7;
@@ -16,7 +16,7 @@ const OFFSET_FETCH_MAX: i16 = 7;
 pub(super) async fn committed(
     cluster: &mut Cluster,
     group: &str,
-) -> anyhow::Result<BTreeMap<Place, i64>> {
+) -> anyhow::Result<BTreeMap<TopicPartition, i64>> {
     let request = OffsetFetchRequest::default()
         .with_group_id(wire::group(group))
         .with_topics(None);
@@ -29,7 +29,7 @@ pub(super) async fn committed(
     let mut committed = BTreeMap::new();
     for told in answer.topics {
         for partition in told.partitions {
-            let place = Place {
+            let place = TopicPartition {
                 topic: told.name.to_string(),
                 partition: partition.partition_index,
             };
@@ -45,9 +45,9 @@ pub(super) async fn committed(
 /// Returns the end offsets of partitions. Leaves out partitions that do not exist or have no leader.
 pub(super) async fn ends(
     cluster: &mut Cluster,
-    places: impl IntoIterator<Item = &Place>,
-) -> anyhow::Result<BTreeMap<Place, i64>> {
-    let places: BTreeSet<&Place> = places.into_iter().collect();
+    places: impl IntoIterator<Item = &TopicPartition>,
+) -> anyhow::Result<BTreeMap<TopicPartition, i64>> {
+    let places: BTreeSet<&TopicPartition> = places.into_iter().collect();
     let asked: Vec<_> = places.into_iter().map(|p| (p.clone(), LATEST)).collect();
     let told = cluster.offsets(&asked).await?;
     let ends = told
@@ -63,8 +63,8 @@ pub(super) fn of_partition(committed: Option<i64>, end: Option<i64>) -> Option<i
 
 /// Returns the sum over all partitions whose lag is known, or `None` if there is no such partition.
 pub(super) fn of_group(
-    committed: &BTreeMap<Place, i64>,
-    ends: &BTreeMap<Place, i64>,
+    committed: &BTreeMap<TopicPartition, i64>,
+    ends: &BTreeMap<TopicPartition, i64>,
 ) -> Option<i64> {
     let known = committed
         .iter()
@@ -86,7 +86,7 @@ mod tests {
 
     #[test]
     fn a_groups_lag_is_a_sum_of_what_is_known() {
-        let place = |partition| Place {
+        let place = |partition| TopicPartition {
             topic: "t".into(),
             partition,
         };

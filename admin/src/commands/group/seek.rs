@@ -20,7 +20,7 @@ use super::{
     args::{SeekArgs, Target},
     described, lag,
 };
-use crate::wire::{self, Cluster, Code, CoordinatorKind, EARLIEST, LATEST, Place};
+use crate::wire::{self, Cluster, Code, CoordinatorKind, EARLIEST, LATEST, TopicPartition};
 
 /// The last version of OffsetCommit with topic names instead of ids.
 const OFFSET_COMMIT_MAX: i16 = 8;
@@ -111,8 +111,8 @@ async fn refuse_while_read(cluster: &mut Cluster, id: &str) -> anyhow::Result<()
 async fn places(
     cluster: &mut Cluster,
     args: &SeekArgs,
-    committed: &BTreeMap<Place, i64>,
-) -> anyhow::Result<BTreeSet<Place>> {
+    committed: &BTreeMap<TopicPartition, i64>,
+) -> anyhow::Result<BTreeSet<TopicPartition>> {
     if args.topic.is_empty() {
         ensure!(
             args.partitions.is_empty(),
@@ -144,16 +144,17 @@ async fn places(
             args.topic.join(", ")
         );
     }
-    let is_asked =
-        |place: &Place| args.partitions.is_empty() || args.partitions.contains(&place.partition);
+    let is_asked = |place: &TopicPartition| {
+        args.partitions.is_empty() || args.partitions.contains(&place.partition)
+    };
     Ok(there.into_keys().filter(is_asked).collect())
 }
 
 async fn plan(
     cluster: &mut Cluster,
     goal: Goal,
-    places: &BTreeSet<Place>,
-    committed: &BTreeMap<Place, i64>,
+    places: &BTreeSet<TopicPartition>,
+    committed: &BTreeMap<TopicPartition, i64>,
 ) -> anyhow::Result<Vec<Row>> {
     let firsts = at(cluster, places, EARLIEST).await?;
     let ends = at(cluster, places, LATEST).await?;
@@ -194,9 +195,9 @@ async fn plan(
 
 async fn at(
     cluster: &mut Cluster,
-    places: &BTreeSet<Place>,
+    places: &BTreeSet<TopicPartition>,
     at: i64,
-) -> anyhow::Result<HashMap<Place, Result<i64, Code>>> {
+) -> anyhow::Result<HashMap<TopicPartition, Result<i64, Code>>> {
     let asked: Vec<_> = places.iter().map(|place| (place.clone(), at)).collect();
     cluster.offsets(&asked).await
 }

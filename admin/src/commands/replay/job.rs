@@ -160,13 +160,13 @@ pub(super) async fn run(
     let mut client = ReplayServiceClient::new(grpc::connect(admin, patience).await?);
     let told = call(&mut client, format, command).await;
     let job = match told {
-        Ok(Told::One(job)) => job,
-        Ok(Told::Many(jobs)) => {
+        Ok(JobOutput::One(job)) => job,
+        Ok(JobOutput::Many(jobs)) => {
             let rows: Vec<Row> = jobs.iter().map(row).collect();
             output::rows(format, &rows)?;
             return Ok(ExitCode::SUCCESS);
         }
-        Ok(Told::Nothing) => return Ok(ExitCode::SUCCESS),
+        Ok(JobOutput::Nothing) => return Ok(ExitCode::SUCCESS),
         Err(status) => return Err(grpc::to_error(status)),
     };
     if watches {
@@ -191,13 +191,13 @@ fn ended(job: &pb::ReplayJob) -> anyhow::Result<ExitCode> {
     }
 }
 
-enum Told {
+enum JobOutput {
     One(Box<pb::ReplayJob>),
     Many(Vec<pb::ReplayJob>),
     Nothing,
 }
 
-impl From<Option<pb::ReplayJob>> for Told {
+impl From<Option<pb::ReplayJob>> for JobOutput {
     fn from(job: Option<pb::ReplayJob>) -> Self {
         Self::One(Box::new(job.unwrap_or_default()))
     }
@@ -207,9 +207,9 @@ async fn call(
     client: &mut ReplayServiceClient<Channel>,
     format: Format,
     command: ReplayCommand,
-) -> Result<Told, tonic::Status> {
+) -> Result<JobOutput, tonic::Status> {
     Ok(match command {
-        ReplayCommand::Stream(_) | ReplayCommand::Estimate(_) => Told::Nothing,
+        ReplayCommand::Stream(_) | ReplayCommand::Estimate(_) => JobOutput::Nothing,
         ReplayCommand::Start(args) => {
             let watches = args.watch;
             let job = client
@@ -229,7 +229,7 @@ async fn call(
             let jobs = client
                 .list_replay_jobs(pb::ListReplayJobsRequest::default())
                 .await?;
-            Told::Many(jobs.into_inner().jobs)
+            JobOutput::Many(jobs.into_inner().jobs)
         }
         ReplayCommand::Get { job: job_id } => {
             let request = pb::GetReplayJobRequest { job_id };
@@ -271,7 +271,7 @@ async fn call(
         ReplayCommand::Delete { job: job_id } => {
             let request = pb::DeleteReplayJobRequest { job_id };
             client.delete_replay_job(request).await?;
-            Told::Nothing
+            JobOutput::Nothing
         }
     })
 }
@@ -281,7 +281,7 @@ async fn watch(
     client: &mut ReplayServiceClient<Channel>,
     format: Format,
     job_id: String,
-) -> Result<Told, tonic::Status> {
+) -> Result<JobOutput, tonic::Status> {
     let request = pb::WatchReplayJobRequest { job_id };
     let mut answers = client.watch_replay_job(request).await?.into_inner();
     let changes = format.is_for_people() && stdout().is_terminal();

@@ -5,7 +5,7 @@ use std::{path::PathBuf, time::Duration};
 use clap::{Args, Subcommand};
 use proto::admin::v1 as pb;
 
-use super::{Place, place::schedule_id};
+use super::{RecordChoice, place::schedule_id};
 use crate::{
     key_value::key_value,
     time::{When, span, timestamp},
@@ -30,7 +30,7 @@ pub enum ScheduleCommand {
     Get {
         /// The record
         #[command(flatten)]
-        place: Place,
+        place: RecordChoice,
     },
     /// Cancel held records by schedule id, or by a filter
     Cancel {
@@ -54,7 +54,7 @@ pub enum ScheduleCommand {
     Reschedule {
         /// The record
         #[command(flatten)]
-        place: Place,
+        place: RecordChoice,
         /// New delivery time: epoch milliseconds, RFC 3339 with offset, or +1h30m from now
         #[arg(value_name = "TIME", allow_hyphen_values = true)]
         to: When,
@@ -66,7 +66,7 @@ pub enum ScheduleCommand {
     Fire {
         /// The record
         #[command(flatten)]
-        place: Place,
+        place: RecordChoice,
     },
     /// Count held records by due time
     Stats {

@@ -17,7 +17,7 @@ use output::Format;
 
 pub use self::{
     args::{Filter, ScheduleCommand},
-    place::Place,
+    place::RecordChoice,
 };
 use self::{cancel::Records, client::Client};
 use crate::{endpoint::Endpoint, grpc};

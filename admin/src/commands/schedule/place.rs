@@ -13,7 +13,7 @@ const LOOKED_INTO_MAX: i32 = 256;
 
 /// The options that choose one held record.
 #[derive(Debug, Args)]
-pub struct Place {
+pub struct RecordChoice {
     /// The topic
     #[arg(short, long)]
     topic: String,
@@ -31,7 +31,7 @@ pub(super) fn schedule_id(word: &str) -> Result<i64, String> {
     id.map_err(|_| "a schedule id is a number; give the topic with -t".to_owned())
 }
 
-impl Place {
+impl RecordChoice {
     /// Returns the record's resource name in the admin API.
     pub(super) async fn name(&self, channel: &Channel) -> anyhow::Result<String> {
         let Self {

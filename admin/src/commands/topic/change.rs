@@ -105,7 +105,7 @@ struct Trimmed {
 }
 
 #[derive(Serialize)]
-struct Found {
+struct OffsetRow {
     partition: i32,
     offset: Option<i64>,
     time: Option<String>,
@@ -274,7 +274,7 @@ pub(super) async fn run(
             let answer = answer.map_err(grpc::to_error)?.into_inner();
             let rows = answer.offsets.into_iter().map(|found| {
                 let at = found.timestamp.as_ref().map(|at| millis(Some(at)));
-                Found {
+                OffsetRow {
                     partition: found.partition,
                     offset: found.offset,
                     time: at.map(output::local_time),

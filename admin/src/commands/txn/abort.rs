@@ -13,7 +13,7 @@ use output::Format;
 use serde::Serialize;
 
 use super::{args::AbortArgs, producers};
-use crate::wire::{self, Cluster, Code, Place};
+use crate::wire::{self, Cluster, Code, TopicPartition};
 
 #[derive(Serialize)]
 struct Row {
@@ -38,7 +38,7 @@ pub(super) async fn run(
     format: Format,
     args: &AbortArgs,
 ) -> anyhow::Result<ExitCode> {
-    let place = Place {
+    let place = TopicPartition {
         topic: args.topic.clone(),
         partition: args.partition,
     };
@@ -72,7 +72,7 @@ pub(super) async fn run(
 }
 
 /// Returns the owner of the open transaction that began at an offset.
-async fn owner(cluster: &mut Cluster, place: &Place, start: i64) -> anyhow::Result<Owner> {
+async fn owner(cluster: &mut Cluster, place: &TopicPartition, start: i64) -> anyhow::Result<Owner> {
     let producers = producers::of(cluster, &BTreeSet::from([place.clone()])).await?;
     let found = producers.iter().find(|p| p.start_offset == Some(start));
     let Some(found) = found else {
@@ -86,7 +86,11 @@ async fn owner(cluster: &mut Cluster, place: &Place, start: i64) -> anyhow::Resu
     })
 }
 
-async fn write_marker(cluster: &mut Cluster, place: &Place, owner: &Owner) -> anyhow::Result<Code> {
+async fn write_marker(
+    cluster: &mut Cluster,
+    place: &TopicPartition,
+    owner: &Owner,
+) -> anyhow::Result<Code> {
     let leaders = cluster
         .leaders(Some(&BTreeSet::from([place.topic.clone()])))
         .await?;

@@ -16,7 +16,7 @@ use super::{producers, producers::Producer, states};
 use crate::{
     kafka::no_partition,
     time,
-    wire::{Cluster, Place},
+    wire::{Cluster, TopicPartition},
 };
 
 #[derive(Serialize)]
@@ -66,7 +66,7 @@ async fn places(
     cluster: &mut Cluster,
     topics: &[String],
     partition: Option<i32>,
-) -> anyhow::Result<BTreeSet<Place>> {
+) -> anyhow::Result<BTreeSet<TopicPartition>> {
     ensure!(
         partition.is_none() || topics.len() == 1,
         "--partition needs exactly one --topic"
@@ -79,8 +79,9 @@ async fn places(
         }
     }
     let count = there.len();
-    let is_asked = |place: &Place| partition.is_none_or(|partition| partition == place.partition);
-    let asked: BTreeSet<Place> = there.into_keys().filter(is_asked).collect();
+    let is_asked =
+        |place: &TopicPartition| partition.is_none_or(|partition| partition == place.partition);
+    let asked: BTreeSet<TopicPartition> = there.into_keys().filter(is_asked).collect();
     if let (true, Some(partition), Some(topic)) = (asked.is_empty(), partition, topics.first()) {
         bail!(no_partition(topic, partition, count));
     }
@@ -97,7 +98,7 @@ async fn hanging(cluster: &mut Cluster, open: Vec<Producer>) -> anyhow::Result<V
         .with_producer_id_filters(ids.into_iter().map(Into::into).collect())
         .with_duration_filter(-1);
     let listed = states::list(cluster, &request).await?;
-    let mut owned: HashMap<i64, BTreeSet<Place>> = HashMap::new();
+    let mut owned: HashMap<i64, BTreeSet<TopicPartition>> = HashMap::new();
     for listed in listed {
         // A transactional id that was deleted since it was listed owns nothing.
         if let Ok(told) = states::describe(cluster, &listed.id).await? {

@@ -6,12 +6,12 @@ use kafka_protocol::messages::{
     DescribeProducersRequest, describe_producers_request::TopicRequest,
 };
 
-use crate::wire::{self, Cluster, Code, Place};
+use crate::wire::{self, Cluster, Code, TopicPartition};
 
 /// A producer of a partition.
 #[derive(Clone, Debug)]
 pub(super) struct Producer {
-    pub(super) place: Place,
+    pub(super) place: TopicPartition,
     pub(super) id: i64,
     pub(super) epoch: i32,
     /// The epoch of the coordinator that wrote the producer's last marker, or -1 without a marker.
@@ -25,7 +25,7 @@ pub(super) struct Producer {
 /// Returns the producers of partitions. Fails if a partition does not exist or has no leader.
 pub(super) async fn of(
     cluster: &mut Cluster,
-    places: &BTreeSet<Place>,
+    places: &BTreeSet<TopicPartition>,
 ) -> anyhow::Result<Vec<Producer>> {
     let topics: BTreeSet<String> = places.iter().map(|place| place.topic.clone()).collect();
     let leaders = cluster.leaders(Some(&topics)).await?;
@@ -50,7 +50,7 @@ pub(super) async fn of(
         let answer = cluster.broker(leader).await?.ask(&request).await?;
         for topic in answer.topics {
             for partition in topic.partitions {
-                let place = Place {
+                let place = TopicPartition {
                     topic: topic.name.to_string(),
                     partition: partition.partition_index,
                 };

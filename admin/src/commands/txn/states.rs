@@ -7,7 +7,7 @@ use kafka_protocol::messages::{
     ListTransactionsResponse,
 };
 
-use crate::wire::{self, Cluster, Code, CoordinatorKind, Place};
+use crate::wire::{self, Cluster, Code, CoordinatorKind, TopicPartition};
 
 /// An entry of a coordinator's list of transactional ids.
 #[derive(Clone, Debug)]
@@ -53,7 +53,7 @@ pub(super) struct Described {
     pub(super) timeout_ms: i32,
     /// `None` if no transaction is open.
     pub(super) started_ms: Option<i64>,
-    pub(super) places: BTreeSet<Place>,
+    pub(super) places: BTreeSet<TopicPartition>,
 }
 
 /// Describes a transactional id, or returns the coordinator's error code.
@@ -83,7 +83,7 @@ pub(super) async fn describe(
         return Ok(Err(code(&answer)));
     }
     let places = told.topics.iter().flat_map(|topic| {
-        topic.partitions.iter().map(|partition| Place {
+        topic.partitions.iter().map(|partition| TopicPartition {
             topic: topic.topic.to_string(),
             partition: *partition,
         })

@@ -4,8 +4,8 @@ use uuid::Uuid;
 
 use super::*;
 
-fn place(partition: i32) -> Place {
-    Place {
+fn place(partition: i32) -> TopicPartition {
+    TopicPartition {
         topic: "t".into(),
         partition,
     }

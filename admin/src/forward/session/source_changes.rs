@@ -6,7 +6,7 @@ use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
 use tokio::time::Instant;
 
 use super::{Catalog, Failure, Session};
-use crate::wire::{Place, TopicInfo};
+use crate::wire::{TopicInfo, TopicPartition};
 
 impl Session<'_, '_> {
     /// Looks for new topics and partitions, and stores the progress of skipped records.
@@ -72,7 +72,7 @@ impl Session<'_, '_> {
             // Partitions are mostly added to both topics.
             self.target.forget_partition_counts();
             self.must_assign = true;
-            let is_forwarded = |place: &Place| self.partitions.committed(place).is_some();
+            let is_forwarded = |place: &TopicPartition| self.partitions.committed(place).is_some();
             self.worker.status().retain(is_forwarded);
         }
         let is_gone = |(name, old): (&String, &TopicInfo)| {
@@ -104,7 +104,7 @@ impl Session<'_, '_> {
     }
 
     /// Lets the next report have the progress of a partition, if it is confirmed.
-    pub(super) fn report_progress(&self, place: &Place) {
+    pub(super) fn report_progress(&self, place: &TopicPartition) {
         if let Some(progress) = self.partitions.confirmed(place) {
             self.worker
                 .status()
@@ -114,7 +114,8 @@ impl Session<'_, '_> {
 
     /// Logs which partitions continue behind a record that the target refused.
     pub(super) fn note_accepted(&mut self) {
-        let committed = |place: &Place| Some(self.partitions.committed(place)?.next_offset);
+        let committed =
+            |place: &TopicPartition| Some(self.partitions.committed(place)?.next_offset);
         for place in self.worker.refused.take_committed(committed) {
             output::warn(&format!("{place} is forwarded again"));
             self.worker.status().set_partition_problem(&place, "");

@@ -52,7 +52,7 @@ pub fn place(nodes: &[Candidate], new: NewPartitions) -> Vec<Vec<i32>> {
                 let rack_of = rack(*node);
                 rack_of.is_none() || chosen.iter().all(|other| rack(*other) != rack_of)
             };
-            let has_room = |node: &usize| {
+            let has_space = |node: &usize| {
                 let counted = if chosen.is_empty() {
                     &leaders
                 } else {
@@ -63,9 +63,9 @@ pub fn place(nodes: &[Candidate], new: NewPartitions) -> Vec<Vec<i32>> {
             };
             let free = || order.iter().copied().filter(is_free);
             let next = free()
-                .find(|node| is_new_rack(node) && has_room(node))
+                .find(|node| is_new_rack(node) && has_space(node))
                 .or_else(|| free().find(is_new_rack))
-                .or_else(|| free().find(has_room))
+                .or_else(|| free().find(has_space))
                 .or_else(|| free().next());
             let Some(next) = next else { break };
             let counts = chosen.is_empty().then_some(&mut leaders);

@@ -7,7 +7,7 @@
 
 use std::{sync::atomic::Ordering, time::Duration};
 
-use scheduler::{Place, Snapshot, StoreError, TimerKey};
+use scheduler::{HoldPlace, Snapshot, StoreError, TimerKey};
 use storage::{
     log::{AppendError, Pinned, Unit},
     units::{DueTime, Offset, TimestampMs},
@@ -240,7 +240,7 @@ impl Partition {
         // The frame takes one offset.
         let hold = Offset(end.0 - 1);
         let records = copy.records.into_iter();
-        let records = records.map(|(entry, place)| (entry, Place { hold, ..place }));
+        let records = records.map(|(entry, place)| (entry, HoldPlace { hold, ..place }));
         held.copy_forward(end, records.collect());
         Ok(true)
     }

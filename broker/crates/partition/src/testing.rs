@@ -301,7 +301,7 @@ impl World {
                 ids: &ids,
                 stored: &stored,
                 // Duplicates are appended, too; the first record with an id keeps it.
-                copies: None,
+                duplicates: None,
                 producer_id: header.is_transactional().then_some(producer_id),
             };
             let once = (!ids.is_empty()).then_some(&once);

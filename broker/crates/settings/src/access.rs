@@ -67,7 +67,7 @@ impl AccessConfig {
         {
             return Err(l.invalid(
                 "super.users",
-                "allowed is User:NAME, and semicolons between several users",
+                "expected User:NAME, and semicolons between several users",
             ));
         }
         let first_password = match (

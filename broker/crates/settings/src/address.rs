@@ -19,7 +19,7 @@ pub(super) fn listen(text: &str) -> Option<SocketAddr> {
 /// Parses an advertised address. Returns a host that clients can resolve, without the brackets of an IPv6 address, and a port.
 pub(super) fn advertised(text: &str) -> Result<(String, u16), &'static str> {
     let (host, port) = host_and_port(text).ok_or(
-        "allowed is PLAINTEXT://HOST:PORT, or the name of another listener instead of PLAINTEXT",
+        "expected PLAINTEXT://HOST:PORT, or the name of another listener instead of PLAINTEXT",
     )?;
     let ip: Option<IpAddr> = host.parse().ok();
     if ip.is_some_and(|ip| ip.is_unspecified()) {
@@ -93,10 +93,10 @@ mod tests {
             );
         }
         for (text, why) in [
-            ("PLAINTEXT://PLAINTEXT://kafka:9092", "allowed is"),
-            ("PLAINTEXT://kafka", "allowed is"),
-            ("PLAINTEXT://:9092", "allowed is"),
-            ("[kafka]:9092", "allowed is"),
+            ("PLAINTEXT://PLAINTEXT://kafka:9092", "expected PLAINTEXT"),
+            ("PLAINTEXT://kafka", "expected PLAINTEXT"),
+            ("PLAINTEXT://:9092", "expected PLAINTEXT"),
+            ("[kafka]:9092", "expected PLAINTEXT"),
             ("0.0.0.0:9092", "clients cannot connect"),
             ("[::]:9092", "clients cannot connect"),
         ] {

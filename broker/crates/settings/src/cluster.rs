@@ -39,7 +39,7 @@ impl ClusterConfig {
                 .iter()
                 .any(|seed| address::host_and_port(seed).is_none())
         {
-            let why = "allowed is a list of HOST:PORT, separated by commas";
+            let why = "expected a list of HOST:PORT, separated by commas";
             return Err(l.invalid("cluster.seeds", why));
         }
         let listen = match l.text("cluster.listen") {

@@ -263,7 +263,7 @@ fn journal_bytes(l: &Loaded) -> Result<u64, ConfigError> {
     const LEAST: u64 = 8 << 20;
     let bytes = l.number("flush.journal.bytes")?;
     if bytes > 0 && bytes < LEAST {
-        let allowed = format!("allowed is 0, or at least {LEAST}");
+        let allowed = format!("expected 0, or at least {LEAST}");
         return Err(l.invalid("flush.journal.bytes", &allowed));
     }
     Ok(bytes)
@@ -289,5 +289,5 @@ fn aliases(l: &Loaded) -> Result<Arc<[Alias]>, ConfigError> {
 fn overrides(l: &Loaded) -> Result<Overrides, ConfigError> {
     let key = "max.connections.per.ip.overrides";
     Overrides::parse(l.text(key))
-        .ok_or_else(|| l.invalid(key, "allowed is a comma-separated list of HOST:COUNT"))
+        .ok_or_else(|| l.invalid(key, "expected a comma-separated list of HOST:COUNT"))
 }

@@ -124,7 +124,7 @@ impl ForwardOptions {
             .find(|c| !is_name_char(*c) && !"[]:,".contains(*c))
         {
             let why =
-                format!("has the character {wrong:?}; allowed is HOST:PORT, separated by commas");
+                format!("has the character {wrong:?}; expected HOST:PORT, separated by commas");
             return Err(invalid("bootstrap_servers")(why));
         }
         for (field, name) in [

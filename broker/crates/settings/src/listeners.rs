@@ -101,7 +101,7 @@ fn kafka_listeners(l: &Loaded) -> Result<Vec<ListenerConfig>, ConfigError> {
                 )));
             }
         };
-        let listen = address::listen(listen).ok_or_else(|| invalid("allowed is PLAINTEXT://ADDRESS:PORT, with an IP address or localhost; other listeners have other names, and are separated by commas"))?;
+        let listen = address::listen(listen).ok_or_else(|| invalid("expected PLAINTEXT://ADDRESS:PORT, with an IP address or localhost; other listeners have other names, and are separated by commas"))?;
         if name.is_empty()
             || !name
                 .chars()
@@ -160,7 +160,7 @@ fn protocol_map(l: &Loaded) -> Result<BTreeMap<String, Protocol>, ConfigError> {
     for item in items(l, key) {
         let (name, protocol) = item
             .split_once(':')
-            .ok_or_else(|| l.invalid(key, "allowed is NAME:PROTOCOL, separated by commas"))?;
+            .ok_or_else(|| l.invalid(key, "expected NAME:PROTOCOL, separated by commas"))?;
         let protocol = protocol.parse().map_err(|why| l.invalid(key, why))?;
         if protocols
             .insert(name.trim().to_ascii_uppercase(), protocol)
@@ -288,7 +288,7 @@ fn check_exposure(l: &Loaded, key: &str, listener: &ListenerConfig) -> Result<()
         return Ok(());
     };
     let why = format!(
-        "allowed is a loopback address, because {why}; give {name} the protocol SASL_SSL, or SSL with ssl.client.auth=required; or, {OTHERWISE}"
+        "expected a loopback address, because {why}; give {name} the protocol SASL_SSL, or SSL with ssl.client.auth=required; or, {OTHERWISE}"
     );
     Err(l.invalid(key, &why))
 }

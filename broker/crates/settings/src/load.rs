@@ -225,7 +225,7 @@ fn flatten(table: &toml::Table) -> Result<BTreeMap<String, String>, String> {
                 continue;
             }
             let text = text_of(value).ok_or_else(|| {
-                format!("{key}: allowed is text, a number, true, false, or a list of these")
+                format!("{key}: expected text, a number, true, false, or a list of these")
             })?;
             if flat.insert(key.clone(), text).is_some() {
                 return Err(format!("{key} is given twice; keep one of them"));

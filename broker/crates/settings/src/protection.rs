@@ -225,7 +225,7 @@ impl<'a> Scope<'a> {
         let l = self.loaded;
         let key = |name: &str| self.key(&format!("sasl.oauthbearer.{name}"));
         let url = key("jwks.endpoint.url");
-        let keys = KeySource::parse(l.text(&url)).ok_or_else(|| l.invalid(&url, "OAUTHBEARER needs the keys of the issuer; allowed is file:PATH, or an address with http or https"))?;
+        let keys = KeySource::parse(l.text(&url)).ok_or_else(|| l.invalid(&url, "OAUTHBEARER needs the keys of the issuer; expected file:PATH, or an address with http or https"))?;
         let expected = |claim: &str| {
             let (expected, unverified) = (
                 key(&format!("expected.{claim}")),

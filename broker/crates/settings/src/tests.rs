@@ -69,15 +69,15 @@ fn a_bad_setting_is_named_with_its_value_and_range() {
         ),
         (
             "listeners=PLAINTEXT://8.8.8.8:1",
-            "listeners=PLAINTEXT://8.8.8.8:1 (from --set): allowed is a loopback address",
+            "listeners=PLAINTEXT://8.8.8.8:1 (from --set): expected a loopback address",
         ),
         (
             "listeners=x",
-            "listeners=x (from --set): allowed is PLAINTEXT://ADDRESS:PORT",
+            "listeners=x (from --set): expected PLAINTEXT://ADDRESS:PORT",
         ),
         (
             "http.listen=myhost:1",
-            "http.listen=myhost:1 (from --set): allowed is ADDRESS:PORT, with an IP address or localhost",
+            "http.listen=myhost:1 (from --set): expected ADDRESS:PORT, with an IP address or localhost",
         ),
         ("log.dirs=", "log.dirs= (from --set): name a folder"),
         (
@@ -155,7 +155,7 @@ fn a_list_in_a_file_is_a_list() {
     let c = of_file("log.cleanup.policy = [\"compact\", \"delete\"]\n").unwrap();
     assert_eq!(c.text("log.cleanup.policy").0, "compact,delete");
     let refused = of_file("[[listeners]]\nport = 1\n").unwrap_err();
-    assert!(refused.contains("listeners: allowed is text"), "{refused}");
+    assert!(refused.contains("listeners: expected text"), "{refused}");
 }
 
 #[test]

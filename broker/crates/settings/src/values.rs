@@ -31,7 +31,7 @@ impl Loaded {
     }
 
     pub(super) fn address(&self, key: &str) -> Result<SocketAddr, ConfigError> {
-        let why = "allowed is ADDRESS:PORT, with an IP address or localhost";
+        let why = "expected ADDRESS:PORT, with an IP address or localhost";
         address::listen(self.text(key)).ok_or_else(|| self.invalid(key, why))
     }
 

@@ -18,7 +18,7 @@ fn request(session: i32, epoch: i32, partitions: &[i32]) -> FetchRequest {
         .with_topics(vec![topic])
 }
 
-fn answer(context: &Context, records: &[i32]) -> Vec<(Asked, FetchPartitionBody)> {
+fn answer(context: &FetchPlan, records: &[i32]) -> Vec<(FetchedPartition, FetchPartitionBody)> {
     let body = |index: i32| FetchPartitionBody {
         high_watermark: 5,
         log_start_offset: 0,
@@ -34,7 +34,7 @@ fn answer(context: &Context, records: &[i32]) -> Vec<(Asked, FetchPartitionBody)
         .collect()
 }
 
-fn indexes(answers: &[(Asked, FetchPartitionBody)]) -> Vec<i32> {
+fn indexes(answers: &[(FetchedPartition, FetchPartitionBody)]) -> Vec<i32> {
     answers.iter().map(|(asked, _)| asked.index).collect()
 }
 

@@ -23,7 +23,7 @@ type Behind = BTreeMap<(TopicId, i32, i32), i64>;
 pub fn problems_of_cluster(
     image: &Image,
     reports: Reports,
-    outsiders: Vec<UnjoinedNode>,
+    unjoined_nodes: Vec<UnjoinedNode>,
     lagging: &BTreeSet<i32>,
 ) -> Vec<Problem> {
     let mut behind = Behind::new();
@@ -33,9 +33,16 @@ pub fn problems_of_cluster(
     }
     let mut found = lost_nodes(image, &reports);
     // The cause is more useful than the fact that the node does not respond.
-    found.retain(|lost| outsiders.iter().all(|outsider| outsider.node != lost.node));
+    found.retain(|lost| {
+        unjoined_nodes
+            .iter()
+            .all(|outsider| outsider.node != lost.node)
+    });
     for cause in problems_of_links(image, &reports, lagging, None) {
-        if outsiders.iter().any(|outsider| outsider.node == cause.node) {
+        if unjoined_nodes
+            .iter()
+            .any(|outsider| outsider.node == cause.node)
+        {
             continue;
         }
         let is_blocked = cause.reason == Reason::LinkBlocked;
@@ -47,7 +54,7 @@ pub fn problems_of_cluster(
         }
     }
     found.extend(
-        outsiders
+        unjoined_nodes
             .into_iter()
             .map(|UnjoinedNode { node, why }| Problem {
                 node,

@@ -33,14 +33,14 @@ pub(super) struct Part {
 
 /// The place of a record in the order of the whole replay. Held records follow those of the logs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Place {
+pub(super) enum RecordOrder {
     /// A record of a log. The first number is the partition, or its timestamp if all partitions are merged.
     Log(i64, i64),
     /// A held record: its delivery time, partition and schedule id when the replay came to it, and the time for a replay with a speed.
     Held(i64, i32, i64, i64),
 }
 
-impl Place {
+impl RecordOrder {
     pub(super) fn is_held(self) -> bool {
         matches!(self, Self::Held(..))
     }
@@ -54,7 +54,7 @@ impl Place {
 }
 
 struct Unsent {
-    place: Place,
+    place: RecordOrder,
     partition: i32,
     /// The offset at which the replay continues if this is not sent.
     start: i64,
@@ -134,7 +134,7 @@ impl Part {
     }
 
     /// Returns the place of the next record.
-    pub(super) fn place(&self) -> Option<Place> {
+    pub(super) fn place(&self) -> Option<RecordOrder> {
         self.unsent.front().map(|unsent| unsent.place)
     }
 
@@ -157,14 +157,14 @@ impl Part {
         ) {
             // A record that was rescheduled keeps its place.
             Some(at) if (at.partition, at.id.0) == (partition, offset) => {
-                Place::Held(at.due.0, partition, offset, at.due.0)
+                RecordOrder::Held(at.due.0, partition, offset, at.due.0)
             }
             // A record that was delivered meanwhile comes at the position of its token. Otherwise a resumed stream would repeat those that overtook it.
-            Some(at) if !is_held => Place::Held(at.due.0, at.partition, at.id.0, timestamp),
+            Some(at) if !is_held => RecordOrder::Held(at.due.0, at.partition, at.id.0, timestamp),
             // Earlier releases do not name each record in the position before it.
-            Some(_) => Place::Held(timestamp, partition, offset, timestamp),
-            None if self.is_merged => Place::Log(timestamp, partition.into()),
-            None => Place::Log(partition.into(), 0),
+            Some(_) => RecordOrder::Held(timestamp, partition, offset, timestamp),
+            None if self.is_merged => RecordOrder::Log(timestamp, partition.into()),
+            None => RecordOrder::Log(partition.into(), 0),
         };
         let records = message.records.into_iter().map(|record| Unsent {
             place: place(
@@ -221,7 +221,7 @@ impl Part {
 
     /// Returns the partitions, as indexes into those of the whole replay, and the position before the next record.
     pub(super) fn position(&self) -> (&[usize], Token) {
-        if self.place().is_some_and(Place::is_held) {
+        if self.place().is_some_and(RecordOrder::is_held) {
             // Such a message has a single record.
             return (&self.which, self.before.clone());
         }

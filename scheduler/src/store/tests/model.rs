@@ -44,14 +44,14 @@ enum Logged {
     Hold(TimerEntry),
     Settled(TimerKey),
     Moved(TimerKey, TimerEntry),
-    CopiedForward(TimerEntry, Place),
+    CopiedForward(TimerEntry, HoldPlace),
 }
 
 struct World {
     disk: CrashDisk,
     store: TimerStore,
     log: Vec<Logged>,
-    model: BTreeMap<TimerKey, Place>,
+    model: BTreeMap<TimerKey, HoldPlace>,
     /// Places that were looked up in the runs some steps ago.
     known: RunPlaces,
 }
@@ -97,7 +97,7 @@ impl World {
             .collect()
     }
 
-    fn nth(&self, n: usize) -> Option<(TimerKey, Place)> {
+    fn nth(&self, n: usize) -> Option<(TimerKey, HoldPlace)> {
         let n = n.checked_rem(self.model.len())?;
         self.model.iter().nth(n).map(|(key, place)| (*key, *place))
     }
@@ -161,7 +161,7 @@ proptest! {
                 }
                 Step::Move(n, due) => {
                     if let Some((from, place)) = world.nth(n) {
-                        let place = Place { moved: true, ..place };
+                        let place = HoldPlace { moved: true, ..place };
                         let to = TimerEntry { key: key(due, from.id.0), place };
                         world.log(Logged::Moved(from, to));
                         prop_assert_eq!(world.store.moved_to(from.id), Some(to.key.due));
@@ -191,7 +191,7 @@ proptest! {
                     }).unwrap();
                     prop_assert_eq!(&found, &world.pending());
                     for entry in found.into_iter().filter(|e| e.place.hold < below) {
-                        let to = Place { hold: Offset(id), moved: true, ..entry.place };
+                        let to = HoldPlace { hold: Offset(id), moved: true, ..entry.place };
                         world.log(Logged::CopiedForward(entry, to));
                     }
                     let seen = world.store.snapshot();

@@ -1,6 +1,6 @@
 //! Group commit: one sync serves every append that finished before it began.
 //!
-//! A log requests a sync and goes on; a few threads serve all logs of the node. If a requested sync would come too late, the log makes
+//! A log requests a sync and continues; a few threads serve all logs of the node. If a requested sync would come too late, the log makes
 //! another request, so it may be in the queue more than once. After a sync the log publishes its new offsets. A failed sync poisons its log.
 //!
 //! There are three ways to sync logs, and the cheapest one is taken:

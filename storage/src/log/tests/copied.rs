@@ -136,7 +136,7 @@ fn only_whole_units_that_follow_are_appended() {
     assert!(why.contains("leader epoch 3"), "{why}");
 }
 
-/// Compaction of the leader merges removed offsets. A replica that ends anywhere within them goes on with the rest.
+/// Compaction of the leader merges removed offsets. A replica that ends anywhere within them continues with the rest.
 #[test]
 fn a_replica_can_end_within_removed_offsets() {
     let disk = empty_disk();

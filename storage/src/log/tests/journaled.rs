@@ -536,7 +536,10 @@ fn a_segment_that_ends_before_the_journal_goes_on_is_refused() {
     let cut = disk.synced_copy();
     cut.set_bytes(&path, &whole[..64]).unwrap();
     let why = Node::open(&cut, model.incarnations).err().unwrap();
-    let expected = format!("it ends at 64, and the journal goes on at {}", whole.len());
+    let expected = format!(
+        "it ends at 64, and the journal continues at {}",
+        whole.len()
+    );
     assert!(why.contains(&expected), "{why}");
     assert_eq!(cut.bytes(&path).unwrap(), &whole[..64]);
 }

@@ -14,7 +14,7 @@ use kafka_protocol::{
 };
 use tokio::time::sleep;
 
-use super::join::{Group, Told};
+use super::join::{Group, MemberView};
 use crate::wire::{self, Code, Connection};
 
 const SESSION_MS: i32 = 30_000;
@@ -38,11 +38,11 @@ pub(super) async fn member(
         let Some(assigned) = sync(&mut connection, &group, &joined).await? else {
             continue;
         };
-        let told = Told {
+        let view = MemberView {
             generation: Some(generation),
             assigned,
         };
-        group.board.tell(number, Some(told));
+        group.board.tell(number, Some(view));
         stay(&mut connection, &group, &id, generation).await?;
     }
     let member = MemberIdentity::default().with_member_id(id);

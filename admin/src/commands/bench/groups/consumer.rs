@@ -12,7 +12,7 @@ use kafka_protocol::{
 };
 use tokio::time::sleep;
 
-use super::join::{Group, Told};
+use super::join::{Group, MemberView};
 use crate::{
     endpoint::Endpoint,
     wire::{self, Cluster, Code, Connection},
@@ -57,11 +57,11 @@ pub(super) async fn member(
         if let Some(assignment) = &answer.assignment {
             let topics = assignment.topic_partitions.iter();
             let assigned: Vec<i32> = topics.flat_map(|topic| topic.partitions.clone()).collect();
-            let told = Told {
+            let view = MemberView {
                 generation: None,
                 assigned: assigned.clone(),
             };
-            group.board.tell(number, Some(told));
+            group.board.tell(number, Some(view));
             // Gives up revoked partitions immediately, because the member reads no records.
             let owned = TopicPartitions::default()
                 .with_topic_id(topic_id)

@@ -56,13 +56,13 @@ pub(super) struct Group {
 pub(super) struct Board {
     members: usize,
     partitions: usize,
-    told: Mutex<HashMap<u32, Told>>,
+    view: Mutex<HashMap<u32, MemberView>>,
     stable: watch::Sender<bool>,
 }
 
 /// A member's view of its group.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Told {
+pub(super) struct MemberView {
     /// The generation of a classic group; not used by the consumer protocol.
     pub(super) generation: Option<i32>,
     pub(super) assigned: Vec<i32>,
@@ -73,7 +73,7 @@ impl Board {
         Arc::new(Self {
             members,
             partitions,
-            told: Mutex::default(),
+            view: Mutex::default(),
             stable: watch::Sender::new(false),
         })
     }
@@ -83,12 +83,12 @@ impl Board {
     }
 
     /// Records a new assignment of a member, or that it has none.
-    pub(super) fn tell(&self, member: u32, told: Option<Told>) {
-        let Ok(mut board) = self.told.lock() else {
+    pub(super) fn tell(&self, member: u32, view: Option<MemberView>) {
+        let Ok(mut board) = self.view.lock() else {
             return;
         };
-        match told {
-            Some(told) => board.insert(member, told),
+        match view {
+            Some(view) => board.insert(member, view),
             None => board.remove(&member),
         };
         if is_stable(&board, self.members, self.partitions) {
@@ -103,12 +103,12 @@ impl Board {
 }
 
 /// Returns whether all members have the same generation, and each partition belongs to exactly one of them.
-fn is_stable(board: &HashMap<u32, Told>, members: usize, partitions: usize) -> bool {
+fn is_stable(board: &HashMap<u32, MemberView>, members: usize, partitions: usize) -> bool {
     if board.len() < members {
         return false;
     }
-    let first = board.values().next().and_then(|told| told.generation);
-    if board.values().any(|told| told.generation != first) {
+    let first = board.values().next().and_then(|view| view.generation);
+    if board.values().any(|view| view.generation != first) {
         return false;
     }
     let mut assigned: Vec<i32> = board.values().flat_map(|t| t.assigned.clone()).collect();
@@ -175,8 +175,8 @@ async fn once(
     let done = async {
         loop {
             tokio::select! {
-                told = stable.wait_for(|stable| *stable) => {
-                    told?;
+                view = stable.wait_for(|stable| *stable) => {
+                    view?;
                     return anyhow::Ok(clock.elapsed());
                 }
                 // A member that ends before the group is stable has failed.
@@ -201,16 +201,16 @@ mod tests {
 
     #[test]
     fn a_group_is_stable_when_each_partition_has_one_reader_of_one_generation() {
-        let told = |generation, assigned: &[i32]| Told {
+        let view = |generation, assigned: &[i32]| MemberView {
             generation: Some(generation),
             assigned: assigned.to_vec(),
         };
-        let board = |a: Told, b: Told| HashMap::from([(0, a), (1, b)]);
-        let stable = |board: &HashMap<u32, Told>| is_stable(board, 2, 3);
-        assert!(stable(&board(told(2, &[0, 2]), told(2, &[1]))));
-        assert!(!stable(&board(told(1, &[0, 2]), told(2, &[1]))));
-        assert!(!stable(&board(told(2, &[0, 1]), told(2, &[1]))));
-        assert!(!stable(&board(told(2, &[0]), told(2, &[1]))));
-        assert!(!is_stable(&HashMap::from([(0, told(1, &[0, 1, 2]))]), 2, 3));
+        let board = |a: MemberView, b: MemberView| HashMap::from([(0, a), (1, b)]);
+        let stable = |board: &HashMap<u32, MemberView>| is_stable(board, 2, 3);
+        assert!(stable(&board(view(2, &[0, 2]), view(2, &[1]))));
+        assert!(!stable(&board(view(1, &[0, 2]), view(2, &[1]))));
+        assert!(!stable(&board(view(2, &[0, 1]), view(2, &[1]))));
+        assert!(!stable(&board(view(2, &[0]), view(2, &[1]))));
+        assert!(!is_stable(&HashMap::from([(0, view(1, &[0, 1, 2]))]), 2, 3));
     }
 }

@@ -101,7 +101,7 @@ impl SeenNodes {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Step {
     /// It forms the cluster, which may await a number of nodes.
-    Found { awaited_nodes: Option<usize> },
+    Bootstrap { awaited_nodes: Option<usize> },
     /// It asks one of these nodes to join their cluster, which may await a number of nodes.
     Join {
         addresses: Vec<String>,
@@ -190,7 +190,7 @@ fn with_data(own: &Status, seeds: &[SeedAnswer]) -> Step {
         let why = "this node has data but is not one of cluster.seeds, so they would form another cluster; add it to cluster.seeds on all nodes";
         return Step::Wait(why.to_owned());
     }
-    Step::Found {
+    Step::Bootstrap {
         awaited_nodes: None,
     }
 }
@@ -227,7 +227,7 @@ fn among_empty_nodes(own: &Status, seeds: &[SeedAnswer]) -> Step {
     }
     match why_seeds_differ(own, seeds) {
         Some(why) => Step::Wait(why),
-        None => Step::Found {
+        None => Step::Bootstrap {
             awaited_nodes: Some(nodes.min(REPLICAS)),
         },
     }

@@ -106,10 +106,10 @@ pub(super) async fn open(
         let seeds = ask_seeds(member, "").await;
         member.seen_nodes.observe(&seeds);
         let waits_for = match next_step(&member.status(), &seeds) {
-            Step::Found {
+            Step::Bootstrap {
                 awaited_nodes: Some(nodes),
             } if let Some(why) = why_cluster_may_exist(member, nodes, waiting.elapsed()) => why,
-            Step::Found { awaited_nodes } => {
+            Step::Bootstrap { awaited_nodes } => {
                 for error in seeds.iter().filter_map(|seed| seed.status.as_ref().err()) {
                     warn!(%error, "the cluster is formed without this seed; start its node, or correct cluster.seeds");
                 }

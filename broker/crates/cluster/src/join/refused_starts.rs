@@ -27,11 +27,11 @@ impl RefusedStarts {
     pub(super) fn current(&self, image: &Image) -> Vec<UnjoinedNode> {
         let mut refused = self.0.lock();
         refused.retain(|node, (epoch, _)| broker_epoch(image, *node) == Some(*epoch));
-        let outsiders = refused.iter().map(|(node, (_, why))| UnjoinedNode {
+        let unjoined_nodes = refused.iter().map(|(node, (_, why))| UnjoinedNode {
             node: Some(*node),
             why: why.clone(),
         });
-        outsiders.collect()
+        unjoined_nodes.collect()
     }
 }
 

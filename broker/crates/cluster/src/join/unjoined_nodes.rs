@@ -16,7 +16,7 @@ pub struct UnjoinedNode {
 
 impl ClusterMember {
     /// Returns the seeds that wait or are refused, and the nodes whose start was refused.
-    pub async fn outsiders(&self, image: &Image) -> Vec<UnjoinedNode> {
+    pub async fn unjoined_nodes(&self, image: &Image) -> Vec<UnjoinedNode> {
         let seeds = ask_seeds(self, "").await;
         let count = seeds.len();
         let seeds = seeds

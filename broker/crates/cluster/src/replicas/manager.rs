@@ -141,7 +141,7 @@ impl ReplicaManager {
                 outdated.extend(before);
                 continue;
             };
-            let copier = ReplicaFetcher {
+            let fetcher = ReplicaFetcher {
                 registry: Arc::clone(&self.registry),
                 metadata: self.metadata.clone(),
                 peer: self.peers.get(address, Purpose::Replication),
@@ -154,7 +154,7 @@ impl ReplicaManager {
             let task = tokio::spawn(async move {
                 // Two tasks must not change the same log.
                 stop(before.into_iter().collect()).await;
-                copier.run().await;
+                fetcher.run().await;
             });
             copying.insert(
                 replica.key,

@@ -15,7 +15,7 @@ use storage::{
     units::Producer,
 };
 
-use super::markers::{Failed, Place};
+use super::markers::{Failed, TopicPartition};
 
 /// How long another node may take.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -36,7 +36,7 @@ pub enum TransactionCall {
         /// The transaction version.
         transaction_version: i16,
         /// The partitions.
-        places: Vec<Place>,
+        places: Vec<TopicPartition>,
     },
     /// Makes sure that partitions are part of a transaction. The response is a list of error codes; 0 stands for success.
     TakePart {
@@ -47,18 +47,22 @@ pub enum TransactionCall {
         /// Its epoch.
         producer_epoch: i16,
         /// The partitions.
-        places: Vec<Place>,
+        places: Vec<TopicPartition>,
         /// The version of transactions that the producer expects, see `Support` of the Kafka API.
         support: u8,
     },
 }
 
 /// The result of writing a marker.
-pub(crate) type Written = (Place, Result<(), Failed>);
+pub(crate) type Written = (TopicPartition, Result<(), Failed>);
 
 impl TransactionCall {
     /// Returns the call that writes markers.
-    pub(super) fn write_markers(producer: Producer, marker: Marker, places: Vec<Place>) -> Self {
+    pub(super) fn write_markers(
+        producer: Producer,
+        marker: Marker,
+        places: Vec<TopicPartition>,
+    ) -> Self {
         Self::WriteMarkers {
             producer_id: producer.id,
             producer_epoch: producer.epoch,

@@ -41,17 +41,17 @@ pub struct Node<'a> {
 }
 
 /// The name of a topic and the number of a partition.
-pub type Place = (String, i32);
+pub type TopicPartition = (String, i32);
 
 /// Writes a marker into each partition, wherever its leader is. A marker that succeeds is committed.
 pub async fn write_all(
     node: &Node<'_>,
     producer: Producer,
     marker: Marker,
-    places: Vec<Place>,
+    places: Vec<TopicPartition>,
 ) -> Vec<Written> {
     let mut here = Vec::with_capacity(places.len());
-    let mut elsewhere: BTreeMap<i32, Vec<Place>> = BTreeMap::new();
+    let mut elsewhere: BTreeMap<i32, Vec<TopicPartition>> = BTreeMap::new();
     {
         let image = node.metadata.image();
         for place in places {
@@ -93,7 +93,7 @@ pub async fn write_here(
     node: &Node<'_>,
     producer: Producer,
     marker: Marker,
-    places: Vec<Place>,
+    places: Vec<TopicPartition>,
 ) -> Vec<Written> {
     let mut written = Vec::with_capacity(places.len());
     let mut waits = Vec::new();
@@ -122,7 +122,7 @@ pub async fn write_here(
     written
 }
 
-fn find(node: &Node<'_>, (topic, index): &Place) -> Result<Arc<Partition>, Failed> {
+fn find(node: &Node<'_>, (topic, index): &TopicPartition) -> Result<Arc<Partition>, Failed> {
     let image = node.metadata.image();
     let topic = image.topics.get(topic.as_str());
     let topic = topic.ok_or(Failed::NoSuchPartition)?;

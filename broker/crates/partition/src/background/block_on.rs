@@ -20,9 +20,9 @@ impl Wake for Unpark {
     }
 }
 
-/// Blocks the thread until the future is ready. Returns `None` if it is not ready within `patience`. Works with and without a runtime.
-pub fn block_on<T>(patience: Duration, future: impl Future<Output = T>) -> Option<T> {
-    let until = pace::now() + patience;
+/// Blocks the thread until the future is ready. Returns `None` if it is not ready within `timeout`. Works with and without a runtime.
+pub fn block_on<T>(timeout: Duration, future: impl Future<Output = T>) -> Option<T> {
+    let until = pace::now() + timeout;
     let waker = Waker::from(Arc::new(Unpark(thread::current())));
     let mut context = Context::from_waker(&waker);
     // A caller on a thread of the runtime may have used up its task's share, and tokio's futures would never become ready.
@@ -48,15 +48,15 @@ mod tests {
     #[test]
     fn returns_when_another_thread_wakes_it_or_time_is_up() {
         let (sender, mut receiver) = watch::channel(0);
-        let patience = Duration::from_millis(1);
-        assert!(block_on(patience, receiver.wait_for(|n| *n == 1_000)).is_none());
+        let timeout = Duration::from_millis(1);
+        assert!(block_on(timeout, receiver.wait_for(|n| *n == 1_000)).is_none());
         let counts = thread::spawn(move || {
             for n in 1..=1_000 {
                 sender.send_replace(n);
             }
         });
-        let patience = Duration::from_mins(1);
-        let found = block_on(patience, receiver.wait_for(|n| *n == 1_000));
+        let timeout = Duration::from_mins(1);
+        let found = block_on(timeout, receiver.wait_for(|n| *n == 1_000));
         assert_eq!(found.map(|found| *found.unwrap()), Some(1_000));
         counts.join().unwrap();
     }

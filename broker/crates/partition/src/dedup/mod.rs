@@ -26,7 +26,7 @@ use crate::{
     OffsetAndEpoch, Partition,
     held::HeldError,
     leadership::AppendedUnit,
-    message_ids::{Crowded, Found, Leaving, MessageIdIndex, RecentIds, Seen, Stored, Taken},
+    message_ids::{Crowded, Duplicates, Leaving, MessageIdIndex, RecentIds, Seen, Stored, Taken},
     offset_and_epoch::has_replicas,
     request_ids::Requests,
 };
@@ -72,7 +72,7 @@ pub struct Once<'a> {
     pub stored: &'a Stored,
     /// The duplicates that were left out of the batch. `None` if duplicates are appended like other records: then the first record with an
     /// id keeps it.
-    pub copies: Option<&'a [(i32, Offset)]>,
+    pub duplicates: Option<&'a [(i32, Offset)]>,
     /// The producer of the batch's transaction; `None` if it is in none.
     pub producer_id: Option<i64>,
 }
@@ -156,7 +156,7 @@ impl Partition {
         stored: &Stored,
         producer_id: Option<i64>,
         now: TimestampMs,
-    ) -> Option<Found> {
+    ) -> Option<Duplicates> {
         let window_ms = self.dedup_window_ms();
         let recent = blocking::lock_in_place(&self.dedup.recent);
         recent.look(ids, stored, producer_id, now.0, window_ms)
@@ -168,9 +168,9 @@ impl Partition {
     }
 
     /// Returns the result for a batch that has only duplicates and is not appended. Its offset is that of the first original.
-    pub fn copied(&self, found: &Found) -> AppendedUnit {
+    pub fn only_duplicates(&self, found: &Duplicates) -> AppendedUnit {
         let offsets = self.offsets();
-        let first = found.copies.first();
+        let first = found.duplicates.first();
         AppendedUnit {
             base_offset: first.map_or(Offset(0), |(_, original)| *original),
             unit_base: offsets.log_end,
@@ -198,18 +198,18 @@ impl Partition {
         let mut recent = blocking::lock_in_place(&self.dedup.recent);
         let found = recent.look(once.ids, once.stored, once.producer_id, now.0, window_ms);
         let found = found.ok_or(NotAppended::Changed)?;
-        if let Some(copies) = once.copies {
+        if let Some(duplicates) = once.duplicates {
             if found.undecided {
                 return Err(NotAppended::Undecided);
             }
-            if found.copies != copies {
+            if found.duplicates != duplicates {
                 return Err(NotAppended::Changed);
             }
         }
         let room = self
             .dedup
             .index
-            .has_room(once.ids.len(), once.producer_id.is_some());
+            .has_space(once.ids.len(), once.producer_id.is_some());
         room.map_err(NotAppended::Crowded)?;
         // This must come before the append: a checkpoint that covers the batch must say that the log may have message ids.
         self.log().has_message_ids();
@@ -228,9 +228,9 @@ impl Partition {
                 recent.take_all(ids, once.stored, once.producer_id, window_ms);
             });
         }
-        if once.copies.is_some() {
+        if once.duplicates.is_some() {
             self.metrics
-                .deduplicated(once.ids.len(), found.copies.len(), found.expired);
+                .deduplicated(once.ids.len(), found.duplicates.len(), found.expired);
         }
         Ok(appended)
     }

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use kafka_compat::records::{Checked, HeldBatch};
-use scheduler::{Place, TimerEntry, TimerKey};
+use scheduler::{HoldPlace, TimerEntry, TimerKey};
 use storage::{
     batch::BatchHeader,
     frame::{CancelEntry, CancelFrame, Hold, Holds},
@@ -53,7 +53,7 @@ pub struct Accepted {
     /// the first original.
     pub answer: Option<Offset>,
     /// The number of duplicates that were left out of the batch.
-    pub copies: usize,
+    pub duplicates: usize,
     /// The smallest timestamp of the batch's records; `None` if it is unknown.
     pub oldest: Option<i64>,
 }
@@ -156,7 +156,7 @@ pub fn accept(checked: Checked) -> Accepted {
             cancels: Vec::new(),
             keys: Vec::new(),
             answer: None,
-            copies: 0,
+            duplicates: 0,
             oldest: checked.oldest,
         };
     };
@@ -176,7 +176,7 @@ pub fn accept(checked: Checked) -> Accepted {
         cancels,
         keys,
         answer: None,
-        copies: 0,
+        duplicates: 0,
         oldest: checked.oldest,
     }
 }
@@ -212,7 +212,7 @@ fn timers(holds: &Holds) -> Vec<TimerEntry> {
             due: hold.due,
             id: ScheduleId(i64::from(hold.offset_delta)),
         },
-        place: Place {
+        place: HoldPlace {
             hold: Offset(0),
             index,
             moved: false,

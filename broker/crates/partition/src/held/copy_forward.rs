@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use kafka_compat::record_headers::SCHEDULE_KEY;
-use scheduler::{Place, TimerEntry};
+use scheduler::{HoldPlace, TimerEntry};
 use storage::{
     frame::{Hold, Holds},
     log::{Frame, Pinned},
@@ -30,7 +30,7 @@ const SHARE: u64 = 4;
 pub const MOVED_MAX: u64 = 128 * 1024;
 
 /// Returns the size of a held record in its HOLD frame.
-pub fn size(place: Place) -> u64 {
+pub fn size(place: HoldPlace) -> u64 {
     u64::from(place.bytes) + ENTRY_BYTES
 }
 
@@ -109,7 +109,7 @@ pub struct CopyFrame {
     /// The frame to append.
     pub frame: Frame,
     /// Its records, each with its place in the frame. The offset of the frame is not known yet.
-    pub records: Vec<(TimerEntry, Place)>,
+    pub records: Vec<(TimerEntry, HoldPlace)>,
     /// Records that could not be read. They are not copied.
     pub unread: Vec<(TimerEntry, HoldError)>,
 }
@@ -130,7 +130,7 @@ pub fn build(
     for (index, entry) in (0u32..).zip(entries) {
         match push(&mut copied, base, held, holds, entry) {
             Ok(bytes) => {
-                let place = Place {
+                let place = HoldPlace {
                     hold: Offset(0),
                     index: index - u32::try_from(unread.len()).unwrap_or(0),
                     // The log may soon have no HOLD at the record's id: its due time is found by the timers then.

@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet, VecDeque};
 
-use scheduler::{Place, TimerEntry};
+use scheduler::{HoldPlace, TimerEntry};
 use storage::units::{Offset, ScheduleId};
 
 /// The number of records that may be settled or rescheduled while segments are emptied. If there are more, the segments keep their records
@@ -50,12 +50,12 @@ struct CopyFrame {
     /// The log end at which the frame is committed.
     end: Offset,
     /// The timer of each record, and the record's new place.
-    records: HashMap<ScheduleId, (TimerEntry, Place)>,
+    records: HashMap<ScheduleId, (TimerEntry, HoldPlace)>,
 }
 
 impl UncommittedCopies {
     /// Adds the records of a frame, each with its new place.
-    pub(super) fn push(&mut self, end: Offset, records: Vec<(TimerEntry, Place)>) {
+    pub(super) fn push(&mut self, end: Offset, records: Vec<(TimerEntry, HoldPlace)>) {
         let records = records.into_iter();
         let records = records.map(|(entry, place)| (entry.key.id, (entry, place)));
         self.0.push_back(CopyFrame {
@@ -82,7 +82,10 @@ impl UncommittedCopies {
     }
 
     /// Removes and returns the records of the oldest frame if the log is committed up to its end.
-    pub(super) fn take_committed(&mut self, committed: Offset) -> Option<Vec<(TimerEntry, Place)>> {
+    pub(super) fn take_committed(
+        &mut self,
+        committed: Offset,
+    ) -> Option<Vec<(TimerEntry, HoldPlace)>> {
         let oldest = self.0.pop_front_if(|frame| frame.end <= committed);
         oldest.map(|frame| frame.records.into_values().collect())
     }

@@ -8,7 +8,7 @@ use kafka_compat::{
     record_headers::{DUE_AT, SCHEDULE_ID},
     records,
 };
-use scheduler::{Place, TimerEntry, TimerKey};
+use scheduler::{HoldPlace, TimerEntry, TimerKey};
 use storage::{
     batch::BatchView,
     control::Marker,
@@ -128,7 +128,7 @@ fn timers(hold: &HoldFrame) -> impl Iterator<Item = TimerEntry> {
             due: entry.due,
             id: entry.id,
         };
-        let place = Place {
+        let place = HoldPlace {
             hold: base,
             index,
             moved: hold.is_carry,

@@ -21,7 +21,7 @@ impl HeldRecords {
             state.files_version += 1;
             state.timers.flush(now)?;
         }
-        self.or_rebuilt(&mut state, now, |timers| timers.next_herd(BURST_MIN))
+        self.or_rebuilt(&mut state, now, |timers| timers.next_burst(BURST_MIN))
     }
 
     /// Returns the log end at which the oldest uncommitted records are committed.

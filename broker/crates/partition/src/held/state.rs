@@ -17,7 +17,7 @@ use std::{
     io,
 };
 
-use scheduler::{Marks, Place, RunPlaces, StoreError, TimerEntry, TimerKey, TimerStore};
+use scheduler::{HoldPlace, Marks, RunPlaces, StoreError, TimerEntry, TimerKey, TimerStore};
 use storage::{
     control::MarkerKind,
     log::AppendError,
@@ -148,7 +148,7 @@ impl HeldState {
     }
 
     /// Adds the records that a HOLD frame has copies of. Their timers get the new places when the log is committed up to `end`.
-    pub fn copy_forward(&mut self, end: Offset, records: Vec<(TimerEntry, Place)>) {
+    pub fn copy_forward(&mut self, end: Offset, records: Vec<(TimerEntry, HoldPlace)>) {
         if !records.is_empty() {
             self.copies.push(end, records);
         }
@@ -179,7 +179,7 @@ impl HeldState {
             Change::Cancel => None,
             Change::MoveTo(due) | Change::Now(due) => Some(TimerEntry {
                 key: TimerKey { due, ..key },
-                place: Place {
+                place: HoldPlace {
                     moved: true,
                     ..place
                 },

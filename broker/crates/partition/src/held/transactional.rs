@@ -6,7 +6,7 @@
 
 use std::collections::HashMap;
 
-use scheduler::{Place, TimerEntry, TimerKey};
+use scheduler::{HoldPlace, TimerEntry, TimerKey};
 use storage::{
     control::MarkerKind,
     units::{DueTime, Offset, TimestampMs},
@@ -58,7 +58,7 @@ fn armed(entry: TimerEntry, at: TimestampMs) -> TimerEntry {
             due: DueTime(at.0),
             ..key
         },
-        place: Place {
+        place: HoldPlace {
             moved: true,
             ..place
         },

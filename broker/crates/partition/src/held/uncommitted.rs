@@ -95,7 +95,7 @@ impl Uncommitted {
 
 #[cfg(test)]
 mod tests {
-    use scheduler::{Place, TimerKey};
+    use scheduler::{HoldPlace, TimerKey};
     use storage::units::DueTime;
 
     use super::*;
@@ -106,7 +106,7 @@ mod tests {
                 due: DueTime(due),
                 id: ScheduleId(id),
             },
-            place: Place {
+            place: HoldPlace {
                 hold: Offset(id),
                 index: 0,
                 moved: false,

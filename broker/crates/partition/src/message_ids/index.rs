@@ -236,7 +236,7 @@ impl MessageIdIndex {
     }
 
     /// Returns an error if so many more ids cannot be kept in memory.
-    pub fn has_room(&self, ids: usize, of_transaction: bool) -> Result<(), Crowded> {
+    pub fn has_space(&self, ids: usize, of_transaction: bool) -> Result<(), Crowded> {
         let more = ids as u64;
         if self.in_memory.load(Relaxed) + more > IDS_IN_MEMORY_MAX {
             return Err(Crowded::Memory);

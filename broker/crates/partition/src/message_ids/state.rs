@@ -66,10 +66,10 @@ pub struct Stored {
 
 /// The duplicates in a batch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Found {
+pub struct Duplicates {
     /// The position of each duplicate in the batch, in order, and the offset of the first record with its id. That offset is -1 if the
     /// first record is in the same batch.
-    pub copies: Vec<(i32, Offset)>,
+    pub duplicates: Vec<(i32, Offset)>,
     /// The number of ids whose records are older than the window of the topic.
     pub expired: u64,
     /// Whether an open transaction of another producer has one of the ids. Until it ends, nobody knows whether the batch has a duplicate.
@@ -217,11 +217,11 @@ impl RecentIds {
         producer_id: Option<i64>,
         now_ms: i64,
         window_ms: i64,
-    ) -> Option<Found> {
+    ) -> Option<Duplicates> {
         if stored.generation != self.generation {
             return None;
         }
-        let mut found = Found::default();
+        let mut found = Duplicates::default();
         // An id may be twice in one batch.
         let mut here =
             HashSet::with_capacity_and_hasher(ids.len(), BuildHasherDefault::<IdBits>::default());
@@ -231,7 +231,7 @@ impl RecentIds {
             found.expired += u64::from(is_past);
             match seen {
                 Seen::Taken(taken) => {
-                    found.copies.push((*delta, taken.offset));
+                    found.duplicates.push((*delta, taken.offset));
                     // The index can have an earlier record with this id, which has expired or was forgotten.
                     found.of_recent |= self.has(*id);
                 }
@@ -239,11 +239,11 @@ impl RecentIds {
                     producer_id: whose,
                     offset,
                 } => {
-                    found.copies.push((*delta, offset));
+                    found.duplicates.push((*delta, offset));
                     found.of_recent = true;
                     found.undecided |= producer_id != Some(whose);
                 }
-                Seen::Never if !here.insert(*id) => found.copies.push((*delta, OF_THIS_BATCH)),
+                Seen::Never if !here.insert(*id) => found.duplicates.push((*delta, OF_THIS_BATCH)),
                 Seen::Never => {}
             }
         }

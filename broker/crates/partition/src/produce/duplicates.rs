@@ -10,7 +10,7 @@ use super::{AppendedBatch, Attempt, ProduceError, ProducedBatch};
 use crate::{
     Once,
     held::accept::{self, Accepted},
-    message_ids::Found,
+    message_ids::Duplicates,
 };
 
 impl ProducedBatch<'_> {
@@ -37,19 +37,19 @@ impl ProducedBatch<'_> {
             ended.as_mut().enable();
             if header.has_producer_id() && partition.log().has(&header) {
                 // The log recognizes a retry by its sequence, whatever its message ids are.
-                let mut accepted = self.without(&mut whole, &ids, &Found::default())?;
+                let mut accepted = self.without(&mut whole, &ids, &Duplicates::default())?;
                 accepted.oldest = oldest;
                 return self.attempt(accepted, count, None)?.into_result();
             }
             let stored = partition.stored_ids(&ids.found)?;
             // Most message ids are new. The append itself finds out if one is not.
             let found = if is_first && stored.taken.is_empty() {
-                Some(Found::default())
+                Some(Duplicates::default())
             } else {
                 partition.look_at(&ids.found, &stored, producer_id, self.now)
             };
             let Some(found) = found else { continue };
-            let is_all = i32::try_from(found.copies.len()) == Ok(count);
+            let is_all = i32::try_from(found.duplicates.len()) == Ok(count);
             let answer = is_all.then(|| one_after_another(&found)).flatten();
             let attempt = if found.undecided {
                 Attempt::Undecided
@@ -62,7 +62,7 @@ impl ProducedBatch<'_> {
                 let once = Once {
                     ids: &ids.found,
                     stored: &stored,
-                    copies: Some(&found.copies),
+                    duplicates: Some(&found.duplicates),
                     producer_id,
                 };
                 self.attempt(accepted, count, Some(&once))?
@@ -82,12 +82,12 @@ impl ProducedBatch<'_> {
     }
 
     /// Returns the result for a batch that has only duplicates: nothing is appended.
-    fn only_duplicates(&self, found: &Found) -> AppendedBatch {
-        let (partition, duplicates) = (self.partition, found.copies.len());
+    fn only_duplicates(&self, found: &Duplicates) -> AppendedBatch {
+        let (partition, duplicates) = (self.partition, found.duplicates.len());
         partition
             .metrics
             .deduplicated(duplicates, duplicates, found.expired);
-        let mut unit = partition.copied(found);
+        let mut unit = partition.only_duplicates(found);
         if self.acks_all {
             unit.confirmation = partition.request_confirmation();
         }
@@ -105,9 +105,9 @@ impl ProducedBatch<'_> {
         &self,
         whole: &mut Option<(BatchView, Option<HeldBatch>)>,
         ids: &MessageIds,
-        found: &Found,
+        found: &Duplicates,
     ) -> Result<Accepted, Refusal> {
-        let places: Vec<i32> = found.copies.iter().map(|(place, _)| *place).collect();
+        let places: Vec<i32> = found.duplicates.iter().map(|(place, _)| *place).collect();
         if places.is_empty()
             && let Some((batch, held)) = whole.take()
         {
@@ -119,7 +119,7 @@ impl ProducedBatch<'_> {
             }));
         }
         let mut accepted = accept::accept(records::leave_out(ids, &places, self.rules)?);
-        accepted.copies = places.len();
+        accepted.duplicates = places.len();
         Ok(accepted)
     }
 }
@@ -127,8 +127,8 @@ impl ProducedBatch<'_> {
 /// Returns the offset of the first original if the originals have consecutive offsets in the duplicates' order. A response has one offset
 /// per batch, and clients derive the other records' offsets from it, even from -1 (librdkafka, franz-go). Any other offset would name
 /// unrelated records.
-fn one_after_another(found: &Found) -> Option<Offset> {
-    let (_, first) = *found.copies.first()?;
+fn one_after_another(found: &Duplicates) -> Option<Offset> {
+    let (_, first) = *found.duplicates.first()?;
     let follows = |(place, original): &(i32, Offset)| original.0 == first.0 + i64::from(*place);
-    found.copies.iter().all(follows).then_some(first)
+    found.duplicates.iter().all(follows).then_some(first)
 }

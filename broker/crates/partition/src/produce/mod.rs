@@ -129,7 +129,7 @@ impl ProducedBatch<'_> {
         {
             return Ok(Attempt::Full(error));
         }
-        let (held, duplicates) = (accepted.held(), accepted.copies);
+        let (held, duplicates) = (accepted.held(), accepted.duplicates);
         let cancels = !accepted.cancels.is_empty();
         let origin = Origin::Client { guard: self.guard };
         match self.partition.append(accepted, origin, once, self.now) {

@@ -284,7 +284,7 @@ impl Registry {
         with_log(replica)
     }
 
-    /// Changes the settings of a partition that another node leads. Copying its log goes on.
+    /// Changes the settings of a partition that another node leads. Copying its log continues.
     pub(super) fn configure_replica(&self, key: PartitionKey, config: &Arc<TopicConfig>) {
         if let Some(Slot::Following(replica)) = self.slots.write().get_mut(&key) {
             replica.log.set_config(config.log_config());

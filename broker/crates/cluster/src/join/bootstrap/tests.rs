@@ -54,7 +54,7 @@ fn having_seen(node_id: i32, seen: &[i32]) -> Status {
 }
 
 fn founds(awaited_nodes: Option<usize>) -> Step {
-    Step::Found { awaited_nodes }
+    Step::Bootstrap { awaited_nodes }
 }
 
 #[track_caller]

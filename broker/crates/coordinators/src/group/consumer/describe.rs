@@ -73,14 +73,14 @@ impl ConsumerGroup {
             .with_client_host(text(&member.client_host))
             .with_subscribed_topic_names(names.map(|name| text(name).into()).collect())
             .with_subscribed_topic_regex(Some(text(&member.regex)))
-            .with_assignment(told(&has, image))
-            .with_target_assignment(told(&shall, image))
+            .with_assignment(to_assignment(&has, image))
+            .with_target_assignment(to_assignment(&shall, image))
             .with_member_type(kind)
     }
 }
 
 /// Converts partitions. Deleted topics are left out.
-fn told<'a, P>(topics: &'a BTreeMap<TopicId, P>, image: &Image) -> Assignment
+fn to_assignment<'a, P>(topics: &'a BTreeMap<TopicId, P>, image: &Image) -> Assignment
 where
     &'a P: IntoIterator<Item = &'a i32>,
 {

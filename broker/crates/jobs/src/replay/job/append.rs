@@ -207,7 +207,7 @@ fn append_all(
     let once = Once {
         ids: &ids,
         stored: &stored,
-        copies: None,
+        duplicates: None,
         producer_id: None,
     };
     let once = (!ids.is_empty()).then_some(&once);

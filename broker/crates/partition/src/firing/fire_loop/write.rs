@@ -200,7 +200,7 @@ fn frames(due: Vec<TimerEntry>, now: TimestampMs) -> Vec<Vec<TimerEntry>> {
 
 #[cfg(test)]
 mod tests {
-    use scheduler::{Place, TimerKey};
+    use scheduler::{HoldPlace, TimerKey};
     use storage::units::{DueTime, Offset, ScheduleId};
 
     use super::*;
@@ -211,7 +211,7 @@ mod tests {
                 due: DueTime(due),
                 id: ScheduleId(0),
             },
-            place: Place {
+            place: HoldPlace {
                 hold: Offset(0),
                 index: 0,
                 moved: false,

@@ -31,16 +31,16 @@ fn an_outdated_lookup_in_the_index_is_rejected() {
         taken: vec![Some(taken)],
         generation: recent.generation(),
     };
-    let copies = |recent: &RecentIds| {
+    let duplicates = |recent: &RecentIds| {
         let found = recent.look(&[(0, id)], &stored, None, 1_000, WINDOW_MS);
-        found.map(|found| found.copies.len())
+        found.map(|found| found.duplicates.len())
     };
-    assert_eq!(copies(&recent), Some(1));
+    assert_eq!(duplicates(&recent), Some(1));
     recent.forget([id], b"", TimestampMs(1_000));
-    assert_eq!(copies(&recent), Some(0));
+    assert_eq!(duplicates(&recent), Some(0));
     let leaving = recent.leave(Offset(5));
     recent.left(Owner(1), leaving.covers_to);
-    assert_eq!(copies(&recent), None);
+    assert_eq!(duplicates(&recent), None);
 }
 
 /// The index has an expired record with the id. The original of the duplicate is in memory, and may be uncommitted.
@@ -60,7 +60,7 @@ fn a_duplicate_waits_for_its_original_until_the_index_has_it() {
         };
         let found = recent.look(&[(0, id)], &stored, None, 1_000, WINDOW_MS);
         let found = found.unwrap();
-        assert_eq!(found.copies, [(0, original.offset)]);
+        assert_eq!(found.duplicates, [(0, original.offset)]);
         found.of_recent
     };
     recent.take(id, original, None);
@@ -126,18 +126,18 @@ proptest! {
                     if undecided {
                         continue;
                     }
-                    let mut copies = Vec::new();
+                    let mut duplicates = Vec::new();
                     for (at, (id, known)) in (0i32..).zip(ids.iter().zip(&known)) {
                         let place = usize::try_from(at).unwrap();
                         match known {
-                            Some((offset, _)) => copies.push((at, Offset(*offset))),
-                            None if ids[..place].contains(id) => copies.push((at, OF_THIS_BATCH)),
+                            Some((offset, _)) => duplicates.push((at, Offset(*offset))),
+                            None if ids[..place].contains(id) => duplicates.push((at, OF_THIS_BATCH)),
                             None => {}
                         }
                     }
-                    prop_assert_eq!(&found.copies, &copies);
+                    prop_assert_eq!(&found.duplicates, &duplicates);
                     for (at, id) in &asked {
-                        if copies.iter().any(|(copy, _)| copy == at) {
+                        if duplicates.iter().any(|(copy, _)| copy == at) {
                             continue;
                         }
                         let offset = log_end + i64::from(*at);

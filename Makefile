@@ -74,11 +74,11 @@ soak: build ## the same fault tests with long rounds (an hour or so)
 test-cluster: build ## KILLS=100: nodes of a cluster are killed, paused and cut off under load: acked records lost, doubled or early = 0; then test-links, test-upgrade, all clients and tools
 	@scripts/packages.sh tests
 	@$(ENV) scripts/clients.sh
-	$(call timed,test-cluster,env CHRONOS_CLUSTER_KILLS=$(KILLS) CHRONOSDB_BIN="$$(realpath "$${CARGO_TARGET_DIR:-target}")/release/chronosdb" cargo test --locked --workspace --test three_nodes -- --nocapture)
+	$(call timed,test-cluster,env CHRONOS_CLUSTER_KILLS=$(KILLS) CHRONOSDB_BIN="$$(realpath "$${CARGO_TARGET_DIR:-target}")/release/chronosdb" cargo test --locked --workspace --test cluster -- three_nodes:: --nocapture)
 	$(call timed,faults of a cluster,env CHRONOSDB_BIN="$${CARGO_TARGET_DIR:-target}/release/chronosdb" python3 -B compat-tests/faults/nemesis.py)
 	$(test_links)
 	$(test_upgrade)
-	$(call timed,clients of a cluster,env CHRONOS_CLUSTER_ALL=1 CHRONOSDB_BIN="$$(realpath "$${CARGO_TARGET_DIR:-target}")/release/chronosdb" cargo test --locked --workspace --test cluster_clients -- --nocapture --test-threads 1)
+	$(call timed,clients of a cluster,env CHRONOS_CLUSTER_ALL=1 CHRONOSDB_BIN="$$(realpath "$${CARGO_TARGET_DIR:-target}")/release/chronosdb" cargo test --locked --workspace --test cluster -- clients:: --nocapture --test-threads 1)
 
 test-links: build ## CASES=...: three nodes on slow links, with slow disks and behind a firewall: times to create a topic and to fail over, and what health says
 	@scripts/packages.sh tests
@@ -98,7 +98,7 @@ torture: build ## SEED=N MINUTES=10: all features at once on three to five nodes
 forward-soak: build ## a million held records forwarded to Apache Kafka, while it and the node are killed ten times each; then three nodes as the source
 	@scripts/packages.sh tests
 	@$(ENV) scripts/clients.sh
-	$(call timed,forward-soak,env CHRONOS_FORWARD_RECORDS=1000000 CHRONOS_FORWARD_NODE_KILLS=10 CHRONOS_FORWARD_ROUNDS=10 CHRONOSDB_BIN="$$(realpath "$${CARGO_TARGET_DIR:-target}")/release/chronosdb" cargo test --locked --workspace --test forward_held --test cluster_forward -- --nocapture)
+	$(call timed,forward-soak,env CHRONOS_FORWARD_RECORDS=1000000 CHRONOS_FORWARD_NODE_KILLS=10 CHRONOS_FORWARD_ROUNDS=10 CHRONOSDB_BIN="$$(realpath "$${CARGO_TARGET_DIR:-target}")/release/chronosdb" cargo test --locked --workspace --test features --test cluster -- forward_held:: forwarding:: --nocapture)
 
 bench-forward: build-dist ## forwarding to Apache Kafka, and MirrorMaker 2 beside it: lateness, rate, CPU
 	@scripts/packages.sh tests

@@ -15,7 +15,9 @@ import urllib.request
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 sys.path.insert(0, str(ROOT / "compat-tests/oracle"))
+sys.path.append(str(ROOT / "compat-tests/faults"))
 from batch import Record, batch  # noqa: E402 (the path comes first)
+from node_command import node_command  # noqa: E402
 
 KAFKA_PEER = ROOT / "compat-tests/peers/kafka-peer"
 START_SECONDS = 120
@@ -207,11 +209,7 @@ class Chronos(Broker):
     name = "ChronosDB"
 
     def command(self):
-        words = [os.environ["CHRONOSDB_BIN"], "--data-dir", str(self.folder / "data")]
-        words += ["--listen", self.address, "--http-listen", "127.0.0.1:0", "--grpc-listen", "127.0.0.1:0"]
-        for setting in self.settings:
-            words += ["--set", setting]
-        return words
+        return node_command(self.folder / "data", self.address, self.settings)
 
     @property
     def admin(self):

@@ -1,5 +1,5 @@
 # Tests of alerts.yml for `promtool test rules`: each alert has a case in which it fires, and one in which it does not.
-# compat-tests/tests/alerts.rs runs this file and checks that no case is missing. It needs the line `exp_alerts` directly after `alertname`.
+# compat-tests/tests/operations/alerts.rs runs this file and checks that no case is missing. It needs the line `exp_alerts` directly after `alertname`.
 rule_files: [alerts.yml]
 evaluation_interval: 1m
 tests:

@@ -1,7 +1,4 @@
-"""What the fault drivers share: a broker process, a file system of its own on a loop device, clients, and a table of outcomes.
-
-The binary is CHRONOSDB_BIN, or /tmp/bin/chronosdb, or target/debug/chronosdb of this repository.
-"""
+"""What the fault drivers share: a broker process, a file system of its own on a loop device, clients, and a table of outcomes."""
 
 import importlib.util
 import os
@@ -16,6 +13,8 @@ import threading
 import time
 import zlib
 from pathlib import Path
+
+from node_command import binary, node_command
 
 VENV = Path.home() / ".cache/chronosdb/clients/python/bin/python"
 if importlib.util.find_spec("confluent_kafka") is None:
@@ -57,14 +56,6 @@ def crc(value):
     return zlib.crc32(value or b"")
 
 
-def binary():
-    named = os.environ.get("CHRONOSDB_BIN")
-    for path in [named] if named else [REPOSITORY / "target/debug/chronosdb"]:
-        if Path(path).exists():
-            return str(path)
-    sys.exit("no chronosdb: set CHRONOSDB_BIN")
-
-
 def wait_until(what, condition, seconds=10, pause=0.02):
     """The first true answer of `condition`."""
     deadline = time.monotonic() + seconds
@@ -99,10 +90,7 @@ class Broker:
 
     def launch(self):
         """Starts it and waits for nothing."""
-        command = [*self.wrapper, self.binary, "--data-dir", str(self.data), "--listen", self.kafka]
-        command += ["--http-listen", self.http, "--grpc-listen", self.grpc]
-        for setting in self.settings:
-            command += ["--set", setting]
+        command = [*self.wrapper, *node_command(self.data, self.kafka, self.settings, http=self.http, grpc=self.grpc, program=self.binary)]
         with open(self.log_path, "ab") as log:
             self.process = subprocess.Popen(
                 command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=log, process_group=0
@@ -213,8 +201,7 @@ class Process:
 def own_broker(data):
     """The command that starts our broker on a port of its own, and its address: for drivers that can as well be given another."""
     kafka = f"127.0.0.1:{free_port()}"
-    command = [binary(), "--data-dir", str(data), "--listen", kafka, "--http-listen", "127.0.0.1:0", "--grpc-listen", "127.0.0.1:0"]
-    return [*command, "--set", "group.initial.rebalance.delay.ms=0"], kafka
+    return node_command(data, kafka, ["group.initial.rebalance.delay.ms=0"]), kafka
 
 
 def own_cluster(data):
@@ -222,9 +209,8 @@ def own_cluster(data):
     kafka, peers = ([f"127.0.0.1:{free_port()}" for _ in range(3)] for _ in range(2))
     commands = []
     for number, (address, peer) in enumerate(zip(kafka, peers), 1):
-        command = [binary(), "--data-dir", f"{data}-{number}", "--listen", address, "--http-listen", "127.0.0.1:0", "--grpc-listen", "127.0.0.1:0"]
         settings = {"node.id": number, "cluster.seeds": ",".join(peers), "cluster.listen": peer, "group.initial.rebalance.delay.ms": 0}
-        commands.append(command + [part for name, value in settings.items() for part in ("--set", f"{name}={value}")])
+        commands.append(node_command(f"{data}-{number}", address, (f"{name}={value}" for name, value in settings.items())))
     return commands, ",".join(kafka)
 
 

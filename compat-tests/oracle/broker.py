@@ -15,6 +15,7 @@ import signal
 import socket
 import struct
 import subprocess
+import sys
 import tempfile
 import threading
 import time
@@ -26,6 +27,9 @@ import scram
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parent.parent
+sys.path.append(str(HERE.parent / "faults"))
+from node_command import ANY_PORT, node_command  # noqa: E402
+
 WAIT = 60.0
 # In memory if possible: thousands of small topics are made, and what is asked here does not hang on the disk.
 FOLDERS = "/dev/shm" if os.access("/dev/shm", os.W_OK) else None
@@ -196,13 +200,10 @@ def start_kafka(settings: dict[str, str], sasl: bool = False) -> Broker:
 
 def start_chronos(settings: dict[str, str], sasl: bool = False) -> Broker:
     """ChronosDB, from `CHRONOSDB_BIN` or the debug build; it names its port in its ready line."""
-    binary = os.environ.get("CHRONOSDB_BIN", str(ROOT / "target/debug/chronosdb"))
     folder = tempfile.mkdtemp(prefix="oracle-chronos-", dir=FOLDERS)
-    command = ["nice", "-n", "5", binary, "--data-dir", f"{folder}/d", "--http-listen", "127.0.0.1:0", "--grpc-listen", "127.0.0.1:0"]
     listeners = _listeners(dict.fromkeys(("PLAINTEXT", *SASL_LISTENERS), 0)) if sasl else {}
-    command += [] if sasl else ["--listen", "127.0.0.1:0"]
-    for key, value in {**settings, **listeners}.items():
-        command += ["--set", f"{key}={value}"]
+    words = (f"{key}={value}" for key, value in {**settings, **listeners}.items())
+    command = ["nice", "-n", "5", *node_command(f"{folder}/d", None if sasl else ANY_PORT, words)]
     with open(f"{folder}/log", "wb") as log:
         process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=log, start_new_session=True)
     lines: queue.Queue[bytes] = queue.Queue()

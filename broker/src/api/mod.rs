@@ -7,7 +7,7 @@
 //! 3. Call the handler in [`dispatch`], and add its `mod` line.
 //!
 //! Metrics, ApiVersions and the checks of requests follow from the row. Tests fail until the API is in `compat-tests/COMPAT.md` and in
-//! `compat-tests/tests/every_version`, and has a seed for the fuzzer (`fuzz/record_seeds.py schema`).
+//! `compat-tests/tests/kafka/every_version`, and has a seed for the fuzzer (`fuzz/record_seeds.py schema`).
 //!
 //! Each file opens with its versions, what it does and what is not done yet. Handlers get the shared state, [`Broker`], and read the metadata
 //! image and the partitions; they propose changes of the metadata. Produce appends its batches before it returns. A response

@@ -1,8 +1,8 @@
 //! A partition for tests, which control its clock and disk.
 
-#![cfg_attr(not(test), expect(clippy::panic, reason = "only for tests"))]
 #![expect(
     clippy::unwrap_used,
+    clippy::panic,
     clippy::new_without_default,
     clippy::return_self_not_must_use,
     reason = "only for tests"

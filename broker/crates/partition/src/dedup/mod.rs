@@ -26,7 +26,7 @@ use crate::{
     OffsetAndEpoch, Partition,
     held::HeldError,
     leadership::AppendedUnit,
-    message_ids::{Crowded, Duplicates, Leaving, MessageIdIndex, RecentIds, Seen, Stored, Taken},
+    message_ids::{Crowded, IdLookup, Leaving, MessageIdIndex, RecentIds, Seen, Stored, Taken},
     offset_and_epoch::has_replicas,
     request_ids::Requests,
 };
@@ -156,7 +156,7 @@ impl Partition {
         stored: &Stored,
         producer_id: Option<i64>,
         now: TimestampMs,
-    ) -> Option<Duplicates> {
+    ) -> Option<IdLookup> {
         let window_ms = self.dedup_window_ms();
         let recent = blocking::lock_in_place(&self.dedup.recent);
         recent.look(ids, stored, producer_id, now.0, window_ms)
@@ -168,7 +168,7 @@ impl Partition {
     }
 
     /// Returns the result for a batch that has only duplicates and is not appended. Its offset is that of the first original.
-    pub fn only_duplicates(&self, found: &Duplicates) -> AppendedUnit {
+    pub fn only_duplicates(&self, found: &IdLookup) -> AppendedUnit {
         let offsets = self.offsets();
         let first = found.duplicates.first();
         AppendedUnit {

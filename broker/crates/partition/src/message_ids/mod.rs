@@ -20,5 +20,5 @@ mod taken;
 
 pub use index::{Crowded, Mark, MessageIdIndex};
 pub use recovery::{RecoveryError, Rules, open, prepare};
-pub use state::{Duplicates, Ids, Leaving, RecentIds, Stored};
+pub use state::{IdLookup, Ids, Leaving, RecentIds, Stored};
 pub use taken::{Seen, Taken};

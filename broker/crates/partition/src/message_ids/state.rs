@@ -66,7 +66,7 @@ pub struct Stored {
 
 /// The duplicates in a batch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Duplicates {
+pub struct IdLookup {
     /// The position of each duplicate in the batch, in order, and the offset of the first record with its id. That offset is -1 if the
     /// first record is in the same batch.
     pub duplicates: Vec<(i32, Offset)>,
@@ -217,11 +217,11 @@ impl RecentIds {
         producer_id: Option<i64>,
         now_ms: i64,
         window_ms: i64,
-    ) -> Option<Duplicates> {
+    ) -> Option<IdLookup> {
         if stored.generation != self.generation {
             return None;
         }
-        let mut found = Duplicates::default();
+        let mut found = IdLookup::default();
         // An id may be twice in one batch.
         let mut here =
             HashSet::with_capacity_and_hasher(ids.len(), BuildHasherDefault::<IdBits>::default());

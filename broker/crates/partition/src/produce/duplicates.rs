@@ -10,7 +10,7 @@ use super::{AppendedBatch, Attempt, ProduceError, ProducedBatch};
 use crate::{
     Once,
     held::accept::{self, Accepted},
-    message_ids::Duplicates,
+    message_ids::IdLookup,
 };
 
 impl ProducedBatch<'_> {
@@ -37,14 +37,14 @@ impl ProducedBatch<'_> {
             ended.as_mut().enable();
             if header.has_producer_id() && partition.log().has(&header) {
                 // The log recognizes a retry by its sequence, whatever its message ids are.
-                let mut accepted = self.without(&mut whole, &ids, &Duplicates::default())?;
+                let mut accepted = self.without(&mut whole, &ids, &IdLookup::default())?;
                 accepted.oldest = oldest;
                 return self.attempt(accepted, count, None)?.into_result();
             }
             let stored = partition.stored_ids(&ids.found)?;
             // Most message ids are new. The append itself finds out if one is not.
             let found = if is_first && stored.taken.is_empty() {
-                Some(Duplicates::default())
+                Some(IdLookup::default())
             } else {
                 partition.look_at(&ids.found, &stored, producer_id, self.now)
             };
@@ -82,7 +82,7 @@ impl ProducedBatch<'_> {
     }
 
     /// Returns the result for a batch that has only duplicates: nothing is appended.
-    fn only_duplicates(&self, found: &Duplicates) -> AppendedBatch {
+    fn only_duplicates(&self, found: &IdLookup) -> AppendedBatch {
         let (partition, duplicates) = (self.partition, found.duplicates.len());
         partition
             .metrics
@@ -105,7 +105,7 @@ impl ProducedBatch<'_> {
         &self,
         whole: &mut Option<(BatchView, Option<HeldBatch>)>,
         ids: &MessageIds,
-        found: &Duplicates,
+        found: &IdLookup,
     ) -> Result<Accepted, Refusal> {
         let places: Vec<i32> = found.duplicates.iter().map(|(place, _)| *place).collect();
         if places.is_empty()
@@ -127,7 +127,7 @@ impl ProducedBatch<'_> {
 /// Returns the offset of the first original if the originals have consecutive offsets in the duplicates' order. A response has one offset
 /// per batch, and clients derive the other records' offsets from it, even from -1 (librdkafka, franz-go). Any other offset would name
 /// unrelated records.
-fn one_after_another(found: &Duplicates) -> Option<Offset> {
+fn one_after_another(found: &IdLookup) -> Option<Offset> {
     let (_, first) = *found.duplicates.first()?;
     let follows = |(place, original): &(i32, Offset)| original.0 == first.0 + i64::from(*place);
     found.duplicates.iter().all(follows).then_some(first)

@@ -5,7 +5,7 @@ use std::process::Command;
 use compat_tests::tool;
 use tempfile::TempDir;
 
-use crate::{booted::Debian, can_run, package, try_readme};
+use crate::packages::{booted::Debian, can_run, package, try_readme};
 
 /// Installs a package as `apt-get install ./chronosdb.deb` does when nobody can answer questions.
 const INSTALL: &str = "dpkg --force-confold --install";

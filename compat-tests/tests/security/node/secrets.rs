@@ -4,7 +4,7 @@ use std::process::Command;
 
 use compat_tests::{cluster, tool};
 
-use crate::{Files, PASSWORD};
+use crate::node::{Files, PASSWORD};
 
 const MARKER: &str = "MARKER";
 
@@ -24,7 +24,7 @@ fn no_output_has_a_secret_a_key_or_a_message_id() {
         "ssl.truststore.password",
     ];
     let secrets = secrets.map(|name| format!("{name}={MARKER}"));
-    let mut settings = [&crate::PROTECTED[..], &[listener, &key, &chain]].concat();
+    let mut settings = [&crate::node::PROTECTED[..], &[listener, &key, &chain]].concat();
     settings.extend(secrets.iter().map(String::as_str));
     let node = cluster::Broker::start(&settings).unwrap();
     let bundle = files.path("bundle.tar.gz");

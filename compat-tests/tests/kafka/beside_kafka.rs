@@ -54,7 +54,7 @@ fn the_table_of_request_fields_is_that_of_kafkas_jar() {
     let table = tool::run(&mut python("oracle/request_table.py")).unwrap();
     assert_eq!(
         table,
-        include_str!("../../kafka-compat/src/schema/table.rs")
+        include_str!("../../../kafka-compat/src/schema/table.rs")
     );
 }
 

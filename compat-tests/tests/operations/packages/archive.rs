@@ -9,7 +9,7 @@ use std::{
 use compat_tests::tool;
 use tempfile::TempDir;
 
-use crate::{package, try_readme};
+use crate::packages::{package, try_readme};
 
 /// The archive in a temporary folder.
 struct Unpacked {

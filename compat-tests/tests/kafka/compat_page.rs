@@ -4,7 +4,7 @@ use kafka_compat::api_table::APIS;
 
 #[test]
 fn the_page_lists_the_versions_of_the_table() {
-    let page = include_str!("../COMPAT.md");
+    let page = include_str!("../../COMPAT.md");
     let rows: Vec<(String, String)> = page
         .lines()
         .filter_map(|line| {
@@ -28,7 +28,7 @@ fn the_page_lists_the_versions_of_the_table() {
 
 #[test]
 fn the_tests_that_the_page_names_exist() {
-    let page = include_str!("../COMPAT.md");
+    let page = include_str!("../../COMPAT.md");
     let tests = concat!(env!("CARGO_MANIFEST_DIR"), "/tests");
     let named: Vec<&str> = page
         .split('`')

@@ -5,7 +5,7 @@ use std::{fs, path::Path, process::Command, time::Duration};
 use compat_tests::tool;
 use tempfile::TempDir;
 
-use crate::{can_run, package, try_readme};
+use crate::packages::{can_run, package, try_readme};
 
 const START_TIMEOUT: Duration = Duration::from_mins(1);
 const BUNDLE: &str = "/etc/ssl/certs/ca-certificates.crt";

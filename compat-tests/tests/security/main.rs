@@ -1,0 +1,5 @@
+//! TLS, logins, ACLs and limits.
+
+mod clients;
+mod commands;
+mod node;

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Builds librocksdb.a once, as a unity build of the sources that `cargo fetch` brings, and prints the folder it is in.
 #
-# Why: the stock build of librocksdb-sys compiles 343 C++ files (about 14 minutes on two cores); the same sources in a few
-# large units take about 3. The result lives outside the checkout and is keyed by crate version and compiler flags, so every
+# Why: the stock build of librocksdb-sys compiles 343 C++ files (about 14 minutes on two cores); the part that the node uses
+# takes about 3 in a few large units. The result lives outside the checkout and is keyed by crate version and compiler flags, so every
 # checkout of this project shares it. Plain `cargo build` works without it, only slower.
 #
 #   ROCKSDB_CACHE   where to keep builds (default: ${XDG_CACHE_HOME:-$HOME/.cache}/chronosdb/rocksdb)
@@ -15,11 +15,17 @@ version=$(sed -n '/^name = "librocksdb-sys"$/{n;s/^version = "\(.*\)"$/\1/p}' Ca
 sources=("${CARGO_HOME:-$HOME/.cargo}"/registry/src/*/librocksdb-sys-"$version")
 src=${sources[0]}
 
-flags="-std=c++20 -O2 -ffunction-sections -fdata-sections -fPIC -m64 -w -DNDEBUG=1 -DHAVE_ALIGNED_NEW
+flags="-std=c++20 -ffunction-sections -fdata-sections -fPIC -m64 -w -DNDEBUG=1 -DHAVE_ALIGNED_NEW
  -DHAVE_UINT128_EXTENSION -DOS_LINUX -DROCKSDB_PLATFORM_POSIX -DROCKSDB_LIB_IO_POSIX -DROCKSDB_SCHED_GETCPU_PRESENT
  -DROCKSDB_AUXV_GETAUXVAL_PRESENT -DROCKSDB_FALLOCATE_PRESENT -DROCKSDB_RANGESYNC_PRESENT -include cstdint -msse4.2 -mpclmul"
 flags=${flags//$'\n'/}
-key=$(printf '%s\n%s\n%s\n' "$version" "$flags" "$(g++ --version | head -n 1)" | sha256sum | cut -c1-16)
+# The node calls nothing in these files, and the linker drops the functions that refer to them. If it misses a symbol, shorten this list.
+unused='^(tools/|test_util/transaction|table/sst_file_dumper|db/(experimental|repair)|db/db_impl/(compacted|db_impl_(follower|readonly|secondary))'
+unused+='|utilities/(agg_merge|backup|blob_db|cache_dump|cassandra|checkpoint|copy_engine|env_mirror|fault_injection|option_change|secondary_index'
+unused+='|simulator_cache|sorted_run|ttl|persistent_cache/(block|volatile)|transactions/[^s])|util/build_version)'
+# These files run for each key, and get -O2. The others get -O1, which compiles faster.
+hot='^(cache/|memory/|memtable/|util/|table/(block_based/|[a-z_]*\.cc)|db/(compaction/compaction_iterator|db_iter|dbformat|memtable|table_cache|version_set|write_))'
+key=$(printf '%s\n' "$version" "$flags" "$unused" "$hot" "$(g++ --version | head -n 1)" | sha256sum | cut -c1-16)
 out="${ROCKSDB_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/chronosdb/rocksdb}/$version-$key"
 # The linker searches this folder first. It finds only a static C++ library here, so the binaries run without libstdc++.so.
 # That library calls arc4random, which glibc has from 2.36 on. With the function below, the binaries run with glibc 2.34.
@@ -52,12 +58,18 @@ cores=$(nproc); jobs=${ROCKSDB_JOBS:-$(( cores < 4 ? cores : 4 ))}
 work=$(mktemp -d "$out/build.XXXXXX"); trap 'rm -rf "$work"' EXIT
 echo "building RocksDB $version once (about 3 minutes on 2 cores) into $out" >&2
 started=$SECONDS
-grep -v 'util/build_version.cc' "$src/rocksdb_lib_sources.txt" > "$work/list"
-(cd "$work" && split -n "r/$jobs" list part.)
-for part in "$work"/part.*; do sed "s|^|#include \"$src/rocksdb/|; s|\$|\"|" "$part" > "$work/unity_${part##*.}.cc"; done
-include="-I $src/rocksdb/include -I $src/rocksdb -I $src"
-printf '%s\n' "$work"/unity_*.cc "$src/build_version.cc" \
-  | xargs -P "$jobs" -I{} sh -c "g++ $flags $include -c '{}' -o '$work'/\$(basename '{}' .cc).o"
+grep -vE "$unused" "$src/rocksdb_lib_sources.txt" | sed "s|.*|& $src/rocksdb/&|" > "$work/list"
+grep -E "$hot" "$work/list" | split -n "r/$(( (jobs + 1) / 2 ))" - "$work/part.O2."
+grep -vE "$hot" "$work/list" | split -n "r/$(( (jobs + 1) / 2 ))" - "$work/part.O1."
+for part in "$work"/part.*; do sed 's|[^ ]* \(.*\)|#include "\1"|' "$part" > "$part.cc"; done
+echo "#include \"$src/build_version.cc\"" > "$work/part.O1.version.cc"
+# The compilers are silent. This loop ends when the script closes its pipe.
+exec 8> >(while read -r -t 30; (( $? > 128 )); do echo "still building RocksDB: $(( SECONDS - started )) s" >&2; done)
+# shellcheck disable=SC2016 # the inner shell expands its arguments
+printf '%s\0' "$work"/part.*.cc | FLAGS=$flags SRC=$src xargs -0 -n 1 -P "$jobs" sh -c '
+  level=${1##*/part.}
+  g++ $FLAGS "-${level%%.*}" -I "$SRC/rocksdb/include" -I "$SRC/rocksdb" -I "$SRC" -c "$1" -o "$1.o"' -
+exec 8>&-
 ar crs "$work/librocksdb.a" "$work"/*.o
 mv "$work/librocksdb.a" "$out/librocksdb.a"         # appears whole or not at all
 add_libstdcxx

@@ -1,5 +1,9 @@
-//! The node as a process: its build, memory, open files and service manager.
+//! The node as a process: its build, memory, open files, signals and service manager.
+
 pub mod allocator;
 pub mod build;
 pub mod capacity;
-pub mod service_manager;
+mod run;
+mod service_manager;
+
+pub use run::run;

@@ -16,12 +16,12 @@ use std::{
 use tokio::sync::watch;
 
 /// Clients can connect.
-pub const READY: &str = "READY=1";
+pub(super) const READY: &str = "READY=1";
 /// The node is stopping.
-pub const STOPPING: &str = "STOPPING=1";
+pub(super) const STOPPING: &str = "STOPPING=1";
 
 /// Sends a state to the socket in the variable `NOTIFY_SOCKET`, if it is set.
-pub fn notify(state: &str) {
+pub(super) fn notify(state: &str) {
     let Some(socket) = std::env::var_os("NOTIFY_SOCKET") else {
         return;
     };
@@ -31,7 +31,7 @@ pub fn notify(state: &str) {
 }
 
 /// Sends each new text as the status of the service.
-pub async fn report_status(mut status: watch::Receiver<String>) {
+pub(super) async fn report_status(mut status: watch::Receiver<String>) {
     while status.changed().await.is_ok() {
         // A line break would begin another state.
         let text = status.borrow_and_update().replace('\n', " ");

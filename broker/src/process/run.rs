@@ -1,0 +1,159 @@
+//! Runs a node until a signal stops it.
+
+use std::{io::Write, time::Duration};
+
+use anyhow::Context;
+use cluster::WaitReason;
+use rustix::process::{Resource, getrlimit, setrlimit};
+use security::Protocol;
+use settings::{Config, LiveConfig, join_address};
+use telemetry::Loggers;
+use tokio::{
+    signal::unix::{Signal, SignalKind, signal},
+    time::Instant,
+};
+
+use super::{allocator, service_manager};
+use crate::node::Node;
+
+/// How long threads may take to end what they do when the node has stopped.
+const SHUTDOWN_MAX: Duration = Duration::from_secs(10);
+
+/// The exit code after a second signal.
+const EXIT_INTERRUPTED: i32 = 130;
+
+/// A program that stops a node can send several signals at once. Only a later one ends the process.
+const SIGNALS_TOGETHER: Duration = Duration::from_secs(1);
+
+/// Starts the node, and returns when it has stopped.
+pub fn run(config: &LiveConfig) -> anyhow::Result<()> {
+    let loggers = Loggers::start(config.get().text("log.format").0 == "json");
+    config.get().effective().warn_of_earlier();
+    settings::warn_of_unknown_variables();
+    for warning in config.get().effective().cluster_warnings() {
+        tracing::warn!("{warning}");
+    }
+    raise_file_limit();
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .enable_all()
+        .on_thread_park(allocator::return_unused_memory)
+        .build()?;
+    let ended = runtime.block_on(async {
+        // Signals are handled before the node reports that it is ready. So it always stops properly, even if it is
+        // stopped at once.
+        let mut terminate = signal(SignalKind::terminate()).context("cannot receive SIGTERM")?;
+        let mut interrupt = signal(SignalKind::interrupt()).context("cannot receive SIGINT")?;
+        let mut hangup = signal(SignalKind::hangup()).context("cannot receive SIGHUP")?;
+        // A node of a cluster can wait for the others for long.
+        let waits_for = WaitReason::default();
+        tokio::spawn(service_manager::report_status(waits_for.subscribe()));
+        let node = tokio::select! {
+            node = Node::start(config.clone(), loggers, waits_for) => node?,
+            () = first(&mut terminate, &mut interrupt), if config.get().cluster.is_some() => {
+                tracing::info!("stopped while starting; the next start continues");
+                return Ok(());
+            }
+        };
+        tokio::select! {
+            biased;
+            () = node.wait_for_cluster() => {}
+            () = first(&mut terminate, &mut interrupt) => {
+                node.stop().await;
+                return Ok(());
+            }
+        }
+        announce(&node, &config.get());
+        service_manager::notify(service_manager::READY);
+        loop {
+            tokio::select! {
+                _ = terminate.recv() => break,
+                _ = interrupt.recv() => break,
+                _ = hangup.recv() => {
+                    let config = config.clone();
+                    let reload = tokio::task::spawn_blocking(move || config.reload(false));
+                    if let Ok(Err(error)) = reload.await {
+                        tracing::error!(%error, "cannot reload the settings; nothing was changed");
+                    }
+                }
+            }
+        }
+        service_manager::notify(service_manager::STOPPING);
+        let began = Instant::now();
+        let again = async {
+            while began.elapsed() < SIGNALS_TOGETHER {
+                first(&mut terminate, &mut interrupt).await;
+            }
+        };
+        tokio::select! {
+            () = node.stop() => {}
+            () = again => {
+                tracing::warn!("a second signal ends the process at once; the next start recovers the logs");
+                std::process::exit(EXIT_INTERRUPTED);
+            }
+        }
+        Ok(())
+    });
+    // Threads that still use the key-value store would crash when the process ends. A start that was interrupted may read logs for long.
+    runtime.shutdown_timeout(SHUTDOWN_MAX);
+    ended
+}
+
+/// Waits until one of two signals arrives.
+async fn first(one: &mut Signal, other: &mut Signal) {
+    tokio::select! {
+        _ = one.recv() => {}
+        _ = other.recv() => {}
+    }
+}
+
+/// Raises the soft limit of open files to the hard limit, because each connection and each segment needs an open file.
+/// The soft limit is low only for programs that use `select`.
+fn raise_file_limit() {
+    let mut limit = getrlimit(Resource::Nofile);
+    if limit.current != limit.maximum {
+        limit.current = limit.maximum;
+        if let Err(error) = setrlimit(Resource::Nofile, limit) {
+            tracing::warn!(%error, "cannot raise the limit of open files; raise it for the service if the node runs out of them");
+        }
+    }
+}
+
+/// Prints the addresses of the node with one write. A script may close the standard output after the first line; the
+/// node must not stop because of that.
+fn announce(node: &Node, config: &Config) {
+    let (http, grpc) = (node.http, node.grpc);
+    let listeners: Vec<_> = config.listeners.kafka.iter().zip(&node.kafka).collect();
+    let Some(&(first, kafka)) = listeners.first() else {
+        return;
+    };
+    let all = listeners
+        .iter()
+        .map(|(listener, address)| format!("{}://{address}", listener.name));
+    let all = match listeners.len() {
+        1 => String::new(),
+        _ => format!(" listeners={}", all.collect::<Vec<_>>().join(",")),
+    };
+    let clients = first.advertised.as_ref().map_or_else(
+        || kafka.to_string(),
+        |(host, port)| join_address(host, *port),
+    );
+    let first_steps = match first.protection.protocol {
+        Protocol::Plaintext => format!(
+            "  write:        echo hello | kcat -P -b {clients} -t t1
+  read:         kcat -C -b {clients} -t t1 -o beginning -e -q
+  write later:  echo later | kcat -P -b {clients} -t t1 -H chronos-deliver-after=5s"
+        ),
+        protocol => format!("  clients connect to {clients} with security.protocol={protocol}"),
+    };
+    let version = env!("CARGO_PKG_VERSION");
+    let text = format!(
+        "ready kafka={kafka} http={http} grpc={grpc} version={version}{all}\n{first_steps}\n"
+    );
+    let mut stdout = std::io::stdout().lock();
+    if let Err(error) = stdout
+        .write_all(text.as_bytes())
+        .and_then(|()| stdout.flush())
+    {
+        tracing::warn!(%error, "cannot write to standard output; the node keeps running");
+    }
+}

@@ -365,7 +365,11 @@ impl Input {
         }
         // A large frame is counted when its API is known. Until then, only a little is read.
         let missing = memory_of(buffer).map_or(0, |_| frame::missing(buffer));
-        buffer.reserve(missing.min(FRAME_STEP).max(*read_bytes));
+        // More space would double the buffer of a large frame that already fits.
+        let fits = (1..=buffer.capacity() - buffer.len()).contains(&missing);
+        if !fits || buffer.len() < READ_BYTES_MAX {
+            buffer.reserve(missing.min(FRAME_STEP).max(*read_bytes));
+        }
         let room_left = buffer.capacity() - buffer.len();
         let read = tokio::select! {
             biased;

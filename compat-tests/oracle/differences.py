@@ -30,16 +30,16 @@ class Difference:
         return all(fnmatch.fnmatchcase(value, pattern.replace("[", "[[]")) for value, pattern in pairs)
 
 
-STALE_JOIN = "a member that joins again while it waits: the join it gave up is answered NOT_COORDINATOR, where Kafka never answers it"
-SHARES = "share groups and streams groups are a later step"
+STALE_JOIN = "if a waiting member joins again, its first join gets NOT_COORDINATOR; Kafka never answers that one"
+SHARES = "share groups and streams groups are not supported yet"
 UNKNOWN_TO_BROKER = "a setting of the broker that does not exist is refused; Kafka keeps it for plugins to read"
 TWICE = "a transaction that a request names twice gets the partitions of both; Kafka takes those of the last for both"
 KAFKA_FAILS = "Kafka's handler fails with an exception and never answers"
 ELR = "Kafka writes the cluster's default when it switches eligible leader replicas on; here it is the built-in one"
-UNHANDLED = "Kafka's handler fails with an exception, which the client is told as UNKNOWN_SERVER_ERROR"
-LATER = "nothing acts on this setting yet: it is refused rather than kept without effect"
-WORDS = "why a batch is refused is told in words, where Kafka tells the code alone"
-NOT_ACTED_ON = "a setting that nothing here acts on is not listed: its value would say what is not so"
+UNHANDLED = "Kafka's handler fails with an exception, and the client gets UNKNOWN_SERVER_ERROR"
+LATER = "this setting would have no effect, so it is refused"
+WORDS = "a refused batch gets an error message; Kafka sends only the code"
+NOT_ACTED_ON = "a setting without an effect is not listed, because its value would mislead"
 OUR_BITS = "attribute bits 13 and 14 mark our own frames: a client must not set them"
 CHECKED = "every record of every batch is checked, also of an uncompressed one: a consumer must be able to read it"
 ONCE = "repeated names are described once: a small request must not cause a response of gigabytes"
@@ -48,7 +48,7 @@ LISTED = [
     *(Difference("ApiVersions", "*", f"*.ApiKeys.{key}", reason, "{*", "<absent>") for reason, keys in {
         "there are no delegation tokens": (38, 39, 40, 41),
         SHARES: (76, 77, 78, 79, 88, 89, 90, 91, 92),
-        "Kafka's brokers keep the state of share groups with each other": (83, 84, 85, 86, 87),
+        "Kafka's brokers use these APIs for the state of share groups": (83, 84, 85, 86, 87),
         "voters are chosen automatically, and `chronosctl cluster remove` removes a node": (64, 80, 81),
     }.items() for key in keys),
     *(Difference("ApiVersions", "*", f"*.{where}.{feature}", reason, "{*", "<absent>") for feature, reason in (
@@ -62,7 +62,7 @@ LISTED = [
     Difference("WriteTxnMarkers", "same-partition-twice", "1", KAFKA_FAILS, "'silent'"),
     Difference("AddPartitionsToTxn", "same-transaction-twice", "*", TWICE),
     Difference("AlterConfigs", "same-resource-twice", "1", KAFKA_FAILS, "'silent'"),
-    *(Difference("*", "*", f"*.Configs.{name}", "a setting of our own", "<absent>") for name in ("chronos.*", "flush.policy")),
+    *(Difference("*", "*", f"*.Configs.{name}", "a setting that only ChronosDB has", "<absent>") for name in ("chronos.*", "flush.policy")),
     *(Difference("*", "*", f"*.Configs.min.insync.replicas.{field}", ELR, kafka, chronos) for field, kafka, chronos in (
         ("ConfigSource", "3", "5"), ("Synonyms[0].Source", "3", "5"), ("Synonyms[1]", "{*", "<absent>"))),
     *(Difference(f"{api}AlterConfigs", "broker-unknown-key", "*.Responses.4/*", UNKNOWN_TO_BROKER, kafka, chronos)
@@ -82,15 +82,15 @@ LISTED = [
         ("DescribeConfigs", "topic-twice"), ("DescribeGroups", "same-twice"), ("ConsumerGroupDescribe", "same-unknown-twice"),
         ("ConsumerGroupDescribe", "stable-group"), ("OffsetFetch", "same-partition-twice"), ("DescribeTransactions", "ids-out-of-the-ordinary"))),
     Difference("Metadata", "zero-id-null-name", "*", UNHANDLED),
-    Difference("Metadata", "*", "*.ErrorCode", "a topic that is made on demand is ready at once: no second question", "3", "0"),
+    Difference("Metadata", "*", "*.ErrorCode", "an automatically created topic is ready at once, without a second request", "3", "0"),
     *(Difference("IncrementalAlterConfigs", f"operation-{kind}", "*.ErrorCode", UNHANDLED, "-1", "42") for kind in ("unknown", "negative")),
     *(Difference("IncrementalAlterConfigs", case, "*.ErrorCode", LATER, "0", "40") for case in (
         "throttle-list", "values-of-*-throttled-replicas", "values-of-local-retention-*", "values-of-preallocate", "values-of-remote-log-*",
         "values-of-segment-index-bytes", "values-of-segment-jitter-ms")),
     *(Difference("CreateTopics", f"config-{what}", "*", LATER) for what in ("bool", "throttled", "local-above-total")),
-    *(Difference("CreateTopics", f"timeout-{kind}", "*.ErrorCode", "the topic is made, and is told so", "7", "0") for kind in ("zero", "negative")),
-    Difference("CreateTopics", "names-collide-in-one-request", "*", "names that collide are refused in one request as in two"),
-    *(Difference("DescribeConfigs", "broker-all", f"*.Configs.{name}.*", "one listener and one folder, each at its own place")
+    *(Difference("CreateTopics", f"timeout-{kind}", "*.ErrorCode", "the topic is created, and the response says so", "7", "0") for kind in ("zero", "negative")),
+    Difference("CreateTopics", "names-collide-in-one-request", "*", "colliding names are refused within one request, too"),
+    *(Difference("DescribeConfigs", "broker-all", f"*.Configs.{name}.*", "addresses and folders differ between the two brokers")
       for name in ("listeners", "advertised.listeners", "log.dirs")),
     *(Difference("DescribeConfigs", "broker-all", f"*.Configs.{name}.Value", "a text without a default is empty", "None", "''")
       for name in ("broker.rack", "sasl.oauthbearer.*", "ssl.*")),
@@ -100,10 +100,10 @@ LISTED = [
     Difference("DescribeConfigs", "broker-all", "*.Configs.sasl.*.ConfigType", "a list is described as a text", "7", "2"),
     *(Difference("DescribeConfigs", "broker-all", f"*.Configs.ssl.*certificate*.{field}", "certificates are public, so they are shown", kafka, chronos)
       for field, kafka, chronos in (("IsSensitive", "True", "False"), ("ConfigType", "9", "2"))),
-    Difference("DescribeConfigs", "broker-all", "*.Configs.replica.lag.time.max.ms.Value", "a replica that lags holds up producers for less time", "'30000'", "'10000'"),
+    Difference("DescribeConfigs", "broker-all", "*.Configs.replica.lag.time.max.ms.Value", "a lagging replica delays producers for a shorter time", "'30000'", "'10000'"),
     Difference("DescribeConfigs", "broker-all", "*.Configs.*.ReadOnly", LATER, "False", "True"),
     Difference("DescribeConfigs", "broker-all", "*.Configs.*", NOT_ACTED_ON, "{*", "<absent>"),
-    Difference("DescribeConfigs", "broker-all", "*.Configs.*", "a setting of our own", "<absent>", "{*"),
+    Difference("DescribeConfigs", "broker-all", "*.Configs.*", "a setting that only ChronosDB has", "<absent>", "{*"),
     Difference("DescribeConfigs", "broker-node-id", "*.Synonyms[1]", "node.id has a default here", "<absent>"),
     Difference("DescribeConfigs", "broker-broker-id", "*.broker.id", "Kafka's older name of node.id is not a setting here", "{*", "<absent>"),
     *(Difference("ConsumerGroupHeartbeat", f"offset-fetch-v{v}", "12.*.ErrorCode", UNHANDLED, "-1", "25") for v in (9, 10)),
@@ -168,7 +168,7 @@ def page() -> str:
         if word not in rows[one.api, one.reason]:
             rows[one.api, one.reason].append(word)
     lines = ["## Accepted differences", "",
-             "`compat-tests/oracle` sends the same requests to Apache Kafka 4.3.1 and compares the answers, byte by byte decoded. "
+             "`compat-tests/oracle` sends the same requests to Apache Kafka 4.3.1 and compares the decoded responses. "
              "A row names the cases and the fields (`*`: any) that may differ.", "", "| API | where | why |", "|---|---|---|"]
     for (api, reason), words in sorted(rows.items()):
         joined = ", ".join(words).replace("|", "\\|")

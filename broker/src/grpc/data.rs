@@ -1,4 +1,4 @@
-//! The data of responses: bytes in memory, and parts of segment files, which the kernel sends without a copy.
+//! The data of responses: bytes in memory, and parts of segment files, which the kernel sends without a copy (ADR 17).
 //!
 //! The HTTP/2 library only takes bytes in memory. For a part of a file, [`Data`] gives it slices of a [`PLACEHOLDER`] with the same length, and notes
 //! the part in the [`SocketState`] of the connection. When the library writes the placeholder to the [`Socket`], the socket sends the part of the

@@ -20,9 +20,9 @@ flags="-std=c++20 -ffunction-sections -fdata-sections -fPIC -m64 -w -DNDEBUG=1 -
  -DROCKSDB_AUXV_GETAUXVAL_PRESENT -DROCKSDB_FALLOCATE_PRESENT -DROCKSDB_RANGESYNC_PRESENT -include cstdint -msse4.2 -mpclmul"
 flags=${flags//$'\n'/}
 # The node calls nothing in these files, and the linker drops the functions that refer to them. If it misses a symbol, shorten this list.
-unused='^(tools/|test_util/transaction|table/sst_file_dumper|db/(experimental|repair)|db/db_impl/(compacted|db_impl_(follower|readonly|secondary))'
+unused='^(tools/|test_util/transaction|table/sst_file_dumper|db/(experimental|repair)'
 unused+='|utilities/(agg_merge|backup|blob_db|cache_dump|cassandra|checkpoint|copy_engine|env_mirror|fault_injection|option_change|secondary_index'
-unused+='|simulator_cache|sorted_run|ttl|persistent_cache/(block|volatile)|transactions/[^s])|util/build_version)'
+unused+='|simulator_cache|sorted_run|persistent_cache/(block|volatile)|transactions/[^s])|util/build_version)'
 # These files run for each key, and get -O2. The others get -O1, which compiles faster.
 hot='^(cache/|memory/|memtable/|util/|table/(block_based/|[a-z_]*\.cc)|db/(compaction/compaction_iterator|db_iter|dbformat|memtable|table_cache|version_set|write_))'
 key=$(printf '%s\n' "$version" "$flags" "$unused" "$hot" "$(g++ --version | head -n 1)" | sha256sum | cut -c1-16)

@@ -275,7 +275,9 @@ class Cluster:
         """Returns the node that leads a partition."""
 
         def led() -> int:
-            return max(self.metadata().topics[topic].partitions[partition].leader, 0)
+            # The node that answers may not know a new topic yet.
+            described = self.metadata().topics.get(topic)
+            return max(described.partitions[partition].leader, 0) if described else 0
 
         return self.node(wait_until(f"{topic}-{partition} has a leader", led, IN_SYNC_S))
 

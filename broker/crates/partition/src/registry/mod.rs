@@ -1,4 +1,4 @@
-//! The partitions that are open on this node, and the upkeep of all of them.
+//! The partitions that are open on this node.
 
 mod created_partitions;
 mod deleted;
@@ -9,10 +9,10 @@ pub mod prepare;
 mod reconcile;
 mod removal;
 mod reserve;
+mod upkeep;
 
 use std::{
     collections::{BTreeSet, HashMap},
-    io,
     sync::{Arc, atomic::AtomicBool},
 };
 
@@ -23,22 +23,15 @@ use settings::{Config, LiveConfig, TopicConfig};
 use storage::{
     data_dir::DataDir,
     disk::Disk,
-    log::{FlushPolicy, Log, NeededRecords, Syncer},
-    units::{Offset, PartitionKey, TimestampMs, TopicId},
+    log::{FlushPolicy, Log, Syncer},
+    units::{PartitionKey, TimestampMs, TopicId},
 };
 use telemetry::Metrics;
 use tokio::sync::watch;
-use tracing::{error, info, warn};
 
-use self::{
-    created_partitions::CreatedPartitions,
-    deleted::DeletedFolders,
-    parallel::for_each_parallel,
-    reserve::{Reserve, has_free_reserves},
-};
+use self::{created_partitions::CreatedPartitions, deleted::DeletedFolders, reserve::Reserve};
 use crate::{
     Lease,
-    dedup::flush::flush_all,
     firing::fire_loop::FireHandle,
     held::{accept::PendingSize, key_index::KeyIndex},
     message_ids::MessageIdIndex,
@@ -52,9 +45,6 @@ pub const BUSY_LOG_BYTES: u64 = 64 << 20;
 /// If the flush policy of a log leaves syncs to the system, the broker syncs the log whenever this many bytes are not durable. After a
 /// crash, a start must sync the rest. Without this limit, that took half a second on a busy disk.
 pub const UNSYNCED_BYTES: u64 = 16 << 20;
-
-/// Logs free their preallocated blocks when the disk has less than this many times the reserve left.
-const RESERVES_LOW: u64 = 2;
 
 /// The settings and services that partitions are opened with.
 #[derive(Debug)]
@@ -130,9 +120,6 @@ pub struct Offline {
     /// The reason.
     pub why: String,
 }
-
-/// The number of threads that close partitions. Closing one waits for about a dozen syncs, and the node handles no requests meanwhile.
-const CLOSE_THREADS: usize = 16;
 
 /// The topics and settings that the last reconcile applied. The next one skips topics that have not changed.
 #[derive(Debug, Default)]
@@ -339,141 +326,9 @@ impl Registry {
             .await;
     }
 
-    /// Syncs, checkpoints and closes every log, so that the next start does not have to read them.
-    pub fn close(&self) {
-        // This waits for a reconcile that is under way.
-        self.followed.lock().is_closed = true;
-        let now = self.options.clock.wall();
-        let online = self.online();
-        for_each_parallel(CLOSE_THREADS, &online, |partition| {
-            checkpoint_timers_of(partition, 1, now);
-            if let Err(error) = partition.log().close(now.0) {
-                error!(topic = %partition.topic, partition = partition.key.index, %error,
-                       "closing the log failed; the next start recovers it");
-            }
-        });
-        for_each_parallel(CLOSE_THREADS, &self.following(), |replica| {
-            self.save_ids_at_stop(replica);
-            if let Err(error) = replica.log.close(now.0) {
-                error!(topic = %replica.topic, partition = replica.key.index, %error,
-                       "closing the log failed; the next start recovers it");
-            }
-        });
-        // The logs are closed and durable, so the index need not wait for their syncs.
-        flush_all(&self.options.dedup, &online);
-    }
-
-    /// Writes a checkpoint of each log that has this many bytes since its last one. This limits what a start reads after a crash.
-    pub fn checkpoint_where(&self, bytes: u64) {
-        let now = self.options.clock.wall();
-        for (log, topic, partition) in self.logs() {
-            if let Err(error) = log.checkpoint_if_long(bytes, now.0) {
-                warn!(%topic, partition, %error, "checkpoint failed");
-            }
-        }
-    }
-
-    /// Syncs each log of which this many bytes are not durable. This limits what a start syncs after a crash. Returns whether there was
-    /// such a log.
-    pub fn sync_where(&self, bytes: u64) -> bool {
-        let logs = self.logs().into_iter();
-        logs.filter(|(log, ..)| log.sync_if_long(bytes)).count() > 0
-    }
-
-    /// Writes a checkpoint of the timers of each partition in which this many changed since the last one.
-    pub fn checkpoint_timers(&self, changes: u64) {
-        let now = self.options.clock.wall();
-        for partition in self.online() {
-            checkpoint_timers_of(&partition, changes, now);
-        }
-    }
-
     /// Returns the wall time.
     pub fn now(&self) -> TimestampMs {
         self.options.clock.wall()
-    }
-
-    /// Applies the retention rules to every log. `needed` returns the records of a partition that somebody has not read yet.
-    pub fn retain(&self, needed: &dyn Fn(&Partition) -> Option<NeededRecords>) {
-        for partition in self.online() {
-            let now = self.options.clock.wall();
-            let (needed, start) = (needed(&partition), partition.offsets().log_start);
-            partition.set_needed(needed);
-            // It is interrupted if another node leads the partition by now.
-            if let Err(error) = partition.retain_or_copy_forward(now)
-                && error.kind() != io::ErrorKind::Interrupted
-            {
-                warn!(topic = %partition.topic, partition = partition.key.index, %error, "retention failed");
-            }
-            let end = partition.offsets().log_start;
-            if let Some(first) = needed
-                .map(|needed| needed.from.max(start))
-                .filter(|first| *first < end)
-            {
-                warn!(topic = %partition.topic, partition = partition.key.index, first_offset = first.0, end_offset = end.0,
-                      "retention has removed records that a forward job has not forwarded; raise forward.retention.ms or forward.retention.bytes");
-            }
-        }
-        self.sweep_keys();
-    }
-
-    /// Removes schedule keys without a held record from the index if there may be many.
-    fn sweep_keys(&self) {
-        let online = self.online();
-        let pending = online.iter().map(|p| p.held().size().records).sum();
-        if !self.options.keys.needs_sweep(pending) {
-            return;
-        }
-        let has_keys = |key| !matches!(self.options.keys.is_ahead(key, Offset(0)), Ok(false));
-        let mut is_complete = true;
-        let mut report = |topic: &str, partition: i32, swept: io::Result<usize>| match swept {
-            Ok(0) => {}
-            Ok(keys) => info!(
-                topic,
-                partition, keys, "removed schedule keys without held records"
-            ),
-            Err(error)
-                if matches!(
-                    error.kind(),
-                    io::ErrorKind::Interrupted | io::ErrorKind::TimedOut
-                ) =>
-            {
-                is_complete = false;
-            }
-            Err(error) => {
-                warn!(topic, partition, %error, "cannot remove schedule keys without held records");
-            }
-        };
-        for partition in online.iter().filter(|partition| has_keys(partition.key)) {
-            report(
-                &partition.topic,
-                partition.key.index,
-                partition.held().sweep_keys(),
-            );
-        }
-        for replica in self
-            .following()
-            .iter()
-            .filter(|replica| has_keys(replica.key))
-        {
-            report(
-                &replica.topic,
-                replica.key.index,
-                self.sweep_keys_of(replica),
-            );
-        }
-        // The next retention check repeats a sweep that has met a change of leaders.
-        if is_complete {
-            self.options.keys.finish_sweep();
-        }
-    }
-
-    /// Unlinks removed files whose delay is over.
-    pub fn reap(&self) {
-        let now = self.options.clock.wall();
-        for (log, ..) in self.logs() {
-            log.reap(now.0);
-        }
     }
 
     /// Returns the size of the file system and its free space, in bytes.
@@ -486,28 +341,6 @@ impl Registry {
     /// Returns whether records of clients must be refused, so that held records can still be delivered and cancelled.
     pub fn lacks_space(&self, now: TimestampMs) -> bool {
         self.reserve.is_touched(now, || self.disk_bytes())
-    }
-
-    /// Frees the preallocated blocks of all logs if the disk has little more than the reserve left. Blocks on the disk.
-    pub fn free_preallocated(&self) {
-        let has_enough = |space| has_free_reserves(RESERVES_LOW, space);
-        if self.disk_bytes().is_none_or(has_enough) {
-            return;
-        }
-        for (log, topic, partition) in self.logs() {
-            if let Err(error) = log.free_preallocated() {
-                warn!(%topic, partition, %error, "the log's preallocated blocks could not be freed");
-            }
-        }
-    }
-}
-
-fn checkpoint_timers_of(partition: &Partition, changes: u64, now: TimestampMs) {
-    if let Err(error) = partition.held().checkpoint_timers(changes, now)
-        && error.kind() != io::ErrorKind::TimedOut
-    {
-        warn!(topic = %partition.topic, partition = partition.key.index, %error,
-              "the timers' checkpoint failed; the next start replays more of the log");
     }
 }
 

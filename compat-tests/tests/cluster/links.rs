@@ -1,4 +1,4 @@
-//! Lets a firewall drop the calls of the other nodes to one node, and replays over slow links. `make test-links` runs all cases of slow and blocked links.
+//! Lets a firewall drop the calls of the other nodes to one node, and changes leaders over slow links. `make test-links` runs all cases of slow and blocked links.
 #![expect(clippy::print_stdout, reason = "the times are what the run is for")]
 
 use std::process::Command;
@@ -31,4 +31,9 @@ fn two_nodes_continue_when_they_cannot_call_a_leader() {
 #[test]
 fn a_replay_on_a_new_leader_has_all_acked_records() {
     run_program("replay_failover.py", &[]).unwrap();
+}
+
+#[test]
+fn a_node_that_is_elected_while_it_stops_loses_no_record() {
+    run_program("stop_while_elected.py", &[]).unwrap();
 }

@@ -72,6 +72,8 @@ pub struct ClusterMember {
     state: OnceLock<State>,
     /// Whether the controller has counted this start of the node as alive.
     pub(super) has_started: watch::Sender<bool>,
+    /// Whether this node has begun to hand its partitions over, in order to stop.
+    pub(super) is_stopping: AtomicBool,
     pub(super) file: Mutex<Option<MemberFile>>,
     /// Copies partitions, as soon as they are open.
     replicas: Arc<OnceLock<Arc<ReplicaManager>>>,
@@ -129,6 +131,7 @@ impl ClusterMember {
             knows_data: AtomicBool::new(false),
             state: OnceLock::new(),
             has_started: watch::Sender::new(false),
+            is_stopping: AtomicBool::new(false),
             file: Mutex::default(),
             replicas: Arc::default(),
             calls: OnceLock::new(),

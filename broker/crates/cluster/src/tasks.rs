@@ -1,6 +1,10 @@
 //! The tasks of this node as a member of a cluster, from its start to its stop.
 
-use std::{path::Path, sync::Arc, time::Duration};
+use std::{
+    path::Path,
+    sync::{Arc, atomic::Ordering::SeqCst},
+    time::Duration,
+};
 
 use metadata::{
     Metadata,
@@ -110,8 +114,14 @@ impl ClusterMember {
         }
     }
 
+    /// Returns whether this node takes no more records of producers. The controller can still elect it, but no replica would copy its last records.
+    pub fn is_stopping(&self) -> bool {
+        self.is_stopping.load(SeqCst)
+    }
+
     /// Lets other nodes lead the partitions and the metadata of this one, before it stops.
     pub async fn hand_over(&self) {
+        self.is_stopping.store(true, SeqCst);
         let (Ok(state), Ok(replicas)) = (self.state(), self.replicas()) else {
             return;
         };

@@ -70,7 +70,11 @@ pub(super) async fn append(
             return Outcome::error(index, code);
         }
     };
-    if partition.is_leaving() {
+    let is_stopping = broker
+        .member
+        .as_ref()
+        .is_some_and(|member| member.is_stopping());
+    if is_stopping || partition.is_leaving() {
         expect_retry();
         return Outcome::error(index, Kafka::NotLeaderOrFollower);
     }

@@ -223,24 +223,27 @@ impl ReplicaManager {
         self.node
     }
 
-    /// Returns the leader epochs of the partitions that another node can lead, each with that node.
+    /// Returns the leader epochs of this node's partitions that another node can lead, each with that node. They are those of the metadata: a
+    /// partition takes records before `led` has it.
     pub fn next_leaders(&self) -> Vec<(LeaderEpochOf, i32)> {
         let image = self.metadata.image();
         let nodes = image.nodes();
         let drained: Vec<i32> = image.drained_nodes().collect();
-        let led = self.led.read();
-        let moving = led.iter().filter_map(|(key, led)| {
-            let mut rules = rules_of(&image, *key)?;
-            rules.isr.retain(|node| *node != self.node);
-            let next = election::best(&rules, &nodes, &drained)?;
-            let epoch = LeaderEpochOf {
-                topic: key.topic,
-                partition: key.index,
-                epoch: led.epoch.0,
-            };
-            Some((epoch, next))
-        });
-        moving.collect()
+        let mut moving = Vec::new();
+        for topic in image.topics.values() {
+            let partitions = (0i32..).zip(&topic.partitions);
+            for (partition, state) in partitions.filter(|(_, state)| state.leader == self.node) {
+                let mut rules = image.rules(topic, state);
+                rules.isr.retain(|node| *node != self.node);
+                let epoch = LeaderEpochOf {
+                    topic: topic.id,
+                    partition,
+                    epoch: state.leader_epoch,
+                };
+                moving.extend(election::best(&rules, &nodes, &drained).map(|next| (epoch, next)));
+            }
+        }
+        moving
     }
 
     pub(super) fn led(&self, key: PartitionKey) -> Option<Arc<LedPartition>> {

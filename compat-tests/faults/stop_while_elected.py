@@ -1,0 +1,66 @@
+#!/usr/bin/env python3
+"""Makes a node a leader while it stops. On slow links, the last records that it would ack with acks=1 reach no other replica."""
+
+from __future__ import annotations
+
+import signal
+import tempfile
+import time
+from pathlib import Path
+from typing import Any
+
+from common import KafkaError, NewTopic, producer, read_all, wait_until
+from nodes import Cluster, Speed
+
+# The node that stops has a replica of both. It leads the first, whose records are not committed, so that it needs seconds to stop.
+SLOW, TOPIC = "slow", "orders"
+WAIT_S = 60
+
+
+def main() -> None:
+    """Checks that each acked record is in the topic."""
+    # A leader waits for its records for half of the session timeout.
+    settings, speed = ["cluster.session.timeout.ms=6000"], Speed(round_trip_ms=100)
+    with tempfile.TemporaryDirectory(prefix="stop-while-elected-") as scratch, Cluster(Path(scratch), settings, speed=speed) as cluster:
+        cluster.formed()
+        controller = cluster.controller()
+        stopping, behind = cluster.others(controller)
+        replicas = {SLOW: [stopping.number, controller.number, behind.number], TOPIC: [controller.number, stopping.number]}
+        for topic, nodes in replicas.items():
+            cluster.admin.create_topics([NewTopic(topic, 1, replica_assignment=[nodes])])[topic].result(WAIT_S)
+        acked: list[bytes] = []
+
+        def answered(error: KafkaError | None, message: Any) -> None:
+            if not error and message.topic() == TOPIC:
+                acked.append(message.value())
+
+        p = producer(cluster.bootstrap, **{"enable.idempotence": False, "acks": "1", "linger.ms": 0})
+
+        def send(topic: str) -> None:
+            p.produce(topic, str(time.monotonic_ns()), on_delivery=answered)
+            p.poll(0.005)
+
+        for topic in replicas:
+            send(topic)
+        assert p.flush(WAIT_S) == 0
+        cluster.cut((behind.number, stopping.number, "replication"))
+        send(SLOW)
+        assert p.flush(WAIT_S) == 0 and stopping.process
+        stopping.process.send_signal(signal.SIGTERM)
+        wait_until("the node begins to stop", lambda: stopping.log_since(0, "stopping"), WAIT_S)
+        controller.ctl("cluster", "move", f"{TOPIC}-0", "--to", f"{stopping.number},{controller.number}")
+        deadline = time.monotonic() + WAIT_S
+        while stopping.running():
+            assert time.monotonic() < deadline, "the node does not stop"
+            send(TOPIC)
+        cluster.heal()
+        assert p.flush(WAIT_S) == 0
+
+        def lost() -> set[bytes]:
+            return set(acked) - {message.value() for message in read_all(cluster.bootstrap, TOPIC, seconds=WAIT_S).values()}
+
+        wait_until(f"all {len(acked)} acked records can be read", lambda: not lost(), WAIT_S / 2, 0.5)
+
+
+if __name__ == "__main__":
+    main()

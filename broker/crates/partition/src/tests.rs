@@ -346,6 +346,26 @@ async fn a_leader_that_leaves_takes_no_records_until_its_next_epoch() {
     world.produce(&[(vec![], "v")]).unwrap();
 }
 
+/// The loop still waits to try the partition of the first epoch again when this node leads in the third.
+#[tokio::test(start_paused = true)]
+async fn a_retry_of_an_earlier_epoch_does_not_stop_deliveries() {
+    let mut world = leading();
+    let id = world.hold(T0 + 10);
+    replicate(&world, FIRST);
+    world.disk.set_capacity(Some(world.disk.used_bytes()));
+    world.tick(T0 + 10);
+    assert!(world.delivered_ids().is_empty());
+    world.disk.set_capacity(None);
+    let log = world.partition.step_down(SECOND).unwrap();
+    take_over(&mut world, &log, THIRD);
+    world.tick(T0 + 10);
+    // Nothing but the events of the loop follows.
+    tokio::time::sleep(std::time::Duration::from_secs(2)).await;
+    world.fire_loop.turn();
+    replicate(&world, THIRD);
+    assert_eq!(world.delivered_ids(), [id]);
+}
+
 /// Records stay held while another node leads. The loops do not try again and again to fire them.
 #[tokio::test]
 async fn a_deposed_leader_fires_nothing() {

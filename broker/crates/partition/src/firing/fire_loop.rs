@@ -15,7 +15,7 @@ use std::{
 
 use futures::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use scheduler::{Clock, NextDue, TimingWheel};
-use storage::units::{PartitionKey, TimestampMs};
+use storage::units::{LeaderEpoch, PartitionKey, TimestampMs};
 use tokio_util::sync::CancellationToken;
 use tracing::error;
 
@@ -46,10 +46,17 @@ const HOLDS_BYTES_MAX: usize = 8 << 20;
 pub use self::inbox::FireHandle;
 use self::inbox::Inbox;
 
+/// A partition in one leader epoch. An event of an earlier epoch must not keep the partition waiting in a later one.
+type EpochKey = (PartitionKey, LeaderEpoch);
+
+fn epoch_key(partition: &Partition) -> EpochKey {
+    (partition.key, partition.leader_epoch())
+}
+
 /// An event that the loop waits for, besides due times.
 enum Event {
     /// The oldest uncommitted records of a partition are committed, or never will be (false).
-    Committed(Arc<Partition>, bool),
+    Committed(Arc<Partition>, EpochKey, bool),
     /// A FIRE frame is committed, so its records are visible; or it never will be.
     Fired {
         frame: FiredFrame,
@@ -58,9 +65,9 @@ enum Event {
         by_disk: bool,
     },
     /// It is time to try a partition again.
-    Retry(Arc<Partition>),
+    Retry(Arc<Partition>, EpochKey),
     /// It is time to read records again that the disk did not return.
-    RetryUnreadable(Arc<Partition>),
+    RetryUnreadable(Arc<Partition>, EpochKey),
 }
 
 /// A partition with committed held records.
@@ -92,14 +99,14 @@ pub struct FireLoop {
     deadlines: TimingWheel<PartitionKey>,
     tracked: HashMap<PartitionKey, Tracked>,
     /// Partitions with uncommitted records, each with a `Committed` to come.
-    awaited: HashSet<PartitionKey>,
+    awaited: HashSet<EpochKey>,
     /// Partitions with a FIRE frame whose records are due, but that is not committed. Records that become due meanwhile go into the next frame: under
     /// load, frames become larger, not more, as in a group commit.
-    firing: HashSet<PartitionKey>,
+    firing: HashSet<EpochKey>,
     /// Partitions that could not fire, each with a `Retry` to come.
-    retrying: HashSet<PartitionKey>,
+    retrying: HashSet<EpochKey>,
     /// Partitions with records that the disk did not return, each with a `RetryUnreadable` to come.
-    unreadable: HashSet<PartitionKey>,
+    unreadable: HashSet<EpochKey>,
     events: FuturesUnordered<BoxFuture<'static, Event>>,
     show: ShowHandle,
     holds: HoldCache,
@@ -186,7 +193,7 @@ impl FireLoop {
     }
 
     fn await_commit(&mut self, frame: FiredFrame, by_disk: bool) {
-        self.firing.insert(frame.partition.key);
+        self.firing.insert((frame.partition.key, frame.end.epoch));
         self.events.push(
             async move {
                 let committed = frame.partition.committed(frame.end).await.is_ok();
@@ -202,8 +209,8 @@ impl FireLoop {
 
     fn on_event(&mut self, event: Event) {
         match event {
-            Event::Committed(partition, committed) => {
-                self.awaited.remove(&partition.key);
+            Event::Committed(partition, key, committed) => {
+                self.awaited.remove(&key);
                 if committed {
                     self.track(&partition);
                 }
@@ -214,7 +221,7 @@ impl FireLoop {
                 by_disk,
             } => {
                 let partition = &frame.partition;
-                self.firing.remove(&partition.key);
+                self.firing.remove(&(partition.key, frame.end.epoch));
                 self.track(partition);
                 if committed {
                     let now = self.clock.wall();
@@ -226,13 +233,13 @@ impl FireLoop {
                     frame.count_fired(now);
                 }
             }
-            Event::RetryUnreadable(partition) => {
-                self.unreadable.remove(&partition.key);
+            Event::RetryUnreadable(partition, key) => {
+                self.unreadable.remove(&key);
                 partition.held().retry_unreadable();
                 self.track(&partition);
             }
-            Event::Retry(partition) => {
-                self.retrying.remove(&partition.key);
+            Event::Retry(partition, key) => {
+                self.retrying.remove(&key);
                 self.track(&partition);
             }
         }
@@ -255,7 +262,8 @@ impl FireLoop {
                 None
             }
         };
-        let waits = self.firing.contains(&key) || self.retrying.contains(&key);
+        let in_epoch = epoch_key(partition);
+        let waits = self.firing.contains(&in_epoch) || self.retrying.contains(&in_epoch);
         if let Some(next) = next.filter(|_| !waits) {
             let fire_at = self.fire_time(partition, next, now).fire_at(next.due);
             let partition = Arc::clone(partition);
@@ -268,14 +276,14 @@ impl FireLoop {
             self.tracked.insert(key, tracked);
         }
         if let Some(at) = partition.held().uncommitted_front()
-            && self.awaited.insert(key)
+            && self.awaited.insert(in_epoch)
         {
             let at = partition.in_epoch(at);
             let partition = Arc::clone(partition);
             self.events.push(
                 async move {
                     let committed = partition.committed(at).await.is_ok();
-                    Event::Committed(partition, committed)
+                    Event::Committed(partition, in_epoch, committed)
                 }
                 .boxed(),
             );
@@ -353,16 +361,18 @@ impl FireLoop {
     }
 
     fn retry_unreadable(&mut self, partition: &Arc<Partition>) {
-        if self.unreadable.insert(partition.key) {
-            let event = Event::RetryUnreadable(Arc::clone(partition));
+        let key = epoch_key(partition);
+        if self.unreadable.insert(key) {
+            let event = Event::RetryUnreadable(Arc::clone(partition), key);
             self.send_after(READ_AGAIN_AFTER, event);
         }
     }
 
     /// Tries a partition again after a while.
     fn retry(&mut self, partition: &Arc<Partition>) {
-        if self.retrying.insert(partition.key) {
-            self.send_after(RETRY_AFTER, Event::Retry(Arc::clone(partition)));
+        let key = epoch_key(partition);
+        if self.retrying.insert(key) {
+            self.send_after(RETRY_AFTER, Event::Retry(Arc::clone(partition), key));
         }
     }
 

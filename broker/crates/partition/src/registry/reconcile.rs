@@ -277,7 +277,12 @@ impl Registry {
                 self.options.fire.watch(&partition);
                 return Ok(Slot::Online(partition));
             }
-            Some(Slot::Online(partition)) => partition.step_down(*epoch)?,
+            Some(Slot::Online(partition)) => {
+                let log = partition.step_down(*epoch)?;
+                // The fire loop drops the partition then. It would keep its files open until the next record is due.
+                self.options.fire.watch(&partition);
+                log
+            }
             Some(Slot::Following(replica)) => {
                 replica.preparation.stop();
                 Arc::clone(&replica.log)

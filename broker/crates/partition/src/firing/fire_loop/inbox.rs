@@ -7,7 +7,7 @@ use scheduler::Clock;
 use storage::units::PartitionKey;
 use tokio::sync::Notify;
 
-use super::FireLoop;
+use super::{EpochKey, FireLoop, epoch_key};
 use crate::{
     Partition,
     firing::{fired_ahead::FiredFrame, show_loop::ShowLoop},
@@ -21,7 +21,7 @@ pub struct FireHandle(pub(super) Arc<[Inbox]>);
 #[derive(Debug, Default)]
 pub(super) struct Inbox {
     /// Partitions whose held records changed.
-    partitions: Mutex<HashMap<PartitionKey, Arc<Partition>>>,
+    partitions: Mutex<HashMap<EpochKey, Arc<Partition>>>,
     /// FIRE frames that were not durable when their records were due. Only frames that were fired ahead can be among them.
     late: Mutex<Vec<FiredFrame>>,
     /// Notified when a partition or a frame was added.
@@ -37,8 +37,8 @@ impl FireHandle {
     /// Tells the fire loop of a partition that its held records changed.
     pub fn watch(&self, partition: &Arc<Partition>) {
         if let Some(inbox) = self.inbox(partition.key) {
-            let partition = Arc::clone(partition);
-            inbox.partitions.lock().insert(partition.key, partition);
+            let key = epoch_key(partition);
+            inbox.partitions.lock().insert(key, Arc::clone(partition));
             inbox.changed.notify_one();
         }
     }

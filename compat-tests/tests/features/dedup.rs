@@ -447,6 +447,36 @@ async fn a_first_batch_that_waits_in_vain_for_a_transaction_is_not_overtaken() {
     assert_eq!(values(&broker, "t"), pairs(&[(2, "first"), (3, "second")]));
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_batch_that_waits_for_a_transaction_gets_the_time_of_its_append() {
+    let broker = Broker::start(&[]).unwrap();
+    let settings = [("message.timestamp.type", "LogAppendTime")];
+    client::create_topic(&broker.kafka, "t", &settings)
+        .await
+        .unwrap();
+    let producer = transactional(&broker, "tx");
+    producer.begin_transaction().unwrap();
+    send_in(&producer, "aborted", "x");
+    let batch = batch(None, &[("waits", Some("x"), None)], Compression::None);
+    let (address, request) = (
+        broker.kafka.clone(),
+        frame(0, 7, &produce_body("t", &batch)),
+    );
+    let waiting = tokio::task::spawn_blocking(move || send_within(&address, &request, 3 * TIMEOUT));
+    // The time of the request and that of its append must differ.
+    tokio::time::sleep(Duration::from_millis(300)).await;
+    let aborted_at = tool::now_ms();
+    producer.abort_transaction(TIMEOUT).unwrap();
+    let Reaction::Answered(answer) = waiting.await.unwrap().unwrap() else {
+        panic!("no response");
+    };
+    let mut answer = bytes::Bytes::from(answer).slice(4..);
+    let response = ProduceResponse::decode(&mut answer, 7).unwrap();
+    let partition = &response.responses[0].partition_responses[0];
+    assert_eq!(partition.error_code, 0);
+    assert!(partition.log_append_time_ms >= aborted_at, "{partition:?}");
+}
+
 /// While a transaction is open, a record of another producer with one of its message ids must wait. The end of the
 /// transaction decides whether it is a duplicate.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -87,19 +87,24 @@ pub(super) async fn append(
         expect_retry();
         return Outcome::error(index, Kafka::NotEnoughReplicas);
     }
-    let now = broker.now();
-    let rules = rules(request, &partition, &config, now);
     let bytes = records.as_ref().map_or(0, bytes::Bytes::len);
-    let batch = ProducedBatch {
-        registry: &broker.registry,
-        partition: &partition,
-        config: &config,
-        rules: &rules,
-        guard,
-        acks_all: acks == ACKS_ALL,
-        now,
+    let (now, result) = loop {
+        let now = broker.now();
+        let batch = ProducedBatch {
+            registry: &broker.registry,
+            partition: &partition,
+            config: &config,
+            rules: &rules(request, &partition, &config, now),
+            guard,
+            acks_all: acks == ACKS_ALL,
+            now,
+        };
+        let result = batch.append(records.clone(), request.deadline).await;
+        if let Some(result) = result.transpose() {
+            break (now, result);
+        }
     };
-    match batch.append(records, request.deadline).await {
+    match result {
         Ok(appended) => {
             let unit = appended.unit;
             let is_new = unit.duplicate_of.is_none();

@@ -14,12 +14,12 @@ use crate::{
 };
 
 impl ProducedBatch<'_> {
-    /// Appends a batch with message ids. If a duplicate depends on an open transaction of another producer, waits for its end.
+    /// Appends a batch with message ids. If a duplicate depends on an open transaction of another producer, waits for its end and returns `None`.
     pub(super) async fn append_without_duplicates(
         &self,
         checked: Checked,
         deadline: Instant,
-    ) -> Result<AppendedBatch, ProduceError> {
+    ) -> Result<Option<AppendedBatch>, ProduceError> {
         let Checked {
             batch,
             held,
@@ -39,7 +39,7 @@ impl ProducedBatch<'_> {
                 // The log recognizes a retry by its sequence, whatever its message ids are.
                 let mut accepted = self.without(&mut whole, &ids, &IdLookup::default())?;
                 accepted.oldest = oldest;
-                return self.attempt(accepted, count, None)?.into_result();
+                return self.attempt(accepted, count, None)?.into_result().map(Some);
             }
             let stored = partition.stored_ids(&ids.found)?;
             // Most message ids are new. The append itself finds out if one is not.
@@ -54,7 +54,7 @@ impl ProducedBatch<'_> {
             let attempt = if found.undecided {
                 Attempt::Undecided
             } else if answer.is_some() && !header.has_producer_id() {
-                return Ok(self.only_duplicates(&found));
+                return Ok(Some(self.only_duplicates(&found)));
             } else {
                 let mut accepted = self.without(&mut whole, &ids, &found)?;
                 accepted.answer = answer;
@@ -68,13 +68,14 @@ impl ProducedBatch<'_> {
                 self.attempt(accepted, count, Some(&once))?
             };
             match attempt {
-                Attempt::Appended(appended) => return Ok(appended),
+                Attempt::Appended(appended) => return Ok(Some(appended)),
                 Attempt::Full(error) if !is_first => return Err(error),
                 // A batch that is too large may fit without its duplicates.
                 Attempt::Full(_) | Attempt::Outdated => {}
                 Attempt::Undecided => {
                     let ended = timeout_at(deadline, ended).await;
                     ended.map_err(|_late| ProduceError::Undecided)?;
+                    return Ok(None);
                 }
             }
             is_first = false;

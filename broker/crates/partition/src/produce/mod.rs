@@ -102,19 +102,20 @@ impl Attempt {
 }
 
 impl ProducedBatch<'_> {
-    /// Appends the records. Waits until `deadline` if an open transaction decides whether one of them is a duplicate.
+    /// Appends the records. If an open transaction decides whether one of them is a duplicate, waits until `deadline` for its end, and returns
+    /// `None`. The caller then tries again with the current time, from which the dedup window counts.
     pub async fn append(
         &self,
         records: Option<Bytes>,
         deadline: Instant,
-    ) -> Result<AppendedBatch, ProduceError> {
+    ) -> Result<Option<AppendedBatch>, ProduceError> {
         let checked = records::check_produce(records, self.rules)?;
         if !checked.ids.found.is_empty() {
             return self.append_without_duplicates(checked, deadline).await;
         }
         let count = checked.batch.header.records_count;
-        self.attempt(accept::accept(checked), count, None)?
-            .into_result()
+        let attempt = self.attempt(accept::accept(checked), count, None)?;
+        attempt.into_result().map(Some)
     }
 
     /// Appends what is left of a batch of `count` records, if it fits.

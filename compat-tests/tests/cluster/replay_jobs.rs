@@ -180,3 +180,33 @@ async fn records_are_appended_once_while_leaders_are_killed() {
     all.sort_unstable();
     assert!(all.into_iter().eq(0..RECORDS), "{}", cluster.logs());
 }
+
+/// A node that stops gets no metadata any more, so it cannot wait until the progress of its job is saved.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_owner_of_a_running_job_stops_without_waiting_for_the_metadata() {
+    let mut cluster = Nodes::start(&[]).unwrap();
+    let bootstrap = cluster.bootstrap();
+    let replicas: [&[i32]; 4] = [&[1, 2, 3]; 4];
+    create(&bootstrap, "source", &replicas).await;
+    create(&bootstrap, "target", &replicas).await;
+    cluster.in_sync().await.unwrap();
+    fill(&bootstrap, "source").await;
+    let start = format!("start source --into target --job copy --records-per-second {RATE}");
+    job(&cluster.brokers[1], &start);
+    reaches(&cluster, 1, "copy", 100).await;
+    let begun = std::time::Instant::now();
+    assert!(cluster.brokers[0].stop().unwrap().success());
+    // A proposal without an answer fails after 15 s.
+    let took = begun.elapsed();
+    assert!(
+        took < Duration::from_secs(10),
+        "{took:?}\n{}",
+        cluster.logs()
+    );
+    reaches(&cluster, 1, "copy", RECORDS.into()).await;
+    let rest = format!("{},{}", cluster.brokers[1].kafka, cluster.brokers[2].kafka);
+    let copied = read(&rest, "target", PARTITIONS);
+    let mut all: Vec<_> = copied.into_values().flatten().collect();
+    all.sort_unstable();
+    assert!(all.into_iter().eq(0..RECORDS), "{}", cluster.logs());
+}

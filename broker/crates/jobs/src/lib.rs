@@ -3,3 +3,6 @@
 pub mod forward;
 pub mod page_token;
 pub mod replay;
+
+/// How long a node that stops waits for the progress of a job to be saved. In a cluster it gets no metadata any more, so it may never learn the result.
+const LAST_SAVE_MAX: std::time::Duration = std::time::Duration::from_secs(1);

@@ -32,8 +32,6 @@ const SAVE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The interval at which a node checks whether it must run the workers.
 const OWNER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a node that stops waits for the progress to be saved. If it is not, retention keeps records a little longer.
-const LAST_SAVE_MAX: Duration = Duration::from_secs(1);
 
 /// Where the workers find this node.
 #[derive(Clone, Debug)]
@@ -176,9 +174,9 @@ impl ForwardJobs {
             supervised.stop.cancel();
         }
         while tasks.join_next().await.is_some() {}
-        // A node of a cluster that stops gets no metadata any more, so it never learns that the progress is saved.
+        // If the progress is not saved, retention keeps records a little longer.
         if is_owner {
-            let _ = tokio::time::timeout(LAST_SAVE_MAX, self.save_progress()).await;
+            let _ = tokio::time::timeout(crate::LAST_SAVE_MAX, self.save_progress()).await;
         }
     }
 

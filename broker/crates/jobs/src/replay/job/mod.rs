@@ -60,7 +60,7 @@ pub struct ReplayJobs {
     /// The progress of the jobs that this node runs. It is newer than the one in the metadata.
     live: Arc<Mutex<HashMap<String, JobProgress>>>,
     /// Notified when a job of this node made progress or ended.
-    told: Arc<Notify>,
+    progress_changed: Arc<Notify>,
 }
 
 impl ReplayJobs {
@@ -69,7 +69,7 @@ impl ReplayJobs {
         Self {
             partitions: Partitions::new(context),
             live: Arc::default(),
-            told: Arc::default(),
+            progress_changed: Arc::default(),
         }
     }
 
@@ -105,7 +105,7 @@ impl ReplayJobs {
         let either = async {
             tokio::select! {
                 _ = changed => {}
-                () = self.told.notified() => {}
+                () = self.progress_changed.notified() => {}
             }
         };
         // After the timeout the caller looks anyway.

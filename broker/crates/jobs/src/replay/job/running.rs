@@ -97,7 +97,7 @@ impl ReplayJobs {
             }
         }
         self.live.lock().remove(&id);
-        self.told.notify_waiters();
+        self.progress_changed.notify_waiters();
         id
     }
 
@@ -113,7 +113,7 @@ impl ReplayJobs {
             warn!(job = job.id, why, "a replay job waits");
             progress.waits_for = why;
         }
-        self.told.notify_waiters();
+        self.progress_changed.notify_waiters();
     }
 
     async fn save_progress(
@@ -128,8 +128,17 @@ impl ReplayJobs {
             progress,
             ended,
         });
-        self.partitions.context.metadata.propose(advance).await?;
-        self.told.notify_waiters();
+        let context = &self.partitions.context;
+        let too_late = async {
+            context.stopped.cancelled().await;
+            sleep(crate::LAST_SAVE_MAX).await;
+        };
+        tokio::select! {
+            saved = context.metadata.propose(advance) => drop(saved?),
+            // The job continues from an earlier position, as after a crash.
+            () = too_late => {}
+        }
+        self.progress_changed.notify_waiters();
         Ok(())
     }
 

@@ -13,6 +13,7 @@ from common import KafkaError, NewTopic, producer, read_all, wait_until
 from nodes import Cluster, Speed
 
 # The node that stops has a replica of both. It leads the first, whose records are not committed, so that it needs seconds to stop.
+# The next replica of the first topic lacks its last record, so the third must lead.
 SLOW, TOPIC = "slow", "orders"
 WAIT_S = 60
 
@@ -25,13 +26,13 @@ def main() -> None:
         cluster.formed()
         controller = cluster.controller()
         stopping, behind = cluster.others(controller)
-        replicas = {SLOW: [stopping.number, controller.number, behind.number], TOPIC: [controller.number, stopping.number]}
+        replicas = {SLOW: [stopping.number, behind.number, controller.number], TOPIC: [controller.number, stopping.number]}
         for topic, nodes in replicas.items():
             cluster.admin.create_topics([NewTopic(topic, 1, replica_assignment=[nodes])])[topic].result(WAIT_S)
         acked: list[bytes] = []
 
         def answered(error: KafkaError | None, message: Any) -> None:
-            if not error and message.topic() == TOPIC:
+            if not error:
                 acked.append(message.value())
 
         p = producer(cluster.bootstrap, **{"enable.idempotence": False, "acks": "1", "linger.ms": 0})
@@ -57,7 +58,8 @@ def main() -> None:
         assert p.flush(WAIT_S) == 0
 
         def lost() -> set[bytes]:
-            return set(acked) - {message.value() for message in read_all(cluster.bootstrap, TOPIC, seconds=WAIT_S).values()}
+            read = (read_all(cluster.bootstrap, topic, seconds=WAIT_S) for topic in replicas)
+            return set(acked) - {message.value() for messages in read for message in messages.values()}
 
         wait_until(f"all {len(acked)} acked records can be read", lambda: not lost(), WAIT_S / 2, 0.5)
 

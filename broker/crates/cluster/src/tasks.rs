@@ -126,28 +126,32 @@ impl ClusterMember {
             return;
         };
         let session = self.config.timeouts.session;
-        let moving = replicas.next_leaders();
-        let epochs: Vec<_> = moving.iter().map(|(epoch, _)| *epoch).collect();
-        if !replicas
-            .drain(epochs)
-            .await
-            .is_ok_and(|left| left.is_empty())
-        {
+        let epochs = replicas.next_leaders(&[]).into_iter().map(|(of, _)| of);
+        let uncommitted = replicas.drain(epochs.collect()).await;
+        if !uncommitted.as_ref().is_ok_and(Vec::is_empty) {
             info!("this node stops before all its records are committed");
         }
-        let partitions: Vec<_> = moving
+        let partitions: Vec<_> = replicas
+            .next_leaders(&uncommitted.unwrap_or_default())
             .iter()
             .map(|(of, next)| ((of.topic, of.partition), of.epoch, *next))
             .collect();
         if !partitions.is_empty() {
-            let count = partitions.len();
-            let request = self.control(ControlRequest::HandOver(partitions));
-            if let Ok(ControlResponse::Done { .. }) = timeout(session, request).await {
-                info!(
-                    partitions = count,
-                    "other nodes lead the partitions of this one"
-                );
-            }
+            let request = async {
+                let request = ControlRequest::HandOver(partitions.clone());
+                if let ControlResponse::Done { version } = self.control(request).await {
+                    state.metadata.applied(version).await;
+                }
+            };
+            // The metadata has the result, also after a timeout.
+            let _ = timeout(session, request).await;
+            let image = state.metadata.image();
+            let states = partitions
+                .iter()
+                .filter_map(|(id, ..)| image.partition(*id));
+            let kept = states.filter(|state| state.leader == self.node_id).count();
+            let moved = partitions.len() - kept;
+            info!(moved, kept, "handed partitions over to other nodes");
         }
         if state.metadata.is_leader() {
             state.metadata.transfer_leadership(session).await;

@@ -1,6 +1,6 @@
 //! A partition that this node leads, and how far its other replicas are.
 
-use std::{ops::ControlFlow, sync::Arc, time::Duration};
+use std::{cmp::Reverse, ops::ControlFlow, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
@@ -160,7 +160,7 @@ impl LedPartition {
         Ok(outcome)
     }
 
-    /// Returns the response to a fetch that was judged. Waits until there is something that the replica does not know.
+    /// Returns the response to a fetch that was validated. Waits until there is something that the replica does not know.
     pub(super) async fn fetch(
         &self,
         request: &FetchRequest,
@@ -313,6 +313,12 @@ impl LedPartition {
         let (log, now) = (self.leader_log(), millis(self.started));
         replicas.await_confirmation(self.partition.confirmations().requested(), now);
         replicas.proposed().is_some() || replicas.wants_change(nodes, log, now)
+    }
+
+    /// Sorts replicas so that those with the most records come first.
+    pub(super) fn sort_by_progress(&self, replicas: &mut [i32]) {
+        let state = self.state();
+        replicas.sort_by_key(|node| Reverse(state.replicas.synced_by(*node)));
     }
 
     /// Returns the replicas that lack records, each with their number.

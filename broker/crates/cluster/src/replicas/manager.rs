@@ -224,8 +224,8 @@ impl ReplicaManager {
     }
 
     /// Returns the leader epochs of this node's partitions that another node can lead, each with that node. They are those of the metadata: a
-    /// partition takes records before `led` has it.
-    pub fn next_leaders(&self) -> Vec<(LeaderEpochOf, i32)> {
+    /// partition takes records before `led` has it. In the `uncommitted` epochs, of equally good nodes the one with the most records is chosen.
+    pub fn next_leaders(&self, uncommitted: &[LeaderEpochOf]) -> Vec<(LeaderEpochOf, i32)> {
         let image = self.metadata.image();
         let nodes = image.nodes();
         let drained: Vec<i32> = image.drained_nodes().collect();
@@ -240,6 +240,13 @@ impl ReplicaManager {
                     partition,
                     epoch: state.leader_epoch,
                 };
+                let key = PartitionKey {
+                    topic: topic.id,
+                    index: partition,
+                };
+                if let Some(led) = self.led(key).filter(|_| uncommitted.contains(&epoch)) {
+                    led.sort_by_progress(&mut rules.replicas);
+                }
                 moving.extend(election::best(&rules, &nodes, &drained).map(|next| (epoch, next)));
             }
         }

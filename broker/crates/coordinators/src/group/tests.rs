@@ -362,6 +362,36 @@ fn members_that_do_not_sync_in_time_are_removed() {
 }
 
 #[test]
+fn a_static_member_with_a_rebalance_timeout_of_zero_does_not_block_the_coordinator() {
+    let mut world = World::new();
+    let request = JoinRequest {
+        rebalance_timeout_ms: 0,
+        ..Client::fixed("a").asks(false)
+    };
+    let dynamic = JoinRequest {
+        rebalance_timeout_ms: 0,
+        ..Client::new().asks(false)
+    };
+    let mut answers = [request, dynamic].map(|request| {
+        let decided = world.shard.join(&request, world.now);
+        world.perform(decided)
+    });
+    // The dynamic member leaves after the first rebalance, and the static one does not join the second.
+    let decided = world.shard.on_deadline(world.now).unwrap();
+    world.perform(decided);
+    let who = Identity {
+        member: answers[1].try_recv().unwrap().member_id.to_string(),
+        instance: None,
+    };
+    world.leave(who).unwrap();
+    let deadlines = std::iter::from_fn(|| world.shard.on_deadline(world.now));
+    assert!(deadlines.take(100).count() < 100);
+    assert_eq!(world.state(), "PreparingRebalance");
+    world.pass(i64::from(SESSION_MS) + 1);
+    assert_eq!(world.state(), "Empty");
+}
+
+#[test]
 fn a_static_member_comes_back_without_a_rebalance() {
     for can_skip in [false, true] {
         let mut world = World::new();

@@ -230,7 +230,7 @@ impl ClassicGroup {
         let protocol_before = self.protocol.clone();
         self.replace(old, new, context);
         self.update(new, request, tell);
-        self.heard_of(new, context);
+        self.renew_session(new, context);
         if !self.is(State::Stable) || self.select_protocol() != protocol_before {
             return self.changed(context);
         }

@@ -284,7 +284,7 @@ impl ClassicGroup {
     }
 
     /// Restarts the session of a member.
-    pub(super) fn heard_of(&mut self, id: &str, context: &mut ClassicContext<'_>) {
+    pub(super) fn renew_session(&mut self, id: &str, context: &mut ClassicContext<'_>) {
         if let Some(member) = self.members.get_mut(id) {
             member.is_new = false;
             let session = i64::from(member.session_timeout_ms);
@@ -296,20 +296,20 @@ impl ClassicGroup {
     pub(super) fn loaded(&mut self, context: &mut ClassicContext<'_>) {
         let ids: Vec<_> = self.members.keys().cloned().collect();
         for id in ids {
-            self.heard_of(&id, context);
+            self.renew_session(&id, context);
         }
     }
 
     /// Returns the members for the response to their leader.
     fn joined_members(&self) -> Vec<join_group_response::JoinGroupResponseMember> {
         let protocol = self.protocol.as_deref();
-        let told = |member: &Member| {
+        let to_response = |member: &Member| {
             join_group_response::JoinGroupResponseMember::default()
                 .with_member_id(text(&member.id))
                 .with_group_instance_id(member.instance.as_deref().map(text))
                 .with_metadata(member.metadata(protocol))
         };
-        self.members.values().map(told).collect()
+        self.members.values().map(to_response).collect()
     }
 
     /// Returns the response to a join. The leader's response has all members.

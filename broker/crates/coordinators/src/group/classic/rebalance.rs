@@ -7,6 +7,9 @@ use kafka_compat::protocol::{error::ResponseError as Kafka, messages::SyncGroupR
 use super::{ClassicContext, ClassicGroup, State, Step, refused_join};
 use crate::group::deadline::Deadline;
 
+/// The shortest further wait for static members. Clients choose the rebalance timeout, and with 0 the deadline would be over again and again.
+const WAIT_AGAIN_MS_MIN: i64 = 1_000;
+
 impl ClassicGroup {
     /// Begins a rebalance after a member joined, left or changed.
     pub(super) fn changed(&mut self, context: &mut ClassicContext<'_>) -> Step {
@@ -36,12 +39,11 @@ impl ClassicGroup {
         if self.has_all_joined() {
             return self.complete_join(context);
         }
-        self.wait_for_joins(context);
+        self.wait_for_joins(self.rebalance_timeout_ms(), context);
         Step::default()
     }
 
-    fn wait_for_joins(&mut self, context: &mut ClassicContext<'_>) {
-        let timeout = self.rebalance_timeout_ms();
+    fn wait_for_joins(&mut self, timeout: i64, context: &mut ClassicContext<'_>) {
         self.join_left_ms = 0;
         context.set(Deadline::Join(self.id.clone()), timeout);
     }
@@ -93,7 +95,8 @@ impl ClassicGroup {
         }
         if !self.elect_joined_leader() && !self.members.is_empty() {
             // No member joined. Their sessions will end.
-            self.wait_for_joins(context);
+            let timeout = self.rebalance_timeout_ms().max(WAIT_AGAIN_MS_MIN);
+            self.wait_for_joins(timeout, context);
             return Step::default();
         }
         self.generation = self.generation.checked_add(1).unwrap_or(1);
@@ -119,7 +122,7 @@ impl ClassicGroup {
                 // know that.
                 member.answer_join(answer);
             }
-            self.heard_of(&id, context);
+            self.renew_session(&id, context);
             self.pending_syncs.insert(id);
         }
         let timeout = self.rebalance_timeout_ms();
@@ -176,7 +179,7 @@ impl ClassicGroup {
             }
         }
         for id in answered {
-            self.heard_of(&id, context);
+            self.renew_session(&id, context);
         }
     }
 

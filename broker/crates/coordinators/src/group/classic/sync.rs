@@ -72,7 +72,7 @@ impl ClassicGroup {
             State::Stable => {
                 self.synced(&id, context);
                 drop(tell.send(self.assigned(&id)));
-                self.heard_of(&id, context);
+                self.renew_session(&id, context);
             }
         }
         Ok(Sync { answer, step })
@@ -115,12 +115,12 @@ impl ClassicGroup {
         let ids: Vec<_> = self.members.keys().cloned().collect();
         for id in ids {
             let answer = self.assigned(&id);
-            let told = self
+            let answered = self
                 .members
                 .get_mut(&id)
                 .is_some_and(|m| m.answer_sync(answer));
-            if told {
-                self.heard_of(&id, context);
+            if answered {
+                self.renew_session(&id, context);
             }
         }
         self.go(State::Stable, context.now);
@@ -141,11 +141,11 @@ impl ClassicGroup {
         match self.state {
             State::Empty => Err(Kafka::UnknownMemberId),
             State::PreparingRebalance => {
-                self.heard_of(&who.member, context);
+                self.renew_session(&who.member, context);
                 Err(Kafka::RebalanceInProgress)
             }
             State::CompletingRebalance | State::Stable => {
-                self.heard_of(&who.member, context);
+                self.renew_session(&who.member, context);
                 Ok(())
             }
         }

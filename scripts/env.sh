@@ -1,8 +1,8 @@
 # shellcheck shell=bash
 # This file is sourced by make. It sets the path of RocksDB's prebuilt library, and the build folder of CI machines.
-cd "$(dirname "${BASH_SOURCE[0]}")/.." || exit 1
+cd "$(dirname "${BASH_SOURCE[0]}")/.." || return 1
 cache="${XDG_CACHE_HOME:-$HOME/.cache}/chronosdb"
-rocksdb=$(scripts/rocksdb-prebuild.sh) || exit 1
+rocksdb=$(scripts/rocksdb-prebuild.sh) || return 1
 export ROCKSDB_LIB_DIR="$rocksdb" ROCKSDB_STATIC=1
 # With OpenSSL's static library, `chronosctl` runs on machines without OpenSSL.
 openssl=$(pkg-config --variable=libdir openssl)

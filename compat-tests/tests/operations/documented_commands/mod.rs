@@ -269,7 +269,7 @@ fn the_page_on_troubleshooting() {
 async fn the_page_on_forwarding() {
     let kafka = KafkaPeer::start(&["num.partitions=1"]).await.unwrap();
     let mut shell = Shell::start();
-    shell.other = Some(("localhost:9093", kafka.address()));
+    shell.other = Some(("localhost:19092", kafka.address()));
     check_examples(&shell, &page("docs/beside-kafka.md"));
 }
 

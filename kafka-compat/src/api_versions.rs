@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_judged_as_kafka_does() {
+    fn names_are_validated_as_kafka_does() {
         for name in ["a", "apache-kafka-java", "4.3.1", "a--b"] {
             assert!(is_name(name), "{name}");
         }

@@ -280,7 +280,7 @@ fn identifier<'a>(id: Option<&'a [u8]>, name: &str) -> Result<Option<&'a [u8]>, 
     if (1..=ID_LEN_MAX).contains(&len) {
         return Ok(id);
     }
-    let why = format!("header {name} has {len} bytes, allowed are 1 to {ID_LEN_MAX}");
+    let why = format!("header {name} has {len} bytes; allowed sizes: 1 to {ID_LEN_MAX}");
     Err(HeaderRefused::Malformed(why))
 }
 

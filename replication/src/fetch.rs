@@ -1,4 +1,4 @@
-//! A fetch between replicas, and how the leader judges it.
+//! A fetch between replicas, and how the leader validates it.
 
 use serde::{Deserialize, Serialize};
 
@@ -82,7 +82,7 @@ pub enum FetchRefusal {
     NotAReplica,
 }
 
-/// Judges a fetch. Only one that leads to [`FetchOutcome::Append`] counts as progress of the replica.
+/// Validates a fetch. Only one that leads to [`FetchOutcome::Append`] counts as progress of the replica.
 pub fn validate(
     request: &FetchRequest,
     partition: &PartitionState,
@@ -151,7 +151,7 @@ pub(crate) mod tests {
         }
     }
 
-    fn judge_with(
+    fn validate_with(
         request: &FetchRequest,
         partition: &PartitionState,
     ) -> Result<FetchOutcome, FetchRefusal> {
@@ -161,8 +161,8 @@ pub(crate) mod tests {
         validate(request, partition, &nodes(3, &[]), &epochs, &LOG)
     }
 
-    fn judge_in_epoch_5(request: &FetchRequest) -> Result<FetchOutcome, FetchRefusal> {
-        judge_with(request, &PartitionState::new(&[1, 2], 2))
+    fn validate_in_epoch_5(request: &FetchRequest) -> Result<FetchOutcome, FetchRefusal> {
+        validate_with(request, &PartitionState::new(&[1, 2], 2))
     }
 
     #[test]
@@ -171,7 +171,7 @@ pub(crate) mod tests {
             leader_epoch: 4,
             ..fetch(100)
         };
-        let refused = judge_in_epoch_5(&late);
+        let refused = validate_in_epoch_5(&late);
         assert_eq!(refused, Err(FetchRefusal::FencedLeaderEpoch));
     }
 
@@ -181,7 +181,7 @@ pub(crate) mod tests {
             broker_epoch: 2,
             ..fetch(100)
         };
-        assert_eq!(judge_in_epoch_5(&late), Err(FetchRefusal::NotAReplica));
+        assert_eq!(validate_in_epoch_5(&late), Err(FetchRefusal::NotAReplica));
     }
 
     #[test]
@@ -191,10 +191,13 @@ pub(crate) mod tests {
             ..fetch(100)
         };
         let diverging = |epoch, end| Ok(FetchOutcome::Diverging(EpochEnd { epoch, end }));
-        assert_eq!(judge_in_epoch_5(&last_epoch(5)), Ok(FetchOutcome::Append));
-        assert_eq!(judge_in_epoch_5(&last_epoch(4)), diverging(3, 90));
-        assert_eq!(judge_in_epoch_5(&last_epoch(3)), diverging(3, 90));
-        assert_eq!(judge_in_epoch_5(&fetch(120)), diverging(5, 110));
+        assert_eq!(
+            validate_in_epoch_5(&last_epoch(5)),
+            Ok(FetchOutcome::Append)
+        );
+        assert_eq!(validate_in_epoch_5(&last_epoch(4)), diverging(3, 90));
+        assert_eq!(validate_in_epoch_5(&last_epoch(3)), diverging(3, 90));
+        assert_eq!(validate_in_epoch_5(&fetch(120)), diverging(5, 110));
     }
 
     /// Found by the simulator: the leader had removed its records up to the end of a deposed leader's log, which then kept other records there.
@@ -209,28 +212,28 @@ pub(crate) mod tests {
             ..LOG
         };
         let partition = PartitionState::new(&[1, 2], 2);
-        let judged = |last_epoch| {
+        let validated = |last_epoch| {
             let request = FetchRequest {
                 last_epoch: Some(last_epoch),
                 ..fetch(20)
             };
             validate(&request, &partition, &nodes(2, &[]), &epochs, &log)
         };
-        assert_eq!(judged(5), Ok(FetchOutcome::Append));
-        assert_eq!(judged(1), Ok(FetchOutcome::BelowFirstKept));
+        assert_eq!(validated(5), Ok(FetchOutcome::Append));
+        assert_eq!(validated(1), Ok(FetchOutcome::BelowFirstKept));
     }
 
     #[test]
     fn a_new_replica_starts_at_the_first_kept_segment() {
         assert_eq!(
-            judge_in_epoch_5(&fetch(0)),
+            validate_in_epoch_5(&fetch(0)),
             Ok(FetchOutcome::BelowFirstKept)
         );
         let empty = FetchRequest {
             last_epoch: None,
             ..fetch(20)
         };
-        assert_eq!(judge_in_epoch_5(&empty), Ok(FetchOutcome::Append));
+        assert_eq!(validate_in_epoch_5(&empty), Ok(FetchOutcome::Append));
     }
 
     /// C started anew at 100 and copied nothing yet. An unclean election made a leader of B, whose log ended at 50. If C's fetch counted as progress, C would be
@@ -248,7 +251,7 @@ pub(crate) mod tests {
                 last_epoch: None,
                 ..fetch(offset)
             };
-            assert_eq!(judge_with(&empty, &partition), Ok(expected), "{offset}");
+            assert_eq!(validate_with(&empty, &partition), Ok(expected), "{offset}");
         }
     }
 
@@ -259,6 +262,6 @@ pub(crate) mod tests {
             last_epoch: None,
             ..fetch(100)
         };
-        assert_eq!(judge_in_epoch_5(&empty), Ok(FetchOutcome::Append));
+        assert_eq!(validate_in_epoch_5(&empty), Ok(FetchOutcome::Append));
     }
 }

@@ -1,4 +1,4 @@
-//! The controller judges an ISR that a leader proposes (Kafka's `AlterPartition`).
+//! The controller validates an ISR that a leader proposes (Kafka's `AlterPartition`).
 
 use serde::{Deserialize, Serialize};
 

@@ -74,10 +74,10 @@ pub(super) async fn run(
         ConfigCommand::Get { names, changed } => {
             let answer = client.get_config(pb::GetConfigRequest { names }).await;
             let settings = answer.map_err(grpc::to_error)?.into_inner().settings;
-            let told = settings
+            let reported = settings
                 .into_iter()
                 .filter(|setting| !changed || setting.source() != pb::SettingSource::Default);
-            let rows = told.map(|setting| Row {
+            let rows = reported.map(|setting| Row {
                 source: source(setting.source()),
                 setting: setting.name,
                 value: setting.value,
@@ -90,8 +90,8 @@ pub(super) async fn run(
             let answer = client
                 .reload_config(pb::ReloadConfigRequest { dry_run })
                 .await;
-            let told = answer.map_err(grpc::to_error)?.into_inner();
-            let rows: Vec<ChangeRow> = told
+            let reported = answer.map_err(grpc::to_error)?.into_inner();
+            let rows: Vec<ChangeRow> = reported
                 .changes
                 .into_iter()
                 .map(|change| ChangeRow {
@@ -115,7 +115,7 @@ pub(super) async fn run(
                     "overridden settings keep the value that a client set",
                 );
             }
-            if told.file.is_empty() {
+            if reported.file.is_empty() {
                 output::note(format, "the node was started without a configuration file");
             }
             if dry_run {

@@ -323,18 +323,18 @@ impl Cluster {
         let there = answer
             .topics
             .into_iter()
-            .filter(|told| told.error_code == 0);
-        let topics = there.map(|told| {
+            .filter(|reported| reported.error_code == 0);
+        let topics = there.map(|reported| {
             let topic = TopicInfo {
-                id: told.topic_id,
-                partitions: told.partitions.len(),
-                elections: told
+                id: reported.topic_id,
+                partitions: reported.partitions.len(),
+                elections: reported
                     .partitions
                     .iter()
                     .map(|p| i64::from(p.leader_epoch))
                     .sum(),
             };
-            (told.name.unwrap_or_default().to_string(), topic)
+            (reported.name.unwrap_or_default().to_string(), topic)
         });
         Ok(topics.collect())
     }

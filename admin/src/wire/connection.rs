@@ -217,9 +217,9 @@ impl Connection {
             frame.with_context(|| format!("no response from {} to {name}", self.endpoint))?;
         let header = R::Response::header_version(version);
         let reading = || format!("cannot read the response of {} to {name}", self.endpoint);
-        let told = ResponseHeader::decode(&mut frame, header).with_context(reading)?;
+        let response_header = ResponseHeader::decode(&mut frame, header).with_context(reading)?;
         ensure!(
-            told.correlation_id == self.next_answer,
+            response_header.correlation_id == self.next_answer,
             "{} sent responses in the wrong order",
             self.endpoint
         );

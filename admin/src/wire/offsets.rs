@@ -66,10 +66,10 @@ impl Cluster {
                 .with_replica_id((-1).into())
                 .with_topics(topics.collect());
             let answer = self.broker(leader).await?.ask_up_to(&request, 7).await?;
-            for told in answer.topics {
-                for partition in told.partitions {
+            for reported in answer.topics {
+                for partition in reported.partitions {
                     let place = TopicPartition {
-                        topic: told.name.to_string(),
+                        topic: reported.name.to_string(),
                         partition: partition.partition_index,
                     };
                     let code = Code(partition.error_code);

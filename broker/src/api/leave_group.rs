@@ -50,13 +50,13 @@ pub(super) async fn handle(
         Ok(each) if version < 3 => answer.with_error_code(each.first().map_or(0, group_id::code)),
         Ok(each) => {
             let members = request.members.into_iter().zip(&each);
-            let told = members.map(|(member, left)| {
+            let responses = members.map(|(member, left)| {
                 MemberResponse::default()
                     .with_member_id(member.member_id)
                     .with_group_instance_id(member.group_instance_id)
                     .with_error_code(group_id::code(left))
             });
-            answer.with_members(told.collect())
+            answer.with_members(responses.collect())
         }
     }
 }

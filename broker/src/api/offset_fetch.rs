@@ -180,7 +180,7 @@ fn named(
     (group, is_stable): (&str, bool),
     topics: &[OffsetFetchRequestTopics],
 ) -> Result<Vec<OffsetFetchResponseTopics>, Kafka> {
-    let mut told = Vec::with_capacity(topics.len());
+    let mut responses = Vec::with_capacity(topics.len());
     for asked in topics {
         let answer = OffsetFetchResponseTopics::default()
             .with_topic_id(asked.topic_id)
@@ -219,9 +219,9 @@ fn named(
                     .collect()
             }
         };
-        told.push(answer.with_partitions(partitions));
+        responses.push(answer.with_partitions(partitions));
     }
-    Ok(told)
+    Ok(responses)
 }
 
 fn all(
@@ -243,7 +243,7 @@ fn all(
         }
     }
     let visible = all.into_iter().filter(|(name, _)| caller.sees_topic(name));
-    let told = visible.filter_map(|(name, committed)| {
+    let responses = visible.filter_map(|(name, committed)| {
         let id = image.topics.get(name.as_str()).map(|topic| topic.id);
         // A topic without an id was deleted, so the response cannot name it.
         let id = if version >= BY_ID {
@@ -270,7 +270,7 @@ fn all(
             .with_partitions(partitions);
         Some(topic)
     });
-    Ok(told.collect())
+    Ok(responses.collect())
 }
 
 fn none(partition: i32) -> OffsetFetchResponsePartitions {

@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_judged_as_kafka_does() {
+    fn names_are_validated_as_kafka_does() {
         for good in [
             "t",
             "a.b_c-D9",

@@ -100,7 +100,7 @@ async fn take_part_here(
     partitions: Vec<(String, i32)>,
     support: Support,
 ) -> Vec<((String, i32), Result<(), Kafka>)> {
-    let told = |code: Kafka| match code {
+    let for_client = |code: Kafka| match code {
         Kafka::ProducerFenced => Kafka::InvalidProducerEpoch,
         Kafka::TransactionAbortable if support == Support::Verified => Kafka::InvalidTxnState,
         code => code,
@@ -111,12 +111,14 @@ async fn take_part_here(
         }
         return match broker.transactions.verify(id, producer, &partitions) {
             Ok(each) => {
-                let each = each.into_iter().map(|verified| verified.map_err(told));
+                let each = each
+                    .into_iter()
+                    .map(|verified| verified.map_err(for_client));
                 partitions.into_iter().zip(each).collect()
             }
             Err(code) => {
                 let refused = partitions.into_iter();
-                refused.map(|p| (p, Err(told(code)))).collect()
+                refused.map(|p| (p, Err(for_client(code)))).collect()
             }
         };
     }
@@ -132,7 +134,7 @@ async fn take_part_here(
                 left -= 1;
                 tokio::time::sleep(RETRY_AFTER).await;
             }
-            added => break added.map_err(told),
+            added => break added.map_err(for_client),
         }
     };
     partitions.into_iter().map(|p| (p, added)).collect()

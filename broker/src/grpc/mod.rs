@@ -184,7 +184,6 @@ pub async fn serve(
     let measure = Measure::new(broker.metrics.rpc().clone(), methods()?);
     let cut = stopped.clone();
     let drained = async move {
-        // An error means that the sender was dropped, because the node has stopped.
         stopped.cancelled().await;
         for name in names.into_iter().chain([""]) {
             health

@@ -38,7 +38,7 @@ fn all_differences_to_kafka_with_security_are_listed() {
 
 /// Compares only some of the sets that `make oracle` compares.
 #[test]
-fn random_acls_are_judged_as_by_kafka() {
+fn random_acls_are_validated_as_by_kafka() {
     oracle(&["--part", "acls", "--acl-sets", "500"]);
 }
 

@@ -97,7 +97,7 @@ impl Controller {
             {
                 self.fence(env, node);
             }
-            Message::ProposeIsr(proposal) => self.judge_isr(env, proposal),
+            Message::ProposeIsr(proposal) => self.validate_isr(env, proposal),
             _ => {}
         }
     }
@@ -182,7 +182,7 @@ impl Controller {
         });
     }
 
-    fn judge_isr<S>(&mut self, env: &mut Env<S>, proposal: IsrProposal) {
+    fn validate_isr<S>(&mut self, env: &mut Env<S>, proposal: IsrProposal) {
         let mut partition = self.image.partition.clone();
         match isr_change::change_isr(&mut partition, &self.image.nodes, &proposal) {
             Ok(()) => {

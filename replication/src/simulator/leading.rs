@@ -29,7 +29,7 @@ pub(super) struct Leading {
     /// Fetches that wait for something new, each with its time.
     waiting: BTreeMap<NodeId, (FetchRequest, Millis)>,
     /// The high watermark that each follower was told.
-    told: BTreeMap<NodeId, Offset>,
+    sent_watermark: BTreeMap<NodeId, Offset>,
     /// Frames that were appended ahead of their due time.
     withheld: VecDeque<(Offset, Millis)>,
     confirm: u64,
@@ -48,7 +48,7 @@ impl Leading {
             takeover: Takeover::begin(first_fire, now),
             began_at,
             waiting: BTreeMap::new(),
-            told: BTreeMap::new(),
+            sent_watermark: BTreeMap::new(),
             withheld: VecDeque::new(),
             confirm: 0,
             proposed_at: 0,
@@ -74,9 +74,13 @@ impl Leading {
     }
 
     fn has_news(&self, request: &FetchRequest, since: Millis, log: &Offsets, now: Millis) -> bool {
-        let told = self.told.get(&request.node).copied().unwrap_or(-1);
+        let sent_watermark = self
+            .sent_watermark
+            .get(&request.node)
+            .copied()
+            .unwrap_or(-1);
         request.offset < log.log_end
-            || told < log.high_watermark
+            || sent_watermark < log.high_watermark
             || request.confirmed < self.confirm
             || now - since >= FETCH_WAIT_MS
     }
@@ -88,7 +92,7 @@ impl<L: SimulatedLog> Node<L> {
             return;
         };
         let (node, offsets) = (request.node, log.offsets());
-        let judged = match (&mut process.part, &process.image) {
+        let validated = match (&mut process.part, &process.image) {
             (Part::Leader(leading), Some(image)) => {
                 let (partition, nodes) = (&image.partition, &image.nodes);
                 fetch::validate(&request, partition, nodes, log.epochs(), &offsets)
@@ -96,7 +100,7 @@ impl<L: SimulatedLog> Node<L> {
             }
             _ => Err(fetch::FetchRefusal::FencedLeaderEpoch),
         };
-        match judged {
+        match validated {
             Ok((leading, FetchOutcome::Append)) => {
                 leading.replicas.fetched(&request, offsets.log_end, env.now);
                 leading.waiting.insert(node, (request, env.now));
@@ -340,7 +344,7 @@ impl<L: SimulatedLog> Node<L> {
                 self.settings.fetch_frames_max,
             );
             let response = respond(&request, &offsets, leading.confirm, FetchOutcome::Append);
-            leading.told.insert(node, offsets.high_watermark);
+            leading.sent_watermark.insert(node, offsets.high_watermark);
             env.send(self.id, node, Message::Response(response, units.ok()));
         }
     }

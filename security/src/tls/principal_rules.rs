@@ -53,7 +53,7 @@ impl FromStr for PrincipalRules {
 fn parse_rule(text: &str) -> Result<(Rule, &str), String> {
     let malformed = || {
         format!(
-            "'{text}' is not a rule; allowed are DEFAULT and RULE:pattern/replacement/, optionally followed by L or U"
+            "'{text}' is not a rule; allowed values: DEFAULT and RULE:pattern/replacement/, optionally followed by L or U"
         )
     };
     let up_to_comma = |text| str::split_once(text, ',').unwrap_or((text, ""));

@@ -143,16 +143,16 @@ pub(super) async fn run(
     match command {
         ClusterCommand::Info => {
             let answer = client.get_cluster(pb::GetClusterRequest {}).await;
-            let told = answer.map_err(grpc::to_error)?.into_inner();
+            let response = answer.map_err(grpc::to_error)?.into_inner();
             let row = ClusterRow {
-                cluster: told.cluster_id,
-                controller: told.controller,
-                nodes: told.node_count,
-                topics: told.topic_count,
-                partitions: told.partition_count,
-                metadata_version: told.metadata_version,
+                cluster: response.cluster_id,
+                controller: response.controller,
+                nodes: response.node_count,
+                topics: response.topic_count,
+                partitions: response.partition_count,
+                metadata_version: response.metadata_version,
                 // A release without levels sends none.
-                level: told.level.max(1),
+                level: response.level.max(1),
             };
             output::rows(format, &[row])?;
         }
@@ -162,13 +162,13 @@ pub(super) async fn run(
         ClusterCommand::Health => return health::run(client, format).await,
         ClusterCommand::Raft => {
             let answer = client.get_raft_status(pb::GetRaftStatusRequest {}).await;
-            let told = answer.map_err(grpc::to_error)?.into_inner();
+            let response = answer.map_err(grpc::to_error)?.into_inner();
             let row = RaftRow {
-                leader: told.leader,
-                term: told.term,
-                log_end: told.log_end,
-                applied: told.applied,
-                voters: told.voters,
+                leader: response.leader,
+                term: response.term,
+                log_end: response.log_end,
+                applied: response.applied,
+                voters: response.voters,
             };
             output::rows(format, &[row])?;
         }

@@ -71,8 +71,8 @@ impl Group {
         }
     }
 
-    fn classic(told: &classic::DescribedGroup, coordinator: i32) -> Self {
-        let members = told.members.iter().map(|member| Member {
+    fn classic(reported: &classic::DescribedGroup, coordinator: i32) -> Self {
+        let members = reported.members.iter().map(|member| Member {
             id: member.member_id.to_string(),
             instance: member.group_instance_id.as_ref().map(ToString::to_string),
             client: member.client_id.to_string(),
@@ -81,16 +81,16 @@ impl Group {
             assigned: assignment::places(&member.member_assignment),
         });
         Self {
-            protocol: told.protocol_type.to_string(),
-            state: told.group_state.to_string(),
-            assignor: told.protocol_data.to_string(),
+            protocol: reported.protocol_type.to_string(),
+            state: reported.group_state.to_string(),
+            assignor: reported.protocol_data.to_string(),
             members: Some(members.collect()),
-            ..Self::empty(&told.group_id, "classic", coordinator)
+            ..Self::empty(&reported.group_id, "classic", coordinator)
         }
     }
 
-    fn consumer(told: &consumer::DescribedGroup, coordinator: i32) -> Self {
-        let members = told.members.iter().map(|member| Member {
+    fn consumer(reported: &consumer::DescribedGroup, coordinator: i32) -> Self {
+        let members = reported.members.iter().map(|member| Member {
             id: member.member_id.to_string(),
             instance: member.instance_id.as_ref().map(ToString::to_string),
             client: member.client_id.to_string(),
@@ -104,15 +104,15 @@ impl Group {
         });
         Self {
             protocol: "consumer".into(),
-            state: told.group_state.to_string(),
-            assignor: told.assignor_name.to_string(),
+            state: reported.group_state.to_string(),
+            assignor: reported.assignor_name.to_string(),
             members: Some(members.collect()),
-            ..Self::empty(&told.group_id, "consumer", coordinator)
+            ..Self::empty(&reported.group_id, "consumer", coordinator)
         }
     }
 
-    fn share(told: &share::DescribedGroup, coordinator: i32) -> Self {
-        let members = told.members.iter().map(|member| Member {
+    fn share(reported: &share::DescribedGroup, coordinator: i32) -> Self {
+        let members = reported.members.iter().map(|member| Member {
             id: member.member_id.to_string(),
             instance: None,
             client: member.client_id.to_string(),
@@ -126,17 +126,17 @@ impl Group {
         });
         Self {
             protocol: "share".into(),
-            state: told.group_state.to_string(),
-            assignor: told.assignor_name.to_string(),
+            state: reported.group_state.to_string(),
+            assignor: reported.assignor_name.to_string(),
             members: Some(members.collect()),
-            ..Self::empty(&told.group_id, "share", coordinator)
+            ..Self::empty(&reported.group_id, "share", coordinator)
         }
     }
 }
 
 /// Returns a client's address without the slash that Java brokers put before it.
-fn host(told: &StrBytes) -> String {
-    told.trim_start_matches('/').to_owned()
+fn host(reported: &StrBytes) -> String {
+    reported.trim_start_matches('/').to_owned()
 }
 
 fn places<'a, T: 'a>(
@@ -145,10 +145,10 @@ fn places<'a, T: 'a>(
     partitions: impl Fn(&T) -> &Vec<i32>,
 ) -> BTreeSet<TopicPartition> {
     let mut places = BTreeSet::new();
-    for told in topics {
-        for partition in partitions(told) {
+    for reported in topics {
+        for partition in partitions(reported) {
             places.insert(TopicPartition {
-                topic: name(told),
+                topic: name(reported),
                 partition: *partition,
             });
         }
@@ -164,15 +164,15 @@ pub(super) async fn all(cluster: &mut Cluster) -> anyhow::Result<Vec<Group>> {
         let listed = connection.ask(&ListGroupsRequest::default()).await?;
         Code(listed.error_code).ok()?;
         let mut of_kind = std::collections::BTreeMap::<String, Vec<Group>>::new();
-        for told in listed.groups {
+        for reported in listed.groups {
             // Before version 5 of the response, all groups are classic.
-            let kind = match told.group_type.to_lowercase() {
+            let kind = match reported.group_type.to_lowercase() {
                 kind if kind.is_empty() => "classic".to_owned(),
                 kind => kind,
             };
-            let mut group = Group::empty(&told.group_id, &kind, broker);
-            group.protocol = told.protocol_type.to_string();
-            group.state = told.group_state.to_string();
+            let mut group = Group::empty(&reported.group_id, &kind, broker);
+            group.protocol = reported.protocol_type.to_string();
+            group.state = reported.group_state.to_string();
             of_kind.entry(kind).or_default().push(group);
         }
         for (kind, listed) in of_kind {
@@ -203,19 +203,25 @@ async fn described(
                 .groups
                 .iter()
                 .filter(|group| *group.group_state != *DEAD && !Code(group.error_code).is_denied());
-            there.map(|told| Group::classic(told, broker)).collect()
+            there
+                .map(|reported| Group::classic(reported, broker))
+                .collect()
         }
         "consumer" => {
             let request = ConsumerGroupDescribeRequest::default().with_group_ids(ids);
             let answer = connection.ask(&request).await?;
             let there = answer.groups.iter().filter(|group| group.error_code == 0);
-            there.map(|told| Group::consumer(told, broker)).collect()
+            there
+                .map(|reported| Group::consumer(reported, broker))
+                .collect()
         }
         "share" => {
             let request = ShareGroupDescribeRequest::default().with_group_ids(ids);
             let answer = connection.ask(&request).await?;
             let there = answer.groups.iter().filter(|group| group.error_code == 0);
-            there.map(|told| Group::share(told, broker)).collect()
+            there
+                .map(|reported| Group::share(reported, broker))
+                .collect()
         }
         _ => listed.to_vec(),
     })
@@ -245,9 +251,9 @@ pub(super) async fn one(cluster: &mut Cluster, id: &str) -> anyhow::Result<Optio
         let answer = cluster
             .ask_coordinator(key, (&request, i16::MAX), code)
             .await?;
-        if let Some(told) = answer.groups.first().filter(|_| !is_not_it(code(&answer))) {
+        if let Some(reported) = answer.groups.first().filter(|_| !is_not_it(code(&answer))) {
             code(&answer).ok()?;
-            return Ok(Some(Group::consumer(told, coordinator)));
+            return Ok(Some(Group::consumer(reported, coordinator)));
         }
     }
     let request = DescribeGroupsRequest::default().with_groups(ids.clone());
@@ -257,18 +263,22 @@ pub(super) async fn one(cluster: &mut Cluster, id: &str) -> anyhow::Result<Optio
     let answer = cluster
         .ask_coordinator(key, (&request, i16::MAX), code)
         .await?;
-    let told = answer.groups.first();
-    if let Some(told) = told.filter(|told| !is_not_it(code(&answer)) && *told.group_state != *DEAD)
+    let reported = answer.groups.first();
+    if let Some(reported) =
+        reported.filter(|reported| !is_not_it(code(&answer)) && *reported.group_state != *DEAD)
     {
         code(&answer).ok()?;
-        return Ok(Some(Group::classic(told, coordinator)));
+        return Ok(Some(Group::classic(reported, coordinator)));
     }
     let connection = cluster.broker(coordinator).await?;
     if connection.offers::<ShareGroupDescribeRequest>() {
         let request = ShareGroupDescribeRequest::default().with_group_ids(ids);
         let answer = connection.ask(&request).await?;
-        let told = answer.groups.first().filter(|told| told.error_code == 0);
-        return Ok(told.map(|told| Group::share(told, coordinator)));
+        let reported = answer
+            .groups
+            .first()
+            .filter(|reported| reported.error_code == 0);
+        return Ok(reported.map(|reported| Group::share(reported, coordinator)));
     }
     Ok(None)
 }

@@ -27,10 +27,10 @@ pub(super) async fn committed(
         .await?;
     code(&answer).ok()?;
     let mut committed = BTreeMap::new();
-    for told in answer.topics {
-        for partition in told.partitions {
+    for reported in answer.topics {
+        for partition in reported.partitions {
             let place = TopicPartition {
-                topic: told.name.to_string(),
+                topic: reported.name.to_string(),
                 partition: partition.partition_index,
             };
             // -1 means that there is no committed offset.
@@ -49,8 +49,8 @@ pub(super) async fn ends(
 ) -> anyhow::Result<BTreeMap<TopicPartition, i64>> {
     let places: BTreeSet<&TopicPartition> = places.into_iter().collect();
     let asked: Vec<_> = places.into_iter().map(|p| (p.clone(), LATEST)).collect();
-    let told = cluster.offsets(&asked).await?;
-    let ends = told
+    let reported = cluster.offsets(&asked).await?;
+    let ends = reported
         .into_iter()
         .filter_map(|(place, end)| Some((place, end.ok()?)));
     Ok(ends.collect())

@@ -170,7 +170,7 @@ async fn plan(
                 let (first, end) = (*first, *end);
                 let of_time = match times.get(place) {
                     Some(Err(code)) => Err(code.to_string()),
-                    told => Ok(told.and_then(|told| told.ok())),
+                    reported => Ok(reported.and_then(|reported| reported.ok())),
                 };
                 of_time.and_then(|of_time| next(goal, before, of_time, Bounds { first, end }))
             }
@@ -273,9 +273,9 @@ async fn commit(cluster: &mut Cluster, group: &str, rows: &mut [Row]) -> anyhow:
         .await
         .context("cannot commit")?;
     let mut codes = HashMap::new();
-    for told in answer.topics {
-        for partition in told.partitions {
-            let place = (told.name.to_string(), partition.partition_index);
+    for reported in answer.topics {
+        for partition in reported.partitions {
+            let place = (reported.name.to_string(), partition.partition_index);
             codes.insert(place, Code(partition.error_code));
         }
     }

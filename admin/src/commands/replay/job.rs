@@ -158,8 +158,8 @@ pub(super) async fn run(
         );
     let patience = (!watches).then_some(TIMEOUT);
     let mut client = ReplayServiceClient::new(grpc::connect(admin, patience).await?);
-    let told = call(&mut client, format, command).await;
-    let job = match told {
+    let reported = call(&mut client, format, command).await;
+    let job = match reported {
         Ok(JobOutput::One(job)) => job,
         Ok(JobOutput::Many(jobs)) => {
             let rows: Vec<Row> = jobs.iter().map(row).collect();
@@ -288,11 +288,11 @@ async fn watch(
     let mut last = None;
     while let Some(answer) = answers.message().await? {
         let job = answer.job.unwrap_or_default();
-        let told = row(&job);
-        let text = line(&told, job.progress);
+        let reported = row(&job);
+        let text = line(&reported, job.progress);
         if changes {
             output::bytes(format!("\r\x1b[K{}", output::escape::line(&text)).as_bytes());
-        } else if let Err(error) = output::row(format, &told, &text) {
+        } else if let Err(error) = output::row(format, &reported, &text) {
             return Err(tonic::Status::internal(error.to_string()));
         }
         last = Some(job);

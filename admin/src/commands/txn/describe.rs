@@ -30,22 +30,22 @@ pub(super) async fn run(
 ) -> anyhow::Result<ExitCode> {
     let mut rows = Vec::new();
     for id in ids {
-        let told = match states::describe(cluster, id).await? {
-            Ok(told) => told,
+        let described = match states::describe(cluster, id).await? {
+            Ok(described) => described,
             Err(code) => bail!("{id}: {code}"),
         };
         let age = |ms: i64| time::spoken(time::now_ms().saturating_sub(ms).max(0));
         rows.push(Row {
             transactional_id: id.clone(),
-            coordinator: cluster.address(told.coordinator),
-            producer_id: told.producer_id,
-            producer_epoch: told.producer_epoch,
-            state: told.state,
-            timeout_ms: told.timeout_ms,
-            started: told.started_ms.map(output::local_time),
-            started_ms: told.started_ms,
-            open_for: told.started_ms.map(age),
-            partitions: told.places.iter().map(ToString::to_string).collect(),
+            coordinator: cluster.address(described.coordinator),
+            producer_id: described.producer_id,
+            producer_epoch: described.producer_epoch,
+            state: described.state,
+            timeout_ms: described.timeout_ms,
+            started: described.started_ms.map(output::local_time),
+            started_ms: described.started_ms,
+            open_for: described.started_ms.map(age),
+            partitions: described.places.iter().map(ToString::to_string).collect(),
         });
     }
     output::rows(format, &rows)?;

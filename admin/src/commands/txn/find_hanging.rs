@@ -101,11 +101,11 @@ async fn hanging(cluster: &mut Cluster, open: Vec<Producer>) -> anyhow::Result<V
     let mut owned: HashMap<i64, BTreeSet<TopicPartition>> = HashMap::new();
     for listed in listed {
         // A transactional id that was deleted since it was listed owns nothing.
-        if let Ok(told) = states::describe(cluster, &listed.id).await? {
+        if let Ok(described) = states::describe(cluster, &listed.id).await? {
             owned
-                .entry(told.producer_id)
+                .entry(described.producer_id)
                 .or_default()
-                .extend(told.places);
+                .extend(described.places);
         }
     }
     let mut hanging = open;

@@ -57,15 +57,16 @@ pub(super) async fn of(
                 if let Err(why) = Code(partition.error_code).ok() {
                     return Err(why.context(format!("cannot list the producers of {place}")));
                 }
-                let told = partition.active_producers.iter().map(|told| Producer {
+                let reported = partition.active_producers.iter().map(|reported| Producer {
                     place: place.clone(),
-                    id: told.producer_id.0,
-                    epoch: told.producer_epoch,
-                    coordinator_epoch: told.coordinator_epoch,
-                    last_ms: told.last_timestamp,
-                    start_offset: Some(told.current_txn_start_offset).filter(|start| *start >= 0),
+                    id: reported.producer_id.0,
+                    epoch: reported.producer_epoch,
+                    coordinator_epoch: reported.coordinator_epoch,
+                    last_ms: reported.last_timestamp,
+                    start_offset: Some(reported.current_txn_start_offset)
+                        .filter(|start| *start >= 0),
                 });
-                producers.extend(told);
+                producers.extend(reported);
             }
         }
     }

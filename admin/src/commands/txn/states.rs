@@ -32,11 +32,11 @@ pub(super) async fn list(
             "the broker does not know these states: {:?}",
             answer.unknown_state_filters
         );
-        listed.extend(answer.transaction_states.iter().map(|told| Listed {
-            id: told.transactional_id.to_string(),
+        listed.extend(answer.transaction_states.iter().map(|reported| Listed {
+            id: reported.transactional_id.to_string(),
             coordinator: broker,
-            producer_id: told.producer_id.0,
-            state: told.transaction_state.to_string(),
+            producer_id: reported.producer_id.0,
+            state: reported.transaction_state.to_string(),
         }));
     }
     listed.sort_by(|a, b| a.id.cmp(&b.id));
@@ -69,20 +69,20 @@ pub(super) async fn describe(
             answer
                 .transaction_states
                 .first()
-                .map_or(0, |told| told.error_code),
+                .map_or(0, |reported| reported.error_code),
         )
     };
     let coordinator = cluster.coordinator(key.0, id).await?;
     let answer = cluster
         .ask_coordinator(key, (&request, i16::MAX), code)
         .await?;
-    let Some(told) = answer.transaction_states.first() else {
+    let Some(reported) = answer.transaction_states.first() else {
         anyhow::bail!("the coordinator of {id} returned no description");
     };
     if !code(&answer).is_ok() {
         return Ok(Err(code(&answer)));
     }
-    let places = told.topics.iter().flat_map(|topic| {
+    let places = reported.topics.iter().flat_map(|topic| {
         topic.partitions.iter().map(|partition| TopicPartition {
             topic: topic.topic.to_string(),
             partition: *partition,
@@ -90,11 +90,11 @@ pub(super) async fn describe(
     });
     Ok(Ok(Described {
         coordinator,
-        producer_id: told.producer_id.0,
-        producer_epoch: told.producer_epoch,
-        state: told.transaction_state.to_string(),
-        timeout_ms: told.transaction_timeout_ms,
-        started_ms: Some(told.transaction_start_time_ms).filter(|ms| *ms >= 0),
+        producer_id: reported.producer_id.0,
+        producer_epoch: reported.producer_epoch,
+        state: reported.transaction_state.to_string(),
+        timeout_ms: reported.transaction_timeout_ms,
+        started_ms: Some(reported.transaction_start_time_ms).filter(|ms| *ms >= 0),
         places: places.collect(),
     }))
 }

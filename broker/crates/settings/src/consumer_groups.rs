@@ -140,11 +140,11 @@ impl ConsumerConfig {
             regex_refresh_interval_ms: l.number("group.consumer.regex.refresh.interval.ms")?,
             max_size: l.number("group.consumer.max.size")?,
             assignors: Assignors::parse(l.text(assignors))
-                .ok_or_else(|| l.invalid(assignors, "allowed are uniform and range"))?,
+                .ok_or_else(|| l.invalid(assignors, "allowed values: uniform and range"))?,
             migration: Migration::find(l.text(migration)).ok_or_else(|| {
                 l.invalid(
                     migration,
-                    "allowed are bidirectional, upgrade, downgrade, disabled",
+                    "allowed values: bidirectional, upgrade, downgrade, disabled",
                 )
             })?,
         })

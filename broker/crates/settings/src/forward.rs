@@ -64,7 +64,7 @@ fn job(l: &Loaded) -> Result<Option<(String, ForwardOptions)>, ConfigError> {
     }
     let id = l.text("forward.job");
     if !ForwardOptions::is_job_id(id) {
-        let why = "allowed are up to 100 letters, digits, '.', '_' and '-'";
+        let why = "must have up to 100 letters, digits, '.', '_' and '-'";
         return Err(l.invalid("forward.job", why));
     }
     options.check().map_err(|invalid| {

@@ -42,7 +42,7 @@ fn check_topic(pattern: &str) -> Result<(), String> {
         Ok(())
     } else {
         Err(format!(
-            "'{}' is not a topic name; allowed are letters, digits, '.', '_' and '-', and * for any text",
+            "'{}' is not a topic name; allowed characters: letters, digits, '.', '_' and '-', and * for any text",
             pattern.escape_debug()
         ))
     }
@@ -78,7 +78,7 @@ fn check_client_setting(name: &str, value: &str) -> Result<(), String> {
     }
     if value.len() > VALUE_LEN_MAX || value.contains(char::is_control) {
         return Err(format!(
-            "{name}: allowed are up to {VALUE_LEN_MAX} bytes without line breaks"
+            "{name}: must have up to {VALUE_LEN_MAX} bytes without line breaks"
         ));
     }
     Ok(())
@@ -132,7 +132,7 @@ impl ForwardOptions {
             ("dead_letter_topic", &self.dead_letter_topic),
         ] {
             if name.len() > NAME_LEN_MAX || !name.chars().all(is_name_char) {
-                let why = "allowed are letters, digits, '.', '_' and '-'";
+                let why = "allowed characters: letters, digits, '.', '_' and '-'";
                 return Err(invalid(field)(why.into()));
             }
         }

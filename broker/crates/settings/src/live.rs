@@ -258,17 +258,20 @@ mod tests {
         assert_eq!(live.get().retention_ms, 1_000, "a dry run");
         let did = live.reload(false).unwrap();
         assert_eq!(would, did);
-        let told: Vec<_> = did
+        let reported: Vec<_> = did
             .iter()
             .map(|c| (c.name.as_str(), c.needs_restart))
             .collect();
-        assert_eq!(told, [("http.listen", true), ("log.retention.ms", false)]);
+        assert_eq!(
+            reported,
+            [("http.listen", true), ("log.retention.ms", false)]
+        );
         assert_eq!(live.get().retention_ms, 2_000);
         assert_ne!(live.get().listeners.http.listen.port(), 1);
         // What needs a restart is told until there is one.
         let again = live.reload(false).unwrap();
-        let told: Vec<_> = again.iter().map(|c| c.name.as_str()).collect();
-        assert_eq!(told, ["http.listen"]);
+        let reported: Vec<_> = again.iter().map(|c| c.name.as_str()).collect();
+        assert_eq!(reported, ["http.listen"]);
     }
 
     #[test]

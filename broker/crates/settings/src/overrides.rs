@@ -58,7 +58,7 @@ impl Overrides {
 
 fn look_up(names: Vec<(String, usize)>) -> Arc<OnceLock<Bounds>> {
     let known = Arc::new(OnceLock::new());
-    let told = Arc::clone(&known);
+    let shared = Arc::clone(&known);
     let work = move || {
         let mut bounds = Bounds::new();
         for (name, count) in names {
@@ -70,7 +70,7 @@ fn look_up(names: Vec<(String, usize)>) -> Arc<OnceLock<Bounds>> {
             }
         }
         // An error is impossible: only this thread sets the value.
-        let _ = told.set(bounds);
+        let _ = shared.set(bounds);
     };
     let thread = thread::Builder::new().name("host-names".into());
     if let Err(error) = thread.spawn(work) {

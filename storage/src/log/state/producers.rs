@@ -109,7 +109,7 @@ impl Producers {
             return Ok(Verdict::Append);
         }
         if let Origin::Marker(marker) = origin {
-            return self.judge_marker(header, marker);
+            return self.validate_marker(header, marker);
         }
         let id = header.producer_id;
         // A replica that began behind the last batch of a transaction has only its marker, and does not know the sequence.
@@ -118,7 +118,7 @@ impl Producers {
         let verdict = match (producer, origin) {
             (Some(producer), Origin::Client { .. }) => producer.validate(header)?,
             (Some(producer), _) => {
-                producer.judge_epoch(header)?;
+                producer.validate_epoch(header)?;
                 Verdict::Append
             }
             // Like Kafka, the log accepts any sequence of an unknown producer, because its state may have expired. But if each transaction has a new
@@ -150,7 +150,11 @@ impl Producers {
         Ok(verdict)
     }
 
-    fn judge_marker(&self, header: &BatchHeader, marker: Marker) -> Result<Verdict, AppendError> {
+    fn validate_marker(
+        &self,
+        header: &BatchHeader,
+        marker: Marker,
+    ) -> Result<Verdict, AppendError> {
         let id = header.producer_id;
         let Some(producer) = self.by_id.get(&id) else {
             return Ok(Verdict::Append);
@@ -323,7 +327,7 @@ impl Producer {
         }
     }
 
-    fn judge_epoch(&self, header: &BatchHeader) -> Result<(), AppendError> {
+    fn validate_epoch(&self, header: &BatchHeader) -> Result<(), AppendError> {
         if header.producer_epoch < self.epoch {
             return Err(AppendError::InvalidProducerEpoch {
                 producer_id: header.producer_id,
@@ -335,7 +339,7 @@ impl Producer {
     }
 
     fn validate(&self, header: &BatchHeader) -> Result<Verdict, AppendError> {
-        self.judge_epoch(header)?;
+        self.validate_epoch(header)?;
         let (first, last) = sequences(header);
         let out_of_order = |expected| AppendError::OutOfOrderSequence {
             producer_id: header.producer_id,

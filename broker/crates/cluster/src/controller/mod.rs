@@ -89,7 +89,7 @@ impl Controller {
         i64::try_from(self.started.elapsed().as_millis()).unwrap_or(i64::MAX)
     }
 
-    /// Notes a sign of life of a node. `leads_last` tells that it leads only if no other can.
+    /// Notes a heartbeat of a node. `leads_last` means that it leads only if no other can.
     pub(super) fn on_heartbeat(&self, node: i32, broker_epoch: i64, leads_last: bool) {
         let now = self.now_ms();
         self.fencing.lock().on_heartbeat(node, broker_epoch, now);
@@ -162,7 +162,7 @@ impl Controller {
                     return response;
                 }
                 if drained {
-                    self.relieve_last_choices().await.into()
+                    self.move_leaders_from_last_choices().await.into()
                 } else {
                     let lead_again = |draft: &mut Draft<'_>| {
                         draft.prefer_first_replicas();
@@ -341,7 +341,7 @@ impl Controller {
             if has_settled && image.live_brokers().any(|(id, _)| silent.contains(&id)) {
                 self.fence(silent, "it does not respond").await;
             }
-            if let Err(response) = self.relieve_last_choices().await {
+            if let Err(response) = self.move_leaders_from_last_choices().await {
                 warn!(?response, "no other leaders could be chosen now");
             }
             self.change_voters().await;
@@ -366,7 +366,7 @@ impl Controller {
     }
 
     /// Lets other nodes lead the partitions of those that should not lead.
-    async fn relieve_last_choices(&self) -> Result<(u64, ()), ControlResponse> {
+    async fn move_leaders_from_last_choices(&self) -> Result<(u64, ()), ControlResponse> {
         let nodes = self.last_choices(&self.metadata.image());
         if nodes.is_empty() {
             return Ok((self.metadata.image().version, ()));

@@ -241,15 +241,15 @@ impl GroupShard {
             .then_some(group.protocol.as_deref())
             .flatten();
         let members = group.members().map(|member| {
-            let told = DescribedGroupMember::default()
+            let described_member = DescribedGroupMember::default()
                 .with_member_id(text(&member.id))
                 .with_group_instance_id(member.instance.as_deref().map(text))
                 .with_client_id(text(&member.client_id))
                 .with_client_host(text(&member.client_host))
                 .with_member_assignment(member.assignment.clone());
             match protocol {
-                Some(_) => told.with_member_metadata(member.metadata(protocol)),
-                None => told,
+                Some(_) => described_member.with_member_metadata(member.metadata(protocol)),
+                None => described_member,
             }
         });
         let described = DescribedGroup::default()

@@ -181,7 +181,7 @@ mod tests {
 
     /// Checks the table in Kafka's `TransactionCoordinator`.
     #[test]
-    fn ends_are_judged_as_kafka_does() {
+    fn ends_are_validated_as_kafka_does() {
         use MarkerKind::{Abort, Commit};
         use State::*;
         let table = [

@@ -35,7 +35,7 @@ const HANDSHAKE_BYTES_MAX: usize = 4096;
 pub struct ClusterName {
     /// The id of the cluster.
     pub id: String,
-    /// Tells clusters apart that were formed from copies of the same single node: the time of the founding, in seconds. It is 0 for a node that has run
+    /// Tells clusters apart that were formed from copies of the same single node: the time when the cluster was formed, in seconds. It is 0 for a node that has run
     /// alone, and for a cluster that an earlier release has formed.
     pub generation: u32,
 }
@@ -139,7 +139,7 @@ impl Identity {
         }
         (own.generation != theirs.generation).then(|| {
             format!(
-                "nodes {} and {} {DIFFERENT_COPIES}",
+                "nodes {} and {} {DIFFERENT_DATA_MESSAGE}",
                 self.node_id, other.node_id
             )
         })
@@ -150,7 +150,7 @@ impl Identity {
 pub(super) type Binding = Option<[u8; 32]>;
 
 /// The end of the message about two nodes whose clusters were formed from copies of one single node.
-pub const DIFFERENT_COPIES: &str = "have different copies of the same data; start the node that has a backup from before the cluster with an empty data folder";
+pub const DIFFERENT_DATA_MESSAGE: &str = "have different copies of the same data; start the node that has a backup from before the cluster with an empty data folder";
 
 const WRONG_SECRET: &str = "the nodes have different values of cluster.secret";
 

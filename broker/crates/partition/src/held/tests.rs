@@ -75,8 +75,8 @@ impl Follower {
         }
     }
 
-    /// Applies the frames that were appended. Without `hears_of_commits`, the follower does not learn yet that they are committed.
-    fn follow(&mut self, world: &World, hears_of_commits: bool) {
+    /// Applies the frames that were appended. Without `knows_commits`, the follower does not learn yet that they are committed.
+    fn follow(&mut self, world: &World, knows_commits: bool) {
         let log = world.partition.log();
         let keys = PartitionKeys {
             index: &self.keys,
@@ -89,7 +89,7 @@ impl Follower {
         log.scan_special(self.applied, apply).unwrap();
         let offsets = log.offsets();
         self.applied = offsets.log_end;
-        if hears_of_commits {
+        if knows_commits {
             self.state.promote(offsets.high_watermark).unwrap();
             if self.state.timers.is_full() {
                 self.state.timers.flush(world.now()).unwrap();

@@ -313,22 +313,29 @@ mod tests {
     #[test]
     fn what_cannot_be_is_refused_also_where_two_settings_make_it() {
         let broker = broker(&["log.cleaner.max.compaction.lag.ms=50"]);
-        let told = |own: &[(&str, &str)]| {
+        let error_of = |own: &[(&str, &str)]| {
             let own = own.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned()));
             validate(&own.collect(), &broker).err().unwrap_or_default()
         };
-        assert_eq!(told(&[("cleanup.policy", "compact,delete")]), "");
+        assert_eq!(error_of(&[("cleanup.policy", "compact,delete")]), "");
         // As Kafka.
-        assert_eq!(told(&[("cleanup.policy", "delete, delete")]), "");
-        assert_eq!(told(&[("nope", "1")]), "Unknown topic config name: nope");
-        assert_ne!(told(&[("segment.bytes", "x")]), "");
-        assert_ne!(told(&[("preallocate", "true")]), "", "nothing acts on it");
+        assert_eq!(error_of(&[("cleanup.policy", "delete, delete")]), "");
+        assert_eq!(
+            error_of(&[("nope", "1")]),
+            "Unknown topic config name: nope"
+        );
+        assert_ne!(error_of(&[("segment.bytes", "x")]), "");
+        assert_ne!(
+            error_of(&[("preallocate", "true")]),
+            "",
+            "nothing acts on it"
+        );
         let (least, most) = ("min.compaction.lag.ms", "max.compaction.lag.ms");
         assert_eq!(
-            told(&[(least, "60")]),
+            error_of(&[(least, "60")]),
             format!("conflict topic config setting {least} (60) > {most} (50)")
         );
-        assert_eq!(told(&[(least, "60"), (most, "60")]), "");
+        assert_eq!(error_of(&[(least, "60"), (most, "60")]), "");
     }
 
     #[test]

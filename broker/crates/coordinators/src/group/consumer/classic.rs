@@ -159,7 +159,7 @@ impl ConsumerGroup {
         outcome
             .timers
             .push(Timer::Cancel(ConsumerDeadline::Sync(group, id)));
-        outcome.timers.push(self.hears(member, classic));
+        outcome.timers.push(self.session_timer(member, classic));
         let assigned = without_epochs(&member.assigned);
         outcome.reply = SyncGroupResponse::default()
             .with_protocol_type(request.protocol_type.as_deref().map(text))
@@ -180,7 +180,7 @@ impl ConsumerGroup {
     ) -> Result<Outcome<Result<(), Kafka>>, Refused> {
         let (member, classic) = self.classic_member(who, generation)?;
         let mut outcome = Outcome::reply(Ok(()));
-        outcome.timers.push(self.hears(member, classic));
+        outcome.timers.push(self.session_timer(member, classic));
         let must_join = member.epoch < self.assignment_epoch
             || match member.state {
                 MemberState::Unrevoked => true,
@@ -258,7 +258,7 @@ impl ConsumerGroup {
         })
     }
 
-    fn hears(&self, member: &Member, classic: &ClassicPart) -> Timer {
+    fn session_timer(&self, member: &Member, classic: &ClassicPart) -> Timer {
         let deadline = ConsumerDeadline::Session(self.id.clone(), member.id.clone());
         Timer::Set(deadline, i64::from(classic.session_timeout_ms))
     }

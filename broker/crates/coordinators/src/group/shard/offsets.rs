@@ -28,7 +28,7 @@ impl GroupShard {
     ) -> Decision<Result<(), Kafka>> {
         let allowed = self.with(id, now, |group, context| {
             group.may_commit(who, generation)?;
-            group.heard_of(&who.member, context);
+            group.renew_session(&who.member, context);
             Ok(())
         });
         let allowed = match allowed {
@@ -57,7 +57,7 @@ impl GroupShard {
     ) -> Decision<Result<(), Kafka>> {
         let allowed = self.with(id, now, |group, context| {
             group.may_commit_in_transaction(who, generation)?;
-            group.heard_of(&who.member, context);
+            group.renew_session(&who.member, context);
             Ok(())
         });
         let allowed = match allowed {

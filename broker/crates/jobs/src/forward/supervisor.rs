@@ -166,7 +166,7 @@ impl ForwardJobs {
                 },
                 () = sleep(OWNER_CHECK_INTERVAL) => {}
                 _ = save.tick() => if is_owner && self.runs_workers() {
-                    self.save_progress().await;
+                    stopped.run_until_cancelled(self.save_progress()).await;
                 },
             }
         }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use scheduler::{StoreOptions, TimerKey};
 use storage::{
+    control::MarkerKind,
     log::{AppendError, Log, LogDescription, Role},
     units::{LeaderEpoch, Offset, ScheduleId, TimestampMs},
 };
@@ -344,6 +345,58 @@ async fn a_leader_that_leaves_takes_no_records_until_its_next_epoch() {
     // The controller's call has arrived late.
     world.partition.leave(FIRST);
     world.produce(&[(vec![], "v")]).unwrap();
+}
+
+/// The open transaction makes a start read frames again that the checkpoint has. The high watermark is not stored that often.
+#[tokio::test]
+async fn a_record_is_delivered_once_if_a_kill_leaves_the_checkpoint_above_the_high_watermark() {
+    let mut world = leading();
+    let later = vec![("chronos-deliver-at", (T0 + HOUR).to_string())];
+    world.produce_in_transaction(1, 0, &[(later, "v")]).unwrap();
+    let id = world.hold(T0 + 10);
+    replicate(&world, FIRST);
+    world.tick(T0);
+    let checkpoint = world.partition.offsets().log_end;
+    let written = world.partition.held().checkpoint_timers(1, world.now());
+    assert!(written.unwrap());
+    world.end(1, MarkerKind::Commit);
+    world.tick(T0 + 10);
+    replicate(&world, FIRST);
+    assert_eq!(world.delivered_ids(), [id]);
+
+    world.disk = world.disk.kill();
+    let (topic, config) = (world.partition.key.topic, world.partition.config());
+    let (log, _) = Log::open(log_options(&world.disk, topic, T0, &config)).unwrap();
+    take_over(&mut world, &log, SECOND);
+    assert!(log.offsets().high_watermark < checkpoint);
+    for _ in 0..2 {
+        replicate(&world, SECOND);
+        world.tick(T0 + 20);
+    }
+    assert_eq!(world.delivered_ids(), [id]);
+}
+
+#[tokio::test]
+async fn a_record_keeps_its_schedule_key_when_its_fire_frame_is_truncated() {
+    let mut world = leading();
+    let keyed = |due: i64| {
+        let key = ("chronos-schedule-key", "k".to_owned());
+        [(vec![("chronos-deliver-at", due.to_string()), key], "v")]
+    };
+    world.produce(&keyed(T0 + 10)).unwrap();
+    replicate(&world, FIRST);
+    world.tick(T0);
+    let written = world.partition.held().checkpoint_timers(1, world.now());
+    assert!(written.unwrap());
+    let end = world.partition.offsets().log_end;
+    world.tick(T0 + 10);
+    assert!(world.partition.offsets().log_end > end);
+
+    let log = world.partition.step_down(SECOND).unwrap();
+    log.truncate(end, T0).unwrap();
+    take_over(&mut world, &log, THIRD);
+    world.produce(&keyed(T0 + HOUR)).unwrap();
+    assert_eq!(world.pending(), 1);
 }
 
 /// The loop still waits to try the partition of the first epoch again when this node leads in the third.

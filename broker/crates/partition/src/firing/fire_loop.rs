@@ -182,7 +182,9 @@ impl FireLoop {
         let (changed, late) = inbox.map(Inbox::take).unwrap_or_default();
         for frame in late {
             // The next records of the partition wait for this frame.
-            self.forget(frame.partition.key);
+            if !self.is_replaced(&frame.partition) {
+                self.forget(frame.partition.key);
+            }
             self.await_commit(frame, true);
         }
         for partition in changed {
@@ -248,9 +250,7 @@ impl FireLoop {
     /// Updates the deadline of a partition, and waits for the commit of its uncommitted records.
     fn track(&mut self, partition: &Arc<Partition>) {
         let key = partition.key;
-        let tracked = self.tracked.get(&key);
-        let is_replaced = tracked.is_some_and(|t| !Arc::ptr_eq(&t.partition, partition));
-        if is_replaced && partition.held().lock().closed {
+        if self.is_replaced(partition) && partition.held().lock().closed {
             return;
         }
         self.forget(key);
@@ -288,6 +288,12 @@ impl FireLoop {
                 .boxed(),
             );
         }
+    }
+
+    /// Returns whether the deadline of a partition belongs to another time in which this node leads it.
+    fn is_replaced(&self, partition: &Arc<Partition>) -> bool {
+        let tracked = self.tracked.get(&partition.key);
+        tracked.is_some_and(|tracked| !Arc::ptr_eq(&tracked.partition, partition))
     }
 
     fn forget(&mut self, key: PartitionKey) -> Option<Tracked> {

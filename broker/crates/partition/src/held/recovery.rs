@@ -143,7 +143,9 @@ fn read(
     let mut apply = |frame: &BatchView| -> Result<(), RecoveryError> {
         state.apply_frame(frame, log, keys)?;
         let end = Offset(frame.header.last_offset() + 1);
-        if uncommitted.is_none_or(|uncommitted| end < uncommitted) {
+        // After a kill, the high watermark can be below the checkpoint, which has only committed frames. If their records counted as
+        // uncommitted, those that the timers have would be held twice.
+        if end <= marks.settled_to || uncommitted.is_none_or(|uncommitted| end < uncommitted) {
             state.promote(end)?;
         }
         if state.timers.is_full() {

@@ -17,6 +17,7 @@ use crate::{
         fired_ahead::FiredFrame,
     },
     held::hold_cache::HoldError,
+    offset_and_epoch::has_replicas,
 };
 
 /// A frame with at least this many records of one millisecond also gets those of the next one. A frame for each millisecond would cost the
@@ -133,7 +134,10 @@ impl FireLoop {
             }
         };
         turn.fired.extend(fired.iter().map(|entry| entry.key));
-        partition.held().forget_keys(&keys);
+        // Another leader can truncate the frame, and its records are held again then. So replicas leave their keys to the sweep.
+        if !has_replicas(partition.log()) {
+            partition.held().forget_keys(&keys);
+        }
         let frame = FiredFrame {
             partition: Arc::clone(partition),
             end,

@@ -37,3 +37,8 @@ fn a_replay_on_a_new_leader_has_all_acked_records() {
 fn a_node_that_is_elected_while_it_stops_loses_no_record() {
     run_program("stop_while_elected.py", &[]).unwrap();
 }
+
+#[test]
+fn a_move_of_the_leader_loses_and_doubles_no_record() {
+    run_program("moves_under_load.py", &[]).unwrap();
+}

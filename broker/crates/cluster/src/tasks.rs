@@ -127,7 +127,7 @@ impl ClusterMember {
         };
         let session = self.config.timeouts.session;
         let epochs = replicas.next_leaders(&[]).into_iter().map(|(of, _)| of);
-        let uncommitted = replicas.drain(epochs.collect()).await;
+        let uncommitted = replicas.drain_for_stop(epochs.collect()).await;
         if !uncommitted.as_ref().is_ok_and(Vec::is_empty) {
             info!("this node stops before all its records are committed");
         }

@@ -1,6 +1,6 @@
 //! Finishes the appends of a leader before a planned change, so that no record is lost or sent twice.
 
-use std::sync::Arc;
+use std::sync::{Arc, atomic::Ordering::SeqCst};
 
 use metadata::Image;
 use partition::OffsetAndEpoch;
@@ -16,6 +16,9 @@ impl ReplicaManager {
         self: &Arc<Self>,
         epochs: Vec<LeaderEpochOf>,
     ) -> Result<Vec<LeaderEpochOf>, String> {
+        if self.is_drained.load(SeqCst) {
+            return Ok(Vec::new());
+        }
         let deadline = Instant::now() + self.timeouts.drain();
         // It waits for appends that are under way, and so for the disk. The caller's task must not.
         let replicas = Arc::clone(self);
@@ -26,6 +29,16 @@ impl ReplicaManager {
             Ok(ended) => ended.map_err(|error| error.to_string()),
             Err(_late) => Err("the leader has not ended its appends in time".to_owned()),
         }
+    }
+
+    /// Drains these epochs because this node stops. Later calls of [`Self::drain`] report no epoch, so that the controller postpones no change.
+    pub async fn drain_for_stop(
+        self: &Arc<Self>,
+        epochs: Vec<LeaderEpochOf>,
+    ) -> Result<Vec<LeaderEpochOf>, String> {
+        let drained = self.drain(epochs).await;
+        self.is_drained.store(true, SeqCst);
+        drained
     }
 
     /// Waits until this node has begun these epochs, or later ones. If the controller changes a partition twice, it can be faster than this node.

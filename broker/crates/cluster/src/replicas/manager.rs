@@ -1,6 +1,10 @@
 //! Begins and ends the roles of this node when the metadata changes.
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{
+    collections::HashMap,
+    sync::{Arc, atomic::AtomicBool},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use metadata::{
@@ -60,6 +64,8 @@ pub struct ReplicaManager {
     copying: Mutex<HashMap<PartitionKey, Copying>>,
     /// Notified when an ISR may have to change.
     isr_may_change: Notify,
+    /// Whether this node is stopping, and has waited for its records as long as it can.
+    pub(super) is_drained: AtomicBool,
 }
 
 /// An ISR that a leader proposes, with its partition.
@@ -85,6 +91,7 @@ impl ReplicaManager {
             led_version: watch::Sender::new(0),
             copying: Mutex::default(),
             isr_may_change: Notify::new(),
+            is_drained: AtomicBool::new(false),
         })
     }
 

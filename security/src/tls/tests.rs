@@ -3,7 +3,8 @@
 use std::{path::Path, sync::Arc};
 
 use rcgen::{
-    BasicConstraints, CertificateParams, CertifiedIssuer, DistinguishedName, DnType, IsCa, KeyPair,
+    BasicConstraints, CertificateParams, CertificateRevocationListParams, CertifiedIssuer,
+    DistinguishedName, DnType, IsCa, KeyIdMethod, KeyPair, RevokedCertParams, SerialNumber,
     date_time_ymd,
 };
 use tokio::net::{TcpListener, TcpStream};
@@ -17,10 +18,33 @@ fn authority() -> CertifiedIssuer<'static, KeyPair> {
     CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap()
 }
 
+fn serial_number(last_year: i32) -> SerialNumber {
+    u64::try_from(last_year).unwrap().into()
+}
+
+/// Returns a list that revokes the certificates with this last year, as PEM text.
+fn revoke(authority: &CertifiedIssuer<'_, KeyPair>, last_year: i32) -> String {
+    let params = CertificateRevocationListParams {
+        this_update: date_time_ymd(2000, 1, 1),
+        next_update: date_time_ymd(2999, 1, 1),
+        crl_number: 1.into(),
+        issuing_distribution_point: None,
+        revoked_certs: vec![RevokedCertParams {
+            serial_number: serial_number(last_year),
+            revocation_time: date_time_ymd(2000, 1, 1),
+            reason_code: None,
+            invalidity_date: None,
+        }],
+        key_identifier_method: KeyIdMethod::Sha256,
+    };
+    params.signed_by(authority).unwrap().pem().unwrap()
+}
+
 /// Returns a key and its certificate as PEM text.
 fn issue(authority: &CertifiedIssuer<'_, KeyPair>, last_year: i32) -> String {
     let mut params = CertificateParams::new(["localhost".to_owned()]).unwrap();
     params.not_after = date_time_ymd(last_year, 1, 1);
+    params.serial_number = Some(serial_number(last_year));
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CountryName, "DE");
     params
@@ -43,7 +67,11 @@ fn identity(value: &str) -> Identity {
 }
 
 fn open(file: &Path, client_auth: ClientAuth) -> Result<ServerTls, String> {
-    ServerTls::open(TlsOptions {
+    ServerTls::open(options(file, client_auth))
+}
+
+fn options(file: &Path, client_auth: ClientAuth) -> TlsOptions {
+    TlsOptions {
         identity: identity(file.to_str().unwrap()),
         client_auth,
         revoked: None,
@@ -51,7 +79,7 @@ fn open(file: &Path, client_auth: ClientAuth) -> Result<ServerTls, String> {
         tls13: true,
         principal_rules: PrincipalRules::default(),
         application_protocol: None,
-    })
+    }
 }
 
 #[test]
@@ -122,10 +150,12 @@ async fn a_client_is_the_subject_of_a_valid_certificate() {
     let (trusted, file) = (authority(), tempfile::NamedTempFile::new().unwrap());
     std::fs::write(&file, issue(&trusted, 2999)).unwrap();
     let authorities = PemSource::new("ssl.truststore.certificates", &trusted.pem());
+    let options = TlsOptions {
+        revoked: Some(PemSource::new("ssl.crl.location", &revoke(&trusted, 2998))),
+        ..options(file.path(), ClientAuth::Required(authorities.clone()))
+    };
     let listener = Listener {
-        tls: Some(Arc::new(
-            open(file.path(), ClientAuth::Required(authorities.clone())).unwrap(),
-        )),
+        tls: Some(Arc::new(ServerTls::open(options).unwrap())),
         ..Listener::plaintext("SSL")
     };
     let port = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -161,6 +191,7 @@ async fn a_client_is_the_subject_of_a_valid_certificate() {
     for (certificate, why) in [
         (None, "has no certificate"),
         (Some(issue(&trusted, 2001)), "has expired"),
+        (Some(issue(&trusted, 2998)), "is revoked"),
         (
             Some(issue(&authority(), 2999)),
             "not signed by a trusted authority",

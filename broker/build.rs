@@ -11,21 +11,21 @@ fn main() {
                 println!("cargo:rerun-if-changed={file}");
             }
         }
-        said("git", &["rev-parse", "--short=12", "HEAD"])
+        output_of("git", &["rev-parse", "--short=12", "HEAD"])
     } else {
         None
     };
     let commit = commit.unwrap_or_else(|| "unknown".into());
     println!("cargo:rustc-env=CHRONOS_COMMIT={commit}");
     let rustc = std::env::var("RUSTC").unwrap_or_else(|_| "rustc".into());
-    let rustc = said(&rustc, &["--version"]).unwrap_or_else(|| "unknown".into());
+    let rustc = output_of(&rustc, &["--version"]).unwrap_or_else(|| "unknown".into());
     println!("cargo:rustc-env=CHRONOS_RUSTC={rustc}");
     // The module `src/preloaded_clock.rs` explains this.
     println!("cargo:rustc-link-arg-bins=-Wl,--wrap=clock_gettime");
     println!("cargo:rerun-if-changed=build.rs");
 }
 
-fn said(program: &str, arguments: &[&str]) -> Option<String> {
+fn output_of(program: &str, arguments: &[&str]) -> Option<String> {
     let output = Command::new(program).args(arguments).output().ok()?;
     let text = String::from_utf8(output.stdout).ok()?;
     let text = text.trim();

@@ -48,17 +48,17 @@ mod tests {
             .build()
             .unwrap();
         let mutex = Arc::new(Mutex::new(()));
-        let (told, heard) = mpsc::sync_channel(2);
+        let (sender, receiver) = mpsc::sync_channel(2);
         let held = mutex.lock();
-        let (wanted, tells) = (Arc::clone(&mutex), told.clone());
+        let (wanted, first_sender) = (Arc::clone(&mutex), sender.clone());
         let waits = runtime.spawn(async move {
-            tells.send("waits").unwrap();
+            first_sender.send("waits").unwrap();
             drop(lock_in_place(&wanted));
         });
-        let patience = Duration::from_secs(30);
-        assert_eq!(heard.recv_timeout(patience), Ok("waits"));
-        runtime.spawn(async move { told.send("runs") });
-        assert_eq!(heard.recv_timeout(patience), Ok("runs"));
+        let timeout = Duration::from_secs(30);
+        assert_eq!(receiver.recv_timeout(timeout), Ok("waits"));
+        runtime.spawn(async move { sender.send("runs") });
+        assert_eq!(receiver.recv_timeout(timeout), Ok("runs"));
         drop(held);
         runtime.block_on(waits).unwrap();
     }

@@ -17,16 +17,16 @@ pub(super) async fn handle(
         return HeartbeatResponse::default().with_error_code(code.code());
     }
     let who = group_id::identity(&request.member_id, request.group_instance_id.as_ref());
-    let heard = match group_id::refuse_empty(&request.group_id) {
+    let outcome = match group_id::refuse_empty(&request.group_id) {
         Ok(()) => {
-            let heard = broker
+            let outcome = broker
                 .groups
                 .heartbeat(&request.group_id, &who, request.generation_id);
-            heard.await
+            outcome.await
         }
         Err(code) => Err(code),
     };
-    HeartbeatResponse::default().with_error_code(group_id::code(&heard))
+    HeartbeatResponse::default().with_error_code(group_id::code(&outcome))
 }
 
 impl super::ErrorCodes for HeartbeatResponse {

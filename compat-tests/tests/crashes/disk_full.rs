@@ -278,11 +278,11 @@ async fn a_replay_job_waits_for_free_space() {
     let ballast = fill(disk.path());
     let job_is = |state: &str, why: &str| -> anyhow::Result<()> {
         let rows = ctl::rows(&broker, &["replay", "get", "again"])?;
-        let told = rows.first().is_some_and(|job| {
+        let is_reported = rows.first().is_some_and(|job| {
             let failure = job["failure"].as_str().unwrap_or_default();
             job["state"] == state && failure.contains(why)
         });
-        anyhow::ensure!(told, "{rows:?}");
+        anyhow::ensure!(is_reported, "{rows:?}");
         Ok(())
     };
     let patience = Duration::from_secs(30);

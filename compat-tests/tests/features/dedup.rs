@@ -223,11 +223,11 @@ async fn the_response_names_the_record_with_the_wrong_id() {
         let errors = refused.record_errors.iter();
         let places: Vec<i32> = errors.map(|error| error.batch_index).collect();
         assert_eq!(places, [2], "{refused:?}");
-        let told = refused.record_errors[0].batch_index_error_message.as_ref();
-        let told = told.unwrap().to_string();
+        let error_message = refused.record_errors[0].batch_index_error_message.as_ref();
+        let error_message = error_message.unwrap().to_string();
         assert!(
-            told.contains("chronos-message-id") && told.contains(why),
-            "{told}"
+            error_message.contains("chronos-message-id") && error_message.contains(why),
+            "{error_message}"
         );
     }
     assert!(values(&broker, "t").is_empty());

@@ -165,8 +165,8 @@ fn forward(caller: &Caller<'_>) {
     let report = json!({"jobId": "f", "worker": {"workerId": "w"}, "problem": "the disk is full",
         "jobCreateTime": job["createTime"]});
     caller.ask("ForwardService/ReportForwardProgress", report);
-    let told = caller.ask("ForwardService/GetForwardJob", of_job());
-    assert_eq!(told["job"]["problem"], "the disk is full", "{told}");
+    let response = caller.ask("ForwardService/GetForwardJob", of_job());
+    assert_eq!(response["job"]["problem"], "the disk is full", "{response}");
     let paused = caller.ask("ForwardService/PauseForwardJob", of_job());
     assert_eq!(paused["job"]["state"], "FORWARD_JOB_STATE_PAUSED");
     caller.ask("ForwardService/ResumeForwardJob", of_job());
@@ -194,11 +194,11 @@ fn a_first_group(caller: &Caller<'_>) {
     assert_eq!(would["resets"].as_array().unwrap().len(), 4, "{would}");
     let begin = json!({"groupId": "first", "topics": ["made"], "place": "GROUP_PLACE_START"});
     caller.ask("GroupService/ResetGroupOffsets", begin);
-    let told = caller.ask("GroupService/GetGroup", json!({"groupId": "first"}));
+    let response = caller.ask("GroupService/GetGroup", json!({"groupId": "first"}));
     assert_eq!(
-        told["group"]["offsets"].as_array().unwrap().len(),
+        response["group"]["offsets"].as_array().unwrap().len(),
         4,
-        "{told}"
+        "{response}"
     );
     caller.ask("GroupService/DeleteGroup", json!({"groupId": "first"}));
     let inner = json!({"topic": "__consumer_offsets", "partition": 0, "dryRun": true});
@@ -497,13 +497,13 @@ async fn groups(caller: &Caller<'_>) {
     let long = json!({"groupId": "x".repeat(40_000), "topics": ["read"], "offset": "1"});
     caller.refused("GroupService/ResetGroupOffsets", long, "INVALID_ARGUMENT");
     let id = json!({"groupId": "readers"});
-    let told = caller.ask("GroupService/GetGroup", id.clone());
-    let group = &told["group"];
-    assert_eq!(group["summary"]["state"], "Stable", "{told}");
-    assert_eq!(group["lag"], "1", "{told}");
+    let response = caller.ask("GroupService/GetGroup", id.clone());
+    let group = &response["group"];
+    assert_eq!(group["summary"]["state"], "Stable", "{response}");
+    assert_eq!(group["lag"], "1", "{response}");
     assert_eq!(
         group["members"][0]["assignment"][0]["topic"], "read",
-        "{told}"
+        "{response}"
     );
     let to_start = json!({"groupId": "readers", "place": "GROUP_PLACE_START", "requestId": "r"});
     caller.refused(
@@ -514,8 +514,8 @@ async fn groups(caller: &Caller<'_>) {
     caller.refused("GroupService/DeleteGroup", id.clone(), "NON_EMPTY_GROUP");
     drop(consumer);
     let left = || {
-        let told = caller.ask("GroupService/GetGroup", id.clone());
-        let state = told["group"]["summary"]["state"]
+        let response = caller.ask("GroupService/GetGroup", id.clone());
+        let state = response["group"]["summary"]["state"]
             .as_str()
             .unwrap_or_default();
         (state == "Empty").then_some(()).context("it has members")
@@ -532,15 +532,19 @@ async fn groups(caller: &Caller<'_>) {
     assert_eq!(reset["resets"][0]["previousOffset"], "2", "{reset}");
     let again = caller.ask("GroupService/ResetGroupOffsets", to_start);
     assert_eq!(again, reset, "a repeated request");
-    let told = caller.ask("GroupService/GetGroup", id.clone());
-    assert_eq!(told["group"]["lag"], "3", "{told}");
+    let response = caller.ask("GroupService/GetGroup", id.clone());
+    assert_eq!(response["group"]["lag"], "3", "{response}");
     caller.ask("GroupService/DeleteGroup", id.clone());
     caller.refused("GroupService/GetGroup", id, "GROUP_ID_NOT_FOUND");
 }
 
 fn cluster(caller: &Caller<'_>) {
-    let told = caller.ask("ClusterService/GetCluster", json!({}));
-    assert_eq!(told["clusterId"].as_str().unwrap().len(), 22, "{told}");
+    let response = caller.ask("ClusterService/GetCluster", json!({}));
+    assert_eq!(
+        response["clusterId"].as_str().unwrap().len(),
+        22,
+        "{response}"
+    );
     let nodes = caller.ask("ClusterService/ListNodes", json!({}));
     assert_eq!(nodes["nodes"][0]["controller"], true, "{nodes}");
     let node = caller.ask("ClusterService/GetNode", json!({}));

@@ -125,9 +125,9 @@ fn job(id: &str, target: &str) -> pb::CreateReplayJobRequest {
 async fn ended(client: &mut ReplayServiceClient<Channel>, id: &str) -> pb::ReplayJob {
     let job_id = id.to_owned();
     let request = pb::WatchReplayJobRequest { job_id };
-    let mut told = client.watch_replay_job(request).await.unwrap().into_inner();
+    let mut updates = client.watch_replay_job(request).await.unwrap().into_inner();
     let mut last = pb::ReplayJob::default();
-    while let Some(answer) = tokio::time::timeout(TIMEOUT, told.message())
+    while let Some(answer) = tokio::time::timeout(TIMEOUT, updates.message())
         .await
         .unwrap()
         .unwrap()

@@ -139,10 +139,10 @@ fn a_message_id_is_looked_for_in_all_partitions() {
     rows(&broker, &produce);
     let ask = |command: &str| {
         let found = rows(&broker, &["dedup", command, "t", "m", "free"]);
-        let told = found
+        let reported = found
             .iter()
             .map(|row| (row["state"].clone(), row["partition"].clone()));
-        told.collect::<Vec<_>>()
+        reported.collect::<Vec<_>>()
     };
     let expected = |state: &str, partition: Value, other: &str| {
         vec![(state.into(), partition), (other.into(), Value::Null)]

@@ -2,7 +2,7 @@
 #![expect(
     clippy::unwrap_used,
     clippy::print_stderr,
-    reason = "a test that cannot go on has failed; what is skipped is told"
+    reason = "a test that cannot go on has failed; a skipped test prints why"
 )]
 
 use std::time::Duration;
@@ -196,8 +196,8 @@ async fn a_repeated_shift_after_a_restart_moves_once() {
         let shifted = || {
             let method = "GroupService/ResetGroupOffsets";
             let said = ctl::text(&broker, &["-o", "json", "rpc", method, shift])?;
-            let told: serde_json::Value = serde_json::from_str(&said)?;
-            anyhow::ensure!(told["resets"][0]["offset"] == "3", "{told}");
+            let reported: serde_json::Value = serde_json::from_str(&said)?;
+            anyhow::ensure!(reported["resets"][0]["offset"] == "3", "{reported}");
             Ok(())
         };
         tool::eventually(TIMEOUT, shifted).await.unwrap();
@@ -240,8 +240,8 @@ async fn held_records_are_no_lag_but_their_offsets_count() {
     read(&consumer, 1);
     assert_eq!(lag(), Some(0), "all is read");
     let (_, page) = tool::http_get(&broker.http, "/metrics").unwrap();
-    let told = r#"chronos_group_lag_offsets{group="g",topic="t"} 0"#;
-    assert!(page.contains(told), "{page}");
+    let reported = r#"chronos_group_lag_offsets{group="g",topic="t"} 0"#;
+    assert!(page.contains(reported), "{page}");
 }
 
 /// If the broker has no transactions, the command must name the missing API.

@@ -166,7 +166,7 @@ async fn groups_are_counted_with_their_lag() {
     }
     commit(&broker, "g", &[("t", 2)]).unwrap();
     let page = |broker: &Broker| tool::http_get(&broker.http, "/metrics").unwrap().1;
-    let told = page(&broker);
+    let scraped = page(&broker);
     for line in [
         "chronos_groups{state=\"Empty\"} 1",
         "chronos_group_offsets 1",
@@ -174,17 +174,17 @@ async fn groups_are_counted_with_their_lag() {
         "chronos_group_committed_offsets_total 1",
         "chronos_group_lag_offsets{group=\"g\",topic=\"t\"} 3",
     ] {
-        assert!(told.contains(line), "{line}: {told}");
+        assert!(scraped.contains(line), "{line}: {scraped}");
     }
     broker.kill().unwrap();
     broker.restart().unwrap();
     tool::eventually(Duration::from_secs(10), || {
-        let told = page(&broker);
+        let scraped = page(&broker);
         for line in [
             "chronos_group_loaded_records_total 1",
             "chronos_group_lag_offsets{group=\"g\",topic=\"t\"} 3",
         ] {
-            anyhow::ensure!(told.contains(line), "{line}: {told}");
+            anyhow::ensure!(scraped.contains(line), "{line}: {scraped}");
         }
         Ok(())
     })

@@ -184,11 +184,11 @@ impl<S: Shard> Coordinator<S> {
         self.look.store(true, Relaxed);
         self.wake.notify_one();
         loop {
-            let heard = self.followed.notified();
+            let changed = self.followed.notified();
             if self.is_loaded() {
                 return;
             }
-            heard.await;
+            changed.await;
         }
     }
 

@@ -123,9 +123,9 @@ impl SegmentIndex {
             self.min_timestamp = self
                 .min_timestamp
                 .min(header.base_timestamp.min(header.max_timestamp));
-            let is_told = header.records_count <= 1 || header.log_append_time();
-            let told = is_told.then_some(header.max_timestamp);
-            self.oldest = self.oldest.min(told.or(oldest).unwrap_or(i64::MIN));
+            let header_has_oldest = header.records_count <= 1 || header.log_append_time();
+            let from_header = header_has_oldest.then_some(header.max_timestamp);
+            self.oldest = self.oldest.min(from_header.or(oldest).unwrap_or(i64::MIN));
             if header.max_timestamp > self.max_timestamp {
                 self.max_timestamp = header.max_timestamp;
                 self.max_timestamp_position = position;

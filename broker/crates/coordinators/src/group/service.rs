@@ -82,10 +82,10 @@ impl Groups {
         generation: i32,
     ) -> Result<(), Kafka> {
         let shard = self.shard(group)?;
-        let heard = self.0.write(shard, |shard, now| {
+        let outcome = self.0.write(shard, |shard, now| {
             shard.heartbeat(group, who, generation, now)
         });
-        heard.await.unwrap_or_else(|e| heartbeat_response(&e))
+        outcome.await.unwrap_or_else(|e| heartbeat_response(&e))
     }
 
     /// Removes members. Returns a result for each; if there is no such group, it is [`Kafka::UnknownMemberId`].

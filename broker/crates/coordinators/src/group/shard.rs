@@ -200,10 +200,10 @@ impl GroupShard {
         if self.is_consumer_group(id) {
             return Decided::reply(self.heartbeat_consumers(id, who, generation, now));
         }
-        let heard = self.with(id, now, |group, context| {
+        let outcome = self.with(id, now, |group, context| {
             group.heartbeat(who, generation, context)
         });
-        Decided::reply(heard.unwrap_or(Err(Kafka::UnknownMemberId)))
+        Decided::reply(outcome.unwrap_or(Err(Kafka::UnknownMemberId)))
     }
 
     /// Removes members. The reply has a result for each, or one error for all.

@@ -356,8 +356,8 @@ fn members_that_do_not_sync_in_time_are_removed() {
         world.pass(i64::from(SESSION_MS) - 1_000);
         let _ = world.heartbeat(&clients[0], generation);
     }
-    let told = waiting.try_recv().unwrap();
-    assert_eq!(told.error_code, Kafka::RebalanceInProgress.code());
+    let response = waiting.try_recv().unwrap();
+    assert_eq!(response.error_code, Kafka::RebalanceInProgress.code());
     assert_eq!(world.members(), [clients[1].who.member.clone()]);
 }
 
@@ -495,8 +495,8 @@ fn an_assignment_that_cannot_be_written_is_reported_and_tried_again() {
     world.is_disk_full = true;
     let mut leader = world.sync(&clients[0], generation, &[]);
     for answer in [&mut waiting, &mut leader] {
-        let told = answer.try_recv().unwrap();
-        assert_eq!(told.error_code, Kafka::NotCoordinator.code());
+        let response = answer.try_recv().unwrap();
+        assert_eq!(response.error_code, Kafka::NotCoordinator.code());
     }
     world.is_disk_full = false;
     let generation = world.join_all(&mut clients);

@@ -48,10 +48,10 @@ fn held_records_are_replayed_once_whenever_they_fire() {
         world.tick(now);
         let begun = Replay::begin(vec![(Arc::clone(&partition), None)], plan.clone());
         let mut replay = begun.unwrap();
-        let mut told = Vec::new();
+        let mut received = Vec::new();
         for answer in 1.. {
             let (records, stop) = replay.take(None, TimestampMs(now)).unwrap();
-            told.extend(records.iter().map(id_of));
+            received.extend(records.iter().map(id_of));
             if stop == Stop::Completed {
                 break;
             }
@@ -63,8 +63,8 @@ fn held_records_are_replayed_once_whenever_they_fire() {
             now += step;
             world.tick(now);
         }
-        told.sort_unstable();
-        assert_eq!(told, held, "{step} ms between two answers");
+        received.sort_unstable();
+        assert_eq!(received, held, "{step} ms between two answers");
     }
 }
 
@@ -137,10 +137,10 @@ fn rescheduled_records_are_replayed_once() {
         let mut held = hold_far(&mut world, 30);
         let plan = with_future();
         let mut replay = begin(&world, &plan);
-        let mut told = Vec::new();
+        let mut received = Vec::new();
         for answer in 1.. {
             let (records, stop) = replay.take(None, TimestampMs(T0)).unwrap();
-            told.extend(records.iter().map(id_of));
+            received.extend(records.iter().map(id_of));
             if stop == Stop::Completed {
                 break;
             }
@@ -152,10 +152,10 @@ fn rescheduled_records_are_replayed_once() {
                 replay = resumed(&world, &plan, &replay);
             }
         }
-        told.sort_unstable();
+        received.sort_unstable();
         // This record was cancelled before the stream reached it.
         held.remove(27);
-        assert_eq!(told, held, "cut behind every {cut_every} answers");
+        assert_eq!(received, held, "cut behind every {cut_every} answers");
     }
 }
 
@@ -177,16 +177,19 @@ fn a_record_delivered_early_stays_in_its_range_of_due_times() {
         change(&world, held[which], Change::Now(DueTime(T0)));
     }
     world.tick(T0);
-    let mut told = Vec::new();
+    let mut received = Vec::new();
     loop {
         let (records, stop) = replay.take(None, TimestampMs(T0)).unwrap();
         let found = records.iter().map(|found| (id_of(found), found.is_pending));
-        told.extend(found);
+        received.extend(found);
         if stop == Stop::Completed {
             break;
         }
     }
-    assert_eq!(told, [(held[4], false), (held[3], true), (held[5], true)]);
+    assert_eq!(
+        received,
+        [(held[4], false), (held[3], true), (held[5], true)]
+    );
 }
 
 /// A record was delivered and then deleted while the client was disconnected. The replay must report that, not skip the record.
@@ -215,11 +218,11 @@ fn a_paced_stream_keeps_up_with_the_log() {
     let mut world = World::new();
     let held = hold_far(&mut world, 3);
     let mut replay = begin(&world, &with_future());
-    let mut told = Vec::new();
+    let mut received = Vec::new();
     let mut until = |wanted: Stop, horizon: i64, now: i64| {
         loop {
             let (records, stop) = replay.take(Some(horizon), TimestampMs(now)).unwrap();
-            told.extend(records.iter().map(id_of));
+            received.extend(records.iter().map(id_of));
             if stop == wanted {
                 break;
             }
@@ -233,7 +236,7 @@ fn a_paced_stream_keeps_up_with_the_log() {
     log.delete_records(log.offsets().high_watermark).unwrap();
     change(&world, held[1], Change::Cancel);
     until(Stop::Completed, T0 + 9 * FAR, T0 + 20_000);
-    assert_eq!(told, [held[0]]);
+    assert_eq!(received, [held[0]]);
 }
 
 /// Changes that are not synced may be lost in a crash. The stream sends nothing that depends on them, and does not wait forever if they

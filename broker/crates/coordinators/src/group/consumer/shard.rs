@@ -40,11 +40,11 @@ impl Groups {
         caller: &dyn Subscriber,
     ) -> Result<ConsumerHeartbeatResponse, Refused> {
         let shard = self.shard(&request.group)?;
-        let heard = self.0.write(shard, |shard, now| {
+        let response = self.0.write(shard, |shard, now| {
             shard.note_subscriber(&request, caller);
             shard.consumer_heartbeat(request, now)
         });
-        heard.await.map_err(|e| e.code())?
+        response.await.map_err(|e| e.code())?
     }
 
     /// Describes a group and its members.

@@ -351,13 +351,13 @@ fn a_regular_expression_also_matches_new_topics() {
         (1, Some(BTreeMap::new()))
     );
     world.pass(SETTLED_MS);
-    let told = world.ask(request(1)).unwrap();
-    assert_eq!(told.assignment.unwrap().len(), 1);
+    let response = world.ask(request(1)).unwrap();
+    assert_eq!(response.assignment.unwrap().len(), 1);
     world.create("t-2", 1);
     // Topics are matched again only after a pause.
     for _ in 0..2 {
         world.pass(11_000);
-        world.ask(request(told.epoch)).unwrap();
+        world.ask(request(response.epoch)).unwrap();
     }
     let mut world = world.restarted();
     let now = world.ask(request(0)).unwrap();

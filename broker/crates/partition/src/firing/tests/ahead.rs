@@ -63,8 +63,11 @@ async fn records_fired_ahead_cannot_be_cancelled() {
     let cancelling = tokio::spawn(async move { p.cancel(&ids, b"", now).await });
     tokio::task::yield_now().await;
     world.tick(DUE);
-    let told = cancelling.await.unwrap().unwrap();
-    assert!(matches!(told[..], [Outcome::AlreadyFired(_)]), "{told:?}");
+    let outcomes = cancelling.await.unwrap().unwrap();
+    assert!(
+        matches!(outcomes[..], [Outcome::AlreadyFired(_)]),
+        "{outcomes:?}"
+    );
     assert_eq!(world.fired_ids(), all());
 }
 

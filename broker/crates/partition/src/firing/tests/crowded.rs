@@ -219,9 +219,9 @@ fn a_checkpoint_is_not_written_into_the_next_topics_folder() {
         let mut world = World::new();
         world.hold_many(&[T0 + HOUR; 100]);
         world.tick(T0);
-        let (tells, heard) = mpsc::channel();
+        let (sender, receiver) = mpsc::channel();
         let (go_on, goes_on) = mpsc::channel::<()>();
-        let (syncs, goes_on, reached) = (AtomicU32::new(0), Mutex::new(goes_on), tells.clone());
+        let (syncs, goes_on, reached) = (AtomicU32::new(0), Mutex::new(goes_on), sender.clone());
         world.disk.before_sync(move || {
             if syncs.fetch_add(1, Ordering::Relaxed) + 1 == slow {
                 reached.send(true).unwrap();
@@ -233,10 +233,10 @@ fn a_checkpoint_is_not_written_into_the_next_topics_folder() {
         let writes = thread::spawn(move || {
             let written = partition.held().checkpoint_timers(1, TimestampMs(T0));
             // The receiver may be gone after a slow sync.
-            let _ = tells.send(false);
+            let _ = sender.send(false);
             written
         });
-        if !heard.recv().unwrap() {
+        if !receiver.recv().unwrap() {
             writes.join().unwrap().unwrap();
             assert!(slow > 2, "{slow}");
             return;

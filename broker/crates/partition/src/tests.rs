@@ -6,16 +6,20 @@ use scheduler::{StoreOptions, TimerKey};
 use storage::{
     control::MarkerKind,
     log::{AppendError, Log, LogDescription, Role},
-    units::{LeaderEpoch, Offset, ScheduleId, TimestampMs},
+    units::{DueTime, LeaderEpoch, Offset, ScheduleId, TimestampMs},
 };
 use telemetry::Metrics;
 
 use crate::{
     DedupState, Partition,
     dedup::flush::{Flushed, flush},
-    held::{self, HeldError, HeldRecords, key_index::PartitionKeys},
+    held::{
+        self, HeldError, HeldRecords,
+        change_request::{Change, ChangeRequest, PreparedChange},
+        key_index::PartitionKeys,
+    },
     message_ids::{self, MessageIdIndex, Seen},
-    testing::{HOUR, T0, World, log_options, new_disk, small_timers},
+    testing::{HOUR, SMALL_SEGMENTS, T0, World, log_options, new_disk, small_timers},
 };
 
 const WINDOW: (&str, &str) = ("chronos.dedup.window.ms", "3600000");
@@ -80,7 +84,7 @@ fn is_fenced<T>(result: &Result<T, AppendError>) -> bool {
 
 /// Returns the ids of all records that are held.
 fn held(world: &World) -> Vec<i64> {
-    let end = storage::units::DueTime(i64::MAX);
+    let end = DueTime(i64::MAX);
     let mut state = world.partition.held().lock();
     let held = state.timers.scan(TimerKey::FIRST, end, 99).unwrap();
     held.iter().map(|entry| entry.key.id.0).collect()
@@ -417,6 +421,39 @@ async fn a_retry_of_an_earlier_epoch_does_not_stop_deliveries() {
     world.fire_loop.turn();
     replicate(&world, THIRD);
     assert_eq!(world.delivered_ids(), [id]);
+}
+
+/// The next leader reads the place of the copy from the log, and lets all replicas delete the first HOLD.
+#[tokio::test]
+async fn a_record_that_is_rescheduled_before_its_copy_is_committed_gets_the_place_of_the_copy() {
+    let mut world = World::open(new_disk(), T0, &SMALL_SEGMENTS).unwrap();
+    let partition = Arc::clone(&world.partition);
+    partition.begin_epoch(FIRST).unwrap();
+    let id = ScheduleId(world.hold(T0 + 9 * HOUR));
+    let large = "x".repeat(1_500);
+    world.produce(&[(vec![], large.as_str())]).unwrap();
+    replicate(&world, FIRST);
+    world.tick(T0 + HOUR);
+    let copy = partition.offsets().log_end;
+    partition.retain_or_copy_forward(world.now()).unwrap();
+    assert!(partition.held().lock().uncommitted_copies_end().is_some());
+
+    let request = ChangeRequest {
+        change: Change::MoveTo(DueTime(T0 + 2 * HOUR)),
+        expected: None,
+        request_id: b"",
+    };
+    let records = partition.held().due_times(&[id]).unwrap();
+    let change = PreparedChange::new(request, &records);
+    partition.change(&change, 0, world.now()).unwrap();
+    replicate(&world, FIRST);
+    world.tick(T0 + HOUR);
+    let timer = partition.held().locate(id, None).unwrap().unwrap();
+    assert_eq!(timer.place.hold, copy);
+    world.tick(T0 + 2 * HOUR);
+    replicate(&world, FIRST);
+    assert_eq!(world.delivered_ids(), [id.0]);
+    assert_eq!(world.pending(), 0);
 }
 
 /// Records stay held while another node leads. The loops do not try again and again to fire them.

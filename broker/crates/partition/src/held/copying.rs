@@ -64,7 +64,17 @@ impl UncommittedCopies {
         });
     }
 
-    /// Removes a record that was settled, rescheduled or taken by the fire loop, so that it does not get the place of its copy.
+    /// Replaces the timer of a rescheduled record, which still gets the place of its copy. Other replicas give it that place, and delete the old
+    /// one when they lead.
+    pub(super) fn reschedule(&mut self, entry: TimerEntry) {
+        for frame in &mut self.0 {
+            if let Some((timer, _)) = frame.records.get_mut(&entry.key.id) {
+                *timer = entry;
+            }
+        }
+    }
+
+    /// Removes a record that was settled or taken by the fire loop, so that it does not get the place of its copy.
     pub(super) fn remove(&mut self, id: ScheduleId) {
         for frame in &mut self.0 {
             frame.records.remove(&id);

@@ -38,6 +38,9 @@ impl HeldRecords {
         let due = self.or_rebuilt(&mut state, now, |timers| timers.pop_due(now, max))?;
         state.in_hand.clone_from(&due);
         state.add_changed(&due);
+        for entry in &due {
+            state.copies.remove(entry.key.id);
+        }
         Ok(due)
     }
 

@@ -185,6 +185,12 @@ impl HeldState {
                 },
             }),
         };
+        for record in records {
+            match moved(*record) {
+                Some(entry) => self.copies.reschedule(entry),
+                None => self.copies.remove(record.key.id),
+            }
+        }
         for entry in self.uncommitted.change(records, moved) {
             if self.unreadable.remove(&entry.key.id).is_none() {
                 self.timers.remove(entry);
@@ -248,11 +254,8 @@ impl HeldState {
         }
     }
 
-    /// Notes that records are settled, rescheduled or taken by the fire loop, which makes copies of them outdated.
+    /// Notes that records are settled, rescheduled or taken by the fire loop, so that no outdated copy of them is appended.
     pub(super) fn add_changed(&mut self, entries: &[TimerEntry]) {
-        for entry in entries {
-            self.copies.remove(entry.key.id);
-        }
         if let Some(copying) = &mut self.copying
             && !copying.add_changed(entries)
         {

@@ -456,6 +456,22 @@ async fn a_record_that_is_rescheduled_before_its_copy_is_committed_gets_the_plac
     assert_eq!(world.pending(), 0);
 }
 
+/// After a kill, acked records can lie above the high watermark.
+#[tokio::test]
+async fn a_new_leader_delivers_overdue_records_in_the_order_of_their_due_times() {
+    let mut world = leading();
+    let second = world.hold(T0 + 20);
+    replicate(&world, FIRST);
+    let first = world.hold(T0 + 10);
+    let log = world.partition.step_down(SECOND).unwrap();
+    take_over(&mut world, &log, THIRD);
+    for _ in 0..2 {
+        world.tick(T0 + 30);
+        replicate(&world, THIRD);
+    }
+    assert_eq!(world.delivered_ids(), [first, second]);
+}
+
 /// Records stay held while another node leads. The loops do not try again and again to fire them.
 #[tokio::test]
 async fn a_deposed_leader_fires_nothing() {

@@ -263,7 +263,11 @@ impl FireLoop {
             }
         };
         let in_epoch = epoch_key(partition);
-        let waits = self.firing.contains(&in_epoch) || self.retrying.contains(&in_epoch);
+        let uncommitted = partition.held().uncommitted_front();
+        // The last leader may have acked these records, and they may be due before all others.
+        let is_taking_over = uncommitted.is_some_and(|end| end <= partition.began_at());
+        let waits =
+            is_taking_over || self.firing.contains(&in_epoch) || self.retrying.contains(&in_epoch);
         if let Some(next) = next.filter(|_| !waits) {
             let fire_at = self.fire_time(partition, next, now).fire_at(next.due);
             let partition = Arc::clone(partition);
@@ -275,7 +279,7 @@ impl FireLoop {
             };
             self.tracked.insert(key, tracked);
         }
-        if let Some(at) = partition.held().uncommitted_front()
+        if let Some(at) = uncommitted
             && self.awaited.insert(in_epoch)
         {
             let at = partition.in_epoch(at);

@@ -472,6 +472,21 @@ async fn a_new_leader_delivers_overdue_records_in_the_order_of_their_due_times()
     assert_eq!(world.delivered_ids(), [first, second]);
 }
 
+#[tokio::test(start_paused = true)]
+async fn records_stay_held_while_too_few_replicas_are_alive() {
+    let mut world = leading();
+    let id = world.hold(T0 + 10);
+    replicate(&world, FIRST);
+    world.partition.set_enough_replicas(false);
+    world.tick(T0 + 10);
+    assert_eq!(held(&world), [id]);
+    world.partition.set_enough_replicas(true);
+    tokio::time::sleep(std::time::Duration::from_secs(2)).await;
+    world.fire_loop.turn();
+    replicate(&world, FIRST);
+    assert_eq!(world.delivered_ids(), [id]);
+}
+
 /// Records stay held while another node leads. The loops do not try again and again to fire them.
 #[tokio::test]
 async fn a_deposed_leader_fires_nothing() {

@@ -32,7 +32,7 @@ use crate::{
 const RECORDS_PER_TURN_MAX: usize = 2_000;
 /// The longest sleep, in milliseconds. Then the clock is read again: it may have been set, or the machine suspended.
 const SLEEP_MS_MAX: i64 = 1_000;
-/// A partition that could not append (disk full) is tried again after this.
+/// A partition that could not append (disk full, too few replicas) is tried again after this.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// Records that lie on a bad sector are read again after this time.
@@ -342,6 +342,11 @@ impl FireLoop {
             else {
                 continue;
             };
+            if !partition.has_enough_replicas() {
+                // A FIRE frame would age until it is committed, and retention could then delete it before anyone reads it.
+                self.retry(&partition);
+                continue;
+            }
             let fire_time = self.fire_time(&partition, next, now);
             if fire_time.fire_at(next.due) > now.0 {
                 // The partition gets ordinary records now. They must not wait for held records that are due later.

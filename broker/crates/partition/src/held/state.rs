@@ -243,11 +243,14 @@ impl HeldState {
     pub(super) fn marks(&self, log_end: Offset) -> Marks {
         // A frame with copies takes one offset.
         let copy = self.copies.next_end().map(|end| Offset(end.0 - 1));
+        // A start takes records with lower ids for covered. If the log has only the copy of a record, its id lies below that frame.
+        let ids = self.uncommitted.iter().map(|entry| Offset(entry.key.id.0));
         Marks {
             replay_from: self
                 .first_outside()
                 .into_iter()
                 .chain(copy)
+                .chain(ids)
                 .min()
                 .unwrap_or(log_end),
             settled_to: log_end,

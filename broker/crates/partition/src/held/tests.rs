@@ -117,6 +117,28 @@ async fn a_follower_settles_a_record_whose_copy_is_not_committed_yet() {
     assert_eq!(follower.state.contents(), BTreeMap::new());
 }
 
+/// A replica that began after the first HOLD was deleted leads after a kill, with the copy above its high watermark.
+#[tokio::test]
+async fn a_checkpoint_does_not_cover_a_record_whose_only_copy_is_not_committed() {
+    let mut world = World::open(new_disk(), T0, &SMALL_SEGMENTS).unwrap();
+    let id = ScheduleId(world.hold(T0 + 9 * HOUR));
+    let large = "x".repeat(1_500);
+    world.produce(&[(Vec::new(), large.as_str())]).unwrap();
+    world.tick(T0 + HOUR);
+    world.partition.retain_or_copy_forward(world.now()).unwrap();
+    let first_kept = world.partition.log().first_kept();
+    assert!(first_kept.0 > id.0);
+    let keys = TempDir::new().unwrap();
+    let mut replica = Follower::new(&keys, first_kept);
+    replica.follow(&world, false);
+
+    let marks = replica.state.marks(replica.applied);
+    replica.state = HeldState::new(replica.state.timers, marks, first_kept);
+    replica.applied = marks.replay_from;
+    replica.follow(&world, true);
+    assert!(replica.state.contents().contains_key(&id));
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
     #[test]

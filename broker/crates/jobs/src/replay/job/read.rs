@@ -32,8 +32,8 @@ impl Partitions {
         request: ReadRequest,
     ) -> Result<(Response, Vec<Replayed>), JobError> {
         let partition = self.led(key)?;
-        // A new leader learns only after a moment what is committed. The log may be shorter than the range if a crash has cut it off.
-        let end = partition.offsets().log_end.min(Offset(request.end));
+        // A new leader learns only after a moment what is committed.
+        let end = required_commit(&partition, Offset(request.end));
         self.committed(&partition, partition.in_epoch(end)).await?;
         let read = run_in_place(|| read(Arc::clone(&partition), request));
         if partition.offsets().closed {
@@ -42,6 +42,19 @@ impl Partitions {
             return Err(JobError::Passing(why));
         }
         Ok(read?)
+    }
+}
+
+/// Returns the offset up to which a log must be committed before all records below `end` can be read.
+fn required_commit(partition: &Partition, end: Offset) -> Offset {
+    let offsets = partition.offsets();
+    // The log may be shorter than the range if a crash has cut it off.
+    let end = offsets.log_end.min(end);
+    if offsets.last_stable >= end {
+        end
+    } else {
+        // An earlier leader has ended the transactions of the range, but their markers can be behind it.
+        end.max(partition.began_at())
     }
 }
 
@@ -67,4 +80,24 @@ fn read(
     let records: Vec<_> = std::iter::from_fn(|| cursor.take()).collect();
     let next = cursor.place().start.0;
     Ok((Response::Read { next, is_over }, records))
+}
+
+#[cfg(test)]
+mod tests {
+    use partition::testing::{T0, World};
+
+    use super::*;
+
+    #[test]
+    fn a_range_that_is_not_stable_waits_for_the_log_of_the_last_leader() {
+        let mut world = World::new();
+        let records = [(Vec::new(), "v")];
+        world.produce(&records).unwrap();
+        world.produce_in_transaction(7, 0, &records).unwrap();
+        world.produce(&records).unwrap();
+        world.tick(T0);
+        let world = world.restarted(T0);
+        let required = |end| required_commit(&world.partition, Offset(end)).0;
+        assert_eq!([1, 2, 9].map(required), [1, 3, 3]);
+    }
 }

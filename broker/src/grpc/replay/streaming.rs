@@ -180,9 +180,9 @@ impl Streaming {
             // Another leader may have newer records of the range.
             if self.waits
                 && matches!(stop, Stop::CaughtUp | Stop::Completed)
-                && let Err(cut_off) = lookup::check_lease(&self.service.broker)
+                && let Err(not_leader) = self.check_leader(&replay)
             {
-                return Some(Err(cut_off));
+                return Some(Err(not_leader));
             }
             let replay = self.replay.insert(replay);
             let is_over = stop == Stop::Completed;
@@ -228,6 +228,17 @@ impl Streaming {
                 return Some(Err(stopping()));
             }
         }
+    }
+
+    /// Fails if another node may lead a partition of the replay.
+    fn check_leader(&self, replay: &Replay) -> Result<(), Status> {
+        lookup::check_lease(&self.service.broker)?;
+        if replay.leads_all() {
+            return Ok(());
+        }
+        Err(errors::not_leader(
+            "a partition has another leader; continue with the resume token",
+        ))
     }
 
     /// Returns an error, unless it takes a replica that was moved away for a deleted topic.

@@ -125,6 +125,11 @@ impl Cursor {
         Ok(true)
     }
 
+    /// Returns whether this node still leads the partition.
+    pub(super) fn leads(&self) -> bool {
+        self.partition.leads()
+    }
+
     /// Returns the offsets that are not sent yet.
     pub(super) fn place(&self) -> Span {
         let batch = self.batches.as_ref().and_then(VecDeque::front);

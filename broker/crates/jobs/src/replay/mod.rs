@@ -236,6 +236,11 @@ impl Replay {
         }
     }
 
+    /// Returns whether this node still leads all partitions. The log of a follower can lack committed records.
+    pub fn leads_all(&self) -> bool {
+        self.cursors.iter().all(Cursor::leads)
+    }
+
     /// Returns how many records were sent, including those before the replay was resumed.
     pub fn streamed(&self) -> u64 {
         self.streamed

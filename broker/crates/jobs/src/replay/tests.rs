@@ -13,7 +13,7 @@ use partition::{
 };
 use storage::{
     log::{AppendError, FlushPolicy, LogConfig},
-    units::{DueTime, ScheduleId, TimestampMs},
+    units::{DueTime, LeaderEpoch, ScheduleId, TimestampMs},
 };
 
 use crate::replay::{Replay, Stop, Wanted, error::ReplayError, plan::Plan, replayed::Replayed};
@@ -278,4 +278,14 @@ fn a_token_without_positions_of_held_records_is_refused() {
     let partitions = vec![Arc::clone(&world.partition)];
     let resumed = Replay::resume(partitions, with_future(), &token, b"");
     assert!(matches!(resumed, Err(ReplayError::OldToken)));
+}
+
+#[test]
+fn a_replay_notices_that_its_node_has_become_a_follower() {
+    let world = World::new();
+    let replay = begin(&world, &Plan::default());
+    assert!(replay.leads_all());
+    let next = LeaderEpoch(world.partition.leader_epoch().0 + 1);
+    world.partition.step_down(next).unwrap();
+    assert!(!replay.leads_all());
 }

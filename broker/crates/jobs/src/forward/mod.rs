@@ -88,12 +88,23 @@ impl ForwardJobs {
         config: &LiveConfig,
         clock: &Arc<dyn Clock>,
     ) -> Self {
+        let mut live = HashMap::new();
+        // A power loss can shorten a log that is not synced. In a cluster, the next leader epoch shows where.
+        if !registry.is_member() {
+            let (image, partitions) = (metadata.image(), registry.online());
+            for job in image.forward_jobs.values() {
+                let saved = &mut Live::of(&mut live, job).progress;
+                for partition in &partitions {
+                    progress::truncate(saved, partition.key, partition.began_at());
+                }
+            }
+        }
         Self {
             metadata: metadata.clone(),
             registry: Arc::clone(registry),
             config: config.clone(),
             clock: Arc::clone(clock),
-            live: Arc::default(),
+            live: Arc::new(Mutex::new(live)),
             stalls: Arc::default(),
         }
     }

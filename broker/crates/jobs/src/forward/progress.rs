@@ -7,7 +7,7 @@ use std::{
 
 use metadata::{ForwardJob, ForwardProgress};
 use partition::Partition;
-use storage::units::{LeaderEpoch, Offset, TopicId};
+use storage::units::{LeaderEpoch, Offset, PartitionKey, TopicId};
 use tokio::time::Instant;
 
 use super::{PartitionProblems, REPORT_VALID_FOR};
@@ -199,6 +199,14 @@ pub(super) fn next_in(progress: &ForwardProgress, partition: &Partition) -> Offs
         .map_or(next, |end| end.min(next))
 }
 
+/// Moves the progress in a partition back to the end of its log, if the log has lost forwarded records. New records get their offsets.
+pub(super) fn truncate(progress: &mut ForwardProgress, key: PartitionKey, end: Offset) {
+    let topic = progress.next.get_mut(&key.topic);
+    if let Some(next) = topic.and_then(|topic| topic.get_mut(&key.index)) {
+        *next = end.0.min(*next);
+    }
+}
+
 /// Adds the records of a worker, which counts them since its own start.
 fn count(progress: &mut ForwardProgress, report: &Report) {
     if progress.worker != report.worker.id {
@@ -213,7 +221,6 @@ fn count(progress: &mut ForwardProgress, report: &Report) {
 #[cfg(test)]
 mod tests {
     use settings::ForwardOptions;
-    use storage::units::PartitionKey;
 
     use super::*;
 
@@ -238,6 +245,19 @@ mod tests {
             }],
             ..Report::default()
         }
+    }
+
+    #[test]
+    fn the_progress_is_not_beyond_the_end_of_a_log() {
+        let topic = TopicId::default();
+        let mut progress = ForwardProgress::default();
+        progress.next.insert(topic, [(0, 60), (1, 5)].into());
+        let next = [0, 1, 2].map(|index| {
+            let key = PartitionKey { topic, index };
+            truncate(&mut progress, key, Offset(10));
+            progress.next_of(key)
+        });
+        assert_eq!(next, [Some(Offset(10)), Some(Offset(5)), None]);
     }
 
     #[tokio::test(start_paused = true)]

@@ -126,13 +126,13 @@ impl Partitions {
             .collect()
     }
 
-    /// Compares the start of a partition with the offsets that its log has. `of_node` is the next offset as the node knows it. Returns a sentence if
+    /// Compares the start of a partition with the offsets that its log has. `of_node` is the progress as the node knows it. Returns a sentence if
     /// records are missing.
     pub(super) fn start(
         &mut self,
         place: &TopicPartition,
         bounds: Bounds,
-        of_node: Option<i64>,
+        of_node: Option<Progress>,
     ) -> Option<String> {
         let Bounds {
             first,
@@ -151,10 +151,14 @@ impl Partitions {
         let has_ended = leader_epoch.is_some_and(|epoch| epoch < epoch_end.current_epoch);
         // A log that lacks the whole epoch differs from its start on.
         let lacks_from = epoch_start.filter(|_| leader_epoch > Some(epoch_end.epoch));
+        // A restored cluster uses the epochs after its backup again, for other records. Their ends do not show where the log differs.
+        let of_backup = of_node.filter(|known| known.leader_epoch < leader_epoch);
+        let of_node = of_node.map(|known| known.next_offset);
         let truncated = epoch_end
             .offset
             .map(|offset| lacks_from.map_or(offset, |start| start.min(offset)))
-            .filter(|offset| has_ended && *offset < next);
+            .filter(|offset| has_ended && *offset < next)
+            .map(|offset| of_backup.map_or(offset, |known| known.next_offset.min(offset)));
         // A restored node has its progress of that time, and may have delivered records since its start.
         let restored = of_node.filter(|_| next > end);
         let wanted = truncated.or(restored).unwrap_or(next);
@@ -170,7 +174,7 @@ impl Partitions {
         );
         if truncated.is_some() {
             Some(format!(
-                "the job was at offset {next}, but the log has other records from offset {wanted} on: was there an unclean election? They are forwarded from offset {start} on"
+                "the job was at offset {next}, but the log has other records from offset {wanted} on: was there an unclean election or a restore? They are forwarded from offset {start} on"
             ))
         } else if next > end {
             Some(format!(

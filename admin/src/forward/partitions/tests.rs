@@ -38,6 +38,10 @@ fn stored(id: u128, next_offset: i64) -> Stored {
     }
 }
 
+fn of_node(next_offset: i64) -> Option<Progress> {
+    stored(1, next_offset).partitions.remove(&place(0))
+}
+
 fn bounds(first: i64, end: i64) -> Bounds {
     Bounds {
         first,
@@ -198,7 +202,7 @@ fn a_partition_goes_back_to_the_start_of_an_epoch_that_the_leader_lacks() {
 fn a_restored_partition_continues_at_the_progress_of_the_node() {
     for (end, expected) in [(5, 3), (9, 7)] {
         let mut partitions = started(&topics(1, 1), &stored(1, 7));
-        partitions.start(&place(0), bounds(0, end), Some(3));
+        partitions.start(&place(0), bounds(0, end), of_node(3));
         assert_eq!(positions(&partitions), [expected]);
     }
 }
@@ -229,7 +233,10 @@ fn a_restored_log_that_has_grown_again_is_forwarded_from_the_progress_of_the_bac
     let continued = |timestamp| {
         let mut partitions = Partitions::new(stored.clone());
         partitions.update(&topics(1, 1));
-        assert_eq!(partitions.start(&place(0), bounds(0, 100), Some(10)), None);
+        assert_eq!(
+            partitions.start(&place(0), bounds(0, 100), of_node(10)),
+            None
+        );
         assert_eq!(partitions.confirmed(&place(0)), None);
         assert_eq!(positions(&partitions), [59]);
         assert!(!partitions.is_next(&place(0), 59));
@@ -248,4 +255,31 @@ fn a_restored_log_that_has_grown_again_is_forwarded_from_the_progress_of_the_bac
     damaged.revalidate_start_offsets();
     damaged.start(&place(0), bounds(0, 100), None);
     assert_eq!(positions(&damaged), [60]);
+}
+
+#[test]
+fn a_restored_cluster_in_a_later_epoch_continues_at_the_progress_of_the_backup() {
+    for (epoch_of_node, end_of_epoch, expected) in [(0, 33, 10), (5, 33, 33), (0, 60, 60)] {
+        let mut partitions = started(&topics(1, 1), &Stored::default());
+        partitions.read(&place(0), 59, Some(5), None);
+        partitions.commit();
+        let known = of_node(10).map(|known| Progress {
+            leader_epoch: Some(epoch_of_node),
+            ..known
+        });
+        let epoch_end = EpochEnd {
+            offset: Some(end_of_epoch),
+            epoch: 5,
+            current_epoch: 6,
+        };
+        partitions.start(
+            &place(0),
+            Bounds {
+                epoch_end,
+                ..bounds(0, 70)
+            },
+            known,
+        );
+        assert_eq!(positions(&partitions), [expected]);
+    }
 }

@@ -91,8 +91,7 @@ impl Session<'_, '_> {
             let of_node = reported
                 .get(&place)
                 .filter(|known| Some(known.topic_id) == id);
-            let of_node = of_node.map(|known| known.next_offset);
-            if let Some(problem) = self.partitions.start(&place, bounds, of_node) {
+            if let Some(problem) = self.partitions.start(&place, bounds, of_node.copied()) {
                 output::warn(&format!("{place}: {problem}"));
                 self.worker.refused.forget(&place);
                 self.worker.status().set_partition_problem(&place, "");

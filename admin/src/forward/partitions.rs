@@ -294,7 +294,8 @@ impl Partitions {
             partition.reads_last = false;
             let next = &mut partition.next;
             if next.leader_epoch != leader_epoch {
-                next.epoch_start = next.leader_epoch.map(|_| offset);
+                // The epoch can begin before its first record, with held or aborted ones.
+                next.epoch_start = next.leader_epoch.and(Some(next.next_offset));
             }
             next.next_offset = offset + 1;
             next.leader_epoch = leader_epoch;

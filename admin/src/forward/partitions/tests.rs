@@ -283,3 +283,25 @@ fn a_restored_cluster_in_a_later_epoch_continues_at_the_progress_of_the_backup()
         assert_eq!(positions(&partitions), [expected]);
     }
 }
+
+#[test]
+fn a_lost_epoch_begins_before_its_held_records() {
+    let mut partitions = started(&topics(1, 1), &Stored::default());
+    partitions.read(&place(0), 9, Some(0), None);
+    partitions.read(&place(0), 20, Some(1), None);
+    partitions.commit();
+    let epoch_end = EpochEnd {
+        offset: Some(15),
+        epoch: 0,
+        current_epoch: 2,
+    };
+    partitions.start(
+        &place(0),
+        Bounds {
+            epoch_end,
+            ..bounds(0, 20)
+        },
+        None,
+    );
+    assert_eq!(positions(&partitions), [10]);
+}

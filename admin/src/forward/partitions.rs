@@ -159,8 +159,11 @@ impl Partitions {
             .map(|offset| lacks_from.map_or(offset, |start| start.min(offset)))
             .filter(|offset| has_ended && *offset < next)
             .map(|offset| of_backup.map_or(offset, |known| known.next_offset.min(offset)));
+        // The topic may have been deleted and created again after the backup.
+        let stored = self.stored.get(place);
+        let is_replaced = stored.is_some_and(|stored| stored.topic_id != partition.next.topic_id);
         // A restored node has its progress of that time, and may have delivered records since its start.
-        let restored = of_node.filter(|_| next > end);
+        let restored = of_node.filter(|_| next > end || (is_replaced && next == 0));
         let wanted = truncated.or(restored).unwrap_or(next);
         let start = wanted.min(end).max(first);
         if start == next && truncated.is_none() {

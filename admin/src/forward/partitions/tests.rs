@@ -305,3 +305,14 @@ fn a_lost_epoch_begins_before_its_held_records() {
     );
     assert_eq!(positions(&partitions), [10]);
 }
+
+#[test]
+fn a_restored_topic_continues_although_the_target_knows_a_later_one() {
+    let mut partitions = Partitions::new(stored(2, 5));
+    partitions.update(&topics(1, 1));
+    assert_eq!(
+        partitions.start(&place(0), bounds(0, 15), of_node(10)),
+        None
+    );
+    assert_eq!(positions(&partitions), [10]);
+}

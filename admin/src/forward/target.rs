@@ -410,10 +410,19 @@ impl<'a> Target<'a> {
     ) -> Result<(), Failure> {
         let job = self.connection.job;
         if let Storage::Transactions = self.storage {
-            for (place, progress) in progress {
-                self.store(&job.key(place), progress)?;
+            let ended = progress
+                .iter()
+                .try_for_each(|(place, progress)| self.store(&job.key(place), progress))
+                .and_then(|()| self.end_transaction(outage));
+            // A missing progress topic is not the fault of a record. The next session creates it.
+            if matches!(ended, Err(Failure::Refused(_)))
+                && self.ask_partition_count(TOPIC, outage)? == Err(Code::UnknownTopicOrPartition)
+            {
+                return Err(Failure::Interrupted(format!(
+                    "it has lost the topic {TOPIC}"
+                )));
             }
-            return self.end_transaction(outage);
+            return ended;
         }
         self.wait_until(COMMITS_AT_STOP, outage, |_| self.flush())?;
         if let Some(error) = self.transaction_error() {

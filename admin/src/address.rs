@@ -25,6 +25,10 @@ pub fn complete(text: &str, default_port: u16) -> anyhow::Result<String> {
     let wrong = || format!("'{text}' is not an address: write HOST:PORT");
     let trimmed = text.trim();
     ensure!(!trimmed.is_empty(), "the address is empty: write HOST:PORT");
+    ensure!(
+        !text.contains('@'),
+        "an address cannot have a user or a password: write HOST:PORT"
+    );
     let (scheme, rest) = trimmed.split_once("://").unwrap_or(("tcp", trimmed));
     ensure!(
         PLAIN_SCHEMES.contains(&scheme.to_ascii_lowercase().as_str()),

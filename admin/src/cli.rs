@@ -9,6 +9,7 @@ use clap::{
     parser::ValueSource,
 };
 use output::Format;
+use security::client_settings::without_secret;
 
 use crate::{
     commands::{
@@ -23,6 +24,7 @@ use crate::{
 
 /// The heading of the options that all commands have. The help of a command shows them behind its own options.
 const GLOBAL: &str = "Global options";
+const PASSWORD_TIP: &str = "give the password on standard input, or type it when asked";
 
 /// Manages `ChronosDB`; many commands also work with other Kafka brokers.
 #[derive(Debug, Parser)]
@@ -69,7 +71,7 @@ impl Cli {
     pub fn read(words: &[OsString]) -> Result<Self, clap::Error> {
         let mut error = match Self::parse_words(words) {
             Err(error) if error.kind() == ErrorKind::UnknownArgument => error,
-            result => return result,
+            result => return result.map_err(hide_secret),
         };
         let Some(ContextValue::String(unknown)) = error.get(ContextKind::InvalidArg) else {
             return Err(error);
@@ -80,6 +82,9 @@ impl Cli {
             return Self::read(&words);
         }
         let tip = path.last().and_then(|command| tip(command, unknown));
+        if tip == Some(PASSWORD_TIP) && !unknown.starts_with('-') {
+            error.insert(ContextKind::InvalidArg, ContextValue::String("…".into()));
+        }
         // Replaces clap's own tip, to write `--` before the word: no command takes an option as a value.
         error.remove(ContextKind::Suggested);
         if let Some(tip) = tip {
@@ -100,6 +105,15 @@ impl Cli {
         );
         Ok(cli)
     }
+}
+
+/// Shortens the value in an error if it can have a secret.
+fn hide_secret(mut error: clap::Error) -> clap::Error {
+    if let Some(ContextValue::String(value)) = error.get(ContextKind::InvalidValue) {
+        let shown = ContextValue::String(without_secret(value));
+        error.insert(ContextKind::InvalidValue, shown);
+    }
+    error
 }
 
 /// Returns the node options that were set by `source`. An empty environment variable counts as unset.
@@ -170,9 +184,9 @@ fn tip(command: &clap::Command, unknown: &str) -> Option<&'static str> {
     match (command.get_name(), unknown) {
         ("alter", "-p" | "--partitions") => return Some("chronosctl topic grow adds partitions"),
         ("grow", "-p" | "--partitions") => return Some("give the number without --partitions"),
-        ("add", "--password") => {
-            return Some("give the password on standard input, or type it when asked");
-        }
+        ("add", "--password") => return Some(PASSWORD_TIP),
+        // `acl add` has this option, and `user add` has not.
+        ("add", _) if !has("user") && !unknown.starts_with('-') => return Some(PASSWORD_TIP),
         ("consume", "--offset") => return Some("--from takes an offset"),
         ("consume", "-g" | "--group") => {
             return Some("this command reads without a group; kcat -G joins one");

@@ -1,5 +1,7 @@
 //! Arguments of the form `KEY=VALUE`.
 
+use security::client_settings::without_secret;
+
 /// Splits an argument at the first `=`.
 ///
 /// # Errors
@@ -8,7 +10,7 @@ pub(crate) fn key_value(text: &str) -> Result<(String, String), String> {
     text.split_once('=')
         .filter(|(key, _)| !key.is_empty())
         .map(|(key, value)| (key.to_owned(), value.to_owned()))
-        .ok_or_else(|| format!("'{text}' is not NAME=VALUE"))
+        .ok_or_else(|| format!("'{}' is not NAME=VALUE", without_secret(text)))
 }
 
 #[cfg(test)]

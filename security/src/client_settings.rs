@@ -45,6 +45,13 @@ pub fn is_secret(name: &str) -> bool {
 
 /// Fails if a setting cannot be set. The message begins with the name.
 pub fn check_name(name: &str) -> Result<(), String> {
+    let is_name = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "._".contains(c);
+    if name.is_empty() || !name.chars().all(is_name) {
+        return Err(format!(
+            "'{}' is not a setting of librdkafka; write KEY=VALUE",
+            name_only(name)
+        ));
+    }
     match REFUSED.iter().find(|(refused, _)| *refused == name) {
         Some((_, why)) => Err(format!("{name} cannot be set: {why}")),
         None => Ok(()),
@@ -57,5 +64,14 @@ pub fn name_only(text: &str) -> String {
     match text.split_once(|c| !is_in_names(c)) {
         Some((name, _)) => format!("{name}…"),
         None => text.to_owned(),
+    }
+}
+
+/// Returns a mistyped argument for a message: only its start if it names a secret, and else all of it.
+pub fn without_secret(text: &str) -> String {
+    if is_secret(text) {
+        name_only(text)
+    } else {
+        text.to_owned()
     }
 }

@@ -228,6 +228,10 @@ group list --state Stabel | 2 | Stable
 group seek g --to -5m | 2 | --to-time takes a time
 schedule reschedule -t t 1 3h | 2 | write +3h
 schedule cancel -t t --ids-from ids | 1 | ids: '1,2' is not a schedule id
+forward start t --to 127.0.0.1:1 -c sasl.password:hunter2 | 2 | 'sasl.password…' is not NAME=VALUE
+forward start t --to 127.0.0.1:1 -c sasl.password:hunter2== | 1 | write KEY=VALUE
+forward start t --to u:hunter2@127.0.0.1:1 | 1 | cannot have a user or a password
+user add bob hunter2 | 2 | on standard input
 -b db1:99999 context set x | 1 | HOST:PORT
 ";
 
@@ -261,6 +265,7 @@ fn a_mistake_has_a_clear_message_and_changes_nothing() {
             out.is_empty() && why.contains(message),
             "{args}: {out}{why}"
         );
+        assert!(!why.contains("hunter2"), "{args}: {why}");
         // A client library that waits for its timeout would take ten seconds.
         assert!(started.elapsed() < Duration::from_secs(5), "{args}");
     }

@@ -199,6 +199,10 @@ mod tests {
                 "forward.client = \"sasl.password:hunter2\"",
                 "write KEY=VALUE",
             ),
+            (
+                "forward.client = \"sasl.password=env:A ssl.key.password=hunter2\"",
+                "further settings",
+            ),
             ("forward.bootstrap.servers = \"a:1\"", "forward.topics"),
             (
                 "forward.topics = \"a\"\nforward.bootstrap.servers = \"a:1\"\nforward.client.sasl.password = \"hunter2\"",

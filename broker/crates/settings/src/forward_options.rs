@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use security::{
-    client_settings::{check_name, is_secret, name_only},
+    client_settings::{check_name, is_secret},
     secret::is_reference,
 };
 use serde::{Deserialize, Serialize};
@@ -48,14 +48,15 @@ fn check_topic(pattern: &str) -> Result<(), String> {
     }
 }
 
-fn check_client_setting(name: &str, value: &str) -> Result<(), String> {
-    let is_name = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "._".contains(c);
-    if name.is_empty() || !name.chars().all(is_name) {
-        return Err(format!(
-            "'{}' is not a setting of librdkafka; write KEY=VALUE",
-            name_only(name)
-        ));
+/// Returns whether a word within a value begins another setting, which has a secret. A path or an OAuth scope can have the word `secret`, too.
+fn begins_secret(word: &str) -> bool {
+    match word.split_once('=') {
+        Some((name, _)) => is_secret(name),
+        None => (word.starts_with("sasl.") || word.starts_with("ssl.")) && is_secret(word),
     }
+}
+
+fn check_client_setting(name: &str, value: &str) -> Result<(), String> {
     check_name(name)?;
     if LOCAL.contains(&name) {
         return Err(format!(
@@ -67,11 +68,7 @@ fn check_client_setting(name: &str, value: &str) -> Result<(), String> {
             "{name} is a secret, which the node does not store; write it to a file and set {name}=file:PATH, or {name}=env:NAME for an environment variable of the node"
         ));
     }
-    let mut others = value
-        .split([',', ';', ' '])
-        .skip(1)
-        .filter_map(|other| other.split_once('='));
-    if !is_secret(name) && others.any(|(other, _)| is_secret(other)) {
+    if value.split([',', ';', ' ']).skip(1).any(begins_secret) {
         return Err(format!(
             "the value of {name} has further settings; give each one by itself"
         ));
@@ -225,6 +222,11 @@ mod tests {
                 "M required password=\"hunter2\";",
                 false,
             ),
+            ("sasl.username", "u sasl.password = hunter2", false),
+            ("sasl.username", "u,sasl.password hunter2", false),
+            ("sasl.username", "u sasl.password:hunter2", false),
+            ("sasl.oauthbearer.scope", "kafka secrets:read", true),
+            ("ssl.ca.location", "/my secrets/ca.pem", true),
             ("acks", "1", false),
             ("ssl.truststore.location", "a.jks", false),
             ("ssl.key.pem", "hunter2", false),

@@ -279,7 +279,7 @@ impl Loaded {
         }
         let Some(key) = find_key(name) else {
             return Err(ConfigError::Unknown {
-                key: name.to_owned(),
+                key: security::client_settings::without_secret(name),
                 layer,
                 suggestion: nearest(name),
             });

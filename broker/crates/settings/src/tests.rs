@@ -88,6 +88,10 @@ fn a_bad_setting_is_named_with_its_value_and_range() {
             "zookeeper.connect=x",
             "unknown setting zookeeper.connect (from --set); `chronosdb config print` lists all",
         ),
+        (
+            "cluster.secret:hunter2hunter2==",
+            "unknown setting cluster.secret… (from --set); `chronosdb config print` lists all",
+        ),
         ("nonsense", "--set nonsense: write KEY=VALUE"),
         (
             "cluster.secret:hunter2",

@@ -132,7 +132,7 @@ pub(super) async fn run(
 ) -> anyhow::Result<ExitCode> {
     match command {
         QuotaCommand::Set { clients, quotas } => {
-            super::user::warn_of_principal(clients.user.as_deref().unwrap_or_default());
+            super::user::warn_of_mistyped(clients.user.as_deref().unwrap_or_default());
             let entity = clients.required_entity()?;
             refuse_repeated(quotas.iter().map(|(name, _)| name))?;
             let values = Values::from_iter(quotas);

@@ -60,7 +60,7 @@ pub(super) async fn run(
     match command {
         UserCommand::Add { name } => {
             let users = users(controller, Operation::Alter).await?;
-            warn_of_principal(&name);
+            warn_of_mistyped(&name);
             let verb = if users.contains_key(&name) {
                 "update"
             } else {
@@ -93,12 +93,22 @@ pub(super) async fn run(
     }
 }
 
-/// Warns if the name of a user is written as in an ACL.
-pub(super) fn warn_of_principal(name: &str) {
-    if name.starts_with("User:") {
-        output::warn(
-            "warning: only ACLs have 'User:' before a name; here it is part of the name with which the user logs in",
-        );
+/// Warns if the name of a user looks mistyped. Kafka allows such names, so they are not refused.
+pub(super) fn warn_of_mistyped(name: &str) {
+    if let Some(mistake) = likely_mistake(name) {
+        output::warn(&format!(
+            "warning: this applies only to a user who logs in as {name:?}, with {mistake}"
+        ));
+    }
+}
+
+fn likely_mistake(name: &str) -> Option<&'static str> {
+    if name.to_ascii_lowercase().starts_with("user:") {
+        Some("the prefix; only ACLs have 'User:' before a name")
+    } else if name.trim() != name || name.contains(char::is_control) {
+        Some("the space or control character")
+    } else {
+        None
     }
 }
 
@@ -203,4 +213,19 @@ async fn alter(
         Operation::Alter,
         Resource::CLUSTER,
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_mistyped_name_is_noticed() {
+        for name in ["User:app", "user:app", "app ", " app", "app\r", "a\nb"] {
+            assert!(likely_mistake(name).is_some(), "{name:?}");
+        }
+        for name in ["app", "*", "CN=app,O=My Company"] {
+            assert_eq!(likely_mistake(name), None, "{name}");
+        }
+    }
 }

@@ -42,6 +42,10 @@ pub(super) async fn run(
     match command {
         AclCommand::Add(args) => {
             let acls = args.to_create()?;
+            let user = acls
+                .first()
+                .and_then(|acl| acl.principal.strip_prefix("User:"));
+            super::user::warn_of_mistyped(user.unwrap_or_default());
             let mut cluster = Cluster::connect(bootstrap).await?;
             let results = create(cluster.controller().await?, &acls).await?;
             report(format, "created", &acls, results)?;

@@ -1,8 +1,14 @@
 //! `chronosctl debug log-level|bundle`.
 
-use std::{fs, path::PathBuf, process::ExitCode, time::Duration};
+use std::{
+    fs,
+    io::{IsTerminal, stdout},
+    path::PathBuf,
+    process::ExitCode,
+    time::Duration,
+};
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use clap::{Args, Subcommand};
 use output::Format;
 use proto::admin::v1::{self as pb, maintenance_service_client::MaintenanceServiceClient};
@@ -23,7 +29,7 @@ pub enum DebugCommand {
     LogLevel(LogLevelArgs),
     /// Create a support bundle: settings, metadata, partitions, groups, metrics, the last log lines; no records
     Bundle {
-        /// The file to write; - writes to standard output
+        /// The file to write or replace; - writes to standard output
         #[arg(default_value = "chronosdb-support.tar.gz")]
         file: PathBuf,
     },
@@ -92,6 +98,10 @@ pub(super) async fn run(
                 bundle.extend_from_slice(&next.chunk);
             }
             if file.as_os_str() == "-" {
+                ensure!(
+                    !stdout().is_terminal(),
+                    "the bundle is compressed, and cannot be shown on a terminal; name a file, or use a pipe"
+                );
                 output::bytes(&bundle);
                 return Ok(ExitCode::SUCCESS);
             }

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use anyhow::bail;
 use kafka_compat::records;
-use output::{Format, record::base64_unless_text};
+use output::{Format, escape, record::base64_unless_text};
 use serde::Serialize;
 use storage::{
     batch::BatchView,
@@ -81,6 +81,9 @@ pub(super) fn run(args: &DumpArgs, format: Format) -> anyhow::Result<ExitCode> {
                 if frame.header.last_offset() >= args.from {
                     let row = row(&segment, position, frame, i == 0, args.records)?;
                     output::row(format, &row, &row.text())?;
+                    for entry in &row.entries {
+                        output::note(format, &format!("    {}", escape::line(&entry.text())));
+                    }
                     left -= 1;
                 }
                 position += frame.bytes.len() as u64;
@@ -189,7 +192,7 @@ fn record_row(offset: i64, record: &Record) -> EntryRow {
 
 impl FrameRow {
     fn text(&self) -> String {
-        let mut text = format!(
+        format!(
             "{} @{:<10} {:<7} {:>10}..{:<10} {:>8} B  {:>5} records  codec {}  epoch {}  producer {}/{} seq {}",
             self.segment.trim_start_matches('0'),
             self.position,
@@ -203,12 +206,7 @@ impl FrameRow {
             self.producer_id,
             self.producer_epoch,
             self.base_sequence,
-        );
-        for entry in &self.entries {
-            text.push_str("\n    ");
-            text.push_str(&entry.text());
-        }
-        text
+        )
     }
 }
 

@@ -158,6 +158,10 @@ impl ReplicaManager {
                 compacted_to: None,
                 removed_at: None,
             };
+            // The new task can be aborted before it runs.
+            if let Some(before) = &before {
+                before.task.abort();
+            }
             let task = tokio::spawn(async move {
                 // Two tasks must not change the same log.
                 stop(before.into_iter().collect()).await;

@@ -487,6 +487,23 @@ async fn records_stay_held_while_too_few_replicas_are_alive() {
     assert_eq!(world.delivered_ids(), [id]);
 }
 
+/// Without a majority, no node is fenced, so the replicas still count as alive.
+#[tokio::test(start_paused = true)]
+async fn records_stay_held_while_the_node_has_no_lease() {
+    let mut world = leading();
+    let id = world.hold(T0 + 10);
+    replicate(&world, FIRST);
+    let now = tokio::time::Instant::now();
+    world.fire.lease().set_end(Some(now));
+    world.tick(T0 + 10);
+    assert_eq!(held(&world), [id]);
+    world.fire.lease().set_end(None);
+    tokio::time::sleep(std::time::Duration::from_secs(2)).await;
+    world.fire_loop.turn();
+    replicate(&world, FIRST);
+    assert_eq!(world.delivered_ids(), [id]);
+}
+
 /// Records stay held while another node leads. The loops do not try again and again to fire them.
 #[tokio::test]
 async fn a_deposed_leader_fires_nothing() {

@@ -32,7 +32,7 @@ use crate::{
 const RECORDS_PER_TURN_MAX: usize = 2_000;
 /// The longest sleep, in milliseconds. Then the clock is read again: it may have been set, or the machine suspended.
 const SLEEP_MS_MAX: i64 = 1_000;
-/// A partition that could not append (disk full, too few replicas) is tried again after this.
+/// A partition that could not append (disk full, too few replicas, no lease) is tried again after this.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// Records that lie on a bad sector are read again after this time.
@@ -125,7 +125,7 @@ impl std::fmt::Debug for FireLoop {
 
 impl FireLoop {
     fn new(handle: FireHandle, number: usize, clock: Arc<dyn Clock>, show: ShowHandle) -> Self {
-        let holds = HoldCache::new(HOLDS_BYTES_MAX / handle.0.len());
+        let holds = HoldCache::new(HOLDS_BYTES_MAX / handle.inboxes.len());
         Self {
             handle,
             number,
@@ -148,7 +148,7 @@ impl FireLoop {
     pub async fn run(mut self, shutdown: CancellationToken) {
         let mut timer = WallTimer::disarmed();
         let handle = self.handle.clone();
-        let Some(inbox) = handle.0.get(self.number) else {
+        let Some(inbox) = handle.inboxes.get(self.number) else {
             return;
         };
         loop {
@@ -178,7 +178,7 @@ impl FireLoop {
         while let Some(Some(event)) = self.events.next().now_or_never() {
             self.on_event(event);
         }
-        let inbox = self.handle.0.get(self.number);
+        let inbox = self.handle.inboxes.get(self.number);
         let (changed, late) = inbox.map(Inbox::take).unwrap_or_default();
         for frame in late {
             // The next records of the partition wait for this frame.
@@ -342,8 +342,8 @@ impl FireLoop {
             else {
                 continue;
             };
-            if !partition.has_enough_replicas() {
-                // A FIRE frame would age until it is committed, and retention could then delete it before anyone reads it.
+            if !partition.has_enough_replicas() || !self.handle.lease().is_valid() {
+                // A FIRE frame would age while consumers cannot get it, and retention could delete it before anyone reads it.
                 self.retry(&partition);
                 continue;
             }

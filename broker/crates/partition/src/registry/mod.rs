@@ -103,7 +103,6 @@ pub struct Registry {
     /// Whether the last reconcile could not remove the folders of a deleted topic.
     pub(super) removal_failed: AtomicBool,
     reserve: Reserve,
-    lease: Lease,
     /// The partitions whose folder is missing, and whose ISR this node must leave.
     pub(super) damaged: watch::Sender<BTreeSet<(TopicId, i32)>>,
     /// The partitions that are not opened because their folder was missing or incomplete.
@@ -142,7 +141,6 @@ impl Registry {
             followed: Mutex::default(),
             removal_failed: AtomicBool::new(false),
             reserve: Reserve::default(),
-            lease: Lease::default(),
             damaged: watch::Sender::default(),
             lost_folders: Mutex::default(),
             reconciled: watch::Sender::new(0),
@@ -151,7 +149,7 @@ impl Registry {
 
     /// Returns the time until which this node may answer as a leader.
     pub fn lease(&self) -> &Lease {
-        &self.lease
+        self.options.fire.lease()
     }
 
     /// Returns this node's id.

@@ -9,13 +9,16 @@ use tokio::sync::Notify;
 
 use super::{EpochKey, FireLoop, epoch_key};
 use crate::{
-    Partition,
+    Lease, Partition,
     firing::{fired_ahead::FiredFrame, show_loop::ShowLoop},
 };
 
 /// Passes partitions to the fire loops. A clone is cheap.
 #[derive(Clone, Debug)]
-pub struct FireHandle(pub(super) Arc<[Inbox]>);
+pub struct FireHandle {
+    pub(super) inboxes: Arc<[Inbox]>,
+    lease: Arc<Lease>,
+}
 
 /// Partitions and frames that a fire loop must handle.
 #[derive(Debug, Default)]
@@ -31,7 +34,15 @@ pub(super) struct Inbox {
 impl FireHandle {
     /// Creates the inboxes of so many loops, at least of one.
     pub fn new(loops: usize) -> Self {
-        Self((0..loops.max(1)).map(|_| Inbox::default()).collect())
+        Self {
+            inboxes: (0..loops.max(1)).map(|_| Inbox::default()).collect(),
+            lease: Arc::default(),
+        }
+    }
+
+    /// Returns the lease of the node. The loops fire only while it is valid.
+    pub(crate) fn lease(&self) -> &Lease {
+        &self.lease
     }
 
     /// Tells the fire loop of a partition that its held records changed.
@@ -56,8 +67,8 @@ impl FireHandle {
         let (_, low) = key.topic.as_u64_pair();
         // The partitions of a topic are spread over all loops, since their records are often due at the same time.
         let number = low.wrapping_add(u64::from(key.index.cast_unsigned()));
-        let at = usize::try_from(number % self.0.len() as u64).unwrap_or(0);
-        self.0.get(at)
+        let at = usize::try_from(number % self.inboxes.len() as u64).unwrap_or(0);
+        self.inboxes.get(at)
     }
 
     /// Creates the fire loops, and the loop that makes fired records visible.
@@ -65,7 +76,7 @@ impl FireHandle {
         let (show, show_loop) = ShowLoop::new(self.clone(), Arc::clone(clock));
         let fire_loop =
             |number| FireLoop::new(self.clone(), number, Arc::clone(clock), show.clone());
-        ((0..self.0.len()).map(fire_loop).collect(), show_loop)
+        ((0..self.inboxes.len()).map(fire_loop).collect(), show_loop)
     }
 }
 

@@ -504,6 +504,43 @@ async fn records_stay_held_while_the_node_has_no_lease() {
     assert_eq!(world.delivered_ids(), [id]);
 }
 
+/// The copy is committed while the record is in hand, or after that.
+#[tokio::test]
+async fn a_record_that_the_fire_loop_does_not_fire_gets_the_place_of_its_copy() {
+    let cases = ["put back", "unreadable", "fired"].map(|end| [(end, true), (end, false)]);
+    for (end, commits_in_hand) in cases.into_iter().flatten() {
+        let mut world = World::open(new_disk(), T0, &SMALL_SEGMENTS).unwrap();
+        let partition = Arc::clone(&world.partition);
+        partition.begin_epoch(FIRST).unwrap();
+        let due = T0 + 9 * HOUR;
+        let id = ScheduleId(world.hold(due));
+        let large = "x".repeat(1_500);
+        world.produce(&[(vec![], large.as_str())]).unwrap();
+        replicate(&world, FIRST);
+        world.tick(T0 + HOUR);
+        let copy = partition.offsets().log_end;
+        partition.retain_or_copy_forward(world.now()).unwrap();
+
+        let held = partition.held();
+        let taken = held.pop_due(TimestampMs(due), 1).unwrap()[0];
+        assert!(taken.place.hold < copy);
+        replicate(&world, FIRST);
+        if commits_in_hand {
+            held.promote_committed(world.now()).unwrap();
+        }
+        if end == "unreadable" {
+            held.set_aside(taken);
+        }
+        let fired = (end == "fired").then_some(taken.key);
+        held.empty_hand(fired.as_slice());
+        held.promote_committed(world.now()).unwrap();
+        let timer = held.locate(id, Some(DueTime(due))).unwrap();
+        let expected = fired.is_none().then_some(copy);
+        assert_eq!(timer.map(|timer| timer.place.hold), expected, "{end}");
+        assert_eq!(world.pending(), usize::from(fired.is_none()), "{end}");
+    }
+}
+
 /// Records stay held while another node leads. The loops do not try again and again to fire them.
 #[tokio::test]
 async fn a_deposed_leader_fires_nothing() {

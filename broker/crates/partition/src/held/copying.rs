@@ -74,7 +74,7 @@ impl UncommittedCopies {
         }
     }
 
-    /// Removes a record that was settled or taken by the fire loop, so that it does not get the place of its copy.
+    /// Removes a record that was settled, so that it does not get the place of its copy.
     pub(super) fn remove(&mut self, id: ScheduleId) {
         for frame in &mut self.0 {
             frame.records.remove(&id);

@@ -38,9 +38,6 @@ impl HeldRecords {
         let due = self.or_rebuilt(&mut state, now, |timers| timers.pop_due(now, max))?;
         state.in_hand.clone_from(&due);
         state.add_changed(&due);
-        for entry in &due {
-            state.copies.remove(entry.key.id);
-        }
         Ok(due)
     }
 
@@ -51,8 +48,10 @@ impl HeldRecords {
         if state.fire(fired).is_err() {
             state.is_damaged = true;
         }
-        for entry in std::mem::take(&mut state.in_hand) {
-            state.timers.insert(entry);
+        let copied = std::mem::take(&mut state.copied_in_hand);
+        for TimerEntry { key, place } in std::mem::take(&mut state.in_hand) {
+            let place = copied.get(&key.id).copied().unwrap_or(place);
+            state.timers.insert(TimerEntry { key, place });
         }
         drop(state);
         self.hand_emptied.notify_all();
@@ -69,13 +68,16 @@ impl HeldRecords {
 
     /// Removes a record that cannot be read from the fire loop's hand. The record is still held, so its HOLD stays in the log, but the fire
     /// loop does not read it again and again.
-    pub fn set_aside(&self, entry: TimerEntry) {
+    pub fn set_aside(&self, TimerEntry { key, place }: TimerEntry) {
         let first_kept = self.log.first_kept();
         let mut state = self.lock();
-        state.in_hand.retain(|held| held.key != entry.key);
+        state.in_hand.retain(|held| held.key != key);
+        let place = state.copied_in_hand.remove(&key.id).unwrap_or(place);
         // If its segment is gone, there is nothing to keep.
-        if entry.place.hold >= first_kept {
-            state.unreadable.insert(entry.key.id, entry);
+        if place.hold >= first_kept {
+            state.unreadable.insert(key.id, TimerEntry { key, place });
+        } else {
+            state.copies.remove(key.id);
         }
         drop(state);
         self.hand_emptied.notify_all();

@@ -42,7 +42,7 @@ pub struct HeldState {
     pub(super) transactional: Transactional,
     /// Held records that are appended but not committed.
     pub(super) uncommitted: Uncommitted,
-    /// Copies of held records that are appended but not committed. The records are in `timers`, too.
+    /// Copies of held records that are appended but not committed. The records keep their old places until then.
     pub(super) copies: UncommittedCopies,
     /// Committed records by due time.
     pub timers: TimerStore,
@@ -52,6 +52,8 @@ pub struct HeldState {
     pub(super) first_kept: Offset,
     /// Due records that the fire loop has taken out of `timers`. Their FIRE frames are not appended yet.
     pub(super) in_hand: Vec<TimerEntry>,
+    /// The places of copies that were committed while their records were in hand. The fire loop still reads the old places.
+    pub(super) copied_in_hand: BTreeMap<ScheduleId, HoldPlace>,
     /// Due records that could not be read from the log. After a bad sector, the fire loop tries them again; other records are tried again
     /// after a restart, or when they are rescheduled.
     pub(super) unreadable: BTreeMap<ScheduleId, TimerEntry>,
@@ -81,6 +83,7 @@ impl HeldState {
             checkpoint,
             first_kept,
             in_hand: Vec::new(),
+            copied_in_hand: BTreeMap::new(),
             unreadable: BTreeMap::new(),
             requests: Requests::default(),
             copying: None,
@@ -156,13 +159,15 @@ impl HeldState {
 
     /// Removes the records that a FIRE frame delivers. If this node appended the frame, the fire loop has them in hand.
     pub fn fire(&mut self, fired: &[TimerKey]) -> Result<(), StoreError> {
+        for key in fired {
+            self.copies.remove(key.id);
+        }
         if !self.in_hand.is_empty() {
             let fired: HashSet<_> = fired.iter().collect();
             self.in_hand.retain(|entry| !fired.contains(&entry.key));
             return Ok(());
         }
         for key in fired {
-            self.copies.remove(key.id);
             if let Some(entry) = self.uncommitted.find(key.id).copied() {
                 self.uncommitted.change(&[entry], |_| None);
             } else {
@@ -215,7 +220,14 @@ impl HeldState {
         }
         while let Some(records) = self.copies.take_committed(committed) {
             for (entry, place) in records {
-                self.timers.relocate(entry, place);
+                let id = entry.key.id;
+                if self.is_in_hand(id) {
+                    self.copied_in_hand.insert(id, place);
+                } else if let Some(unreadable) = self.unreadable.get_mut(&id) {
+                    unreadable.place = place;
+                } else {
+                    self.timers.relocate(entry, place);
+                }
             }
         }
         Ok(())

@@ -298,7 +298,7 @@ impl Partitions {
             let next = &mut partition.next;
             if next.leader_epoch != leader_epoch {
                 // The epoch can begin before its first record, with held or aborted ones.
-                next.epoch_start = next.leader_epoch.and(Some(next.next_offset));
+                next.epoch_start = Some(next.next_offset);
             }
             next.next_offset = offset + 1;
             next.leader_epoch = leader_epoch;

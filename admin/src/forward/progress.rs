@@ -21,7 +21,7 @@ pub(super) struct Progress {
     /// The leader epoch of the last record before `next_offset`, if it is known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) leader_epoch: Option<i32>,
-    /// The offset behind the last record of the epoch before, if the worker has seen the epoch change.
+    /// The value of `next_offset` before the first record of that epoch was read, if it is known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) epoch_start: Option<i64>,
     /// The timestamp of the last record before `next_offset`, if it is known. A restored log can have another record there.

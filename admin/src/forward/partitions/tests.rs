@@ -316,3 +316,24 @@ fn a_restored_topic_continues_although_the_target_knows_a_later_one() {
     );
     assert_eq!(positions(&partitions), [10]);
 }
+
+#[test]
+fn a_partition_goes_back_to_its_start_if_its_first_epoch_is_lost() {
+    let mut partitions = started(&topics(1, 1), &Stored::default());
+    partitions.read(&place(0), 9, Some(1), None);
+    partitions.commit();
+    let epoch_end = EpochEnd {
+        offset: Some(5),
+        epoch: 0,
+        current_epoch: 2,
+    };
+    partitions.start(
+        &place(0),
+        Bounds {
+            epoch_end,
+            ..bounds(0, 20)
+        },
+        None,
+    );
+    assert_eq!(positions(&partitions), [0]);
+}

@@ -11,6 +11,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use compat_tests::{client, cluster::Broker, ctl, nodes::Nodes, tool};
 use futures::future::join_all;
+use proto::admin::v1::{self as pb, replay_service_client::ReplayServiceClient};
 use rdkafka::{
     ClientConfig, Message, Offset, TopicPartitionList,
     admin::{AdminClient, AdminOptions, NewTopic, TopicReplication},
@@ -209,4 +210,47 @@ async fn the_owner_of_a_running_job_stops_without_waiting_for_the_metadata() {
     let mut all: Vec<_> = copied.into_values().flatten().collect();
     all.sort_unstable();
     assert!(all.into_iter().eq(0..RECORDS), "{}", cluster.logs());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stream_does_not_continue_in_a_new_topic_with_the_same_name() {
+    let cluster = Nodes::start(&["auto.create.topics.enable=false"]).unwrap();
+    let bootstrap = cluster.bootstrap();
+    let replicas: [&[i32]; 2] = [&[1, 2, 3], &[2, 3, 1]];
+    create(&bootstrap, "source", &replicas).await;
+    cluster.in_sync().await.unwrap();
+    // The stream pauses for ten seconds. Then it asks the leaders again, for the held record.
+    let (producer, now) = (
+        client::producer(&bootstrap, TIMEOUT).unwrap(),
+        tool::now_ms(),
+    );
+    for timestamp in [now - 10_000, now] {
+        let record = FutureRecord::<(), _>::to("source").payload("a");
+        producer
+            .send(record.partition(0).timestamp(timestamp), TIMEOUT)
+            .await
+            .unwrap();
+    }
+    client::send_held(&producer, "source", "b", now + 60_000)
+        .await
+        .unwrap();
+    let admin = format!("http://{}", cluster.brokers[2].grpc);
+    let mut replays = ReplayServiceClient::connect(admin).await.unwrap();
+    let request = pb::StreamReplayRequest {
+        topic: "source".into(),
+        speed: 1.0,
+        include_pending: true,
+        ..pb::StreamReplayRequest::default()
+    };
+    let mut stream = replays.stream_replay(request).await.unwrap().into_inner();
+    stream.message().await.unwrap();
+    client::delete_topic(&bootstrap, "source").await.unwrap();
+    create(&bootstrap, "source", &replicas).await;
+    let error = loop {
+        match stream.message().await {
+            Ok(response) => assert!(response.is_some(), "the stream has completed"),
+            Err(error) => break error,
+        }
+    };
+    assert_eq!(error.code(), tonic::Code::NotFound, "{error}");
 }

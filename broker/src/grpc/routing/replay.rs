@@ -8,6 +8,7 @@ use futures::{FutureExt, future::select_all, stream};
 use jobs::replay::{Token, error::ReplayError, plan::Span};
 use metadata::Image;
 use proto::admin::v1 as pb;
+use storage::units::TopicId;
 use tokio::time::{Instant, timeout_at};
 use tonic::{Code, Status, codegen::http};
 
@@ -65,6 +66,7 @@ pub(super) struct Merged {
     request: pb::StreamReplayRequest,
     /// The request for which resume tokens are valid.
     sealed: Vec<u8>,
+    topic: TopicId,
     /// The partitions, sorted.
     partitions: Vec<i32>,
     parts: Vec<Part>,
@@ -111,6 +113,7 @@ impl Merged {
             cluster: cluster.clone(),
             request,
             sealed,
+            topic: topic.id,
             partitions,
             parts: Vec::new(),
             streamed: position.as_ref().map_or(0, Token::streamed),
@@ -140,14 +143,15 @@ impl Merged {
 
     /// Lets each leader begin at a position; without one, at the start of the range.
     async fn open(&self, image: Arc<Image>, position: Option<&Token>) -> Result<Vec<Part>, Status> {
-        let leaders = by_leader(&image, &self.request.topic, &self.partitions);
+        let topic = self.topic;
+        // A new topic with the same name has other records at the position.
+        let leaders = by_leader(&image, &self.request.topic, &self.partitions)
+            .filter(|_| image.topic_by_id(topic).is_some());
         let leaders =
             leaders.ok_or_else(|| replay::status::replay_status(&ReplayError::Deleted))?;
         if let Some(partition) = leaders.get(&-1).and_then(|without| without.first()) {
             return Err(no_leader(&self.request.topic, *partition));
         }
-        let topic = image.topics.get(&self.request.topic);
-        let topic = topic.map(|topic| topic.id).unwrap_or_default();
         let mut parts = Vec::with_capacity(leaders.len());
         for (leader, own) in leaders {
             let all = (self.partitions.as_slice(), own);

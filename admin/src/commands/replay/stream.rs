@@ -8,6 +8,7 @@ use output::{Format, record::Content};
 use proto::admin::v1::{self as pb, replay_service_client::ReplayServiceClient};
 use serde::Serialize;
 use tonic::{Code, Status, Streaming};
+use tonic_types::StatusExt;
 
 use super::range::Range;
 use crate::{
@@ -136,7 +137,7 @@ async fn print(
             return Ok(());
         };
         if request.wait && is_outage(&status) {
-            output::warn("the node does not answer; waiting for it to start again");
+            output::warn(outage_warning(&status));
         }
         answers = loop {
             if !request.wait || !is_outage(&status) {
@@ -181,6 +182,16 @@ fn is_outage(status: &Status) -> bool {
     status.code() == Code::Unavailable || status.source().is_some()
 }
 
+/// Returns the warning for a stream that is resumed after this error.
+fn outage_warning(status: &Status) -> &'static str {
+    let info = status.get_details_error_info();
+    if info.is_some_and(|info| info.reason == "NOT_LEADER") {
+        "a partition has lost its leader; the stream continues with the next one"
+    } else {
+        "the node does not answer; waiting for it to start again"
+    }
+}
+
 fn replayed(record: &pb::ReplayRecord) -> Replayed {
     let headers = record.headers.iter();
     let headers = headers.map(|header| (header.key.as_str(), header.value.as_deref()));
@@ -209,7 +220,17 @@ impl Replayed {
 
 #[cfg(test)]
 mod tests {
+    use tonic_types::ErrorDetails;
+
     use super::*;
+
+    #[test]
+    fn the_warning_names_a_change_of_the_leader() {
+        let details = ErrorDetails::with_error_info("NOT_LEADER", "chronos", []);
+        let moved = Status::with_error_details(Code::Unavailable, "", details);
+        assert!(outage_warning(&moved).contains("leader"));
+        assert!(outage_warning(&Status::unavailable("")).contains("does not answer"));
+    }
 
     #[test]
     fn what_is_printed_resumes() {

@@ -421,3 +421,34 @@ async fn mistakes_are_explained_and_other_partitions_go_on() -> anyhow::Result<(
     ensure!(worker.stop().await?.success());
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lost_progress_topic_is_created_again() -> anyhow::Result<()> {
+    let node = Broker::start(&[])?;
+    let target = Broker::start(&["auto.create.topics.enable=false"])?;
+    for broker in [&node, &target] {
+        create_topic(&broker.kafka, TOPIC, 1, &[]).await?;
+    }
+    // By default, the client waits 30 s for a missing topic.
+    let arguments = [
+        TOPIC,
+        "--all-records",
+        "-c",
+        "topic.metadata.propagation.max.ms=500",
+        "-c",
+        "topic.metadata.refresh.interval.ms=200",
+    ];
+    let worker = Worker::start(&node, &target.kafka, &arguments)?;
+    let has = |expected: usize| -> anyhow::Result<()> {
+        let found = count(&contents(&target.kafka, TOPIC, 1)?);
+        ensure!(found == expected, "{found} records; {}", worker.log());
+        Ok(())
+    };
+    client::warm_up(&node.kafka, TOPIC)?;
+    eventually(Duration::from_secs(30), || has(1)).await?;
+    client::delete_topic(&target.kafka, "chronos-forward-progress").await?;
+    // The client notices meanwhile that the topic is missing.
+    sleep(Duration::from_secs(2)).await;
+    client::warm_up(&node.kafka, TOPIC)?;
+    eventually(Duration::from_secs(30), || has(2)).await
+}

@@ -40,6 +40,9 @@ pub enum ReplayError {
         "the replay streams of this node may have {0} bytes of records in memory; replay fewer partitions at a time, or end other streams"
     )]
     Memory(usize),
+    /// Another node leads a partition, and knows its held records.
+    #[error("a partition has another leader")]
+    NotLeader,
     /// The topic was deleted.
     #[error("the topic was deleted")]
     Deleted,

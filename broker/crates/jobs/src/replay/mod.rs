@@ -253,6 +253,10 @@ impl Replay {
         now: TimestampMs,
     ) -> Result<(Vec<Replayed>, Stop), ReplayError> {
         self.cursors.iter_mut().try_for_each(Cursor::refresh)?;
+        // The timers of an earlier leader lack what the new one has cancelled or fired.
+        if self.future.is_some() && !self.leads_all() {
+            return Err(ReplayError::NotLeader);
+        }
         if let Some(future) = &mut self.future {
             if horizon.is_some() {
                 future.refresh_paced(now);

@@ -289,3 +289,14 @@ fn a_replay_notices_that_its_node_has_become_a_follower() {
     world.partition.step_down(next).unwrap();
     assert!(!replay.leads_all());
 }
+
+#[test]
+fn a_follower_does_not_replay_held_records() {
+    let world = World::new();
+    world.hold(T0 + FAR);
+    let mut replay = begin(&world, &with_future());
+    let next = LeaderEpoch(world.partition.leader_epoch().0 + 1);
+    world.partition.step_down(next).unwrap();
+    let taken = replay.take(None, TimestampMs(T0));
+    assert!(matches!(taken, Err(ReplayError::NotLeader)));
+}

@@ -195,7 +195,7 @@ async fn the_owner_of_a_running_job_stops_without_waiting_for_the_metadata() {
     let start = format!("start source --into target --job copy --records-per-second {RATE}");
     job(&cluster.brokers[1], &start);
     reaches(&cluster, 1, "copy", 100).await;
-    let begun = std::time::Instant::now();
+    let begun = tokio::time::Instant::now();
     assert!(cluster.brokers[0].stop().unwrap().success());
     // A proposal without an answer fails after 15 s.
     let took = begun.elapsed();

@@ -134,7 +134,7 @@ impl ReplayJobs {
             sleep(crate::LAST_SAVE_MAX).await;
         };
         tokio::select! {
-            saved = context.metadata.propose(advance) => drop(saved?),
+            saved = context.metadata.propose(advance) => saved.map(|_| ())?,
             // The job continues from an earlier position, as after a crash.
             () = too_late => {}
         }

@@ -370,7 +370,8 @@ async fn a_record_is_delivered_once_if_a_kill_leaves_the_checkpoint_above_the_hi
 
     world.disk = world.disk.kill();
     let (topic, config) = (world.partition.key.topic, world.partition.config());
-    let (log, _) = Log::open(log_options(&world.disk, topic, T0, &config)).unwrap();
+    let options = log_options(&world.disk, topic, T0, &config);
+    let (log, _) = Log::open_replica(options, Offset(0)).unwrap();
     take_over(&mut world, &log, SECOND);
     assert!(log.offsets().high_watermark < checkpoint);
     for _ in 0..2 {

@@ -120,6 +120,8 @@ impl Node {
             replicas,
         } = opened;
 
+        let forward_jobs = ForwardJobs::new(&metadata, &registry, &live, &clock);
+        forward_jobs.recover().await;
         let mut tasks = Tasks::default();
         let delivery_clock = membership::delivery_clock(member.as_ref(), &clock);
         start_delivery(&mut tasks, &fire, &delivery_clock, &stopped)?;
@@ -137,7 +139,6 @@ impl Node {
             config: live.clone(),
         };
         let (transactions, replay_jobs) = start_jobs(&context, &clock, &mut tasks, &stopped);
-        let forward_jobs = ForwardJobs::new(&metadata, &registry, &live, &clock);
         let broker = Arc::new(Broker {
             node_id: config.node_id,
             auth: Arc::new(Auth::new(&config, listeners, metrics.security())),

@@ -88,25 +88,31 @@ impl ForwardJobs {
         config: &LiveConfig,
         clock: &Arc<dyn Clock>,
     ) -> Self {
-        let mut live = HashMap::new();
-        // A power loss can shorten a log that is not synced. In a cluster, the next leader epoch shows where.
-        if !registry.is_member() {
-            let (image, partitions) = (metadata.image(), registry.online());
-            for job in image.forward_jobs.values() {
-                let saved = &mut Live::of(&mut live, job).progress;
-                for partition in &partitions {
-                    progress::truncate(saved, partition.key, partition.began_at());
-                }
-            }
-        }
         Self {
             metadata: metadata.clone(),
             registry: Arc::clone(registry),
             config: config.clone(),
             clock: Arc::clone(clock),
-            live: Arc::new(Mutex::new(live)),
+            live: Arc::default(),
             stalls: Arc::default(),
         }
+    }
+
+    /// Moves the progress back in logs that a power loss has shortened, and saves it. Must finish before anything is appended: once a log has
+    /// grown again, the next start cannot see where it ended. In a cluster, the next leader epoch shows that.
+    pub async fn recover(&self) {
+        if self.registry.is_member() {
+            return;
+        }
+        let (image, partitions) = (self.metadata.image(), self.registry.online());
+        for job in image.forward_jobs.values() {
+            let mut live = self.live.lock();
+            let saved = &mut Live::of(&mut live, job).progress;
+            for partition in &partitions {
+                progress::truncate(saved, partition.key, partition.began_at());
+            }
+        }
+        self.save_progress().await;
     }
 
     fn job(&self, id: &str) -> Result<Arc<ForwardJob>, ForwardError> {

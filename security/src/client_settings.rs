@@ -43,10 +43,15 @@ pub fn is_secret(name: &str) -> bool {
     SECRET.iter().any(|part| name.contains(part))
 }
 
+/// Returns whether a text has the form of a setting's name.
+pub fn is_name(text: &str) -> bool {
+    let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "._".contains(c);
+    !text.is_empty() && text.chars().all(is_allowed)
+}
+
 /// Fails if a setting cannot be set. The message begins with the name.
 pub fn check_name(name: &str) -> Result<(), String> {
-    let is_name = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "._".contains(c);
-    if name.is_empty() || !name.chars().all(is_name) {
+    if !is_name(name) {
         return Err(format!(
             "'{}' is not a setting of librdkafka; write KEY=VALUE",
             name_only(name)

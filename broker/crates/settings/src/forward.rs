@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeMap, path::PathBuf};
 
-use security::{client_settings::is_secret, secret::is_reference};
+use security::{
+    client_settings::{is_name, is_secret},
+    secret::is_reference,
+};
 
 use crate::{ConfigError, ForwardOptions, Loaded};
 
@@ -91,9 +94,7 @@ fn list(text: &str) -> Vec<String> {
 
 /// Returns whether a text can be the name of a setting of librdkafka. Most names have a dot.
 fn is_client_setting(text: &str) -> bool {
-    let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "._".contains(c);
-    text.chars().all(is_allowed)
-        && (text.contains('.') || ["acks", "debug", "retries"].contains(&text))
+    is_name(text) && (text.contains('.') || ["acks", "debug", "retries"].contains(&text))
 }
 
 /// Parses `KEY=VALUE`, separated by commas. A part that does not begin with the name of a setting belongs to the value before it, as in

@@ -30,7 +30,9 @@ pub(crate) fn replay_status(error: &ReplayError) -> Status {
         }
         ReplayError::Held(error) => held_status(error),
         ReplayError::Memory(_) => errors::exhausted("TOO_MANY_REQUESTS", message),
-        ReplayError::NotLeader => errors::not_leader(message),
+        ReplayError::NotLeader => {
+            errors::not_leader(format!("{message}; continue with the resume token"))
+        }
         ReplayError::Deleted => topic_not_found(message),
         ReplayError::Token | ReplayError::OldToken => invalid("resume_token", message),
         ReplayError::Read(_, ReadError::Corrupt { .. }) | ReplayError::Damaged { .. } => {

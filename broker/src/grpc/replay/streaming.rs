@@ -236,9 +236,7 @@ impl Streaming {
         if replay.leads_all() {
             return Ok(());
         }
-        Err(errors::not_leader(
-            "a partition has another leader; continue with the resume token",
-        ))
+        Err(replay_status(&ReplayError::NotLeader))
     }
 
     /// Returns an error, unless it takes a replica that was moved away for a deleted topic.

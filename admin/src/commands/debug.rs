@@ -89,6 +89,11 @@ pub(super) async fn run(
             output::rows(format, &rows)?;
         }
         DebugCommand::Bundle { file } => {
+            let to_stdout = file.as_os_str() == "-";
+            ensure!(
+                !(to_stdout && stdout().is_terminal()),
+                "the bundle is compressed, and cannot be shown on a terminal; name a file, or use a pipe"
+            );
             let request = pb::CreateSupportBundleRequest {};
             let answer = client.create_support_bundle(request).await;
             let mut chunks = answer.map_err(grpc::to_error)?.into_inner();
@@ -97,11 +102,7 @@ pub(super) async fn run(
             while let Some(next) = chunks.message().await.map_err(grpc::to_error)? {
                 bundle.extend_from_slice(&next.chunk);
             }
-            if file.as_os_str() == "-" {
-                ensure!(
-                    !stdout().is_terminal(),
-                    "the bundle is compressed, and cannot be shown on a terminal; name a file, or use a pipe"
-                );
+            if to_stdout {
                 output::bytes(&bundle);
                 return Ok(ExitCode::SUCCESS);
             }

@@ -169,3 +169,26 @@ async fn deleting_some_records_keeps_the_others_until_they_are_forwarded() {
     run(&format!("topic trim orders -p 0 --before {}", RECORDS + 1));
     assert_eq!(first_offset(&broker, "orders").unwrap(), RECORDS + 1);
 }
+
+/// The report stands for a job that has forwarded records which a power loss then removed from the log.
+#[tokio::test(flavor = "multi_thread")]
+async fn progress_beyond_the_log_stays_lowered_after_another_kill() {
+    let mut broker = Broker::start(&[]).unwrap();
+    for command in [
+        "topic create orders -p 1",
+        "forward start orders --job j --to kafka:9092 --external-worker",
+    ] {
+        ctl::text(&broker, &command.split(' ').collect::<Vec<_>>()).unwrap();
+    }
+    produce(&broker).await;
+    report(&broker, RECORDS + 5).await;
+    broker.stop().unwrap();
+    broker.restart().unwrap();
+    produce(&broker).await;
+    broker.kill().unwrap();
+    broker.restart().unwrap();
+    let request = pb::GetForwardJobRequest { job_id: "j".into() };
+    let found = connect(&broker).await.get_forward_job(request).await;
+    let job = found.unwrap().into_inner().job.unwrap();
+    assert_eq!(job.partitions[0].next_offset, Some(RECORDS));
+}

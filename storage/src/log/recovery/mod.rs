@@ -15,18 +15,17 @@ pub(super) mod checkpoint_file;
 mod checkpointing;
 pub(super) mod open;
 pub(super) mod remains;
+mod torn_tail;
 
-use std::{
-    cell::LazyCell,
-    io::{self, IoSlice},
-    path::Path,
-    sync::Arc,
-};
+use std::{cell::LazyCell, sync::Arc};
 
 use parking_lot::RwLock;
 use tracing::{info, warn};
 
-use self::checkpoint_file::Checkpoint;
+use self::{
+    checkpoint_file::Checkpoint,
+    torn_tail::{cut, damage},
+};
 use super::{
     append::times::{LogFiles, appended_by},
     commit::failed_sync,
@@ -45,20 +44,11 @@ use super::{
         open::Segment,
         preallocation::is_zero_padding,
         roll::create_segment,
-        scan::{ScanStop, Scanner, has_lost_sector, valid_batch_after},
+        scan::{ScanStop, Scanner},
     },
     state::{LogState, producers::Producers},
 };
-use crate::{
-    batch::{BatchView, HEADER_LEN},
-    checkpoint,
-    disk::{Disk, OpenMode},
-    record::RecordRef,
-    units::Offset,
-};
-
-/// Larger torn tails are not kept.
-const CUT_KEPT_MAX: u64 = 16 << 20;
+use crate::{batch::BatchView, checkpoint, record::RecordRef, units::Offset};
 
 /// What recovery did when the log was opened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -446,56 +436,4 @@ pub(super) fn oldest_of(batch: &BatchView) -> Option<i64> {
         oldest = oldest.min(header.base_timestamp.saturating_add(record.timestamp_delta));
     }
     Some(oldest)
-}
-
-/// Returns why the invalid unit that stopped the scan is damage; `None` if it is a torn tail.
-fn damage(file: &SegmentFile, scanner: &Scanner, why: &str) -> io::Result<Option<String>> {
-    let stopped = scanner.stopped();
-    let next = scanner.next_offset();
-    let (until, why) = if stopped.misplaced {
-        (stopped.frame_at + HEADER_LEN as u64, why.to_owned())
-    } else {
-        let valid = valid_batch_after(&*file.file, stopped.search_from, file.len, next)?;
-        let Some(valid) = valid else {
-            return Ok(None);
-        };
-        (
-            valid,
-            format!("{why}, and a valid batch follows at {valid}"),
-        )
-    };
-    let torn = has_lost_sector(&*file.file, stopped.frame_at, until, next)?;
-    Ok((!torn).then_some(why))
-}
-
-fn cut(
-    options: &LogOptions,
-    file: &SegmentFile,
-    at: u64,
-    next: Offset,
-    why: &str,
-    report: &mut RecoveryReport,
-) -> io::Result<()> {
-    let bytes = file.len - at;
-    if bytes <= CUT_KEPT_MAX {
-        let mut tail = vec![0; usize::try_from(bytes).unwrap_or(0)];
-        file.file.read_exact_at(&mut tail, at)?;
-        let kept = options.dir.join(format!("meta/cut-{:020}.bytes", next.0));
-        // The bytes are kept for an operator. If that fails, as on a full disk, the log opens all the same.
-        if let Err(cause) = keep(&*options.disk, &kept, &tail) {
-            warn!(file = %kept.display(), %cause, "the torn tail could not be kept");
-        }
-    }
-    file.file.set_len(at)?;
-    failed_sync::sync(&*file.file, &*options.disk, &options.dir)?;
-    report.cut_bytes += bytes;
-    warn!(segment = %file.path.display(), position = at, cut_bytes = bytes, log_end = next.0, why,
-          "torn tail cut");
-    Ok(())
-}
-
-fn keep(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let file = disk.open(path, OpenMode::Create)?;
-    file.set_len(0)?;
-    file.write_all_at(&mut [IoSlice::new(bytes)], 0)
 }

@@ -164,8 +164,6 @@ impl Node {
             error_log: ErrorLog::default(),
         });
         membership::set_call_handler(member.as_ref(), &broker);
-        let watch_clock = clock_watch::run(Arc::clone(&broker.clock), stopped.clone());
-        tasks.spawn("watching the clock", watch_clock);
         bootstrap.apply(&broker, data_dir.path()).await?;
         let admin = ports.serve(&broker, &mut tasks, &stopped)?;
         let addresses = NodeAddresses::new(&config, &at.kafka, at.grpc, &data_dir);
@@ -312,6 +310,8 @@ fn start_delivery(
 
 /// Starts the tasks that maintain logs.
 fn maintain(tasks: &mut Tasks, broker: &Broker, stopped: &CancellationToken) {
+    let watch_clock = clock_watch::run(Arc::clone(&broker.clock), stopped.clone());
+    tasks.spawn("watching the clock", watch_clock);
     let (registry, stopped) = (|| Arc::clone(&broker.registry), || stopped.clone());
     let (live, metrics) = (&broker.config, Arc::clone(&broker.metrics));
     let checkpoints = checkpoints(registry(), live.get().checkpoint_interval, stopped());

@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use cluster::ClusterMember;
 use coordinators::{group::Groups, transaction::Transactions};
+use delivery::{Sessions, StateStore};
 use jobs::{forward::ForwardJobs, replay::job::ReplayJobs};
 use kafka_compat::error_log::ErrorLog;
 use metadata::{Command, Image, Metadata, MetadataError, Outcome, ProducerIds};
@@ -52,6 +53,10 @@ pub struct Broker {
     pub fire: FireHandle,
     /// The consumer groups.
     pub groups: Groups,
+    /// The stored progress of share groups.
+    pub share_state: StateStore,
+    /// The members of share groups that fetch from this node.
+    pub share_sessions: Arc<Sessions>,
     /// The transactions.
     pub transactions: Transactions,
     /// Allocates producer ids.

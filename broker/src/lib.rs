@@ -18,10 +18,12 @@
 //! | `deleted-topics` thread (in `partition`) | 1 while there are deleted topics | removing their folders | `Registry::reconcile` | with the last folder |
 //! | connection reader and writer (in `kafka-compat`) | per connection | its socket | frames, responses | client disconnects, shutdown |
 //! | gRPC connections (in `grpc::server`, on threads of `node::admin`) | per connection | its socket | calls, responses | client disconnects, shutdown |
-//! | `coordinators::runtime` | 2: groups, transactions | loading, deadlines | metadata images, writes, a timer | shutdown |
+//! | `coordinators::runtime` | 3: groups, transactions, state of share groups | loading, deadlines | metadata images, writes, a timer | shutdown |
 //! | group shard (mutex in `coordinators`) | per partition of `__consumer_offsets` | its groups | requests, deadlines | topic deleted |
 //! | transaction shard (mutex in `coordinators`) | per partition of `__transaction_state` | its transactional ids | requests, deadlines | topic deleted |
 //! | `Transactions::finish` | per transaction that ends | writing its markers and its final state | `Ending`s of shards | when written, shutdown |
+//! | `delivery::writer` | per share group and partition in use | loading and storing the window (a mutex) | acknowledgements, locks | unused, fenced, shutdown |
+//! | `delivery::sessions` | per share session | releasing its locks | its end | closed, replaced, client disconnects |
 //! | `background::compaction` | 1 | compacting logs | a timer | shutdown |
 //! | `background::scrub` | 1 | finding damage in logs | a timer | shutdown |
 //! | `replay::job` | 1, and 1 for each running job | the progress of a job | metadata images | shutdown |

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Any
 
 ABSENT = "<absent>"
-TEXTS = ("ErrorMessage", "BatchIndexErrorMessage", "Documentation")
+TEXTS = ("ErrorMessage", "AcknowledgeErrorMessage", "BatchIndexErrorMessage", "Documentation")
 ERROR = ("ErrorCode", "ErrorMessage")
 
 

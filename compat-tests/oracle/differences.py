@@ -31,7 +31,7 @@ class Difference:
 
 
 STALE_JOIN = "if a waiting member joins again, its first join gets NOT_COORDINATOR; Kafka never answers that one"
-SHARES = "share groups and streams groups are not supported yet"
+STREAMS = "streams groups are not supported yet"
 UNKNOWN_TO_BROKER = "a setting of the broker that does not exist is refused; Kafka keeps it for plugins to read"
 TWICE = "a transaction that a request names twice gets the partitions of both; Kafka takes those of the last for both"
 KAFKA_FAILS = "Kafka's handler fails with an exception and never answers"
@@ -43,16 +43,39 @@ NOT_ACTED_ON = "a setting without an effect is not listed, because its value wou
 OUR_BITS = "attribute bits 13 and 14 mark our own frames: a client must not set them"
 CHECKED = "every record of every batch is checked, also of an uncompressed one: a consumer must be able to read it"
 ONCE = "repeated names are described once: a small request must not cause a response of gigabytes"
+STORED = "a share group's start offset is stored at its first fetch and with each acknowledgement; Kafka stores it one acknowledgement later"
+RESET = "a share group that was reset or deleted begins anew at once; Kafka's leader keeps its old state here"
+
+SHARE_GROUPS = [
+    Difference("*Share*", "*", "*.StartOffset", STORED, "*", "?"),
+    Difference("Share*", "*", "*.Lag", STORED, "-1", "6"),
+    *(Difference(api, case, "6.Responses*Records*", RESET, "<absent>") for api, case in (
+        ("*ShareGroupOffsets", "without-members"), ("ShareGroupHeartbeat", "deleted-group"))),
+    *(Difference("ShareFetch", case, "*.ErrorCode", UNHANDLED) for case in ("unknown-mode", "unknown-topic", "never-joined", "deleted-topic")),
+    Difference("DescribeShareGroupOffsets", "empty-group-id", "*.Error*", UNHANDLED),
+    Difference("ShareFetch", "record-limit", "2.*.AcquiredRecords*", "adjacent offsets with the same delivery count are one range"),
+    Difference("ShareFetch", "full-window", "*.Responses[0]", "only unfinished records count towards share.partition.max.record.locks"),
+    Difference("ShareFetch", "closed-session", "*.DeliveryCount", "records that a closing consumer has not acknowledged do not count as delivered", "2", "1"),
+    Difference("ShareFetch", "read-committed", "*Records*", "markers are not acquired, and batches without an acquired record are not sent"),
+    *(Difference("Share*", case, "*.Responses[0]", "a partition without records or acknowledgements gets a result, too", "<absent>") for case in ("no-records", "nothing")),
+    *(Difference("ShareAcknowledge", "gap", path, "each acquired offset has a record, so a gap counts as a release") for path in ("3.*.Lag", "4.Responses[0]")),
+    Difference("ShareAcknowledge", "touching-ranges", "2.*.Error*", "ranges that overlap are an invalid request"),
+    *(Difference("ShareGroup*", case, "*Epoch", "a member gets its assignment with the same heartbeat (ADR 18)", secure=case == "needed-rights")
+      for case in ("leave", "assigned", "needed-rights")),
+    Difference("ShareFetch", "*", "missing.ErrorCode", UNHANDLED, "-1", "0", secure=True),
+    Difference("AlterShareGroupOffsets", "all-but-3-topic", "*.TopicId", "a client does not learn the id of a topic that it may not read", secure=True),
+]
 
 LISTED = [
+    *SHARE_GROUPS,
     *(Difference("ApiVersions", "*", f"*.ApiKeys.{key}", reason, "{*", "<absent>") for reason, keys in {
         "there are no delegation tokens": (38, 39, 40, 41),
-        SHARES: (76, 77, 78, 79, 88, 89, 90, 91, 92),
+        STREAMS: (88, 89),
         "Kafka's brokers use these APIs for the state of share groups": (83, 84, 85, 86, 87),
         "voters are chosen automatically, and `chronosctl cluster remove` removes a node": (64, 80, 81),
     }.items() for key in keys),
     *(Difference("ApiVersions", "*", f"*.{where}.{feature}", reason, "{*", "<absent>") for feature, reason in (
-        ("share.version", SHARES), ("streams.version", SHARES),
+        ("streams.version", STREAMS),
         ("eligible.leader.replicas.version", "there are no eligible leader replicas (KIP-966)")) for where in ("SupportedFeatures", "FinalizedFeatures")),
     *(Difference("JoinGroup", f"new-member-with-{what}", "2", KAFKA_FAILS, "'silent'") for what in ("one-protocol-twice", "endless-subscription")),
     Difference("JoinGroup", "member-joins-again-while-it-waits", "2", STALE_JOIN, "'silent'"),
@@ -67,7 +90,8 @@ LISTED = [
         ("ConfigSource", "3", "5"), ("Synonyms[0].Source", "3", "5"), ("Synonyms[1]", "{*", "<absent>"))),
     *(Difference(f"{api}AlterConfigs", "broker-unknown-key", "*.Responses.4/*", UNKNOWN_TO_BROKER, kafka, chronos)
       for api in ("", "Incremental") for kafka, chronos in (("0", "42"), ("None", "'Cannot update*"))),
-    *(Difference("DescribeConfigs", "group", f"*.Results.32/*.Configs.{kind}.*", SHARES, "*", "<absent>") for kind in ("share", "streams")),
+    Difference("DescribeConfigs", "group", "*.Results.32/*.Configs.streams.*", STREAMS, "*", "<absent>"),
+    Difference("DescribeConfigs", "group", "*.Results.32/*.Configs.share.assignment.interval.ms", NOT_ACTED_ON, "*", "<absent>"),
     *(Difference(api, "*", "*.ErrorMessage", WORDS, "None", f"{quote}*") for api, quote in (
         ("Produce", "'"), ("Produce", '"'), ("IncrementalAlterConfigs", "'"))),
     Difference("Produce", "unused-attribute-bits", "*.ErrorCode", OUR_BITS, "0", "87"),

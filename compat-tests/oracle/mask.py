@@ -159,6 +159,7 @@ ORDERS = [
     Order("ConsumerGroupDescribe.Members", ("MemberId",), "a hash map's order in Kafka"),
     Order("ConsumerGroupDescribe.Groups", ("GroupId",), "by the partition of the topic of offsets"),
     Order("ConsumerGroupDescribe.SubscribedTopicNames", (), "a set"),
+    Order("ShareGroupDescribe.Groups", ("GroupId",), "by the partition of the topic of offsets"),
     Order("Consumer*.Partitions", (), "a set"),
     Order("ListConfigResources.ConfigResources", ("ResourceType", "ResourceName"), "a set"),
     Order("SaslHandshake.Mechanisms", (), "a set"),

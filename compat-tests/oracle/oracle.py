@@ -37,12 +37,14 @@ import broker as brokers  # noqa: E402 (nothing may be written beside the source
 SETTINGS = {
     "num.partitions": "4",
     "group.consumer.assignment.interval.ms": "0",  # a target at once, so that each step of a reconciliation can be compared
+    "share.coordinator.state.topic.num.partitions": "4",
     "log.cleaner.enable": "false",  # no compaction under the cases' feet, and less memory
 }
 CHRONOS_SETTINGS = {"node.id": "1", "group.initial.rebalance.delay.ms": "0", "offsets.topic.num.partitions": "4",
                     "transaction.state.log.num.partitions": "4"}  # peers/kafka-peer sets them for Kafka
 KAFKA_SETTINGS = {
     "delete.records.purgatory.purge.interval.requests": "1",
+    "group.share.assignment.interval.ms": "0",
     "log.initial.task.delay.ms": "3600000",
     "transaction.abort.timed.out.transaction.cleanup.interval.ms": "100",  # cases wait for a transaction to time out
     "group.consumer.assignor.offload.enable": "false",  # and not by a thread of its own

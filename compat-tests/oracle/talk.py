@@ -74,7 +74,7 @@ class Talk:
         """A topic that nobody creates."""
         return Topic(self.name(suffix), UNKNOWN_ID)
 
-    def client(self, listener: str, user: str | None = None) -> Talk:
+    def client(self, listener: str | None, user: str | None = None) -> Talk:
         """Returns a talk on a SASL listener, whose steps are kept with those of this one. With a user, each connection logs in."""
         other = copy.copy(self)
         other.listener, other.user, other._connection = listener, user, None

@@ -16,6 +16,13 @@ pub struct Api {
     pub listed_min: i16,
 }
 
+impl Api {
+    /// Returns whether the API belongs to share groups.
+    pub(crate) fn is_of_share_groups(self) -> bool {
+        matches!(self.key as i16, 76..=79 | 90..=92)
+    }
+}
+
 /// A row of the table: the API, and the lowest and the highest version. After adding one, print `schema/table.rs` again.
 macro_rules! api {
     ($name:ident, $min:literal, $max:literal) => {
@@ -87,6 +94,13 @@ pub const APIS: &[Api] = &[
     api!(ConsumerGroupDescribe, 0, 1),
     api!(ListConfigResources, 0, 1),
     api!(DescribeTopicPartitions, 0, 0),
+    api!(ShareGroupHeartbeat, 1, 1),
+    api!(ShareGroupDescribe, 1, 1),
+    api!(ShareFetch, 1, 2),
+    api!(ShareAcknowledge, 1, 2),
+    api!(DescribeShareGroupOffsets, 0, 1),
+    api!(AlterShareGroupOffsets, 0, 0),
+    api!(DeleteShareGroupOffsets, 0, 0),
 ];
 
 /// Returns the row of an API key, or `None` if the API is not supported.
@@ -104,6 +118,8 @@ pub(crate) fn codec_version(key: ApiKey, version: i16) -> i16 {
         ApiKey::DescribeLogDirs => version.min(4),
         // v2 adds a field to the request: see `marker_request`.
         ApiKey::WriteTxnMarkers => version.min(1),
+        // v1 adds a field to the response, which its handler encodes.
+        ApiKey::DescribeShareGroupOffsets => 0,
         _ => version,
     }
 }

@@ -14,7 +14,7 @@ use kafka_protocol::{
 
 use crate::{
     api_table::{APIS, Api},
-    features::FEATURES,
+    features::{FEATURES, SHARE_VERSION},
     response::Response,
 };
 
@@ -24,23 +24,32 @@ const FEATURES_FROM: i16 = 3;
 const LEVEL_0_FROM: i16 = 4;
 
 /// Returns the response to a request.
-pub(crate) fn api_versions(version: i16, request: &ApiVersionsRequest) -> Response {
-    let body = body(version, request);
+pub(crate) fn api_versions(
+    version: i16,
+    request: &ApiVersionsRequest,
+    has_share_groups: bool,
+) -> Response {
+    let body = body(version, request, has_share_groups);
     let error = Some(body.error_code).filter(|code| *code != 0);
     Response::new(body, error)
 }
 
-fn body(version: i16, request: &ApiVersionsRequest) -> ApiVersionsResponse {
+fn body(version: i16, request: &ApiVersionsRequest, has_share_groups: bool) -> ApiVersionsResponse {
+    let apis = APIS
+        .iter()
+        .filter(|api| has_share_groups || !api.is_of_share_groups());
     if version < FEATURES_FROM {
-        return ApiVersionsResponse::default()
-            .with_api_keys(APIS.iter().copied().map(row).collect());
+        return ApiVersionsResponse::default().with_api_keys(apis.copied().map(row).collect());
     }
     let named = is_name(&request.client_software_name) && is_name(&request.client_software_version);
     if !named {
         return ApiVersionsResponse::default().with_error_code(INVALID_REQUEST);
     }
-    let listed = FEATURES
+    let features = FEATURES
         .iter()
+        .filter(|f| has_share_groups || f.name != SHARE_VERSION);
+    let listed = features
+        .clone()
         .filter(|f| version >= LEVEL_0_FROM || f.min > 0);
     let supported = listed.map(|f| {
         SupportedFeatureKey::default()
@@ -48,14 +57,14 @@ fn body(version: i16, request: &ApiVersionsRequest) -> ApiVersionsResponse {
             .with_min_version(f.min)
             .with_max_version(f.max)
     });
-    let finalized = FEATURES.iter().filter(|f| f.finalized).map(|f| {
+    let finalized = features.filter(|f| f.finalized).map(|f| {
         FinalizedFeatureKey::default()
             .with_name(StrBytes::from_static_str(f.name))
             .with_min_version_level(f.max)
             .with_max_version_level(f.max)
     });
     ApiVersionsResponse::default()
-        .with_api_keys(APIS.iter().copied().map(row).collect())
+        .with_api_keys(apis.copied().map(row).collect())
         .with_supported_features(supported.collect())
         .with_finalized_features_epoch(0)
         .with_finalized_features(finalized.collect())

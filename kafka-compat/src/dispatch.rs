@@ -59,7 +59,9 @@ pub(crate) async fn dispatch<S: Service>(
         let state = ResponseState::encode(response, api, version, correlation_id)?;
         queued(state, 0, None)
     };
-    if !(row.min..=row.max).contains(&version) {
+    if !(row.min..=row.max).contains(&version)
+        || (row.is_of_share_groups() && !service.has_share_groups())
+    {
         return match api {
             ApiKey::ApiVersions => encoded(unsupported(), 0),
             // This includes Produce 0 to 2, which ApiVersions lists but which have no response format that these
@@ -86,7 +88,10 @@ pub(crate) async fn dispatch<S: Service>(
     // Produce frees its frame before it waits for the disk.
     let request_bytes = element_bytes + if is_produce { 0 } else { size };
     if let RequestBody::Codec(RequestKind::ApiVersions(body)) = body {
-        return encoded(api_versions(version, &body), version);
+        return encoded(
+            api_versions(version, &body, service.has_share_groups()),
+            version,
+        );
     }
     let request = Request {
         api,

@@ -4,6 +4,9 @@
 //! `kraft.version` for voters with directory ids (KIP-853), `group.version` for the consumer protocol (KIP-848), and
 //! `transaction.version` 2 for a new producer epoch per transaction (KIP-890).
 
+/// The feature of share groups (KIP-932).
+pub(crate) const SHARE_VERSION: &str = "share.version";
+
 /// A cluster feature.
 #[derive(Clone, Copy, Debug)]
 pub struct Feature {
@@ -18,7 +21,7 @@ pub struct Feature {
 }
 
 /// All features, ordered by name.
-pub const FEATURES: [Feature; 4] = [
+pub const FEATURES: [Feature; 5] = [
     Feature {
         name: "group.version",
         min: 0,
@@ -35,6 +38,12 @@ pub const FEATURES: [Feature; 4] = [
         name: "metadata.version",
         min: 7,
         max: 30,
+        finalized: true,
+    },
+    Feature {
+        name: SHARE_VERSION,
+        min: 0,
+        max: 1,
         finalized: true,
     },
     Feature {

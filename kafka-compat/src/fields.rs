@@ -17,7 +17,7 @@
 )]
 
 use bytes::{Buf, BufMut, Bytes};
-use kafka_protocol::protocol::StrBytes;
+use kafka_protocol::{error::ResponseError, protocol::StrBytes};
 use storage::varint::{put_unsigned_varint, read_unsigned_varint};
 use uuid::Uuid;
 
@@ -106,6 +106,13 @@ impl FieldWriter {
             None if self.is_flexible => self.null(),
             None => self.i16(-1),
         }
+    }
+
+    /// Writes an error code, 0 for none, and its message.
+    #[must_use]
+    pub fn error(self, code: Option<ResponseError>, message: Option<&str>) -> Self {
+        self.i16(code.map_or(0, |code| code.code()))
+            .nullable_string(message)
     }
 
     /// Writes bytes.

@@ -39,6 +39,8 @@ mod schema;
 pub mod send_file;
 pub mod server;
 pub mod service;
+pub mod share_request;
+pub mod share_response;
 pub mod slots;
 pub mod split;
 mod throttle_time;

@@ -79,6 +79,12 @@ pub(crate) enum Route {
     Close(String),
 }
 
+impl Drop for ConnectionLogin<'_> {
+    fn drop(&mut self) {
+        self.origin.closed.cancel();
+    }
+}
+
 impl<'a> ConnectionLogin<'a> {
     pub(crate) fn new(listener: &'a Listener, session: Session, slot: &'a Slot) -> Self {
         let has_sasl = listener.sasl.is_some();

@@ -7,6 +7,7 @@ use std::{
 
 use security::Session;
 use tokio::time::{Instant, sleep_until};
+use tokio_util::sync::CancellationToken;
 
 /// The end of a login without a limit.
 const NEVER: u64 = u64::MAX;
@@ -18,6 +19,8 @@ pub(crate) const EXPIRY_GRACE: Duration = Duration::from_secs(30);
 pub struct Origin {
     /// The identity of the client.
     pub session: Session,
+    /// Cancelled when the connection reads no more requests.
+    pub closed: CancellationToken,
     created: Instant,
     /// Until when no request is read, in milliseconds after `created`; 0 if the connection is not muted.
     muted_until_ms: AtomicU64,
@@ -30,6 +33,7 @@ impl Origin {
     pub fn new(session: Session) -> Self {
         Self {
             session,
+            closed: CancellationToken::new(),
             created: Instant::now(),
             muted_until_ms: AtomicU64::new(0),
             expires_ms: AtomicU64::new(NEVER),

@@ -13,6 +13,7 @@ use crate::{
     offset_requests,
     origin::Origin,
     produce_request,
+    share_request::{self, ShareRequest},
 };
 
 /// Requests with up to this many array elements are decoded at once. Others wait for memory first.
@@ -48,13 +49,11 @@ pub enum DecodeError {
 
 /// The body of a request.
 #[derive(Debug)]
-#[expect(
-    clippy::large_enum_variant,
-    reason = "nearly all requests are of the large variant"
-)]
 pub enum RequestBody {
     /// A WriteTxnMarkers request: the codec does not have its newest version.
     WriteTxnMarkers(MarkerRequest),
+    /// A ShareFetch or ShareAcknowledge request: the codec does not have their newest version.
+    Share(ShareRequest),
     /// Any other request.
     Codec(RequestKind),
 }
@@ -95,6 +94,11 @@ impl RequestBody {
         if api == ApiKey::WriteTxnMarkers {
             let request = marker_request::decode(version, body).ok_or_else(cut_off)?;
             return Ok(Self::WriteTxnMarkers(request));
+        }
+        if matches!(api, ApiKey::ShareFetch | ApiKey::ShareAcknowledge) {
+            return share_request::decode(api, version, body)
+                .map(Self::Share)
+                .ok_or_else(cut_off);
         }
         if let Some(decoded) = offset_requests::decode(api, version, &body) {
             return decoded.map(Self::Codec).ok_or_else(cut_off);

@@ -2,8 +2,11 @@
 
 use std::time::Duration;
 
-use bytes::{BufMut, BytesMut};
-use kafka_protocol::messages::{ApiKey, ResponseKind};
+use bytes::{BufMut, Bytes, BytesMut};
+use kafka_protocol::{
+    error::ResponseError,
+    messages::{ApiKey, ResponseKind},
+};
 use storage::log::Chunk;
 use thiserror::Error;
 
@@ -28,6 +31,13 @@ pub struct Response {
 pub enum ResponseBody {
     /// A Fetch response.
     Fetch(FetchBody),
+    /// A response whose newest version the codec lacks.
+    Encoded {
+        /// The first field.
+        throttle_time_ms: i32,
+        /// All other fields.
+        rest: Bytes,
+    },
     /// Any other response.
     Codec(ResponseKind),
 }
@@ -51,6 +61,15 @@ impl Response {
             body: body.into(),
             first_error,
         }
+    }
+
+    /// Returns a response whose fields behind the throttle time are encoded already.
+    pub fn encoded(rest: Bytes, first_error: Option<ResponseError>) -> Self {
+        let body = ResponseBody::Encoded {
+            throttle_time_ms: 0,
+            rest,
+        };
+        Self::new(body, first_error.map(|error| error.code()))
     }
 
     /// Returns the first error code in the response.
@@ -91,6 +110,13 @@ impl Response {
                     *first = bytes.freeze();
                 }
                 return Ok(chunks);
+            }
+            ResponseBody::Encoded {
+                throttle_time_ms,
+                rest,
+            } => {
+                head.put_i32(throttle_time_ms);
+                head.put_slice(&rest);
             }
             ResponseBody::Codec(ResponseKind::Produce(body))
                 if produce_response::encode(&body, version, &mut head) => {}

@@ -10,6 +10,7 @@ pub(crate) fn field(body: &mut ResponseBody) -> Option<&mut i32> {
         ($($api:ident)*) => {
             match body {
                 ResponseBody::Fetch(body) => Some(&mut body.throttle_time_ms),
+                ResponseBody::Encoded { throttle_time_ms, .. } => Some(throttle_time_ms),
                 $(ResponseBody::Codec(ResponseKind::$api(body)) => Some(&mut body.throttle_time_ms),)*
                 ResponseBody::Codec(_) => None,
             }
@@ -23,5 +24,6 @@ pub(crate) fn field(body: &mut ResponseBody) -> Option<&mut i32> {
         ListPartitionReassignments OffsetDelete DescribeClientQuotas AlterClientQuotas DescribeUserScramCredentials
         AlterUserScramCredentials UpdateFeatures DescribeCluster DescribeProducers DescribeTransactions ListTransactions
         ConsumerGroupHeartbeat ConsumerGroupDescribe ListConfigResources DescribeTopicPartitions
+        ShareGroupHeartbeat ShareGroupDescribe AlterShareGroupOffsets DeleteShareGroupOffsets
     }
 }

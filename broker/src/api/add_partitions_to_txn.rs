@@ -17,7 +17,7 @@ use kafka_compat::protocol::{
         },
     },
 };
-use metadata::{CONSUMER_OFFSETS, TRANSACTION_STATE};
+use metadata::is_internal;
 use security::acl::{Operation, Resource};
 use storage::units::Producer;
 
@@ -86,7 +86,7 @@ async fn one(
     // Clients add the topic of groups with AddOffsetsToTxn instead.
     let is_denied = |topic: &&str| {
         is_client
-            && ([CONSUMER_OFFSETS, TRANSACTION_STATE].contains(topic)
+            && (is_internal(topic)
                 || caller
                     .check(Operation::Write, Resource::topic(topic))
                     .is_err())

@@ -7,7 +7,7 @@ use cluster::{
     placement::{self, Candidate, NewPartitions},
 };
 use kafka_compat::protocol::messages::BrokerId;
-use metadata::{Command, Image, Outcome};
+use metadata::{Command, Image, Outcome, SHARE_GROUP_STATE};
 use settings::{DEFAULT_REPLICAS, Layer, MIN_INSYNC};
 use storage::units::TopicId;
 
@@ -34,6 +34,14 @@ pub(super) type Refused = (Kafka, String);
 
 /// The name of Kafka's metadata log. No topic may have it.
 pub(super) const METADATA_TOPIC: &str = "__cluster_metadata";
+
+/// The settings of `__share_group_state`. Without them, accepted records could be delivered again.
+const SHARE_STATE_CONFIGS: [(&str, &str); 4] = [
+    ("cleanup.policy", "compact"),
+    ("delete.retention.ms", "600000"),
+    ("flush.policy", "ack"),
+    (settings::UNCLEAN_ELECTIONS, "false"),
+];
 
 /// The most partitions that a topic may have on this node: each partition needs open files and memory.
 pub(super) const PARTITIONS_MAX: i32 = 10_000;
@@ -229,11 +237,24 @@ pub(super) async fn create(broker: &Broker, wish: Wish) -> Result<TopicId, Refus
     if let Some(value) = min_insync(broker, replication_factor) {
         configs.entry(MIN_INSYNC.into()).or_insert(value);
     }
-    let command = Command::CreateTopic {
-        name: wish.name.clone(),
-        topic_id,
-        assignments: wish.assignments.unwrap_or_else(|| place(broker, new)),
-        configs,
+    let assignments = wish.assignments.unwrap_or_else(|| place(broker, new));
+    let command = if wish.name == SHARE_GROUP_STATE {
+        // A client can create the topic, too, for example by reading it.
+        let segment_bytes = broker.config.get().groups.share.topic_segment_bytes;
+        configs.insert("segment.bytes".into(), segment_bytes.to_string());
+        configs.extend(SHARE_STATE_CONFIGS.map(|(name, value)| (name.into(), value.into())));
+        Command::CreateShareStateTopic {
+            topic_id,
+            assignments,
+            configs,
+        }
+    } else {
+        Command::CreateTopic {
+            name: wish.name.clone(),
+            topic_id,
+            assignments,
+            configs,
+        }
     };
     match broker.change_metadata(command).await {
         Ok(Outcome::TopicExists) => Err((

@@ -231,9 +231,11 @@ impl Target {
                 let holds = broker.config.check(&changed, &names);
                 holds.map_err(|why| (Kafka::InvalidRequest, why.to_string()))
             }
-            Self::Group(_) => {
-                group_config::check(&self.own_after(broker, changes), &broker.config.get())
-            }
+            Self::Group(_) => group_config::check(
+                &self.own_after(broker, changes),
+                &broker.config.get(),
+                &broker.metadata.image(),
+            ),
             Self::ClientMetrics(_) => {
                 client_metrics_config::check(&self.own_after(broker, changes))
             }

@@ -10,7 +10,7 @@ use kafka_compat::protocol::{
 };
 use security::acl::{Operation, Resource};
 
-use super::{Caller, authorized, error_code::Kafka, group_id, repeated::unique};
+use super::{Caller, authorized, group_id, repeated::unique};
 use crate::Broker;
 
 pub(crate) fn handle(
@@ -19,15 +19,18 @@ pub(crate) fn handle(
     request: &ConsumerGroupDescribeRequest,
 ) -> ConsumerGroupDescribeResponse {
     let groups = unique(request.group_ids.iter()).map(|id| {
-        let described = caller.check(Operation::Describe, Resource::group(id)).and_then(|()| group_id::refuse_empty(id))
+        let described = caller
+            .check(Operation::Describe, Resource::group(id))
+            .and_then(|()| group_id::refuse_empty(id))
             .map_err(Refused::from)
             .and_then(|()| broker.groups.consumer_describe(id));
         match described {
             Ok(group) if !sees_topics(caller, &group) => {
-let why = "The group has described topic(s) that the client is not authorized to describe.";
-refused_group(id, Refused { code: Kafka::TopicAuthorizationFailed, why: Some(why.into()) })
-}
-Ok(group) => group.with_authorized_operations(authorized::operations(caller, Resource::group(id),
+                refused_group(id, group_id::hidden_topics())
+            }
+            Ok(group) => group.with_authorized_operations(authorized::operations(
+                caller,
+                Resource::group(id),
                 request.include_authorized_operations,
             )),
             Err(refused) => refused_group(id, refused),

@@ -7,7 +7,7 @@ use kafka_compat::protocol::messages::{
 };
 use security::acl::{Operation, Resource};
 
-use super::{Caller, group_id};
+use super::{Caller, group_id, share_state};
 use crate::Broker;
 
 pub(crate) async fn handle(
@@ -22,9 +22,15 @@ pub(crate) async fn handle(
         if !seen.insert(id.clone()) {
             continue;
         }
-        let deleted = match caller.check(Operation::Delete, Resource::group(&id)) {
-            Ok(()) => broker.groups.delete(&id).await,
-            denied => denied,
+        let deleted = if broker.groups.share_describe(&id).is_ok() {
+            Box::pin(share_state::delete_group(&broker, &caller, &id))
+                .await
+                .map_err(|refused| refused.code)
+        } else {
+            match caller.check(Operation::Delete, Resource::group(&id)) {
+                Ok(()) => broker.groups.delete(&id).await,
+                denied => denied,
+            }
         };
         results.push(
             DeletableGroupResult::default()

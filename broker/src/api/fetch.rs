@@ -100,19 +100,11 @@ pub(super) async fn handle(
         let mut news: FuturesUnordered<_> = round
             .waits
             .iter_mut()
-            .map(|(offsets, seen)| offsets.wait_for(|now| end(now, ask.upto) > *seen))
+            .map(|(offsets, seen)| offsets.wait_for(|now| now.end(ask.upto) > *seen))
             .collect();
         if timeout_at(deadline, news.next()).await.is_err() {
             return Round::read(&broker, &ask, &context).answer(&broker, &ask, &context);
         }
-    }
-}
-
-/// Returns the end of what a client may read.
-fn end(offsets: &Offsets, upto: ReadUpTo) -> Offset {
-    match upto {
-        ReadUpTo::Stable => offsets.visible_stable,
-        ReadUpTo::Visible | ReadUpTo::All => offsets.visible_end,
     }
 }
 
@@ -212,7 +204,7 @@ impl Round {
         let partition = lookup::partition(broker, topic, asked.index, epoch)?;
         // The subscription comes before the read, so that the wait after it notices records that are committed meanwhile.
         let offsets = partition.log().watch();
-        let seen = end(&offsets.borrow(), ask.upto);
+        let seen = offsets.borrow().end(ask.upto);
         let is_first = self.bytes == 0;
         let wanted = (left, ask.upto, is_first);
         let (body, has_more) = read_partition(&partition, topic, asked, wanted, seen)?;
@@ -297,7 +289,8 @@ fn failed(
     body
 }
 
-fn nodes(image: &Image, listener: &str) -> Vec<NodeEndpoint> {
+/// Returns the addresses of all nodes on a listener.
+pub(super) fn nodes(image: &Image, listener: &str) -> Vec<NodeEndpoint> {
     let nodes = image.brokers.iter().filter_map(|(id, broker)| {
         let (host, port) = broker.address(listener)?;
         Some(NodeEndpoint {

@@ -1,6 +1,6 @@
 //! FindCoordinator (key 10): versions 0 to 6. From v4 on a request can have several keys.
 //!
-//! The coordinator is the leader of the partition that has the group or transaction. Share groups are not supported: clients get `COORDINATOR_NOT_AVAILABLE`, and retry.
+//! The coordinator is the leader of the partition that has the group or transaction. Only Kafka's brokers ask for the coordinator of a share partition; that gets `COORDINATOR_NOT_AVAILABLE`.
 
 use kafka_compat::protocol::{
     messages::{

@@ -1,39 +1,56 @@
-//! Settings of a consumer group (resource type 32), which override the broker's `group.consumer.…`. Source: Apache Kafka, `GroupConfig`,
-//! `GroupConfigManager`.
+//! Settings of a group (resource type 32). Most override the node's `group.consumer.…` or `group.share.…`. Source: Apache Kafka,
+//! `GroupConfig`, `GroupConfigManager`.
 //!
-//! Not done: settings of share groups and streams groups.
+//! Not done: settings of streams groups.
 
 use std::collections::BTreeMap;
 
+use metadata::Image;
 use settings::{
     Config, ConfigEntry, Synonym,
     consumer_groups::{ASSIGNMENT_INTERVAL, HEARTBEAT_INTERVAL, SESSION_TIMEOUT},
-    source,
+    node_setting_of, share_groups, source,
 };
 
 use super::{auto_create::Refused, error_code::Kafka};
 
-/// The names of all settings, sorted.
-const NAMES: [&str; 3] = [ASSIGNMENT_INTERVAL, HEARTBEAT_INTERVAL, SESSION_TIMEOUT];
-
-/// Returns the name of the broker's setting for a setting of a group: `group.consumer.x` for `consumer.x`. `which` is `min.` or `max.` for
-/// the setting that limits it.
-fn of_broker(name: &str, which: &str) -> String {
-    let what = name.strip_prefix("consumer.").unwrap_or(name);
-    format!("group.consumer.{which}{what}")
+/// Returns the names of the settings that override one of the node.
+fn overrides() -> impl Iterator<Item = &'static str> {
+    let of_consumers = [ASSIGNMENT_INTERVAL, HEARTBEAT_INTERVAL, SESSION_TIMEOUT];
+    of_consumers.into_iter().chain(share_groups::OVERRIDES)
 }
 
 /// Returns all settings of a group, with their sources.
 pub(super) fn describe(own: &BTreeMap<String, String>, config: &Config) -> Vec<ConfigEntry> {
-    let of_brokers = config.describe();
-    let entries = NAMES.iter().filter_map(|name| {
-        let broker = of_broker(name, "");
-        let mut entry = of_brokers.iter().find(|e| e.name == broker)?.clone();
-        (*name).clone_into(&mut entry.name);
-        entry.read_only = false;
-        if let Some(value) = own.get(*name) {
+    let of_node = config.describe();
+    let inherited = overrides().filter_map(|name| {
+        let setting = node_setting_of(name, "");
+        Some(ConfigEntry {
+            name: name.to_owned(),
+            read_only: false,
+            ..of_node.iter().find(|e| e.name == setting)?.clone()
+        })
+    });
+    let only_of_groups = share_groups::KEYS.map(|key| ConfigEntry {
+        name: key.name.to_owned(),
+        value: Some(key.default.to_owned()),
+        read_only: false,
+        source: source::DEFAULT,
+        sensitive: false,
+        synonyms: vec![Synonym {
+            name: key.name.to_owned(),
+            value: Some(key.default.to_owned()),
+            source: source::DEFAULT,
+        }],
+        kind: key.kind,
+        doc: key.doc.to_owned(),
+    });
+    let mut entries: Vec<_> = inherited.chain(only_of_groups).collect();
+    entries.sort_by(|a, b| a.name.cmp(&b.name));
+    for entry in &mut entries {
+        if let Some(value) = own.get(&entry.name) {
             let synonym = Synonym {
-                name: (*name).to_owned(),
+                name: entry.name.clone(),
                 value: Some(value.clone()),
                 source: source::GROUP,
             };
@@ -41,45 +58,67 @@ pub(super) fn describe(own: &BTreeMap<String, String>, config: &Config) -> Vec<C
             entry.value = Some(value.clone());
             entry.source = source::GROUP;
         }
-        Some(entry)
-    });
-    entries.collect()
+    }
+    entries
 }
 
 /// Checks the settings of a group.
-pub(super) fn check(own: &BTreeMap<String, String>, config: &Config) -> Result<(), Refused> {
-    let invalid = |why: String| Err((Kafka::InvalidConfig, why));
-    let mut numbers = BTreeMap::new();
+pub(super) fn check(
+    own: &BTreeMap<String, String>,
+    config: &Config,
+    image: &Image,
+) -> Result<(), Refused> {
+    let invalid = |why: String| (Kafka::InvalidConfig, why);
     for (name, value) in own {
-        if !NAMES.contains(&name.as_str()) {
-            return invalid(format!("Unknown group config name: {name}"));
+        check_value(name, value, config).map_err(invalid)?;
+        if name.starts_with("share.") {
+            image
+                .allow_share_groups()
+                .map_err(|why| invalid(why.to_string()))?;
         }
-        let Ok(number) = value.trim().parse::<i32>() else {
-            return invalid(format!(
-                "Invalid value {value} for configuration {name}: Not a number of type INT"
-            ));
-        };
-        let limit = |which: &str| config.text(&of_broker(name, which)).0.parse::<i32>().ok();
-        let words = |how: &str, which: &str| {
-            let limit = of_broker(name, which);
-            format!("{name} must be {how} than or equal to {limit}")
-        };
-        if limit("min.").is_some_and(|min| number < min) {
-            return invalid(words("greater", "min."));
-        }
-        if limit("max.").is_some_and(|max| number > max) {
-            return invalid(words("less", "max."));
-        }
-        numbers.insert(name.as_str(), number);
     }
-    let of = |name: &str| {
-        let of_broker = || config.text(&of_broker(name, "")).0.parse().unwrap_or(0);
-        numbers.get(name).copied().unwrap_or_else(of_broker)
+    let number = |name: &str| {
+        let own = own.get(name).map(|value| value.trim());
+        own.unwrap_or_else(|| config.text(&node_setting_of(name, "")).0)
+            .parse::<i32>()
+            .ok()
     };
-    if of(SESSION_TIMEOUT) <= of(HEARTBEAT_INTERVAL) {
-        return invalid(format!(
-            "{SESSION_TIMEOUT} must be greater than {HEARTBEAT_INTERVAL}"
-        ));
+    for kind in ["consumer", "share"] {
+        let (session, heartbeat) = (
+            format!("{kind}.session.timeout.ms"),
+            format!("{kind}.heartbeat.interval.ms"),
+        );
+        if number(&session) <= number(&heartbeat) {
+            return Err(invalid(format!(
+                "{session} must be greater than {heartbeat}"
+            )));
+        }
+    }
+    Ok(())
+}
+
+fn check_value(name: &str, value: &str, config: &Config) -> Result<(), String> {
+    let invalid = |why: &str| {
+        Err(format!(
+            "Invalid value {value} for configuration {name}: {why}"
+        ))
+    };
+    if let Some(key) = share_groups::KEYS.iter().find(|key| key.name == name) {
+        return share_groups::refuse(key, value).map_or(Ok(()), |why| invalid(&why));
+    }
+    if !overrides().any(|known| known == name) {
+        return Err(format!("Unknown group config name: {name}"));
+    }
+    let Ok(number) = value.trim().parse::<i32>() else {
+        return invalid("Not a number of type INT");
+    };
+    let (min, max) = (node_setting_of(name, "min."), node_setting_of(name, "max."));
+    let limit = |setting: &str| config.text(setting).0.parse::<i32>().ok();
+    if limit(&min).is_some_and(|min| number < min) {
+        return Err(format!("{name} must be greater than or equal to {min}"));
+    }
+    if limit(&max).is_some_and(|max| number > max) {
+        return Err(format!("{name} must be less than or equal to {max}"));
     }
     Ok(())
 }

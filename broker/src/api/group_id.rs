@@ -1,6 +1,6 @@
 //! The common part of the group APIs.
 
-use coordinators::group::Identity;
+use coordinators::group::{Identity, Refused};
 use kafka_compat::protocol::{error::ResponseError as Kafka, protocol::StrBytes};
 
 /// Refuses an empty group id, as Kafka does for groups with members. Source: Apache Kafka, `GroupCoordinatorService.isGroupIdNotEmpty`.
@@ -23,4 +23,10 @@ pub(super) fn identity(member: &str, instance: Option<&StrBytes>) -> Identity {
 /// Returns Kafka's error code, 0 for success.
 pub(super) fn code<T>(result: &Result<T, Kafka>) -> i16 {
     result.as_ref().err().map_or(0, Kafka::code)
+}
+
+/// Returns the refusal to describe a group that has topics which the client may not see.
+pub(super) fn hidden_topics() -> Refused {
+    let why = "The group has described topic(s) that the client is not authorized to describe.";
+    Refused::new(Kafka::TopicAuthorizationFailed, why.into())
 }

@@ -3,7 +3,8 @@
 
 use std::{collections::BTreeMap, future::Future, time::Duration};
 
-use metadata::{CONSUMER_OFFSETS, TRANSACTION_STATE};
+use coordinators::group::Refused;
+use metadata::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
 use tokio::time::timeout;
 
 use super::{
@@ -38,6 +39,17 @@ pub(super) async fn ensure_transactions(broker: &Broker) -> Result<(), Kafka> {
     ];
     let made = ensure(broker, TRANSACTION_STATE, config.topic_partitions, configs).await?;
     wait_if(made, broker.transactions.loaded()).await;
+    Ok(())
+}
+
+/// Creates the topic of share groups if it does not exist.
+pub(super) async fn ensure_share_state(broker: &Broker) -> Result<(), Refused> {
+    if let Some(why) = broker.metadata.image().share_topic_conflict() {
+        return Err(Refused::new(Kafka::InvalidRequest, why));
+    }
+    let partitions = broker.config.get().groups.share.topic_partitions;
+    let made = ensure(broker, SHARE_GROUP_STATE, partitions, Vec::new()).await?;
+    wait_if(made, broker.share_state.loaded()).await;
     Ok(())
 }
 

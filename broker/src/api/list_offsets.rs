@@ -16,9 +16,9 @@ use kafka_compat::{
     records::{first_record_at_or_after, latest_record},
 };
 use metadata::Topic;
-use partition::Partition;
+use partition::{Partition, SearchError, TimedOffset};
 use security::acl::Operation;
-use storage::{batch::BatchView, blocking, units::Offset};
+use storage::{batch::BatchView, blocking};
 
 use super::{
     Caller,
@@ -36,19 +36,12 @@ const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
 const EARLIEST_PENDING_UPLOAD: i64 = -6;
 
-struct FoundOffset {
-    timestamp: i64,
-    offset: i64,
-    leader_epoch: i32,
-}
-
-impl FoundOffset {
-    const NONE: Self = Self {
-        timestamp: -1,
-        offset: -1,
-        leader_epoch: -1,
-    };
-}
+/// The result if there is no such record.
+const NONE: TimedOffset = TimedOffset {
+    timestamp: -1,
+    offset: -1,
+    leader_epoch: -1,
+};
 
 pub(crate) fn handle(
     broker: &Broker,
@@ -93,7 +86,7 @@ pub(crate) fn handle(
             };
             let (code, found) = match found {
                 Ok(found) => (0, found),
-                Err(code) => (code.code(), FoundOffset::NONE),
+                Err(code) => (code.code(), NONE),
             };
             partitions.push(
                 ListOffsetsPartitionResponse::default()
@@ -122,11 +115,11 @@ fn find(
     epoch: i32,
     timestamp: i64,
     is_stable: bool,
-) -> Result<FoundOffset, Kafka> {
+) -> Result<TimedOffset, Kafka> {
     let partition = lookup::partition(broker, topic, index, epoch)?;
     let offsets = partition.offsets();
     let at = |offset: i64| {
-        Ok(FoundOffset {
+        Ok(TimedOffset {
             timestamp: -1,
             offset,
             leader_epoch: partition.leader_epoch().0,
@@ -142,11 +135,11 @@ fn find(
     } else {
         Kafka::LeaderNotAvailable
     };
-    let below = |found: FoundOffset| {
+    let below = |found: TimedOffset| {
         if (0..end.0).contains(&found.offset) {
             Ok(found)
         } else if partition.knows_committed() {
-            Ok(FoundOffset::NONE)
+            Ok(NONE)
         } else {
             // A new leader may have such a record, and does not know yet whether it is committed.
             Err(not_available)
@@ -160,37 +153,27 @@ fn find(
             blocking::run_in_place(|| by_max_timestamp(&partition)).and_then(below)
         }
         EARLIEST_LOCAL if version >= 8 => at(offsets.log_start.0),
-        LATEST_TIERED if version >= 9 => Ok(FoundOffset::NONE),
-        EARLIEST_PENDING_UPLOAD if version >= 11 => Ok(FoundOffset::NONE),
+        LATEST_TIERED if version >= 9 => Ok(NONE),
+        EARLIEST_PENDING_UPLOAD if version >= 11 => Ok(NONE),
         t if t < 0 => Err(Kafka::UnsupportedVersion),
         // The lookup may read from the disk, and it decompresses a batch.
         t => blocking::run_in_place(|| by_time(&partition, t)).and_then(below),
     }
 }
 
-fn by_time(partition: &Partition, timestamp: i64) -> Result<FoundOffset, Kafka> {
-    let log = partition.log();
-    let mut from = log.offsets().log_start;
-    // A batch can match by the timestamp of a record that was deleted from its front.
-    while let Some(batch) = log
-        .first_batch_at_or_after_time(timestamp, from)
-        .map_err(|e| error_code::of_read(&e))?
-    {
-        let record = first_record_at_or_after(&batch, timestamp, from.0)
-            .map_err(|_| Kafka::CorruptMessage)?;
-        if let Some((offset, timestamp)) = record {
-            return Ok(found(&batch, offset, timestamp));
-        }
-        from = Offset(batch.header.last_offset() + 1);
+fn by_time(partition: &Partition, timestamp: i64) -> Result<TimedOffset, Kafka> {
+    match partition.first_record_since(timestamp) {
+        Ok(found) => Ok(found.unwrap_or(NONE)),
+        Err(SearchError::Read(error)) => Err(error_code::of_read(&error)),
+        Err(SearchError::Unreadable(_)) => Err(Kafka::CorruptMessage),
     }
-    Ok(FoundOffset::NONE)
 }
 
-fn by_max_timestamp(partition: &Partition) -> Result<FoundOffset, Kafka> {
+fn by_max_timestamp(partition: &Partition) -> Result<TimedOffset, Kafka> {
     let log = partition.log();
     let from = log.offsets().log_start;
     match log.max_timestamp().map_err(|e| error_code::of_read(&e))? {
-        None => Ok(FoundOffset::NONE),
+        None => Ok(NONE),
         Some(batch) => {
             // The record with the largest timestamp may have been deleted from the front of the batch.
             let max = batch.header.max_timestamp;
@@ -199,15 +182,13 @@ fn by_max_timestamp(partition: &Partition) -> Result<FoundOffset, Kafka> {
                 found => found,
             };
             let record = record.map_err(|_| Kafka::CorruptMessage)?;
-            Ok(record.map_or(FoundOffset::NONE, |(offset, timestamp)| {
-                found(&batch, offset, timestamp)
-            }))
+            Ok(record.map_or(NONE, |(offset, timestamp)| found(&batch, offset, timestamp)))
         }
     }
 }
 
-fn found(batch: &BatchView, offset: i64, timestamp: i64) -> FoundOffset {
-    FoundOffset {
+fn found(batch: &BatchView, offset: i64, timestamp: i64) -> TimedOffset {
+    TimedOffset {
         timestamp,
         offset,
         leader_epoch: batch.header.leader_epoch,

@@ -21,6 +21,7 @@ mod alter_client_quotas;
 mod alter_configs;
 mod alter_partition_reassignments;
 mod alter_replica_log_dirs;
+mod alter_share_group_offsets;
 mod alter_user_scram_credentials;
 mod authorized;
 mod auto_create;
@@ -33,6 +34,7 @@ pub(crate) mod create_partitions;
 pub(crate) mod create_topics;
 pub(crate) mod delete_groups;
 pub(crate) mod delete_records;
+mod delete_share_group_offsets;
 pub(crate) mod delete_topics;
 mod describe_client_quotas;
 mod describe_cluster;
@@ -41,6 +43,7 @@ pub(crate) mod describe_groups;
 mod describe_log_dirs;
 mod describe_producers;
 mod describe_quorum;
+mod describe_share_group_offsets;
 mod describe_topic_partitions;
 mod describe_transactions;
 mod describe_user_scram_credentials;
@@ -75,6 +78,10 @@ mod partitions_by_topic;
 mod produce;
 mod repeated;
 mod reply;
+mod share_fetch;
+mod share_group_describe;
+mod share_group_heartbeat;
+mod share_state;
 mod sync_group;
 mod topic_name;
 mod topic_settings;
@@ -111,6 +118,9 @@ async fn dispatch(broker: Arc<Broker>, caller: Caller, request: Request) -> Repl
     let version = request.version;
     let body = match request.body {
         RequestBody::Codec(body) => body,
+        RequestBody::Share(body) => {
+            return share_fetch::handle(broker, &caller, (request.api, version), &body);
+        }
         RequestBody::WriteTxnMarkers(body) => {
             return later(write_txn_markers::handle(broker, caller, body));
         }
@@ -184,6 +194,21 @@ async fn dispatch(broker: Arc<Broker>, caller: Caller, request: Request) -> Repl
         )),
         RequestKind::ConsumerGroupDescribe(body) => {
             now(consumer_group_describe::handle(&broker, &caller, &body))
+        }
+        RequestKind::ShareGroupHeartbeat(body) => {
+            later(share_group_heartbeat::handle(broker, caller, body))
+        }
+        RequestKind::ShareGroupDescribe(body) => {
+            now(share_group_describe::handle(&broker, &caller, &body))
+        }
+        RequestKind::DescribeShareGroupOffsets(body) => Reply::Later(Box::pin(
+            describe_share_group_offsets::handle(broker, caller, version, body),
+        )),
+        RequestKind::AlterShareGroupOffsets(body) => {
+            later(alter_share_group_offsets::handle(broker, caller, body))
+        }
+        RequestKind::DeleteShareGroupOffsets(body) => {
+            later(delete_share_group_offsets::handle(broker, caller, body))
         }
         RequestKind::OffsetCommit(body) => {
             later(offset_commit::handle(broker, caller, version, body))
@@ -279,6 +304,10 @@ impl Service for KafkaService {
             Some(member) => drop(member.interruptions().changed().await),
             None => std::future::pending().await,
         }
+    }
+
+    fn has_share_groups(&self) -> bool {
+        self.0.metadata.image().allow_share_groups().is_ok()
     }
 
     fn limits(&self) -> Limits {

@@ -133,6 +133,11 @@ impl Caller {
         self.origin.expires()
     }
 
+    /// Returns a token that is cancelled when the connection of a Kafka client ends.
+    pub(crate) fn closed(&self) -> &tokio_util::sync::CancellationToken {
+        &self.origin.closed
+    }
+
     /// Returns the name of the listener that the client is connected to.
     pub(crate) fn listener(&self) -> &str {
         &self.session().listener

@@ -194,6 +194,11 @@ impl Throttle {
         bytes == 0 || self.count(Kind::ConsumerByteRate, amount(bytes), true)
     }
 
+    /// Counts the bytes of a ShareFetch response. It is sent in any case, because its records are locked.
+    pub(crate) fn share_fetch(&self, bytes: usize) {
+        self.count(Kind::ConsumerByteRate, amount(bytes), false);
+    }
+
     /// Counts partitions that are created or deleted. With `may_refuse`, returns false if the quota is used up.
     pub(super) fn mutate(&self, partitions: usize, may_refuse: bool) -> bool {
         let kind = Kind::ControllerMutationRate;

@@ -33,6 +33,7 @@ use super::{
     lookup, pages,
     partition_offsets::{TopicPartition, at_time_elsewhere, bounds},
     routing::Nodes,
+    share_group,
 };
 use crate::{
     Broker,
@@ -149,6 +150,8 @@ impl Service {
             let found = only(answer.groups)?;
             kafka::check(found.error_code, found.error_message.as_ref())?;
             consumer_group(found)
+        } else if group.kind == share_group::KIND {
+            share_group::describe(&self.broker, &group.group).await?
         } else {
             let asked = DescribeGroupsRequest::default().with_groups(vec![id]);
             let answer = api::describe_groups::handle(
@@ -162,6 +165,7 @@ impl Service {
             classic_group(found)
         };
         let mut offsets = self.offsets(&group.group).await?;
+        offsets.append(&mut described.offsets);
         offsets.retain(|offset| caller.sees_topic(&offset.topic));
         for member in &mut described.members {
             member

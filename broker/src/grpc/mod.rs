@@ -42,6 +42,7 @@ mod routing;
 mod schedule;
 mod server;
 mod settings;
+mod share_group;
 mod starting;
 mod throttle;
 mod topic;

@@ -139,7 +139,7 @@ pub(super) fn delivery_clock(
     }
 }
 
-/// Lets the other nodes ask this one about transactions, replay jobs and its state.
+/// Lets the other nodes ask this one about transactions, replay jobs, share groups and its state.
 pub(super) fn set_call_handler(member: Option<&Arc<ClusterMember>>, broker: &Arc<Broker>) {
     let Some(member) = member else { return };
     let broker = Arc::downgrade(broker);
@@ -150,6 +150,8 @@ pub(super) fn set_call_handler(member: Option<&Arc<ClusterMember>>, broker: &Arc
             match kind {
                 Kind::Report => report::answer(broker, &payload).await,
                 Kind::ReplayJob => broker.replay_jobs.answer(payload).await,
+                Kind::ShareState => broker.share_state.answer(&payload).await,
+                Kind::VisibleEnds => delivery::answer_visible_ends(&broker.registry, &payload),
                 _ => transactional::answer_node(&broker, &payload).await,
             }
         }

@@ -21,12 +21,13 @@ use coordinators::{
     group::Groups,
     transaction::{self, Transactions},
 };
+use delivery::{Sessions, SharePartitions, StateStore};
 use jobs::{
     forward::{ForwardJobs, NodeAddresses},
     replay::job::{self, ReplayJobs},
 };
 use kafka_compat::error_log::ErrorLog;
-use metadata::{CONSUMER_OFFSETS, Metadata, TRANSACTION_STATE};
+use metadata::{CONSUMER_OFFSETS, Metadata, SHARE_GROUP_STATE, TRANSACTION_STATE};
 use partition::{
     BUSY_LOG_BYTES, Registry, UNSYNCED_BYTES,
     background::{compaction, message_ids, scrub},
@@ -125,9 +126,6 @@ impl Node {
         let mut tasks = Tasks::default();
         let delivery_clock = membership::delivery_clock(member.as_ref(), &clock);
         start_delivery(&mut tasks, &fire, &delivery_clock, &stopped)?;
-        let (ids, interval) = (Arc::clone(&dedup), config.dedup_index_interval);
-        let index_ids = message_ids::run(Arc::clone(&registry), ids, interval, stopped.clone());
-        tasks.spawn("indexing message ids", index_ids);
         let groups = groups(&metadata, &registry, &clock, &live, &metrics);
         tasks.spawn("managing groups", groups.clone().run(stopped.clone()));
         let context = transaction::TransactionContext {
@@ -139,6 +137,7 @@ impl Node {
             config: live.clone(),
         };
         let (transactions, replay_jobs) = start_jobs(&context, &clock, &mut tasks, &stopped);
+        let (share_state, share_sessions) = start_shares(&context, &clock, &mut tasks, &stopped);
         let broker = Arc::new(Broker {
             node_id: config.node_id,
             auth: Arc::new(Auth::new(&config, listeners, metrics.security())),
@@ -153,6 +152,8 @@ impl Node {
             registry: Arc::clone(&registry),
             groups: groups.clone(),
             fire,
+            share_state,
+            share_sessions,
             transactions,
             producer_ids: context.producer_ids,
             clock,
@@ -247,6 +248,24 @@ fn start_jobs(
     (transactions, replay_jobs)
 }
 
+/// Starts to store the progress of share groups, and to serve their members.
+fn start_shares(
+    context: &transaction::TransactionContext,
+    clock: &Arc<dyn Clock>,
+    tasks: &mut Tasks,
+    stopped: &CancellationToken,
+) -> (StateStore, Arc<Sessions>) {
+    let store = StateStore::new(CoordinatorOptions {
+        topic: SHARE_GROUP_STATE,
+        metadata: context.metadata.clone(),
+        registry: Arc::clone(&context.registry),
+        clock: Arc::clone(clock),
+    });
+    tasks.spawn("storing share groups", store.clone().run(stopped.clone()));
+    let partitions = SharePartitions::new(store.clone(), context.config.clone(), stopped.clone());
+    (store, Sessions::new(partitions))
+}
+
 /// Creates the coordinator of consumer groups. It loads the groups later.
 fn groups(
     metadata: &Metadata,
@@ -308,7 +327,7 @@ fn start_delivery(
     tasks.spawn_thread(NAME, "show", show_loop.run())
 }
 
-/// Starts the tasks that maintain logs.
+/// Starts the tasks that maintain logs and watch the clock.
 fn maintain(tasks: &mut Tasks, broker: &Broker, stopped: &CancellationToken) {
     let watch_clock = clock_watch::run(Arc::clone(&broker.clock), stopped.clone());
     tasks.spawn("watching the clock", watch_clock);
@@ -316,6 +335,9 @@ fn maintain(tasks: &mut Tasks, broker: &Broker, stopped: &CancellationToken) {
     let (live, metrics) = (&broker.config, Arc::clone(&broker.metrics));
     let checkpoints = checkpoints(registry(), live.get().checkpoint_interval, stopped());
     tasks.spawn("checkpointing logs", checkpoints);
+    let (ids, interval) = (Arc::clone(&broker.dedup), live.get().dedup_index_interval);
+    let index_ids = message_ids::run(registry(), ids, interval, stopped());
+    tasks.spawn("indexing message ids", index_ids);
     tasks.spawn("syncing logs", sync_busy_logs(registry(), stopped()));
     if registry().is_member() {
         tasks.spawn("preparing to lead", prepare::run(registry(), stopped()));

@@ -21,6 +21,7 @@ from talk import Stop, Talk, Topic
 from cases import add, case
 from cases import consumer_group_helpers as consumers
 from cases import group_helpers as groups
+from cases import share_helpers as shares
 from cases import txn_helpers as txns
 from cases.acls import quotas
 from cases.helpers import fetch_body, produce_body, some
@@ -63,7 +64,7 @@ class Missing:
     def __init__(self, t: Talk) -> None:
         self.t = t
         self.topic = t.missing()
-        self.group = self.idle_group = self.consumer_group = groups.group(t, "missing-group")
+        self.group = self.idle_group = self.consumer_group = self.share_group = self.idle_share_group = groups.group(t, "missing-group")
         self.member = (self.group, 1, groups.NOBODY)
         self.txn = (txns.txn(t, "missing-txn"), 999_999, 0)
 
@@ -103,6 +104,16 @@ class Existing:
     def consumer_group(self) -> str:
         """Returns the name of a stable group of the consumer protocol."""
         return consumers.stable(self.t, groups.group(self.t, "consumers"), self.topic).group
+
+    @functools.cached_property
+    def share_group(self) -> str:
+        """Returns the name of a share group with a member."""
+        return shares.Worker(self.t, groups.group(self.t, "shares"), self.topic).group
+
+    @functools.cached_property
+    def idle_share_group(self) -> str:
+        """Returns the name of a share group whose member has left."""
+        return shares.Worker(self.t, groups.group(self.t, "idle-shares"), self.topic).leave().group
 
     @functools.cached_property
     def txn(self) -> tuple[str, int, int]:
@@ -309,6 +320,14 @@ row("OffsetDelete", BY_GROUP, [(DELETE, GROUP), (READ, TOPIC)],
     lambda w: {"GroupId": w.idle_group, "Topics": [{"Name": w.topic.name, "Partitions": [{"PartitionIndex": 0}]}]})
 row("ConsumerGroupHeartbeat", BY_GROUP, [(READ, GROUP), (DESCRIBE, TOPIC)], lambda w: consumers.joining(w.consumer_group, "new", [w.topic.name]))
 row("ConsumerGroupDescribe", BY_GROUP, [(DESCRIBE, GROUP), (DESCRIBE, TOPIC)], lambda w: consumers.describing(w.consumer_group, operations=True))
+row("ShareGroupHeartbeat", BY_GROUP, [(READ, GROUP), (DESCRIBE, TOPIC)], lambda w: shares.beating(w.share_group, "new", names=[w.topic.name]))
+row("ShareGroupDescribe", BY_GROUP, [(DESCRIBE, GROUP), (DESCRIBE, TOPIC)], lambda w: consumers.describing(w.share_group, operations=True))
+row("ShareFetch", BY_GROUP, [(READ, GROUP), (READ, TOPIC)], lambda w: shares.fetching(w.share_group, w.topic))
+row("ShareAcknowledge", BY_GROUP, [(READ, GROUP)], lambda w: {"GroupId": w.share_group, "MemberId": "m", "ShareSessionEpoch": 1})
+row("DescribeShareGroupOffsets", BY_GROUP, [(DESCRIBE, GROUP), (DESCRIBE, TOPIC)],
+    lambda w: {"Groups": [{"GroupId": w.share_group, "Topics": [{"TopicName": w.topic.name, "Partitions": [0]}]}]})
+row("AlterShareGroupOffsets", BY_GROUP, [(READ, GROUP), (READ, TOPIC)], lambda w: shares.resetting(w.idle_share_group, w.topic, 0))
+row("DeleteShareGroupOffsets", BY_GROUP, [(DELETE, GROUP), (READ, TOPIC)], lambda w: {"GroupId": w.idle_share_group, "Topics": [{"TopicName": w.topic.name}]})
 
 # Transactions
 row("InitProducerId", BY_CLUSTER, [(WRITE, TOPIC)], lambda _: txns.initing(None), alternatives=((IDEMPOTENT_WRITE, CLUSTER),))

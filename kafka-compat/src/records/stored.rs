@@ -1,5 +1,7 @@
 //! Reads the records of stored batches.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use storage::{
     batch::BatchView,
@@ -63,6 +65,28 @@ pub fn latest_record(batch: &BatchView, from: i64) -> Result<Option<(i64, i64)>,
         Err(Stop::Malformed) => Err(Unreadable(header.base_offset)),
         Ok(()) | Err(Stop::Done) => Ok(latest),
     }
+}
+
+/// Returns the offsets of the records of a stored batch, as ascending ranges. Decodes the batch only if it has gaps.
+pub fn offsets(batch: &BatchView) -> Result<Vec<Range<i64>>, Unreadable> {
+    let header = &batch.header;
+    let span = header.base_offset..header.last_offset() + 1;
+    if i64::from(header.records_count) == span.end - span.start {
+        return Ok(vec![span]);
+    }
+    let mut ranges: Vec<Range<i64>> = Vec::new();
+    if header.records_count > 0 {
+        let walked = walk::outlines(&plain(batch)?, header.records_count, |record| {
+            let offset = span.start + i64::from(record.offset_delta);
+            match ranges.last_mut() {
+                Some(last) if last.end == offset => last.end += 1,
+                _ => ranges.push(offset..offset + 1),
+            }
+            true
+        });
+        walked.map_err(|_| Unreadable(span.start))?;
+    }
+    Ok(ranges)
 }
 
 /// Decompresses the records of a stored batch.

@@ -115,4 +115,18 @@ pub(super) const REQUESTS: &[Schema] = &[
     schema(74, 0..=LAST, &[field(Array(&Fixed(1)), 1..=LAST)]),
     // DescribeTopicPartitions
     schema(75, 0..=LAST, &[field(Array(&Struct(&[field(String, 0..=LAST)])), 0..=LAST), field(Fixed(4), 0..=LAST), field(Struct(&[field(String, 0..=LAST), field(Fixed(4), 0..=LAST)]), 0..=LAST).nullable(0..=LAST)]),
+    // ShareGroupHeartbeat
+    schema(76, 0..=LAST, &[field(String, 0..=LAST), field(String, 0..=LAST), field(Fixed(4), 0..=LAST), field(String, 0..=LAST).nullable(0..=LAST), field(Array(&String), 0..=LAST).nullable(0..=LAST)]),
+    // ShareGroupDescribe
+    schema(77, 0..=LAST, &[field(Array(&String), 0..=LAST), field(Fixed(1), 0..=LAST)]),
+    // ShareFetch
+    schema(78, 0..=LAST, &[field(String, 0..=LAST).nullable(0..=LAST), field(String, 0..=LAST).nullable(0..=LAST), field(Fixed(4), 0..=LAST), field(Fixed(4), 0..=LAST), field(Fixed(4), 0..=LAST), field(Fixed(4), 0..=LAST), field(Fixed(4), 1..=LAST), field(Fixed(4), 1..=LAST), field(Fixed(1), 2..=LAST), field(Fixed(1), 2..=LAST), field(Array(&Struct(&[field(Fixed(16), 0..=LAST), field(Array(&Struct(&[field(Fixed(4), 0..=LAST), field(Fixed(4), 0..=0), field(Array(&Struct(&[field(Fixed(8), 0..=LAST), field(Fixed(8), 0..=LAST), field(Array(&Fixed(1)), 0..=LAST)])), 0..=LAST)])), 0..=LAST)])), 0..=LAST), field(Array(&Struct(&[field(Fixed(16), 0..=LAST), field(Array(&Fixed(4)), 0..=LAST)])), 0..=LAST)]),
+    // ShareAcknowledge
+    schema(79, 0..=LAST, &[field(String, 0..=LAST).nullable(0..=LAST), field(String, 0..=LAST).nullable(0..=LAST), field(Fixed(4), 0..=LAST), field(Fixed(1), 2..=LAST), field(Array(&Struct(&[field(Fixed(16), 0..=LAST), field(Array(&Struct(&[field(Fixed(4), 0..=LAST), field(Array(&Struct(&[field(Fixed(8), 0..=LAST), field(Fixed(8), 0..=LAST), field(Array(&Fixed(1)), 0..=LAST)])), 0..=LAST)])), 0..=LAST)])), 0..=LAST)]),
+    // DescribeShareGroupOffsets
+    schema(90, 0..=LAST, &[field(Array(&Struct(&[field(String, 0..=LAST), field(Array(&Struct(&[field(String, 0..=LAST), field(Array(&Fixed(4)), 0..=LAST)])), 0..=LAST).nullable(0..=LAST)])), 0..=LAST)]),
+    // AlterShareGroupOffsets
+    schema(91, 0..=LAST, &[field(String, 0..=LAST), field(Array(&Struct(&[field(String, 0..=LAST), field(Array(&Struct(&[field(Fixed(4), 0..=LAST), field(Fixed(8), 0..=LAST)])), 0..=LAST)])), 0..=LAST)]),
+    // DeleteShareGroupOffsets
+    schema(92, 0..=LAST, &[field(String, 0..=LAST), field(Array(&Struct(&[field(String, 0..=LAST)])), 0..=LAST)]),
 ];

@@ -90,8 +90,12 @@ struct Listed {
     partitions: usize,
 }
 
-/// The topics in which a broker keeps committed offsets and transactions. Brokers allow clients to delete them.
-const STATE_TOPICS: [&str; 2] = ["__consumer_offsets", "__transaction_state"];
+/// The topics in which a broker keeps groups and transactions. Brokers allow clients to delete them.
+const STATE_TOPICS: [&str; 3] = [
+    "__consumer_offsets",
+    "__share_group_state",
+    "__transaction_state",
+];
 
 /// The type of a topic in DescribeConfigs.
 const TOPIC_RESOURCE: i8 = 2;

@@ -101,7 +101,11 @@ impl Handler for ClusterMember {
                 json(&self.answer_heartbeat(heartbeat.node, heartbeat.broker_epoch))
             }
             Kind::Fetch => self.replicas()?.handle_fetch(&payload).await,
-            Kind::Transaction | Kind::ReplayJob | Kind::Report => {
+            Kind::Transaction
+            | Kind::ReplayJob
+            | Kind::Report
+            | Kind::ShareState
+            | Kind::VisibleEnds => {
                 let handler = self.calls.get();
                 handler.ok_or("this node is starting")?(kind, payload).await
             }

@@ -146,7 +146,10 @@ impl<S: Shard> Coordinator<S> {
 
     pub(super) fn topic(&self) -> Option<(TopicId, i32)> {
         let image = self.options.metadata.image();
-        let topic = image.topics.get(self.options.topic)?;
+        let topic = image
+            .topics
+            .get(self.options.topic)
+            .filter(|topic| topic.internal)?;
         let partitions = i32::try_from(topic.partitions.len()).ok()?;
         Some((topic.id, partitions))
     }

@@ -82,3 +82,12 @@ impl<R, T> Decided<R, T> {
         }
     }
 }
+
+impl<R, E, T> From<Result<(Vec<KeyValue>, R), E>> for Decided<Result<R, E>, T> {
+    fn from(result: Result<(Vec<KeyValue>, R), E>) -> Self {
+        match result {
+            Ok((records, reply)) => Self::write(records, Ok(reply)),
+            Err(refusal) => Self::reply(Err(refusal)),
+        }
+    }
+}

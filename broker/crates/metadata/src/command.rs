@@ -11,7 +11,6 @@ use crate::{
     access::AccessCommand,
     cluster_change::{ClusterChange, Endpoints},
     forward_job::ForwardCommand,
-    internal_topics::InternalTopic,
     level::Level,
     replay_job::JobCommand,
 };
@@ -46,6 +45,15 @@ pub enum Command {
         /// The id of the topic, which the proposing broker has generated.
         topic_id: TopicId,
         /// The replicas of each partition. The first one is the leader.
+        assignments: Vec<Vec<i32>>,
+        /// The settings that differ from the defaults.
+        configs: BTreeMap<String, String>,
+    },
+    /// Creates the internal topic of share groups.
+    CreateShareStateTopic {
+        /// The id of the topic.
+        topic_id: TopicId,
+        /// The replicas of each partition.
         assignments: Vec<Vec<i32>>,
         /// The settings that differ from the defaults.
         configs: BTreeMap<String, String>,
@@ -143,6 +151,7 @@ impl Command {
             | Self::CreatePartitions { .. }
             | Self::AlterTopicConfig { .. }
             | Self::AlterBrokerConfig { .. }
+            | Self::CreateTopic { .. }
             | Self::AlterGroupConfig { .. }
             | Self::AlterClientMetricsConfig { .. }
             | Self::AllocateProducerIds { .. }
@@ -167,9 +176,7 @@ impl Command {
                 | AccessCommand::DeleteAcls(_)
                 | AccessCommand::AlterQuotas(_),
             ) => Level::FIRST,
-            Self::CreateTopic { name, .. } => {
-                InternalTopic::named(name).map_or(Level::FIRST, InternalTopic::level)
-            }
+            Self::CreateShareStateTopic { .. } => Level::SHARE_GROUPS,
             Self::RaiseLevel { level, .. } => *level,
             Self::DeclareSettings { .. } => Level::SHARED_SETTINGS,
         }
@@ -182,6 +189,7 @@ impl fmt::Display for Command {
             Self::InitCluster { cluster_id } => write!(f, "init cluster {cluster_id}"),
             Self::RegisterBroker { id, .. } => write!(f, "register broker {id}"),
             Self::CreateTopic { name, topic_id, .. } => write!(f, "create topic {name} {topic_id}"),
+            Self::CreateShareStateTopic { .. } => write!(f, "create the topic of share groups"),
             Self::DeleteTopic { topic_id } => write!(f, "delete topic {topic_id}"),
             Self::TopicFilesRemoved { topic_id, .. } => write!(f, "files removed of {topic_id}"),
             Self::CreatePartitions {

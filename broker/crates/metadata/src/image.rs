@@ -10,7 +10,7 @@ use crate::{
     cluster_change::Broker,
     command::Command,
     forward_job::ForwardJob,
-    internal_topics::is_internal,
+    internal_topics::{SHARE_GROUP_STATE, is_internal},
     level::{Level, LevelTooLow},
     outcome::Outcome,
     partition_state::PartitionState,
@@ -106,8 +106,39 @@ impl Image {
 
     /// Fails if the level of the cluster does not allow a command.
     pub(super) fn check_level(&self, command: &Command) -> Result<(), LevelTooLow> {
+        if matches!(command, Command::CreateShareStateTopic { .. }) {
+            return self.allow_share_groups();
+        }
         self.level
             .require(command.level(), format_args!("the change '{command}'"))
+    }
+
+    /// Fails if the level of the cluster does not allow share groups. A node that runs alone has them at any level.
+    pub fn allow_share_groups(&self) -> Result<(), LevelTooLow> {
+        if !self.has_members() {
+            return Ok(());
+        }
+        self.level
+            .require(Level::SHARE_GROUPS, format_args!("a share group"))
+    }
+
+    /// Returns why share groups cannot be used, if a user's topic has the name that they need.
+    pub fn share_topic_conflict(&self) -> Option<String> {
+        let is_taken = !self.topics.get(SHARE_GROUP_STATE)?.internal;
+        is_taken.then(|| {
+            format!(
+                "share groups need the name of the topic {SHARE_GROUP_STATE}; delete it with kafka-topics"
+            )
+        })
+    }
+
+    fn add_topic(&mut self, topic: Topic) -> Outcome {
+        if self.topics.contains_key(&topic.name) {
+            return Outcome::TopicExists;
+        }
+        self.names.insert(topic.id, topic.name.clone());
+        self.topics.insert(topic.name.clone(), Arc::new(topic));
+        Outcome::Done
     }
 
     /// Applies one command. This is deterministic: the same commands result in the same image on every node.
@@ -141,23 +172,24 @@ impl Image {
                 topic_id,
                 assignments,
                 configs,
-            } => {
-                if self.topics.contains_key(&name) {
-                    return Outcome::TopicExists;
-                }
-                let partitions = self.new_partitions(assignments);
-                let internal = is_internal(&name);
-                let topic = Topic {
-                    name: name.clone(),
-                    id: topic_id,
-                    partitions,
-                    configs,
-                    internal,
-                };
-                self.names.insert(topic_id, name.clone());
-                self.topics.insert(name, Arc::new(topic));
-                Outcome::Done
-            }
+            } => self.add_topic(Topic {
+                internal: is_internal(&name) && name != SHARE_GROUP_STATE,
+                name,
+                id: topic_id,
+                partitions: self.new_partitions(assignments),
+                configs,
+            }),
+            Command::CreateShareStateTopic {
+                topic_id,
+                assignments,
+                configs,
+            } => self.add_topic(Topic {
+                internal: true,
+                name: SHARE_GROUP_STATE.to_owned(),
+                id: topic_id,
+                partitions: self.new_partitions(assignments),
+                configs,
+            }),
             Command::DeleteTopic { topic_id } => {
                 let Some(topic) = self.topic_by_id(topic_id).cloned() else {
                     return Outcome::NoSuchTopic;

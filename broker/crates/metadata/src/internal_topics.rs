@@ -1,38 +1,15 @@
 //! Defines the names of the topics in which the broker keeps its own state.
 
-use crate::level::Level;
-
 /// The topic that has consumer groups and their committed offsets.
 pub const CONSUMER_OFFSETS: &str = "__consumer_offsets";
 
 /// The topic that has the state of transactions.
 pub const TRANSACTION_STATE: &str = "__transaction_state";
 
-/// A topic in which the broker keeps its own state.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum InternalTopic {
-    ConsumerOffsets,
-    TransactionState,
-}
+/// The topic that has the progress of share groups. Users of level 1 could give this name to a topic, so a command of its own creates it.
+pub const SHARE_GROUP_STATE: &str = "__share_group_state";
 
-impl InternalTopic {
-    pub(super) fn named(name: &str) -> Option<Self> {
-        match name {
-            CONSUMER_OFFSETS => Some(Self::ConsumerOffsets),
-            TRANSACTION_STATE => Some(Self::TransactionState),
-            _ => None,
-        }
-    }
-
-    /// Returns the level from which on all nodes know that the topic is internal.
-    pub(super) fn level(self) -> Level {
-        match self {
-            Self::ConsumerOffsets | Self::TransactionState => Level::FIRST,
-        }
-    }
-}
-
-/// Returns whether the broker keeps its own state in this topic, so that clients cannot write to it.
+/// Returns whether the broker keeps its own state in a topic of this name.
 pub fn is_internal(topic: &str) -> bool {
-    InternalTopic::named(topic).is_some()
+    [CONSUMER_OFFSETS, TRANSACTION_STATE, SHARE_GROUP_STATE].contains(&topic)
 }

@@ -5,8 +5,7 @@
 //!
 //! | what | states its level in | is checked in |
 //! |---|---|---|
-//! | metadata commands | `Command::level` | `Metadata::propose`, and again on the leader |
-//! | internal topics | `InternalTopic::level` | the command that creates the topic |
+//! | metadata commands, also those that create internal topics | `Command::level` | `Metadata::propose`, and again on the leader |
 //! | calls between nodes | `Kind::level` | `Peer::call`, `Peer::notify` |
 //! | requests to the controller | `ControlRequest::level` | `ClusterMember::control` |
 //! | hidden frames | [`of_frame`] | the build |
@@ -33,6 +32,8 @@ impl Level {
     pub const DRAINED_LEADERS: Self = Self(2);
     /// The metadata says which replicas lack message ids.
     pub const LACKING_IDS: Self = Self(2);
+    /// Share groups: their APIs, settings, calls and topic.
+    pub const SHARE_GROUPS: Self = Self(2);
     /// The level of this release.
     pub const LATEST: Self = Self::SHARED_SETTINGS;
 

@@ -43,7 +43,7 @@ pub use handle::random_uuid;
 pub use handle::{MemberOptions, Metadata, MetadataOptions};
 pub use image::alter;
 pub use image::{Image, Topic};
-pub use internal_topics::{CONSUMER_OFFSETS, TRANSACTION_STATE, is_internal};
+pub use internal_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE, is_internal};
 pub use membership::Members;
 pub use outcome::Outcome;
 pub use partition_state::{PartitionState, REPLICAS};

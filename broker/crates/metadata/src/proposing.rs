@@ -159,10 +159,29 @@ impl Metadata {
         let address = &member.ok_or_else(unknown)?.address;
         let purpose = match kind {
             Kind::ReplayJob => Purpose::ReplayJobs,
+            Kind::ShareState => Purpose::ShareGroups,
             _ => Purpose::Control,
         };
         let peer = peers.get(address, purpose);
         peer.call(kind, payload, patience).await
+    }
+
+    /// Calls a broker, and waits until it is fenced at most: a node that stands still does not close its connection, and another one has its
+    /// work then. An error is a message for the log.
+    pub async fn call_unless_fenced(
+        &self,
+        id: i32,
+        kind: Kind,
+        payload: Payload,
+        timeout: Duration,
+    ) -> Result<Bytes, String> {
+        let mut images = self.watch();
+        let is_fenced = images.wait_for(|image| !image.is_live(id));
+        tokio::select! {
+            biased;
+            response = self.call_broker(id, kind, payload, timeout) => response.map_err(|error| error.to_string()),
+            _ = is_fenced => Err(format!("node {id} is lost")),
+        }
     }
 
     /// Calls the leader of the metadata log. Returns [`CallError::Refused`] if this node knows none, or leads itself. The call ends

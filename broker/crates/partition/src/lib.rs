@@ -17,6 +17,7 @@
 //! | [`background`] | compaction, the search for damage, and the writes to that index |
 
 pub mod background;
+mod by_time;
 mod change;
 mod confirmations;
 mod copy_forward;
@@ -39,6 +40,7 @@ pub mod testing;
 #[cfg(test)]
 mod tests;
 
+pub use self::by_time::{SearchError, TimedOffset};
 pub use dedup::flush::Flushed;
 pub use dedup::{DedupState, NotAppended, Once};
 pub use huge_pages::disable_huge_pages;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::{ConfigError, Loaded};
+use crate::{ConfigError, Loaded, limited::Limited};
 
 /// The setting of one group for how long its members may send no heartbeat.
 pub const SESSION_TIMEOUT: &str = "consumer.session.timeout.ms";
@@ -125,8 +125,8 @@ pub struct ConsumerConfig {
 
 impl ConsumerConfig {
     pub(super) fn read(l: &Loaded) -> Result<Self, ConfigError> {
-        let session_timeout_ms = within_limits(l, "session.timeout.ms")?;
-        let heartbeat_interval_ms = within_limits(l, "heartbeat.interval.ms")?;
+        let session_timeout_ms = Limited::read(l, SESSION_TIMEOUT)?.value;
+        let heartbeat_interval_ms = Limited::read(l, HEARTBEAT_INTERVAL)?.value;
         if heartbeat_interval_ms >= session_timeout_ms {
             let why = "must be less than group.consumer.session.timeout.ms";
             return Err(l.invalid("group.consumer.heartbeat.interval.ms", why));
@@ -136,7 +136,7 @@ impl ConsumerConfig {
         Ok(Self {
             session_timeout_ms,
             heartbeat_interval_ms,
-            assignment_interval_ms: within_limits(l, "assignment.interval.ms")?.into(),
+            assignment_interval_ms: Limited::read(l, ASSIGNMENT_INTERVAL)?.value.into(),
             regex_refresh_interval_ms: l.number("group.consumer.regex.refresh.interval.ms")?,
             max_size: l.number("group.consumer.max.size")?,
             assignors: Assignors::parse(l.text(assignors))
@@ -165,20 +165,4 @@ impl ConsumerConfig {
         }
         self
     }
-}
-
-/// Returns `group.consumer.NAME`, which must lie between `group.consumer.min.NAME` and `group.consumer.max.NAME`.
-fn within_limits(l: &Loaded, name: &str) -> Result<i32, ConfigError> {
-    let key = |limit: &str| format!("group.consumer.{limit}{name}");
-    let (min, max): (i32, i32) = (l.number(&key("min."))?, l.number(&key("max."))?);
-    let value: i32 = l.number(&key(""))?;
-    if min > max {
-        let why = format!("must be greater than or equal to {}", key("min."));
-        return Err(l.invalid(&key("max."), &why));
-    }
-    if value < min || value > max {
-        let why = format!("must be between {} and {}", key("min."), key("max."));
-        return Err(l.invalid(&key(""), &why));
-    }
-    Ok(value)
 }

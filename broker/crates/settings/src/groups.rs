@@ -1,6 +1,6 @@
-//! The settings of consumer groups of both protocols.
+//! The settings of groups of all types.
 
-use crate::{ConfigError, ConsumerConfig, Loaded};
+use crate::{ConfigError, ConsumerConfig, Loaded, share_groups::ShareConfig};
 
 /// The settings of consumer groups, and of the topic `__consumer_offsets` that the broker keeps them in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,6 +25,8 @@ pub struct GroupConfig {
     pub topic_segment_bytes: i32,
     /// The settings of groups with the consumer protocol (KIP-848): `group.consumer.*`
     pub consumer: ConsumerConfig,
+    /// The settings of share groups.
+    pub share: ShareConfig,
 }
 
 impl GroupConfig {
@@ -41,6 +43,7 @@ impl GroupConfig {
             topic_partitions: l.number("offsets.topic.num.partitions")?,
             topic_segment_bytes: l.number("offsets.topic.segment.bytes")?,
             consumer: ConsumerConfig::read(l)?,
+            share: ShareConfig::read(l)?,
         })
     }
 }

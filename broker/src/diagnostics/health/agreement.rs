@@ -63,7 +63,7 @@ fn shared_addresses(image: &Image) -> impl Iterator<Item = Problem> {
 
 /// Checks whether the cluster can get the level of this release. Returns the shared settings of all nodes, or all reasons against it.
 pub fn check_upgrade(image: &Image, reports: &Reports) -> Result<SettingValues, Vec<String>> {
-    let mut reasons = Vec::new();
+    let mut reasons = Vec::from_iter(image.share_topic_conflict());
     let mut settings = SettingValues::new();
     for node in image.brokers.keys() {
         match reports.get(node) {

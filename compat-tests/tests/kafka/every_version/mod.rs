@@ -8,6 +8,7 @@
 
 mod behavior;
 mod new_partitions;
+mod share_groups;
 mod transactions;
 
 use std::time::Duration;
@@ -872,7 +873,11 @@ fn of_consumer_groups(broker: &Broker) -> i16 {
 
 #[tokio::test]
 async fn every_version_of_every_api_gets_a_complete_response() {
-    let broker = Broker::start(&["transaction.state.log.num.partitions=1"]).unwrap();
+    let broker = Broker::start(&[
+        "transaction.state.log.num.partitions=1",
+        "share.coordinator.state.topic.num.partitions=1",
+    ])
+    .unwrap();
     client::create_topic(&broker.kafka, TOPIC, &[])
         .await
         .unwrap();
@@ -887,6 +892,7 @@ async fn every_version_of_every_api_gets_a_complete_response() {
         + of_the_cluster(&broker)
         + of_security(&broker)
         + of_groups(&broker, topic_id)
+        + share_groups::of_share_groups(&broker)
         + transactions::of_transactions(&broker);
     let all: i16 = api_table::APIS
         .iter()

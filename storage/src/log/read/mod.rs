@@ -15,8 +15,12 @@ use std::{
 use bytes::Bytes;
 
 use super::{
-    commit::tail_copies::SegmentPlace, error::ReadError, log::Log, offsets::Committed,
-    segment::open::Segment, state::transactions::AbortedTransaction,
+    commit::tail_copies::SegmentPlace,
+    error::ReadError,
+    log::Log,
+    offsets::{Committed, Offsets},
+    segment::open::Segment,
+    state::transactions::AbortedTransaction,
 };
 use crate::{
     batch::{BatchHeader, BatchView, HEADER_LEN},
@@ -33,6 +37,17 @@ pub enum ReadUpTo {
     Stable,
     /// All committed frames, for the broker itself.
     All,
+}
+
+impl Offsets {
+    /// Returns the end of what a reader gets.
+    pub fn end(&self, upto: ReadUpTo) -> Offset {
+        match upto {
+            ReadUpTo::Visible => self.visible_end,
+            ReadUpTo::Stable => self.visible_stable,
+            ReadUpTo::All => self.high_watermark,
+        }
+    }
 }
 
 /// A part of a segment file.

@@ -15,6 +15,8 @@ pub(super) enum Deadline {
     Expire,
     /// A deadline of a group with the consumer protocol.
     Consumer(ConsumerDeadline),
+    /// The member of a share group must have sent a heartbeat.
+    ShareSession(String, String),
 }
 
 /// A deadline of a group with the consumer protocol (KIP-848). The first name is the group id, the second the member id.

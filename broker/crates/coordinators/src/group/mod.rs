@@ -5,6 +5,7 @@
 //!                                                                                            └─> GroupShard
 //!                                                                                                 ├─ classic/  members, generations
 //!                                                                                                 ├─ consumer/ members, epochs (KIP-848)
+//!                                                                                                 ├─ share/    members of share groups (KIP-932)
 //!                                                                                                 └─ offsets   committed offsets
 //! ```
 //! A [`GroupShard`] decides, and keeps the state. It does not wait, read a clock or use a log. Members that wait for others, in a join or a
@@ -20,6 +21,7 @@ mod rebalances;
 mod record;
 mod service;
 mod shard;
+mod share;
 mod subscriber;
 mod supported_protocols;
 #[cfg(test)]
@@ -34,4 +36,5 @@ pub use consumer::{
 pub use offsets::{Commit, Committed};
 pub use service::Groups;
 pub use shard::{GroupShard, Listed};
+pub use share::{ShareHeartbeat, is_share_member_id};
 pub use subscriber::Subscriber;

@@ -28,6 +28,7 @@ use super::{
     offsets::Offsets,
     rebalances::Rebalances,
     record::{self, DecodedRecord},
+    share::{self, ShareGroup},
     subscriber::Subscriber,
     transactional_offsets::{GroupPartition, TransactionalOffsets},
 };
@@ -54,6 +55,8 @@ pub struct GroupShard {
     pub(super) groups: HashMap<String, ClassicGroup>,
     /// Groups of the consumer protocol. A group id is either here or in `groups`.
     pub(super) consumers: HashMap<String, ConsumerGroup>,
+    /// Share groups. Their ids are in no other map.
+    pub(super) shares: HashMap<String, ShareGroup>,
     /// The client of the last heartbeat of each group with regular expressions. They match only topics that it may describe.
     pub(super) regex_subscribers: HashMap<String, Box<dyn Subscriber>>,
     pub(super) offsets: Offsets,
@@ -71,7 +74,7 @@ pub struct Listed {
     pub protocol_type: String,
     /// Kafka's name of the group's state.
     pub state: &'static str,
-    /// Kafka's name of the group's type: `classic` or `consumer`.
+    /// Kafka's name of the group's type: `classic`, `consumer` or `share`.
     pub kind: &'static str,
 }
 
@@ -90,6 +93,7 @@ impl GroupShard {
             images,
             groups: HashMap::new(),
             consumers: HashMap::new(),
+            shares: HashMap::new(),
             regex_subscribers: HashMap::new(),
             offsets: Offsets::default(),
             transactional_offsets: TransactionalOffsets::default(),
@@ -136,6 +140,10 @@ impl GroupShard {
                 Kafka::InvalidSessionTimeout,
                 &request.who.member,
             )));
+        }
+        if self.shares.contains_key(id) {
+            let refused = refused_join(Kafka::InconsistentGroupProtocol, &request.who.member);
+            return Decided::reply(answered(refused));
         }
         let is_consumer = self.consumers.get(id).map(ConsumerGroup::is_empty);
         if is_consumer == Some(false) {
@@ -231,7 +239,8 @@ impl GroupShard {
             kind: CLASSIC,
         });
         let consumers = self.consumers.values().map(ConsumerGroup::listed);
-        groups.chain(consumers).collect()
+        let shares = self.shares.iter().map(|(id, group)| group.listed(id));
+        groups.chain(consumers).chain(shares).collect()
     }
 
     /// Describes a group and its members; `None` if there is no such group.
@@ -296,6 +305,7 @@ impl GroupShard {
                 (id, step)
             }
             Deadline::Consumer(deadline) => return self.on_consumer_deadline(&deadline, now),
+            Deadline::ShareSession(id, member) => return self.on_share_deadline(&id, &member, now),
             Deadline::Expire => {
                 let mut records = self.expire(now.wall);
                 let is_all = records.len() <= EXPIRED_MAX;
@@ -356,6 +366,8 @@ impl Shard for GroupShard {
             None => {
                 if let Some(said) = consumer::read(record) {
                     self.replay_consumer(said);
+                } else if let Some((id, change)) = share::read(record) {
+                    self.replay_share(id, change);
                 }
             }
         }
@@ -398,6 +410,7 @@ impl Shard for GroupShard {
             self.with(&id, now, ClassicGroup::loaded);
         }
         self.consumers_loaded(now);
+        self.shares_loaded(now);
         self.look_again(true, now);
     }
 

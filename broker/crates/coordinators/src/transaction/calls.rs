@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use metadata::{
     Metadata,
-    peers::{CallError, Kind, json},
+    peers::{Kind, json},
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use storage::{
@@ -79,23 +79,8 @@ impl TransactionCall {
         metadata: &Metadata,
         node: i32,
     ) -> Result<T, String> {
-        let called = metadata.call_broker(node, Kind::Transaction, json(self)?, TIMEOUT);
-        let response = unless_fenced(metadata, node, called).await?;
+        let called = metadata.call_unless_fenced(node, Kind::Transaction, json(self)?, TIMEOUT);
+        let response = called.await?;
         serde_json::from_slice(&response).map_err(|error| error.to_string())
-    }
-}
-
-/// Waits for a call until its node is fenced: a node that stands still does not close its connection, and another one has its work then.
-async fn unless_fenced<T>(
-    metadata: &Metadata,
-    node: i32,
-    call: impl Future<Output = Result<T, CallError>>,
-) -> Result<T, String> {
-    let mut images = metadata.watch();
-    let is_fenced = images.wait_for(|image| !image.is_live(node));
-    tokio::select! {
-        biased;
-        response = call => response.map_err(|error| error.to_string()),
-        _ = is_fenced => Err(format!("node {node} is lost")),
     }
 }

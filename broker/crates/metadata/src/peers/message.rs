@@ -64,6 +64,10 @@ pub enum Kind {
     Transaction = 50,
     /// A part of a replay job that another node runs.
     ReplayJob = 51,
+    /// The state of a share group, which another node stores.
+    ShareState = 52,
+    /// The visible ends of partitions that another node leads.
+    VisibleEnds = 53,
 }
 
 impl Kind {
@@ -85,12 +89,13 @@ impl Kind {
             | Self::Ack
             | Self::Transaction
             | Self::ReplayJob => Level::FIRST,
+            Self::ShareState | Self::VisibleEnds => Level::SHARE_GROUPS,
             Self::Drain => Level::DRAINED_LEADERS,
         }
     }
 
     pub(super) fn of(number: u8) -> Option<Self> {
-        const ALL: [Kind; 16] = [
+        const ALL: [Kind; 18] = [
             Kind::Status,
             Kind::Join,
             Kind::AppendEntries,
@@ -107,6 +112,8 @@ impl Kind {
             Kind::Drain,
             Kind::Transaction,
             Kind::ReplayJob,
+            Kind::ShareState,
+            Kind::VisibleEnds,
         ];
         ALL.into_iter().find(|kind| *kind as u8 == number)
     }

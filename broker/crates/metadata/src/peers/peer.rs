@@ -43,6 +43,8 @@ pub enum Purpose {
     Replication,
     /// Records of replay jobs.
     ReplayJobs,
+    /// The state of share groups.
+    ShareGroups,
     /// Calls of the gRPC API. After the handshake, the connection carries HTTP/2.
     Grpc,
     /// Entries and snapshots of the metadata log, which must not delay its heartbeats. For the other node, it is a second connection of Raft.

@@ -45,7 +45,7 @@ pub(super) const fn key(
 }
 
 /// A setting that can be changed while the node runs, as in Kafka.
-pub(super) const fn dynamic(
+pub(crate) const fn dynamic(
     name: &'static str,
     kind: Kind,
     default: &'static str,

@@ -10,11 +10,13 @@ mod network;
 mod node;
 mod records;
 mod security;
+mod share_groups;
 mod transactions;
 
+pub(crate) use key::dynamic;
 pub use key::{CODECS, Key};
 
-static AREAS: [&[Key]; 11] = [
+static AREAS: [&[Key]; 12] = [
     &node::KEYS,
     &cluster::KEYS,
     &network::KEYS,
@@ -24,6 +26,7 @@ static AREAS: [&[Key]; 11] = [
     &cleanup::KEYS,
     &records::KEYS,
     &groups::KEYS,
+    &share_groups::KEYS,
     &transactions::KEYS,
     &forward::KEYS,
 ];

@@ -72,14 +72,15 @@ impl From<Kafka> for Refused {
 }
 
 impl Refused {
-    pub(super) fn new(code: Kafka, why: String) -> Self {
+    /// Returns a refusal with a message.
+    pub fn new(code: Kafka, why: String) -> Self {
         Self {
             code,
             why: Some(why),
         }
     }
 
-    pub(super) fn unknown_member(member: &str, group: &str) -> Self {
+    pub(in crate::group) fn unknown_member(member: &str, group: &str) -> Self {
         let why = format!("Member {member} is not a member of group {group}.");
         Self::new(Kafka::UnknownMemberId, why)
     }

@@ -30,7 +30,7 @@ mod shard;
 mod subscription;
 mod target;
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;
 mod validate;
 
 pub use self::protocol::read_assignment;
@@ -41,7 +41,8 @@ pub use self::{
 };
 pub(super) use self::{
     member::Member,
-    record::{DecodedRecord, read},
+    record::{DecodedRecord, key, read, value},
+    validate::{invalid, refuse_blank},
 };
 
 use std::collections::{BTreeMap, HashMap};

@@ -90,7 +90,8 @@ pub(in crate::group) struct Resolved {
     pub(super) at_ms: i64,
 }
 
-fn key(kind: i16, group: &str, of: Option<&str>) -> Bytes {
+/// Returns the key of a group, or of one of its parts.
+pub(in crate::group) fn key(kind: i16, group: &str, of: Option<&str>) -> Bytes {
     let key = FieldWriter::new().i16(kind).string(group);
     match of {
         Some(of) => key.string(of).finish(),
@@ -98,7 +99,8 @@ fn key(kind: i16, group: &str, of: Option<&str>) -> Bytes {
     }
 }
 
-fn value() -> FieldWriter {
+/// Begins a value.
+pub(in crate::group) fn value() -> FieldWriter {
     FieldWriter::flexible().i16(0)
 }
 

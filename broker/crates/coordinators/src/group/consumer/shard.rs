@@ -127,6 +127,9 @@ impl GroupShard {
         let config = self.config_of(&request.group, &image);
         let context = context(&image, &config, now);
         let id = request.group.clone();
+        if self.shares.contains_key(&id) {
+            return Err(not_a_consumer_group(&id));
+        }
         let joins = request.epoch == 0;
         if request.member.is_empty() {
             request.member = metadata::random_uuid();
@@ -192,7 +195,9 @@ impl GroupShard {
     fn consumer_group(&self, id: &str) -> Result<&ConsumerGroup, Refused> {
         match self.consumers.get(id) {
             Some(group) => Ok(group),
-            None if self.groups.contains_key(id) => Err(not_a_consumer_group(id)),
+            None if self.groups.contains_key(id) || self.shares.contains_key(id) => {
+                Err(not_a_consumer_group(id))
+            }
             None => Err(Refused::new(
                 Kafka::GroupIdNotFound,
                 format!("Group {id} not found."),

@@ -27,10 +27,10 @@ const REBALANCE_MS: i32 = 60_000;
 /// The time after which a group computes a new assignment.
 const SETTLED_MS: i64 = 1_000;
 
-struct World {
-    shard: GroupShard,
+pub(in crate::group) struct World {
+    pub(in crate::group) shard: GroupShard,
     log: Vec<KeyValue>,
-    now: Now,
+    pub(in crate::group) now: Now,
     image: Arc<Mutex<Image>>,
     /// Whether all writes fail.
     is_disk_full: bool,
@@ -61,7 +61,7 @@ impl Client {
 }
 
 impl World {
-    fn new(topics: &[(&str, usize)]) -> Self {
+    pub(in crate::group) fn new(topics: &[(&str, usize)]) -> Self {
         let now = Now {
             wall: TimestampMs(1_800_000_000_000),
             steady: 0,
@@ -94,7 +94,7 @@ impl World {
         self
     }
 
-    fn create(&mut self, name: &str, partitions: usize) {
+    pub(in crate::group) fn create(&mut self, name: &str, partitions: usize) {
         let mut image = self.image.lock().unwrap();
         let topic_id = TopicId::from_u128(image.topics.len() as u128 + 1);
         image.apply(Command::CreateTopic {
@@ -106,16 +106,16 @@ impl World {
     }
 
     /// Returns a new shard that has read the log.
-    fn restarted(self) -> Self {
+    pub(in crate::group) fn restarted(self) -> Self {
         Self::over(self.image, self.log, self.now)
     }
 
-    fn perform<R>(&mut self, decided: Decided<R, AfterCommit>) -> R {
+    pub(in crate::group) fn perform<R>(&mut self, decided: Decided<R, AfterCommit>) -> R {
         let world = (self.now, self.is_disk_full);
         testing::perform(&mut self.shard, &mut self.log, world, decided)
     }
 
-    fn pass(&mut self, ms: i64) {
+    pub(in crate::group) fn pass(&mut self, ms: i64) {
         let world = (&mut self.now, self.is_disk_full);
         testing::pass(&mut self.shard, &mut self.log, world, ms);
     }

@@ -65,13 +65,14 @@ fn refuse_half_a_join(request: &ConsumerHeartbeatRequest) -> Result<(), Refused>
 }
 
 /// Refuses a text that Java takes as blank: only spaces and control characters.
-fn refuse_blank(text: Option<&String>, why: &str) -> Result<(), Refused> {
+pub(in crate::group) fn refuse_blank(text: Option<&String>, why: &str) -> Result<(), Refused> {
     match text {
         Some(text) if text.chars().all(|c| c <= ' ') => invalid(why),
         _ => Ok(()),
     }
 }
 
-fn invalid(why: &str) -> Result<(), Refused> {
+/// Refuses a request as invalid.
+pub(in crate::group) fn invalid(why: &str) -> Result<(), Refused> {
     Err(Refused::new(Kafka::InvalidRequest, why.to_owned()))
 }

@@ -27,7 +27,8 @@ impl GroupShard {
         let classic = classic.map(|(id, g)| (id, g.state.name(), g.members().count()));
         let consumers = self.consumers.iter();
         let consumers = consumers.map(|(id, g)| (id, g.state().name(), g.size()));
-        for (id, state, members) in classic.chain(consumers) {
+        let shares = self.shares.iter().map(|(id, g)| (id, g.state(), g.size()));
+        for (id, state, members) in classic.chain(consumers).chain(shares) {
             census.group(state, members);
             for (topic, of_topic) in self.offsets.of(id) {
                 let committed = of_topic.iter();

@@ -37,7 +37,7 @@ impl GroupShard {
                 self.consumers_may_commit(id, who, generation, commits)
             }
             // A client without a group membership may commit under any group id.
-            None if generation < 0 => Ok(()),
+            None if generation < 0 && !self.shares.contains_key(id) => Ok(()),
             None => Err(Kafka::GroupIdNotFound),
         };
         if let Err(code) = allowed {
@@ -65,7 +65,7 @@ impl GroupShard {
             None if self.is_consumer_group(id) => {
                 self.consumers_may_commit_in_transaction(id, who, generation, commits)
             }
-            None if generation < 0 => Ok(()),
+            None if generation < 0 && !self.shares.contains_key(id) => Ok(()),
             None => Err(Kafka::IllegalGeneration),
         };
         match allowed {

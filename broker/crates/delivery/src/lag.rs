@@ -1,0 +1,89 @@
+//! Compares the stored progress of a group with the logs, whichever nodes lead them.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+};
+
+use futures::future::join_all;
+use kafka_compat::protocol::error::ResponseError as Kafka;
+use metadata::{
+    SHARE_GROUP_STATE,
+    peers::{Kind, Payload},
+};
+use partition::{Registry, Slot};
+use storage::units::PartitionKey;
+
+use crate::state::{Operation, Progress, StateStore, encode};
+
+/// The offsets that consumers can read, by partition.
+type Visible = BTreeMap<PartitionKey, Range<i64>>;
+
+/// How far a group is in a partition.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct PartitionLag {
+    /// The first unfinished offset; `None` before the first fetch.
+    pub start: Option<i64>,
+    /// The leader epoch in which the group has fetched last.
+    pub leader_epoch: i32,
+    /// The unfinished records, and the offsets that the group has not reached. `None` before the first fetch, or if no leader responds.
+    pub lag: Option<i64>,
+    /// The visible end; `None` if no leader responds.
+    pub end: Option<i64>,
+}
+
+impl StateStore {
+    /// Returns how far a group is in each of its partitions.
+    pub async fn lag(&self, group: &str) -> Result<BTreeMap<PartitionKey, PartitionLag>, Kafka> {
+        let image = self.metadata.image();
+        if image
+            .topics
+            .get(SHARE_GROUP_STATE)
+            .is_none_or(|topic| !topic.internal)
+        {
+            return Ok(BTreeMap::new());
+        }
+        let states = self.call(group, &Operation::Describe).await?;
+        let keys: Vec<_> = states.keys().copied().collect();
+        let mut others: BTreeSet<_> = keys
+            .iter()
+            .filter_map(|key| image.leader_of(*key))
+            .collect();
+        others.remove(&self.registry.node_id());
+        let calls = others
+            .iter()
+            .map(|node| self.call_node::<Visible>(*node, Kind::VisibleEnds, &keys));
+        let mut logs = visible(&self.registry, &keys);
+        logs.extend(join_all(calls).await.into_iter().flatten().flatten());
+        let lags = states.into_iter().map(|(key, state)| {
+            let progress = state.progress.as_ref();
+            let lag = PartitionLag {
+                start: progress.map(Progress::start),
+                leader_epoch: state.leader_epoch,
+                end: logs.get(&key).map(|log| log.end),
+                lag: progress
+                    .zip(logs.get(&key))
+                    .map(|(progress, log)| progress.lag(log)),
+            };
+            (key, lag)
+        });
+        Ok(lags.collect())
+    }
+}
+
+/// Answers another node's call for the offsets of the partitions that this node leads.
+pub fn answer_visible_ends(registry: &Registry, payload: &[u8]) -> Result<Payload, String> {
+    let keys = postcard::from_bytes::<Vec<PartitionKey>>(payload);
+    encode(&visible(registry, &keys.map_err(|e| e.to_string())?))
+}
+
+fn visible(registry: &Registry, keys: &[PartitionKey]) -> Visible {
+    let led = keys.iter().filter_map(|key| match registry.get(*key)? {
+        Slot::Online(partition) if partition.leads() && partition.knows_committed() => {
+            let offsets = partition.offsets();
+            Some((*key, offsets.log_start.0..offsets.visible_end.0))
+        }
+        _ => None,
+    });
+    led.collect()
+}

@@ -1,0 +1,191 @@
+//! Finds the records of a log for a share group.
+
+use std::{fmt::Display, ops::Range};
+
+use bytes::Bytes;
+use kafka_compat::{protocol::error::ResponseError as Kafka, records};
+use partition::Partition;
+use settings::share_groups::{OffsetReset, ShareGroupConfig};
+use storage::{
+    batch::{BatchHeader, BatchView, HEADER_LEN},
+    blocking,
+    log::{AbortedTransaction, Offsets, ReadError, ReadUpTo},
+    units::{Offset, TimestampMs},
+};
+use tracing::error;
+
+/// Bytes that are read at once.
+const READ_BYTES: usize = 64 << 10;
+/// A fetch stops after so many bytes of a partition, for example in a long transaction that was aborted.
+const TOTAL_BYTES_MAX: usize = 8 << 20;
+
+/// The next batch of a log, or a span without any.
+#[derive(Debug, Default)]
+pub(crate) struct Found {
+    /// The offsets of the batch. Those between the wanted offset and their start have no records.
+    pub(crate) offsets: Range<i64>,
+    /// The offsets of the records that the group gets.
+    pub(crate) records: Vec<Range<i64>>,
+    pub(crate) bytes: Bytes,
+}
+
+/// Reads batches in the order of their offsets.
+pub(crate) struct Reader<'a> {
+    partition: &'a Partition,
+    upto: ReadUpTo,
+    /// The offsets of the log before the first read.
+    offsets: Offsets,
+    buffer: Bytes,
+    /// The transactions in the buffer whose records the group does not get.
+    aborted: Vec<AbortedTransaction>,
+    total_bytes: usize,
+}
+
+impl<'a> Reader<'a> {
+    pub(crate) fn new(partition: &'a Partition, config: &ShareGroupConfig) -> Self {
+        Self {
+            partition,
+            upto: if config.reads_committed {
+                ReadUpTo::Stable
+            } else {
+                ReadUpTo::Visible
+            },
+            offsets: partition.offsets(),
+            buffer: Bytes::new(),
+            aborted: Vec::new(),
+            total_bytes: 0,
+        }
+    }
+
+    /// Returns the offset at which a new group begins. Blocks on the disk.
+    pub(crate) fn first_offset(&self, reset: OffsetReset, now: TimestampMs) -> Result<i64, Kafka> {
+        let end = self.offsets.end(self.upto).0;
+        Ok(match reset {
+            OffsetReset::Latest => end,
+            OffsetReset::Earliest => self.offsets.log_start.0,
+            OffsetReset::ByDuration(ms) => {
+                let found = self
+                    .partition
+                    .first_record_since(now.0.saturating_sub(ms).max(0));
+                found
+                    .map_err(|why| self.failed(&why))?
+                    .map_or(end, |record| record.offset.min(end))
+            }
+        })
+    }
+
+    /// Returns how many bytes can be read from an offset on, up to `max`.
+    pub(crate) fn bytes_from(&self, from: i64, max: usize) -> usize {
+        let read = self
+            .partition
+            .log()
+            .read(Offset(from), max, self.upto, true);
+        read.map_or(max, |read| if read.has_more { max } else { read.bytes })
+    }
+
+    /// Returns a future that ends when the log has more than this reader could see, or has another leader.
+    pub(crate) fn news(&self) -> impl Future<Output = ()> + use<> {
+        let (mut log, seen, upto) = (self.partition.log().watch(), self.offsets, self.upto);
+        async move {
+            // An error means that the log is gone, which is news, too.
+            let _ = log
+                .wait_for(|now| {
+                    now.end(upto) > seen.end(upto) || now.epoch != seen.epoch || now.closed
+                })
+                .await;
+        }
+    }
+
+    /// Returns the first batch that ends behind `from`; `None` if there is nothing to read.
+    pub(crate) fn next(&mut self, from: i64) -> Result<Option<Found>, Kafka> {
+        let (start, end) = (self.offsets.log_start.0, self.offsets.end(self.upto).0);
+        let nothing_until = |end| {
+            Ok(Some(Found {
+                offsets: end..end,
+                ..Found::default()
+            }))
+        };
+        if from < start {
+            return nothing_until(start);
+        }
+        if from >= end || self.total_bytes > TOTAL_BYTES_MAX {
+            return Ok(None);
+        }
+        if let Some(found) = self.buffered(from)? {
+            return Ok(Some(found));
+        }
+        let is_cached = self.partition.log().is_cached(Offset(from), READ_BYTES);
+        let read = if is_cached {
+            self.fill(from)
+        } else {
+            blocking::run_in_place(|| self.fill(from))
+        };
+        // A log that follows another leader can be truncated, and then its gaps prove nothing.
+        if !self.partition.leads() || self.partition.offsets().closed {
+            return Err(Kafka::NotLeaderOrFollower);
+        }
+        match read {
+            Err(ReadError::OutOfRange { log_start, .. }) if from < log_start.0 => {
+                nothing_until(log_start.0)
+            }
+            Err(why) => Err(self.failed(&why)),
+            Ok(()) if self.buffer.is_empty() => nothing_until(end),
+            Ok(()) => self.buffered(from),
+        }
+    }
+
+    fn fill(&mut self, from: i64) -> Result<(), ReadError> {
+        let log = self.partition.log();
+        let read = log.read(Offset(from), READ_BYTES, self.upto, true)?;
+        if self.upto == ReadUpTo::Stable {
+            self.aborted = log.aborted_transactions(Offset(from), read.end);
+        }
+        self.buffer = read.to_bytes().map_err(ReadError::Io)?;
+        self.total_bytes += read.bytes;
+        Ok(())
+    }
+
+    fn buffered(&mut self, from: i64) -> Result<Option<Found>, Kafka> {
+        while self.buffer.len() >= HEADER_LEN {
+            let header = BatchHeader::parse(&self.buffer).map_err(|why| self.failed(&why))?;
+            if header.total_len() > self.buffer.len() {
+                break;
+            }
+            let batch = BatchView {
+                header,
+                bytes: self.buffer.split_to(header.total_len()),
+            };
+            if !batch.verify_crc() {
+                return Err(self.failed(&format!(
+                    "the batch at offset {} is damaged",
+                    header.base_offset
+                )));
+            }
+            if header.last_offset() < from {
+                continue;
+            }
+            let is_aborted = header.is_transactional()
+                && self.aborted.iter().any(|aborted| {
+                    aborted.producer_id == header.producer_id
+                        && (aborted.first_offset.0..aborted.marker.0).contains(&header.base_offset)
+                });
+            let records = if header.is_control() || is_aborted {
+                Vec::new()
+            } else {
+                records::offsets(&batch).map_err(|why| self.failed(&why))?
+            };
+            return Ok(Some(Found {
+                offsets: header.base_offset..header.last_offset() + 1,
+                records,
+                bytes: batch.bytes,
+            }));
+        }
+        Ok(None)
+    }
+
+    fn failed(&self, why: &dyn Display) -> Kafka {
+        let (topic, partition) = (&*self.partition.topic, self.partition.key.index);
+        error!(topic, partition, %why, "a share group cannot read a log");
+        Kafka::KafkaStorageError
+    }
+}

@@ -1,0 +1,221 @@
+//! Share sessions: the partitions from which a member fetches on this node. Its locks end with its session.
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::{
+        Arc,
+        atomic::{AtomicI32, AtomicU64, Ordering::Relaxed},
+    },
+};
+
+use coordinators::group::Refused;
+use kafka_compat::{
+    protocol::error::ResponseError as Kafka,
+    share_request::{AckBatch, ShareRequest},
+};
+use parking_lot::Mutex;
+use partition::Partition;
+use settings::share_groups::ShareGroupConfig;
+use storage::{blocking::lock_in_place, units::PartitionKey};
+use tokio_util::sync::CancellationToken;
+
+use crate::{
+    acknowledgement,
+    partitions::SharePartitions,
+    share_partition::{Fetched, PendingCommit, SharePartition},
+    window::{Budget, Holder, not_acquired},
+};
+
+/// The ids of a group and of its member.
+type MemberKey = (Arc<str>, Arc<str>);
+
+/// The share sessions of this node.
+#[derive(Debug)]
+pub struct Sessions {
+    partitions: Arc<SharePartitions>,
+    open: Mutex<HashMap<MemberKey, Arc<Session>>>,
+    next_holder: AtomicU64,
+}
+
+/// The session of a member.
+#[derive(Debug)]
+pub struct Session {
+    /// Cancelled when the session is closed or replaced, or has lost its connection.
+    pub ended: CancellationToken,
+    key: MemberKey,
+    holder: Holder,
+    next_epoch: AtomicI32,
+    partitions: Arc<SharePartitions>,
+    /// Records are acquired under this lock, so none is acquired after the session has released its own.
+    fetched: Mutex<BTreeMap<PartitionKey, Option<Attached>>>,
+}
+
+/// A share partition that a session uses.
+#[derive(Debug)]
+struct Attached {
+    share: Arc<SharePartition>,
+    /// A version from after the session's start. When it is stored, no user has reset the group before.
+    version: u64,
+}
+
+impl Sessions {
+    /// Returns an empty list.
+    pub fn new(partitions: Arc<SharePartitions>) -> Arc<Self> {
+        Arc::new(Self {
+            partitions,
+            open: Mutex::default(),
+            next_holder: AtomicU64::new(0),
+        })
+    }
+
+    /// Opens a session that ends with its `connection`, unless `max` are open. It takes over the locks of the member's earlier session.
+    pub fn open(
+        self: &Arc<Self>,
+        request: &ShareRequest,
+        connection: &CancellationToken,
+        max: usize,
+    ) -> Result<Arc<Session>, Kafka> {
+        let (key, mut open) = (key_of(request), self.open.lock());
+        let holder = match open.get(&key) {
+            Some(earlier) if earlier.ended.is_cancelled() => None,
+            Some(earlier) => Some(earlier.holder),
+            None if open.len() >= max => return Err(Kafka::ShareSessionLimitReached),
+            None => None,
+        };
+        let session = Arc::new(Session {
+            ended: connection.child_token(),
+            key: key.clone(),
+            holder: holder.unwrap_or_else(|| Holder(self.next_holder.fetch_add(1, Relaxed))),
+            next_epoch: AtomicI32::new(1),
+            partitions: Arc::clone(&self.partitions),
+            fetched: Mutex::default(),
+        });
+        if let Some(earlier) = open.insert(key, Arc::clone(&session)) {
+            earlier.ended.cancel();
+        }
+        tokio::spawn(Arc::clone(self).remove_at_end(Arc::clone(&session)));
+        Ok(session)
+    }
+
+    /// Returns the session of a request that has its next epoch, or closes it.
+    pub fn resume(&self, request: &ShareRequest) -> Result<Arc<Session>, Kafka> {
+        let session = self.open.lock().get(&key_of(request)).cloned();
+        let session = session
+            .filter(|session| !session.ended.is_cancelled())
+            .ok_or(Kafka::ShareSessionNotFound)?;
+        let next = request.epoch.checked_add(1).unwrap_or(1);
+        if !request.closes()
+            && session
+                .next_epoch
+                .compare_exchange(request.epoch, next, Relaxed, Relaxed)
+                .is_err()
+        {
+            return Err(Kafka::InvalidShareSessionEpoch);
+        }
+        Ok(session)
+    }
+
+    async fn remove_at_end(self: Arc<Self>, session: Arc<Session>) {
+        session.ended.cancelled().await;
+        {
+            let mut open = self.open.lock();
+            match open.get(&session.key) {
+                Some(known) if Arc::ptr_eq(known, &session) => drop(open.remove(&session.key)),
+                Some(next) if next.holder == session.holder => return,
+                _ => {}
+            }
+        }
+        session.end(true);
+    }
+}
+
+fn key_of(request: &ShareRequest) -> MemberKey {
+    (
+        request.group.as_str().into(),
+        request.member.as_str().into(),
+    )
+}
+
+impl Session {
+    /// Returns the current settings of the group.
+    pub fn config(&self) -> ShareGroupConfig {
+        self.partitions.config_of(&self.key.0)
+    }
+
+    /// Adds and removes the partitions that a ShareFetch request names. Returns all of them.
+    pub fn update(&self, request: &ShareRequest) -> Vec<PartitionKey> {
+        let mut fetched = lock_in_place(&self.fetched);
+        for (key, _) in &request.partitions {
+            fetched.entry(*key).or_default();
+        }
+        for key in &request.forgotten {
+            fetched.remove(key);
+        }
+        fetched.keys().copied().collect()
+    }
+
+    /// Applies the acknowledgements for a partition that this node leads: all or none.
+    pub fn acknowledge(
+        &self,
+        key: PartitionKey,
+        batches: &[AckBatch],
+        renews: bool,
+    ) -> Result<PendingCommit, Refused> {
+        let acks = acknowledgement::parse(batches, renews).ok_or(Kafka::InvalidRequest)?;
+        let share = self.partitions.get(&self.key.0, key);
+        let applied = share.and_then(|share| share.acknowledge(self.holder, &acks, self.config()));
+        applied.unwrap_or_else(|| Err(not_acquired(batches.first().map_or(0, |batch| batch.first))))
+    }
+
+    /// Returns whether the partitions of the session have so many bytes to fetch.
+    pub fn has_bytes(&self, wanted: usize) -> bool {
+        let (fetched, config) = (lock_in_place(&self.fetched), self.config());
+        let bytes = fetched
+            .values()
+            .flatten()
+            .filter_map(|used| used.share.available_bytes(wanted, config));
+        bytes.sum::<usize>() >= wanted
+    }
+
+    /// Acquires records of a partition. They may be sent when the replicas have confirmed that this node leads it.
+    pub fn fetch(
+        &self,
+        source: &Arc<Partition>,
+        budget: &mut Budget,
+        config: ShareGroupConfig,
+    ) -> Result<Fetched, Kafka> {
+        let mut fetched = lock_in_place(&self.fetched);
+        let attached = fetched
+            .get_mut(&source.key)
+            .filter(|_| !self.ended.is_cancelled());
+        let attached = attached.ok_or(Kafka::NotLeaderOrFollower)?;
+        if let Some(outdated) = attached.take_if(|used| used.share.source().is_none())
+            && let Some(code) = outdated.share.stored.borrow().ended
+            && code != Kafka::FencedStateEpoch
+        {
+            return Err(code);
+        }
+        let Attached { share, version } = attached.get_or_insert_with(|| {
+            let share = self.partitions.open(&self.key.0, source);
+            let version = share.with_window(config, |window, _| window.raise_version());
+            Attached {
+                share,
+                version: version.unwrap_or(0),
+            }
+        });
+        share.fetch(self.holder, *version, budget, config)
+    }
+
+    /// Closes the session. The records that the member has not acknowledged do not count as delivered: clients fetch ahead.
+    pub fn close(&self) {
+        self.end(false);
+    }
+
+    fn end(&self, has_failed: bool) {
+        let mut fetched = lock_in_place(&self.fetched);
+        self.partitions
+            .release_all(&self.key.0, self.holder, has_failed);
+        fetched.clear();
+        self.ended.cancel();
+    }
+}

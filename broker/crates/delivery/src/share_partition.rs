@@ -1,0 +1,240 @@
+//! A group's window in a partition that this node leads. It lives for one leader epoch at most.
+
+use std::{
+    ops::Range,
+    sync::{Arc, Weak},
+    time::Duration,
+};
+
+use coordinators::group::Refused;
+use futures::{
+    FutureExt,
+    future::{BoxFuture, select},
+};
+use kafka_compat::protocol::error::ResponseError as Kafka;
+use parking_lot::Mutex;
+use partition::Partition;
+use settings::share_groups::ShareGroupConfig;
+use storage::{
+    blocking,
+    units::{LeaderEpoch, PartitionKey},
+};
+use tokio::{
+    sync::{Notify, watch},
+    time::{Instant, timeout_at},
+};
+
+use crate::{
+    acknowledgement::Ack,
+    reader::Reader,
+    window::{Budget, Holder, Rules, Window},
+};
+
+/// How long an acknowledgement waits for its commit. It can still take effect later.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Records that a member has acquired.
+#[derive(Debug, Default)]
+pub struct Acquired {
+    /// The stored batches that have the records.
+    pub batches: Vec<u8>,
+    /// Their offsets, ascending, with their delivery counts.
+    pub ranges: Vec<(Range<i64>, i16)>,
+}
+
+/// The result of a fetch from one partition.
+pub struct Fetched {
+    /// The records.
+    pub acquired: Acquired,
+    /// Ends when another fetch could get more.
+    pub news: BoxFuture<'static, ()>,
+}
+
+impl std::fmt::Debug for Fetched {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.acquired.ranges.fmt(f)
+    }
+}
+
+/// How far the window is stored.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Stored {
+    pub(crate) version: u64,
+    /// Why no later version will be stored.
+    pub(crate) ended: Option<Kafka>,
+}
+
+/// Acknowledgements that are applied and not committed yet.
+#[derive(Debug)]
+pub struct PendingCommit {
+    version: u64,
+    stored: watch::Receiver<Stored>,
+    deadline: Instant,
+}
+
+impl PendingCommit {
+    /// Waits for the commit.
+    pub async fn wait(mut self) -> Result<(), Kafka> {
+        let decided = self
+            .stored
+            .wait_for(|stored| stored.version >= self.version || stored.ended.is_some());
+        match timeout_at(self.deadline, decided).await {
+            Ok(Ok(stored)) if stored.version >= self.version => Ok(()),
+            Ok(_) => Err(Kafka::NotLeaderOrFollower),
+            Err(_late) => Err(Kafka::RequestTimedOut),
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct SharePartition {
+    pub(crate) group: Arc<str>,
+    pub(crate) key: PartitionKey,
+    pub(crate) epoch: LeaderEpoch,
+    /// An idle session must not keep the files of a deleted partition open.
+    source: Weak<Partition>,
+    /// The zero of the window's clock.
+    pub(crate) created: Instant,
+    /// `None` before the load and after the end.
+    pub(crate) window: Mutex<Option<Window>>,
+    /// Wakes the writer.
+    pub(crate) changed: Notify,
+    pub(crate) stored: watch::Sender<Stored>,
+}
+
+impl SharePartition {
+    pub(crate) fn new(group: Arc<str>, source: &Arc<Partition>) -> Self {
+        Self {
+            group,
+            key: source.key,
+            epoch: source.leader_epoch(),
+            source: Arc::downgrade(source),
+            created: Instant::now(),
+            window: Mutex::default(),
+            changed: Notify::new(),
+            stored: watch::Sender::default(),
+        }
+    }
+
+    /// Returns the partition, while this node leads it in the epoch and the window has not ended.
+    pub(crate) fn source(&self) -> Option<Arc<Partition>> {
+        let source = self
+            .source
+            .upgrade()
+            .filter(|_| self.stored.borrow().ended.is_none())?;
+        (source.leads() && source.leader_epoch() == self.epoch && !source.offsets().closed)
+            .then_some(source)
+    }
+
+    /// Ends expired locks, and calls `work` with the window, if it is loaded. Wakes the writer if it has more to do then.
+    pub(crate) fn with_window<R>(
+        &self,
+        config: ShareGroupConfig,
+        work: impl FnOnce(&mut Window, &Rules) -> R,
+    ) -> Option<R> {
+        let mut window = blocking::lock_in_place(&self.window);
+        let window = window.as_mut()?;
+        let rules = Rules {
+            config,
+            now: i64::try_from(self.created.elapsed().as_millis()).ok()?,
+        };
+        let expiry = window.next_expiry().unwrap_or(i64::MAX);
+        window.expire(&rules);
+        let result = work(window, &rules);
+        if window.has_changes() || window.next_expiry().is_some_and(|next| next < expiry) {
+            self.changed.notify_one();
+        }
+        Some(result)
+    }
+
+    /// Applies acknowledgements; `None` if the window is not loaded.
+    pub(crate) fn acknowledge(
+        &self,
+        holder: Holder,
+        acks: &[(Range<i64>, Ack)],
+        config: ShareGroupConfig,
+    ) -> Option<Result<PendingCommit, Refused>> {
+        let version = self.with_window(config, |window, rules| {
+            window.acknowledge(holder, acks, rules)
+        })?;
+        Some(version.map(|version| PendingCommit {
+            version,
+            stored: self.stored.subscribe(),
+            deadline: Instant::now() + COMMIT_TIMEOUT,
+        }))
+    }
+
+    /// Returns how many bytes a fetch could get, up to `max`.
+    pub(crate) fn available_bytes(&self, max: usize, config: ShareGroupConfig) -> Option<usize> {
+        let from = self.with_window(config, |window, rules| window.next_wanted(0, rules))??;
+        Some(Reader::new(&*self.source()?, &config).bytes_from(from, max))
+    }
+
+    /// Acquires records, if `version` of the window is stored.
+    pub(crate) fn fetch(
+        &self,
+        holder: Holder,
+        version: u64,
+        budget: &mut Budget,
+        config: ShareGroupConfig,
+    ) -> Result<Fetched, Kafka> {
+        let mut stored = self.stored.subscribe();
+        let source = self.source().ok_or(Kafka::NotLeaderOrFollower)?;
+        let mut reader = Reader::new(&source, &config);
+        let mut acquired = Acquired::default();
+        // Locks do not move to the next leader.
+        if stored.borrow().version >= version && !source.is_leaving() {
+            let read = self.with_window(config, |window, rules| {
+                acquired.fill(window, &mut reader, holder, budget, rules)
+            });
+            if acquired.ranges.is_empty() {
+                read.transpose()?;
+            }
+        }
+        let commit = async move { stored.changed().await };
+        Ok(Fetched {
+            acquired,
+            news: select(commit.boxed(), reader.news().boxed())
+                .map(drop)
+                .boxed(),
+        })
+    }
+}
+
+impl Acquired {
+    fn fill(
+        &mut self,
+        window: &mut Window,
+        reader: &mut Reader<'_>,
+        holder: Holder,
+        budget: &mut Budget,
+        rules: &Rules,
+    ) -> Result<(), Kafka> {
+        let mut next = 0;
+        while budget.records > 0
+            && let Some(from) = window.next_wanted(next, rules)
+            && let Some(found) = reader.next(from)?
+            && (found.bytes.len() <= budget.bytes || !budget.is_used)
+        {
+            next = found.offsets.end;
+            window.observe(from..next, &found.records, rules);
+            let ranges = window.acquire(found.offsets, holder, budget, rules);
+            if !ranges.is_empty() {
+                self.batches.extend_from_slice(&found.bytes);
+                budget.bytes = budget.bytes.saturating_sub(found.bytes.len());
+            }
+            for (offsets, count) in ranges {
+                match self.ranges.last_mut() {
+                    Some((last, of_last))
+                        if (last.end, *of_last) == (offsets.start, count)
+                            && last.end - last.start < budget.range_len =>
+                    {
+                        last.end = offsets.end;
+                    }
+                    _ => self.ranges.push((offsets, count)),
+                }
+            }
+        }
+        Ok(())
+    }
+}

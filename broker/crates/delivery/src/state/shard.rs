@@ -1,0 +1,205 @@
+//! The states in one partition of `__share_group_state`. Calls can arrive late and twice, so each one is fenced.
+
+#[cfg(test)]
+mod tests;
+
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    convert::Infallible,
+};
+
+use coordinators::{Decided, IsGone, KeyValue, Now, Shard};
+use kafka_compat::protocol::error::ResponseError as Kafka;
+use scheduler::TimingWheel;
+use serde::{Deserialize, Serialize};
+use storage::units::{PartitionKey, TopicId};
+use tracing::error;
+use uuid::Uuid;
+
+use super::snapshot::{self, Progress, Snapshot};
+
+/// How long a prepared change may take.
+const PREPARED_MS: i64 = 30_000;
+
+/// States of a group, by partition.
+pub(crate) type States = BTreeMap<PartitionKey, Snapshot>;
+
+/// A call about one group. Variants are sent by their position, so new ones go to the end.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Operation {
+    /// Creates the missing states of partitions that a member is about to get, and cancels a prepared change.
+    Initialize(Vec<PartitionKey>),
+    /// Returns a state to its leader in this epoch, and fences all earlier writers.
+    Load(PartitionKey, i32),
+    /// Stores a state.
+    Write(PartitionKey, Snapshot),
+    /// Returns all states.
+    Describe,
+    /// Announces a change. The caller then checks that the group has no members.
+    Prepare(Uuid),
+    /// Makes the announced change. Returns the deleted states.
+    Change(Uuid, StateChange),
+}
+
+/// A change of a group without members.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum StateChange {
+    /// Sets start offsets. After a negative one, `share.auto.offset.reset` applies again.
+    Reset(BTreeMap<PartitionKey, i64>),
+    /// Deletes the progress in these topics.
+    DeleteTopics(BTreeSet<TopicId>),
+    /// Deletes all progress.
+    DeleteAll,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct StateShard {
+    groups: HashMap<String, States>,
+    /// The prepared change of each group. A new leader of the shard has none.
+    prepared: HashMap<String, Uuid>,
+    prepared_until: TimingWheel<String>,
+    /// Whether a record could not be read. Without it, accepted records could return and others vanish.
+    is_incomplete: bool,
+}
+
+impl StateShard {
+    /// Returns the records and the response of a call.
+    pub(super) fn decide(
+        &mut self,
+        group: &str,
+        operation: Operation,
+        now: Now,
+    ) -> Result<(Vec<KeyValue>, States), Kafka> {
+        if self.is_incomplete {
+            return Err(Kafka::CoordinatorNotAvailable);
+        }
+        let none = States::new();
+        let stored = self.groups.get(group).unwrap_or(&none);
+        let (mut written, mut returned) = (States::new(), States::new());
+        match operation {
+            Operation::Initialize(keys) => {
+                self.prepared.remove(group);
+                let missing = keys.into_iter().filter(|key| !stored.contains_key(key));
+                written.extend(missing.map(|key| (key, Snapshot::default())));
+                // Only a commit proves that no other node has the shard, and a prepared change in it.
+                written.extend(
+                    stored
+                        .first_key_value()
+                        .map(|(key, state)| (*key, state.clone())),
+                );
+            }
+            Operation::Load(key, leader_epoch) => {
+                let state = stored.get(&key).ok_or(Kafka::UnknownTopicOrPartition)?;
+                if leader_epoch < state.leader_epoch {
+                    return Err(Kafka::FencedLeaderEpoch);
+                }
+                written.insert(
+                    key,
+                    Snapshot {
+                        leader_epoch,
+                        writer: Uuid::new_v4(),
+                        number: 0,
+                        ..state.clone()
+                    },
+                );
+                returned.clone_from(&written);
+            }
+            Operation::Write(key, new) => {
+                let old = stored.get(&key).filter(|old| old.writer == new.writer);
+                if new.number > old.ok_or(Kafka::FencedStateEpoch)?.number {
+                    written.insert(key, new);
+                }
+            }
+            Operation::Describe => returned.clone_from(stored),
+            Operation::Prepare(id) => {
+                self.prepared.insert(group.to_owned(), id);
+                self.prepared_until
+                    .set(group.to_owned(), now.steady + PREPARED_MS);
+            }
+            Operation::Change(id, change) => {
+                if self.prepared.get(group) != Some(&id) {
+                    return Err(Kafka::CoordinatorLoadInProgress);
+                }
+                self.prepared.remove(group);
+                return Ok(apply(change, group, stored, now));
+            }
+        }
+        let records = written
+            .iter()
+            .map(|(key, state)| state.record(group, *key, now.wall));
+        Ok((records.collect(), returned))
+    }
+}
+
+fn apply(change: StateChange, group: &str, stored: &States, now: Now) -> (Vec<KeyValue>, States) {
+    let mut deleted = stored.clone();
+    match change {
+        StateChange::Reset(offsets) => {
+            let records = offsets.into_iter().map(|(key, offset)| {
+                let state = Snapshot {
+                    progress: (offset >= 0).then(|| Progress::at(offset)),
+                    ..Snapshot::default()
+                };
+                state.record(group, key, now.wall)
+            });
+            return (records.collect(), States::new());
+        }
+        StateChange::DeleteTopics(topics) => deleted.retain(|key, _| topics.contains(&key.topic)),
+        StateChange::DeleteAll => {}
+    }
+    (
+        deleted
+            .keys()
+            .map(|key| snapshot::removal(group, *key))
+            .collect(),
+        deleted,
+    )
+}
+
+impl Shard for StateShard {
+    type AfterCommit = Infallible;
+
+    fn replay(&mut self, record: &KeyValue) {
+        let Some((group, key, state)) = snapshot::read(record) else {
+            self.is_incomplete = true;
+            return;
+        };
+        if let Some(state) = state {
+            self.groups.entry(group).or_default().insert(key, state);
+        } else if let Some(states) = self.groups.get_mut(&group) {
+            states.remove(&key);
+            if states.is_empty() {
+                self.groups.remove(&group);
+            }
+        }
+    }
+
+    fn loaded(&mut self, _now: Now) {
+        if self.is_incomplete {
+            error!(
+                "__share_group_state has records of a later release, so some share groups are not served; upgrade this node"
+            );
+        }
+    }
+
+    fn next_deadline(&self) -> Option<i64> {
+        self.prepared_until.next()
+    }
+
+    fn on_deadline(&mut self, now: Now) -> Option<Decided<(), Infallible>> {
+        self.prepared.remove(&self.prepared_until.pop(now.steady)?);
+        Some(Decided::reply(()))
+    }
+
+    fn removals_of_topics(&self, is_gone: IsGone<'_>) -> Vec<KeyValue> {
+        let removals = self.groups.iter().flat_map(|(group, states)| {
+            let gone = states.keys().filter(|key| is_gone("", Some(key.topic)));
+            gone.map(|key| snapshot::removal(group, *key))
+        });
+        removals.collect()
+    }
+
+    fn after_commit(&mut self, task: Infallible, _: bool, _: Now) -> Decided<(), Infallible> {
+        match task {}
+    }
+}

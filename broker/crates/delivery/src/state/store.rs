@@ -1,0 +1,153 @@
+//! Brings calls to the shard of a group, on this node or on another.
+
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+use coordinators::{
+    Coordinator, CoordinatorOptions,
+    group::{Groups, Refused},
+    node_of, partition_of,
+};
+use kafka_compat::protocol::error::ResponseError as Kafka;
+use metadata::{
+    Metadata, SHARE_GROUP_STATE,
+    peers::{Kind, Payload},
+};
+use partition::Registry;
+use serde::{Serialize, de::DeserializeOwned};
+use storage::units::{PartitionKey, TopicId};
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+use tracing::debug;
+use uuid::Uuid;
+
+use super::shard::{Operation, StateChange, StateShard, States};
+
+/// How long a call may take, with its commit.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// The error for a shard that cannot answer now. Clients ask the coordinator of the group again.
+const UNAVAILABLE: Kafka = Kafka::CoordinatorLoadInProgress;
+
+/// The stored progress of all share groups of the cluster. Clones share it.
+#[derive(Clone, Debug)]
+pub struct StateStore {
+    shards: Arc<Coordinator<StateShard>>,
+    pub(crate) metadata: Metadata,
+    pub(crate) registry: Arc<Registry>,
+}
+
+impl StateStore {
+    /// Returns a store whose topic may not exist yet.
+    pub fn new(options: CoordinatorOptions) -> Self {
+        Self {
+            metadata: options.metadata.clone(),
+            registry: Arc::clone(&options.registry),
+            shards: Coordinator::new(options, StateShard::default),
+        }
+    }
+
+    /// Loads the shards of this node until it stops.
+    pub async fn run(self, stopped: CancellationToken) {
+        self.shards.run(stopped).await;
+    }
+
+    /// Waits until the shards of this node are loaded.
+    pub async fn loaded(&self) {
+        self.shards.loaded().await;
+    }
+
+    /// Lets a group fetch from partitions. Must succeed before a member learns that it has them.
+    pub async fn initialize(&self, group: &str, keys: Vec<PartitionKey>) -> Result<(), Kafka> {
+        self.call(group, &Operation::Initialize(keys))
+            .await
+            .map(drop)
+    }
+
+    /// Changes the progress of a group, unless it has members. A reset creates a missing group. Returns the topics whose progress was deleted.
+    ///
+    /// A member that joins after the check cancels the change, so even a late call never changes a group that is at work.
+    pub async fn change(
+        &self,
+        groups: &Groups,
+        group: &str,
+        change: StateChange,
+    ) -> Result<BTreeSet<TopicId>, Refused> {
+        let (id, create) = (Uuid::new_v4(), matches!(change, StateChange::Reset(_)));
+        // The first check keeps the ids of groups that do not exist out of the shard's memory.
+        groups.check_share_group_empty(group, create).await?;
+        self.call(group, &Operation::Prepare(id)).await?;
+        groups.check_share_group_empty(group, create).await?;
+        let deleted = self.call(group, &Operation::Change(id, change)).await?;
+        Ok(deleted.keys().map(|key| key.topic).collect())
+    }
+
+    /// Calls the shard of a group. After `COORDINATOR_LOAD_IN_PROGRESS`, the call may still take effect.
+    pub(crate) async fn call(&self, group: &str, operation: &Operation) -> Result<States, Kafka> {
+        let node = node_of(&self.metadata.image(), SHARE_GROUP_STATE, group).ok_or(UNAVAILABLE)?;
+        if node == self.registry.node_id() {
+            return self.call_here(group, operation.clone()).await;
+        }
+        let response: Option<Result<States, i16>> = self
+            .call_node(node, Kind::ShareState, &(group, operation))
+            .await;
+        response
+            .ok_or(UNAVAILABLE)?
+            .map_err(|code| Kafka::try_from_code(code).unwrap_or(UNAVAILABLE))
+    }
+
+    /// Calls another node; `None` if that fails.
+    pub(crate) async fn call_node<R: DeserializeOwned>(
+        &self,
+        node: i32,
+        kind: Kind,
+        request: &impl Serialize,
+    ) -> Option<R> {
+        let payload = encode(request).ok()?;
+        let response = self
+            .metadata
+            .call_unless_fenced(node, kind, payload, TIMEOUT)
+            .await;
+        let response =
+            response.inspect_err(|why| debug!(node, why, "a call for a share group has failed"));
+        postcard::from_bytes(&response.ok()?).ok()
+    }
+
+    /// Answers the call of another node.
+    pub async fn answer(&self, payload: &[u8]) -> Result<Payload, String> {
+        let (group, operation) = postcard::from_bytes(payload).map_err(|e| e.to_string())?;
+        let response = self
+            .call_here(group, operation)
+            .await
+            .map_err(|error| error.code());
+        encode(&response)
+    }
+
+    async fn call_here(&self, group: &str, operation: Operation) -> Result<States, Kafka> {
+        let index = partition_of(group, self.shards.partitions().ok_or(UNAVAILABLE)?);
+        let written = self.shards.write(index, |shard, now| {
+            // The shard removes the states of topics that its metadata lacks, and that can be older than the caller's.
+            let exists =
+                |key: &PartitionKey| self.metadata.image().topic_by_id(key.topic).is_some();
+            match &operation {
+                Operation::Initialize(keys) if !keys.iter().all(exists) => Err(UNAVAILABLE),
+                Operation::Change(_, StateChange::Reset(offsets))
+                    if !offsets.keys().all(exists) =>
+                {
+                    Err(UNAVAILABLE)
+                }
+                _ => shard.decide(group, operation, now),
+            }
+            .into()
+        });
+        match timeout(TIMEOUT, written).await {
+            Ok(Ok(response)) => response,
+            Ok(Err(_)) | Err(_) => Err(UNAVAILABLE),
+        }
+    }
+}
+
+/// Encodes a call or its response.
+pub(crate) fn encode(message: &impl Serialize) -> Result<Payload, String> {
+    postcard::to_extend(message, Vec::new())
+        .map(Into::into)
+        .map_err(|e| e.to_string())
+}

@@ -1,0 +1,48 @@
+//! The common part of the requests that change the progress of a share group.
+
+use std::collections::BTreeSet;
+
+use coordinators::group::Refused;
+use delivery::StateChange;
+use kafka_compat::protocol::protocol::StrBytes;
+use security::acl::{Operation, Resource};
+use storage::units::TopicId;
+
+use super::{Caller, authorized, group_id, internal_topics};
+use crate::Broker;
+
+/// Changes the progress of a group without members, if the client may. Returns the topics whose progress was deleted.
+pub(super) async fn change(
+    broker: &Broker,
+    caller: &Caller,
+    group: &str,
+    change: StateChange,
+) -> Result<BTreeSet<TopicId>, Refused> {
+    let operation = match change {
+        StateChange::Reset(_) => Operation::Read,
+        StateChange::DeleteTopics(_) | StateChange::DeleteAll => Operation::Delete,
+    };
+    caller.check(operation, Resource::group(group))?;
+    group_id::refuse_empty(group)?;
+    internal_topics::ensure_share_state(broker).await?;
+    broker
+        .share_state
+        .change(&broker.groups, group, change)
+        .await
+}
+
+/// Deletes a group without members. Its progress goes first, so that a new group of that name never finds it.
+pub(super) async fn delete_group(
+    broker: &Broker,
+    caller: &Caller,
+    group: &str,
+) -> Result<(), Refused> {
+    change(broker, caller, group, StateChange::DeleteAll).await?;
+    broker.groups.remove_share_group(group).await
+}
+
+/// Returns the message of a refusal, or else that of its code.
+pub(super) fn message(refused: impl Into<Refused>) -> StrBytes {
+    let Refused { code, why } = refused.into();
+    StrBytes::from_string(why.unwrap_or_else(|| authorized::refused(code).1))
+}

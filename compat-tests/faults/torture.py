@@ -32,6 +32,8 @@ from torturing.world import NODES_MAX, World
 
 SETTINGS = [
     "log.retention.check.interval.ms=500",
+    "share.coordinator.state.topic.num.partitions=1",
+    "share.coordinator.state.topic.segment.bytes=1048576",
     "log.cleaner.backoff.ms=500",
     "log.segment.delete.delay.ms=0",
     "dedup.index.interval.ms=2000",

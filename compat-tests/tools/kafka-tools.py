@@ -51,6 +51,9 @@ CLASSES = {
     "kafka-console-producer": TOOLS + "ConsoleProducer",
     "kafka-console-consumer": TOOLS + "consumer.ConsoleConsumer",
     "kafka-consumer-groups": TOOLS + "consumer.group.ConsumerGroupCommand",
+    "kafka-share-groups": TOOLS + "consumer.group.ShareGroupCommand",
+    "kafka-console-share-consumer": TOOLS + "consumer.ConsoleShareConsumer",
+    "kafka-share-consumer-perf-test": TOOLS + "ShareConsumerPerformance",
     "kafka-groups": TOOLS + "GroupsCommand",
     "kafka-transactions": TOOLS + "TransactionsCommand",
     "kafka-replica-verification": TOOLS + "ReplicaVerificationTool",
@@ -63,6 +66,26 @@ class Step:
     def __init__(self, name, command, *has, code=0, lacks=(), stdin=None, area=None, within=0):
         self.name, self.command, self.has, self.code = name, command, has, code
         self.lacks, self.stdin, self.area, self.within = lacks, stdin, area, within
+
+
+def share_steps(name):
+    """Returns the steps for a share group and its topic, which both have this name."""
+    consume, groups = f"kafka-console-share-consumer --topic {name} --group {name}", f"kafka-share-groups --group {name}"
+    return [
+        Step("share topic", f"kafka-topics --create --topic {name} --partitions 1", "Created"),
+        Step("share configs", f"kafka-configs --alter --entity-type groups --entity-name {name} --add-config share.auto.offset.reset=earliest", "Completed"),
+        Step("share produce", f"kafka-console-producer --topic {name}", stdin="one\ntwo\nthree\n"),
+        Step("share consume", f"{consume} --max-messages 3", "one\ntwo\nthree"),
+        Step("share describe", f"{groups} --describe", rf"{name}\s+0\s+3\s+0\s"),
+        Step("share list", "kafka-share-groups --list --state", rf"{name}\s+Empty"),
+        Step("share reset", f"{groups} --reset-offsets --topic {name} --to-earliest --execute", rf"{name}\s+0\s+0"),
+        Step("share release", f"{consume} --release --max-messages 15 --formatter-property print.delivery=true", r"Delivery:5\s+three"),
+        Step("share state topic", "kafka-console-consumer --topic __share_group_state --from-beginning --max-messages 3 "
+             f"--formatter {TOOLS}consumer.group.share.ShareGroupStateMessageFormatter", '"startOffset":0'),
+        Step("share delete offsets", f"{groups} --delete-offsets --topic {name}", "Successful"),
+        Step("share speed", f"kafka-share-consumer-perf-test --topic {name} --group {name} --num-records 3 --timeout 60000", r", 3, "),
+        Step("share delete", f"{groups} --delete", "successful"),
+    ]
 
 
 def chains(run, nodes):
@@ -242,7 +265,7 @@ def chains(run, nodes):
         Step("consumer perf", f"kafka-consumer-perf-test --topic {p} --num-records 40000 --timeout 15000", r", 4\d{4}, ", area="groups"),
         Step("speed: topics delete", f"kafka-topics --delete --topic {p}", lacks=["Error"]),
     ]
-    all_chains = {"topics": topics, "data": data, "cluster": cluster, "speed": speed}
+    all_chains = {"topics": topics, "data": data, "cluster": cluster, "speed": speed, "shares": share_steps(f"tools-{run}-s")}
     return all_chains | ({"replicas": replicas_chain(run, nodes, file)} if len(nodes) > 1 else {})
 
 
@@ -368,7 +391,7 @@ if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("bootstrap")
     parser.add_argument("--verbose", action="store_true")
-    parser.add_argument("--only", default="", help="chains whose name has this: topics, data, cluster, speed")
+    parser.add_argument("--only", default="", help="chains whose name has this: topics, data, cluster, speed, shares")
     parser.add_argument("--without", default="", help="areas left out: groups, transactions, compaction, client-metrics")
     parser.add_argument("--jobs", type=int, default=2)
     sys.exit(Runner(parser.parse_args()).run())

@@ -34,6 +34,11 @@ fn a_replay_on_a_new_leader_has_all_acked_records() {
 }
 
 #[test]
+fn share_groups_lose_and_repeat_nothing_when_leaders_change() {
+    run_program("share_groups.py", &[]).unwrap();
+}
+
+#[test]
 fn a_node_that_is_elected_while_it_stops_loses_no_record() {
     run_program("stop_while_elected.py", &[]).unwrap();
 }

@@ -1,0 +1,210 @@
+#!/usr/bin/env python3
+"""Share groups on three nodes, with failovers and with the other features: share_groups.py [CASE]..."""
+
+from __future__ import annotations
+
+import contextlib
+import sys
+import tempfile
+from collections import defaultdict
+from pathlib import Path
+
+from common import NewTopic, TopicPartition, producer, send_all, wait_until
+from confluent_kafka import AcknowledgeType, ShareConsumer
+from nodes import PURPOSES, Cluster
+from share_worker import ACCEPT, RELEASE, WAIT_S, Refused, Worker
+
+STATE = "__share_group_state"
+SETTINGS = ["share.coordinator.state.topic.num.partitions=1", "group.share.min.record.lock.duration.ms=1000"]
+
+
+def produce(worker: Worker, count: int, **headers: str) -> list[int]:
+    """Appends records, and returns their offsets."""
+    named = [(f"chronos-{name.replace('_', '-')}", value) for name, value in headers.items()]
+    return list(send_all(worker.cluster.bootstrap, worker.name, ["v"] * count, timeout_s=WAIT_S, headers=named))
+
+
+def in_sync(cluster: Cluster) -> None:
+    """Waits until all replicas are in sync. Some partitions have only two."""
+    def is_complete() -> bool:
+        metadata = cluster.metadata()
+        return len(metadata.brokers) == 3 and all(len(p.isrs) == len(p.replicas) for topic in metadata.topics.values() for p in topic.partitions.values())
+    wait_until("all replicas are in sync", is_complete, WAIT_S, 0.1)
+
+
+def begin(cluster: Cluster, name: str, **config: str) -> Worker:
+    """Returns a member of a new group. Its topic has four records, on the two nodes that do not lead the group's state."""
+    worker = Worker(cluster, name).configure(auto_offset_reset="earliest", record_lock_duration_ms=60_000)
+    worker.ask_all("FindCoordinator", 3, {"Key": name})
+    worker.heartbeat(0)
+    replicas = [node.number for node in cluster.others(cluster.leader(STATE))]
+    cluster.admin.create_topics([NewTopic(name, 1, replica_assignment=[replicas], config=config)])[name].result(WAIT_S)
+    in_sync(cluster)
+    produce(worker, 4)
+    return worker.join()
+
+
+def accept(worker: Worker, offsets: list[int]) -> None:
+    """Expects the first deliveries of these offsets, and accepts them."""
+    found: dict[int, int] = {}
+    while len(found) < len(offsets):
+        found |= worker.take()
+    assert found == dict.fromkeys(offsets, 1), found
+    worker.acknowledge(dict.fromkeys(offsets, ACCEPT))
+
+
+def kills_keep_accepts_and_counts_and_forget_unfinished_tries(cluster: Cluster, name: str) -> None:
+    worker = begin(cluster, name)
+    worker.take()
+    worker.acknowledge({0: RELEASE, 1: ACCEPT, 3: ACCEPT})
+    for victims in [cluster.leader(name)], cluster.nodes:
+        for node in victims:
+            node.kill()
+        for node in victims:
+            node.launch()
+        for node in victims:
+            node.wait_ready()
+        assert worker.take() == {0: 2, 2: 1}
+
+
+def locks_survive_a_shard_that_hangs(cluster: Cluster, name: str) -> None:
+    worker, shard = begin(cluster, name), cluster.leader(STATE)
+    # Without its controller, the cluster may change more leaders.
+    while cluster.controller() is shard:
+        shard.stop()
+        shard.start()
+        name += "_"
+        worker, shard = begin(cluster, name), cluster.leader(STATE)
+    offsets = worker.take()
+    shard.freeze()
+    worker.acknowledge(dict.fromkeys(offsets, ACCEPT))
+    shard.thaw()
+    wait_until("no lag", lambda: worker.progress() == (4, 0), WAIT_S)
+
+
+def a_leader_that_is_cut_off_hands_out_nothing(cluster: Cluster, name: str) -> None:
+    worker, old = begin(cluster, name), cluster.leader(name)
+    assert worker.take(1) == {0: 1}
+    pairs = [pair for node in cluster.others(old) for pair in [(old.number, node.number), (node.number, old.number)]]
+    cluster.cut(*((*pair, purpose) for pair in pairs for purpose in (*PURPOSES, "share_groups")))
+    assert not worker.try_fetch()
+    cluster.new_leader(name, 0, old)
+    accept(worker, [0, 1, 2, 3])
+    cluster.heal()
+
+
+def the_next_leader_knows_where_the_latest_was(cluster: Cluster, name: str) -> None:
+    worker, old = begin(cluster, name).configure(auto_offset_reset="latest"), cluster.leader(name)
+    produce(worker, 1)
+    wait_until("the start is stored", lambda: not worker.fetch() and worker.progress() == (5, 0), WAIT_S)
+    old.kill()
+    accept(worker, produce(worker, 2))
+    old.start()
+
+
+def new_records_at_accepted_offsets_arrive_after_an_unclean_election(cluster: Cluster, name: str) -> None:
+    worker = begin(cluster, name, **{"unclean.leader.election.enable": "true"})
+    old = cluster.leader(name)
+    [behind] = cluster.others(old, cluster.leader(STATE))
+    behind.stop()
+    accept(worker, [0, 1, 2, 3, *produce(worker, 2)])
+    old.kill()
+    behind.start()
+    assert produce(worker, 3) == [4, 5, 6]
+    accept(worker, [4, 5, 6])
+    old.start()
+
+
+def expired_locks_and_crashes_count_as_tries(cluster: Cluster, name: str) -> None:
+    worker = begin(cluster, name)
+    assert worker.take(1) == {0: 1}
+    other = Worker(cluster, name).join()
+    accept(other, [1, 2, 3])
+    other.configure(record_lock_duration_ms=1000, delivery_count_limit=3)
+    worker.disconnect()
+    assert other.take() == {0: 2}
+    assert worker.take() == {0: 3}
+    wait_until("the record is given up", lambda: worker.progress() == (4, 0), WAIT_S)
+
+
+def held_and_aborted_records_and_duplicates_are_no_lag(cluster: Cluster, name: str) -> None:
+    worker = begin(cluster, name, **{"chronos.dedup.window.ms": "600000"}).configure(isolation_level="read_committed", partition_max_record_locks=100)
+    produce(worker, 500, deliver_after="1h")
+    accept(worker, [0, 1, 2, 3, produce(worker, 3, message_id="same")[0]])
+    produce(worker, 1, deliver_after="1s")
+    [delivered] = worker.take()
+    worker.acknowledge({delivered: ACCEPT})
+    p = producer(cluster.bootstrap, **{"transactional.id": name})
+    p.init_transactions(WAIT_S)
+    p.begin_transaction()
+    p.produce(name, "aborted")
+    p.flush(WAIT_S)
+    assert not worker.fetch()
+    p.abort_transaction(WAIT_S)
+    wait_until("no lag", lambda: not worker.fetch() and worker.progress() == (delivered + 3, 0), WAIT_S)
+
+
+def a_reset_reaches_the_leader_and_deleted_records_are_skipped(cluster: Cluster, name: str) -> None:
+    worker = begin(cluster, name)
+    accept(worker, [0, 1, 2, 3])
+    worker.heartbeat(-1)
+    worker.ask_all("AlterShareGroupOffsets", 0, {"GroupId": name, "Topics": [{"TopicName": name, "Partitions": [{"StartOffset": 1}]}]})
+    for deleted in cluster.admin.delete_records([TopicPartition(name, 0, 2)]).values():
+        deleted.result(WAIT_S)
+    accept(worker.join(), [2, 3])
+
+
+def a_topic_that_is_created_again_begins_anew(cluster: Cluster, name: str) -> None:
+    worker = begin(cluster, name)
+    accept(worker, [0, 1, 2, 3])
+    cluster.delete_topic(name)
+    wait_until("the progress is gone", lambda: not worker.progress(), WAIT_S)
+    with contextlib.suppress(Refused):
+        assert not worker.fetch()
+    accept(begin(cluster, name), [0, 1, 2, 3])
+
+
+def librdkafka_accepts_releases_and_rejects(cluster: Cluster, name: str) -> None:
+    worker = begin(cluster, name)
+    acks = [AcknowledgeType.ACCEPT, AcknowledgeType.RELEASE, AcknowledgeType.REJECT, AcknowledgeType.ACCEPT]
+    seen = defaultdict(list)
+    with ShareConsumer({"bootstrap.servers": cluster.bootstrap, "group.id": name, "share.acknowledgement.mode": "explicit"}) as consumer:
+        def is_done() -> bool:
+            for message in consumer.poll(0.3):
+                seen[message.offset()].append(message.delivery_count())
+                consumer.acknowledge(message, acks[message.offset() or 0])
+            assert not any(consumer.commit_sync().values())
+            return worker.progress() == (4, 0)
+        consumer.subscribe([name])
+        wait_until("all records are finished", is_done, WAIT_S)
+    assert seen == {0: [1], 1: [1, 2, 3, 4, 5], 2: [1], 3: [1]}, seen
+
+
+CASES = [
+    librdkafka_accepts_releases_and_rejects,
+    expired_locks_and_crashes_count_as_tries,
+    held_and_aborted_records_and_duplicates_are_no_lag,
+    a_reset_reaches_the_leader_and_deleted_records_are_skipped,
+    a_topic_that_is_created_again_begins_anew,
+    kills_keep_accepts_and_counts_and_forget_unfinished_tries,
+    locks_survive_a_shard_that_hangs,
+    a_leader_that_is_cut_off_hands_out_nothing,
+    the_next_leader_knows_where_the_latest_was,
+    new_records_at_accepted_offsets_arrive_after_an_unclean_election,
+]
+
+
+def main() -> None:
+    """Runs the cases on one cluster."""
+    with tempfile.TemporaryDirectory(prefix="share-groups-") as scratch, Cluster(Path(scratch), SETTINGS, cuttable=True) as cluster:
+        cluster.formed()
+        for case in CASES:
+            if case.__name__ in sys.argv[1:] or not sys.argv[1:]:
+                in_sync(cluster)
+                case(cluster, case.__name__)
+                print(f"ok {case.__name__}", flush=True)
+        assert not cluster.panics(), cluster.panics()
+
+
+if __name__ == "__main__":
+    main()

@@ -85,9 +85,6 @@ impl Exchange {
                 session.close();
                 return Err(Kafka::ShareSessionNotFound);
             }
-            // Each partition is the first in turn, so that a busy one cannot starve the others.
-            let first = usize::try_from(request.epoch).unwrap_or(0) % keys.len().max(1);
-            keys.rotate_left(first);
         }
         let mut acknowledged = Vec::new();
         for (key, batches) in &request.partitions {
@@ -190,6 +187,7 @@ impl Exchange {
     /// Waits for records, and acquires them.
     async fn fetch(&mut self, session: &Session, mut keys: Vec<PartitionKey>, sizes: FetchSizes) {
         let size = |bytes: i32| usize::try_from(bytes).unwrap_or(0).min(RESPONSE_BYTES_MAX);
+        session.rotate(&mut keys);
         let mut confirmations = Vec::new();
         while !session.ended.is_cancelled() {
             let mut is_last = Instant::now() >= self.deadline;

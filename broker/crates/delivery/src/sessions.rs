@@ -4,7 +4,7 @@ use std::{
     collections::{BTreeMap, HashMap},
     sync::{
         Arc,
-        atomic::{AtomicI32, AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicI32, AtomicU64, AtomicUsize, Ordering::Relaxed},
     },
 };
 
@@ -45,6 +45,8 @@ pub struct Session {
     key: MemberKey,
     holder: Holder,
     next_epoch: AtomicI32,
+    /// The number of requests for records. The epoch also counts those that only acknowledge.
+    fetches: AtomicUsize,
     partitions: Arc<SharePartitions>,
     /// Records are acquired under this lock, so none is acquired after the session has released its own.
     fetched: Mutex<BTreeMap<PartitionKey, Option<Attached>>>,
@@ -87,6 +89,7 @@ impl Sessions {
             key: key.clone(),
             holder: holder.unwrap_or_else(|| Holder(self.next_holder.fetch_add(1, Relaxed))),
             next_epoch: AtomicI32::new(1),
+            fetches: AtomicUsize::new(0),
             partitions: Arc::clone(&self.partitions),
             fetched: Mutex::default(),
         });
@@ -152,6 +155,12 @@ impl Session {
             fetched.remove(key);
         }
         fetched.keys().copied().collect()
+    }
+
+    /// Orders the partitions of a fetch. Each is the first in turn, so that a busy one cannot starve the others.
+    pub fn rotate(&self, keys: &mut [PartitionKey]) {
+        let first = self.fetches.fetch_add(1, Relaxed) % keys.len().max(1);
+        keys.rotate_left(first);
     }
 
     /// Applies the acknowledgements for a partition that this node leads: all or none.

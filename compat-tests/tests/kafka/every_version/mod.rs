@@ -9,6 +9,7 @@
 mod behavior;
 mod new_partitions;
 mod share_groups;
+mod share_sessions;
 mod transactions;
 
 use std::time::Duration;

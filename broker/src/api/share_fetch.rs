@@ -2,7 +2,7 @@
 //!
 //! v2 renews locks (KIP-1222), and can limit the number of records strictly (KIP-1206).
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use coordinators::group::{Refused, is_share_member_id};
 use delivery::{Budget, PendingCommit, Session};
@@ -71,6 +71,15 @@ pub(super) fn handle(
     Reply::Later(response.boxed())
 }
 
+/// Returns whether a request has several lists of acknowledgements for one partition. Each could take a pass over the whole window.
+fn repeats_partition(request: &ShareRequest) -> bool {
+    let mut seen = HashSet::new();
+    request
+        .partitions
+        .iter()
+        .any(|(key, acks)| !acks.is_empty() && !seen.insert(*key))
+}
+
 impl Exchange {
     fn accept(&mut self, request: &ShareRequest) -> Result<Accepted, Kafka> {
         let session = self.session(request)?;
@@ -126,7 +135,7 @@ impl Exchange {
                 && !(request.renews && fetches)
         });
         let sessions = &self.broker.share_sessions;
-        if !has_valid_sizes || !is_share_member_id(&request.member) {
+        if !has_valid_sizes || !is_share_member_id(&request.member) || repeats_partition(request) {
             Err(Kafka::InvalidRequest)
         } else if !request.opens() {
             sessions.resume(request)

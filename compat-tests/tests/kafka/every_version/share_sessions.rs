@@ -12,6 +12,7 @@ use kafka_compat::protocol::messages::{
 
 use super::*;
 
+const INVALID_REQUEST: i16 = 42;
 const SETTINGS: &[&str] = &["share.coordinator.state.topic.num.partitions=1"];
 
 /// A member that fetches from partition 0 of some topics.
@@ -94,4 +95,21 @@ async fn partitions_take_turns_if_every_second_request_fetches() {
     let first = worker.take().unwrap();
     worker.fetch(0);
     assert_ne!(worker.take().unwrap(), first);
+}
+
+#[tokio::test]
+async fn a_request_acknowledges_a_partition_only_once() {
+    let broker = Broker::start(SETTINGS).unwrap();
+    let topic = queue(&broker, TOPIC).await;
+    let mut worker = Worker::new(&broker, &[topic, topic]);
+    assert_eq!(worker.fetch(0).error_code, 0);
+    for named in &mut worker.next.topics {
+        let accept = request::AcknowledgementBatch::default().with_acknowledge_types(vec![1]);
+        named
+            .partitions
+            .first_mut()
+            .unwrap()
+            .acknowledgement_batches = vec![accept];
+    }
+    assert_eq!(worker.fetch(0).error_code, INVALID_REQUEST);
 }

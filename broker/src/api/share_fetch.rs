@@ -13,6 +13,7 @@ use kafka_compat::{
     share_request::{FetchSizes, ShareRequest},
     share_response::{PartitionResult, ShareResponse},
 };
+use metadata::SHARE_GROUP_STATE;
 use partition::Partition;
 use security::acl::{Operation, Resource};
 use storage::units::PartitionKey;
@@ -161,6 +162,11 @@ impl Exchange {
             key.topic,
             true,
         )?;
+        // No group has an assignment before this topic exists, and a load would be repeated until the session ends.
+        let state = image.topics.get(SHARE_GROUP_STATE);
+        if state.is_none_or(|state| !state.internal) {
+            return Err(Kafka::UnknownTopicOrPartition);
+        }
         lookup::partition(&self.broker, topic, key.index, lookup::NO_EPOCH)
     }
 

@@ -12,6 +12,7 @@ use kafka_compat::protocol::messages::{
 
 use super::*;
 
+const UNKNOWN_PARTITION: i16 = 3;
 const INVALID_REQUEST: i16 = 42;
 const SETTINGS: &[&str] = &["share.coordinator.state.topic.num.partitions=1"];
 
@@ -112,4 +113,16 @@ async fn a_request_acknowledges_a_partition_only_once() {
             .acknowledgement_batches = vec![accept];
     }
     assert_eq!(worker.fetch(0).error_code, INVALID_REQUEST);
+}
+
+#[tokio::test]
+async fn a_fetch_fails_before_any_group_has_an_assignment() {
+    let broker = Broker::start(SETTINGS).unwrap();
+    client::create_topic(&broker.kafka, TOPIC, &[])
+        .await
+        .unwrap();
+    let (_, topic) = of_metadata(&broker);
+    let response = Worker::new(&broker, &[topic]).fetch(1);
+    let partitions = &response.responses.first().unwrap().partitions;
+    assert_eq!(partitions.first().unwrap().error_code, UNKNOWN_PARTITION);
 }

@@ -145,8 +145,14 @@ impl Exchange {
         } else if request.partitions.iter().any(|(_, acks)| !acks.is_empty()) {
             Err(Kafka::InvalidRequest)
         } else {
+            let login = self.caller.session();
+            let client = match login.user() {
+                security::ANONYMOUS => login.address.to_string(),
+                _ => login.principal.clone(),
+            };
             sessions.open(
                 request,
+                client,
                 self.caller.closed(),
                 self.broker.config.get().groups.share.max_sessions,
             )

@@ -43,6 +43,8 @@ pub struct Session {
     /// Cancelled when the session is closed or replaced, or has lost its connection.
     pub ended: CancellationToken,
     key: MemberKey,
+    /// The user, or without a login the address.
+    client: String,
     holder: Holder,
     next_epoch: AtomicI32,
     /// The number of requests for records. The epoch also counts those that only acknowledge.
@@ -71,22 +73,36 @@ impl Sessions {
     }
 
     /// Opens a session that ends with its `connection`, unless `max` are open. It takes over the locks of the member's earlier session.
+    ///
+    /// At the limit, it replaces the newest session of another `client` that has more than half of them.
     pub fn open(
         self: &Arc<Self>,
         request: &ShareRequest,
+        client: String,
         connection: &CancellationToken,
         max: usize,
     ) -> Result<Arc<Session>, Kafka> {
         let (key, mut open) = (key_of(request), self.open.lock());
+        let mut evicted = None;
         let holder = match open.get(&key) {
             Some(earlier) if earlier.ended.is_cancelled() => None,
             Some(earlier) => Some(earlier.holder),
-            None if open.len() >= max => return Err(Kafka::ShareSessionLimitReached),
+            None if open.len() >= max => {
+                let clients = open.values().map(|session| session.client.as_str());
+                let largest = above_half(clients, max).filter(|largest| *largest != client);
+                let of_largest = open
+                    .values()
+                    .filter(|session| Some(session.client.as_str()) == largest);
+                let newest = of_largest.max_by_key(|session| session.holder.0).cloned();
+                evicted = open.remove(&newest.ok_or(Kafka::ShareSessionLimitReached)?.key);
+                None
+            }
             None => None,
         };
         let session = Arc::new(Session {
             ended: connection.child_token(),
             key: key.clone(),
+            client,
             holder: holder.unwrap_or_else(|| Holder(self.next_holder.fetch_add(1, Relaxed))),
             next_epoch: AtomicI32::new(1),
             fetches: AtomicUsize::new(0),
@@ -95,6 +111,10 @@ impl Sessions {
         });
         if let Some(earlier) = open.insert(key, Arc::clone(&session)) {
             earlier.ended.cancel();
+        }
+        drop(open);
+        if let Some(evicted) = evicted {
+            evicted.close();
         }
         tokio::spawn(Arc::clone(self).remove_at_end(Arc::clone(&session)));
         Ok(session)
@@ -130,6 +150,16 @@ impl Sessions {
         }
         session.end(true);
     }
+}
+
+/// Returns the client that has more than half of `max` sessions. The half is rounded up, so that two clients do not evict each other in turn.
+fn above_half<'a>(mut clients: impl Iterator<Item = &'a str>, max: usize) -> Option<&'a str> {
+    let mut counts = HashMap::<&str, usize>::new();
+    clients.find(|client| {
+        let count = counts.entry(*client).or_default();
+        *count += 1;
+        *count > max.div_ceil(2)
+    })
 }
 
 fn key_of(request: &ShareRequest) -> MemberKey {
@@ -226,5 +256,17 @@ impl Session {
             .release_all(&self.key.0, self.holder, has_failed);
         fetched.clear();
         self.ended.cancel();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_client_with_more_than_half_of_the_sessions_loses_one() {
+        assert_eq!(above_half(["b", "a", "a", "a"].into_iter(), 4), Some("a"));
+        assert_eq!(above_half(["b", "a", "b", "a"].into_iter(), 4), None);
+        assert_eq!(above_half(["b", "a", "a"].into_iter(), 3), None);
     }
 }

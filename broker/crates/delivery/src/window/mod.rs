@@ -60,7 +60,7 @@ impl Rules {
     /// Returns how many records of a batch are delivered together, if they have failed so often that one of them may be the cause. The number
     /// halves with each try, and the last try is alone.
     fn suspects_max(&self, record: Record, batch_len: i64) -> Option<i64> {
-        let harmless = ((self.config.delivery_limit + 1) / 2).max(2);
+        let harmless = (self.config.delivery_limit + 1) / 2;
         let tries = u32::try_from(i32::from(record.failures) - harmless).ok()?;
         Some(if self.is_last_try(record) {
             1

@@ -90,6 +90,17 @@ fn a_record_is_alone_in_its_last_try() {
     assert_eq!(fetch(&mut window, 0..8), [(1..2, 5)]);
 }
 
+#[test]
+fn the_last_of_only_two_tries_is_alone() {
+    let mut rules = rules(0);
+    rules.config.delivery_limit = 2;
+    let mut window = Window::new(Progress::at(0));
+    window.observe(0..8, &[0..8], &rules);
+    assert_eq!(window.acquire(0..8, A, &mut budget(9), &rules), [(0..8, 1)]);
+    commit(&mut window, 0..8, Ack::Release);
+    assert_eq!(window.acquire(0..8, A, &mut budget(9), &rules), [(0..1, 2)]);
+}
+
 #[derive(Clone, Debug)]
 enum Step {
     Fetch(Holder, i64),

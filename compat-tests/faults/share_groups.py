@@ -6,6 +6,8 @@ from __future__ import annotations
 import contextlib
 import sys
 import tempfile
+import threading
+import time
 from collections import defaultdict
 from pathlib import Path
 
@@ -91,6 +93,19 @@ def a_leader_that_is_cut_off_hands_out_nothing(cluster: Cluster, name: str) -> N
     cluster.new_leader(name, 0, old)
     accept(worker, [0, 1, 2, 3])
     cluster.heal()
+
+
+def a_lock_begins_when_a_late_follower_has_confirmed_the_fetch(cluster: Cluster, name: str) -> None:
+    worker, other = begin(cluster, name).configure(record_lock_duration_ms=6000), Worker(cluster, name).join()
+    accept(worker, [0, 1, 2, 3])
+    produce(worker, 1)
+    leader = cluster.leader(name)
+    cluster.cut(*((node.number, leader.number, "replication") for node in cluster.others(leader)))
+    healed_at = time.monotonic() + 2
+    threading.Timer(2, cluster.heal).start()
+    [(offset, count)] = worker.take().items()
+    assert other.take() == {offset: count + 1}
+    assert time.monotonic() >= healed_at + 6
 
 
 def the_next_leader_knows_where_the_latest_was(cluster: Cluster, name: str) -> None:
@@ -189,6 +204,7 @@ CASES = [
     kills_keep_accepts_and_counts_and_forget_unfinished_tries,
     locks_survive_a_shard_that_hangs,
     a_leader_that_is_cut_off_hands_out_nothing,
+    a_lock_begins_when_a_late_follower_has_confirmed_the_fetch,
     the_next_leader_knows_where_the_latest_was,
     new_records_at_accepted_offsets_arrive_after_an_unclean_election,
 ]

@@ -6,7 +6,7 @@ use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use coordinators::group::{Refused, is_share_member_id};
 use delivery::{Budget, PendingCommit, Session};
-use futures::{FutureExt, StreamExt, stream::FuturesUnordered};
+use futures::{FutureExt, StreamExt, future::join_all, stream::FuturesUnordered};
 use kafka_compat::{
     protocol::messages::{ApiKey, TopicName},
     service::Reply,
@@ -26,6 +26,8 @@ use crate::Broker;
 const RESPONSE_BYTES_MAX: usize = 1 << 20;
 /// The most partitions of a session that do not exist. Some are new, and not in the metadata of this node yet.
 const UNKNOWN_PARTITIONS_MAX: usize = 1_000;
+/// If the replicas take longer to confirm the leader, locks begin again: the member has not had that time.
+const SLOW_CONFIRMATION: Duration = Duration::from_millis(100);
 const BATCH_OPTIMIZED: i8 = 0;
 const RECORD_LIMIT: i8 = 1;
 
@@ -209,7 +211,7 @@ impl Exchange {
     async fn fetch(&mut self, session: &Session, mut keys: Vec<PartitionKey>, sizes: FetchSizes) {
         let size = |bytes: i32| usize::try_from(bytes).unwrap_or(0).min(RESPONSE_BYTES_MAX);
         session.rotate(&mut keys);
-        let mut confirmations = Vec::new();
+        let mut sources = Vec::new();
         while !session.ended.is_cancelled() {
             let mut is_last = Instant::now() >= self.deadline;
             let has_enough =
@@ -234,7 +236,7 @@ impl Exchange {
                         let result = self.result(*key);
                         (result.records, result.acquired) =
                             (fetched.acquired.batches, fetched.acquired.ranges);
-                        confirmations.push((source.request_confirmation(), source));
+                        sources.push(source);
                     }
                     Ok(())
                 });
@@ -251,18 +253,28 @@ impl Exchange {
             news.push(session.ended.clone().cancelled_owned().boxed());
             let _woken = timeout_at(self.deadline, news.next()).await;
         }
-        // Another node may lead already, and may have confirmed that these records are accepted.
-        for (confirmation, source) in confirmations {
-            let is_confirmed = source.confirmed(confirmation).await.is_ok();
+        self.confirm(session, &sources).await;
+    }
+
+    /// Waits until the acquired records may be sent. Another node may lead already, and may have confirmed that they are accepted.
+    async fn confirm(&mut self, session: &Session, sources: &[Arc<Partition>]) {
+        let began = Instant::now();
+        let requests = sources
+            .iter()
+            .map(|source| source.confirmed(source.request_confirmation()));
+        let confirmations = join_all(requests).await;
+        let was_slow = began.elapsed() > SLOW_CONFIRMATION;
+        for (source, confirmed) in sources.iter().zip(confirmations) {
             let result = self.response.partitions.entry(source.key).or_default();
-            if is_confirmed {
-                source.metrics.fetched(result.records.len());
-                if let Some(throttle) = self.caller.throttle() {
-                    throttle.share_fetch(result.records.len());
-                }
-            } else {
+            result.fetch_error = confirmed.err().map(|_| Kafka::NotLeaderOrFollower);
+            if result.fetch_error.is_some()
+                || (was_slow && !session.restart_locks(source.key, &result.acquired))
+            {
                 (result.records, result.acquired) = Default::default();
-                result.fetch_error = Some(Kafka::NotLeaderOrFollower);
+            }
+            source.metrics.fetched(result.records.len());
+            if let Some(throttle) = self.caller.throttle() {
+                throttle.share_fetch(result.records.len());
             }
         }
     }

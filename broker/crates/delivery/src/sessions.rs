@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, HashMap},
+    ops::Range,
     sync::{
         Arc,
         atomic::{AtomicI32, AtomicU64, AtomicUsize, Ordering::Relaxed},
@@ -20,7 +21,7 @@ use storage::{blocking::lock_in_place, units::PartitionKey};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    acknowledgement,
+    acknowledgement::{self, Ack},
     partitions::SharePartitions,
     share_partition::{Fetched, PendingCommit, SharePartition},
     window::{Budget, Holder, not_acquired},
@@ -204,6 +205,21 @@ impl Session {
         let share = self.partitions.get(&self.key.0, key);
         let applied = share.and_then(|share| share.acknowledge(self.holder, &acks, self.config()));
         applied.unwrap_or_else(|| Err(not_acquired(batches.first().map_or(0, |batch| batch.first))))
+    }
+
+    /// Lets the locks of acquired records begin now. Returns false if they are over.
+    pub fn restart_locks(&self, key: PartitionKey, acquired: &[(Range<i64>, i16)]) -> bool {
+        let renewals: Vec<_> = acquired
+            .iter()
+            .map(|(offsets, _)| (offsets.clone(), Ack::Renew))
+            .collect();
+        let config = ShareGroupConfig {
+            may_renew: true,
+            ..self.config()
+        };
+        let share = self.partitions.get(&self.key.0, key);
+        let renewed = share.and_then(|share| share.acknowledge(self.holder, &renewals, config));
+        matches!(renewed, Some(Ok(_)))
     }
 
     /// Returns whether the partitions of the session have so many bytes to fetch.

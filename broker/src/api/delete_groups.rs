@@ -22,7 +22,7 @@ pub(crate) async fn handle(
         if !seen.insert(id.clone()) {
             continue;
         }
-        let deleted = if broker.groups.share_describe(&id).is_ok() {
+        let deleted = if broker.groups.is_share_group(&id) {
             Box::pin(share_state::delete_group(&broker, &caller, &id))
                 .await
                 .map_err(|refused| refused.code)

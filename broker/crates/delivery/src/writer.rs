@@ -14,8 +14,9 @@ use crate::{
     window::Window,
 };
 
-/// The pause before a call is repeated.
-const RETRY_AFTER: Duration = Duration::from_millis(100);
+/// The first pause before a call is repeated. Each further one is twice as long.
+const RETRY_AFTER: Duration = Duration::from_millis(50);
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(1);
 /// After this time without a write, the writer checks whether the window is still used, and whether a user has reset it.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -111,11 +112,13 @@ impl Writer<'_> {
 
     /// Repeats a call until the shard has decided, or another node leads the partition.
     async fn call(&self, operation: &Operation) -> Result<Option<Snapshot>, Kafka> {
+        let mut pause = RETRY_AFTER;
         loop {
             match self.store.call(&self.share.group, operation).await {
                 Ok(mut states) => return Ok(states.remove(&self.share.key)),
                 Err(Kafka::CoordinatorLoadInProgress | Kafka::CoordinatorNotAvailable) => {
-                    sleep(RETRY_AFTER).await;
+                    sleep(pause).await;
+                    pause = RETRY_AFTER_MAX.min(pause * 2);
                 }
                 Err(code) => return Err(code),
             }

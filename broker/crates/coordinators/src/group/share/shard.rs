@@ -90,6 +90,13 @@ impl Groups {
         .await
     }
 
+    /// Returns whether this node coordinates a share group with this id.
+    pub fn is_share_group(&self, id: &str) -> bool {
+        let has = |shard: &GroupShard| shard.shares.contains_key(id);
+        self.shard(id)
+            .is_ok_and(|shard| self.0.read(shard, has).unwrap_or(false))
+    }
+
     /// Describes a share group and its members.
     pub fn share_describe(&self, id: &str) -> Result<described::DescribedGroup, Refused> {
         let described = self

@@ -171,10 +171,9 @@ impl Partitions {
             partition.reads_last = next > first && partition.next.last_timestamp.is_some();
             return None;
         }
-        partition.move_to(
-            start,
-            leader_epoch.filter(|_| truncated.is_some() && start <= wanted),
-        );
+        // The node keeps the whole log while the progress names an epoch that the log lacks.
+        let epoch = (truncated.is_some() && start <= wanted).then_some(epoch_end.epoch);
+        partition.move_to(start, epoch);
         if truncated.is_some() {
             Some(format!(
                 "the job was at offset {next}, but the log has other records from offset {wanted} on: was there an unclean election or a restore? They are forwarded from offset {start} on"

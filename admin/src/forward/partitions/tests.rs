@@ -196,6 +196,7 @@ fn a_partition_goes_back_to_the_start_of_an_epoch_that_the_leader_lacks() {
     );
     assert_eq!(positions(&partitions), [10]);
     assert_eq!(partitions.refusal(&place(0), 15), None, "another record");
+    assert_eq!(partitions.uncommitted()[0].1.leader_epoch, Some(0));
 }
 
 #[test]

@@ -194,9 +194,16 @@ pub(super) fn next_in(progress: &ForwardProgress, partition: &Partition) -> Offs
     let next = progress.next_of(partition.key).unwrap_or(Offset(0));
     let epoch = progress.leader_epoch_of(partition.key).map(LeaderEpoch);
     let ended = epoch.filter(|epoch| *epoch < partition.leader_epoch());
-    let end = ended.map(|epoch| partition.log().end_offset_for_epoch(epoch).1);
-    end.filter(|end| end.0 >= 0)
-        .map_or(next, |end| end.min(next))
+    let end =
+        ended.and_then(|epoch| common_end(epoch, partition.log().end_offset_for_epoch(epoch)));
+    end.map_or(next, |end| end.min(next))
+}
+
+/// Returns up to where a log is known to have the records that a job has read until `epoch`; `None` if the log has no epochs. `found` is the
+/// log's last epoch up to that one.
+fn common_end(epoch: LeaderEpoch, (found, end): (LeaderEpoch, Offset)) -> Option<Offset> {
+    // A log that lacks the whole epoch differs from its start on, which only the worker knows.
+    (end.0 >= 0).then_some(if found < epoch { Offset(0) } else { end })
 }
 
 /// Moves the progress in a partition back to the end of its log, if the log has lost forwarded records. New records get their offsets.
@@ -258,6 +265,14 @@ mod tests {
             progress.next_of(key)
         });
         assert_eq!(next, [Some(Offset(10)), Some(Offset(5)), None]);
+    }
+
+    #[test]
+    fn a_log_that_lacks_the_last_forwarded_epoch_is_needed_from_its_start() {
+        let common = |found, end| common_end(LeaderEpoch(1), (LeaderEpoch(found), Offset(end)));
+        assert_eq!(common(1, 15), Some(Offset(15)));
+        assert_eq!(common(0, 15), Some(Offset(0)));
+        assert_eq!(common(-1, -1), None);
     }
 
     #[tokio::test(start_paused = true)]

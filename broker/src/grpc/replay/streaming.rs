@@ -62,7 +62,7 @@ impl Service {
             singly: is_part,
             ..check(&request)?
         };
-        let (speed, waits) = (request.speed, request.wait);
+        let (speed, waits, includes_held) = (request.speed, request.wait, request.include_pending);
         let partitions =
             lookup::partitions_with_ends(&self.broker, &request.topic, &request.partitions)?;
         if request.wait {
@@ -105,6 +105,7 @@ impl Service {
             request,
             topic,
             waits,
+            includes_held,
             speed: (speed > 0.0).then_some(speed),
             since: None,
             answered: pace::now(),
@@ -124,6 +125,8 @@ struct Streaming {
     topic: TopicId,
     /// Whether the stream waits for new records.
     waits: bool,
+    /// Whether the stream has held records, too.
+    includes_held: bool,
     speed: Option<f64>,
     /// Timestamp of the first record, and when it was sent. With `speed`, later records are sent relative to these.
     since: Option<(i64, Instant)>,
@@ -177,9 +180,9 @@ impl Streaming {
                 Ok(taken) => taken,
                 Err(error) => return Some(Err(self.unless_moved(error))),
             };
-            // Another leader may have newer records of the range.
-            if self.waits
-                && matches!(stop, Stop::CaughtUp | Stop::Completed)
+            // Another leader may have newer records of the range, or may have cancelled held ones.
+            let is_at_end = self.waits && matches!(stop, Stop::CaughtUp | Stop::Completed);
+            if (is_at_end || self.includes_held)
                 && let Err(not_leader) = self.check_leader(&replay)
             {
                 return Some(Err(not_leader));

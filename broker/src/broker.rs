@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use cluster::ClusterMember;
 use coordinators::{group::Groups, transaction::Transactions};
-use delivery::{Sessions, StateStore};
+use delivery::{Sessions, SharePartitions, StateStore};
 use jobs::{forward::ForwardJobs, replay::job::ReplayJobs};
 use kafka_compat::error_log::ErrorLog;
 use metadata::{Command, Image, Metadata, MetadataError, Outcome, ProducerIds};
@@ -55,6 +55,8 @@ pub struct Broker {
     pub groups: Groups,
     /// The stored progress of share groups.
     pub share_state: StateStore,
+    /// The share partitions that this node leads.
+    pub shares: Arc<SharePartitions>,
     /// The members of share groups that fetch from this node.
     pub share_sessions: Arc<Sessions>,
     /// The transactions.
@@ -95,10 +97,7 @@ impl Broker {
 
     /// Returns the time for new records. The nodes of a cluster agree about it, so that a record which is held is not due already.
     pub(crate) fn now(&self) -> TimestampMs {
-        match &self.member {
-            Some(member) => member.clock().for_new_records(),
-            None => self.clock.wall(),
-        }
+        time_for_new_records(self.member.as_deref(), &*self.clock)
     }
 
     /// Gets the latest metadata from the controller. If none responds, this node continues with the image that it has.
@@ -123,4 +122,12 @@ impl Broker {
         self.registry.reconciled_to(version).await;
         Ok(outcome)
     }
+}
+
+/// Returns the time of [`Broker::now`].
+pub(crate) fn time_for_new_records(
+    member: Option<&ClusterMember>,
+    clock: &dyn Clock,
+) -> TimestampMs {
+    member.map_or_else(|| clock.wall(), |member| member.clock().for_new_records())
 }

@@ -150,7 +150,8 @@ pub fn scrape(broker: &Broker, ends: &VisibleEnds) -> Result<Vec<u8>, prometheus
     let led = online.iter().filter(|_| is_leading);
     let logs = led.map(|partition| facts(partition, now));
     let replicas = broker.registry.logs();
-    let groups = broker.groups.census(ends);
+    let mut groups = broker.groups.census(ends);
+    broker.shares.context.count(&mut groups, ends);
     let uptime_ms = i64::try_from(broker.metrics.uptime().as_millis()).unwrap_or(i64::MAX);
     let is_served = |partition: &&Arc<Partition>| partition.log().is_poisoned().is_none();
     let served = online.iter().filter(is_served).count();

@@ -47,6 +47,7 @@ STORED = "a share group's start offset is stored at its first fetch and with eac
 RESET = "a share group that was reset or deleted begins anew at once; Kafka's leader keeps its old state here"
 
 SHARE_GROUPS = [
+    Difference("*", "*", "*.Configs.errors.deadletterqueue.*", "a setting of Kafka 4.4", "<absent>"),
     Difference("DescribeConfigs", "broker-all", "*.Configs.share.coordinator.state.topic.segment.bytes.Value",
                "the topic is compacted, and small segments shorten a failover", "'104857600'", "'16777216'"),
     Difference("*Share*", "*", "*.StartOffset", STORED, "*", "?"),

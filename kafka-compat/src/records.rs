@@ -21,7 +21,7 @@ use crate::{
 };
 
 pub use self::stored::{
-    Unreadable, decode, first_record_at_or_after, latest_record, offsets, plain, plain_within,
+    Unreadable, cut, decode, first_record_at_or_after, latest_record, offsets, plain, plain_within,
 };
 pub use crate::split::HeldBatch;
 

@@ -78,12 +78,12 @@ impl Record {
         out.push(self.attributes.cast_unsigned());
         put_varlong(out, self.timestamp_delta);
         put_varlong(out, i64::from(self.offset_delta));
-        put_nullable(out, self.key.as_ref());
-        put_nullable(out, self.value.as_ref());
+        put_nullable(out, self.key.as_deref());
+        put_nullable(out, self.value.as_deref());
         put_len(out, self.headers.len());
         for (key, value) in &self.headers {
             put_nullable(out, Some(key));
-            put_nullable(out, value.as_ref());
+            put_nullable(out, value.as_deref());
         }
     }
 
@@ -148,6 +148,19 @@ pub struct HeaderRef<'a> {
 }
 
 impl<'a> RecordRef<'a> {
+    /// Returns the records of a decompressed batch. The iterator ends after an error.
+    pub fn all(mut bytes: &'a [u8]) -> impl Iterator<Item = Result<Self, RecordError>> {
+        std::iter::from_fn(move || {
+            let record = (!bytes.is_empty()).then(|| Self::read(bytes))?;
+            bytes = record
+                .as_ref()
+                .ok()
+                .and_then(|record| bytes.get(record.encoded.len()..))
+                .unwrap_or_default();
+            Some(record)
+        })
+    }
+
     /// Reads the record that the bytes begin with, without checking its headers.
     pub fn read(bytes: &'a [u8]) -> Result<Self, RecordError> {
         let mut rest = bytes;
@@ -253,10 +266,13 @@ impl RecordRef<'_> {
 
 /// Appends a header.
 pub fn put_header(out: &mut Vec<u8>, name: &[u8], value: &[u8]) {
-    for part in [name, value] {
-        put_len(out, part.len());
-        out.extend_from_slice(part);
-    }
+    put_nullable_header(out, name, Some(value));
+}
+
+/// Appends a header that may have no value.
+pub fn put_nullable_header(out: &mut Vec<u8>, name: &[u8], value: Option<&[u8]>) {
+    put_nullable(out, Some(name));
+    put_nullable(out, value);
 }
 
 fn read_header<'a>(rest: &mut &'a [u8]) -> Result<HeaderRef<'a>, RecordError> {
@@ -392,7 +408,7 @@ fn put_len(out: &mut Vec<u8>, len: usize) {
     put_varlong(out, i64::try_from(len).unwrap_or(i64::MAX));
 }
 
-fn put_nullable(out: &mut Vec<u8>, bytes: Option<&Bytes>) {
+fn put_nullable(out: &mut Vec<u8>, bytes: Option<&[u8]>) {
     match bytes {
         None => put_varlong(out, -1),
         Some(bytes) => {

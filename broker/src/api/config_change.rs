@@ -11,7 +11,7 @@ use settings::{Config, Kind, find_key, topic_config};
 use super::{
     Caller, authorized,
     auto_create::Refused,
-    broker_logger, client_metrics_config,
+    broker_logger, client_metrics_config, dead_letter_config,
     error_code::{self, Kafka},
     group_config,
     repeated::repeated,
@@ -218,6 +218,7 @@ impl Target {
         match self {
             Self::Topic(_) => {
                 let after = self.own_after(broker, changes);
+                dead_letter_config::check_level(&after, &broker.metadata.image())?;
                 let is_changed = |name: &str| changes.contains_key(name);
                 topic_config::validate_changed(&after, is_changed, &broker.config.get())
                     .map_err(|why| (Kafka::InvalidConfig, why))
@@ -320,12 +321,16 @@ async fn change(
     authorize(caller, Operation::AlterConfigs, resource_type, name)?;
     let _locked = broker.metadata.lock_settings().await;
     let target = Target::find(broker, resource_type, name)?;
-    let changes = decide(&target)?;
+    let mut changes = decide(&target)?;
     let before = target.own(broker);
     if matches!(target, Target::Broker(_)) {
         authorize_forward_job(caller, &before, &changes)?;
     }
     target.check(broker, &changes)?;
+    if matches!(target, Target::Group(_)) {
+        dead_letter_config::check_and_set_owner(broker, caller, (name, &before), &mut changes)
+            .await?;
+    }
     if validate_only {
         return Ok(());
     }

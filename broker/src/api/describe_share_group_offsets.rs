@@ -112,7 +112,7 @@ async fn describe(
             });
             offsets
                 .partitions
-                .push((index, lag.copied().unwrap_or_default()));
+                .push((index, lag.cloned().unwrap_or_default()));
         }
     }
     Ok(topics)

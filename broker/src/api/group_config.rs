@@ -69,9 +69,12 @@ pub(super) fn check(
     image: &Image,
 ) -> Result<(), Refused> {
     let invalid = |why: String| (Kafka::InvalidConfig, why);
-    for (name, value) in own {
+    for (name, value) in own
+        .iter()
+        .filter(|(name, _)| *name != delivery::DEAD_LETTER_OWNER)
+    {
         check_value(name, value, config).map_err(invalid)?;
-        if name.starts_with("share.") {
+        if !name.starts_with("consumer.") {
             image
                 .allow_share_groups()
                 .map_err(|why| invalid(why.to_string()))?;

@@ -32,6 +32,7 @@ pub(crate) mod consumer_group_describe;
 mod consumer_group_heartbeat;
 pub(crate) mod create_partitions;
 pub(crate) mod create_topics;
+mod dead_letter_config;
 pub(crate) mod delete_groups;
 pub(crate) mod delete_records;
 mod delete_share_group_offsets;

@@ -68,6 +68,7 @@ const ENTRIES_MAX: [(usize, &[&str]); 2] = [
         &[
             "client_settings",
             "names",
+            "records",
             "remove_headers",
             "replicas",
             "reset",

@@ -136,6 +136,7 @@ impl Service {
                 end_offset: end,
                 lag: end.map(|end| (end - committed.offset).max(0)),
                 metadata: committed.metadata,
+                share: None,
             }
         });
         Ok(offsets.collect())
@@ -503,6 +504,15 @@ impl GroupService for Service {
         let caller = caller_of(&request);
         let reset = |request| self.clone().reset(caller, request);
         self.reset.respond(request, |r| &r.request_id, reset).await
+    }
+
+    async fn redrive_records(
+        &self,
+        request: Request<pb::RedriveRecordsRequest>,
+    ) -> Result<Response<pb::RedriveRecordsResponse>, Status> {
+        share_group::redrive(&self.broker, request.get_ref())
+            .await
+            .map(Response::new)
     }
 
     async fn delete_group(

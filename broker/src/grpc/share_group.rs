@@ -1,10 +1,11 @@
-//! Describes a share group for `GroupService`.
+//! The parts of share groups in `GroupService`.
 
+use delivery::Redriven;
 use proto::admin::v1 as pb;
 use tonic::Status;
 
-use super::kafka::error_status;
-use crate::Broker;
+use super::{conversions, errors::invalid, kafka::error_status, lookup};
+use crate::{Broker, api::error_code::Kafka};
 
 /// Kafka's name of the type of these groups.
 pub(super) const KIND: &str = "share";
@@ -43,6 +44,13 @@ pub(super) async fn describe(broker: &Broker, id: &str) -> Result<pb::Group, Sta
             end_offset: at.end,
             lag: at.lag,
             metadata: String::new(),
+            share: Some(pb::ShareProgress {
+                oldest_failed_tries: at.failures.into(),
+                waiting_records: at.parked.waiting,
+                next_try_time: at.parked.next_try.map(conversions::timestamp),
+                unsent_dead_letters: at.parked.given_up,
+                problem: at.parked.problem.unwrap_or_default(),
+            }),
         })
     });
     Ok(pb::Group {
@@ -51,5 +59,43 @@ pub(super) async fn describe(broker: &Broker, id: &str) -> Result<pb::Group, Sta
         members: members.collect(),
         offsets: offsets.collect(),
         ..pb::Group::default()
+    })
+}
+
+/// Delivers finished records of a partition that this node leads to a group again.
+pub(super) async fn redrive(
+    broker: &Broker,
+    request: &pb::RedriveRecordsRequest,
+) -> Result<pb::RedriveRecordsResponse, Status> {
+    let topic_id = request
+        .topic_id
+        .parse::<uuid::Uuid>()
+        .map_err(|_| invalid("topic_id", "must be a UUID"))?;
+    let source = lookup::partition(broker, &request.topic, request.partition)?;
+    let records: Vec<_> = request
+        .records
+        .iter()
+        .map(|at| (at.offset, at.leader_epoch))
+        .collect();
+    let results = if source.key.topic == topic_id {
+        broker
+            .shares
+            .redrive(&request.group_id, &source, &records)
+            .await
+            .map_err(|code| {
+                let why = "the share group does not exist, or has not fetched from this partition";
+                error_status(code, (code == Kafka::GroupIdNotFound).then_some(why))
+            })?
+    } else {
+        vec![Redriven::Removed; records.len()]
+    };
+    let results = results.into_iter().map(|result| match result {
+        Redriven::Done => pb::RedriveResult::Redriven,
+        Redriven::Unfinished => pb::RedriveResult::Unfinished,
+        Redriven::Removed => pb::RedriveResult::Removed,
+        Redriven::TooMany => pb::RedriveResult::TooMany,
+    });
+    Ok(pb::RedriveRecordsResponse {
+        results: results.map(Into::into).collect(),
     })
 }

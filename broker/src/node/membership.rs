@@ -151,7 +151,9 @@ pub(super) fn set_call_handler(member: Option<&Arc<ClusterMember>>, broker: &Arc
                 Kind::Report => report::answer(broker, &payload).await,
                 Kind::ReplayJob => broker.replay_jobs.answer(payload).await,
                 Kind::ShareState => broker.share_state.answer(&payload).await,
-                Kind::VisibleEnds => delivery::answer_visible_ends(&broker.registry, &payload),
+                Kind::VisibleEnds => broker.share_state.answer_visible_ends(&payload),
+                Kind::ParkingGroups => broker.shares.context.answer_parking_groups().await,
+                Kind::DeadLetters => broker.shares.context.answer_dead_letters(&payload).await,
                 _ => transactional::answer_node(&broker, &payload).await,
             }
         }

@@ -11,6 +11,7 @@ mod membership;
 mod open;
 mod serve;
 mod shared;
+mod shares;
 mod tasks;
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
@@ -21,13 +22,13 @@ use coordinators::{
     group::Groups,
     transaction::{self, Transactions},
 };
-use delivery::{Sessions, SharePartitions, StateStore};
+use delivery::{DeliveryContext, Sessions};
 use jobs::{
     forward::{ForwardJobs, NodeAddresses},
     replay::job::{self, ReplayJobs},
 };
 use kafka_compat::error_log::ErrorLog;
-use metadata::{CONSUMER_OFFSETS, Metadata, SHARE_GROUP_STATE, TRANSACTION_STATE};
+use metadata::{CONSUMER_OFFSETS, Metadata, TRANSACTION_STATE};
 use partition::{
     BUSY_LOG_BYTES, Registry, UNSYNCED_BYTES,
     background::{compaction, message_ids, scrub},
@@ -137,10 +138,12 @@ impl Node {
             config: live.clone(),
         };
         let (transactions, replay_jobs) = start_jobs(&context, &clock, &mut tasks, &stopped);
-        let (share_state, share_sessions) = start_shares(&context, &clock, &mut tasks, &stopped);
+        let auth = Arc::new(Auth::new(&config, listeners, metrics.security()));
+        let host = shares::ShareHost::new(&clock, member.clone(), &auth, &metadata);
+        let shares = host.start(&context, &metrics, &mut tasks, &stopped);
         let broker = Arc::new(Broker {
             node_id: config.node_id,
-            auth: Arc::new(Auth::new(&config, listeners, metrics.security())),
+            auth,
             log_dir: log_dir.display().to_string(),
             config: live.clone(),
             loggers,
@@ -152,8 +155,9 @@ impl Node {
             registry: Arc::clone(&registry),
             groups: groups.clone(),
             fire,
-            share_state,
-            share_sessions,
+            share_state: shares.context.store.clone(),
+            share_sessions: Sessions::new(Arc::clone(&shares)),
+            shares,
             transactions,
             producer_ids: context.producer_ids,
             clock,
@@ -171,12 +175,8 @@ impl Node {
         let run_workers = broker.forward_jobs.clone().run(addresses, stopped.clone());
         tasks.spawn("running forward jobs", run_workers);
         maintain(&mut tasks, &broker, &stopped);
-        let follow = follow::run(
-            Arc::clone(&registry),
-            metadata.clone(),
-            live,
-            replicas.clone(),
-        );
+        let partitions = Arc::clone(&registry);
+        let follow = follow::run(partitions, metadata.clone(), live, replicas.clone());
         let reconcile = tokio::spawn(tasks.failed().watch("opening partitions", follow));
         membership::take_part(&broker, &data_dir, &mut tasks, stopped);
         Ok(Self {
@@ -246,24 +246,6 @@ fn start_jobs(
     let run_jobs = replay_jobs.clone().run();
     tasks.spawn("running replay jobs", run_jobs);
     (transactions, replay_jobs)
-}
-
-/// Starts to store the progress of share groups, and to serve their members.
-fn start_shares(
-    context: &transaction::TransactionContext,
-    clock: &Arc<dyn Clock>,
-    tasks: &mut Tasks,
-    stopped: &CancellationToken,
-) -> (StateStore, Arc<Sessions>) {
-    let store = StateStore::new(CoordinatorOptions {
-        topic: SHARE_GROUP_STATE,
-        metadata: context.metadata.clone(),
-        registry: Arc::clone(&context.registry),
-        clock: Arc::clone(clock),
-    });
-    tasks.spawn("storing share groups", store.clone().run(stopped.clone()));
-    let partitions = SharePartitions::new(store.clone(), context.config.clone(), stopped.clone());
-    (store, Sessions::new(partitions))
 }
 
 /// Creates the coordinator of consumer groups. It loads the groups later.
@@ -350,6 +332,7 @@ fn maintain(tasks: &mut Tasks, broker: &Broker, stopped: &CancellationToken) {
         registry(),
         live.clone(),
         broker.forward_jobs.clone(),
+        Arc::clone(&broker.shares.context),
         stopped(),
     );
     tasks.spawn("applying retention", retention);
@@ -406,6 +389,7 @@ async fn retention(
     registry: Arc<Registry>,
     config: LiveConfig,
     forward_jobs: ForwardJobs,
+    shares: Arc<DeliveryContext>,
     stopped: CancellationToken,
 ) {
     let mut looked = Instant::now();
@@ -416,15 +400,17 @@ async fn retention(
             () = stopped.cancelled() => return,
             () = tokio::time::sleep(every.min(DELETION_INTERVAL)) => {}
         }
-        let look = looked.elapsed() >= every;
-        if look {
+        let mut by_shares = None;
+        if looked.elapsed() >= every {
             looked = Instant::now();
+            by_shares = stopped.run_until_cancelled(shares.needed()).await;
         }
         let (registry, forward_jobs) = (Arc::clone(&registry), forward_jobs.clone());
         let task = move || {
             registry.free_preallocated();
-            if look {
-                registry.retain(&forward_jobs.needed());
+            if let Some(by_shares) = by_shares {
+                let by_jobs = forward_jobs.needed();
+                registry.retain(&|partition| [by_jobs(partition), by_shares(partition)]);
             } else {
                 registry.reap();
             }

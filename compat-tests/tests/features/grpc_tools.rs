@@ -534,6 +534,10 @@ async fn groups(caller: &Caller<'_>) {
     assert_eq!(again, reset, "a repeated request");
     let response = caller.ask("GroupService/GetGroup", id.clone());
     assert_eq!(response["group"]["lag"], "3", "{response}");
+    let other_id = "00000000-0000-0000-0000-000000000001";
+    let old = json!({"groupId": "readers", "topic": "read", "topicId": other_id, "records": [{}]});
+    let redriven = caller.ask("GroupService/RedriveRecords", old);
+    assert_eq!(redriven["results"][0], "REDRIVE_RESULT_REMOVED");
     caller.ask("GroupService/DeleteGroup", id.clone());
     caller.refused("GroupService/GetGroup", id, "GROUP_ID_NOT_FOUND");
 }

@@ -4,8 +4,8 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use storage::{
-    batch::BatchView,
-    record::{Record, RecordIter},
+    batch::{BatchHeader, BatchView, build_batch},
+    record::{Record, RecordIter, RecordRef},
 };
 
 use super::PLAIN_BYTES_MAX;
@@ -13,6 +13,9 @@ use crate::{
     compress::{self, CompressError},
     walk::{self, Stop},
 };
+
+/// The largest decompressed batch that is cut. The work must not hold up a thread.
+const CUT_BYTES_MAX: usize = 4 << 20;
 
 /// The error for a stored batch whose records cannot be decoded.
 #[derive(Debug, thiserror::Error)]
@@ -87,6 +90,24 @@ pub fn offsets(batch: &BatchView) -> Result<Vec<Range<i64>>, Unreadable> {
         walked.map_err(|_| Unreadable(span.start))?;
     }
     Ok(ranges)
+}
+
+/// Returns a stored batch with only the records at these ascending offsets; `None` if that saves nothing.
+pub fn cut<'a>(batch: &BatchView, offsets: impl Iterator<Item = &'a Range<i64>>) -> Option<Bytes> {
+    let plain = plain_within(batch, CUT_BYTES_MAX).ok()??;
+    let (mut records, mut kept, mut records_count) =
+        (RecordRef::all(&plain).map_while(Result::ok), Vec::new(), 0);
+    for offset in offsets.cloned().flatten() {
+        let record = records
+            .find(|record| batch.header.base_offset + i64::from(record.offset_delta) == offset)?;
+        kept.extend_from_slice(record.encoded);
+        records_count += 1;
+    }
+    let header = BatchHeader {
+        records_count,
+        ..batch.header.with_compression(0)
+    };
+    (kept.len() < batch.records().len()).then(|| build_batch(header, &kept))
 }
 
 /// Decompresses the records of a stored batch.

@@ -105,7 +105,9 @@ impl Handler for ClusterMember {
             | Kind::ReplayJob
             | Kind::Report
             | Kind::ShareState
-            | Kind::VisibleEnds => {
+            | Kind::VisibleEnds
+            | Kind::ParkingGroups
+            | Kind::DeadLetters => {
                 let handler = self.calls.get();
                 handler.ok_or("this node is starting")?(kind, payload).await
             }

@@ -7,20 +7,16 @@ use std::{
 
 use futures::future::join_all;
 use kafka_compat::protocol::error::ResponseError as Kafka;
-use metadata::{
-    SHARE_GROUP_STATE,
-    peers::{Kind, Payload},
-};
-use partition::{Registry, Slot};
+use metadata::peers::{Kind, Payload};
 use storage::units::PartitionKey;
 
-use crate::state::{Operation, Progress, StateStore, encode};
+use crate::state::{ParkedSummary, StateStore, encode};
 
 /// The offsets that consumers can read, by partition.
 type Visible = BTreeMap<PartitionKey, Range<i64>>;
 
 /// How far a group is in a partition.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct PartitionLag {
     /// The first unfinished offset; `None` before the first fetch.
     pub start: Option<i64>,
@@ -30,20 +26,17 @@ pub struct PartitionLag {
     pub lag: Option<i64>,
     /// The visible end; `None` if no leader responds.
     pub end: Option<i64>,
+    /// The failed tries of the first unfinished record.
+    pub failures: i16,
+    /// The parked records.
+    pub parked: ParkedSummary,
 }
 
 impl StateStore {
     /// Returns how far a group is in each of its partitions.
     pub async fn lag(&self, group: &str) -> Result<BTreeMap<PartitionKey, PartitionLag>, Kafka> {
         let image = self.metadata.image();
-        if image
-            .topics
-            .get(SHARE_GROUP_STATE)
-            .is_none_or(|topic| !topic.internal)
-        {
-            return Ok(BTreeMap::new());
-        }
-        let states = self.call(group, &Operation::Describe).await?;
+        let states = self.states(group).await?;
         let keys: Vec<_> = states.keys().copied().collect();
         let mut others: BTreeSet<_> = keys
             .iter()
@@ -53,12 +46,14 @@ impl StateStore {
         let calls = others
             .iter()
             .map(|node| self.call_node::<Visible>(*node, Kind::VisibleEnds, &keys));
-        let mut logs = visible(&self.registry, &keys);
+        let mut logs = self.visible(&keys);
         logs.extend(join_all(calls).await.into_iter().flatten().flatten());
         let lags = states.into_iter().map(|(key, state)| {
             let progress = state.progress.as_ref();
             let lag = PartitionLag {
-                start: progress.map(Progress::start),
+                start: progress.map(|at| at.oldest().0),
+                failures: progress.map_or(0, |at| at.oldest().1),
+                parked: progress.map(|at| at.parked.clone()).unwrap_or_default(),
                 leader_epoch: state.leader_epoch,
                 end: logs.get(&key).map(|log| log.end),
                 lag: progress
@@ -69,21 +64,21 @@ impl StateStore {
         });
         Ok(lags.collect())
     }
-}
 
-/// Answers another node's call for the offsets of the partitions that this node leads.
-pub fn answer_visible_ends(registry: &Registry, payload: &[u8]) -> Result<Payload, String> {
-    let keys = postcard::from_bytes::<Vec<PartitionKey>>(payload);
-    encode(&visible(registry, &keys.map_err(|e| e.to_string())?))
-}
+    /// Answers another node's call for the offsets of the partitions that this node leads.
+    pub fn answer_visible_ends(&self, payload: &[u8]) -> Result<Payload, String> {
+        let keys = postcard::from_bytes::<Vec<PartitionKey>>(payload);
+        encode(&self.visible(&keys.map_err(|e| e.to_string())?))
+    }
 
-fn visible(registry: &Registry, keys: &[PartitionKey]) -> Visible {
-    let led = keys.iter().filter_map(|key| match registry.get(*key)? {
-        Slot::Online(partition) if partition.leads() && partition.knows_committed() => {
-            let offsets = partition.offsets();
+    fn visible(&self, keys: &[PartitionKey]) -> Visible {
+        let led = keys.iter().filter_map(|key| {
+            let offsets = self
+                .led(*key)
+                .filter(|led| led.knows_committed())?
+                .offsets();
             Some((*key, offsets.log_start.0..offsets.visible_end.0))
-        }
-        _ => None,
-    });
-    led.collect()
+        });
+        led.collect()
+    }
 }

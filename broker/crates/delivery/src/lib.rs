@@ -1,26 +1,34 @@
-//! Gives each record of a topic to one member of a share group (KIP-932), until it is accepted or given up. See `docs/delivery.md` and ADR 18.
+//! Gives each record of a topic to one member of a share group (KIP-932), until it is accepted or given up. See `docs/delivery.md` and ADRs 18 and 19.
 //!
 //! ```text
 //! ShareFetch, ShareAcknowledge ──> Session ──> SharePartition, on the leader of the partition
 //!                                               ├─ window/   decides who has which record
 //!                                               ├─ reader    finds the records in the log
+//!                                               ├─ dead_letters/ ──> leader of the dead-letter topic, on any node
 //!                                               └─ writer ──> StateStore ──> shard of the group in `__share_group_state`, on any node
 //! ```
 //! Locks are only in memory. An acknowledgement is answered when its effect is committed. The members of a group are in `coordinators`.
 
 mod acknowledgement;
+mod census;
+mod context;
+mod dead_letters;
 mod lag;
+mod parking_groups;
 mod partitions;
 mod reader;
+mod redrive;
 mod sessions;
 mod share_partition;
 mod state;
 mod window;
 mod writer;
 
-pub use lag::{PartitionLag, answer_visible_ends};
+pub use context::{DeliveryContext, Host};
+pub use dead_letters::{DEAD_LETTER_OWNER, check_dead_letter_topic};
+pub use lag::PartitionLag;
 pub use partitions::SharePartitions;
 pub use sessions::{Session, Sessions};
 pub use share_partition::{Acquired, Fetched, PendingCommit};
-pub use state::{StateChange, StateStore};
-pub use window::Budget;
+pub use state::{ParkedSummary, StateChange, StateStore};
+pub use window::{Budget, Redriven};

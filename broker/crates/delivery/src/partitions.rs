@@ -1,16 +1,20 @@
-//! The share partitions of this node. The first fetch loads one, and it is dropped when no session uses it.
+//! The share partitions of this node. The first fetch loads one, and it is dropped when no session uses it and its dead letters are sent.
 
-use std::{collections::HashMap, sync::Arc};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use kafka_compat::protocol::error::ResponseError as Kafka;
 use parking_lot::Mutex;
 use partition::Partition;
-use settings::{LiveConfig, share_groups::ShareGroupConfig};
 use storage::{blocking, units::PartitionKey};
-use tokio_util::sync::CancellationToken;
+use tokio::time::sleep;
 
-use crate::{share_partition::SharePartition, state::StateStore, window::Holder, writer::Writer};
+use crate::{
+    context::DeliveryContext, dead_letters::Sender, share_partition::SharePartition,
+    window::Holder, writer::Writer,
+};
 
+/// How often a node looks for dead letters that an earlier leader has not sent.
+const RESUME_INTERVAL: Duration = Duration::from_secs(5);
 /// The references to a share partition that no session uses: those of the map and of the writer.
 const OWN_REFERENCES: usize = 2;
 
@@ -19,30 +23,35 @@ type ByPartition = HashMap<PartitionKey, Arc<SharePartition>>;
 /// The share partitions of this node.
 #[derive(Debug)]
 pub struct SharePartitions {
-    store: StateStore,
-    config: LiveConfig,
-    stopped: CancellationToken,
+    /// The parts of the node that they use.
+    pub context: Arc<DeliveryContext>,
     by_group: Mutex<HashMap<Arc<str>, ByPartition>>,
 }
 
 impl SharePartitions {
     /// Returns an empty list.
-    pub fn new(store: StateStore, config: LiveConfig, stopped: CancellationToken) -> Arc<Self> {
+    pub fn new(context: DeliveryContext) -> Arc<Self> {
         Arc::new(Self {
-            store,
-            config,
-            stopped,
+            context: Arc::new(context),
             by_group: Mutex::default(),
         })
     }
 
-    /// Returns the current settings of a group.
-    pub(crate) fn config_of(&self, group: &str) -> ShareGroupConfig {
-        self.config
-            .get()
-            .groups
-            .share
-            .of_group(self.store.metadata.image().group_configs.get(group))
+    /// Loads the share partitions that have dead letters to send, until the node stops.
+    pub async fn resume_dead_letters(self: Arc<Self>) {
+        let next = || async {
+            sleep(RESUME_INTERVAL).await;
+            self.context.parking_groups().await
+        };
+        while let Some((groups, _)) = self.context.stopped.run_until_cancelled(next()).await {
+            for group in groups {
+                if let Some(id) = group.with_dead_letters
+                    && let Some(source) = self.context.store.led(group.key)
+                {
+                    self.open(&id.into(), &source);
+                }
+            }
+        }
     }
 
     /// Returns a share partition of the current leader epoch.
@@ -65,7 +74,11 @@ impl SharePartitions {
         {
             return Arc::clone(share);
         }
-        let share = Arc::new(SharePartition::new(Arc::clone(group), source));
+        let share = Arc::new(SharePartition::new(
+            Arc::clone(&self.context),
+            Arc::clone(group),
+            source,
+        ));
         of_group.insert(source.key, Arc::clone(&share));
         tokio::spawn(Arc::clone(self).run(Arc::clone(&share)));
         share
@@ -74,10 +87,11 @@ impl SharePartitions {
     /// Takes all locks from a holder. Its tries count only if it `has_failed`, and not because the node stops.
     pub(crate) fn release_all(&self, group: &str, holder: Holder, has_failed: bool) {
         let of_group = self.by_group.lock().get(group).cloned().unwrap_or_default();
-        let counts =
-            has_failed && !self.stopped.is_cancelled() && self.store.registry.lease().is_valid();
+        let counts = has_failed
+            && !self.context.stopped.is_cancelled()
+            && self.context.store.registry.lease().is_valid();
         for share in of_group.values().filter(|share| share.source().is_some()) {
-            share.with_window(self.config_of(group), |window, rules| {
+            share.with_window(share.config(), |window, rules| {
                 window.release_all(holder, counts, rules);
             });
         }
@@ -86,11 +100,21 @@ impl SharePartitions {
     async fn run(self: Arc<Self>, share: Arc<SharePartition>) {
         let writer = Writer {
             share: &share,
-            store: &self.store,
-            config: &|| self.config_of(&share.group),
+
             is_used: &|| Arc::strong_count(&share) > OWN_REFERENCES,
         };
-        let ended = match self.stopped.run_until_cancelled(writer.run()).await {
+        let work = async {
+            tokio::select! {
+                ended = writer.run() => ended,
+                never = Sender::new(&share).run() => match never {},
+            }
+        };
+        let ended = match self
+            .context
+            .stopped
+            .run_until_cancelled(Box::pin(work))
+            .await
+        {
             Some(Ok(())) => Kafka::FencedStateEpoch,
             Some(Err(code)) => code,
             None => Kafka::NotLeaderOrFollower,

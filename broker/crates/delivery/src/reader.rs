@@ -26,7 +26,7 @@ pub(crate) struct Found {
     pub(crate) offsets: Range<i64>,
     /// The offsets of the records that the group gets.
     pub(crate) records: Vec<Range<i64>>,
-    pub(crate) bytes: Bytes,
+    pub(crate) batch: Option<BatchView>,
 }
 
 /// Reads batches in the order of their offsets.
@@ -38,22 +38,32 @@ pub(crate) struct Reader<'a> {
     buffer: Bytes,
     /// The transactions in the buffer whose records the group does not get.
     aborted: Vec<AbortedTransaction>,
-    total_bytes: usize,
+    bytes_left: usize,
 }
 
 impl<'a> Reader<'a> {
+    /// Returns the reader of one fetch.
     pub(crate) fn new(partition: &'a Partition, config: &ShareGroupConfig) -> Self {
         Self {
-            partition,
             upto: if config.reads_committed {
                 ReadUpTo::Stable
             } else {
                 ReadUpTo::Visible
             },
+            bytes_left: TOTAL_BYTES_MAX,
+            ..Self::of_all(partition)
+        }
+    }
+
+    /// Returns a reader of all visible records.
+    pub(crate) fn of_all(partition: &'a Partition) -> Self {
+        Self {
+            partition,
+            upto: ReadUpTo::Visible,
             offsets: partition.offsets(),
             buffer: Bytes::new(),
             aborted: Vec::new(),
-            total_bytes: 0,
+            bytes_left: usize::MAX,
         }
     }
 
@@ -108,7 +118,7 @@ impl<'a> Reader<'a> {
         if from < start {
             return nothing_until(start);
         }
-        if from >= end || self.total_bytes > TOTAL_BYTES_MAX {
+        if from >= end || self.bytes_left == 0 {
             return Ok(None);
         }
         if let Some(found) = self.buffered(from)? {
@@ -141,7 +151,7 @@ impl<'a> Reader<'a> {
             self.aborted = log.aborted_transactions(Offset(from), read.end);
         }
         self.buffer = read.to_bytes().map_err(ReadError::Io)?;
-        self.total_bytes += read.bytes;
+        self.bytes_left = self.bytes_left.saturating_sub(read.bytes);
         Ok(())
     }
 
@@ -177,7 +187,7 @@ impl<'a> Reader<'a> {
             return Ok(Some(Found {
                 offsets: header.base_offset..header.last_offset() + 1,
                 records,
-                bytes: batch.bytes,
+                batch: Some(batch),
             }));
         }
         Ok(None)

@@ -173,7 +173,7 @@ fn key_of(request: &ShareRequest) -> MemberKey {
 impl Session {
     /// Returns the current settings of the group.
     pub fn config(&self) -> ShareGroupConfig {
-        self.partitions.config_of(&self.key.0)
+        self.partitions.context.config_of(&self.key.0)
     }
 
     /// Adds and removes the partitions that a ShareFetch request names. Returns all of them.

@@ -11,7 +11,7 @@ use futures::{
     FutureExt,
     future::{BoxFuture, select},
 };
-use kafka_compat::protocol::error::ResponseError as Kafka;
+use kafka_compat::{protocol::error::ResponseError as Kafka, records};
 use parking_lot::Mutex;
 use partition::Partition;
 use settings::share_groups::ShareGroupConfig;
@@ -26,6 +26,7 @@ use tokio::{
 
 use crate::{
     acknowledgement::Ack,
+    context::DeliveryContext,
     reader::Reader,
     window::{Budget, Holder, Rules, Window},
 };
@@ -88,7 +89,9 @@ impl PendingCommit {
 
 #[derive(Debug)]
 pub(crate) struct SharePartition {
+    pub(crate) context: Arc<DeliveryContext>,
     pub(crate) group: Arc<str>,
+    pub(crate) topic: Arc<str>,
     pub(crate) key: PartitionKey,
     pub(crate) epoch: LeaderEpoch,
     /// An idle session must not keep the files of a deleted partition open.
@@ -103,8 +106,14 @@ pub(crate) struct SharePartition {
 }
 
 impl SharePartition {
-    pub(crate) fn new(group: Arc<str>, source: &Arc<Partition>) -> Self {
+    pub(crate) fn new(
+        context: Arc<DeliveryContext>,
+        group: Arc<str>,
+        source: &Arc<Partition>,
+    ) -> Self {
         Self {
+            context,
+            topic: Arc::clone(&source.topic),
             group,
             key: source.key,
             epoch: source.leader_epoch(),
@@ -126,7 +135,21 @@ impl SharePartition {
             .then_some(source)
     }
 
-    /// Ends expired locks, and calls `work` with the window, if it is loaded. Wakes the writer if it has more to do then.
+    /// Returns the current settings of the group.
+    pub(crate) fn config(&self) -> ShareGroupConfig {
+        self.context.config_of(&self.group)
+    }
+
+    /// Returns the commit of a version of the window.
+    pub(crate) fn commit_of(&self, version: u64) -> PendingCommit {
+        PendingCommit {
+            version,
+            stored: self.stored.subscribe(),
+            deadline: Instant::now() + COMMIT_TIMEOUT,
+        }
+    }
+
+    /// Ends the locks and waits that are over, and calls `work` with the window, if it is loaded. Wakes the writer if it has more to do then.
     pub(crate) fn with_window<R>(
         &self,
         config: ShareGroupConfig,
@@ -137,11 +160,17 @@ impl SharePartition {
         let rules = Rules {
             config,
             now: i64::try_from(self.created.elapsed().as_millis()).ok()?,
+            wall: self.context.host.now().0,
+            due: self.context.host.delivery_time().0,
         };
-        let expiry = window.next_expiry().unwrap_or(i64::MAX);
+        let deadline = window.next_deadline(&rules);
         window.expire(&rules);
+        if window.offer_due(&rules) {
+            // This wakes the fetches that wait.
+            self.stored.send_modify(|_| {});
+        }
         let result = work(window, &rules);
-        if window.has_changes() || window.next_expiry().is_some_and(|next| next < expiry) {
+        if window.has_changes() || window.next_deadline(&rules) < deadline {
             self.changed.notify_one();
         }
         Some(result)
@@ -157,11 +186,7 @@ impl SharePartition {
         let version = self.with_window(config, |window, rules| {
             window.acknowledge(holder, acks, rules)
         })?;
-        Some(version.map(|version| PendingCommit {
-            version,
-            stored: self.stored.subscribe(),
-            deadline: Instant::now() + COMMIT_TIMEOUT,
-        }))
+        Some(version.map(|version| self.commit_of(version)))
     }
 
     /// Returns how many bytes a fetch could get, up to `max`.
@@ -214,14 +239,23 @@ impl Acquired {
         while budget.records > 0
             && let Some(from) = window.next_wanted(next, rules)
             && let Some(found) = reader.next(from)?
-            && (found.bytes.len() <= budget.bytes || !budget.is_used)
+            && (found
+                .batch
+                .as_ref()
+                .is_none_or(|batch| batch.bytes.len() <= budget.bytes)
+                || !budget.is_used)
         {
             next = found.offsets.end;
             window.observe(from..next, &found.records, rules);
             let ranges = window.acquire(found.offsets, holder, budget, rules);
-            if !ranges.is_empty() {
-                self.batches.extend_from_slice(&found.bytes);
-                budget.bytes = budget.bytes.saturating_sub(found.bytes.len());
+            if let Some(batch) = found.batch.filter(|_| !ranges.is_empty()) {
+                // A retry must not bring its whole batch along.
+                let is_retry = ranges.iter().all(|(_, count)| *count > 1);
+                let cut = is_retry
+                    .then(|| records::cut(&batch, ranges.iter().map(|(offsets, _)| offsets)));
+                let bytes = cut.flatten().unwrap_or(batch.bytes);
+                self.batches.extend_from_slice(&bytes);
+                budget.bytes = budget.bytes.saturating_sub(bytes.len());
             }
             for (offsets, count) in ranges {
                 match self.ranges.last_mut() {

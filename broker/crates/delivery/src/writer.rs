@@ -1,30 +1,26 @@
-//! The task of a share partition: it loads the window, stores its changes with one write at a time, and ends expired locks.
+//! The task of a share partition: it loads the window, stores its changes with one write at a time, and ends locks and waits.
 
 use std::time::Duration;
 
 use kafka_compat::protocol::error::ResponseError as Kafka;
-use settings::share_groups::ShareGroupConfig;
 use storage::blocking;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::{
     reader::Reader,
     share_partition::SharePartition,
-    state::{LogHistory, Operation, Progress, Snapshot, StateStore},
+    state::{LogHistory, Operation, Pages, Progress, Response, Snapshot},
     window::Window,
 };
 
 /// The first pause before a call is repeated. Each further one is twice as long.
-const RETRY_AFTER: Duration = Duration::from_millis(50);
-const RETRY_AFTER_MAX: Duration = Duration::from_secs(1);
+pub(crate) const RETRY_AFTER: Duration = Duration::from_millis(50);
+pub(crate) const RETRY_AFTER_MAX: Duration = Duration::from_secs(1);
 /// After this time without a write, the writer checks whether the window is still used, and whether a user has reset it.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(crate) struct Writer<'a> {
     pub(crate) share: &'a SharePartition,
-    pub(crate) store: &'a StateStore,
-    /// Returns the current settings of the group.
-    pub(crate) config: &'a (dyn Fn() -> ShareGroupConfig + Sync),
     /// Returns whether a session fetches from the partition.
     pub(crate) is_used: &'a (dyn Fn() -> bool + Sync),
 }
@@ -33,31 +29,34 @@ impl Writer<'_> {
     /// Runs until the window is not used any more. Fails if it cannot be loaded, or is fenced.
     pub(crate) async fn run(&self) -> Result<(), Kafka> {
         let share = self.share;
-        let mut snapshot = self.load().await?;
-        *share.window.lock() = snapshot.progress.clone().map(Window::new);
-        share.stored.send_modify(|_| {});
+        let (mut snapshot, window) = self.load().await?;
+        *share.window.lock() = Some(window);
+        share.stored.send_modify(|stored| stored.version = 1);
         let mut check_at = Instant::now() + CHECK_INTERVAL;
-        while let Some((changes, expiry)) = share.with_window((self.config)(), |window, _| {
-            (window.uncommitted(), window.next_expiry())
-        }) {
-            if let Some((version, progress)) = changes {
+        while let Some((changes, deadline, is_busy)) =
+            share.with_window(share.config(), |window, rules| {
+                (
+                    window.uncommitted(),
+                    window.next_deadline(rules),
+                    window.has_locks() || window.has_dead_letters(),
+                )
+            })
+        {
+            if let Some((version, progress, pages)) = changes {
                 // The shard only checks a write whose number it has.
-                snapshot.number += i64::from(snapshot.progress.as_ref() != Some(&progress));
+                snapshot.number +=
+                    i64::from(!pages.is_empty() || snapshot.progress.as_ref() != Some(&progress));
                 snapshot.progress = Some(progress);
-                self.write(&snapshot).await?;
-                share.with_window((self.config)(), |window, _| window.on_commit(version));
+                self.write(&snapshot, pages).await?;
+                share.with_window(share.config(), |window, _| self.on_commit(window, version));
                 share.stored.send_modify(|stored| stored.version = version);
             } else if Instant::now() < check_at {
-                let expiry =
-                    expiry.map(|ms| share.created + Duration::from_millis(ms.unsigned_abs()));
-                let _woken = timeout_at(
-                    expiry.unwrap_or(check_at).min(check_at),
-                    share.changed.notified(),
-                )
-                .await;
+                let wake_after =
+                    Duration::from_millis(deadline.unsigned_abs()).min(check_at - share.created);
+                let _woken = timeout_at(share.created + wake_after, share.changed.notified()).await;
                 continue;
-            } else if share.source().is_some() && (expiry.is_some() || (self.is_used)()) {
-                self.write(&snapshot).await?;
+            } else if share.source().is_some() && (is_busy || (self.is_used)()) {
+                self.write(&snapshot, Pages::new()).await?;
             } else {
                 break;
             }
@@ -66,8 +65,19 @@ impl Writer<'_> {
         Ok(())
     }
 
+    fn on_commit(&self, window: &mut Window, version: u64) {
+        window.on_commit(version);
+        let (counts, metrics) = (
+            std::mem::take(&mut window.counts),
+            self.share.context.metrics.shares(),
+        );
+        metrics.accepted.inc_by(counts.accepted);
+        metrics.failed_tries.inc_by(counts.failed_tries);
+        metrics.given_up.inc_by(counts.given_up);
+    }
+
     /// Fences earlier leaders, fits the progress to this log, and commits it. No record is handed out before.
-    async fn load(&self) -> Result<Snapshot, Kafka> {
+    async fn load(&self) -> Result<(Snapshot, Window), Kafka> {
         let source = self.share.source().ok_or(Kafka::NotLeaderOrFollower)?;
         let began_at = source.began_at();
         source
@@ -75,23 +85,34 @@ impl Writer<'_> {
             .await
             .map_err(|_| Kafka::NotLeaderOrFollower)?;
         // Records that arrive during the load are behind the start of a group that begins at the latest.
-        let config = (self.config)();
+        let config = self.share.config();
         let reader = Reader::new(&source, &config);
-        let loaded = self
+        let mut loaded = self
             .call(&Operation::Load(self.share.key, self.share.epoch.0))
             .await?;
-        let mut snapshot = loaded.ok_or(Kafka::UnknownTopicOrPartition)?;
+        let mut snapshot = loaded
+            .states
+            .remove(&self.share.key)
+            .ok_or(Kafka::UnknownTopicOrPartition)?;
         let history = LogHistory::of(&source);
-        if let Some(progress) = &mut snapshot.progress {
+        let progress = if let Some(mut progress) = snapshot.progress.take() {
             // A user can set an offset behind the end.
             let end = snapshot.history.diverges_at(&history, began_at.0);
             progress.truncate(end.unwrap_or(source.offsets().visible_end.0));
+            progress
         } else {
-            let now = self.store.registry.now();
-            snapshot.progress = Some(Progress::at(blocking::run_in_place(|| {
+            let now = self.share.context.store.registry.now();
+            Progress::at(blocking::run_in_place(|| {
                 reader.first_offset(config.offset_reset, now)
-            })?));
-        }
+            })?)
+        };
+        let pages = if progress.parked.first.is_some() {
+            self.read_pages().await?
+        } else {
+            Pages::new()
+        };
+        let mut window =
+            blocking::run_in_place(|| Window::new(progress, pages)).ok_or(Kafka::CorruptMessage)?;
         // The log of a leader that is deposed must not shorten the progress.
         source
             .confirmed(source.request_confirmation())
@@ -100,27 +121,59 @@ impl Writer<'_> {
         self.share.source().ok_or(Kafka::NotLeaderOrFollower)?;
         snapshot.history = history.latest();
         snapshot.number += 1;
-        self.write(&snapshot).await?;
-        Ok(snapshot)
+        if let Some((version, progress, pages)) = window.uncommitted() {
+            snapshot.progress = Some(progress);
+            self.write(&snapshot, pages).await?;
+            window.on_commit(version);
+        }
+        Ok((snapshot, window))
     }
 
-    async fn write(&self, snapshot: &Snapshot) -> Result<(), Kafka> {
-        self.call(&Operation::Write(self.share.key, snapshot.clone()))
-            .await
-            .map(drop)
+    /// Reads all pages. If they change meanwhile, the next write is fenced.
+    async fn read_pages(&self) -> Result<Pages, Kafka> {
+        let mut pages = Pages::new();
+        while let Some(from) = pages
+            .last_key_value()
+            .map_or(Some(0), |(last, _)| last.checked_add(1))
+        {
+            let part = self
+                .call(&Operation::ReadPages(self.share.key, from))
+                .await?
+                .pages;
+            if part.is_empty() {
+                break;
+            }
+            pages.extend(part);
+        }
+        Ok(pages)
+    }
+
+    async fn write(&self, snapshot: &Snapshot, pages: Pages) -> Result<(), Kafka> {
+        self.call(&Operation::Write(
+            self.share.key,
+            snapshot.clone().into(),
+            pages,
+        ))
+        .await
+        .map(drop)
     }
 
     /// Repeats a call until the shard has decided, or another node leads the partition.
-    async fn call(&self, operation: &Operation) -> Result<Option<Snapshot>, Kafka> {
+    async fn call(&self, operation: &Operation) -> Result<Response, Kafka> {
         let mut pause = RETRY_AFTER;
         loop {
-            match self.store.call(&self.share.group, operation).await {
-                Ok(mut states) => return Ok(states.remove(&self.share.key)),
+            match self
+                .share
+                .context
+                .store
+                .call(&self.share.group, operation)
+                .await
+            {
                 Err(Kafka::CoordinatorLoadInProgress | Kafka::CoordinatorNotAvailable) => {
                     sleep(pause).await;
                     pause = RETRY_AFTER_MAX.min(pause * 2);
                 }
-                Err(code) => return Err(code),
+                decided => return decided,
             }
             let is_needed = matches!(operation, Operation::Write(..)) || (self.is_used)();
             self.share

@@ -158,8 +158,8 @@ impl Metadata {
         let member = image.brokers.get(&id).and_then(|b| b.member.as_ref());
         let address = &member.ok_or_else(unknown)?.address;
         let purpose = match kind {
-            Kind::ReplayJob => Purpose::ReplayJobs,
-            Kind::ShareState => Purpose::ShareGroups,
+            Kind::ReplayJob | Kind::DeadLetters => Purpose::ReplayJobs,
+            Kind::ShareState | Kind::ParkingGroups => Purpose::ShareGroups,
             _ => Purpose::Control,
         };
         let peer = peers.get(address, purpose);

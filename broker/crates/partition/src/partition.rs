@@ -16,7 +16,7 @@ use storage::{
     control::Marker,
     frame::{CancelAction, CancelEntry},
     log::{
-        AppendError, FlushPolicy, Frame, Log, NeededRecords, Noted, Offsets, Origin, Retained,
+        AppendError, FlushPolicy, Frame, Log, Needs, Noted, Offsets, Origin, Retained,
         RetentionRules, Role, Unit,
     },
     units::{LeaderEpoch, Offset, PartitionKey, Producer, TimestampMs},
@@ -58,7 +58,7 @@ pub struct Partition {
     pub metrics: TopicMetrics,
     config: RwLock<Arc<TopicConfig>>,
     pinned_bytes: AtomicU64,
-    needed: RwLock<Option<NeededRecords>>,
+    needed: RwLock<Needs>,
     needed_bytes: AtomicU64,
     /// When the last record that is not held was produced, in milliseconds.
     produced_at: AtomicI64,
@@ -321,7 +321,7 @@ impl Partition {
     }
 
     /// Sets which records somebody still needs, so that retention keeps them.
-    pub fn set_needed(&self, needed: Option<NeededRecords>) {
+    pub fn set_needed(&self, needed: Needs) {
         *self.needed.write() = needed;
     }
 

@@ -4,11 +4,25 @@ use std::{collections::BTreeMap, str::FromStr};
 
 use jiff::{Span, SpanRelativeTo};
 
-use crate::{ConfigError, Key, Kind, Loaded, keys::dynamic, limited::Limited};
+use crate::{ConfigError, Key, Kind, Loaded, keys::dynamic, kind::list_items, limited::Limited};
 
 const OFFSET_RESET: &str = "share.auto.offset.reset";
 const ISOLATION: &str = "share.isolation.level";
 const RENEW: &str = "share.renew.acknowledge.enable";
+const BACKOFF: &str = "chronos.share.retry.backoff.ms";
+const BACKOFF_MAX: &str = "chronos.share.retry.backoff.max.ms";
+const MULTIPLIER: &str = "chronos.share.retry.backoff.multiplier";
+const JITTER: &str = "chronos.share.retry.backoff.jitter";
+const RETRY_ON: &str = "chronos.share.retry.on";
+const PARKED_MAX: &str = "chronos.share.parked.max";
+const COPY_RECORD: &str = "errors.deadletterqueue.copy.record.enable";
+/// The group's setting that names its dead-letter topic.
+pub const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
+/// The topic's setting that lets it get dead letters.
+pub const DEAD_LETTER_ENABLE: &str = "errors.deadletterqueue.group.enable";
+/// The node's setting with which the names of dead-letter topics begin.
+pub const DEAD_LETTER_PREFIX: &str = "errors.deadletterqueue.topic.name.prefix";
+const WAIT: Kind = Kind::Int(0, 7 * 86_400_000);
 
 /// The settings of a group that override the node's setting `group.NAME`.
 pub const OVERRIDES: [&str; 5] = [
@@ -20,7 +34,55 @@ pub const OVERRIDES: [&str; 5] = [
 ];
 
 /// The settings that only a group has.
-pub const KEYS: [Key; 3] = [
+pub const KEYS: [Key; 11] = [
+    dynamic(
+        BACKOFF,
+        WAIT,
+        "0",
+        "How long a record waits after its first failed try, in milliseconds. 0 delivers it again at once.",
+    ),
+    dynamic(
+        BACKOFF_MAX,
+        WAIT,
+        "3600000",
+        "The longest wait between two tries, in milliseconds, unless the first one is longer.",
+    ),
+    dynamic(
+        MULTIPLIER,
+        Kind::Double(1.0, 100.0),
+        "2",
+        "Each wait is so many times as long as the one before.",
+    ),
+    dynamic(
+        JITTER,
+        Kind::Double(0.0, 1.0),
+        "0.2",
+        "Each wait is randomly shorter or longer by up to this share.",
+    ),
+    dynamic(
+        RETRY_ON,
+        Kind::ListOf(&["release", "timeout"]),
+        "release",
+        "The failures that cause a wait. A lost connection counts as a timeout.",
+    ),
+    dynamic(
+        PARKED_MAX,
+        Kind::Int(1, 1_000_000),
+        "100000",
+        "A partition hands out no new records while so many wait for a try or for their dead letter.",
+    ),
+    dynamic(
+        DEAD_LETTER_TOPIC,
+        Kind::Text,
+        "",
+        "The topic that gets the records which the group gives up.",
+    ),
+    dynamic(
+        COPY_RECORD,
+        Kind::Bool,
+        "true",
+        "Whether a dead letter has the key, value and headers of its source.",
+    ),
     dynamic(
         OFFSET_RESET,
         Kind::Text,
@@ -45,8 +107,16 @@ pub const KEYS: [Key; 3] = [
 pub fn refuse(key: &Key, value: &str) -> Option<String> {
     match key.name {
         OFFSET_RESET => value.trim().parse::<OffsetReset>().err().map(Into::into),
+        MULTIPLIER | JITTER if value.trim().parse().is_ok_and(f64::is_nan) => {
+            Some("Not a number of type DOUBLE".into())
+        }
         _ => key.refuse(value),
     }
+}
+
+/// Returns the dead-letter topic of a group with these settings.
+pub fn dead_letter_topic(own: Option<&BTreeMap<String, String>>) -> Option<&str> {
+    Some(own?.get(DEAD_LETTER_TOPIC)?.trim()).filter(|name| !name.is_empty())
 }
 
 /// Where a group begins in a partition that it has not read before.
@@ -95,10 +165,32 @@ pub struct ShareConfig {
     pub topic_partitions: i32,
     /// `share.coordinator.state.topic.segment.bytes`
     pub topic_segment_bytes: i32,
+    /// `share.retention.ms`
+    pub retention_ms: Option<i64>,
+    /// `share.retention.bytes`
+    pub retention_bytes: Option<u64>,
+}
+
+/// The settings `chronos.share.retry.*`.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct Backoff {
+    /// `backoff.ms`
+    pub first_ms: f64,
+    /// `backoff.max.ms`
+    pub max_ms: f64,
+    /// `backoff.multiplier`
+    pub multiplier: f64,
+    /// `backoff.jitter`
+    pub jitter: f64,
+    /// Whether `on` has `release`.
+    pub on_release: bool,
+    /// Whether `on` has `timeout`.
+    pub on_timeout: bool,
 }
 
 /// The settings of one share group.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq)]
+#[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub struct ShareGroupConfig {
     /// `share.delivery.count.limit`
     pub delivery_limit: i32,
@@ -116,6 +208,21 @@ pub struct ShareGroupConfig {
     pub reads_committed: bool,
     /// `share.renew.acknowledge.enable`
     pub may_renew: bool,
+    /// `chronos.share.retry.*`
+    pub backoff: Backoff,
+    /// `chronos.share.parked.max`
+    pub parked_max: usize,
+    /// Whether `errors.deadletterqueue.topic.name` is set.
+    pub has_dead_letters: bool,
+    /// `errors.deadletterqueue.copy.record.enable`
+    pub copies_records: bool,
+}
+
+impl ShareGroupConfig {
+    /// Returns whether records that fail are parked.
+    pub fn parks(&self) -> bool {
+        self.backoff.first_ms > 0.0 || self.has_dead_letters
+    }
 }
 
 impl ShareConfig {
@@ -132,6 +239,8 @@ impl ShareConfig {
             max_sessions: l.number("group.share.max.share.sessions")?,
             topic_partitions: l.number("share.coordinator.state.topic.num.partitions")?,
             topic_segment_bytes: l.number("share.coordinator.state.topic.segment.bytes")?,
+            retention_ms: Some(l.number("share.retention.ms")?).filter(|ms| *ms >= 0),
+            retention_bytes: l.number::<i64>("share.retention.bytes")?.try_into().ok(),
         })
     }
 
@@ -148,16 +257,35 @@ impl ShareConfig {
         ] = self
             .overridable
             .map(|limited| limited.or_own(own_numbers.next().flatten()));
-        let offset_reset = text(OFFSET_RESET).and_then(|text| text.parse().ok());
+        let value = |name: &str| {
+            text(name)
+                .or_else(|| Some(KEYS.iter().find(|key| key.name == name)?.default))
+                .unwrap_or_default()
+        };
+        let (number, retry_on) = (
+            |name| value(name).parse().unwrap_or(0.0),
+            list_items(value(RETRY_ON)),
+        );
         ShareGroupConfig {
             delivery_limit,
             heartbeat_interval_ms,
             max_locks,
             lock_ms,
             session_timeout_ms,
-            offset_reset: offset_reset.unwrap_or(OffsetReset::Latest),
+            offset_reset: value(OFFSET_RESET).parse().unwrap_or(OffsetReset::Latest),
             reads_committed: text(ISOLATION) == Some("read_committed"),
-            may_renew: text(RENEW).is_none_or(|flag| flag.eq_ignore_ascii_case("true")),
+            may_renew: value(RENEW).eq_ignore_ascii_case("true"),
+            backoff: Backoff {
+                first_ms: number(BACKOFF),
+                max_ms: number(BACKOFF_MAX),
+                multiplier: number(MULTIPLIER),
+                jitter: number(JITTER),
+                on_release: retry_on.contains(&"release"),
+                on_timeout: retry_on.contains(&"timeout"),
+            },
+            parked_max: value(PARKED_MAX).parse().unwrap_or(1),
+            has_dead_letters: dead_letter_topic(own).is_some(),
+            copies_records: value(COPY_RECORD).eq_ignore_ascii_case("true"),
         }
     }
 }

@@ -75,7 +75,7 @@ impl ForwardMetrics {
             )?,
             retained_bytes: r.gauges(
                 "chronos_forward_retained_bytes",
-                "Size of expired segments that are kept because a forward job has not forwarded their records.",
+                "Size of expired segments that are kept because a forward job has not forwarded their records, or a share group of its topics needs them.",
                 &LABEL,
             )?,
             retention: r.float(

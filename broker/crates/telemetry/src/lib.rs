@@ -15,6 +15,7 @@ mod replica_metrics;
 mod rpc_metrics;
 mod schedule_metrics;
 mod security_metrics;
+mod share_metrics;
 
 pub use dedup_metrics::{Checks, DedupMetrics, IndexStats};
 pub use forward_metrics::{ForwardFacts, ForwardJobFacts};
@@ -28,3 +29,4 @@ pub use process::Usage;
 pub use register::Described;
 pub use rpc_metrics::RpcMetrics;
 pub use security_metrics::SecurityMetrics;
+pub use share_metrics::ShareMetrics;

@@ -25,6 +25,7 @@ use crate::{
     rpc_metrics::RpcMetrics,
     schedule_metrics::ScheduleMetrics,
     security_metrics::SecurityMetrics,
+    share_metrics::ShareMetrics,
 };
 
 /// The largest number of topics with their own label. All others share the label `_other`.
@@ -157,6 +158,7 @@ pub struct Metrics {
     log_bytes: IntGauge,
     damaged: IntGauge,
     compaction: CompactionMetrics,
+    shares: ShareMetrics,
     groups: GroupMetrics,
     dedup: DedupMetrics,
     scrubs: IntCounter,
@@ -247,7 +249,7 @@ impl Metrics {
                 "chronos_log_damaged_places",
                 "Damaged places that a search found in segments.",
             )?,
-            compaction: CompactionMetrics::new(&r)?,
+            compaction: CompactionMetrics::new(&r)?, shares: ShareMetrics::new(&r)?,
             groups: GroupMetrics::new(&r)?,
             dedup: DedupMetrics::new(&r)?,
             scrubs: r.counter(
@@ -420,6 +422,11 @@ security: SecurityMetrics::new(&r)?,
     /// Returns descriptions of all metrics, sorted by name.
     pub fn described(&self) -> &[Described] {
         &self.described
+    }
+
+    /// Returns the metrics of share groups.
+    pub fn shares(&self) -> &ShareMetrics {
+        &self.shares
     }
 
     /// Returns the metrics of TLS, logins, ACLs and quotas.

@@ -311,6 +311,12 @@ fn of_groups(call: &Call, method: &str) -> Row {
             let topics = r.topics.iter().flat_map(|name| topic(Read, name));
             Ok(group(Read, &r.group_id).into_iter().chain(topics).collect())
         }),
+        "RedriveRecords" => changes(call, |r: &pb::RedriveRecordsRequest| {
+            Ok(group(Read, &r.group_id)
+                .into_iter()
+                .chain(topic(Read, &r.topic))
+                .collect())
+        }),
         "DeleteGroup" => changes(call, |r: &pb::DeleteGroupRequest| {
             Ok(group(Delete, &r.group_id))
         }),

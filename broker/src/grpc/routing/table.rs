@@ -80,6 +80,10 @@ fn route(method: &str) -> Option<Route> {
 
         "ListGroups" => by!(list_groups),
         "GetGroup" => by!(relay_to_coordinator, |r: pb::GetGroupRequest| r.group_id),
+        "RedriveRecords" => by!(relay_to_leader, |r: pb::RedriveRecordsRequest| (
+            r.topic,
+            r.partition
+        )),
         "ResetGroupOffsets" => by!(reset_group_offsets),
         "DeleteGroup" => by!(relay_to_coordinator, |r: pb::DeleteGroupRequest| r.group_id),
 

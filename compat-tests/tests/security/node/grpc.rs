@@ -60,7 +60,7 @@ const ROWS: &[(&[&str], &str)] = &[
     (&["describe --group secret"], "GetGroup"),
     (
         &["read --group secret", "read --topic secret"],
-        "ResetGroupOffsets",
+        "ResetGroupOffsets RedriveRecords",
     ),
     (&["delete --group secret"], "DeleteGroup"),
     (&["delete --topic secret"], "TruncatePartition DeleteTopic"),

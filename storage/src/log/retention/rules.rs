@@ -16,8 +16,11 @@ pub struct RetentionRules {
     /// `file.delete.delay.ms`: how long a removed file stays on the disk.
     pub file_delete_delay_ms: i64,
     /// Records that have limits of their own.
-    pub needed: Option<NeededRecords>,
+    pub needed: Needs,
 }
+
+/// The records that each kind of reader needs: forward jobs, and share groups.
+pub type Needs = [Option<NeededRecords>; 2];
 
 /// Records that somebody has not read yet. They stay although the rules would remove them, up to these limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,18 +65,17 @@ pub(super) fn removable_counts(
     now_ms: i64,
 ) -> (usize, usize) {
     let count = removable_count(segments, deleted_to, rules, now_ms);
-    let Some(needed) = rules.needed else {
-        return (count, 0);
-    };
-    let is_read = |segment: &&SegmentFacts| segment.visible_end <= needed.from;
-    let read = segments.iter().take_while(is_read).count();
-    let limits = RetentionRules {
-        retention_ms: needed.retention_ms,
-        retention_bytes: needed.retention_bytes,
-        ..*rules
-    };
-    let over_limit = removable_count(segments, deleted_to, &limits, now_ms);
-    let removable = count.min(read.max(over_limit));
+    let allowed = rules.needed.into_iter().flatten().map(|needed| {
+        let is_read = |segment: &&SegmentFacts| segment.visible_end <= needed.from;
+        let read = segments.iter().take_while(is_read).count();
+        let limits = RetentionRules {
+            retention_ms: needed.retention_ms,
+            retention_bytes: needed.retention_bytes,
+            ..*rules
+        };
+        read.max(removable_count(segments, deleted_to, &limits, now_ms))
+    });
+    let removable = allowed.fold(count, usize::min);
     (removable, count - removable)
 }
 
@@ -131,7 +133,7 @@ mod tests {
             retention_ms: None,
             retention_bytes: None,
             file_delete_delay_ms: 0,
-            needed: None,
+            needed: [None; 2],
         };
         let segments = facts(&[(10, 100, 50), (20, 900, 50), (30, 200, 50), (40, 950, 10)]);
         let count = |rules, start| removable_count(&segments, Offset(start), &rules, 1000);
@@ -184,7 +186,14 @@ mod tests {
                 retention_ms: Some(500),
                 retention_bytes: None,
                 file_delete_delay_ms: 0,
-                needed,
+                // A reader without limits that has read everything changes nothing.
+                needed: [
+                    needed,
+                    Some(NeededRecords {
+                        from: Offset(40),
+                        ..NeededRecords::ALL
+                    }),
+                ],
             };
             removable_counts(&segments, Offset(start), &rules, 1_000)
         };

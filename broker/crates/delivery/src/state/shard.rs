@@ -6,6 +6,7 @@ mod tests;
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     convert::Infallible,
+    hash::Hash,
 };
 
 use coordinators::{Decided, IsGone, KeyValue, Now, Shard};
@@ -16,13 +17,25 @@ use storage::units::{PartitionKey, TopicId};
 use tracing::error;
 use uuid::Uuid;
 
-use super::snapshot::{self, Progress, Snapshot};
+use super::{
+    page::Pages,
+    snapshot::{self, Content, Progress, Snapshot},
+};
 
 /// How long a prepared change may take.
 const PREPARED_MS: i64 = 30_000;
+/// The most pages in a response: about 1 MB.
+const RESPONSE_PAGES_MAX: usize = 800;
 
 /// States of a group, by partition.
 pub(crate) type States = BTreeMap<PartitionKey, Snapshot>;
+
+/// The response to a call.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Response {
+    pub(crate) states: States,
+    pub(crate) pages: Pages,
+}
 
 /// A call about one group. Variants are sent by their position, so new ones go to the end.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -31,14 +44,16 @@ pub(crate) enum Operation {
     Initialize(Vec<PartitionKey>),
     /// Returns a state to its leader in this epoch, and fences all earlier writers.
     Load(PartitionKey, i32),
-    /// Stores a state.
-    Write(PartitionKey, Snapshot),
+    /// Stores a state and its changed pages, in one batch.
+    Write(PartitionKey, Box<Snapshot>, Pages),
     /// Returns all states.
     Describe,
     /// Announces a change. The caller then checks that the group has no members.
     Prepare(Uuid),
     /// Makes the announced change. Returns the deleted states.
     Change(Uuid, StateChange),
+    /// Returns some pages from this number on.
+    ReadPages(PartitionKey, u16),
 }
 
 /// A change of a group without members.
@@ -55,6 +70,7 @@ pub enum StateChange {
 #[derive(Debug, Default)]
 pub(super) struct StateShard {
     groups: HashMap<String, States>,
+    pages: HashMap<(String, PartitionKey), Pages>,
     /// The prepared change of each group. A new leader of the shard has none.
     prepared: HashMap<String, Uuid>,
     prepared_until: TimingWheel<String>,
@@ -69,13 +85,14 @@ impl StateShard {
         group: &str,
         operation: Operation,
         now: Now,
-    ) -> Result<(Vec<KeyValue>, States), Kafka> {
+    ) -> Result<(Vec<KeyValue>, Response), Kafka> {
         if self.is_incomplete {
             return Err(Kafka::CoordinatorNotAvailable);
         }
         let none = States::new();
         let stored = self.groups.get(group).unwrap_or(&none);
-        let (mut written, mut returned) = (States::new(), States::new());
+        let (mut written, mut records, mut response) =
+            (States::new(), Vec::new(), Response::default());
         match operation {
             Operation::Initialize(keys) => {
                 self.prepared.remove(group);
@@ -102,15 +119,20 @@ impl StateShard {
                         ..state.clone()
                     },
                 );
-                returned.clone_from(&written);
+                response.states.clone_from(&written);
             }
-            Operation::Write(key, new) => {
+            Operation::Write(key, new, pages) => {
                 let old = stored.get(&key).filter(|old| old.writer == new.writer);
                 if new.number > old.ok_or(Kafka::FencedStateEpoch)?.number {
-                    written.insert(key, new);
+                    written.insert(key, *new);
+                    records.extend(
+                        pages
+                            .into_iter()
+                            .map(|(number, page)| snapshot::page(group, key, number, page)),
+                    );
                 }
             }
-            Operation::Describe => returned.clone_from(stored),
+            Operation::Describe => response.states.clone_from(stored),
             Operation::Prepare(id) => {
                 self.prepared.insert(group.to_owned(), id);
                 self.prepared_until
@@ -121,56 +143,120 @@ impl StateShard {
                     return Err(Kafka::CoordinatorLoadInProgress);
                 }
                 self.prepared.remove(group);
-                return Ok(apply(change, group, stored, now));
+                (records, response.states) = self.apply(change, group, stored, now);
+            }
+            Operation::ReadPages(key, from) => {
+                let pages = self.pages_of(group, key, from).take(RESPONSE_PAGES_MAX);
+                response.pages = pages
+                    .map(|(number, page)| (*number, page.clone()))
+                    .collect();
             }
         }
-        let records = written
-            .iter()
-            .map(|(key, state)| state.record(group, *key, now.wall));
-        Ok((records.collect(), returned))
+        records.extend(
+            written
+                .iter()
+                .map(|(key, state)| state.record(group, *key, now.wall)),
+        );
+        Ok((records, response))
+    }
+
+    /// Calls `each` with the progress of each group in each partition; `None` if the shard is not served.
+    pub(super) fn read(&self, mut each: impl FnMut(&str, PartitionKey, &Progress)) -> Option<()> {
+        for (group, states) in &self.groups {
+            for (key, state) in states {
+                if let Some(progress) = &state.progress {
+                    each(group, *key, progress);
+                }
+            }
+        }
+        (!self.is_incomplete).then_some(())
+    }
+
+    fn pages_of<'a>(
+        &'a self,
+        group: &str,
+        key: PartitionKey,
+        from: u16,
+    ) -> impl Iterator<Item = (&'a u16, &'a Vec<u8>)> + use<'a> {
+        self.pages
+            .get(&(group.to_owned(), key))
+            .into_iter()
+            .flat_map(move |pages| pages.range(from..))
+    }
+
+    /// Returns the records that remove a state and its pages.
+    fn removals(&self, group: &str, key: PartitionKey) -> Vec<KeyValue> {
+        let pages = self
+            .pages_of(group, key, 0)
+            .map(|(number, _)| snapshot::page(group, key, *number, Vec::new()));
+        pages.chain([snapshot::removal(group, key)]).collect()
+    }
+
+    fn apply(
+        &self,
+        change: StateChange,
+        group: &str,
+        stored: &States,
+        now: Now,
+    ) -> (Vec<KeyValue>, States) {
+        let mut deleted = stored.clone();
+        match change {
+            StateChange::Reset(offsets) => {
+                let records = offsets.into_iter().flat_map(|(key, offset)| {
+                    let state = Snapshot {
+                        progress: (offset >= 0).then(|| Progress::at(offset)),
+                        ..Snapshot::default()
+                    };
+                    self.removals(group, key)
+                        .into_iter()
+                        .chain([state.record(group, key, now.wall)])
+                });
+                return (records.collect(), States::new());
+            }
+            StateChange::DeleteTopics(topics) => {
+                deleted.retain(|key, _| topics.contains(&key.topic));
+            }
+            StateChange::DeleteAll => {}
+        }
+        (
+            deleted
+                .keys()
+                .flat_map(|key| self.removals(group, *key))
+                .collect(),
+            deleted,
+        )
     }
 }
 
-fn apply(change: StateChange, group: &str, stored: &States, now: Now) -> (Vec<KeyValue>, States) {
-    let mut deleted = stored.clone();
-    match change {
-        StateChange::Reset(offsets) => {
-            let records = offsets.into_iter().map(|(key, offset)| {
-                let state = Snapshot {
-                    progress: (offset >= 0).then(|| Progress::at(offset)),
-                    ..Snapshot::default()
-                };
-                state.record(group, key, now.wall)
-            });
-            return (records.collect(), States::new());
+/// Sets or removes an entry of an inner map. No inner map stays empty.
+fn put<O: Eq + Hash, K: Ord, V>(
+    maps: &mut HashMap<O, BTreeMap<K, V>>,
+    outer: O,
+    key: K,
+    value: Option<V>,
+) {
+    if let Some(value) = value {
+        maps.entry(outer).or_default().insert(key, value);
+    } else if let Some(inner) = maps.get_mut(&outer) {
+        inner.remove(&key);
+        if inner.is_empty() {
+            maps.remove(&outer);
         }
-        StateChange::DeleteTopics(topics) => deleted.retain(|key, _| topics.contains(&key.topic)),
-        StateChange::DeleteAll => {}
     }
-    (
-        deleted
-            .keys()
-            .map(|key| snapshot::removal(group, *key))
-            .collect(),
-        deleted,
-    )
 }
 
 impl Shard for StateShard {
     type AfterCommit = Infallible;
 
     fn replay(&mut self, record: &KeyValue) {
-        let Some((group, key, state)) = snapshot::read(record) else {
-            self.is_incomplete = true;
-            return;
-        };
-        if let Some(state) = state {
-            self.groups.entry(group).or_default().insert(key, state);
-        } else if let Some(states) = self.groups.get_mut(&group) {
-            states.remove(&key);
-            if states.is_empty() {
-                self.groups.remove(&group);
+        match snapshot::read(record) {
+            Some((group, key, Content::Snapshot(state))) => {
+                put(&mut self.groups, group, key, state.map(|state| *state));
             }
+            Some((group, key, Content::Page(number, page))) => {
+                put(&mut self.pages, (group, key), number, page);
+            }
+            None => self.is_incomplete = true,
         }
     }
 
@@ -194,7 +280,7 @@ impl Shard for StateShard {
     fn removals_of_topics(&self, is_gone: IsGone<'_>) -> Vec<KeyValue> {
         let removals = self.groups.iter().flat_map(|(group, states)| {
             let gone = states.keys().filter(|key| is_gone("", Some(key.topic)));
-            gone.map(|key| snapshot::removal(group, *key))
+            gone.flat_map(|key| self.removals(group, *key))
         });
         removals.collect()
     }

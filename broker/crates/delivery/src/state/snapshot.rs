@@ -1,13 +1,14 @@
-//! The stored state of a group in a partition. Its record is Kafka's `ShareSnapshot`, with a tagged field of ours.
+//! The stored state of a group in a partition. Its record is Kafka's `ShareSnapshot`, with tagged fields of ours.
 //!
 //! ```text
 //! key    type 0 i16 | group | topic uuid | partition i32
 //! value  version 0 i16 | snapshot epoch, state epoch i32, here 0 | leader epoch i32 | start offset i64 | created, written i64
 //!        | batches (first, last i64, state i8: 0 unfinished, 2 finished, deliveries i16)
 //!        | tag 1000: writer uuid, number i64, process uuid, leader epochs (epoch i32, first offset i64)
+//!        | tag 1001: the summary of the parked records, if there are any
 //! ```
 
-use std::ops::Range;
+use std::{collections::BTreeMap, ops::Range};
 
 use bytes::Bytes;
 use coordinators::KeyValue;
@@ -16,21 +17,24 @@ use serde::{Deserialize, Serialize};
 use storage::units::{PartitionKey, TimestampMs};
 use uuid::Uuid;
 
-use super::history::LogHistory;
+use super::{history::LogHistory, summary::ParkedSummary};
 
 const SNAPSHOT: i16 = 0;
+const PAGE: i16 = 1000;
 const VERSION: i16 = 0;
 const AVAILABLE: i8 = 0;
 const ACKNOWLEDGED: i8 = 2;
 const OWN_TAG: u32 = 1000;
+const PARKED_TAG: u32 = 1001;
 
 /// How far a group is in a partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Progress {
     /// The first offset that was not seen.
     pub(crate) end: i64,
-    /// The unfinished records below `end`, ascending, with their failed deliveries.
+    /// The unfinished records below `end` that are not parked, ascending, with their failed deliveries.
     pub(crate) unfinished: Vec<(Range<i64>, i16)>,
+    pub(crate) parked: ParkedSummary,
 }
 
 impl Progress {
@@ -39,11 +43,25 @@ impl Progress {
         Self {
             end: offset,
             unfinished: Vec::new(),
+            parked: ParkedSummary::default(),
         }
     }
 
-    /// Returns the first unfinished offset.
-    pub(crate) fn start(&self) -> i64 {
+    /// Returns the first unfinished offset, with its failed tries.
+    pub(crate) fn oldest(&self) -> (i64, i16) {
+        let first = self
+            .unfinished
+            .first()
+            .map(|(offsets, failures)| (offsets.start, *failures));
+        first
+            .into_iter()
+            .chain(self.parked.first)
+            .min()
+            .unwrap_or((self.end, 0))
+    }
+
+    /// Returns the first unfinished offset that is not parked.
+    fn start(&self) -> i64 {
         self.unfinished
             .first()
             .map_or(self.end, |(first, _)| first.start)
@@ -58,10 +76,12 @@ impl Progress {
             .map(|(offsets, _)| offsets)
             .chain([&unseen]);
         all.map(|offsets| (offsets.end - offsets.start.max(log.start)).max(0))
-            .sum()
+            .sum::<i64>()
+            + self.parked.waiting
+            + self.parked.given_up
     }
 
-    /// Forgets everything from `end` on.
+    /// Forgets everything from `end` on. The window does so with the parked records.
     pub(crate) fn truncate(&mut self, end: i64) {
         self.end = self.end.min(end);
         self.unfinished.retain_mut(|(offsets, _)| {
@@ -99,25 +119,50 @@ pub(crate) struct Snapshot {
     pub(crate) history: LogHistory,
 }
 
+/// The content of a record; `None` removes it.
+pub(super) enum Content {
+    Snapshot(Option<Box<Snapshot>>),
+    Page(u16, Option<Vec<u8>>),
+}
+
+fn key_of(kind: i16, group: &str, key: PartitionKey) -> FieldWriter {
+    FieldWriter::new()
+        .i16(kind)
+        .string(group)
+        .uuid(key.topic)
+        .i32(key.index)
+}
+
 /// Returns the record that removes a state.
 pub(super) fn removal(group: &str, key: PartitionKey) -> KeyValue {
-    let out = FieldWriter::new().i16(SNAPSHOT).string(group);
     KeyValue {
-        key: out.uuid(key.topic).i32(key.index).finish(),
+        key: key_of(SNAPSHOT, group, key).finish(),
         value: None,
     }
 }
 
-/// Returns the group, the partition and the state of a record; `None` if this release does not know its type.
-pub(super) fn read(record: &KeyValue) -> Option<(String, PartitionKey, Option<Snapshot>)> {
+/// Returns the record that stores a page, or removes an empty one.
+pub(super) fn page(group: &str, key: PartitionKey, number: u16, page: Vec<u8>) -> KeyValue {
+    KeyValue {
+        key: key_of(PAGE, group, key).i32(number.into()).finish(),
+        value: (!page.is_empty()).then(|| page.into()),
+    }
+}
+
+/// Returns the group, the partition and the content of a record; `None` if this release does not know its type.
+pub(super) fn read(record: &KeyValue) -> Option<(String, PartitionKey, Content)> {
     let mut from = FieldReader::new(record.key.clone());
-    from.i16().filter(|kind| *kind == SNAPSHOT)?;
-    let (group, topic, index) = (from.string()?, from.uuid()?, from.i32()?);
-    let snapshot = match &record.value {
-        Some(value) => Some(Snapshot::read(value.clone())?),
-        None => None,
+    let (kind, group, topic, index) = (from.i16()?, from.string()?, from.uuid()?, from.i32()?);
+    let content = match (kind, &record.value) {
+        (SNAPSHOT, Some(value)) => Content::Snapshot(Some(Snapshot::read(value.clone())?.into())),
+        (SNAPSHOT, None) => Content::Snapshot(None),
+        (PAGE, value) => Content::Page(
+            from.i32()?.try_into().ok()?,
+            value.as_deref().map(Vec::from),
+        ),
+        _ => return None,
     };
-    Some((group, PartitionKey { topic, index }, snapshot))
+    Some((group, PartitionKey { topic, index }, content))
 }
 
 impl Snapshot {
@@ -140,8 +185,12 @@ impl Snapshot {
             let out = out.i64(offsets.start).i64(offsets.end - 1);
             out.i8(state).i16(deliveries).tags([])
         });
+        let parked = self.progress.iter().filter(|at| at.parked.first.is_some());
+        let tags = [(OWN_TAG, own.finish())]
+            .into_iter()
+            .chain(parked.map(|at| (PARKED_TAG, at.parked.encode())));
         KeyValue {
-            value: Some(out.tags([(OWN_TAG, own.finish())]).finish()),
+            value: Some(out.tags(tags).finish()),
             ..removal(group, key)
         }
     }
@@ -161,7 +210,11 @@ impl Snapshot {
                 progress.unfinished.push((first..progress.end, deliveries));
             }
         }
-        let mut own = FieldReader::flexible(from.tag(OWN_TAG)??);
+        let mut tags: BTreeMap<_, _> = from.tags()?.into_iter().collect();
+        if let Some(parked) = tags.remove(&PARKED_TAG) {
+            progress.parked = ParkedSummary::decode(parked)?;
+        }
+        let mut own = FieldReader::flexible(tags.remove(&OWN_TAG)?);
         Some(Self {
             leader_epoch,
             writer: own.uuid()?,

@@ -1,6 +1,6 @@
 //! Brings calls to the shard of a group, on this node or on another.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, ops::Range, sync::Arc, time::Duration};
 
 use coordinators::{
     Coordinator, CoordinatorOptions,
@@ -12,7 +12,7 @@ use metadata::{
     Metadata, SHARE_GROUP_STATE,
     peers::{Kind, Payload},
 };
-use partition::Registry;
+use partition::{Partition, Registry, Slot};
 use serde::{Serialize, de::DeserializeOwned};
 use storage::units::{PartitionKey, TopicId};
 use tokio::time::timeout;
@@ -20,7 +20,10 @@ use tokio_util::sync::CancellationToken;
 use tracing::debug;
 use uuid::Uuid;
 
-use super::shard::{Operation, StateChange, StateShard, States};
+use super::{
+    shard::{Operation, Response, StateChange, StateShard, States},
+    snapshot::Progress,
+};
 
 /// How long a call may take, with its commit.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -77,16 +80,71 @@ impl StateStore {
         self.call(group, &Operation::Prepare(id)).await?;
         groups.check_share_group_empty(group, create).await?;
         let deleted = self.call(group, &Operation::Change(id, change)).await?;
-        Ok(deleted.keys().map(|key| key.topic).collect())
+        Ok(deleted.states.keys().map(|key| key.topic).collect())
+    }
+
+    /// Returns the states of a group.
+    pub(crate) async fn states(&self, group: &str) -> Result<States, Kafka> {
+        if self
+            .metadata
+            .image()
+            .topics
+            .get(SHARE_GROUP_STATE)
+            .is_none_or(|topic| !topic.internal)
+        {
+            return Ok(States::new());
+        }
+        Ok(self.call(group, &Operation::Describe).await?.states)
+    }
+
+    /// Returns whether the shard of a group responds that it has progress in a topic.
+    pub async fn is_known_to_read(&self, group: &str, topic: TopicId) -> bool {
+        self.states(group)
+            .await
+            .is_ok_and(|states| states.keys().any(|key| key.topic == topic))
+    }
+
+    /// Returns the numbers of all shards.
+    pub(crate) fn shards(&self) -> Range<i32> {
+        0..self.shards.partitions().unwrap_or(0)
+    }
+
+    /// Calls `each` with each progress in a shard; `None` if this node does not serve it.
+    pub(crate) fn read(
+        &self,
+        shard: i32,
+        each: impl FnMut(&str, PartitionKey, &Progress),
+    ) -> Option<()> {
+        self.shards.read(shard, |shard| shard.read(each)).ok()?
+    }
+
+    /// Reads a shard, and waits until the state that it has read is committed.
+    pub(crate) async fn read_committed(
+        &self,
+        shard: i32,
+        each: impl FnMut(&str, PartitionKey, &Progress),
+    ) -> Option<()> {
+        self.shards
+            .read_committed(shard, || self.read(shard, each))
+            .await
+            .ok()?
+    }
+
+    /// Returns a partition that this node leads.
+    pub(crate) fn led(&self, key: PartitionKey) -> Option<Arc<Partition>> {
+        match self.registry.get(key)? {
+            Slot::Online(partition) if partition.leads() => Some(partition),
+            _ => None,
+        }
     }
 
     /// Calls the shard of a group. After `COORDINATOR_LOAD_IN_PROGRESS`, the call may still take effect.
-    pub(crate) async fn call(&self, group: &str, operation: &Operation) -> Result<States, Kafka> {
+    pub(crate) async fn call(&self, group: &str, operation: &Operation) -> Result<Response, Kafka> {
         let node = node_of(&self.metadata.image(), SHARE_GROUP_STATE, group).ok_or(UNAVAILABLE)?;
         if node == self.registry.node_id() {
             return self.call_here(group, operation.clone()).await;
         }
-        let response: Option<Result<States, i16>> = self
+        let response: Option<Result<Response, i16>> = self
             .call_node(node, Kind::ShareState, &(group, operation))
             .await;
         response
@@ -121,7 +179,7 @@ impl StateStore {
         encode(&response)
     }
 
-    async fn call_here(&self, group: &str, operation: Operation) -> Result<States, Kafka> {
+    async fn call_here(&self, group: &str, operation: Operation) -> Result<Response, Kafka> {
         let index = partition_of(group, self.shards.partitions().ok_or(UNAVAILABLE)?);
         let written = self.shards.write(index, |shard, now| {
             // The shard removes the states of topics that its metadata lacks, and that can be older than the caller's.

@@ -1,12 +1,17 @@
 //! Decides who has which record of a partition. It reads no clock and no log.
 //!
 //! ```text
-//! not seen ──observe──> free ──acquire──> acquired ──accept, reject, end of the last try──> finished
-//!                        ^────release, expiry────┘
+//! not seen ──observe──> free ──acquire──> acquired ──accept──────────────────────────> finished
+//!                        ^ ^──release, expiry──┤ └──reject, end of the last try──> given up ──dead letter──^
+//!                        └──due── waiting <────┘ with a back-off
 //! ```
+//! Records that wait or are given up are parked.
 //! The window has only the unfinished records. Every other offset below its end is finished or has no record. Each change that must be stored
 //! raises its version; nothing is ever rolled back.
 
+mod failures;
+mod parked;
+mod rules;
 mod runs;
 #[cfg(test)]
 mod tests;
@@ -15,11 +20,17 @@ use std::ops::Range;
 
 use coordinators::group::Refused;
 use kafka_compat::protocol::error::ResponseError as Kafka;
-use settings::share_groups::ShareGroupConfig;
 
-pub(crate) use self::runs::Holder;
-use self::runs::{Lock, Record, Runs};
-use crate::{acknowledgement::Ack, state::Progress};
+pub use self::failures::Redriven;
+use self::{
+    parked::Parked,
+    runs::{Lock, Record, Runs},
+};
+pub(crate) use self::{rules::Rules, runs::Holder};
+use crate::{
+    acknowledgement::Ack,
+    state::{Pages, ParkedSummary, Plan, Progress, Reason},
+};
 
 const ALL: Range<i64> = 0..i64::MAX;
 
@@ -38,42 +49,25 @@ pub struct Budget {
     pub is_used: bool,
 }
 
-/// The settings of the group, and the time of the monotonic clock in milliseconds.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Rules {
-    pub(crate) config: ShareGroupConfig,
-    pub(crate) now: i64,
-}
-
-impl Rules {
-    fn lock_for(&self, holder: Holder) -> Lock {
-        Lock::Acquired {
-            holder,
-            until: self.now + i64::from(self.config.lock_ms),
-        }
-    }
-
-    fn is_last_try(&self, record: Record) -> bool {
-        i32::from(record.failures) + 1 >= self.config.delivery_limit
-    }
-
-    /// Returns how many records of a batch are delivered together, if they have failed so often that one of them may be the cause. The number
-    /// halves with each try, and the last try is alone.
-    fn suspects_max(&self, record: Record, batch_len: i64) -> Option<i64> {
-        let harmless = (self.config.delivery_limit + 1) / 2;
-        let tries = u32::try_from(i32::from(record.failures) - harmless).ok()?;
-        Some(if self.is_last_try(record) {
-            1
-        } else {
-            (batch_len >> (tries + 1)).max(1)
-        })
-    }
+/// Numbers of records that the metrics do not have yet.
+#[derive(Debug, Default)]
+pub(crate) struct Counts {
+    pub(crate) accepted: u64,
+    pub(crate) failed_tries: u64,
+    pub(crate) given_up: u64,
 }
 
 /// The records of a partition that a share group has begun and not finished.
 #[derive(Debug)]
 pub(crate) struct Window {
+    /// The records that are free or acquired.
     runs: Runs,
+    parked: Parked,
+    /// The dead letters that may be on their way.
+    plan: Option<Plan>,
+    /// Why dead letters cannot be written.
+    problem: Option<String>,
+    pub(crate) counts: Counts,
     /// The first offset that was not seen.
     end: i64,
     version: u64,
@@ -81,40 +75,61 @@ pub(crate) struct Window {
 }
 
 impl Window {
-    /// Returns a window without locks.
-    pub(crate) fn new(progress: Progress) -> Self {
+    /// Returns a window without locks, whose first version is not committed; `None` if a page has an unknown form.
+    pub(crate) fn new(progress: Progress, pages: Pages) -> Option<Self> {
+        let (mut parked, mut plan) = (Parked::new(pages)?, progress.parked.plan);
+        // The log can have other records behind the end.
+        while let Some(truncated) = parked.first(progress.end) {
+            parked.remove(truncated, 1);
+        }
+        if let Some(plan) = &mut plan {
+            plan.offsets.retain(|offset| *offset < progress.end);
+        }
         let mut runs = Runs::default();
         for (offsets, failures) in progress.unfinished {
             runs.set(
                 offsets,
                 Some(Record {
                     failures,
+                    is_parked: false,
                     lock: Lock::Free { version: 0 },
                 }),
             );
         }
-        Self {
+        Some(Self {
             runs,
+            plan: plan.filter(|plan| !plan.offsets.is_empty()),
+            problem: progress
+                .parked
+                .problem
+                .filter(|_| parked.given_up().next().is_some()),
+            parked,
+            counts: Counts::default(),
             end: progress.end,
-            version: 0,
+            version: 1,
             committed: 0,
-        }
+        })
     }
 
     /// Returns the version and what must be stored of it; `None` if it is committed.
-    pub(crate) fn uncommitted(&self) -> Option<(u64, Progress)> {
-        let unfinished = self
-            .runs
-            .within(ALL)
-            .map(|(offsets, record)| (offsets, record.failures));
+    pub(crate) fn uncommitted(&self) -> Option<(u64, Progress, Pages)> {
         self.has_changes().then(|| {
-            (
-                self.version,
-                Progress {
-                    end: self.end,
-                    unfinished: unfinished.collect(),
+            let unfinished = self
+                .runs
+                .within(ALL)
+                .filter(|(_, record)| !record.is_parked);
+            let progress = Progress {
+                end: self.end,
+                unfinished: unfinished
+                    .map(|(offsets, record)| (offsets, record.failures))
+                    .collect(),
+                parked: ParkedSummary {
+                    plan: self.plan.clone(),
+                    problem: self.problem.clone(),
+                    ..self.parked.summary()
                 },
-            )
+            };
+            (self.version, progress, self.parked.changed_pages())
         })
     }
 
@@ -126,6 +141,7 @@ impl Window {
     /// Notes that a version is stored.
     pub(crate) fn on_commit(&mut self, version: u64) {
         self.committed = version;
+        self.parked.on_commit(version);
     }
 
     /// Raises the version, and returns it.
@@ -134,14 +150,32 @@ impl Window {
         self.version
     }
 
-    /// Returns when [`Self::expire`] must be called; `None` if no record is acquired.
-    pub(crate) fn next_expiry(&self) -> Option<i64> {
-        self.runs.next_expiry()
+    /// Returns when [`Self::expire`] or [`Self::offer_due`] must be called, by the monotonic clock.
+    pub(crate) fn next_deadline(&self, rules: &Rules) -> i64 {
+        let due = self.parked.next_due().filter(|_| self.may_offer(rules));
+        let due = due.map(|due| rules.now + (due - rules.due).max(0));
+        due.into_iter()
+            .chain(self.runs.next_expiry())
+            .min()
+            .unwrap_or(i64::MAX)
+    }
+
+    /// Returns whether a record is acquired.
+    pub(crate) fn has_locks(&self) -> bool {
+        self.runs.next_expiry().is_some()
+    }
+
+    /// Returns how many records can be begun.
+    fn space(&self, rules: &Rules) -> i64 {
+        if self.parked.len() >= rules.config.parked_max {
+            return 0;
+        }
+        (i64::from(rules.config.max_locks) - self.runs.records()).max(0)
     }
 
     /// Returns the first offset at or behind `from` that could be acquired.
     pub(crate) fn next_wanted(&self, from: i64, rules: &Rules) -> Option<i64> {
-        let has_space = self.runs.records() < rules.config.max_locks.into();
+        let has_space = self.space(rules) > 0;
         let free = self
             .first_free(from..self.end)
             .map(|(offsets, _)| offsets.start);
@@ -161,12 +195,16 @@ impl Window {
             .chain(records.iter().map(|found| found.end));
         let ends = records.iter().map(|found| found.start).chain([span.end]);
         for (start, end) in starts.zip(ends) {
-            while let Some((removed, _)) = self.first_free(start..end) {
-                self.finish(removed);
+            while let Some((removed, record)) = self.first_free(start..end) {
+                if record.is_parked || (record.failures > 0 && rules.config.has_dead_letters) {
+                    self.give_up(removed, record.failures, Reason::Removed, rules);
+                } else {
+                    self.finish(removed);
+                }
             }
         }
         for found in records {
-            let space = (i64::from(rules.config.max_locks) - self.runs.records()).max(0);
+            let space = self.space(rules);
             let start = found.start.max(self.end);
             self.end = found.end.clamp(start, start + space);
             if start < self.end {
@@ -174,6 +212,7 @@ impl Window {
                     start..self.end,
                     Some(Record {
                         failures: 0,
+                        is_parked: false,
                         lock: Lock::Free { version: 0 },
                     }),
                 );
@@ -237,7 +276,8 @@ impl Window {
             .runs
             .within(ALL)
             .next()
-            .map_or(self.end, |(first, _)| first.start);
+            .map_or(self.end, |(first, _)| first.start)
+            .min(self.parked.first(0).unwrap_or(self.end));
         let mut changes = Vec::new();
         for (offsets, ack) in acks {
             if *ack == Ack::Renew && !rules.config.may_renew {
@@ -267,8 +307,12 @@ impl Window {
         }
         for (offsets, record, ack) in changes {
             match ack {
-                Ack::Accept | Ack::Reject => self.finish(offsets),
-                Ack::Release => self.fail(offsets, record, rules),
+                Ack::Accept => {
+                    self.counts.accepted += offsets.end.abs_diff(offsets.start);
+                    self.finish(offsets);
+                }
+                Ack::Reject => self.give_up(offsets, record.failures + 1, Reason::Rejected, rules),
+                Ack::Release => self.fail(offsets, record, rules.config.backoff.on_release, rules),
                 Ack::Renew => self.runs.set(
                     offsets,
                     Some(Record {
@@ -284,7 +328,7 @@ impl Window {
     /// Ends the tries whose locks are over.
     pub(crate) fn expire(&mut self, rules: &Rules) {
         while let Some((offsets, record)) = self.runs.pop_expired(rules.now) {
-            self.fail(offsets, record, rules);
+            self.fail(offsets, record, rules.config.backoff.on_timeout, rules);
         }
     }
 
@@ -296,30 +340,29 @@ impl Window {
             .filter(|(_, record)| is_held_by(*record, holder));
         for (offsets, record) in held.collect::<Vec<_>>() {
             if has_failed {
-                self.fail(offsets, record, rules);
+                self.fail(offsets, record, rules.config.backoff.on_timeout, rules);
             } else {
-                self.free(offsets, record.failures);
+                self.free(offsets, record);
             }
         }
     }
 
-    fn fail(&mut self, offsets: Range<i64>, record: Record, rules: &Rules) {
-        if rules.is_last_try(record) {
-            self.finish(offsets);
-        } else {
-            self.free(offsets, record.failures + 1);
-        }
-    }
-
-    fn free(&mut self, offsets: Range<i64>, failures: i16) {
+    fn free(&mut self, offsets: Range<i64>, record: Record) {
         let lock = Lock::Free {
             version: self.raise_version(),
         };
-        self.runs.set(offsets, Some(Record { failures, lock }));
+        self.runs.set(offsets, Some(Record { lock, ..record }));
     }
 
     fn finish(&mut self, offsets: Range<i64>) {
         self.version += 1;
+        while let Some(parked) = self
+            .parked
+            .first(offsets.start)
+            .filter(|at| *at < offsets.end)
+        {
+            self.parked.remove(parked, self.version);
+        }
         self.runs.set(offsets, None);
     }
 }

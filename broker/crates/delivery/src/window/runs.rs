@@ -13,6 +13,8 @@ pub(crate) struct Holder(pub(crate) u64);
 pub(super) struct Record {
     /// The deliveries that have ended.
     pub(super) failures: i16,
+    /// Whether the record is stored in a page. It stays parked until it is finished.
+    pub(super) is_parked: bool,
     pub(super) lock: Lock,
 }
 
@@ -31,10 +33,16 @@ pub(super) struct Runs {
     /// The ends of the runs that are acquired.
     locks: TimingWheel<i64>,
     records: i64,
+    parked_records: i64,
 }
 
 impl Runs {
-    /// Returns the number of records.
+    /// Returns the number of parked records.
+    pub(super) fn parked_records(&self) -> i64 {
+        self.parked_records
+    }
+
+    /// Returns the number of the other records.
     pub(super) fn records(&self) -> i64 {
         self.records
     }
@@ -89,13 +97,22 @@ impl Runs {
         if let Lock::Acquired { until, .. } = record.lock {
             self.locks.set(offsets.end, until);
         }
-        self.records += offsets.end - offsets.start;
+        *self.count_of(record) += offsets.end - offsets.start;
         self.by_end.insert(offsets.end, (offsets.start, record));
     }
 
     fn remove(&mut self, run: Range<i64>) {
-        self.by_end.remove(&run.end);
+        if let Some((_, record)) = self.by_end.remove(&run.end) {
+            *self.count_of(record) -= run.end - run.start;
+        }
         self.locks.cancel(&run.end);
-        self.records -= run.end - run.start;
+    }
+
+    fn count_of(&mut self, record: Record) -> &mut i64 {
+        if record.is_parked {
+            &mut self.parked_records
+        } else {
+            &mut self.records
+        }
     }
 }

@@ -68,6 +68,10 @@ pub enum Kind {
     ShareState = 52,
     /// The visible ends of partitions that another node leads.
     VisibleEnds = 53,
+    /// The share groups that park records.
+    ParkingGroups = 54,
+    /// Dead letters for a partition that another node leads.
+    DeadLetters = 55,
 }
 
 impl Kind {
@@ -89,13 +93,15 @@ impl Kind {
             | Self::Ack
             | Self::Transaction
             | Self::ReplayJob => Level::FIRST,
-            Self::ShareState | Self::VisibleEnds => Level::SHARE_GROUPS,
+            Self::ShareState | Self::VisibleEnds | Self::ParkingGroups | Self::DeadLetters => {
+                Level::SHARE_GROUPS
+            }
             Self::Drain => Level::DRAINED_LEADERS,
         }
     }
 
     pub(super) fn of(number: u8) -> Option<Self> {
-        const ALL: [Kind; 18] = [
+        const ALL: [Kind; 20] = [
             Kind::Status,
             Kind::Join,
             Kind::AppendEntries,
@@ -114,6 +120,8 @@ impl Kind {
             Kind::ReplayJob,
             Kind::ShareState,
             Kind::VisibleEnds,
+            Kind::ParkingGroups,
+            Kind::DeadLetters,
         ];
         ALL.into_iter().find(|kind| *kind as u8 == number)
     }

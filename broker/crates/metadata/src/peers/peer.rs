@@ -41,7 +41,7 @@ pub enum Purpose {
     Control,
     /// Records for replicas.
     Replication,
-    /// Records of replay jobs.
+    /// Records of replay jobs, and dead letters.
     ReplayJobs,
     /// The state of share groups.
     ShareGroups,

@@ -3,7 +3,7 @@
 use std::io;
 
 use storage::{
-    log::NeededRecords,
+    log::Needs,
     units::{Offset, TimestampMs},
 };
 use tracing::{error, info, warn};
@@ -68,7 +68,7 @@ impl Registry {
     }
 
     /// Applies the retention rules to every log. `needed` returns the records of a partition that somebody has not read yet.
-    pub fn retain(&self, needed: &dyn Fn(&Partition) -> Option<NeededRecords>) {
+    pub fn retain(&self, needed: &dyn Fn(&Partition) -> Needs) {
         for partition in self.online() {
             let now = self.options.clock.wall();
             let (needed, start) = (needed(&partition), partition.offsets().log_start);
@@ -80,12 +80,17 @@ impl Registry {
                 warn!(topic = %partition.topic, partition = partition.key.index, %error, "retention failed");
             }
             let end = partition.offsets().log_start;
-            if let Some(first) = needed
-                .map(|needed| needed.from.max(start))
-                .filter(|first| *first < end)
-            {
-                warn!(topic = %partition.topic, partition = partition.key.index, first_offset = first.0, end_offset = end.0,
-                      "retention has removed records that a forward job has not forwarded; raise forward.retention.ms or forward.retention.bytes");
+            let warnings = [
+                "retention has removed records that a forward job has not forwarded; raise forward.retention.ms or forward.retention.bytes",
+                "retention has removed records that a share group may not have finished; raise share.retention.ms or share.retention.bytes",
+            ];
+            for (needed, warning) in needed.into_iter().zip(warnings) {
+                if let Some(first) = needed
+                    .map(|needed| needed.from.max(start))
+                    .filter(|first| *first < end)
+                {
+                    warn!(topic = %partition.topic, partition = partition.key.index, first_offset = first.0, end_offset = end.0, "{warning}");
+                }
             }
         }
         self.sweep_keys();

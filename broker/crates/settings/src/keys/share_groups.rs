@@ -1,9 +1,9 @@
 //! The settings of share groups.
 
-use super::key::{Key, key};
-use crate::kind::{I32, Kind};
+use super::key::{Key, dynamic, key};
+use crate::kind::{I32, I64, Kind};
 
-pub(super) const KEYS: [Key; 19] = [
+pub(super) const KEYS: [Key; 22] = [
     key(
         "group.share.record.lock.duration.ms",
         Kind::Int(1000, 3_600_000),
@@ -117,5 +117,23 @@ pub(super) const KEYS: [Key; 19] = [
         Kind::Int(1, I32),
         "16777216",
         "Segment size of __share_group_state when the node creates it, in bytes.",
+    ),
+    dynamic(
+        "share.retention.ms",
+        Kind::Long(-1, I64),
+        "1209600000",
+        "How old records can become that a share group with back-off or dead letters has not finished, in milliseconds (14 days), even if the retention of their topic is shorter. -1 removes the limit.",
+    ),
+    dynamic(
+        "share.retention.bytes",
+        Kind::Long(-1, I64),
+        "-1",
+        "Largest size of a partition with records that a share group with back-off or dead letters has not finished, in bytes, even if retention.bytes is less. -1 removes the limit.",
+    ),
+    dynamic(
+        "errors.deadletterqueue.topic.name.prefix",
+        Kind::Text,
+        "dlq.",
+        "A share group can only name a dead-letter topic that begins with this text.",
     ),
 ];

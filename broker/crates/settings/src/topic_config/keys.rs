@@ -46,7 +46,7 @@ const I32: i64 = i32::MAX as i64;
 const I64: i64 = i64::MAX;
 
 /// All topic settings, sorted by name.
-pub(super) const TOPIC_KEYS: [Key; 38] = [
+pub(super) const TOPIC_KEYS: [Key; 39] = [
     acts(
         "chronos.dedup.window.ms",
         Kind::Long(0, I64),
@@ -106,6 +106,12 @@ pub(super) const TOPIC_KEYS: [Key; 38] = [
         Kind::Long(0, I64),
         Broker("log.cleaner.delete.retention.ms"),
         "How long compaction keeps a tombstone (a record that deletes its key), in milliseconds.",
+    ),
+    acts(
+        "errors.deadletterqueue.group.enable",
+        Kind::Bool,
+        Value("false"),
+        "Let share groups name this topic for their dead letters, as in Kafka 4.4.",
     ),
     acts(
         "file.delete.delay.ms",

@@ -3,6 +3,7 @@
 use storage::units::TimestampMs;
 
 use super::*;
+use crate::state::{ParkedSummary, Plan};
 
 const KEY: PartitionKey = PartitionKey {
     topic: TopicId::from_u128(1),
@@ -22,11 +23,11 @@ impl StateShard {
     }
 
     fn call(&mut self, operation: Operation) -> Result<Option<Snapshot>, Kafka> {
-        let (records, mut states) = self.decide("g", operation, NOW)?;
+        let (records, mut response) = self.decide("g", operation, NOW)?;
         for record in &records {
             self.replay(record);
         }
-        Ok(states.remove(&KEY))
+        Ok(response.states.remove(&KEY))
     }
 
     fn load(&mut self, epoch: i32) -> Snapshot {
@@ -39,7 +40,8 @@ impl StateShard {
             progress: Some(Progress::at(end)),
             ..loaded.clone()
         };
-        self.call(Operation::Write(KEY, state)).err()
+        self.call(Operation::Write(KEY, state.into(), Pages::new()))
+            .err()
     }
 }
 
@@ -52,8 +54,24 @@ fn a_state_is_read_as_it_was_written() {
     state.progress = Some(Progress {
         end: 20,
         unfinished: vec![(2..4, 0), (4..5, 3), (9..12, 0)],
+        parked: ParkedSummary {
+            first: Some((1, 2)),
+            waiting: 3,
+            given_up: 4,
+            next_try: Some(5),
+            problem: Some("why".into()),
+            plan: Some(Plan {
+                target: KEY,
+                from: 6,
+                producer_id: 7,
+                sequence: 8,
+                offsets: vec![1, 6],
+            }),
+        },
     });
-    shard.call(Operation::Write(KEY, state.clone())).unwrap();
+    shard
+        .call(Operation::Write(KEY, state.clone().into(), Pages::new()))
+        .unwrap();
     shard.call(Operation::Initialize(vec![KEY])).unwrap();
     assert_eq!(shard.call(Operation::Describe), Ok(Some(state)));
 }
@@ -113,4 +131,34 @@ fn a_shard_with_a_record_of_a_later_release_serves_nothing() {
         shard.call(Operation::Load(KEY, 1)),
         Err(Kafka::CoordinatorNotAvailable)
     );
+}
+
+#[test]
+fn pages_are_read_in_parts_and_go_with_their_state() {
+    for change in [
+        StateChange::DeleteAll,
+        StateChange::Reset([(KEY, 9)].into()),
+    ] {
+        let mut shard = StateShard::initialized();
+        let state = Snapshot {
+            number: 1,
+            ..shard.load(1)
+        };
+        let pages = (0..1_000).map(|number| (number, vec![1])).collect();
+        shard
+            .call(Operation::Write(KEY, state.into(), pages))
+            .unwrap();
+        let read = |from| {
+            shard
+                .decide("g", Operation::ReadPages(KEY, from), NOW)
+                .unwrap()
+                .1
+                .pages
+                .len()
+        };
+        assert_eq!([0, 800, 1_000].map(read), [800, 200, 0]);
+        shard.call(Operation::Prepare(CHANGE)).unwrap();
+        shard.call(Operation::Change(CHANGE, change)).unwrap();
+        assert!(shard.pages.is_empty());
+    }
 }

@@ -1,0 +1,53 @@
+//! The parts of the node that share groups use.
+
+use std::{fmt::Debug, sync::Arc};
+
+use metadata::ProducerIds;
+use parking_lot::Mutex;
+use security::{Session, acl::Operation};
+use settings::{LiveConfig, share_groups::ShareGroupConfig};
+use storage::units::TimestampMs;
+use telemetry::Metrics;
+use tokio_util::sync::CancellationToken;
+
+use crate::state::StateStore;
+
+/// The clocks and the ACLs of the node.
+pub trait Host: Debug + Send + Sync {
+    /// Returns the time for new records.
+    fn now(&self) -> TimestampMs;
+    /// Returns the time up to which held records are due.
+    fn delivery_time(&self) -> TimestampMs;
+    /// Returns whether a user may do something with a topic.
+    fn allows(&self, user: &Session, operation: Operation, topic: &str) -> bool;
+}
+
+/// The parts of the node that share groups use.
+#[derive(Debug)]
+pub struct DeliveryContext {
+    /// The stored progress.
+    pub store: StateStore,
+    /// The settings of the node.
+    pub config: LiveConfig,
+    /// The clocks and the ACLs.
+    pub host: Box<dyn Host>,
+    /// Allocates the producer ids of dead letters.
+    pub producer_ids: Arc<ProducerIds>,
+    /// The metrics of the node.
+    pub metrics: Arc<Metrics>,
+    /// Held from the search for a batch of dead letters until its append.
+    pub dead_letter_lock: Mutex<()>,
+    /// Cancelled when the node stops.
+    pub stopped: CancellationToken,
+}
+
+impl DeliveryContext {
+    /// Returns the current settings of a group.
+    pub(crate) fn config_of(&self, group: &str) -> ShareGroupConfig {
+        self.config
+            .get()
+            .groups
+            .share
+            .of_group(self.store.metadata.image().group_configs.get(group))
+    }
+}

@@ -1,0 +1,181 @@
+//! Makes dead letters of the records of a log.
+
+use std::sync::Arc;
+
+use kafka_compat::{
+    compress::{Codec, compress},
+    record_headers::{Alias, PREFIX},
+    records,
+};
+use partition::Partition;
+use serde::{Deserialize, Serialize};
+use storage::record::{Record, RecordRef, put_header, put_nullable_header};
+
+use crate::{
+    reader::Reader,
+    state::{ParkedRecord, Reason},
+};
+
+/// The size of the source records of a batch, unless its only record is larger. With all headers, it fits the smallest segment.
+const SOURCE_BYTES: usize = 128 << 10;
+/// The most records of a batch.
+pub(super) const RECORDS_MAX: usize = 256;
+const OWN_HEADERS: &[u8] = b"__dlq.";
+const RENAMED_HEADERS: &[u8] = b"__dlq.source.";
+
+/// The records of a batch of dead letters.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(super) struct Letters {
+    pub(super) count: u16,
+    pub(super) codec: u8,
+    pub(super) records: Vec<u8>,
+}
+
+/// What a dead letter has of its source record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Content {
+    Whole,
+    /// Nothing, as the group wishes.
+    Nothing,
+    /// Nothing, because it does not fit a segment.
+    TooLarge,
+}
+
+/// What the dead letters of a batch have in common.
+#[derive(Debug)]
+pub(super) struct Template {
+    pub(super) source: Arc<Partition>,
+    pub(super) group: Arc<str>,
+    pub(super) aliases: Arc<[Alias]>,
+    pub(super) content: Content,
+}
+
+impl Template {
+    /// Returns the dead letters of all records if they `are_planned`, or else of the first ones that fit a batch; `None` if the log cannot be read.
+    /// Blocks on the disk.
+    pub(super) fn read(&self, records: &[ParkedRecord], are_planned: bool) -> Option<Letters> {
+        let (mut letters, mut bytes, mut codec) = (Letters::default(), 0, 0);
+        let (mut reader, mut records) = (Reader::of_all(&self.source), records.iter().peekable());
+        'batch: while let Some(first) = records.peek() {
+            let found = reader.next(first.offset).ok()??;
+            let plain = found
+                .batch
+                .as_ref()
+                .map(records::plain)
+                .transpose()
+                .ok()?
+                .unwrap_or_default();
+            let header = found.batch.map(|batch| batch.header);
+            let mut stored = RecordRef::all(&plain).peekable();
+            while let Some(parked) = records.next_if(|next| next.offset < found.offsets.end) {
+                let (delta, mut source) = (parked.offset - found.offsets.start, None);
+                while let Some(record) = stored.next_if(|next| {
+                    !next
+                        .as_ref()
+                        .is_ok_and(|next| i64::from(next.offset_delta) > delta)
+                }) {
+                    source =
+                        Some(record.ok()?).filter(|record| i64::from(record.offset_delta) == delta);
+                }
+                let source = source.zip(header);
+                bytes += source.map_or(0, |(record, _)| record.encoded.len());
+                if bytes > SOURCE_BYTES && letters.count > 0 && !are_planned {
+                    break 'batch;
+                }
+                codec = source
+                    .filter(|_| bytes > SOURCE_BYTES)
+                    .map_or(0, |(_, header)| header.compression());
+                self.add(
+                    parked,
+                    source.map(|(record, header)| (record, header.leader_epoch)),
+                    &mut letters,
+                )?;
+            }
+        }
+        if codec != 0 {
+            (letters.codec, letters.records) =
+                (codec, compress(Codec::of(codec)?, &letters.records).ok()?);
+        }
+        Some(letters)
+    }
+
+    /// Adds a dead letter. `source` is the record with its leader epoch, if the log has it.
+    fn add(
+        &self,
+        parked: &ParkedRecord,
+        source: Option<(RecordRef<'_>, i32)>,
+        letters: &mut Letters,
+    ) -> Option<()> {
+        let mut empty = Vec::new();
+        let record = if let Some((record, _)) = source.filter(|_| self.content == Content::Whole) {
+            record
+        } else {
+            Record::default().encode(&mut empty);
+            RecordRef::read(&empty).ok()?
+        };
+        let (mut headers, mut count) = (Vec::new(), 0);
+        for header in record.headers() {
+            let header = header.ok()?;
+            if header.name.starts_with(OWN_HEADERS) {
+                continue;
+            }
+            if header.name.starts_with(PREFIX.as_bytes())
+                || self
+                    .aliases
+                    .iter()
+                    .any(|alias| alias.name.as_bytes() == header.name)
+            {
+                put_nullable_header(
+                    &mut headers,
+                    &[RENAMED_HEADERS, header.name].concat(),
+                    header.value,
+                );
+            } else {
+                headers.extend_from_slice(header.encoded);
+            }
+            count += 1;
+        }
+        let own = [
+            ("__dlq.errors.topic", self.source.topic.to_string()),
+            ("__dlq.errors.topic.id", self.source.key.topic.to_string()),
+            ("__dlq.errors.partition", self.source.key.index.to_string()),
+            ("__dlq.errors.offset", parked.offset.to_string()),
+            (
+                "__dlq.errors.leader.epoch",
+                source.map_or(-1, |(_, epoch)| epoch).to_string(),
+            ),
+            ("__dlq.errors.group", self.group.to_string()),
+            ("__dlq.errors.delivery.count", parked.failures.to_string()),
+            (
+                "__dlq.errors.message",
+                self.message(parked.given_up?, source.is_some()),
+            ),
+        ];
+        for (name, value) in &own {
+            put_header(&mut headers, name.as_bytes(), value.as_bytes());
+        }
+        record.encode_with(
+            0,
+            letters.count.into(),
+            (count + own.len(), &headers),
+            &mut letters.records,
+        );
+        letters.count += 1;
+        Some(())
+    }
+
+    fn message(&self, reason: Reason, has_source: bool) -> String {
+        let cause = match reason {
+            Reason::Rejected => "rejected by a member",
+            Reason::Exhausted => "delivery count limit reached",
+            Reason::Removed => return "removed from its topic before its next try".into(),
+        };
+        match self.content {
+            _ if !has_source => format!("{cause}; the record was then removed from its topic"),
+            Content::TooLarge => {
+                format!("{cause}; the record is left out, because it is larger than segment.bytes")
+            }
+            Content::Whole | Content::Nothing => cause.into(),
+        }
+    }
+}

@@ -1,0 +1,87 @@
+//! Parked records as they are stored: in pages, so that a write has only a few of them. Kafka's tools skip this type of record.
+//!
+//! ```text
+//! key    type 1000 i16 | group | topic uuid | partition i32 | page i32
+//! value  version 0 i16 | records (offset i64, failed tries i16, state i8: 0 waits, 1 rejected, 2 exhausted, 3 removed, due time i64)
+//! ```
+
+use std::collections::BTreeMap;
+
+use kafka_compat::fields::{FieldReader, FieldWriter};
+
+const VERSION: i16 = 0;
+
+/// Encoded pages by their numbers. An empty one is removed.
+pub(crate) type Pages = BTreeMap<u16, Vec<u8>>;
+
+/// Why a record is given up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Reason {
+    Rejected = 1,
+    /// Its last try has failed.
+    Exhausted = 2,
+    /// The log does not have it any more.
+    Removed = 3,
+}
+
+/// A record that waits for its next try, or for its dead letter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ParkedRecord {
+    pub(crate) offset: i64,
+    pub(crate) failures: i16,
+    /// The wall time of the next try.
+    pub(crate) due: i64,
+    pub(crate) given_up: Option<Reason>,
+    /// Whether members can acquire it, or have done so. This is not stored.
+    pub(crate) is_offered: bool,
+}
+
+impl ParkedRecord {
+    /// Returns a record that waits until `due`.
+    pub(crate) fn waiting(offset: i64, failures: i16, due: i64) -> Self {
+        Self {
+            offset,
+            failures,
+            due,
+            given_up: None,
+            is_offered: false,
+        }
+    }
+
+    /// Encodes a page.
+    pub(crate) fn encode(page: &[Self]) -> Vec<u8> {
+        if page.is_empty() {
+            return Vec::new();
+        }
+        let out = FieldWriter::flexible()
+            .i16(VERSION)
+            .array(page.iter(), |out, record| {
+                let state = record.given_up.map_or(0, |reason| reason as i8);
+                out.i64(record.offset)
+                    .i16(record.failures)
+                    .i8(state)
+                    .i64(record.due)
+            });
+        out.finish().into()
+    }
+
+    /// Decodes a page; `None` if this release does not know its form.
+    pub(crate) fn decode(page: Vec<u8>) -> Option<Vec<Self>> {
+        let mut from = FieldReader::flexible(page.into());
+        from.i16().filter(|version| *version == VERSION)?;
+        from.array(|from| {
+            let (offset, failures) = (from.i64()?, from.i16()?);
+            let given_up = match from.i8()? {
+                0 => None,
+                1 => Some(Reason::Rejected),
+                2 => Some(Reason::Exhausted),
+                3 => Some(Reason::Removed),
+                _ => return None,
+            };
+            Some(Self {
+                given_up,
+                ..Self::waiting(offset, failures, from.i64()?)
+            })
+        })
+    }
+}

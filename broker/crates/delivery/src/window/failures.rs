@@ -1,0 +1,155 @@
+//! Decides what follows a failed try: another one at once, a wait, or a dead letter.
+
+use std::ops::Range;
+
+use super::{
+    Rules, Window,
+    runs::{Lock, Record},
+};
+use crate::state::{ParkedRecord, Plan, Reason};
+
+/// The result of delivering a finished record again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Redriven {
+    /// The group gets the record again.
+    Done,
+    /// The group has not finished the record.
+    Unfinished,
+    /// The log does not have the record.
+    Removed,
+    /// Too many records are parked.
+    TooMany,
+}
+
+impl Window {
+    /// Ends a try that has failed. The back-off applies only if it `may_wait`.
+    pub(super) fn fail(
+        &mut self,
+        offsets: Range<i64>,
+        record: Record,
+        may_wait: bool,
+        rules: &Rules,
+    ) {
+        let failures = record.failures + 1;
+        self.counts.failed_tries += offsets.end.abs_diff(offsets.start);
+        if rules.is_last_try(record) {
+            self.give_up(offsets, failures, Reason::Exhausted, rules);
+        } else if may_wait && rules.config.backoff.first_ms > 0.0 {
+            self.park(offsets, |at| {
+                ParkedRecord::waiting(at, failures, rules.next_try(at, failures))
+            });
+        } else if record.is_parked {
+            self.park(offsets, |at| ParkedRecord::waiting(at, failures, rules.due));
+        } else {
+            self.free(offsets, Record { failures, ..record });
+        }
+    }
+
+    /// Parks records for their dead letters. Without a topic for them, only removed ones are parked, to be logged.
+    pub(super) fn give_up(
+        &mut self,
+        offsets: Range<i64>,
+        failures: i16,
+        reason: Reason,
+        rules: &Rules,
+    ) {
+        self.counts.given_up += offsets.end.abs_diff(offsets.start);
+        if rules.config.has_dead_letters || reason == Reason::Removed {
+            self.park(offsets, |at| ParkedRecord {
+                given_up: Some(reason),
+                ..ParkedRecord::waiting(at, failures, 0)
+            });
+        } else {
+            self.finish(offsets);
+        }
+    }
+
+    fn park(&mut self, offsets: Range<i64>, parked: impl Fn(i64) -> ParkedRecord) {
+        let version = self.raise_version();
+        self.runs.set(offsets.clone(), None);
+        for offset in offsets {
+            self.parked.set(parked(offset), version);
+        }
+    }
+
+    /// Returns whether more parked records can be offered. They have their own locks, so that new records do not delay them.
+    pub(super) fn may_offer(&self, rules: &Rules) -> bool {
+        self.runs.parked_records() < rules.config.max_locks.into()
+    }
+
+    /// Lets members acquire the parked records that are due. Returns whether there were any.
+    pub(crate) fn offer_due(&mut self, rules: &Rules) -> bool {
+        let before = self.runs.parked_records();
+        while self.may_offer(rules)
+            && self.parked.offer_due(rules.due, |due, version| {
+                let record = Record {
+                    failures: due.failures,
+                    is_parked: true,
+                    lock: Lock::Free { version },
+                };
+                self.runs.set(due.offset..due.offset + 1, Some(record));
+            })
+        {}
+        self.runs.parked_records() > before
+    }
+
+    /// Gives a finished record all its tries again.
+    pub(crate) fn redrive(&mut self, offset: i64, rules: &Rules) -> Redriven {
+        if offset >= self.end
+            || self.parked.get(offset).is_some()
+            || self.runs.within(offset..offset + 1).next().is_some()
+        {
+            return Redriven::Unfinished;
+        }
+        if self.parked.len() >= rules.config.parked_max {
+            return Redriven::TooMany;
+        }
+        self.park(offset..offset + 1, |at| {
+            ParkedRecord::waiting(at, 0, rules.due)
+        });
+        Redriven::Done
+    }
+
+    /// Returns whether a record waits for its dead letter.
+    pub(crate) fn has_dead_letters(&self) -> bool {
+        self.parked.given_up().next().is_some()
+    }
+
+    /// Returns the plan with its records, or else up to `max` records for a new one.
+    pub(crate) fn next_dead_letters(&self, max: usize) -> (Option<Plan>, Vec<ParkedRecord>) {
+        let records = match &self.plan {
+            Some(plan) => plan
+                .offsets
+                .iter()
+                .filter_map(|offset| self.parked.get(*offset))
+                .collect(),
+            None => self.parked.given_up().take(max).collect(),
+        };
+        (self.plan.clone(), records)
+    }
+
+    /// Sets or drops the plan. Returns the version that must be committed before it is sent.
+    pub(crate) fn set_plan(&mut self, plan: Option<Plan>) -> u64 {
+        self.plan = plan;
+        self.raise_version()
+    }
+
+    /// Notes why dead letters cannot be written. Returns whether that is new.
+    pub(crate) fn set_problem(&mut self, problem: &str) -> bool {
+        let is_new = self
+            .problem
+            .replace(problem.to_owned())
+            .is_none_or(|known| known != problem);
+        self.version += u64::from(is_new);
+        is_new
+    }
+
+    /// Finishes the records of [`Self::next_dead_letters`].
+    pub(crate) fn finish_dead_letters(&mut self, records: &[ParkedRecord]) {
+        let version = self.set_plan(None);
+        self.problem = None;
+        for record in records {
+            self.parked.remove(record.offset, version);
+        }
+    }
+}

@@ -1,0 +1,95 @@
+//! Connects share groups to the other parts of the node.
+
+use std::sync::Arc;
+
+use cluster::ClusterMember;
+use coordinators::{CoordinatorOptions, transaction::TransactionContext};
+use delivery::{DeliveryContext, Host, SharePartitions, StateStore};
+use metadata::{Metadata, SHARE_GROUP_STATE};
+use parking_lot::Mutex;
+use scheduler::Clock;
+use security::{
+    Session,
+    acl::{Operation, Resource},
+};
+use storage::units::TimestampMs;
+use telemetry::Metrics;
+use tokio_util::sync::CancellationToken;
+
+use super::{membership::delivery_clock, tasks::Tasks};
+use crate::{
+    auth::{Auth, Caller},
+    broker::time_for_new_records,
+};
+
+/// The clocks and the ACLs of this node.
+#[derive(Debug)]
+pub(super) struct ShareHost {
+    clock: Arc<dyn Clock>,
+    member: Option<Arc<ClusterMember>>,
+    auth: Arc<Auth>,
+    metadata: Metadata,
+}
+
+impl ShareHost {
+    pub(super) fn new(
+        clock: &Arc<dyn Clock>,
+        member: Option<Arc<ClusterMember>>,
+        auth: &Arc<Auth>,
+        metadata: &Metadata,
+    ) -> Self {
+        Self {
+            clock: Arc::clone(clock),
+            member,
+            auth: Arc::clone(auth),
+            metadata: metadata.clone(),
+        }
+    }
+
+    /// Starts to store the progress of share groups, and to send their dead letters.
+    pub(super) fn start(
+        self,
+        context: &TransactionContext,
+        metrics: &Arc<Metrics>,
+        tasks: &mut Tasks,
+        stopped: &CancellationToken,
+    ) -> Arc<SharePartitions> {
+        let store = StateStore::new(CoordinatorOptions {
+            topic: SHARE_GROUP_STATE,
+            metadata: context.metadata.clone(),
+            registry: Arc::clone(&context.registry),
+            clock: Arc::clone(&self.clock),
+        });
+        tasks.spawn("storing share groups", store.clone().run(stopped.clone()));
+        let partitions = SharePartitions::new(DeliveryContext {
+            store,
+            config: context.config.clone(),
+            host: Box::new(self),
+            producer_ids: Arc::clone(&context.producer_ids),
+            metrics: Arc::clone(metrics),
+            dead_letter_lock: Mutex::default(),
+            stopped: stopped.clone(),
+        });
+        tasks.spawn(
+            "finding unsent dead letters",
+            Arc::clone(&partitions).resume_dead_letters(),
+        );
+        partitions
+    }
+}
+
+impl Host for ShareHost {
+    fn now(&self) -> TimestampMs {
+        time_for_new_records(self.member.as_deref(), &*self.clock)
+    }
+
+    fn delivery_time(&self) -> TimestampMs {
+        delivery_clock(self.member.as_ref(), &self.clock).wall()
+    }
+
+    fn allows(&self, user: &Session, operation: Operation, topic: &str) -> bool {
+        let caller =
+            Caller::of_session(&self.auth, &self.metadata.image().access, user.clone(), "");
+        caller.may(operation, Resource::topic(topic))
+    }
+}

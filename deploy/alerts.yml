@@ -306,6 +306,29 @@ groups:
           summary: "the lag of {{ $value | humanize }} committed offsets is not computed, as there are more than 100,000 or a leader does not answer"
           description: "Alerts on lag do not cover these groups. Delete groups that nobody uses, or shorten offsets.retention.minutes. docs/troubleshooting.md#chronosgrouplagunknown"
 
+  - name: chronosdb-share-groups
+    rules:
+      - alert: ChronosDeadLettersWait
+        expr: chronos_share_dead_letter_problems > 0
+        for: 5m
+        labels: { severity: warn }
+        annotations:
+          summary: "dead letters of a share group cannot be written"
+          description: "`chronosctl group describe` shows why. They are kept until it is fixed. docs/troubleshooting.md#chronosdeadletterswait"
+      - alert: ChronosShareGroupFull
+        expr: chronos_share_full_partitions > 0
+        for: 5m
+        labels: { severity: page }
+        annotations:
+          summary: "a share group gets no new records, because too many are parked"
+          description: "Find out why its records fail, or raise chronos.share.parked.max. docs/troubleshooting.md#chronossharegroupfull"
+      - alert: ChronosShareGroupLosesRecords
+        expr: increase(chronos_share_removed_records_total[1h]) > 0
+        labels: { severity: warn }
+        annotations:
+          summary: "records of a share group were removed before their next try"
+          description: "The log names them. Check share.retention.ms, share.retention.bytes and compaction. docs/troubleshooting.md#chronossharegrouplosesrecords"
+
   - name: chronosdb-security
     rules:
       - alert: ChronosCertificateExpires

@@ -995,3 +995,51 @@ tests:
             exp_annotations:
               summary: "a certificate of the node expires in 1d 0h 0m 0s"
               description: "Clients cannot connect after that. Replace the file of ssl.keystore.location; no restart is needed. docs/troubleshooting.md#chronoscertificateexpires"
+  # ChronosDeadLettersWait fires if dead letters have waited for five minutes.
+  - interval: 1m
+    input_series:
+      - series: 'chronos_share_dead_letter_problems{instance="n1:9644"}'
+        values: "1x20"
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: ChronosDeadLettersWait
+        exp_alerts: []
+      - eval_time: 6m
+        alertname: ChronosDeadLettersWait
+        exp_alerts:
+          - exp_labels: { severity: "warn", instance: "n1:9644" }
+            exp_annotations:
+              summary: "dead letters of a share group cannot be written"
+              description: "`chronosctl group describe` shows why. They are kept until it is fixed. docs/troubleshooting.md#chronosdeadletterswait"
+  # ChronosShareGroupFull fires if a partition has been full for five minutes.
+  - interval: 1m
+    input_series:
+      - series: 'chronos_share_full_partitions{instance="n1:9644"}'
+        values: "1x20"
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: ChronosShareGroupFull
+        exp_alerts: []
+      - eval_time: 6m
+        alertname: ChronosShareGroupFull
+        exp_alerts:
+          - exp_labels: { severity: "page", instance: "n1:9644" }
+            exp_annotations:
+              summary: "a share group gets no new records, because too many are parked"
+              description: "Find out why its records fail, or raise chronos.share.parked.max. docs/troubleshooting.md#chronossharegroupfull"
+  # ChronosShareGroupLosesRecords fires if a record was removed.
+  - interval: 1m
+    input_series:
+      - series: 'chronos_share_removed_records_total{instance="n1:9644"}'
+        values: "0x4 1x15"
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: ChronosShareGroupLosesRecords
+        exp_alerts: []
+      - eval_time: 6m
+        alertname: ChronosShareGroupLosesRecords
+        exp_alerts:
+          - exp_labels: { severity: "warn", instance: "n1:9644" }
+            exp_annotations:
+              summary: "records of a share group were removed before their next try"
+              description: "The log names them. Check share.retention.ms, share.retention.bytes and compaction. docs/troubleshooting.md#chronossharegrouplosesrecords"

@@ -8,6 +8,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let files = [
         "chronos/admin/v1/cluster.proto",
         "chronos/admin/v1/dedup.proto",
+        "chronos/admin/v1/delivery.proto",
         "chronos/admin/v1/forward.proto",
         "chronos/admin/v1/group.proto",
         "chronos/admin/v1/maintenance.proto",

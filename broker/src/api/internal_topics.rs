@@ -43,7 +43,7 @@ pub(super) async fn ensure_transactions(broker: &Broker) -> Result<(), Kafka> {
 }
 
 /// Creates the topic of share groups if it does not exist.
-pub(super) async fn ensure_share_state(broker: &Broker) -> Result<(), Refused> {
+pub(crate) async fn ensure_share_state(broker: &Broker) -> Result<(), Refused> {
     if let Some(why) = broker.metadata.image().share_topic_conflict() {
         return Err(Refused::new(Kafka::InvalidRequest, why));
     }

@@ -5,7 +5,7 @@
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use coordinators::group::{Refused, is_share_member_id};
-use delivery::{Budget, PendingCommit, Session};
+use delivery::{Budget, PendingCommit, RESPONSE_BYTES_MAX, Session};
 use futures::{FutureExt, StreamExt, future::join_all, stream::FuturesUnordered};
 use kafka_compat::{
     protocol::messages::{ApiKey, TopicName},
@@ -22,8 +22,6 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use super::{Caller, error_code::Kafka, fetch, lookup};
 use crate::Broker;
 
-/// The most bytes of records in a response, unless its first batch is larger. The response is built in memory.
-const RESPONSE_BYTES_MAX: usize = 1 << 20;
 /// The most partitions of a session that do not exist. Some are new, and not in the metadata of this node yet.
 const UNKNOWN_PARTITIONS_MAX: usize = 1_000;
 /// If the replicas take longer to confirm the leader, locks begin again: the member has not had that time.

@@ -97,6 +97,11 @@ impl CallMemory {
         Ok(StreamBody::new(stream::iter(frames)).boxed_unsync())
     }
 
+    /// Returns the address of the client.
+    pub(super) fn address(&self) -> std::net::IpAddr {
+        self.connection.session().address
+    }
+
     /// Reserves memory, or fails at once.
     pub(super) fn reserve(&self, bytes: usize) -> Result<Reservation, Status> {
         let permits = u32::try_from(bytes).unwrap_or(u32::MAX);

@@ -52,6 +52,7 @@ fn code(error: Kafka) -> Code {
         Kafka::NonEmptyGroup
         | Kafka::TopicDeletionDisabled
         | Kafka::PolicyViolation
+        | Kafka::GroupMaxSizeReached
         | Kafka::UnknownMemberId
         | Kafka::IllegalGeneration
         | Kafka::GroupSubscribedToTopic

@@ -7,6 +7,7 @@
 //! | [`call_memory`], [`reservation`], [`field_limits`] | limits of all calls together, and of each field |
 //! | [`measured`], [`deadline`], [`throttle`] | for all calls: metrics, the client's deadline, and pauses while Kafka clients need the CPU |
 //! | [`topic`], [`group`], [`partition_offsets`], [`kafka`] | topics and groups: they call the handlers of [`crate::api`], so that both APIs have the same rules |
+//! | [`self::delivery`], [`delivery_token`], [`share_group`] | work queues |
 //! | [`schedule`] | held records |
 //! | [`replay`] | replay and replay jobs |
 //! | [`forward`] | forward jobs, and the reports of their workers |
@@ -23,6 +24,8 @@ mod conversions;
 mod data;
 mod deadline;
 mod dedup;
+mod delivery;
+mod delivery_token;
 mod encoded;
 mod errors;
 mod field_limits;
@@ -52,8 +55,8 @@ use std::{collections::HashSet, sync::Arc, time::Duration};
 use prost::Message;
 use proto::admin::v1::{
     cluster_service_server::ClusterServiceServer, dedup_service_server::DedupServiceServer,
-    forward_service_server::ForwardServiceServer, group_service_server::GroupServiceServer,
-    maintenance_service_server::MaintenanceServiceServer,
+    delivery_service_server::DeliveryServiceServer, forward_service_server::ForwardServiceServer,
+    group_service_server::GroupServiceServer, maintenance_service_server::MaintenanceServiceServer,
     replay_service_server::ReplayServiceServer, schedule_service_server::ScheduleServiceServer,
     topic_service_server::TopicServiceServer,
 };
@@ -174,6 +177,8 @@ pub async fn serve(
     services
         .add(limited!(TopicServiceServer(topic::Service::new(b()))))
         .await;
+    let delivery = limited!(DeliveryServiceServer(delivery::Service(b())));
+    services.add(delivery).await;
     let schedule = schedule::Service::new(b(), stopped.clone());
     services
         .add(limited!(ScheduleServiceServer(schedule)))

@@ -153,6 +153,7 @@ pub(super) fn set_call_handler(member: Option<&Arc<ClusterMember>>, broker: &Arc
                 Kind::ShareState => broker.share_state.answer(&payload).await,
                 Kind::VisibleEnds => broker.share_state.answer_visible_ends(&payload),
                 Kind::ParkingGroups => broker.shares.context.answer_parking_groups().await,
+                Kind::Subscription => broker.shares.answer_subscription(&payload).await,
                 Kind::DeadLetters => broker.shares.context.answer_dead_letters(&payload).await,
                 _ => transactional::answer_node(&broker, &payload).await,
             }

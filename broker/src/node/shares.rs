@@ -63,6 +63,7 @@ impl ShareHost {
         tasks.spawn("storing share groups", store.clone().run(stopped.clone()));
         let partitions = SharePartitions::new(DeliveryContext {
             store,
+            groups: context.groups.clone(),
             config: context.config.clone(),
             host: Box::new(self),
             producer_ids: Arc::clone(&context.producer_ids),

@@ -148,10 +148,21 @@ async fn every_method(tool: Tool) {
     message_ids(&caller).await;
     replay(&caller).await;
     groups(&caller).await;
+    delivery(&caller);
     cluster(&caller);
     maintenance(&caller);
     forward(&caller);
     assert_eq!(*caller.called.borrow(), all_methods(&broker));
+}
+
+/// The behavior of this service is tested in `faults/subscriptions.py`.
+fn delivery(caller: &Caller<'_>) {
+    let missing = json!({"groupId": "workers", "topic": "missing"});
+    caller.refused("DeliveryService/Subscribe", missing, "TOPIC_NOT_FOUND");
+    for method in ["Ack", "Nack", "Reject", "Extend"] {
+        let old = json!({"token": "t/0/0/1/1/workers"});
+        caller.refused(&format!("DeliveryService/{method}"), old, "LOCK_LOST");
+    }
 }
 
 fn forward(caller: &Caller<'_>) {

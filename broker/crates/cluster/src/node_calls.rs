@@ -107,7 +107,8 @@ impl Handler for ClusterMember {
             | Kind::ShareState
             | Kind::VisibleEnds
             | Kind::ParkingGroups
-            | Kind::DeadLetters => {
+            | Kind::DeadLetters
+            | Kind::Subscription => {
                 let handler = self.calls.get();
                 handler.ok_or("this node is starting")?(kind, payload).await
             }

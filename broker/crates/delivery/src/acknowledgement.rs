@@ -6,7 +6,7 @@ use kafka_compat::share_request::AckBatch;
 
 /// What a member says about a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Ack {
+pub enum Ack {
     /// The record is processed.
     Accept,
     /// The record is to be tried again.

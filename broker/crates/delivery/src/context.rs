@@ -2,6 +2,7 @@
 
 use std::{fmt::Debug, sync::Arc};
 
+use coordinators::group::Groups;
 use metadata::ProducerIds;
 use parking_lot::Mutex;
 use security::{Session, acl::Operation};
@@ -27,6 +28,8 @@ pub trait Host: Debug + Send + Sync {
 pub struct DeliveryContext {
     /// The stored progress.
     pub store: StateStore,
+    /// The members of the groups.
+    pub groups: Groups,
     /// The settings of the node.
     pub config: LiveConfig,
     /// The clocks and the ACLs.

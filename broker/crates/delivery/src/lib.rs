@@ -1,8 +1,8 @@
-//! Gives each record of a topic to one member of a share group (KIP-932), until it is accepted or given up. See `docs/delivery.md` and ADRs 18 and 19.
+//! Gives each record of a topic to one member of a share group (KIP-932), until it is accepted or given up. See `docs/delivery.md` and ADRs 18 to 20.
 //!
 //! ```text
 //! ShareFetch, ShareAcknowledge ──> Session ──> SharePartition, on the leader of the partition
-//!                                               ├─ window/   decides who has which record
+//! gRPC Subscribe ──> subscription/ ───────────^ ├─ window/   decides who has which record
 //!                                               ├─ reader    finds the records in the log
 //!                                               ├─ dead_letters/ ──> leader of the dead-letter topic, on any node
 //!                                               └─ writer ──> StateStore ──> shard of the group in `__share_group_state`, on any node
@@ -21,14 +21,17 @@ mod redrive;
 mod sessions;
 mod share_partition;
 mod state;
+mod subscription;
 mod window;
 mod writer;
 
+pub use acknowledgement::Ack;
 pub use context::{DeliveryContext, Host};
 pub use dead_letters::{DEAD_LETTER_OWNER, check_dead_letter_topic};
 pub use lag::PartitionLag;
 pub use partitions::SharePartitions;
 pub use sessions::{Session, Sessions};
-pub use share_partition::{Acquired, Fetched, PendingCommit};
+pub use share_partition::{Acquired, Fetched, PendingCommit, RESPONSE_BYTES_MAX};
 pub use state::{ParkedSummary, StateChange, StateStore};
-pub use window::{Budget, Redriven};
+pub use subscription::{Answer, Ended, Locked, Subscriber, Subscription};
+pub use window::{Budget, Holder, Redriven};

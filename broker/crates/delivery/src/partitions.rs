@@ -6,7 +6,7 @@ use kafka_compat::protocol::error::ResponseError as Kafka;
 use parking_lot::Mutex;
 use partition::Partition;
 use storage::{blocking, units::PartitionKey};
-use tokio::time::sleep;
+use tokio::{runtime::Handle, time::sleep};
 
 use crate::{
     context::DeliveryContext, dead_letters::Sender, share_partition::SharePartition,
@@ -25,6 +25,8 @@ type ByPartition = HashMap<PartitionKey, Arc<SharePartition>>;
 pub struct SharePartitions {
     /// The parts of the node that they use.
     pub context: Arc<DeliveryContext>,
+    /// The runtime of Kafka clients. That of gRPC calls has a low priority.
+    pub(crate) runtime: Handle,
     by_group: Mutex<HashMap<Arc<str>, ByPartition>>,
 }
 
@@ -33,6 +35,7 @@ impl SharePartitions {
     pub fn new(context: DeliveryContext) -> Arc<Self> {
         Arc::new(Self {
             context: Arc::new(context),
+            runtime: Handle::current(),
             by_group: Mutex::default(),
         })
     }
@@ -80,7 +83,7 @@ impl SharePartitions {
             source,
         ));
         of_group.insert(source.key, Arc::clone(&share));
-        tokio::spawn(Arc::clone(self).run(Arc::clone(&share)));
+        self.runtime.spawn(Arc::clone(self).run(Arc::clone(&share)));
         share
     }
 

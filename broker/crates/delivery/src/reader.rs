@@ -67,9 +67,14 @@ impl<'a> Reader<'a> {
         }
     }
 
+    /// Returns the end of the records that can be read.
+    pub(crate) fn end(&self) -> i64 {
+        self.offsets.end(self.upto).0
+    }
+
     /// Returns the offset at which a new group begins. Blocks on the disk.
     pub(crate) fn first_offset(&self, reset: OffsetReset, now: TimestampMs) -> Result<i64, Kafka> {
-        let end = self.offsets.end(self.upto).0;
+        let end = self.end();
         Ok(match reset {
             OffsetReset::Latest => end,
             OffsetReset::Earliest => self.offsets.log_start.0,
@@ -108,7 +113,7 @@ impl<'a> Reader<'a> {
 
     /// Returns the first batch that ends behind `from`; `None` if there is nothing to read.
     pub(crate) fn next(&mut self, from: i64) -> Result<Option<Found>, Kafka> {
-        let (start, end) = (self.offsets.log_start.0, self.offsets.end(self.upto).0);
+        let (start, end) = (self.offsets.log_start.0, self.end());
         let nothing_until = |end| {
             Ok(Some(Found {
                 offsets: end..end,

@@ -21,7 +21,7 @@ use storage::{blocking::lock_in_place, units::PartitionKey};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    acknowledgement::{self, Ack},
+    acknowledgement,
     partitions::SharePartitions,
     share_partition::{Fetched, PendingCommit, SharePartition},
     window::{Budget, Holder, not_acquired},
@@ -94,7 +94,9 @@ impl Sessions {
                 let of_largest = open
                     .values()
                     .filter(|session| Some(session.client.as_str()) == largest);
-                let newest = of_largest.max_by_key(|session| session.holder.0).cloned();
+                let newest = of_largest
+                    .max_by_key(|session| session.holder.member)
+                    .cloned();
                 evicted = open.remove(&newest.ok_or(Kafka::ShareSessionLimitReached)?.key);
                 None
             }
@@ -104,7 +106,8 @@ impl Sessions {
             ended: connection.child_token(),
             key: key.clone(),
             client,
-            holder: holder.unwrap_or_else(|| Holder(self.next_holder.fetch_add(1, Relaxed))),
+            holder: holder
+                .unwrap_or_else(|| Holder::of_session(self.next_holder.fetch_add(1, Relaxed))),
             next_epoch: AtomicI32::new(1),
             fetches: AtomicUsize::new(0),
             partitions: Arc::clone(&self.partitions),
@@ -209,17 +212,9 @@ impl Session {
 
     /// Lets the locks of acquired records begin now. Returns false if they are over.
     pub fn restart_locks(&self, key: PartitionKey, acquired: &[(Range<i64>, i16)]) -> bool {
-        let renewals: Vec<_> = acquired
-            .iter()
-            .map(|(offsets, _)| (offsets.clone(), Ack::Renew))
-            .collect();
-        let config = ShareGroupConfig {
-            may_renew: true,
-            ..self.config()
-        };
-        let share = self.partitions.get(&self.key.0, key);
-        let renewed = share.and_then(|share| share.acknowledge(self.holder, &renewals, config));
-        matches!(renewed, Some(Ok(_)))
+        self.partitions
+            .get(&self.key.0, key)
+            .is_some_and(|share| share.restart_locks(self.holder, acquired))
     }
 
     /// Returns whether the partitions of the session have so many bytes to fetch.

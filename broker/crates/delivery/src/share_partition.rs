@@ -14,6 +14,7 @@ use futures::{
 use kafka_compat::{protocol::error::ResponseError as Kafka, records};
 use parking_lot::Mutex;
 use partition::Partition;
+use serde::{Deserialize, Serialize};
 use settings::share_groups::ShareGroupConfig;
 use storage::{
     blocking,
@@ -34,8 +35,11 @@ use crate::{
 /// How long an acknowledgement waits for its commit. It can still take effect later.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(15);
 
+/// The most bytes of records in a response, unless its first batch is larger. The response is built in memory.
+pub const RESPONSE_BYTES_MAX: usize = 1 << 20;
+
 /// Records that a member has acquired.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Acquired {
     /// The stored batches that have the records.
     pub batches: Vec<u8>,
@@ -189,6 +193,28 @@ impl SharePartition {
         Some(version.map(|version| self.commit_of(version)))
     }
 
+    /// Lets the locks of acquired records begin now. Returns false if they are over.
+    pub(crate) fn restart_locks(&self, holder: Holder, acquired: &[(Range<i64>, i16)]) -> bool {
+        let renewals: Vec<_> = acquired
+            .iter()
+            .map(|(offsets, _)| (offsets.clone(), Ack::Renew))
+            .collect();
+        let config = ShareGroupConfig {
+            may_renew: true,
+            ..self.config()
+        };
+        matches!(self.acknowledge(holder, &renewals, config), Some(Ok(_)))
+    }
+
+    /// Returns a future that ends when the window has changed, or the log has more than `reader` sees.
+    pub(crate) fn news(&self, reader: &Reader<'_>) -> BoxFuture<'static, ()> {
+        let mut stored = self.stored.subscribe();
+        let commit = async move { stored.changed().await };
+        select(commit.boxed(), reader.news().boxed())
+            .map(drop)
+            .boxed()
+    }
+
     /// Returns how many bytes a fetch could get, up to `max`.
     pub(crate) fn available_bytes(&self, max: usize, config: ShareGroupConfig) -> Option<usize> {
         let from = self.with_window(config, |window, rules| window.next_wanted(0, rules))??;
@@ -203,12 +229,11 @@ impl SharePartition {
         budget: &mut Budget,
         config: ShareGroupConfig,
     ) -> Result<Fetched, Kafka> {
-        let mut stored = self.stored.subscribe();
         let source = self.source().ok_or(Kafka::NotLeaderOrFollower)?;
         let mut reader = Reader::new(&source, &config);
-        let mut acquired = Acquired::default();
+        let (mut acquired, news) = (Acquired::default(), self.news(&reader));
         // Locks do not move to the next leader.
-        if stored.borrow().version >= version && !source.is_leaving() {
+        if self.stored.borrow().version >= version && !source.is_leaving() {
             let read = self.with_window(config, |window, rules| {
                 acquired.fill(window, &mut reader, holder, budget, rules)
             });
@@ -216,13 +241,7 @@ impl SharePartition {
                 read.transpose()?;
             }
         }
-        let commit = async move { stored.changed().await };
-        Ok(Fetched {
-            acquired,
-            news: select(commit.boxed(), reader.news().boxed())
-                .map(drop)
-                .boxed(),
-        })
+        Ok(Fetched { acquired, news })
     }
 }
 
@@ -249,10 +268,10 @@ impl Acquired {
             window.observe(from..next, &found.records, rules);
             let ranges = window.acquire(found.offsets, holder, budget, rules);
             if let Some(batch) = found.batch.filter(|_| !ranges.is_empty()) {
-                // A retry must not bring its whole batch along.
-                let is_retry = ranges.iter().all(|(_, count)| *count > 1);
-                let cut = is_retry
-                    .then(|| records::cut(&batch, ranges.iter().map(|(offsets, _)| offsets)));
+                // A retry, or the few records of a subscription, must not bring the whole batch along.
+                let is_cut = holder.is_subscription() || ranges.iter().all(|(_, count)| *count > 1);
+                let cut =
+                    is_cut.then(|| records::cut(&batch, ranges.iter().map(|(offsets, _)| offsets)));
                 let bytes = cut.flatten().unwrap_or(batch.bytes);
                 self.batches.extend_from_slice(&bytes);
                 budget.bytes = budget.bytes.saturating_sub(bytes.len());

@@ -158,7 +158,7 @@ impl Metadata {
         let member = image.brokers.get(&id).and_then(|b| b.member.as_ref());
         let address = &member.ok_or_else(unknown)?.address;
         let purpose = match kind {
-            Kind::ReplayJob | Kind::DeadLetters => Purpose::ReplayJobs,
+            Kind::ReplayJob | Kind::DeadLetters | Kind::Subscription => Purpose::ReplayJobs,
             Kind::ShareState | Kind::ParkingGroups => Purpose::ShareGroups,
             _ => Purpose::Control,
         };

@@ -22,7 +22,9 @@ pub const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 pub const DEAD_LETTER_ENABLE: &str = "errors.deadletterqueue.group.enable";
 /// The node's setting with which the names of dead-letter topics begin.
 pub const DEAD_LETTER_PREFIX: &str = "errors.deadletterqueue.topic.name.prefix";
-const WAIT: Kind = Kind::Int(0, 7 * 86_400_000);
+/// The longest wait between two tries.
+pub const WAIT_MS_MAX: i64 = 7 * 86_400_000;
+const WAIT: Kind = Kind::Int(0, WAIT_MS_MAX);
 
 /// The settings of a group that override the node's setting `group.NAME`.
 pub const OVERRIDES: [&str; 5] = [

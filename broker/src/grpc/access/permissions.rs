@@ -19,6 +19,7 @@ use tonic::Status;
 use crate::{
     auth::Caller,
     grpc::{
+        delivery_token::Token,
         errors::invalid,
         names::{API, parse_scheduled_message},
         replay::job_calls::job_status,
@@ -118,6 +119,7 @@ impl Needs {
         let needs = match method.split_once('/').unwrap_or_default() {
             ("ClusterService", method) => of_cluster(call, method),
             ("DedupService", method) => of_message_ids(call, method),
+            ("DeliveryService", method) => of_delivery(call, method),
             ("ForwardService", method) => of_forward_jobs(call, method),
             ("GroupService", method) => of_groups(call, method),
             ("MaintenanceService", method) => of_maintenance(call, method),
@@ -300,6 +302,26 @@ fn of_forward_jobs(call: &Call, method: &str) -> Row {
     }
 }
 
+fn worker(group: &str, topic: &str) -> Vec<Need> {
+    vec![
+        need(Read, Resource::group(group)),
+        need(Read, Resource::topic(topic)),
+    ]
+}
+
+fn of_delivery(call: &Call, method: &str) -> Row {
+    match method {
+        "Subscribe" => streams(call, |r: &pb::SubscribeRequest| {
+            Ok(worker(&r.group_id, &r.topic))
+        }),
+        // All have the token in the same field. Like Kafka's acknowledgements, they are not audited as changes.
+        "Ack" | "Nack" | "Reject" | "Extend" => reads(call, |r: &pb::AckRequest| {
+            Token::parse(&r.token).map(|token| worker(token.group, token.topic))
+        }),
+        _ => None,
+    }
+}
+
 fn of_groups(call: &Call, method: &str) -> Row {
     match method {
         "ListGroups" => fixed(Vec::new()),
@@ -312,10 +334,7 @@ fn of_groups(call: &Call, method: &str) -> Row {
             Ok(group(Read, &r.group_id).into_iter().chain(topics).collect())
         }),
         "RedriveRecords" => changes(call, |r: &pb::RedriveRecordsRequest| {
-            Ok(group(Read, &r.group_id)
-                .into_iter()
-                .chain(topic(Read, &r.topic))
-                .collect())
+            Ok(worker(&r.group_id, &r.topic))
         }),
         "DeleteGroup" => changes(call, |r: &pb::DeleteGroupRequest| {
             Ok(group(Delete, &r.group_id))

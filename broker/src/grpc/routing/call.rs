@@ -43,6 +43,13 @@ impl Call {
             return Err(not_compressed());
         }
         let memory = head.extensions.remove::<CallMemory>();
+        // This method counts its responses by itself.
+        if let Some(memory) = memory
+            .as_ref()
+            .filter(|_| head.uri.path().ends_with("/Subscribe"))
+        {
+            head.extensions.insert(memory.clone());
+        }
         let received = timeout(RECEIVE_TIMEOUT, first_message(body, memory)).await;
         let (message, reserved) = received.map_err(|_| {
             Status::deadline_exceeded(format!(

@@ -8,7 +8,7 @@ use tonic::{Status, codegen::http};
 use super::{Cluster, call::Call, groups::coordinator_of, leader_of};
 use crate::{
     api::internal_topics,
-    grpc::{data::Body, names::parse_scheduled_message},
+    grpc::{data::Body, delivery_token::Token, names::parse_scheduled_message},
 };
 
 /// Responds to a call.
@@ -87,6 +87,8 @@ fn route(method: &str) -> Option<Route> {
         "ResetGroupOffsets" => by!(reset_group_offsets),
         "DeleteGroup" => by!(relay_to_coordinator, |r: pb::DeleteGroupRequest| r.group_id),
 
+        "Ack" | "Nack" | "Reject" | "Extend" => by!(relay_to_leader, partition_of_token),
+
         "CreateForwardJob" => by!(forward_jobs::<pb::CreateForwardJobResponse>),
         "GetForwardJob" => by!(forward_jobs::<pb::GetForwardJobResponse>),
         "ListForwardJobs" => by!(forward_jobs::<pb::ListForwardJobsResponse>),
@@ -104,6 +106,7 @@ fn route(method: &str) -> Option<Route> {
         | "ResumeReplayJob"
         | "CancelReplayJob"
         | "DeleteReplayJob"
+        | "Subscribe"
         | "GetCluster"
         | "ListNodes"
         | "GetNode"
@@ -126,6 +129,13 @@ fn route(method: &str) -> Option<Route> {
         _ => return None,
     };
     Some(route)
+}
+
+/// Returns the partition of an answer to a delivery. All answers have the token in the same field.
+fn partition_of_token(pb::AckRequest { token }: pb::AckRequest) -> (String, i32) {
+    Token::parse(&token)
+        .map(|token| (token.topic.to_owned(), token.partition))
+        .unwrap_or_default()
 }
 
 impl Cluster {

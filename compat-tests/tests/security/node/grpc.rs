@@ -60,7 +60,7 @@ const ROWS: &[(&[&str], &str)] = &[
     (&["describe --group secret"], "GetGroup"),
     (
         &["read --group secret", "read --topic secret"],
-        "ResetGroupOffsets RedriveRecords",
+        "ResetGroupOffsets RedriveRecords Subscribe Ack Nack Reject Extend",
     ),
     (&["delete --group secret"], "DeleteGroup"),
     (&["delete --topic secret"], "TruncatePartition DeleteTopic"),
@@ -73,6 +73,7 @@ fn name_resources(message: &mut DynamicMessage) {
         let value = match field.name() {
             "topic" | "group_id" | "job_id" => text(SECRET),
             "topics" => Value::List(vec![text(SECRET)]),
+            "token" => text("secret/0/0/1/1/secret"),
             "target_topic" => text("secret-copy"),
             "name" => text("topics/secret/partitions/0/scheduledMessages/0"),
             "filter" => {

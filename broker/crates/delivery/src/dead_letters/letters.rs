@@ -148,7 +148,7 @@ impl Template {
             ("__dlq.errors.delivery.count", parked.failures.to_string()),
             (
                 "__dlq.errors.message",
-                self.message(parked.given_up?, source.is_some()),
+                self.message(parked.given_up?, parked.text.as_deref(), source.is_some()),
             ),
         ];
         for (name, value) in &own {
@@ -164,18 +164,19 @@ impl Template {
         Some(())
     }
 
-    fn message(&self, reason: Reason, has_source: bool) -> String {
+    fn message(&self, reason: Reason, text: Option<&String>, has_source: bool) -> String {
         let cause = match reason {
             Reason::Rejected => "rejected by a member",
             Reason::Exhausted => "delivery count limit reached",
             Reason::Removed => return "removed from its topic before its next try".into(),
         };
+        let cause = text.map_or_else(|| cause.to_owned(), |text| format!("{cause}: {text}"));
         match self.content {
             _ if !has_source => format!("{cause}; the record was then removed from its topic"),
             Content::TooLarge => {
                 format!("{cause}; the record is left out, because it is larger than segment.bytes")
             }
-            Content::Whole | Content::Nothing => cause.into(),
+            Content::Whole | Content::Nothing => cause,
         }
     }
 }

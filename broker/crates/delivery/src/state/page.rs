@@ -2,10 +2,10 @@
 //!
 //! ```text
 //! key    type 1000 i16 | group | topic uuid | partition i32 | page i32
-//! value  version 0 i16 | records (offset i64, failed tries i16, state i8: 0 waits, 1 rejected, 2 exhausted, 3 removed, due time i64)
+//! value  version 0 i16 | records (offset i64, failed tries i16, state i8: 0 waits, 1 rejected, 2 exhausted, 3 removed, due time i64, text)
 //! ```
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use kafka_compat::fields::{FieldReader, FieldWriter};
 
@@ -25,13 +25,15 @@ pub(crate) enum Reason {
 }
 
 /// A record that waits for its next try, or for its dead letter.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ParkedRecord {
     pub(crate) offset: i64,
     pub(crate) failures: i16,
     /// The wall time of the next try.
     pub(crate) due: i64,
     pub(crate) given_up: Option<Reason>,
+    /// The reason in the words of the member. Few records have one, so it takes only one pointer.
+    pub(crate) text: Option<Arc<String>>,
     /// Whether members can acquire it, or have done so. This is not stored.
     pub(crate) is_offered: bool,
 }
@@ -44,6 +46,7 @@ impl ParkedRecord {
             failures,
             due,
             given_up: None,
+            text: None,
             is_offered: false,
         }
     }
@@ -61,6 +64,7 @@ impl ParkedRecord {
                     .i16(record.failures)
                     .i8(state)
                     .i64(record.due)
+                    .nullable_string(record.text.as_deref().map(String::as_str))
             });
         out.finish().into()
     }
@@ -78,9 +82,11 @@ impl ParkedRecord {
                 3 => Some(Reason::Removed),
                 _ => return None,
             };
+            let (due, text) = (from.i64()?, from.nullable_string()?.map(Arc::new));
             Some(Self {
                 given_up,
-                ..Self::waiting(offset, failures, from.i64()?)
+                text,
+                ..Self::waiting(offset, failures, due)
             })
         })
     }

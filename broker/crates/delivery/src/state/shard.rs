@@ -24,8 +24,8 @@ use super::{
 
 /// How long a prepared change may take.
 const PREPARED_MS: i64 = 30_000;
-/// The most pages in a response: about 1 MB.
-const RESPONSE_PAGES_MAX: usize = 800;
+/// The most bytes of pages in a response.
+const RESPONSE_BYTES_MAX: usize = 1_000_000;
 
 /// States of a group, by partition.
 pub(crate) type States = BTreeMap<PartitionKey, Snapshot>;
@@ -146,7 +146,11 @@ impl StateShard {
                 (records, response.states) = self.apply(change, group, stored, now);
             }
             Operation::ReadPages(key, from) => {
-                let pages = self.pages_of(group, key, from).take(RESPONSE_PAGES_MAX);
+                let mut bytes = 0;
+                let pages = self.pages_of(group, key, from).take_while(|(_, page)| {
+                    bytes += page.len();
+                    bytes <= RESPONSE_BYTES_MAX
+                });
                 response.pages = pages
                     .map(|(number, page)| (*number, page.clone()))
                     .collect();

@@ -13,6 +13,7 @@ mod failures;
 mod parked;
 mod rules;
 mod runs;
+mod subscriptions;
 #[cfg(test)]
 mod tests;
 
@@ -21,12 +22,12 @@ use std::ops::Range;
 use coordinators::group::Refused;
 use kafka_compat::protocol::error::ResponseError as Kafka;
 
-pub use self::failures::Redriven;
+pub(crate) use self::rules::Rules;
+pub use self::{failures::Redriven, runs::Holder};
 use self::{
     parked::Parked,
     runs::{Lock, Record, Runs},
 };
-pub(crate) use self::{rules::Rules, runs::Holder};
 use crate::{
     acknowledgement::Ack,
     state::{Pages, ParkedSummary, Plan, Progress, Reason},
@@ -68,6 +69,8 @@ pub(crate) struct Window {
     /// Why dead letters cannot be written.
     problem: Option<String>,
     pub(crate) counts: Counts,
+    /// The expired locks of subscriptions, by member. The latest are last.
+    expired: Vec<(u64, usize)>,
     /// The first offset that was not seen.
     end: i64,
     version: u64,
@@ -105,6 +108,7 @@ impl Window {
                 .filter(|_| parked.given_up().next().is_some()),
             parked,
             counts: Counts::default(),
+            expired: Vec::new(),
             end: progress.end,
             version: 1,
             committed: 0,
@@ -328,6 +332,7 @@ impl Window {
     /// Ends the tries whose locks are over.
     pub(crate) fn expire(&mut self, rules: &Rules) {
         while let Some((offsets, record)) = self.runs.pop_expired(rules.now) {
+            self.count_expired(offsets.clone(), record);
             self.fail(offsets, record, rules.config.backoff.on_timeout, rules);
         }
     }

@@ -40,7 +40,7 @@ impl Parked {
 
     pub(super) fn get(&self, offset: i64) -> Option<ParkedRecord> {
         let page = self.pages.get(self.page_of.get(&offset)?)?;
-        page.iter().find(|record| record.offset == offset).copied()
+        page.iter().find(|record| record.offset == offset).cloned()
     }
 
     /// Returns the lowest parked offset from `from` on.
@@ -147,6 +147,8 @@ impl Parked {
     }
 
     fn insert(&mut self, number: u16, record: ParkedRecord) {
+        self.page_of.insert(record.offset, number);
+        self.given_up.extend(record.given_up.map(|_| record.offset));
         let page = self.pages.entry(number).or_default();
         page.push(record);
         if page.len() < PAGE_LEN {
@@ -154,8 +156,6 @@ impl Parked {
         } else {
             self.with_space.remove(&number);
         }
-        self.page_of.insert(record.offset, number);
-        self.given_up.extend(record.given_up.map(|_| record.offset));
         self.set_timer(number);
     }
 

@@ -19,6 +19,10 @@ pub(crate) struct Rules {
 }
 
 impl Rules {
+    pub(crate) fn with(&self, config: ShareGroupConfig) -> Self {
+        Self { config, ..*self }
+    }
+
     pub(super) fn lock_for(&self, holder: Holder) -> Lock {
         Lock::Acquired {
             holder,

@@ -3,10 +3,26 @@
 use std::{collections::BTreeMap, ops::Range};
 
 use scheduler::TimingWheel;
+use serde::{Deserialize, Serialize};
 
 /// Identifies the holder of locks.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Holder(pub(crate) u64);
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Holder {
+    /// Identifies a session or a subscription.
+    pub member: u64,
+    /// Tells the tries of a subscription apart. 0 for a session.
+    pub attempt: u64,
+}
+
+impl Holder {
+    pub(crate) const fn of_session(member: u64) -> Self {
+        Self { member, attempt: 0 }
+    }
+
+    pub(crate) fn is_subscription(self) -> bool {
+        self.attempt != 0
+    }
+}
 
 /// The state of an unfinished record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

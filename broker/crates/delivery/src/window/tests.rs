@@ -11,7 +11,7 @@ use settings::share_groups::{Backoff, OffsetReset, ShareGroupConfig};
 
 use super::*;
 
-const A: Holder = Holder(0);
+const A: Holder = Holder::of_session(0);
 const LOCK_MS: i32 = 10;
 const LIMIT: i16 = 5;
 const LOCKS: i32 = 12;
@@ -170,6 +170,28 @@ fn scattered_records_fill_pages_up_to_the_limit_and_a_write_has_only_changed_one
     assert_eq!((truncated.parked.waiting, changed.len()), (2, 16));
 }
 
+#[test]
+fn the_late_answer_of_a_try_does_not_reach_the_next_one() {
+    let [first, second] = [1, 2].map(|attempt| Holder { member: 7, attempt });
+    let (mut window, late) = (at(0), parking(LOCK_MS.into()));
+    window.observe(0..1, &[0..1], &late);
+    window.acquire(0..1, first, &mut budget(1), &parking(0));
+    window.expire(&late);
+    window.on_commit(window.version);
+    window.acquire(0..1, second, &mut budget(1), &late);
+    assert_eq!(window.locks_of(7), (1, 1));
+    let reason = "€".repeat(99);
+    let answered = [first, second, second].map(|holder| {
+        window
+            .answer(holder, 0, (Ack::Reject, &reason), &late)
+            .is_ok()
+    });
+    assert_eq!(answered, [false, true, false]);
+    let (_, progress, pages) = window.uncommitted().unwrap();
+    let (_, dead) = Window::new(progress, pages).unwrap().next_dead_letters(9);
+    assert_eq!(dead[0].text.as_deref(), Some(&"€".repeat(85)));
+}
+
 #[derive(Clone, Debug)]
 enum Step {
     SendDeadLetters,
@@ -183,7 +205,7 @@ enum Step {
 }
 
 fn step() -> impl Strategy<Value = Step> {
-    let holder = || (0..2u64).prop_map(Holder);
+    let holder = || (0..2u64).prop_map(Holder::of_session);
     let ack = prop::sample::select(&[Ack::Accept, Ack::Release, Ack::Reject, Ack::Renew][..]);
     prop_oneof![
         5 => (holder(), 1..20i64).prop_map(|(holder, max)| Step::Fetch(holder, max)),

@@ -72,6 +72,8 @@ pub enum Kind {
     ParkingGroups = 54,
     /// Dead letters for a partition that another node leads.
     DeadLetters = 55,
+    /// A heartbeat or a poll for a client of `DeliveryService`.
+    Subscription = 56,
 }
 
 impl Kind {
@@ -93,15 +95,17 @@ impl Kind {
             | Self::Ack
             | Self::Transaction
             | Self::ReplayJob => Level::FIRST,
-            Self::ShareState | Self::VisibleEnds | Self::ParkingGroups | Self::DeadLetters => {
-                Level::SHARE_GROUPS
-            }
+            Self::ShareState
+            | Self::VisibleEnds
+            | Self::ParkingGroups
+            | Self::DeadLetters
+            | Self::Subscription => Level::SHARE_GROUPS,
             Self::Drain => Level::DRAINED_LEADERS,
         }
     }
 
     pub(super) fn of(number: u8) -> Option<Self> {
-        const ALL: [Kind; 20] = [
+        const ALL: [Kind; 21] = [
             Kind::Status,
             Kind::Join,
             Kind::AppendEntries,
@@ -122,6 +126,7 @@ impl Kind {
             Kind::VisibleEnds,
             Kind::ParkingGroups,
             Kind::DeadLetters,
+            Kind::Subscription,
         ];
         ALL.into_iter().find(|kind| *kind as u8 == number)
     }

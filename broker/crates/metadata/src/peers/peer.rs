@@ -41,7 +41,7 @@ pub enum Purpose {
     Control,
     /// Records for replicas.
     Replication,
-    /// Records of replay jobs, and dead letters.
+    /// Records of replay jobs and subscriptions, and dead letters.
     ReplayJobs,
     /// The state of share groups.
     ShareGroups,

@@ -144,7 +144,7 @@ fn pages_are_read_in_parts_and_go_with_their_state() {
             number: 1,
             ..shard.load(1)
         };
-        let pages = (0..1_000).map(|number| (number, vec![1])).collect();
+        let pages = (0..1_000).map(|number| (number, vec![1; 1_250])).collect();
         shard
             .call(Operation::Write(KEY, state.into(), pages))
             .unwrap();

@@ -1,0 +1,259 @@
+//! Serves subscriptions from the partitions that this node leads. It keeps nothing of them but their locks.
+
+use std::{sync::Arc, time::Duration};
+
+use coordinators::group::Refused;
+use futures::{FutureExt, StreamExt, future::join_all, stream::FuturesUnordered};
+use serde::{Deserialize, Serialize};
+use settings::share_groups::{Backoff, ShareGroupConfig};
+use storage::units::{PartitionKey, TopicId};
+use tokio::time::{Instant, sleep_until, timeout};
+use uuid::Uuid;
+
+use crate::{
+    acknowledgement::Ack,
+    partitions::SharePartitions,
+    reader::Reader,
+    share_partition::{Acquired, RESPONSE_BYTES_MAX, SharePartition},
+    window::{Budget, Holder, not_acquired},
+};
+
+/// The longest wait for news. The next poll finds partitions that this node has begun to lead.
+const WAIT_MAX: Duration = Duration::from_secs(1);
+/// How long replicas may take to confirm the leader. The call between the nodes may take longer.
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(8);
+
+/// Acquires records, or else waits until the status changes.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Poll {
+    pub(super) group: String,
+    pub(super) topic: TopicId,
+    pub(super) member: u64,
+    /// The status of the last response.
+    pub(super) known: Option<Status>,
+    /// The most records to acquire.
+    pub(super) acquire: usize,
+}
+
+/// The state of a member on a node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Status {
+    pub(super) locks: usize,
+    /// The locks that have expired so far.
+    pub(super) expired: usize,
+    pub(super) has_records: bool,
+}
+
+impl Status {
+    pub(super) fn without_records(self) -> Self {
+        Self {
+            has_records: false,
+            ..self
+        }
+    }
+}
+
+/// The response to a poll.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Polled {
+    pub(super) status: Status,
+    pub(super) records: Vec<Locked>,
+}
+
+/// Records of one partition that are locked for a subscription.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Locked {
+    /// The partition.
+    pub partition: i32,
+    /// Identifies this try of the records.
+    pub holder: Holder,
+    /// The duration of the locks.
+    pub lock_ms: i32,
+    /// The records.
+    pub acquired: Acquired,
+}
+
+impl Locked {
+    pub(super) fn count(&self) -> usize {
+        self.acquired
+            .ranges
+            .iter()
+            .map(|(offsets, _)| offsets.clone().count())
+            .sum()
+    }
+}
+
+/// What a client says about one try.
+#[derive(Debug)]
+pub struct Answer<'a> {
+    /// The kind of the answer.
+    pub ack: Ack,
+    /// The wait after a release, in place of the back-off.
+    pub delay: Option<Duration>,
+    /// A text for the dead letter.
+    pub reason: &'a str,
+}
+
+impl SharePartitions {
+    /// Applies an answer, and waits for its commit. Returns the duration of locks.
+    pub async fn answer(
+        &self,
+        group: &str,
+        (key, offset): (PartitionKey, i64),
+        holder: Holder,
+        answer: Answer<'_>,
+    ) -> Result<i32, Refused> {
+        let share = self.get(group, key).ok_or_else(|| not_acquired(offset))?;
+        let mut config = share.config();
+        if let Some(delay) = answer.delay {
+            config.backoff = Backoff {
+                first_ms: delay.as_secs_f64() * 1_000.0,
+                multiplier: 1.0,
+                on_release: true,
+                ..Backoff::default()
+            };
+        }
+        // Locks that expire in the same call keep the back-off of the group.
+        let version = share.with_window(share.config(), |window, rules| {
+            window.answer(
+                holder,
+                offset,
+                (answer.ack, answer.reason),
+                &rules.with(config),
+            )
+        });
+        share
+            .commit_of(version.ok_or_else(|| not_acquired(offset))??)
+            .wait()
+            .await?;
+        Ok(config.lock_ms)
+    }
+
+    /// Responds to a poll; `None` if records cannot be acquired now.
+    pub(super) async fn poll_here(self: &Arc<Self>, poll: &Poll) -> Option<Polled> {
+        let (store, group, deadline) = (
+            &self.context.store,
+            poll.group.as_str().into(),
+            Instant::now() + WAIT_MAX,
+        );
+        let count = store
+            .metadata
+            .image()
+            .topic_by_id(poll.topic)?
+            .partitions
+            .len();
+        let led = (0..).take(count).filter_map(|index| {
+            store.led(PartitionKey {
+                topic: poll.topic,
+                index,
+            })
+        });
+        let mut shares: Vec<_> = led.map(|source| self.open(&group, &source)).collect();
+        let (config, mut records) = (self.context.config_of(&group), Vec::new());
+        if poll.known.is_none() {
+            // A window from before a reset ends with this write.
+            let commits = shares.iter().filter_map(|share| {
+                Some(
+                    share
+                        .commit_of(share.with_window(config, |window, _| window.raise_version())?)
+                        .wait(),
+                )
+            });
+            join_all(commits)
+                .await
+                .iter()
+                .all(Result::is_ok)
+                .then_some(())?;
+        } else if poll.acquire > 0 {
+            records = acquire(&mut shares, poll, config).await?;
+        }
+        loop {
+            let (mut status, mut news) = (Status::default(), FuturesUnordered::new());
+            for (share, source) in shares
+                .iter()
+                .filter_map(|share| Some((share, share.source()?)))
+            {
+                let reader = Reader::new(&source, &config);
+                news.push(share.news(&reader));
+                share.with_window(config, |window, rules| {
+                    let (locks, expired) = window.locks_of(poll.member);
+                    (status.locks, status.expired) =
+                        (status.locks + locks, status.expired + expired);
+                    status.has_records |= !source.is_leaving()
+                        && window
+                            .next_wanted(0, rules)
+                            .is_some_and(|from| from < reader.end());
+                });
+            }
+            if poll.acquire > 0 || poll.known != Some(status) || Instant::now() >= deadline {
+                return Some(Polled { status, records });
+            }
+            news.push(sleep_until(deadline).boxed());
+            news.next().await;
+        }
+    }
+}
+
+/// Acquires records, and waits until they may be sent. Returns `None` if there are only errors.
+async fn acquire(
+    shares: &mut [Arc<SharePartition>],
+    poll: &Poll,
+    config: ShareGroupConfig,
+) -> Option<Vec<Locked>> {
+    // The second half of a UUID is never 0.
+    let holder = Holder {
+        member: poll.member,
+        attempt: Uuid::new_v4().as_u64_pair().1,
+    };
+    // Any partition can be the first, so that a busy one cannot starve the others.
+    shares.rotate_left(usize::try_from(holder.attempt % shares.len().max(1) as u64).ok()?);
+    let mut budget = Budget {
+        records: poll.acquire.try_into().ok()?,
+        is_strict: true,
+        bytes: RESPONSE_BYTES_MAX,
+        range_len: i64::MAX,
+        is_used: false,
+    };
+    let (mut confirmations, mut has_error) = (Vec::new(), false);
+    for share in &*shares {
+        match share.fetch(holder, 0, &mut budget, config) {
+            Ok(fetched) if fetched.acquired.ranges.is_empty() => {}
+            Ok(fetched) => confirmations.push(confirm(share, holder, fetched.acquired)),
+            Err(_) => has_error = true,
+        }
+    }
+    let confirmed = join_all(confirmations).await.into_iter().flatten();
+    let restarted =
+        confirmed.filter(|(share, acquired)| share.restart_locks(holder, &acquired.ranges));
+    let locked: Vec<_> = restarted
+        .map(|(share, acquired)| Locked {
+            partition: share.key.index,
+            holder,
+            lock_ms: config.lock_ms,
+            acquired,
+        })
+        .collect();
+    Some(locked).filter(|locked| !(locked.is_empty() && has_error))
+}
+
+/// Waits until the replicas confirm that this node leads. Otherwise it gives the records back.
+async fn confirm(
+    share: &SharePartition,
+    holder: Holder,
+    acquired: Acquired,
+) -> Option<(&SharePartition, Acquired)> {
+    let source = share.source()?;
+    if let Ok(Ok(())) = timeout(
+        CONFIRMATION_TIMEOUT,
+        source.confirmed(source.request_confirmation()),
+    )
+    .await
+    {
+        source.metrics.fetched(acquired.batches.len());
+        return Some((share, acquired));
+    }
+    share.with_window(share.config(), |window, rules| {
+        window.release_all(holder, false, rules);
+    });
+    None
+}

@@ -1,0 +1,215 @@
+//! A member that a node runs for a gRPC client. It has the credits, and polls each leader of its topic. See ADR 20.
+//!
+//! ```text
+//! Subscription ─┬─ member ──> coordinator of the group
+//!               └─ polls ───> leader: reports the locks, waits for news, acquires       answers ──> leader, from any node
+//! ```
+
+mod calls;
+mod leader;
+mod member;
+
+use std::{
+    collections::BTreeSet,
+    pin::pin,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use coordinators::group::Refused;
+use futures::{StreamExt, stream::FuturesUnordered};
+use kafka_compat::protocol::error::ResponseError as Kafka;
+use tokio::{
+    sync::{Semaphore, mpsc},
+    task::JoinHandle,
+    time::sleep,
+};
+
+pub use self::{
+    leader::{Answer, Locked},
+    member::Subscriber,
+};
+use self::{
+    leader::{Poll, Polled},
+    member::Member,
+};
+use crate::partitions::SharePartitions;
+
+/// The pause after a leader has not responded.
+const RETRY_AFTER: Duration = Duration::from_millis(200);
+
+/// Why a subscription has ended.
+#[derive(Debug)]
+pub enum Ended {
+    /// The client has all records that it wants, or is gone.
+    Done,
+    /// As many locks in a row have expired as the client has credits.
+    NotAnswered,
+    /// The node stops.
+    Stopping,
+    /// The group or the topic cannot be used any more.
+    Refused(Refused),
+}
+
+/// A member that has joined its group.
+#[derive(Debug)]
+pub struct Subscription {
+    member: Member,
+    credits: usize,
+    free_credits: Semaphore,
+    /// The deliveries that the client still wants.
+    wanted: AtomicUsize,
+    /// The locks that have expired since the last answer.
+    unanswered: AtomicUsize,
+}
+
+impl Subscription {
+    /// Joins a group, to get `wanted` deliveries with at most `credits` locks at once.
+    pub async fn join(
+        shares: &Arc<SharePartitions>,
+        subscriber: Subscriber,
+        credits: usize,
+        wanted: usize,
+    ) -> Result<Self, Refused> {
+        Ok(Self {
+            member: Member::join(Arc::clone(shares), subscriber).await?,
+            credits,
+            free_credits: Semaphore::new(credits),
+            wanted: wanted.into(),
+            unanswered: 0.into(),
+        })
+    }
+
+    /// Acquires records, and passes them through `wrap`. Nothing is acquired until the receiver has taken the last ones.
+    pub fn start<T: Send + 'static>(
+        self,
+        wrap: impl Fn(Vec<Locked>) -> T + Send + Sync + 'static,
+    ) -> (mpsc::Receiver<T>, JoinHandle<Ended>) {
+        let ((sender, receiver), runtime) = (mpsc::channel(1), self.member.shares.runtime.clone());
+        let task = runtime.spawn(async move {
+            let ended = Box::pin(self.run(&sender, &wrap)).await;
+            self.member.leave().await;
+            ended
+        });
+        (receiver, task)
+    }
+
+    async fn run<T>(&self, sender: &mpsc::Sender<T>, wrap: &impl Fn(Vec<Locked>) -> T) -> Ended {
+        let context = &self.member.shares.context;
+        let (mut images, mut heartbeats) =
+            (context.store.metadata.watch(), pin!(self.member.stay()));
+        let (mut nodes, mut polls) = (BTreeSet::new(), FuturesUnordered::new());
+        loop {
+            let Some(leaders) = self.leaders() else {
+                return Ended::Refused(Refused::new(
+                    Kafka::UnknownTopicOrPartition,
+                    "the topic was deleted".into(),
+                ));
+            };
+            let new = leaders.into_iter().filter(|node| nodes.insert(*node));
+            polls
+                .extend(new.map(|node| async move { (node, self.poll(node, sender, wrap).await) }));
+            tokio::select! {
+                () = sender.closed() => return Ended::Done,
+                () = context.stopped.cancelled() => return Ended::Stopping,
+                refused = &mut heartbeats => return Ended::Refused(refused),
+                Ok(()) = images.changed() => {}
+                Some((node, ended)) = polls.next() => {
+                    if let Some(ended) = ended {
+                        return ended;
+                    }
+                    nodes.remove(&node);
+                }
+            }
+        }
+    }
+
+    fn leaders(&self) -> Option<BTreeSet<i32>> {
+        let image = self.member.shares.context.store.metadata.image();
+        let partitions = &image.topic_by_id(self.member.subscriber.topic)?.partitions;
+        Some(
+            partitions
+                .iter()
+                .map(|partition| partition.leader)
+                .filter(|node| *node >= 0)
+                .collect(),
+        )
+    }
+
+    /// Polls a node, and has a credit for each lock there. Returns `None` when the node leads no partition of the topic.
+    async fn poll<T>(
+        &self,
+        node: i32,
+        sender: &mpsc::Sender<T>,
+        wrap: &impl Fn(Vec<Locked>) -> T,
+    ) -> Option<Ended> {
+        let (shares, subscriber) = (&self.member.shares, &self.member.subscriber);
+        let mut poll = Poll {
+            group: subscriber.group.clone(),
+            topic: subscriber.topic,
+            member: self.member.number,
+            known: None,
+            acquire: 0,
+        };
+        let mut credits = self.free_credits.try_acquire_many(0).ok()?;
+        loop {
+            let known = poll.known.unwrap_or_default();
+            // The channel has one place, so only one node is asked for records at a time.
+            let may_acquire = async {
+                self.free_credits
+                    .acquire()
+                    .await
+                    .ok()
+                    .zip(sender.reserve().await.ok())
+            };
+            let (polled, place) = tokio::select! {
+                biased;
+                Some((credit, place)) = may_acquire, if known.has_records => {
+                    let more = u32::try_from(self.free_credits.available_permits()).ok()?;
+                    let before = credits.num_permits();
+                    credits.merge(credit);
+                    credits.merge(self.free_credits.try_acquire_many(more).ok()?);
+                    let acquire = (credits.num_permits() - before).min(self.wanted.load(Relaxed));
+                    (shares.poll(node, Poll { acquire, ..poll.clone() }).await, Some(place))
+                }
+                polled = shares.poll(node, poll.clone()) => (polled, None),
+            };
+            let Some(Polled { status, records }) =
+                polled.filter(|polled| !polled.records.is_empty() || self.is_leader(node))
+            else {
+                drop((
+                    place,
+                    credits.split(credits.num_permits().saturating_sub(known.locks)),
+                ));
+                // A node that stops leading loses its locks.
+                self.is_leader(node).then_some(())?;
+                poll.known = poll.known.map(leader::Status::without_records);
+                sleep(RETRY_AFTER).await;
+                continue;
+            };
+            poll.known = Some(status);
+            drop(credits.split(credits.num_permits().saturating_sub(status.locks)));
+            let acquired = records.iter().map(Locked::count).sum::<usize>();
+            if let Some(place) = place.filter(|_| acquired > 0) {
+                place.send(wrap(records));
+            }
+            if self.wanted.fetch_sub(acquired, Relaxed) == acquired {
+                return Some(Ended::Done);
+            }
+            let expired = status.expired.saturating_sub(known.expired);
+            if known.locks + acquired > status.locks + expired {
+                self.unanswered.store(0, Relaxed);
+            } else if self.unanswered.fetch_add(expired, Relaxed) + expired >= self.credits {
+                return Some(Ended::NotAnswered);
+            }
+        }
+    }
+
+    fn is_leader(&self, node: i32) -> bool {
+        self.leaders()
+            .is_some_and(|leaders| leaders.contains(&node))
+    }
+}

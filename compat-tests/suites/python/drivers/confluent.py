@@ -11,7 +11,7 @@ import driver
 import held
 import members
 import transactions
-from checks import TIMEOUT_S, check, now_ms
+from checks import TIMEOUT_S, check, now_ms, wait_until
 from confluent_kafka import admin as ca
 from driver import Arrival, Refused
 from members import Committed
@@ -264,7 +264,17 @@ class Driver(driver.Driver):
     def offset(self, topic, at):
         named = {"earliest": ca.OffsetSpec.earliest, "latest": ca.OffsetSpec.latest, "max": ca.OffsetSpec.max_timestamp}
         spec = named[at]() if at in named else ca.OffsetSpec.for_timestamp(at)
-        found = self._asked(self.admin.list_offsets({ck.TopicPartition(topic, 0): spec})).offset
+
+        def listed():
+            """Unlike other clients, this one does not ask again while the leader of a new topic opens it."""
+            try:
+                return self._asked(self.admin.list_offsets({ck.TopicPartition(topic, 0): spec}))
+            except Refused as error:
+                if error.code != ck.KafkaError.NOT_LEADER_FOR_PARTITION:
+                    raise
+                return None
+
+        found = wait_until(f"{topic} has a leader", listed).offset
         return None if found < 0 else found
 
     def produce(

@@ -14,8 +14,9 @@ use security::client_settings::without_secret;
 use crate::{
     commands::{
         AclCommand, BenchCommand, ClusterCommand, ConfigCommand, ConsumeArgs, ContextCommand,
-        DebugCommand, DedupCommand, ForwardCommand, GroupCommand, ProduceArgs, QuotaCommand,
-        ReplayCommand, RpcArgs, ScheduleCommand, TopArgs, TopicChange, TxnCommand, UserCommand,
+        DebugCommand, DedupCommand, DlqCommand, ForwardCommand, GroupCommand, ProduceArgs,
+        QuotaCommand, ReplayCommand, RpcArgs, ScheduleCommand, TopArgs, TopicChange, TxnCommand,
+        UserCommand,
     },
     contexts::Node,
     key_value::key_value,
@@ -212,9 +213,12 @@ pub enum Command {
     Produce(ProduceArgs),
     /// Read the records of a topic
     Consume(ConsumeArgs),
-    /// List, describe and delete consumer groups, and set their committed offsets
+    /// List, describe and delete groups, set their committed offsets, and set up share groups
     #[command(subcommand)]
     Group(GroupCommand),
+    /// List, redrive and purge the dead letters of share groups
+    #[command(subcommand)]
+    Dlq(DlqCommand),
     /// List and describe transactions; find and abort hanging ones
     #[command(subcommand)]
     Txn(TxnCommand),

@@ -183,12 +183,17 @@ pub fn producer(bootstrap: &Endpoint) -> anyhow::Result<Producer> {
 
 /// Returns a client that reads metadata, offsets and records.
 pub fn reader(bootstrap: &Endpoint) -> anyhow::Result<Reader> {
+    Reader::new(&reader_config(bootstrap), bootstrap)
+}
+
+/// Returns the settings of a [`reader`].
+pub(crate) fn reader_config(bootstrap: &Endpoint) -> ClientConfig {
     let mut config = config(bootstrap);
     config
         .set("group.id", "chronosctl")
         .set("enable.auto.commit", "false")
         .set("enable.partition.eof", "true");
-    Reader::new(&config, bootstrap)
+    config
 }
 
 /// Returns the metadata of all topics. A request for a single topic could create it.

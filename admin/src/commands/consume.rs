@@ -180,25 +180,30 @@ fn is_outage(error: &KafkaError) -> bool {
 }
 
 /// Returns whether librdkafka retries after this error.
-fn is_passing(error: &KafkaError) -> bool {
+pub(super) fn is_passing(error: &KafkaError) -> bool {
     matches!(
         error.rdkafka_error_code(),
         Some(RDKafkaErrorCode::BrokerTransportFailure | RDKafkaErrorCode::OperationTimedOut)
     )
 }
 
-fn consumed(message: &BorrowedMessage<'_>) -> Consumed {
+/// Copies the key, the value and the headers of a record.
+pub(super) fn content(message: &BorrowedMessage<'_>) -> Content {
     let headers = record_headers::of(message).into_iter().flatten();
     let headers: Vec<_> = headers
         .map(|(name, value)| (String::from_utf8_lossy(name), value))
         .collect();
     let headers = headers.iter().map(|(name, value)| (name.as_ref(), *value));
+    Content::new(message.key(), message.payload(), headers)
+}
+
+fn consumed(message: &BorrowedMessage<'_>) -> Consumed {
     Consumed {
         topic: message.topic().to_owned(),
         partition: message.partition(),
         offset: message.offset(),
         timestamp: message.timestamp().to_millis(),
-        content: Content::new(message.key(), message.payload(), headers),
+        content: content(message),
     }
 }
 

@@ -10,6 +10,7 @@ mod context;
 mod debug;
 mod dedup;
 mod demo;
+mod dlq;
 mod docs;
 mod forward;
 mod group;
@@ -20,6 +21,7 @@ mod quota;
 mod replay;
 mod rpc;
 mod schedule;
+mod settings;
 #[cfg(test)]
 mod tests;
 mod top;
@@ -44,8 +46,9 @@ pub use consume::ConsumeArgs;
 pub use context::ContextCommand;
 pub use debug::DebugCommand;
 pub use dedup::DedupCommand;
+pub use dlq::{DlqCommand, Position as DlqPosition, RedriveArgs};
 pub use forward::{ForwardCommand, RunArgs as ForwardRunArgs, StartArgs as ForwardStartArgs};
-pub use group::{GroupCommand, SeekArgs, Target as SeekTarget};
+pub use group::{GroupCommand, SeekArgs, SetupArgs, Target as SeekTarget};
 pub use produce::ProduceArgs;
 pub use quota::{QuotaClients, QuotaCommand};
 pub use replay::{
@@ -94,7 +97,8 @@ pub async fn run(cli: Cli) -> anyhow::Result<ExitCode> {
             &args,
         ),
         Command::Bench(command) => bench::run(target, format, command).await,
-        Command::Group(command) => group::run(&target.bootstrap().await?, format, command).await,
+        Command::Group(command) => group::run(target, format, command).await,
+        Command::Dlq(command) => dlq::run(target, format, command).await,
         Command::Txn(command) => txn::run(&target.bootstrap().await?, format, command).await,
         Command::Dedup(command) => dedup::run(&target.admin().await?, format, command).await,
         Command::Replay(command) => replay::run(&target.admin().await?, format, command).await,

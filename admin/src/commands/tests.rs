@@ -25,7 +25,12 @@ consume | topic partition from from-beginning limit follow | from+from-beginning
 group list | state | |
 group describe | groups offsets members state | | g
 group seek | group to to-time shift topic partitions dry-run | shift+to shift+to-time to+to-time | g --to 1
+group setup | group from backoff max-backoff multiplier jitter tries lock dead-letter-topic set reset | | g
 group delete | groups | | g
+dlq list | topic group limit | | t
+dlq show | topic position | | t 0:0
+dlq redrive | topic positions all group | all+positions | t --all
+dlq purge | topic yes | | t
 txn list | state older-than | |
 txn describe | ids | | x
 txn abort | topic partition start-offset producer-id producer-epoch coordinator-epoch | producer-id+start-offset | -t t -p 0 --start-offset 1

@@ -1,5 +1,6 @@
 //! What ChronosDB adds to Kafka: held records, message ids, replay, forward jobs and the gRPC API.
 
+mod dead_letters;
 mod dedup;
 mod forward;
 mod forward_held;

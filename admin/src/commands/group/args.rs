@@ -2,13 +2,15 @@
 
 use clap::{Args, Subcommand, builder::PossibleValuesParser};
 
+use super::SetupArgs;
 use crate::time::When;
 
 /// Explains in `--help` how lag is computed.
 const LAG: &str = "Lag is the end offset of a partition, as returned by ListOffsets, minus the group's committed offset; never below 0. It counts \
     offsets, not records: offsets without a readable record (reserved by held records, transaction markers, removed by compaction) \
     count until the group has read past them. Held records that are not due add no lag, since they do not move the end offset. A \
-    partition without a committed offset shows '-' and does not count. The lag of a group is the sum over its partitions.";
+    partition without a committed offset shows '-' and does not count. The lag of a group is the sum over its partitions. \
+    For a share group, 'committed' is the offset of the first unfinished record, and finished records add no lag; both need the admin API.";
 
 /// The states of groups in Apache Kafka.
 const STATES: [&str; 8] = [
@@ -22,7 +24,7 @@ const STATES: [&str; 8] = [
     "Dead",
 ];
 
-/// A command about consumer groups.
+/// A command about groups.
 #[derive(Debug, Subcommand)]
 pub enum GroupCommand {
     /// List groups with their members and lag
@@ -50,6 +52,8 @@ pub enum GroupCommand {
     },
     /// Set the committed offsets of a group; refused while it has members
     Seek(SeekArgs),
+    /// Change and show the settings of a share group: start, retries, dead letters
+    Setup(SetupArgs),
     /// Delete groups and their committed offsets; refused while they have members
     Delete {
         /// The groups

@@ -5,15 +5,19 @@ use std::{
     process::ExitCode,
 };
 
-use anyhow::bail;
+use anyhow::Context;
 use output::Format;
 use serde::Serialize;
 
 use super::{
     described::{self, Group, Member},
     lag,
+    share::{self, Progress},
 };
-use crate::wire::{Cluster, TopicPartition};
+use crate::{
+    target::Target,
+    wire::{Cluster, TopicPartition},
+};
 
 /// The tables to show.
 #[derive(Clone, Copy)]
@@ -58,41 +62,70 @@ struct OffsetRow {
     member: Option<String>,
     client: Option<String>,
     host: Option<String>,
+    #[serde(flatten)]
+    progress: Option<Progress>,
+}
+
+#[derive(Serialize)]
+struct ProgressRow {
+    group: String,
+    topic: String,
+    partition: i32,
+    #[serde(flatten)]
+    progress: Progress,
 }
 
 pub(super) async fn run(
+    target: &Target,
     cluster: &mut Cluster,
     format: Format,
     ids: &[String],
     views: Views,
 ) -> anyhow::Result<ExitCode> {
     let (mut states, mut members, mut offsets) = (Vec::new(), Vec::new(), Vec::new());
+    let mut groups = Vec::new();
     for id in ids {
-        let Some(group) = described::one(cluster, id).await? else {
-            bail!("there is no group {id}");
-        };
+        let group = described::one(cluster, id).await?;
+        groups.push(group.with_context(|| format!("there is no group {id}"))?);
+    }
+    let shares = share::offsets(target, cluster.id(), &groups).await;
+    for group in groups {
+        let id = &group.id;
+        let share = shares.get(id);
         let committed = if group.commits() {
             lag::committed(cluster, id).await?
         } else {
             BTreeMap::new()
         };
         let readers = readers(&group);
-        let places: BTreeSet<&TopicPartition> =
-            committed.keys().chain(readers.keys().copied()).collect();
+        let places: BTreeSet<&TopicPartition> = committed
+            .keys()
+            .chain(readers.keys().copied())
+            .chain(share.into_iter().flat_map(BTreeMap::keys))
+            .collect();
         let ends = lag::ends(cluster, places.iter().copied()).await?;
         offsets.extend(places.into_iter().map(|place| {
             let reader = readers.get(place);
-            let (committed, end) = (committed.get(place).copied(), ends.get(place).copied());
+            let share = share.and_then(|offsets| offsets.get(place));
+            let (committed, end, lag) = if let Some(share) = share {
+                let start = Some(share.committed_offset).filter(|offset| *offset >= 0);
+                (start, share.end_offset, share.lag)
+            } else {
+                let (committed, end) = (committed.get(place).copied(), ends.get(place).copied());
+                (committed, end, lag::of_partition(committed, end))
+            };
+            let progress = share.and_then(|offset| offset.share.as_ref());
             OffsetRow {
                 group: id.clone(),
                 topic: place.topic.clone(),
                 partition: place.partition,
                 committed,
                 end,
-                lag: lag::of_partition(committed, end),
+                lag,
                 member: reader.map(|member| member.id.clone()),
                 client: reader.map(|member| member.client.clone()),
                 host: reader.map(|member| member.host.clone()),
+                progress: progress.map(|progress| Progress::new(format, progress)),
             }
         }));
         states.push(StateRow {
@@ -103,7 +136,7 @@ pub(super) async fn run(
             coordinator: cluster.address(group.coordinator),
             assignor: said(&group.assignor),
             members: group.size(),
-            lag: lag::of_group(&committed, &ends),
+            lag: share.map_or_else(|| lag::of_group(&committed, &ends), share::lag),
         });
         members.extend(group.members.iter().flatten().map(|member| row(id, member)));
     }
@@ -114,9 +147,27 @@ pub(super) async fn run(
         output::rows(format, &members)?;
     }
     if views.offsets {
-        output::rows(format, &offsets)?;
+        print_offsets(format, offsets)?;
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Prints the partitions. For people, the failed records of share groups are in a second table.
+fn print_offsets(format: Format, mut offsets: Vec<OffsetRow>) -> anyhow::Result<()> {
+    let progress = offsets.iter_mut().filter_map(|row| {
+        Some(ProgressRow {
+            progress: row.progress.take_if(|_| format.is_for_people())?,
+            group: row.group.clone(),
+            topic: row.topic.clone(),
+            partition: row.partition,
+        })
+    });
+    let progress: Vec<_> = progress.collect();
+    output::rows(format, &offsets)?;
+    if !progress.is_empty() {
+        output::rows(format, &progress)?;
+    }
+    Ok(())
 }
 
 /// Returns the member that each partition is assigned to.

@@ -5,8 +5,8 @@ use std::{collections::BTreeMap, process::ExitCode};
 use output::Format;
 use serde::Serialize;
 
-use super::{described, lag};
-use crate::wire::Cluster;
+use super::{described, lag, share};
+use crate::{target::Target, wire::Cluster};
 
 #[derive(Serialize)]
 struct Row {
@@ -20,6 +20,7 @@ struct Row {
 }
 
 pub(super) async fn run(
+    target: &Target,
     cluster: &mut Cluster,
     format: Format,
     states: &[String],
@@ -33,6 +34,7 @@ pub(super) async fn run(
         committed.insert(&group.id, lag::committed(cluster, &group.id).await?);
     }
     let ends = lag::ends(cluster, committed.values().flat_map(BTreeMap::keys)).await?;
+    let shares = share::offsets(target, cluster.id(), &groups).await;
     let rows: Vec<Row> = groups
         .iter()
         .map(|group| Row {
@@ -43,7 +45,8 @@ pub(super) async fn run(
             members: group.members.as_ref().map(Vec::len),
             lag: committed
                 .get(&group.id)
-                .and_then(|committed| lag::of_group(committed, &ends)),
+                .and_then(|committed| lag::of_group(committed, &ends))
+                .or_else(|| shares.get(&group.id).and_then(share::lag)),
         })
         .collect();
     output::rows(format, &rows)?;

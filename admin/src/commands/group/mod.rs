@@ -1,4 +1,5 @@
-//! `chronosctl group list|describe|seek|delete`: consumer groups of any Kafka broker, over Kafka's own protocol.
+//! `chronosctl group list|describe|seek|setup|delete`: groups of any Kafka broker, over Kafka's own protocol. Only the progress of share
+//! groups comes from the admin API.
 
 mod args;
 mod assignment;
@@ -8,24 +9,27 @@ mod described;
 mod lag;
 mod list;
 mod seek;
+mod setup;
+mod share;
 
 use std::process::ExitCode;
 
 pub use args::{GroupCommand, SeekArgs, Target};
 pub(super) use assignment::places as assigned;
+pub use setup::SetupArgs;
 
 use output::Format;
 
-use crate::{endpoint::Endpoint, wire::Cluster};
+use crate::{target, wire::Cluster};
 
 pub(super) async fn run(
-    bootstrap: &Endpoint,
+    target: &target::Target,
     format: Format,
     command: GroupCommand,
 ) -> anyhow::Result<ExitCode> {
-    let mut cluster = Cluster::connect(bootstrap).await?;
+    let mut cluster = Cluster::connect(&target.bootstrap().await?).await?;
     match command {
-        GroupCommand::List { state } => list::run(&mut cluster, format, &state).await,
+        GroupCommand::List { state } => list::run(target, &mut cluster, format, &state).await,
         GroupCommand::Describe {
             groups,
             offsets,
@@ -37,9 +41,10 @@ pub(super) async fn run(
                 members,
                 state,
             };
-            describe::run(&mut cluster, format, &groups, views).await
+            describe::run(target, &mut cluster, format, &groups, views).await
         }
         GroupCommand::Seek(args) => seek::run(&mut cluster, format, &args).await,
+        GroupCommand::Setup(args) => setup::run(&mut cluster, format, &args).await,
         GroupCommand::Delete { groups } => delete::run(&mut cluster, format, &groups).await,
     }
 }

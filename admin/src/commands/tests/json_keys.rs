@@ -56,15 +56,20 @@ admin/src/commands/dedup.rs: message_id state partition offset accepted accepted
 admin/src/commands/dedup.rs: topic window window_fill entries bytes copies new expired
 admin/src/commands/dedup.rs: entries bytes files in_memory filter_bytes filter_ready cache_bytes
 admin/src/commands/demo.rs: value offset due_ms arrived_ms lateness_ms
+admin/src/commands/dlq/dead_letter.rs: group source_topic source_partition source_offset tries reason
+admin/src/commands/dlq/list.rs: position time timestamp_ms? ..letter ..content
+admin/src/commands/dlq/redrive.rs: redriven unfinished removed too_many refused skipped
 admin/src/commands/forward/describe.rs: job topics to state records behind lag
 admin/src/commands/forward/describe.rs: job topics to state problem records behind lag_ms retained_bytes worker_host worker_process_id partitions
 admin/src/commands/forward/describe.rs: topic partition next_offset end_offset problem?
 admin/src/commands/forward/run.rs: topics to job all_records exactly_once
 admin/src/commands/group/describe.rs: group type protocol state coordinator assignor members lag
 admin/src/commands/group/describe.rs: group member instance client host epoch partitions assigned
-admin/src/commands/group/describe.rs: group topic partition committed end lag member client host
+admin/src/commands/group/describe.rs: group topic partition committed end lag member client host ..progress
+admin/src/commands/group/describe.rs: group topic partition ..progress
 admin/src/commands/group/list.rs: group type protocol state members lag
 admin/src/commands/group/seek.rs: topic partition before after done note
+admin/src/commands/group/share.rs: tries waiting next_try next_try_ms? unsent_dead_letters problem
 admin/src/commands/produce.rs: topic partition offset held
 admin/src/commands/quota.rs: user client_id ip quota value
 admin/src/commands/replay/estimate.rs: records bytes offsets
@@ -79,12 +84,12 @@ admin/src/commands/schedule/list.rs: partition schedule_id due due_ms? due_in ke
 admin/src/commands/schedule/reschedule.rs: name due due_in
 admin/src/commands/schedule/stats.rs: due_from due_before count
 admin/src/commands/schedule/watch.rs: time pending next_due next_due_in
+admin/src/commands/settings.rs: setting value source
 admin/src/commands/topic/change.rs: topic id partitions bytes held own_settings
 admin/src/commands/topic/change.rs: topic partition start_before start_after
 admin/src/commands/topic/change.rs: partition offset time timestamp_ms
 admin/src/commands/topic/mod.rs: topic partitions
 admin/src/commands/topic/mod.rs: partition leader replicas isr start_offset end_offset offline?
-admin/src/commands/topic/mod.rs: setting value source
 admin/src/commands/topic/mod.rs: topic partitions settings
 admin/src/commands/txn/abort.rs: topic partition producer_id producer_epoch coordinator_epoch aborted error
 admin/src/commands/txn/describe.rs: transactional_id coordinator producer_id producer_epoch state timeout_ms started started_ms open_for partitions

@@ -96,12 +96,13 @@ fn row(topic: Option<pb::Topic>) -> TopicRow {
     }
 }
 
+/// A partition whose first records were deleted.
 #[derive(Serialize)]
-struct Trimmed {
-    topic: String,
-    partition: i32,
-    start_before: i64,
-    start_after: i64,
+pub(in crate::commands) struct Trimmed {
+    pub(in crate::commands) topic: String,
+    pub(in crate::commands) partition: i32,
+    pub(in crate::commands) start_before: i64,
+    pub(in crate::commands) start_after: i64,
 }
 
 #[derive(Serialize)]

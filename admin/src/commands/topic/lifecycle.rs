@@ -89,6 +89,7 @@ pub(super) async fn delete(
     report(format, ("delete", "topic"), &outcomes.collect::<Vec<_>>())
 }
 
-fn timeout_ms() -> i32 {
+/// Returns the timeout for requests that have one.
+pub(in crate::commands) fn timeout_ms() -> i32 {
     i32::try_from(TIMEOUT.as_millis()).unwrap_or(i32::MAX)
 }

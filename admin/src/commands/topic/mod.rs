@@ -4,28 +4,26 @@ mod change;
 mod lifecycle;
 
 pub use change::TopicChange;
-pub(super) use lifecycle::create_topic;
+pub(super) use change::Trimmed;
+pub(super) use lifecycle::{create_topic, timeout_ms};
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     process::ExitCode,
 };
 
-use anyhow::{Context, ensure};
-use kafka_protocol::messages::{
-    DescribeConfigsRequest, describe_configs_request::DescribeConfigsResource,
-};
+use anyhow::ensure;
 use output::Format;
 use rdkafka::consumer::Consumer;
-use security::acl::{Operation, Resource};
 use serde::Serialize;
 
+use super::settings;
 use crate::{
     cli::TopicCommand,
     endpoint::Endpoint,
     kafka::{self, TIMEOUT},
     target::Target,
-    wire::{self, Cluster, Code},
+    wire::Cluster,
 };
 
 pub(super) async fn run(
@@ -97,9 +95,6 @@ const STATE_TOPICS: [&str; 3] = [
     "__transaction_state",
 ];
 
-/// The type of a topic in DescribeConfigs.
-const TOPIC_RESOURCE: i8 = 2;
-
 /// The prefix of Kafka's internal topics. librdkafka does not return which topics are internal.
 const INTERNAL_PREFIX: &str = "__";
 
@@ -134,13 +129,6 @@ struct PartitionRow {
 }
 
 #[derive(Serialize)]
-struct SettingRow {
-    setting: String,
-    value: Option<String>,
-    source: String,
-}
-
-#[derive(Serialize)]
 struct Described {
     topic: String,
     partitions: Vec<PartitionRow>,
@@ -149,8 +137,8 @@ struct Described {
 
 async fn describe(bootstrap: &Endpoint, format: Format, name: &str) -> anyhow::Result<ExitCode> {
     let partitions = partitions(bootstrap, name)?;
-    let mut settings = settings(bootstrap, name).await?;
-    settings.sort_by(|a, b| a.setting.cmp(&b.setting));
+    let mut cluster = Cluster::connect(bootstrap).await?;
+    let settings = settings::read(&mut cluster, settings::TOPIC, name).await?;
     match format {
         Format::Table | Format::Wide => {
             output::rows(format, &partitions)?;
@@ -193,42 +181,4 @@ fn partitions(bootstrap: &Endpoint, name: &str) -> anyhow::Result<Vec<PartitionR
         })
         .collect();
     Ok(rows)
-}
-
-async fn settings(bootstrap: &Endpoint, name: &str) -> anyhow::Result<Vec<SettingRow>> {
-    let resource = DescribeConfigsResource::default()
-        .with_resource_type(TOPIC_RESOURCE)
-        .with_resource_name(wire::text(name))
-        .with_configuration_keys(None);
-    let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
-    let mut cluster = Cluster::connect(bootstrap).await?;
-    let answer = cluster.controller().await?.ask(&request).await?;
-    let mut settings = Vec::new();
-    for result in answer.results {
-        Code(result.error_code)
-            .check(
-                result.error_message.as_ref(),
-                Operation::DescribeConfigs,
-                Resource::topic(name),
-            )
-            .with_context(|| format!("cannot read the settings of {name}"))?;
-        settings.extend(result.configs.into_iter().map(|entry| SettingRow {
-            setting: entry.name.to_string(),
-            value: entry.value.map(|value| value.to_string()),
-            source: source(entry.config_source),
-        }));
-    }
-    Ok(settings)
-}
-
-/// Returns the origin of a setting. Source: Apache Kafka, `DescribeConfigsResponse.ConfigSource`.
-fn source(code: i8) -> String {
-    match code {
-        1 => "topic",
-        2 | 3 => "broker",
-        4 => "broker file",
-        5 => "default",
-        _ => "unknown",
-    }
-    .into()
 }

@@ -1,0 +1,85 @@
+//! `chronosctl dlq list|show`: prints dead letters.
+
+use anyhow::Context;
+use output::{Format, record::Content};
+use rdkafka::{Message, message::BorrowedMessage};
+use serde::Serialize;
+
+use super::{Position, TopicReader, dead_letter::DeadLetter};
+use crate::commands::consume;
+
+#[derive(Serialize)]
+struct Row {
+    position: String,
+    time: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    timestamp_ms: Option<i64>,
+    #[serde(flatten)]
+    letter: DeadLetter,
+    #[serde(flatten)]
+    content: Option<Content>,
+}
+
+/// Returns a row without key, value and headers; `None` if the record is not a dead letter.
+fn row(format: Format, record: &BorrowedMessage<'_>) -> Option<Row> {
+    let (partition, offset) = (record.partition(), record.offset());
+    let timestamp_ms = record.timestamp().to_millis();
+    Some(Row {
+        letter: DeadLetter::of(record)?,
+        position: Position { partition, offset }.to_string(),
+        time: timestamp_ms.map(output::local_time),
+        timestamp_ms: timestamp_ms.filter(|_| !format.is_for_people()),
+        content: None,
+    })
+}
+
+pub(super) fn run(
+    reader: &TopicReader,
+    format: Format,
+    group: Option<&str>,
+    limit: usize,
+) -> anyhow::Result<()> {
+    let (mut rows, mut skipped, mut has_more) = (Vec::new(), 0_u64, false);
+    for record in reader.all() {
+        match row(format, &record?) {
+            None => skipped += 1,
+            Some(row) if !row.letter.matches(group) => {}
+            Some(row) if rows.len() < limit => rows.push(row),
+            Some(_) => {
+                has_more = true;
+                break;
+            }
+        }
+    }
+    output::rows(format, &rows)?;
+    if skipped > 0 {
+        output::warn(&format!(
+            "skipped records without __dlq.errors headers: {skipped}"
+        ));
+    }
+    if has_more {
+        output::warn("there are more dead letters; raise --limit to list them");
+    }
+    Ok(())
+}
+
+pub(super) fn show(reader: &TopicReader, format: Format, position: Position) -> anyhow::Result<()> {
+    let record = reader.get(position)?;
+    let mut row = row(format, &record).with_context(|| {
+        format!("the record at {position} has no __dlq.errors headers; chronosctl consume shows it")
+    })?;
+    let content = row.content.insert(consume::content(&record));
+    if !format.is_for_people() {
+        return output::fields(format, &row);
+    }
+    // A table would separate names and values by commas, too.
+    let headers = content.headers.iter();
+    let headers: Vec<_> = headers
+        .map(|(name, value)| format!("{name}={}", value.as_deref().unwrap_or("-")))
+        .collect();
+    let mut fields = serde_json::to_value(row)?;
+    if let Some(field) = fields.get_mut("headers") {
+        *field = headers.into();
+    }
+    output::fields(format, &fields)
+}

@@ -1,0 +1,48 @@
+//! `chronosctl dlq list|show|redrive|purge`: the dead letters of share groups.
+
+mod args;
+mod dead_letter;
+mod list;
+mod pass;
+mod purge;
+mod reader;
+mod redrive;
+
+use std::process::ExitCode;
+
+pub use args::{DlqCommand, Position, RedriveArgs};
+use output::Format;
+use reader::TopicReader;
+
+use crate::target::Target;
+
+/// The setting that allows groups to write dead letters to a topic.
+pub(super) const ENABLE: &str = "errors.deadletterqueue.group.enable";
+
+pub(super) async fn run(
+    target: &Target,
+    format: Format,
+    command: DlqCommand,
+) -> anyhow::Result<ExitCode> {
+    let bootstrap = target.bootstrap().await?;
+    match command {
+        DlqCommand::List {
+            topic,
+            group,
+            limit,
+        } => {
+            let reader = TopicReader::open(&bootstrap, &topic).await?;
+            list::run(&reader, format, group.as_deref(), limit)?;
+        }
+        DlqCommand::Show { topic, position } => {
+            let reader = TopicReader::open(&bootstrap, &topic).await?;
+            list::show(&reader, format, position)?;
+        }
+        DlqCommand::Redrive(args) => {
+            let reader = TopicReader::open(&bootstrap, &args.topic).await?;
+            redrive::run(&reader, &target.admin().await?, format, &args).await?;
+        }
+        DlqCommand::Purge { topic, yes } => purge::run(&bootstrap, format, &topic, yes).await?,
+    }
+    Ok(ExitCode::SUCCESS)
+}

@@ -1,0 +1,90 @@
+//! `chronosctl dlq purge`.
+
+use std::collections::BTreeSet;
+
+use anyhow::{Context, ensure};
+use kafka_protocol::messages::{
+    DeleteRecordsRequest,
+    delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic},
+};
+use output::Format;
+use security::acl::{Operation, Resource};
+
+use super::{ENABLE, reader};
+use crate::{
+    commands::{
+        confirm, settings,
+        topic::{Trimmed, timeout_ms},
+    },
+    endpoint::Endpoint,
+    wire::{self, Cluster, Code, TopicPartition},
+};
+
+pub(super) async fn run(
+    bootstrap: &Endpoint,
+    format: Format,
+    topic: &str,
+    is_confirmed: bool,
+) -> anyhow::Result<()> {
+    let mut cluster = Cluster::connect(bootstrap).await?;
+    // Dead letters that arrive during the confirmation stay.
+    let ranges = reader::ranges(&mut cluster, topic).await?;
+    let settings = settings::read(&mut cluster, settings::TOPIC, topic).await?;
+    let enable = settings.into_iter().find(|row| row.setting == ENABLE);
+    let enable = enable.and_then(|row| row.value).unwrap_or_default();
+    ensure!(
+        enable.eq_ignore_ascii_case("true"),
+        "{topic} is not a dead-letter topic: it lacks {ENABLE}=true; chronosctl topic trim deletes records of any topic"
+    );
+    if !is_confirmed && !ranges.is_empty() && confirm::is_possible() {
+        let count: i64 = ranges.values().map(|range| range.end - range.start).sum();
+        confirm::or_stop(&format!(
+            "This deletes all dead letters of all groups in {topic}, up to {count}. Continue?"
+        ))?;
+    }
+    let topics = BTreeSet::from([topic.to_owned()]);
+    let (mut rows, mut failures) = (Vec::new(), Vec::new());
+    for (place, leader) in cluster.leaders(Some(&topics)).await? {
+        let Some(range) = ranges.get(&place.partition) else {
+            continue;
+        };
+        match delete(&mut cluster, leader, &place, range.end).await {
+            Ok(start_after) => rows.push(Trimmed {
+                topic: place.topic,
+                partition: place.partition,
+                start_before: range.start,
+                start_after,
+            }),
+            Err(error) => failures.push(format!("cannot purge {place}: {error:#}")),
+        }
+    }
+    output::rows(format, &rows)?;
+    ensure!(failures.is_empty(), "{}", failures.join("\n"));
+    Ok(())
+}
+
+/// Deletes the records before an offset, and returns the new log start offset.
+async fn delete(
+    cluster: &mut Cluster,
+    leader: i32,
+    place: &TopicPartition,
+    before: i64,
+) -> anyhow::Result<i64> {
+    let partition = DeleteRecordsPartition::default()
+        .with_partition_index(place.partition)
+        .with_offset(before);
+    let topic = DeleteRecordsTopic::default()
+        .with_name(wire::topic(&place.topic))
+        .with_partitions(vec![partition]);
+    let request = DeleteRecordsRequest::default()
+        .with_topics(vec![topic])
+        .with_timeout_ms(timeout_ms());
+    let answer = cluster.broker(leader).await?.ask(&request).await?;
+    let deleted = answer
+        .topics
+        .iter()
+        .find_map(|topic| topic.partitions.first());
+    let deleted = deleted.context("the broker returned no partition")?;
+    Code(deleted.error_code).check(None, Operation::Delete, Resource::topic(&place.topic))?;
+    Ok(deleted.low_watermark)
+}

@@ -1,0 +1,177 @@
+//! `chronosctl dlq redrive`.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use anyhow::ensure;
+use output::{Format, escape};
+use proto::admin::v1::{self as pb, RedriveResult, group_service_client::GroupServiceClient};
+use serde::Serialize;
+
+use super::{
+    RedriveArgs, TopicReader,
+    dead_letter::DeadLetter,
+    pass::{Pass, SharePartition, SourceRecord},
+};
+use crate::{
+    endpoint::Endpoint,
+    grpc::{self, Channel},
+};
+
+const TIMEOUT: Duration = Duration::from_mins(1);
+/// The most records in one request.
+const REQUEST_RECORDS_MAX: usize = 1_000;
+/// The most source records in memory. For more, the topic is read again.
+const PASS_RECORDS_MAX: usize = 1_000_000;
+/// The leader epoch in a dead letter whose source record was already removed.
+const REMOVED_EPOCH: i32 = -1;
+
+/// The numbers of source records, by result.
+#[derive(Default, Serialize)]
+struct Counts {
+    redriven: usize,
+    unfinished: usize,
+    removed: usize,
+    too_many: usize,
+    refused: usize,
+    /// Records of the dead-letter topic that lack the headers.
+    skipped: usize,
+}
+
+impl Counts {
+    /// Fails with the reasons if a record does not reach its group.
+    fn check(&self) -> anyhow::Result<()> {
+        let reasons = [
+            (
+                self.removed,
+                "removed from the source topic; chronosctl replay start copies dead letters back, for all groups",
+            ),
+            (
+                self.too_many,
+                "above the group's chronos.share.parked.max; raise it, or let the group catch up",
+            ),
+            (self.refused, "refused by the node, or not confirmed"),
+        ];
+        let reasons = reasons.iter().filter(|(count, _)| *count > 0);
+        let reasons: Vec<_> = reasons
+            .map(|(count, why)| format!("{count} {why}"))
+            .collect();
+        ensure!(
+            reasons.is_empty(),
+            "not all records were redriven:\n{}",
+            reasons.join("\n")
+        );
+        Ok(())
+    }
+}
+
+pub(super) async fn run(
+    reader: &TopicReader,
+    admin: &Endpoint,
+    format: Format,
+    args: &RedriveArgs,
+) -> anyhow::Result<()> {
+    let mut counts = Counts::default();
+    let done = redrive(reader, admin, args, &mut counts).await;
+    if done.is_ok() || counts.redriven > 0 {
+        output::rows(format, &[&counts])?;
+    }
+    done.and_then(|()| counts.check())
+}
+
+async fn redrive(
+    reader: &TopicReader,
+    admin: &Endpoint,
+    args: &RedriveArgs,
+    counts: &mut Counts,
+) -> anyhow::Result<()> {
+    let mut next = Some(Pass::first(PASS_RECORDS_MAX));
+    while let Some(mut pass) = next {
+        counts.skipped = collect(reader, args, &mut pass)?;
+        // Reading blocks the runtime, so an older connection could have timed out.
+        let mut client = GroupServiceClient::new(grpc::connect(admin, Some(TIMEOUT)).await?);
+        for (source, positions) in &pass.records {
+            send(&mut client, source, positions, counts).await;
+        }
+        next = pass.into_next();
+    }
+    Ok(())
+}
+
+/// Adds the sources of the chosen dead letters to a pass. Returns the number of records that lack the headers.
+fn collect(reader: &TopicReader, args: &RedriveArgs, pass: &mut Pass) -> anyhow::Result<usize> {
+    let all = args.all.then(|| reader.all()).into_iter().flatten();
+    let named = args.positions.iter().map(|position| reader.get(*position));
+    let mut skipped = 0;
+    for record in all.chain(named) {
+        match DeadLetter::of(&record?) {
+            Some(letter) if !letter.matches(args.group.as_deref()) => {}
+            letter => match letter.and_then(source_record) {
+                Some(source) => pass.insert(source),
+                None => skipped += 1,
+            },
+        }
+    }
+    Ok(skipped)
+}
+
+fn source_record(letter: DeadLetter) -> Option<SourceRecord> {
+    let partition = SharePartition {
+        group: letter.group,
+        topic: letter.source_topic,
+        topic_id: letter.topic_id?,
+        partition: letter.source_partition,
+    };
+    Some((partition, (letter.source_offset, letter.leader_epoch?)))
+}
+
+/// Redrives records of one partition, up to the first failed request. Repeating that request could deliver a record twice.
+async fn send(
+    client: &mut GroupServiceClient<Channel>,
+    source: &SharePartition,
+    positions: &BTreeSet<(i64, i32)>,
+    counts: &mut Counts,
+) {
+    let records: Vec<_> = positions
+        .iter()
+        .map(|&(offset, leader_epoch)| pb::RecordPosition {
+            offset,
+            leader_epoch,
+        })
+        .filter(|record| record.leader_epoch != REMOVED_EPOCH)
+        .collect();
+    counts.removed += positions.len() - records.len();
+    let mut unanswered = records.len();
+    for chunk in records.chunks(REQUEST_RECORDS_MAX) {
+        let request = pb::RedriveRecordsRequest {
+            group_id: source.group.clone(),
+            topic: source.topic.clone(),
+            topic_id: source.topic_id.clone(),
+            partition: source.partition,
+            records: chunk.to_vec(),
+        };
+        let answer = match client.redrive_records(request).await {
+            Ok(answer) => answer.into_inner(),
+            Err(status) => {
+                output::warn(&escape::line(&format!(
+                    "cannot redrive records of {}-{} to group {}: {}",
+                    source.topic,
+                    source.partition,
+                    source.group,
+                    grpc::to_error(status)
+                )));
+                break;
+            }
+        };
+        for result in answer.results().take(chunk.len()) {
+            unanswered -= 1;
+            match result {
+                RedriveResult::Redriven => counts.redriven += 1,
+                RedriveResult::Unfinished => counts.unfinished += 1,
+                RedriveResult::Removed => counts.removed += 1,
+                RedriveResult::TooMany => counts.too_many += 1,
+                RedriveResult::Unspecified => counts.refused += 1,
+            }
+        }
+    }
+    counts.refused += unanswered;
+}

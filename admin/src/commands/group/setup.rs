@@ -1,0 +1,240 @@
+//! `chronosctl group setup`: changes and shows the settings of a share group.
+
+use std::{process::ExitCode, time::Duration};
+
+use anyhow::{Context, ensure};
+use clap::Args;
+use jiff::SignedDuration;
+use kafka_protocol::{
+    error::ResponseError as Kafka,
+    messages::{
+        IncrementalAlterConfigsRequest,
+        incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
+    },
+};
+use output::{Format, escape};
+use security::acl::{Operation, Resource};
+
+use crate::{
+    commands::{
+        dlq, settings,
+        topic::{create_topic, refuse_repeated},
+    },
+    key_value::key_value,
+    time,
+    wire::{self, Cluster, Code},
+};
+
+const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
+/// The prefixes of the settings that apply to share groups.
+const PREFIXES: [&str; 3] = ["share.", "chronos.share.", "errors."];
+/// Operations of IncrementalAlterConfigs.
+const SET: i8 = 0;
+const DELETE: i8 = 1;
+
+/// The options of `chronosctl group setup`.
+#[derive(Debug, Args)]
+pub struct SetupArgs {
+    /// The share group; it need not exist yet
+    pub group: String,
+    /// Where the group begins in a partition that it has not read yet: earliest, latest, or an age such as 1h
+    #[arg(long, value_name = "PLACE", value_parser = offset_reset)]
+    pub from: Option<String>,
+    /// Wait before the second try of a released record, such as 1s; 0s turns the back-off off
+    #[arg(long, value_name = "SPAN", value_parser = time::span)]
+    pub backoff: Option<Duration>,
+    /// Longest wait between two tries
+    #[arg(long, value_name = "SPAN", value_parser = time::span)]
+    pub max_backoff: Option<Duration>,
+    /// Factor by which each further wait is longer
+    #[arg(long, value_name = "X")]
+    pub multiplier: Option<f64>,
+    /// Random part of a wait, from 0 to 1
+    #[arg(long, value_name = "X")]
+    pub jitter: Option<f64>,
+    /// Number of tries after which a record is given up
+    #[arg(long, value_name = "N")]
+    pub tries: Option<u32>,
+    /// How long a record is locked for a member
+    #[arg(long, value_name = "SPAN", value_parser = time::span)]
+    pub lock: Option<Duration>,
+    /// Topic for the records that are given up; created if it does not exist
+    #[arg(long, value_name = "TOPIC")]
+    pub dead_letter_topic: Option<String>,
+    /// New value of a setting; may be given several times
+    #[arg(long, value_name = "NAME=VALUE", value_parser = key_value)]
+    pub set: Vec<(String, String)>,
+    /// Setting to reset to its default; may be given several times
+    #[arg(long, value_name = "NAME")]
+    pub reset: Vec<String>,
+}
+
+/// The name and the new value of a setting; `None` restores the default.
+type Change = (String, Option<String>);
+
+impl SetupArgs {
+    fn changes(&self) -> anyhow::Result<Vec<Change>> {
+        let ms = |span: Duration| span.as_millis().to_string();
+        let number = |number: f64| number.to_string();
+        let options = [
+            ("share.auto.offset.reset", self.from.clone()),
+            ("chronos.share.retry.backoff.ms", self.backoff.map(ms)),
+            (
+                "chronos.share.retry.backoff.max.ms",
+                self.max_backoff.map(ms),
+            ),
+            (
+                "chronos.share.retry.backoff.multiplier",
+                self.multiplier.map(number),
+            ),
+            (
+                "chronos.share.retry.backoff.jitter",
+                self.jitter.map(number),
+            ),
+            (
+                "share.delivery.count.limit",
+                self.tries.map(|tries| tries.to_string()),
+            ),
+            ("share.record.lock.duration.ms", self.lock.map(ms)),
+            (DEAD_LETTER_TOPIC, self.dead_letter_topic.clone()),
+        ];
+        let changes: Vec<Change> = options
+            .into_iter()
+            .filter_map(|(name, value)| Some((name.to_owned(), value?)))
+            .chain(self.set.iter().cloned())
+            .map(|(name, value)| (name, Some(value)))
+            .chain(self.reset.iter().map(|name| (name.clone(), None)))
+            .collect();
+        refuse_repeated(changes.iter().map(|(name, _)| name))?;
+        Ok(changes)
+    }
+}
+
+/// Converts `--from` to a value of `share.auto.offset.reset`.
+fn offset_reset(text: &str) -> anyhow::Result<String> {
+    if matches!(text, "earliest" | "latest") {
+        return Ok(text.to_owned());
+    }
+    let age = time::span(text).context("allowed values: earliest, latest, or an age such as 1h")?;
+    Ok(format!("by_duration:{}", SignedDuration::try_from(age)?))
+}
+
+pub(super) async fn run(
+    cluster: &mut Cluster,
+    format: Format,
+    args: &SetupArgs,
+) -> anyhow::Result<ExitCode> {
+    let (group, changes) = (&args.group, args.changes()?);
+    let mut rows = settings::read(cluster, settings::GROUP, group).await?;
+    // The broker ignores the reset of an unknown setting, so a misspelled name would seem to work.
+    for name in &args.reset {
+        ensure!(
+            rows.iter().any(|row| row.setting == *name),
+            "there is no setting {}; chronosctl group setup without options lists the settings",
+            escape::line(name)
+        );
+    }
+    if !changes.is_empty() {
+        let applied = apply(cluster, format, group, &changes).await;
+        applied.with_context(|| format!("cannot set up group {}", escape::line(group)))?;
+        rows = settings::read(cluster, settings::GROUP, group).await?;
+    }
+    rows.retain(|row| {
+        PREFIXES
+            .iter()
+            .any(|prefix| row.setting.starts_with(prefix))
+    });
+    output::rows(format, &rows)?;
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Changes the settings. Creates a missing dead-letter topic only if the broker accepts everything else: it checks the topic last.
+async fn apply(
+    cluster: &mut Cluster,
+    format: Format,
+    group: &str,
+    changes: &[Change],
+) -> anyhow::Result<()> {
+    if let Some((_, Some(topic))) = changes.iter().find(|(name, _)| name == DEAD_LETTER_TOPIC)
+        && let (code, Err(error)) = alter(cluster, group, changes, true).await?
+    {
+        if code.error() != Some(Kafka::InvalidConfig)
+            || !error.to_string().contains("does not exist")
+        {
+            return Err(error);
+        }
+        let config = [(dlq::ENABLE, "true"), ("cleanup.policy", "delete")];
+        let config = config.map(|(name, value)| (name.to_owned(), value.to_owned()));
+        let (code, created) = create_topic(cluster, topic, (-1, -1), &config).await?;
+        // Several workers can run the same setup at once.
+        if code.error() != Some(Kafka::TopicAlreadyExists) {
+            created.with_context(|| format!("cannot create topic {}", escape::line(topic)))?;
+            output::note(format, &format!("created topic {topic}"));
+        }
+    }
+    alter(cluster, group, changes, false).await?.1
+}
+
+/// Sends IncrementalAlterConfigs. Returns the error code, and the result with the broker's message.
+async fn alter(
+    cluster: &mut Cluster,
+    group: &str,
+    changes: &[Change],
+    validate_only: bool,
+) -> anyhow::Result<(Code, anyhow::Result<()>)> {
+    let configs = changes.iter().map(|(name, value)| {
+        AlterableConfig::default()
+            .with_name(wire::text(name))
+            .with_config_operation(if value.is_some() { SET } else { DELETE })
+            .with_value(value.as_deref().map(wire::text))
+    });
+    let resource = AlterConfigsResource::default()
+        .with_resource_type(settings::GROUP)
+        .with_resource_name(wire::text(group))
+        .with_configs(configs.collect());
+    let request = IncrementalAlterConfigsRequest::default()
+        .with_resources(vec![resource])
+        .with_validate_only(validate_only);
+    let answer = cluster.controller().await?.ask(&request).await?;
+    let altered = answer
+        .responses
+        .first()
+        .context("the broker returned no group")?;
+    let (code, message) = (Code(altered.error_code), altered.error_message.as_ref());
+    // Only the broker's message says for which topic a permission is missing.
+    let result = if code.error() == Some(Kafka::TopicAuthorizationFailed) {
+        code.ok_or_message(message).map_err(anyhow::Error::msg)
+    } else {
+        code.check(message, Operation::AlterConfigs, Resource::group(group))
+    };
+    Ok((code, result))
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::FromArgMatches;
+
+    use super::*;
+
+    fn changes(line: &str) -> anyhow::Result<Vec<Change>> {
+        let command = SetupArgs::augment_args(clap::Command::new("setup"));
+        SetupArgs::from_arg_matches(&command.try_get_matches_from(line.split(' '))?)?.changes()
+    }
+
+    #[test]
+    fn only_named_settings_change() {
+        assert!(changes("setup g").unwrap().is_empty());
+        let expected = [
+            ("share.auto.offset.reset", Some("by_duration:PT24H")),
+            ("chronos.share.retry.backoff.ms", Some("60000")),
+            ("a", Some("b")),
+            ("c", None),
+        ];
+        assert_eq!(
+            changes("setup g --from 1d --backoff 1m --set a=b --reset c").unwrap(),
+            expected.map(|(name, value)| (name.to_owned(), value.map(str::to_owned)))
+        );
+        assert!(changes("setup g --from first").is_err());
+        assert!(changes("setup g --tries 3 --reset share.delivery.count.limit").is_err());
+    }
+}

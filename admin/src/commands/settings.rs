@@ -1,0 +1,69 @@
+//! Reads the settings of a topic or a group, over Kafka's protocol.
+
+use anyhow::Context;
+use kafka_protocol::messages::{
+    DescribeConfigsRequest, describe_configs_request::DescribeConfigsResource,
+};
+use security::acl::{Operation, Resource};
+use serde::Serialize;
+
+use crate::wire::{self, Cluster, Code};
+
+/// The resource type of a topic.
+pub(super) const TOPIC: i8 = 2;
+/// The resource type of a group.
+pub(super) const GROUP: i8 = 32;
+
+#[derive(Serialize)]
+pub(super) struct SettingRow {
+    pub(super) setting: String,
+    pub(super) value: Option<String>,
+    source: &'static str,
+}
+
+/// Returns all settings of a [`TOPIC`] or a [`GROUP`], sorted by name.
+pub(super) async fn read(
+    cluster: &mut Cluster,
+    resource_type: i8,
+    name: &str,
+) -> anyhow::Result<Vec<SettingRow>> {
+    let resource = DescribeConfigsResource::default()
+        .with_resource_type(resource_type)
+        .with_resource_name(wire::text(name))
+        .with_configuration_keys(None);
+    let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
+    let answer = cluster.controller().await?.ask(&request).await?;
+    let mut settings = Vec::new();
+    for result in answer.results {
+        let resource = match resource_type {
+            GROUP => Resource::group(name),
+            _ => Resource::topic(name),
+        };
+        Code(result.error_code)
+            .check(
+                result.error_message.as_ref(),
+                Operation::DescribeConfigs,
+                resource,
+            )
+            .with_context(|| format!("cannot read the settings of {name}"))?;
+        settings.extend(result.configs.into_iter().map(|entry| SettingRow {
+            setting: entry.name.to_string(),
+            value: entry.value.map(|value| value.to_string()),
+            source: source(entry.config_source),
+        }));
+    }
+    settings.sort_by(|a, b| a.setting.cmp(&b.setting));
+    Ok(settings)
+}
+
+/// Returns the origin of a setting. Source: Apache Kafka, `DescribeConfigsResponse.ConfigSource`.
+fn source(code: i8) -> &'static str {
+    match code {
+        1 => "topic",
+        2 | 3 => "broker",
+        4 => "broker file",
+        5 => "default",
+        8 => "group",
+        _ => "unknown",
+    }
+}

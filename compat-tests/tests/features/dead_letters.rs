@@ -1,0 +1,184 @@
+//! Runs the commands of docs/delivery.md for retries and dead letters on one node.
+#![expect(
+    clippy::unwrap_used,
+    clippy::indexing_slicing,
+    clippy::panic,
+    reason = "a test that cannot continue has failed"
+)]
+
+use std::{net::TcpStream, time::Duration};
+
+use anyhow::{Context, ensure};
+use bytes::Bytes;
+use compat_tests::{
+    cluster::Broker,
+    ctl,
+    tool::eventually,
+    wire::{self, Reaction},
+};
+use kafka_protocol::{
+    messages::{
+        FindCoordinatorRequest, ResponseHeader, ShareFetchRequest, ShareGroupHeartbeatRequest,
+        share_fetch_request::{AcknowledgementBatch, FetchPartition, FetchTopic},
+    },
+    protocol::{Decodable, Request, StrBytes},
+};
+use serde_json::{Value, json};
+
+const TIMEOUT: Duration = Duration::from_secs(30);
+const RELEASE: i8 = 2;
+const REJECT: i8 = 3;
+
+/// Sends a request in a flexible version.
+fn ask<R: Request>(stream: &mut TcpStream, version: i16, request: &R) -> R::Response {
+    // The header ends with the number of its tagged fields.
+    let mut body = vec![0_u8];
+    request.encode(&mut body, version).unwrap();
+    let frame = wire::frame(R::KEY, version, &body);
+    let Reaction::Answered(response) = wire::ask(stream, &frame).unwrap() else {
+        panic!("API {} gets no response", R::KEY);
+    };
+    let mut response = Bytes::from(response);
+    ResponseHeader::decode(&mut response, 1).unwrap();
+    R::Response::decode(&mut response, version).unwrap()
+}
+
+/// A member of the group `mailers` that fetches from `mails`.
+struct Worker {
+    stream: TcpStream,
+    next: ShareFetchRequest,
+}
+
+impl Worker {
+    async fn join(node: &Broker) -> Self {
+        let [group, member, topic] = ["mailers", "m", "mails"].map(StrBytes::from_static_str);
+        let mut stream = TcpStream::connect(&node.kafka).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+        let find = FindCoordinatorRequest::default().with_key(group.clone());
+        ask(&mut stream, 3, &find);
+        let mut heartbeat = ShareGroupHeartbeatRequest::default()
+            .with_group_id(group.clone().into())
+            .with_member_id(member.clone())
+            .with_subscribed_topic_names(Some(vec![topic.into()]));
+        let assigned = eventually(TIMEOUT, || {
+            let response = ask(&mut stream, 1, &heartbeat);
+            ensure!(response.error_code == 0, "{response:?}");
+            heartbeat.member_epoch = response.member_epoch;
+            let topics = response.assignment.unwrap_or_default().topic_partitions;
+            Ok(topics.first().context("no assignment")?.topic_id)
+        });
+        let topic = FetchTopic::default()
+            .with_topic_id(assigned.await.unwrap())
+            .with_partitions(vec![FetchPartition::default()]);
+        let next = ShareFetchRequest::default()
+            .with_group_id(Some(group.into()))
+            .with_member_id(Some(member))
+            .with_max_wait_ms(200)
+            .with_topics(vec![topic]);
+        Self { stream, next }
+    }
+
+    /// Waits for the record at offset 0, acknowledges it, and returns its delivery count.
+    async fn take(&mut self, acknowledge_type: i8) -> i16 {
+        let count = eventually(TIMEOUT, || self.fetch(1, Vec::new()).context("no record"));
+        let count = count.await.unwrap();
+        let batch = AcknowledgementBatch::default().with_acknowledge_types(vec![acknowledge_type]);
+        self.fetch(0, vec![batch]);
+        count
+    }
+
+    /// Returns the delivery count of the first acquired record.
+    fn fetch(&mut self, max_records: i32, batches: Vec<AcknowledgementBatch>) -> Option<i16> {
+        self.next.max_records = max_records;
+        self.next.topics[0].partitions[0].acknowledgement_batches = batches;
+        let response = ask(&mut self.stream, 1, &self.next);
+        self.next.share_session_epoch += 1;
+        assert_eq!(response.error_code, 0);
+        let partition = response.responses.first()?.partitions.first()?;
+        assert_eq!(partition.acknowledge_error_code, 0);
+        Some(partition.acquired_records.first()?.delivery_count)
+    }
+}
+
+fn rows(node: &Broker, line: &str) -> Vec<Value> {
+    ctl::rows(node, &line.split(' ').collect::<Vec<_>>()).unwrap()
+}
+
+fn assert_refused(node: &Broker, line: &str, reason: &str) {
+    let output = ctl::refused(node, &line.split(' ').collect::<Vec<_>>()).unwrap();
+    assert!(output.contains(reason), "{line}: {output}");
+}
+
+/// Runs a command, and fails unless one of its rows has these fields.
+fn find_row(node: &Broker, line: &str, fields: &Value) -> anyhow::Result<()> {
+    let (rows, fields) = (rows(node, line), fields.as_object().unwrap());
+    let matches = |row: &Value| fields.iter().all(|(key, value)| row[key] == *value);
+    ensure!(
+        rows.iter().any(matches),
+        "{line}: no {fields:?} in {rows:?}"
+    );
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_dead_letter_is_listed_redriven_and_purged() {
+    let node = &Broker::start(&["share.coordinator.state.topic.num.partitions=1"]).unwrap();
+    let check = |line: &str, fields: Value| find_row(node, line, &fields).unwrap();
+    let wait_for_progress = async |fields: Value| {
+        let described = || find_row(node, "group describe mailers", &fields);
+        eventually(TIMEOUT, described).await.unwrap();
+    };
+
+    let setup = "group setup mailers --from earliest --backoff 1s --dead-letter-topic dlq.mailers";
+    assert_refused(node, &format!("{setup} --tries 99"), "count.limit");
+    assert_refused(node, "group setup mailers --dead-letter-topic x", "dlq.");
+    assert_refused(node, "group setup mailers --reset tries", "no setting");
+    assert!(rows(node, "topic list").is_empty());
+    rows(node, &format!("{setup} --tries 5"));
+    check(
+        "group setup mailers --jitter 0",
+        json!({"setting": "chronos.share.retry.backoff.ms", "value": "1000", "source": "group"}),
+    );
+
+    rows(node, "topic create mails -p 1");
+    rows(node, "produce mails --key ada -v hello");
+    let mut worker = Worker::join(node).await;
+    assert_eq!(worker.take(RELEASE).await, 1);
+    wait_for_progress(json!({"committed": 0, "end": 1, "lag": 1, "tries": 1, "waiting": 1})).await;
+    check("group list", json!({"group": "mailers", "lag": 1}));
+    assert_eq!(worker.take(REJECT).await, 2);
+    let finished = json!({"committed": 1, "lag": 0, "unsent_dead_letters": 0});
+    wait_for_progress(finished.clone()).await;
+
+    check(
+        "dlq list dlq.mailers",
+        json!({"position": "0:0", "group": "mailers", "source_topic": "mails", "source_offset": 0, "tries": 2}),
+    );
+    check(
+        "dlq show dlq.mailers 0:0",
+        json!({"key": "ada", "value": "hello", "reason": "rejected by a member"}),
+    );
+    assert!(rows(node, "dlq list dlq.mailers --group other").is_empty());
+    assert_refused(node, "dlq redrive dlq.mailers 0:0 0:9", "no record at 0:9");
+    check("dlq redrive dlq.mailers 0:0 0:0", json!({"redriven": 1}));
+    check("dlq redrive dlq.mailers 0:0", json!({"unfinished": 1}));
+    assert_eq!(worker.take(REJECT).await, 1);
+    wait_for_progress(finished.clone()).await;
+
+    // The source record has two dead letters now.
+    rows(node, "produce dlq.mailers -v other");
+    assert_eq!(rows(node, "dlq list dlq.mailers").len(), 2);
+    assert_eq!(rows(node, "dlq list dlq.mailers --limit 1").len(), 1);
+    check(
+        "dlq redrive dlq.mailers --all",
+        json!({"redriven": 1, "unfinished": 0, "skipped": 1}),
+    );
+    assert_eq!(worker.take(REJECT).await, 1);
+    wait_for_progress(finished).await;
+    rows(node, "topic trim mails -p 0 --before 1");
+    assert_refused(node, "dlq redrive dlq.mailers --all", "1 removed from");
+
+    assert_refused(node, "dlq purge mails --yes", "not a dead-letter topic");
+    rows(node, "dlq purge dlq.mailers --yes");
+    assert!(rows(node, "dlq list dlq.mailers").is_empty());
+}

@@ -4,7 +4,7 @@
     links.py NETWORK MBIT ROUND_TRIP_MS
 
 The nodes have the addresses NETWORK.1 to NETWORK.5, and peer_proxy.c preloaded. Each line of the standard input is a JSON object. Its "cuts" are all links
-that are cut: [[FROM, TO, PURPOSE], ...]. A link has one direction. The purposes are those of the nodes' connections: raft, control, replication. Its
+that are cut: [[FROM, TO, PURPOSE], ...]. A link has one direction. The purposes are those of the nodes' connections, which nodes.py lists. Its
 "round_trip_ms" replaces that of the command.
 
 A cut link loses nothing for a moment, as TCP does. After two seconds with unsent bytes, the sender's connection breaks.

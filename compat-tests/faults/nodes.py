@@ -24,6 +24,8 @@ from confluent_kafka import KafkaException
 NETWORK = os.environ.get("CHRONOS_NETWORK", "127.0.4")
 NODES = (1, 2, 3)
 PURPOSES = ("raft", "control", "replication")
+# Dead letters use the connections of replay jobs.
+ALL_PURPOSES = (*PURPOSES, "share_groups", "replay_jobs")
 # A machine with few cores may have other work.
 READY_S, IN_SYNC_S = 120, 120
 # Few partitions, because all nodes share the cores of one machine.
@@ -240,6 +242,11 @@ class Cluster:
         """Cuts exactly these links, (FROM, TO, PURPOSE) each."""
         if self.links:
             self.links.cut(links)
+
+    def isolate(self, node: Node) -> None:
+        """Cuts the links of a node in both directions."""
+        pairs = [pair for other in self.others(node) for pair in [(node.number, other.number), (other.number, node.number)]]
+        self.cut(*((*pair, purpose) for pair in pairs for purpose in ALL_PURPOSES))
 
     def heal(self) -> None:
         """Ends all faults."""

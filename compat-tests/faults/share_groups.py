@@ -9,28 +9,37 @@ import tempfile
 import threading
 import time
 from collections import defaultdict
+from collections.abc import Callable
 from pathlib import Path
 
 from common import NewTopic, TopicPartition, producer, send_all, wait_until
 from confluent_kafka import AcknowledgeType, ShareConsumer
-from nodes import PURPOSES, Cluster
+from nodes import Cluster
 from share_worker import ACCEPT, RELEASE, WAIT_S, Refused, Worker
 
 STATE = "__share_group_state"
 SETTINGS = ["share.coordinator.state.topic.num.partitions=1", "group.share.min.record.lock.duration.ms=1000"]
+# Without this setting, a new producer often waits a second for its id.
+CONNECT_AT_ONCE = {"enable.sparse.connections": False}
 
 
 def produce(worker: Worker, count: int, **headers: str) -> list[int]:
     """Appends records, and returns their offsets."""
     named = [(f"chronos-{name.replace('_', '-')}", value) for name, value in headers.items()]
-    return list(send_all(worker.cluster.bootstrap, worker.name, ["v"] * count, timeout_s=WAIT_S, headers=named))
+    return list(send_all(worker.cluster.bootstrap, worker.name, ["v"] * count, timeout_s=WAIT_S, headers=named, **CONNECT_AT_ONCE))
+
+
+def trim(worker: Worker, offset: int) -> None:
+    """Deletes the records below an offset."""
+    for deleted in worker.cluster.admin.delete_records([TopicPartition(worker.name, 0, offset)]).values():
+        deleted.result(WAIT_S)
 
 
 def in_sync(cluster: Cluster) -> None:
     """Waits until all replicas are in sync. Some partitions have only two."""
     def is_complete() -> bool:
         metadata = cluster.metadata()
-        return len(metadata.brokers) == 3 and all(len(p.isrs) == len(p.replicas) for topic in metadata.topics.values() for p in topic.partitions.values())
+        return len(metadata.brokers) == len(cluster.nodes) and all(len(p.isrs) == len(p.replicas) for topic in metadata.topics.values() for p in topic.partitions.values())
     wait_until("all replicas are in sync", is_complete, WAIT_S, 0.1)
 
 
@@ -46,13 +55,18 @@ def begin(cluster: Cluster, name: str, **config: str) -> Worker:
     return worker.join()
 
 
-def accept(worker: Worker, offsets: list[int]) -> None:
-    """Expects the first deliveries of these offsets, and accepts them."""
+def answer(worker: Worker, offsets: list[int], ack: int, count: int = 1) -> None:
+    """Expects these offsets with a delivery count, and acknowledges them."""
     found: dict[int, int] = {}
     while len(found) < len(offsets):
         found |= worker.take()
-    assert found == dict.fromkeys(offsets, 1), found
-    worker.acknowledge(dict.fromkeys(offsets, ACCEPT))
+    assert found == dict.fromkeys(offsets, count), found
+    worker.acknowledge(dict.fromkeys(offsets, ack))
+
+
+def accept(worker: Worker, offsets: list[int]) -> None:
+    """Expects the first deliveries of these offsets, and accepts them."""
+    answer(worker, offsets, ACCEPT)
 
 
 def kills_keep_accepts_and_counts_and_forget_unfinished_tries(cluster: Cluster, name: str) -> None:
@@ -87,8 +101,7 @@ def locks_survive_a_shard_that_hangs(cluster: Cluster, name: str) -> None:
 def a_leader_that_is_cut_off_hands_out_nothing(cluster: Cluster, name: str) -> None:
     worker, old = begin(cluster, name), cluster.leader(name)
     assert worker.take(1) == {0: 1}
-    pairs = [pair for node in cluster.others(old) for pair in [(old.number, node.number), (node.number, old.number)]]
-    cluster.cut(*((*pair, purpose) for pair in pairs for purpose in (*PURPOSES, "share_groups")))
+    cluster.isolate(old)
     assert not worker.try_fetch()
     cluster.new_leader(name, 0, old)
     accept(worker, [0, 1, 2, 3])
@@ -162,11 +175,8 @@ def held_and_aborted_records_and_duplicates_are_no_lag(cluster: Cluster, name: s
 def a_reset_reaches_the_leader_and_deleted_records_are_skipped(cluster: Cluster, name: str) -> None:
     worker = begin(cluster, name)
     accept(worker, [0, 1, 2, 3])
-    worker.heartbeat(-1)
-    worker.ask_all("AlterShareGroupOffsets", 0, {"GroupId": name, "Topics": [{"TopicName": name, "Partitions": [{"StartOffset": 1}]}]})
-    for deleted in cluster.admin.delete_records([TopicPartition(name, 0, 2)]).values():
-        deleted.result(WAIT_S)
-    accept(worker.join(), [2, 3])
+    trim(worker.reset(1), 2)
+    accept(worker, [2, 3])
 
 
 def a_topic_that_is_created_again_begins_anew(cluster: Cluster, name: str) -> None:
@@ -210,16 +220,22 @@ CASES = [
 ]
 
 
+def run_cases(cluster: Cluster, cases: list[Callable[[Cluster, str], None]]) -> None:
+    """Runs the cases that the command line names, or all."""
+    for case in cases:
+        if case.__name__ in sys.argv[1:] or not sys.argv[1:]:
+            began = time.monotonic()
+            in_sync(cluster)
+            case(cluster, case.__name__)
+            print(f"ok {case.__name__}, {time.monotonic() - began:.1f} s", flush=True)
+    assert not cluster.panics(), cluster.panics()
+
+
 def main() -> None:
     """Runs the cases on one cluster."""
     with tempfile.TemporaryDirectory(prefix="share-groups-") as scratch, Cluster(Path(scratch), SETTINGS, cuttable=True) as cluster:
         cluster.formed()
-        for case in CASES:
-            if case.__name__ in sys.argv[1:] or not sys.argv[1:]:
-                in_sync(cluster)
-                case(cluster, case.__name__)
-                print(f"ok {case.__name__}", flush=True)
-        assert not cluster.panics(), cluster.panics()
+        run_cases(cluster, CASES)
 
 
 if __name__ == "__main__":

@@ -10,9 +10,10 @@ from common import wait_until
 from nodes import Cluster
 from probes import Closed, Connection, Silent
 
-ACCEPT, RELEASE, RENEW = 1, 2, 4
+GAP, ACCEPT, RELEASE, REJECT, RENEW = range(5)
 WAIT_S = 90
-GROUP = 32
+TOPIC, GROUP = 2, 32
+TARGET, TARGET_ENABLE = "errors.deadletterqueue.topic.name", "errors.deadletterqueue.group.enable"
 
 
 class Refused(Exception):
@@ -20,10 +21,10 @@ class Refused(Exception):
 
 
 class Worker:
-    """A member that works on partition 0 of a topic. Its group has the topic's name."""
+    """A member that works on partition 0 of a topic. By default, its group has the topic's name."""
 
-    def __init__(self, cluster: Cluster, topic: str) -> None:
-        self.cluster, self.name, self.id = cluster, topic, str(uuid.uuid4())
+    def __init__(self, cluster: Cluster, topic: str, group: str = "") -> None:
+        self.cluster, self.name, self.group, self.id = cluster, topic, group or topic, str(uuid.uuid4())
         self.topic_id, self.epoch = "", 0
         self.connection: Connection | None = None
 
@@ -39,25 +40,31 @@ class Worker:
             return None
         return wait_until(f"{api} succeeds", succeeded, WAIT_S, 0.1)
 
-    def configure(self, **values: object) -> Worker:
-        """Changes settings of the group. Their names lack `share.`, and have `_` for `.`."""
-        configs = [{"Name": f"share.{name.replace('_', '.')}", "Value": str(value)} for name, value in values.items()]
-        self.ask_all("IncrementalAlterConfigs", 1, {"Resources": [{"ResourceType": GROUP, "ResourceName": self.name, "Configs": configs}]}, "Responses")
+    def configure(self, settings: dict[str, Any] | None = None, **values: object) -> Worker:
+        """Changes settings of the group. The names of `values` lack `share.`, and have `_` for `.`."""
+        named = {f"share.{name.replace('_', '.')}": value for name, value in values.items()}
+        self.ask_all("IncrementalAlterConfigs", 1, alter_request(GROUP, self.group, named | (settings or {})), "Responses")
         return self
 
     def heartbeat(self, epoch: int) -> Any:
         """Joins or leaves the group."""
-        return self.ask_all("ShareGroupHeartbeat", 1, {"GroupId": self.name, "MemberId": self.id, "MemberEpoch": epoch, "SubscribedTopicNames": [self.name]})
+        return self.ask_all("ShareGroupHeartbeat", 1, {"GroupId": self.group, "MemberId": self.id, "MemberEpoch": epoch, "SubscribedTopicNames": [self.name]})
 
     def join(self) -> Worker:
         """Joins the group, and waits for the partition."""
-        self.ask_all("FindCoordinator", 3, {"Key": self.name})
+        self.ask_all("FindCoordinator", 3, {"Key": self.group})
         self.topic_id = wait_until("an assignment", lambda: self.heartbeat(0)["Assignment"]["TopicPartitions"], WAIT_S)[0]["TopicId"]
         return self
 
+    def reset(self, offset: int) -> Worker:
+        """Leaves the group, sets its start offset, and joins again."""
+        self.heartbeat(-1)
+        self.ask_all("AlterShareGroupOffsets", 0, {"GroupId": self.group, "Topics": [{"TopicName": self.name, "Partitions": [{"StartOffset": offset}]}]})
+        return self.join()
+
     def progress(self) -> tuple[int, int] | None:
         """Returns the start offset and the lag of the group."""
-        topics = self.ask_all("DescribeShareGroupOffsets", 1, {"Groups": [{"GroupId": self.name, "Topics": None}]}, "Groups")["Topics"]
+        topics = self.ask_all("DescribeShareGroupOffsets", 1, {"Groups": [{"GroupId": self.group, "Topics": None}]}, "Groups")["Topics"]
         return next(((p["StartOffset"], p["Lag"]) for topic in topics for p in topic["Partitions"]), None)
 
     def disconnect(self) -> None:
@@ -69,7 +76,7 @@ class Worker:
     def send(self, api: str, acks: dict[int, int], **more: Any) -> list[Any]:
         """Sends the next request of the session. After an error, the next one opens a session with the leader."""
         batches = [{"FirstOffset": offset, "LastOffset": offset, "AcknowledgeTypes": [ack]} for offset, ack in sorted(acks.items())]
-        body = {"GroupId": self.name, "MemberId": self.id, "ShareSessionEpoch": self.epoch, "IsRenewAck": RENEW in acks.values(),
+        body = {"GroupId": self.group, "MemberId": self.id, "ShareSessionEpoch": self.epoch, "IsRenewAck": RENEW in acks.values(),
                 "Topics": [{"TopicId": self.topic_id, "Partitions": [{"AcknowledgementBatches": batches}]}], **more}
         try:
             self.connection = self.connection or connect(self.cluster.leader(self.name).kafka)
@@ -101,6 +108,16 @@ class Worker:
     def acknowledge(self, acks: dict[int, int]) -> None:
         """Acknowledges offsets."""
         self.send("ShareAcknowledge", acks)
+
+
+def backoff(first_ms: int, multiplier: int = 1) -> dict[str, Any]:
+    """Returns the settings of a back-off without jitter."""
+    return {"chronos.share.retry.backoff.ms": first_ms, "chronos.share.retry.backoff.multiplier": multiplier, "chronos.share.retry.backoff.jitter": 0}
+
+
+def alter_request(kind: int, name: str, settings: dict[str, Any]) -> dict[str, Any]:
+    """Returns the body of IncrementalAlterConfigs for a topic or a group."""
+    return {"Resources": [{"ResourceType": kind, "ResourceName": name, "Configs": [{"Name": key, "Value": str(value)} for key, value in settings.items()]}]}
 
 
 def connect(address: str) -> Connection:

@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable
 
 from common import wait_until
-from nodes import NODES, PURPOSES, READY_S, SYNCS, Node, Speed
+from nodes import ALL_PURPOSES, NODES, READY_S, SYNCS, Node, Speed
 
 from .world import NODES_MAX, World
 
@@ -138,7 +138,7 @@ def cut(world: World, rng: random.Random) -> None:
     """Cuts some kinds of connections of a node, in one direction or in both."""
     node, seconds = rng.choice(world.cluster.nodes), rng.choice([1, 4, 7])
     others = rng.sample(world.cluster.others(node), rng.randint(1, len(world.cluster.nodes) - 1))
-    purposes = rng.sample(PURPOSES, rng.randint(1, len(PURPOSES)))
+    purposes = rng.sample(ALL_PURPOSES, rng.randint(1, len(ALL_PURPOSES)))
     out = [(node.number, other.number, purpose) for other in others for purpose in purposes]
     back = [(to, source, purpose) for source, to, purpose in out]
     links = rng.choice([out, back, out + back])

@@ -39,6 +39,11 @@ fn share_groups_lose_and_repeat_nothing_when_leaders_change() {
 }
 
 #[test]
+fn share_groups_keep_their_waits_and_write_dead_letters_once() {
+    run_program("share_retries.py", &[]).unwrap();
+}
+
+#[test]
 fn a_node_that_is_elected_while_it_stops_loses_no_record() {
     run_program("stop_while_elected.py", &[]).unwrap();
 }

@@ -1,30 +1,83 @@
-"""Workers of a share group. Each record is accepted by one of them, and no fetch that begins after a confirmed accept returns it."""
+"""Workers of a share group with a back-off. Each record is accepted, or becomes one dead letter. Locks and confirmed acknowledgements are kept."""
 
 from __future__ import annotations
 
 import contextlib
-import time
+import itertools
+import math
+import random
+from collections import Counter, defaultdict
+from dataclasses import dataclass
 
-from share_worker import ACCEPT, RELEASE, Refused, Worker
+from common import create_topic, header, now_ms, read_all
+from probes import Closed, Silent
+from share_worker import ACCEPT, REJECT, RELEASE, TARGET, TARGET_ENABLE, WAIT_S, Refused, Worker, backoff
 
 from ..load import Load, show
 
 WORKERS = 2
 TRIES = 10
+BACKOFF_MS, LOCK_MS = 500, 30_000
+DEAD_LETTERS = "dlq.share-groups"
+
+
+@dataclass
+class Try:
+    """One delivery of a record. The times are milliseconds of the wall clock, which the nodes share with the workers."""
+
+    count: int
+    requested_at: int
+    received_at: int
+    # The worker still had its connection at this time, and had not acknowledged the record.
+    ended_at: int
+    # None if the epoch is unknown, or has changed during the try.
+    leader_epoch: int | None
+    ack: int | None
+    confirmed_at: float
+
+
+def usual_ack(offset: int) -> int:
+    """Returns how all workers acknowledge a record, unless they release it by chance."""
+    return random.Random(offset).choices([ACCEPT, REJECT, RELEASE], [88, 10, 2])[0]
+
+
+def leader_epoch(worker: Worker) -> int | None:
+    """Asks for the leader epoch on the connection of the worker's session."""
+    if worker.connection:
+        try:
+            [topic] = worker.connection.ask("Metadata", 7, {"Topics": [{"Name": worker.name}]})["Topics"]
+            return next((p["LeaderEpoch"] for p in topic["Partitions"] if not p["ErrorCode"]), None)
+        except (Closed, Silent):
+            worker.disconnect()
+    return None
+
+
+def conflict(one: Try, other: Try) -> str | None:
+    """Returns the promise of one try that another try of the same record breaks."""
+    is_later = other.requested_at > one.confirmed_at
+    if is_later and (one.ack != RELEASE or one.count >= TRIES):
+        return "is delivered after it was finished"
+    has_wait = one.ack == RELEASE and one.confirmed_at < math.inf
+    if has_wait and (is_later or other.count > one.count) and other.received_at < one.ended_at + BACKOFF_MS:
+        return "is delivered before its wait is over"
+    is_locked = one.received_at <= other.received_at < min(one.ended_at, one.requested_at + LOCK_MS)
+    if is_locked and one.leader_epoch is not None and one.leader_epoch == other.leader_epoch:
+        return "has two locks"
+    return None
 
 
 class ShareGroups(Load):
-    """Half of the records are held for a second. The workers release some records, and lose their connections."""
+    """Half of the records are held for a second. The workers release and reject some records, and lose their connections."""
 
     name = "share-groups"
 
     def start(self) -> None:
         self.create(self.name, {})
-        # The offsets for which an accept was sent or the last try has begun, and when accepts were confirmed.
-        self.finished: set[int] = set()
-        self.confirmed: dict[int, float] = {}
+        # This topic still grows in the first probe, so the probes check its replicas.
+        create_topic(self.bootstrap, DEAD_LETTERS, 1, {TARGET_ENABLE: "true"})
+        self.tries: dict[int, list[Try]] = defaultdict(list)
         self.workers = [Worker(self.world.cluster, self.name) for _ in range(WORKERS)]
-        self.workers[0].configure(auto_offset_reset="earliest", delivery_count_limit=TRIES)
+        self.workers[0].configure({TARGET: DEAD_LETTERS, **backoff(BACKOFF_MS)}, auto_offset_reset="earliest", delivery_count_limit=TRIES, record_lock_duration_ms=LOCK_MS)
         for worker in self.workers:
             self.go(self.work, worker.join())
         p = self.producer()
@@ -36,31 +89,39 @@ class ShareGroups(Load):
         self.go(self.repeat, p, step, 0.1)
 
     def work(self, worker: Worker) -> None:
-        while not self.stop.wait(0.2):
+        while not self.stop.is_set():
             self.turn(worker)
         worker.disconnect()
 
     def turn(self, worker: Worker) -> None:
-        """Fetches once, and acknowledges."""
-        began = time.monotonic()
-        records = worker.try_fetch()
-        if again := [offset for offset in records if self.confirmed.get(offset, began) < began]:
-            self.wrong(f"accepted records are delivered again: {again[:5]}")
-        self.finished.update(offset for offset, count in records.items() if count >= TRIES)
+        """Fetches once, keeps the locks while another worker fetches, and acknowledges."""
+        epoch, requested_at = leader_epoch(worker), now_ms()
+        records, received_at = worker.try_fetch(), now_ms()
+        self.stop.wait(0.2)
+        ended_at, confirmed_at, acks = now_ms(), math.inf, {}
+        epoch = epoch if epoch == leader_epoch(worker) else None
         if records and self.rng.random() < 0.05:
             worker.disconnect()
         elif records:
-            acks = {offset: RELEASE if self.rng.random() < 0.1 else ACCEPT for offset in records}
-            accepted = [offset for offset, ack in acks.items() if ack == ACCEPT]
-            self.finished.update(accepted)
+            acks = {offset: RELEASE if self.rng.random() < 0.1 else usual_ack(offset) for offset in records}
             with contextlib.suppress(Refused):
                 worker.acknowledge(acks)
-                self.confirmed.update(dict.fromkeys(accepted, time.monotonic()))
-                self.counts["accepts"] += len(accepted)
+                confirmed_at = now_ms()
+        for offset, count in records.items():
+            self.tries[offset].append(Try(count, requested_at, received_at, ended_at, epoch, acks.get(offset), confirmed_at))
 
     def halt(self) -> None:
         super().halt()
         self.expect("all held records are delivered", lambda: len(show(self.bootstrap, self.name).records) == self.counts["records"])
+
+    def allowed_letters(self, offset: int) -> set[int]:
+        """Returns how many dead letters a finished record may have. The set is empty if the group should not have finished the record."""
+        if usual_ack(offset) != ACCEPT:
+            return {1}
+        tries = self.tries[offset]
+        if any(one.ack == ACCEPT and one.confirmed_at < math.inf for one in tries):
+            return {0}
+        return {0 for one in tries if one.ack == ACCEPT} | {1 for one in tries if one.count >= TRIES}
 
     def probe(self, leader: int) -> None:
         shown, worker = show(self.bootstrap, self.name), self.workers[0]
@@ -71,5 +132,15 @@ class ShareGroups(Load):
 
         self.expect(f"the group has no lag on node {leader}", is_done, 0)
         worker.disconnect()
-        if differing := {offset for offset, _, _ in shown.records} ^ self.finished:
+        letters = Counter(int(header(letter, "__dlq.errors.offset")) for letter in read_all(self.bootstrap, DEAD_LETTERS, seconds=WAIT_S).values())
+        offsets = {offset for offset, _, _ in shown.records}
+        if differing := (offsets ^ self.tries.keys()) | (letters.keys() - offsets):
             self.wrong(f"{len(differing)} records are lost or made up: {sorted(differing)[:5]}")
+        for offset in [offset for offset in self.tries if letters[offset] not in self.allowed_letters(offset)][:5]:
+            self.wrong(f"offset {offset} is finished with {letters[offset]} dead letters on node {leader}, after {self.tries[offset]}")
+
+    def finish(self) -> None:
+        for offset, tries in self.tries.items():
+            for one, other in itertools.permutations(tries, 2):
+                if broken := conflict(one, other):
+                    self.wrong(f"offset {offset} {broken}: {one}, {other}")

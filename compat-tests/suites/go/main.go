@@ -57,6 +57,10 @@ func main() {
 func chosen(client, only string) []scenario {
 	common := slices.Concat(produceScenarios(), fetchScenarios(), compactedScenarios(), offsetScenarios(), adminScenarios(), groupScenarios(),
 		transactionScenarios())
+	own := firedScenarios()
+	if client == "franz" {
+		own = append(own, shareGroupScenarios()...)
+	}
 	switch only {
 	case "common":
 		return common
@@ -65,9 +69,9 @@ func chosen(client, only string) []scenario {
 	case "transactions":
 		return transactionScenarios()
 	case "own":
-		return firedScenarios()
+		return own
 	}
-	all := append(common, firedScenarios()...)
+	all := append(common, own...)
 	if client == "franz" {
 		all = append(all, consumerProtocolScenarios()...)
 	}

@@ -22,7 +22,7 @@ public final class Suite {
         Map<String, Scenario> common = merged(
                 Produce.scenarios(), Fetch.scenarios(), Compacted.scenarios(), Offsets.scenarios(), Administer.scenarios(), groups,
                 Transactions.scenarios());
-        Map<String, Scenario> own = merged(Held.scenarios(), Commits.held(), Transactions.own());
+        Map<String, Scenario> own = merged(Held.scenarios(), Commits.held(), Transactions.own(), ShareGroups.scenarios());
         Map<String, Scenario> newer = ConsumerProtocol.scenarios();
         Map<String, Map<String, Scenario>> parts = Map.of(
                 "common", common, "groups", groups, "transactions", Transactions.scenarios(), "consumer-protocol", newer, "own", own);

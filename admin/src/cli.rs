@@ -16,7 +16,7 @@ use crate::{
         AclCommand, BenchCommand, ClusterCommand, ConfigCommand, ConsumeArgs, ContextCommand,
         DebugCommand, DedupCommand, DlqCommand, ForwardCommand, GroupCommand, ProduceArgs,
         QuotaCommand, ReplayCommand, RpcArgs, ScheduleCommand, TopArgs, TopicChange, TxnCommand,
-        UserCommand,
+        UserCommand, WorkArgs,
     },
     contexts::Node,
     key_value::key_value,
@@ -219,6 +219,8 @@ pub enum Command {
     /// List, redrive and purge the dead letters of share groups
     #[command(subcommand)]
     Dlq(DlqCommand),
+    /// Run a command for each record of a work queue, and acknowledge by its exit code
+    Work(WorkArgs),
     /// List and describe transactions; find and abort hanging ones
     #[command(subcommand)]
     Txn(TxnCommand),

@@ -128,6 +128,16 @@ pub fn reason(status: &Status) -> Option<String> {
     status.get_details_error_info().map(|info| info.reason)
 }
 
+/// Returns whether the connection failed or the node is not ready. The node gives a reason with all other errors.
+pub fn is_lost(status: &Status) -> bool {
+    let has_reason = status.get_error_details().error_info().is_some();
+    match status.code() {
+        Code::Unavailable => true,
+        Code::Unknown | Code::Internal | Code::Cancelled => !has_reason,
+        _ => false,
+    }
+}
+
 /// Returns the node's error message and its reason, without the text that tonic adds.
 #[expect(clippy::needless_pass_by_value, reason = "for map_err")]
 pub fn to_error(status: Status) -> anyhow::Error {

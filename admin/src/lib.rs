@@ -14,6 +14,7 @@ pub mod kafka;
 mod key_value;
 pub mod producer;
 pub mod record_headers;
+mod stop_requests;
 pub mod target;
 pub mod time;
 pub mod wire;

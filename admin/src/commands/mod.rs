@@ -30,6 +30,7 @@ mod txn;
 mod user;
 mod version;
 mod wal;
+mod work;
 
 use std::process::ExitCode;
 
@@ -61,6 +62,7 @@ pub use top::TopArgs;
 pub use topic::TopicChange;
 pub use txn::{AbortArgs, TxnCommand};
 pub use user::UserCommand;
+pub use work::WorkArgs;
 
 use crate::{
     cli::{Cli, Command},
@@ -104,6 +106,7 @@ pub async fn run(cli: Cli) -> anyhow::Result<ExitCode> {
         Command::Replay(command) => replay::run(&target.admin().await?, format, command).await,
         Command::Schedule(command) => schedule::run(&target.admin().await?, format, command).await,
         Command::Forward(command) => forward::run(target, format, command).await,
+        Command::Work(args) => work::run(&target.admin().await?, args).await,
         Command::Wal { args } => wal::run(format, &args),
         Command::Demo { topic } => demo::run(&kafka::checked(target).await?, format, &topic).await,
     }

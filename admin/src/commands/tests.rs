@@ -31,6 +31,7 @@ dlq list | topic group limit | | t
 dlq show | topic position | | t 0:0
 dlq redrive | topic positions all group | all+positions | t --all
 dlq purge | topic yes | | t
+work | topic group jobs count command | | t --group g -- true
 txn list | state older-than | |
 txn describe | ids | | x
 txn abort | topic partition start-offset producer-id producer-epoch coordinator-epoch | producer-id+start-offset | -t t -p 0 --start-offset 1

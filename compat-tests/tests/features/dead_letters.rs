@@ -179,6 +179,7 @@ async fn a_dead_letter_is_listed_redriven_and_purged() {
     assert_refused(node, "dlq redrive dlq.mailers --all", "1 removed from");
 
     assert_refused(node, "dlq purge mails --yes", "not a dead-letter topic");
+    assert_refused(node, "dlq purge dlq.mailers", "confirm it with --yes");
     rows(node, "dlq purge dlq.mailers --yes");
     assert!(rows(node, "dlq list dlq.mailers").is_empty());
 }

@@ -32,7 +32,7 @@ pub enum DlqCommand {
     Purge {
         /// The dead-letter topic
         topic: String,
-        /// Do not ask for a confirmation
+        /// Do not ask for a confirmation; needed without a terminal
         #[arg(short, long)]
         yes: bool,
     },

@@ -36,7 +36,11 @@ pub(super) async fn run(
         enable.eq_ignore_ascii_case("true"),
         "{topic} is not a dead-letter topic: it lacks {ENABLE}=true; chronosctl topic trim deletes records of any topic"
     );
-    if !is_confirmed && !ranges.is_empty() && confirm::is_possible() {
+    if !is_confirmed && !ranges.is_empty() {
+        ensure!(
+            confirm::is_possible(),
+            "this deletes all dead letters in {topic}; without a terminal, confirm it with --yes"
+        );
         let count: i64 = ranges.values().map(|range| range.end - range.start).sum();
         confirm::or_stop(&format!(
             "This deletes all dead letters of all groups in {topic}, up to {count}. Continue?"

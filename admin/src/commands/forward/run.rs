@@ -1,18 +1,13 @@
 //! `chronosctl forward run`: writes delivered records to another Kafka cluster, the target.
 
-use std::{future, io, path::PathBuf, process::ExitCode, sync::Arc};
+use std::{future, path::PathBuf, process::ExitCode, sync::Arc};
 
 use anyhow::{Context, bail, ensure};
 use clap::Args;
 use output::Format;
 use proto::admin::v1 as pb;
 use serde::Serialize;
-use tokio::{
-    runtime::Handle,
-    signal::unix::{Signal, SignalKind, signal},
-    sync::watch,
-    task::{self, JoinHandle},
-};
+use tokio::{runtime::Handle, sync::watch, task};
 
 use super::{client, describe, get};
 use crate::{
@@ -24,6 +19,7 @@ use crate::{
     },
     kafka,
     key_value::key_value,
+    stop_requests::StopRequests,
     target::Target,
     wire::Cluster,
 };
@@ -282,40 +278,6 @@ async fn forward_until(
         _ = stop.interrupt.recv() => output::warn("stopped before the last transaction was committed; the next start forwards its records"),
     }
     Ok(end)
-}
-
-/// The ways in which a worker is told to stop.
-struct StopRequests {
-    interrupt: Signal,
-    terminate: Signal,
-    /// Ends with the standard input.
-    input: Option<JoinHandle<io::Result<u64>>>,
-}
-
-impl StopRequests {
-    fn new(until_input_ends: bool) -> io::Result<Self> {
-        let read_input = || io::copy(&mut io::stdin().lock(), &mut io::sink());
-        Ok(Self {
-            interrupt: signal(SignalKind::interrupt())?,
-            terminate: signal(SignalKind::terminate())?,
-            input: until_input_ends.then(|| task::spawn_blocking(read_input)),
-        })
-    }
-
-    /// Waits for the first request.
-    async fn next(&mut self) {
-        let input = async {
-            match &mut self.input {
-                Some(input) => drop(input.await),
-                None => future::pending().await,
-            }
-        };
-        tokio::select! {
-            _ = self.interrupt.recv() => {}
-            _ = self.terminate.recv() => {}
-            () = input => {}
-        }
-    }
 }
 
 impl Started {

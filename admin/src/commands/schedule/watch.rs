@@ -5,8 +5,7 @@ use std::{process::ExitCode, time::Duration};
 use output::Format;
 use proto::admin::v1 as pb;
 use serde::Serialize;
-use tonic::{Code, Status, Streaming};
-use tonic_types::StatusExt;
+use tonic::Streaming;
 
 use super::{Client, shown::relative};
 use crate::{grpc, time::millis};
@@ -44,7 +43,7 @@ pub(super) async fn run(
                 show(format, &answer)?;
                 shown += 1;
             }
-            Err(status) if !is_lost(&status) => return Err(grpc::to_error(status)),
+            Err(status) if !grpc::is_lost(&status) => return Err(grpc::to_error(status)),
             // A node that stops ends the stream as if it were complete.
             Ok(None) | Err(_) => {
                 output::note(format, "the node stopped; waiting for it to start again");
@@ -64,19 +63,9 @@ async fn reconnect(
         tokio::time::sleep(RETRY_INTERVAL).await;
         match client.watch_schedule(request.clone()).await {
             Ok(answers) => return Ok(answers.into_inner()),
-            Err(status) if is_lost(&status) => {}
+            Err(status) if grpc::is_lost(&status) => {}
             Err(status) => return Err(grpc::to_error(status)),
         }
-    }
-}
-
-/// Returns whether the connection failed or the node is not ready. The node gives a reason with all other errors.
-fn is_lost(status: &Status) -> bool {
-    let has_reason = status.get_error_details().error_info().is_some();
-    match status.code() {
-        Code::Unavailable => true,
-        Code::Unknown | Code::Internal | Code::Cancelled => !has_reason,
-        _ => false,
     }
 }
 

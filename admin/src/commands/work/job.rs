@@ -1,0 +1,189 @@
+//! Runs the command for one record, and answers the delivery.
+
+use std::{
+    env,
+    ffi::{OsStr, OsString},
+    os::unix::{ffi::OsStrExt, fs::PermissionsExt},
+    path::PathBuf,
+    process::{ExitStatus, Stdio},
+    sync::Arc,
+    time::Duration,
+};
+
+use anyhow::{Context, ensure};
+use proto::admin::v1 as pb;
+use tokio::{
+    io::AsyncWriteExt,
+    process::Command,
+    sync::Semaphore,
+    time::{Instant, sleep},
+};
+use tonic::Status;
+
+use super::{Client, RETRY_AFTER, WorkArgs};
+use crate::grpc;
+
+/// `EX_DATAERR` of sysexits.h: the input is wrong.
+const REJECT: i32 = 65;
+/// The kernel limits the size of a variable.
+const KEY_BYTES_MAX: usize = 64 << 10;
+
+/// Fails if a command cannot be started. A typing error must not cost a record a try.
+pub(super) fn check_program(command: &[OsString]) -> anyhow::Result<()> {
+    let program = command.first().context("the command is missing")?;
+    let is_program = |path: PathBuf| {
+        path.metadata()
+            .is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0)
+    };
+    let is_found = if program.as_bytes().contains(&b'/') {
+        is_program(program.into())
+    } else {
+        env::var_os("PATH").is_none_or(|path| {
+            env::split_paths(&path).any(|folder| is_program(folder.join(program)))
+        })
+    };
+    ensure!(
+        is_found,
+        "cannot run {}: it does not exist or is not executable; for a line of the shell, write -- sh -c 'LINE'",
+        program.display()
+    );
+    Ok(())
+}
+
+/// One try of a record.
+pub(super) struct Job {
+    pub(super) client: Client,
+    pub(super) args: Arc<WorkArgs>,
+    pub(super) delivery: pb::Delivery,
+}
+
+impl Job {
+    /// Runs the command when a slot is free. Fails only if the command cannot be started.
+    pub(super) async fn run(self, slots: Arc<Semaphore>) -> anyhow::Result<()> {
+        let extend = async {
+            self.extend().await;
+            std::future::pending().await
+        };
+        let execute = async {
+            let _slot = slots.acquire().await?;
+            self.execute().await.context("cannot run the command")
+        };
+        let ended = tokio::select! {
+            ended = execute => ended,
+            never = extend => never,
+        };
+        let code = ended.as_ref().ok().and_then(ExitStatus::code);
+        let reason = ended
+            .as_ref()
+            .map_or_else(|why| format!("{why:#}"), ToString::to_string);
+        if code != Some(0) {
+            self.warn(&format!(
+                "try {} has failed: {reason}",
+                self.delivery.delivery_count
+            ));
+        }
+        let lock_end = Instant::now() + self.lock_duration();
+        while let Err(status) = self.answer(code, reason.clone()).await {
+            if !grpc::is_lost(&status) || Instant::now() >= lock_end {
+                self.warn(&format!(
+                    "the record may come again: {}",
+                    grpc::to_error(status)
+                ));
+                break;
+            }
+            sleep(RETRY_AFTER).await;
+        }
+        ended.map(drop)
+    }
+
+    async fn execute(&self) -> anyhow::Result<ExitStatus> {
+        let (delivery, (program, arguments)) = (
+            &self.delivery,
+            self.args.command.split_first().context("it is missing")?,
+        );
+        let key = delivery
+            .key
+            .as_deref()
+            .filter(|key| key.len() <= KEY_BYTES_MAX && !key.contains(&0));
+        let mut child = Command::new(program)
+            .args(arguments)
+            .env("RECORD_TOPIC", &self.args.topic)
+            .env("RECORD_PARTITION", delivery.partition.to_string())
+            .env("RECORD_OFFSET", delivery.offset.to_string())
+            .env("RECORD_TRY", delivery.delivery_count.to_string())
+            .env_remove("RECORD_KEY")
+            .envs(key.map(|key| ("RECORD_KEY", OsStr::from_bytes(key))))
+            .stdin(Stdio::piped())
+            // Ctrl-C must not reach it.
+            .process_group(0)
+            .kill_on_drop(true)
+            .spawn()?;
+        if let Some(mut stdin) = child.stdin.take() {
+            // The command need not read its input.
+            let _ = stdin
+                .write_all(delivery.value.as_deref().unwrap_or_default())
+                .await;
+        }
+        Ok(child.wait().await?)
+    }
+
+    /// Extends the lock until that is refused.
+    async fn extend(&self) {
+        let mut pause = self.lock_duration() / 3;
+        loop {
+            sleep(pause).await;
+            let token = self.delivery.token.clone();
+            pause = match self
+                .client
+                .clone()
+                .extend(pb::ExtendRequest { token })
+                .await
+            {
+                Ok(extended) => duration(extended.get_ref().lock_duration) / 3,
+                Err(status) if grpc::is_lost(&status) => RETRY_AFTER,
+                Err(status) => {
+                    return self.warn(&format!(
+                        "cannot extend the lock: {}",
+                        grpc::to_error(status)
+                    ));
+                }
+            };
+        }
+    }
+
+    async fn answer(&self, code: Option<i32>, reason: String) -> Result<(), Status> {
+        let (mut client, token) = (self.client.clone(), self.delivery.token.clone());
+        match code {
+            Some(0) => client.ack(pb::AckRequest { token }).await.map(drop),
+            Some(REJECT) => client
+                .reject(pb::RejectRequest { token, reason })
+                .await
+                .map(drop),
+            _ => client
+                .nack(pb::NackRequest {
+                    token,
+                    delay: None,
+                    reason,
+                })
+                .await
+                .map(drop),
+        }
+    }
+
+    fn lock_duration(&self) -> Duration {
+        duration(self.delivery.lock_duration)
+    }
+
+    fn warn(&self, text: &str) {
+        output::warn(&format!(
+            "{}-{}, offset {}: {text}",
+            self.args.topic, self.delivery.partition, self.delivery.offset
+        ));
+    }
+}
+
+fn duration(of_lock: Option<prost_types::Duration>) -> Duration {
+    of_lock
+        .and_then(|duration| duration.try_into().ok())
+        .unwrap_or(RETRY_AFTER)
+}

@@ -42,6 +42,8 @@ pub(super) struct Status {
     /// The locks that have expired so far.
     pub(super) expired: usize,
     pub(super) has_records: bool,
+    /// Whether a locked record is in its last try.
+    pub(super) has_last_try: bool,
 }
 
 impl Status {
@@ -179,6 +181,7 @@ impl SharePartitions {
                     let (locks, expired) = window.locks_of(poll.member);
                     (status.locks, status.expired) =
                         (status.locks + locks, status.expired + expired);
+                    status.has_last_try |= window.has_last_try(poll.member, rules);
                     status.has_records |= !source.is_leaving()
                         && window
                             .next_wanted(0, rules)

@@ -60,6 +60,8 @@ pub struct Subscription {
     member: Member,
     credits: usize,
     free_credits: Semaphore,
+    /// Only one node is asked for records at a time. It keeps this permit during a last try, so that no other record fails with that one.
+    turn: Semaphore,
     /// The deliveries that the client still wants.
     wanted: AtomicUsize,
     /// The locks that have expired since the last answer.
@@ -78,6 +80,7 @@ impl Subscription {
             member: Member::join(Arc::clone(shares), subscriber).await?,
             credits,
             free_credits: Semaphore::new(credits),
+            turn: Semaphore::new(1),
             wanted: wanted.into(),
             unanswered: 0.into(),
         })
@@ -155,32 +158,31 @@ impl Subscription {
             acquire: 0,
         };
         let mut credits = self.free_credits.try_acquire_many(0).ok()?;
+        let mut last_try = None;
         loop {
             let known = poll.known.unwrap_or_default();
-            // The channel has one place, so only one node is asked for records at a time.
             let may_acquire = async {
-                self.free_credits
-                    .acquire()
-                    .await
-                    .ok()
-                    .zip(sender.reserve().await.ok())
+                let credit = self.free_credits.acquire().await.ok()?;
+                let turn = self.turn.acquire().await.ok()?;
+                Some((credit, turn, sender.reserve().await.ok()?))
             };
-            let (polled, place) = tokio::select! {
+            let (polled, turn, place) = tokio::select! {
                 biased;
-                Some((credit, place)) = may_acquire, if known.has_records => {
+                Some((credit, turn, place)) = may_acquire, if known.has_records => {
                     let more = u32::try_from(self.free_credits.available_permits()).ok()?;
                     let before = credits.num_permits();
                     credits.merge(credit);
                     credits.merge(self.free_credits.try_acquire_many(more).ok()?);
                     let acquire = (credits.num_permits() - before).min(self.wanted.load(Relaxed));
-                    (shares.poll(node, Poll { acquire, ..poll.clone() }).await, Some(place))
+                    (shares.poll(node, Poll { acquire, ..poll.clone() }).await, Some(turn), Some(place))
                 }
-                polled = shares.poll(node, poll.clone()) => (polled, None),
+                polled = shares.poll(node, poll.clone()) => (polled, None, None),
             };
             let Some(Polled { status, records }) =
                 polled.filter(|polled| !polled.records.is_empty() || self.is_leader(node))
             else {
                 drop((
+                    turn,
                     place,
                     credits.split(credits.num_permits().saturating_sub(known.locks)),
                 ));
@@ -191,6 +193,7 @@ impl Subscription {
                 continue;
             };
             poll.known = Some(status);
+            last_try = turn.or(last_try).filter(|_| status.has_last_try);
             drop(credits.split(credits.num_permits().saturating_sub(status.locks)));
             let acquired = records.iter().map(Locked::count).sum::<usize>();
             if let Some(place) = place.filter(|_| acquired > 0) {

@@ -64,6 +64,13 @@ impl Window {
         )
     }
 
+    /// Returns whether a subscription has a record in its last try.
+    pub(crate) fn has_last_try(&self, member: u64, rules: &Rules) -> bool {
+        self.runs
+            .within(ALL)
+            .any(|(_, record)| subscription_of(record) == Some(member) && rules.is_last_try(record))
+    }
+
     pub(super) fn count_expired(&mut self, offsets: Range<i64>, record: Record) {
         let Some(member) = subscription_of(record) else {
             return;

@@ -183,6 +183,7 @@ impl SharePartitions {
                         (status.locks + locks, status.expired + expired);
                     status.has_last_try |= window.has_last_try(poll.member, rules);
                     status.has_records |= !source.is_leaving()
+                        && source.has_enough_replicas()
                         && window
                             .next_wanted(0, rules)
                             .is_some_and(|from| from < reader.end());
@@ -218,7 +219,13 @@ async fn acquire(
         is_used: false,
     };
     let (mut confirmations, mut has_error) = (Vec::new(), false);
-    for share in &*shares {
+    // Too few replicas confirm nothing, and the wait would stop the other partitions.
+    let confirmable = shares.iter().filter(|share| {
+        share
+            .source()
+            .is_some_and(|source| source.has_enough_replicas())
+    });
+    for share in confirmable {
         match share.fetch(holder, 0, &mut budget, config) {
             Ok(fetched) if fetched.acquired.ranges.is_empty() => {}
             Ok(fetched) => confirmations.push(confirm(share, holder, fetched.acquired)),

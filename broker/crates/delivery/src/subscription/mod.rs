@@ -25,7 +25,7 @@ use kafka_compat::protocol::error::ResponseError as Kafka;
 use tokio::{
     sync::{Semaphore, mpsc},
     task::JoinHandle,
-    time::sleep,
+    time::{Instant, sleep},
 };
 
 pub use self::{
@@ -40,6 +40,8 @@ use crate::partitions::SharePartitions;
 
 /// The pause after a leader has not responded.
 const RETRY_AFTER: Duration = Duration::from_millis(200);
+/// After this time without a response of a leader, a client should try another node.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Why a subscription has ended.
 #[derive(Debug)]
@@ -158,7 +160,7 @@ impl Subscription {
             acquire: 0,
         };
         let mut credits = self.free_credits.try_acquire_many(0).ok()?;
-        let mut last_try = None;
+        let (mut last_try, mut responded_at) = (None, Instant::now());
         loop {
             let known = poll.known.unwrap_or_default();
             let may_acquire = async {
@@ -188,11 +190,15 @@ impl Subscription {
                 ));
                 // A node that stops leading loses its locks.
                 self.is_leader(node).then_some(())?;
+                if responded_at.elapsed() > LEADER_TIMEOUT {
+                    let why = format!("node {node} does not respond; subscribe at another node");
+                    return Some(Ended::Refused(Refused::new(Kafka::RequestTimedOut, why)));
+                }
                 poll.known = poll.known.map(leader::Status::without_records);
                 sleep(RETRY_AFTER).await;
                 continue;
             };
-            poll.known = Some(status);
+            (poll.known, responded_at) = (Some(status), Instant::now());
             last_try = turn.or(last_try).filter(|_| status.has_last_try);
             drop(credits.split(credits.num_permits().saturating_sub(status.locks)));
             let acquired = records.iter().map(Locked::count).sum::<usize>();

@@ -7,7 +7,7 @@ use futures::{FutureExt, StreamExt, future::join_all, stream::FuturesUnordered};
 use serde::{Deserialize, Serialize};
 use settings::share_groups::{Backoff, ShareGroupConfig};
 use storage::units::{PartitionKey, TopicId};
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use uuid::Uuid;
 
 use crate::{
@@ -166,6 +166,9 @@ impl SharePartitions {
                 .iter()
                 .all(Result::is_ok)
                 .then_some(())?;
+            // The first version has the start of a new group. A slow load must not stop the other partitions.
+            let loads = join_all(shares.iter().map(|share| share.commit_of(1).wait()));
+            let _loaded = timeout_at(deadline, loads).await;
         } else if poll.acquire > 0 {
             records = acquire(&mut shares, poll, config).await?;
         }

@@ -20,12 +20,12 @@ use std::{
 };
 
 use coordinators::group::Refused;
-use futures::{StreamExt, stream::FuturesUnordered};
+use futures::{StreamExt, future::join_all, stream::FuturesUnordered};
 use kafka_compat::protocol::error::ResponseError as Kafka;
 use tokio::{
     sync::{Semaphore, mpsc},
     task::JoinHandle,
-    time::{Instant, sleep},
+    time::{Instant, sleep, timeout},
 };
 
 pub use self::{
@@ -42,6 +42,8 @@ use crate::partitions::SharePartitions;
 const RETRY_AFTER: Duration = Duration::from_millis(200);
 /// After this time without a response of a leader, a client should try another node.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long a join waits for the leaders to load the windows.
+const LOAD_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Why a subscription has ended.
 #[derive(Debug)]
@@ -78,14 +80,36 @@ impl Subscription {
         credits: usize,
         wanted: usize,
     ) -> Result<Self, Refused> {
-        Ok(Self {
+        let joined = Self {
             member: Member::join(Arc::clone(shares), subscriber).await?,
             credits,
             free_credits: Semaphore::new(credits),
             turn: Semaphore::new(1),
             wanted: wanted.into(),
             unanswered: 0.into(),
-        })
+        };
+        let leaders = joined.leaders().unwrap_or_default();
+        let loads = join_all(leaders.into_iter().map(|node| joined.load(node)));
+        let _loaded = timeout(LOAD_TIMEOUT, loads).await;
+        Ok(joined)
+    }
+
+    /// Lets a leader load its windows, so that a new group gets the records that are produced after the join.
+    async fn load(&self, node: i32) {
+        let shares = &self.member.shares;
+        while shares.poll(node, self.first_poll()).await.is_none() {
+            sleep(RETRY_AFTER).await;
+        }
+    }
+
+    fn first_poll(&self) -> Poll {
+        Poll {
+            group: self.member.subscriber.group.clone(),
+            topic: self.member.subscriber.topic,
+            member: self.member.number,
+            known: None,
+            acquire: 0,
+        }
     }
 
     /// Acquires records, and passes them through `wrap`. Nothing is acquired until the receiver has taken the last ones.
@@ -151,14 +175,7 @@ impl Subscription {
         sender: &mpsc::Sender<T>,
         wrap: &impl Fn(Vec<Locked>) -> T,
     ) -> Option<Ended> {
-        let (shares, subscriber) = (&self.member.shares, &self.member.subscriber);
-        let mut poll = Poll {
-            group: subscriber.group.clone(),
-            topic: subscriber.topic,
-            member: self.member.number,
-            known: None,
-            acquire: 0,
-        };
+        let (shares, mut poll) = (&self.member.shares, self.first_poll());
         let mut credits = self.free_credits.try_acquire_many(0).ok()?;
         let (mut last_try, mut responded_at) = (None, Instant::now());
         loop {

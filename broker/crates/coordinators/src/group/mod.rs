@@ -36,5 +36,5 @@ pub use consumer::{
 pub use offsets::{Commit, Committed};
 pub use service::Groups;
 pub use shard::{GroupShard, Listed};
-pub use share::{ShareHeartbeat, is_share_member_id};
+pub use share::{STREAM_MEMBER_PREFIX, ShareHeartbeat, is_share_member_id};
 pub use subscriber::Subscriber;

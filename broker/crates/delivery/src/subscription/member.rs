@@ -1,8 +1,8 @@
-//! Keeps a subscription in its group, so that it is listed and the group cannot be reset. It takes records of all partitions, whatever is assigned.
+//! Keeps a subscription in its group, so that it is listed and the group cannot be reset. It takes records of all partitions.
 
 use std::{sync::Arc, time::Duration};
 
-use coordinators::group::{Refused, ShareHeartbeat};
+use coordinators::group::{Refused, STREAM_MEMBER_PREFIX, ShareHeartbeat};
 use kafka_compat::protocol::error::ResponseError as Kafka;
 use serde::{Deserialize, Serialize};
 use storage::units::{PartitionKey, TopicId};
@@ -128,7 +128,7 @@ impl Heartbeat {
     pub(super) async fn handle(self, context: &DeliveryContext) -> Result<i32, Refused> {
         let heartbeat = ShareHeartbeat {
             group: self.subscriber.group,
-            member: format!("grpc-{:x}", self.member),
+            member: format!("{STREAM_MEMBER_PREFIX}{:x}", self.member),
             epoch: -i32::from(self.leaves),
             rack: None,
             topics: Some([self.subscriber.topic_name].into()),

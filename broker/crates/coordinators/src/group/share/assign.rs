@@ -6,6 +6,9 @@ use metadata::{Image, Topic};
 
 use super::{Assignment, Member, ShareGroup};
 
+/// The beginning of the member id of a gRPC stream. A stream takes records of all partitions, so it does not count when they are dealt out.
+pub const STREAM_MEMBER_PREFIX: &str = "grpc-";
+
 impl ShareGroup {
     /// Returns the partitions of a member that is subscribed to `topics`. The member may be new.
     pub(super) fn assign(
@@ -22,9 +25,13 @@ impl ShareGroup {
 
     /// Deals out the partitions in turn, until each has a member and each member has one.
     fn assign_topic(&self, member: &str, topic: &Topic) -> BTreeSet<i32> {
+        if member.starts_with(STREAM_MEMBER_PREFIX) {
+            return (0..).take(topic.partitions.len()).collect();
+        }
         let others = self
             .members
             .iter()
+            .filter(|(id, _)| !id.starts_with(STREAM_MEMBER_PREFIX))
             .filter(|(id, other)| *id != member && other.subscription.topics.contains(&topic.name));
         let members = others.clone().count() + 1;
         let rank = others

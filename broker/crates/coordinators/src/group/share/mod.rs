@@ -14,7 +14,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use storage::units::TopicId;
 
 pub(super) use self::record::read;
-pub use self::shard::{ShareHeartbeat, is_share_member_id};
+pub use self::{
+    assign::STREAM_MEMBER_PREFIX,
+    shard::{ShareHeartbeat, is_share_member_id},
+};
 use super::Listed;
 use crate::KeyValue;
 

@@ -82,13 +82,15 @@ impl Member {
     }
 
     async fn heartbeat(&self, leaves: bool) -> Result<i32, Refused> {
-        self.shares
-            .heartbeat(Heartbeat {
-                subscriber: self.subscriber.clone(),
-                member: self.number,
-                leaves,
-            })
-            .await
+        self.shares.heartbeat(self.request(leaves)).await
+    }
+
+    fn request(&self, leaves: bool) -> Heartbeat {
+        Heartbeat {
+            subscriber: self.subscriber.clone(),
+            member: self.number,
+            leaves,
+        }
     }
 
     /// Sends a heartbeat, and lets the group fetch from all partitions. Returns the member's epoch and their number.
@@ -120,6 +122,16 @@ impl Member {
         timeout(HEARTBEAT_TIMEOUT, attempts)
             .await
             .map_err(|_| Kafka::CoordinatorNotAvailable)?
+    }
+}
+
+impl Drop for Member {
+    /// Leaves the group, because a join can fail or be canceled halfway. Leaving twice changes nothing.
+    fn drop(&mut self) {
+        let (shares, request) = (Arc::clone(&self.shares), self.request(true));
+        self.shares
+            .runtime
+            .spawn(async move { timeout(LEAVE_TIMEOUT, shares.heartbeat(request)).await });
     }
 }
 

@@ -232,8 +232,7 @@ impl SharePartition {
         let source = self.source().ok_or(Kafka::NotLeaderOrFollower)?;
         let mut reader = Reader::new(&source, &config);
         let (mut acquired, news) = (Acquired::default(), self.news(&reader));
-        // Locks do not move to the next leader.
-        if self.stored.borrow().version >= version && !source.is_leaving() {
+        if self.stored.borrow().version >= version && may_acquire(&source) {
             let read = self.with_window(config, |window, rules| {
                 acquired.fill(window, &mut reader, holder, budget, rules)
             });
@@ -243,6 +242,11 @@ impl SharePartition {
         }
         Ok(Fetched { acquired, news })
     }
+}
+
+/// Returns whether a partition hands out records. Locks do not move to the next leader, and a wait for missing replicas would stop other partitions.
+pub(crate) fn may_acquire(source: &Partition) -> bool {
+    !source.is_leaving() && source.has_enough_replicas()
 }
 
 impl Acquired {

@@ -14,7 +14,7 @@ use crate::{
     acknowledgement::Ack,
     partitions::SharePartitions,
     reader::Reader,
-    share_partition::{Acquired, RESPONSE_BYTES_MAX, SharePartition},
+    share_partition::{Acquired, RESPONSE_BYTES_MAX, SharePartition, may_acquire},
     window::{Budget, Holder, not_acquired},
 };
 
@@ -185,8 +185,7 @@ impl SharePartitions {
                     (status.locks, status.expired) =
                         (status.locks + locks, status.expired + expired);
                     status.has_last_try |= window.has_last_try(poll.member, rules);
-                    status.has_records |= !source.is_leaving()
-                        && source.has_enough_replicas()
+                    status.has_records |= may_acquire(&source)
                         && window
                             .next_wanted(0, rules)
                             .is_some_and(|from| from < reader.end());
@@ -222,13 +221,7 @@ async fn acquire(
         is_used: false,
     };
     let (mut confirmations, mut has_error) = (Vec::new(), false);
-    // Too few replicas confirm nothing, and the wait would stop the other partitions.
-    let confirmable = shares.iter().filter(|share| {
-        share
-            .source()
-            .is_some_and(|source| source.has_enough_replicas())
-    });
-    for share in confirmable {
+    for share in &*shares {
         match share.fetch(holder, 0, &mut budget, config) {
             Ok(fetched) if fetched.acquired.ranges.is_empty() => {}
             Ok(fetched) => confirmations.push(confirm(share, holder, fetched.acquired)),

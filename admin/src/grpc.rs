@@ -23,6 +23,7 @@ use crate::{
 const CONNECT: Duration = Duration::from_secs(5);
 /// The longest time to wait for the first response.
 const FIRST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+const PING_EVERY: Duration = Duration::from_mins(1);
 /// The largest HTTP/2 frame. With the default of 16 KiB, the node would split a response of a stream into up to 64 frames.
 const FRAME_BYTES_MAX: u32 = 2 << 20;
 
@@ -64,7 +65,10 @@ pub async fn connect(admin: &Endpoint, patience: Option<Duration>) -> anyhow::Re
         .connect_timeout(CONNECT)
         .max_frame_size(FRAME_BYTES_MAX);
     if let Some(patience) = patience {
-        settings = settings.timeout(patience);
+        // The timeout ends with the first response. Pings find a node that is lost during a stream.
+        settings = settings
+            .timeout(patience)
+            .http2_keep_alive_interval(PING_EVERY);
     }
     let endpoint = admin.clone();
     let connector = tower::service_fn(move |_| {

@@ -44,6 +44,11 @@ fn share_groups_keep_their_waits_and_write_dead_letters_once() {
 }
 
 #[test]
+fn workers_get_and_answer_records_through_any_node() {
+    run_program("subscriptions.py", &[]).unwrap();
+}
+
+#[test]
 fn a_node_that_is_elected_while_it_stops_loses_no_record() {
     run_program("stop_while_elected.py", &[]).unwrap();
 }

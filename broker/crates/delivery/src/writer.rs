@@ -43,11 +43,13 @@ impl Writer<'_> {
             })
         {
             if let Some((version, progress, pages)) = changes {
-                // The shard only checks a write whose number it has.
-                snapshot.number +=
-                    i64::from(!pages.is_empty() || snapshot.progress.as_ref() != Some(&progress));
-                snapshot.progress = Some(progress);
-                self.write(&snapshot, pages).await?;
+                if pages.is_empty() && snapshot.progress.as_ref() == Some(&progress) {
+                    self.check(&snapshot).await?;
+                } else {
+                    snapshot.number += 1;
+                    snapshot.progress = Some(progress);
+                    self.write(&snapshot, pages).await?;
+                }
                 share.with_window(share.config(), |window, _| self.on_commit(window, version));
                 share.stored.send_modify(|stored| stored.version = version);
             } else if Instant::now() < check_at {
@@ -56,7 +58,7 @@ impl Writer<'_> {
                 let _woken = timeout_at(share.created + wake_after, share.changed.notified()).await;
                 continue;
             } else if share.source().is_some() && (is_busy || (self.is_used)()) {
-                self.write(&snapshot, Pages::new()).await?;
+                self.check(&snapshot).await?;
             } else {
                 break;
             }
@@ -146,6 +148,15 @@ impl Writer<'_> {
             pages.extend(part);
         }
         Ok(pages)
+    }
+
+    /// Fails if this writer is fenced. The shard never stores a write with the number 0.
+    async fn check(&self, snapshot: &Snapshot) -> Result<(), Kafka> {
+        let empty = Snapshot {
+            writer: snapshot.writer,
+            ..Snapshot::default()
+        };
+        self.write(&empty, Pages::new()).await
     }
 
     async fn write(&self, snapshot: &Snapshot, pages: Pages) -> Result<(), Kafka> {

@@ -123,6 +123,8 @@ impl StateShard {
             }
             Operation::Write(key, new, pages) => {
                 let old = stored.get(&key).filter(|old| old.writer == new.writer);
+                // An unclean election can lose a write, and the next one does not repeat its pages.
+                let old = old.filter(|old| new.number <= old.number + 1);
                 if new.number > old.ok_or(Kafka::FencedStateEpoch)?.number {
                     written.insert(key, *new);
                     records.extend(

@@ -92,10 +92,17 @@ fn a_deposed_leader_confirms_no_accept_after_the_next_one_has_loaded() {
 fn a_late_write_does_not_undo_the_next_one() {
     let mut shard = StateShard::initialized();
     let loaded = shard.load(1);
-    for (number, end) in [(7, 10), (8, 20), (7, 10)] {
+    for (number, end) in [(1, 10), (2, 20), (1, 10)] {
         assert_eq!(shard.write(&loaded, number, end), None);
     }
     assert_eq!(shard.load(1).progress, Some(Progress::at(20)));
+}
+
+#[test]
+fn a_write_after_a_lost_one_is_fenced() {
+    let mut shard = StateShard::initialized();
+    let loaded = shard.load(1);
+    assert_eq!(shard.write(&loaded, 2, 10), Some(Kafka::FencedStateEpoch));
 }
 
 #[test]

@@ -100,7 +100,9 @@ impl Writer<'_> {
         let progress = if let Some(mut progress) = snapshot.progress.take() {
             // A user can set an offset behind the end.
             let end = snapshot.history.diverges_at(&history, began_at.0);
-            progress.truncate(end.unwrap_or(source.offsets().visible_end.0));
+            let log = source.offsets();
+            // A log forgets the epochs below its start. Parked records there still get dead letters.
+            progress.truncate(end.unwrap_or(log.visible_end.0).max(log.log_start.0));
             progress
         } else {
             let now = self.share.context.store.registry.now();

@@ -77,7 +77,10 @@ impl Template {
                     source =
                         Some(record.ok()?).filter(|record| i64::from(record.offset_delta) == delta);
                 }
-                let source = source.zip(header);
+                // The log still has an aborted record that is removed for the group.
+                let source = source
+                    .zip(header)
+                    .filter(|_| parked.given_up != Some(Reason::Removed));
                 bytes += source.map_or(0, |(record, _)| record.encoded.len());
                 if bytes > SOURCE_BYTES && letters.count > 0 && !are_planned {
                     break 'batch;

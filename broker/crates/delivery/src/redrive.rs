@@ -27,6 +27,12 @@ impl SharePartitions {
         {
             return Err(Kafka::GroupIdNotFound);
         }
+        if let Some(old) = self.get(group, source.key)
+            && let Some(version) = old.with_window(old.config(), |window, _| window.raise_version())
+        {
+            // This ends a window that was loaded before a reset.
+            let _fenced = old.commit_of(version).wait().await;
+        }
         let share = self.open(&group.into(), source);
         // The load commits the first version.
         share.commit_of(1).wait().await?;

@@ -90,7 +90,13 @@ impl<'a> Sender<'a> {
         plan: Option<Plan>,
         mut records: Vec<ParkedRecord>,
     ) -> Result<(), Failure> {
-        let content = if self.share.config().copies_records {
+        let config = self.share.config();
+        // The target of a plan may never respond again.
+        if !config.has_dead_letters {
+            self.finish(&records);
+            return Ok(());
+        }
+        let content = if config.copies_records {
             Content::Whole
         } else {
             Content::Nothing

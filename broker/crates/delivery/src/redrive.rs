@@ -27,11 +27,8 @@ impl SharePartitions {
         {
             return Err(Kafka::GroupIdNotFound);
         }
-        if let Some(old) = self.get(group, source.key)
-            && let Some(version) = old.with_window(old.config(), |window, _| window.raise_version())
-        {
-            // This ends a window that was loaded before a reset.
-            let _fenced = old.commit_of(version).wait().await;
+        if let Some(verified) = self.get(group, source.key).and_then(|old| old.verify()) {
+            let _fenced = verified.wait().await;
         }
         let share = self.open(&group.into(), source);
         // The load commits the first version.

@@ -153,6 +153,11 @@ impl SharePartition {
         }
     }
 
+    /// Asks the shard whether the window is still valid, so that one from before a reset ends. Returns `None` if it is not loaded.
+    pub(crate) fn verify(&self) -> Option<PendingCommit> {
+        Some(self.commit_of(self.with_window(self.config(), |window, _| window.raise_version())?))
+    }
+
     /// Ends the locks and waits that are over, and calls `work` with the window, if it is loaded. Wakes the writer if it has more to do then.
     pub(crate) fn with_window<R>(
         &self,

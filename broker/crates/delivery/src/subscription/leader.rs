@@ -153,14 +153,9 @@ impl SharePartitions {
         let mut shares: Vec<_> = led.map(|source| self.open(&group, &source)).collect();
         let (config, mut records) = (self.context.config_of(&group), Vec::new());
         if poll.known.is_none() {
-            // A window from before a reset ends with this write.
-            let commits = shares.iter().filter_map(|share| {
-                Some(
-                    share
-                        .commit_of(share.with_window(config, |window, _| window.raise_version())?)
-                        .wait(),
-                )
-            });
+            let commits = shares
+                .iter()
+                .filter_map(|share| Some(share.verify()?.wait()));
             join_all(commits)
                 .await
                 .iter()

@@ -56,8 +56,12 @@ impl Rules {
         let max = backoff.max_ms.max(backoff.first_ms);
         let wait = max.min(backoff.first_ms * backoff.multiplier.powi((failures - 1).into()));
         let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one((offset, self.wall));
-        let spread = f64::from(hash as u32) / f64::from(u32::MAX) * 2.0 - 1.0;
+        let (shortest, longest) = (
+            wait * (1.0 - backoff.jitter),
+            max.min(wait * (1.0 + backoff.jitter)),
+        );
+        let spread = (longest - shortest) * f64::from(hash as u32) / f64::from(u32::MAX);
         // The clock is rounded down.
-        self.wall + 1 + max.min(wait * (1.0 + backoff.jitter * spread)).ceil() as i64
+        self.wall + 1 + (shortest + spread).ceil() as i64
     }
 }

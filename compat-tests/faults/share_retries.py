@@ -200,6 +200,25 @@ def a_trimmed_record_gives_an_empty_dead_letter(cluster: Cluster, name: str) -> 
     wait_until("the removal is logged", lambda: cluster.leader(name).log_since(0, f"removed from their topic.*{name}"), WAIT_S)
 
 
+def parked_records_of_a_trimmed_leader_epoch_give_dead_letters(cluster: Cluster, name: str) -> None:
+    def change_leader() -> None:
+        old = cluster.leader(name)
+        old.stop()
+        old.start()
+        in_sync(cluster)
+
+    worker = alter(with_target(begin(cluster, name, **{"segment.bytes": "1048576"})), backoff(1))
+    answer(worker, FIRST, RELEASE)
+    change_leader()
+    last = send_all(cluster.bootstrap, name, [b"v" * 700_000] * 4, timeout_s=WAIT_S)[-1]
+    trim(worker, last)
+    segments = f"*/partitions/{name}-0/segments/*.log"
+    wait_until("the old segments are gone", lambda: all(len(list(node.data.glob(segments))) <= 1 for node in cluster.nodes), WAIT_S)
+    change_leader()
+    accept(worker, [last])
+    expect_letters(worker, FIRST)
+
+
 @contextlib.contextmanager
 def letters_in_flight(cluster: Cluster, name: str, topic: str) -> Iterator[Node]:
     """Yields the leader of `topic` for a fault, when the target has appended the first of two batches of dead letters. Then expects each letter once."""
@@ -401,6 +420,7 @@ CASES = [
     a_late_accept_of_a_parked_record_is_refused,
     a_retry_is_cut_out_of_its_batch,
     a_trimmed_record_gives_an_empty_dead_letter,
+    parked_records_of_a_trimmed_leader_epoch_give_dead_letters,
     a_dead_letter_names_its_source_and_has_renamed_headers,
     only_a_dead_letter_above_the_segment_size_loses_its_value,
     an_unfit_target_cannot_be_set,

@@ -49,6 +49,11 @@ fn workers_get_and_answer_records_through_any_node() {
 }
 
 #[test]
+fn the_workers_of_the_manual_accept_a_record() {
+    run_program("manual_workers.py", &[]).unwrap();
+}
+
+#[test]
 fn a_node_that_is_elected_while_it_stops_loses_no_record() {
     run_program("stop_while_elected.py", &[]).unwrap();
 }

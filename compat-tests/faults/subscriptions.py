@@ -6,6 +6,7 @@ from __future__ import annotations
 import base64
 import contextlib
 import json
+import os
 import subprocess
 import tempfile
 import time
@@ -18,6 +19,8 @@ from nodes import Cluster, Node
 from share_groups import SETTINGS, in_sync, run_cases
 from share_worker import WAIT_S
 
+CTL = str(Path(binary()).with_name("chronosctl"))
+
 
 class Running:
     """A command of chronosctl that runs beside the test."""
@@ -26,7 +29,7 @@ class Running:
         self.output = node.data.parent / f"output-{time.monotonic_ns()}"
         self.taken = 0
         with self.output.open("w") as output:
-            command = [str(Path(binary()).with_name("chronosctl")), "--admin", node.grpc, "-o", "json", *arguments]
+            command = [CTL, "--admin", node.grpc, "-o", "json", *arguments]
             self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=subprocess.PIPE, text=True)
 
     def lines(self) -> list[str]:
@@ -152,6 +155,16 @@ def work_answers_by_the_exit_code_and_finishes_before_it_stops(cluster: Cluster,
     assert finished(cluster, name) == [(b"3", "delivery count limit reached: exit status: 3"), (b"65", "rejected by a member: exit status: 65")]
 
 
+def work_stops_when_its_output_is_closed(cluster: Cluster, name: str) -> None:
+    begin(cluster, name, "60s", ["a"] * 20)
+    command = [CTL, "--admin", cluster.nodes[0].grpc, "work", name, "--group", name, "--", "cat"]
+    reader, writer = os.pipe()
+    os.close(reader)
+    with open(writer, "wb") as closed:
+        assert subprocess.run(command, stdout=closed, timeout=WAIT_S, check=False).returncode == 1
+    assert cluster.nodes[0].rows("group", "describe", name)[0]["lag"] == 20
+
+
 def a_credit_outlasts_its_leader_and_a_lock_the_node_of_its_stream(cluster: Cluster, name: str) -> None:
     begin(cluster, name, "60s", ["a"])
     old = cluster.leader(name)
@@ -179,6 +192,7 @@ CASES = [
     no_record_joins_one_in_its_last_try,
     a_new_group_gets_the_records_after_the_first_response,
     work_answers_by_the_exit_code_and_finishes_before_it_stops,
+    work_stops_when_its_output_is_closed,
     a_credit_outlasts_its_leader_and_a_lock_the_node_of_its_stream,
 ]
 

@@ -75,7 +75,11 @@ pub(super) async fn run(
     if done.is_ok() || counts.redriven > 0 {
         output::rows(format, &[&counts])?;
     }
-    done.and_then(|()| counts.check())
+    done.and_then(|()| counts.check())?;
+    if counts.redriven + counts.unfinished == 0 {
+        output::warn("no dead letter matches; chronosctl dlq list shows them with their groups");
+    }
+    Ok(())
 }
 
 async fn redrive(

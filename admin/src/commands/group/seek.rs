@@ -95,7 +95,7 @@ async fn refuse_while_read(cluster: &mut Cluster, id: &str) -> anyhow::Result<()
     };
     ensure!(
         group.commits(),
-        "{id} is a {} group, which keeps no committed offsets",
+        "{id} is a {} group, which keeps no committed offsets; a share group is reset with kafka-share-groups.sh --reset-offsets",
         group.kind
     );
     ensure!(

@@ -43,7 +43,7 @@ pub struct SetupArgs {
     /// Wait before the second try of a released record, such as 1s; 0s turns the back-off off
     #[arg(long, value_name = "SPAN", value_parser = time::span)]
     pub backoff: Option<Duration>,
-    /// Longest wait between two tries
+    /// Longest wait between two tries, unless --backoff is longer
     #[arg(long, value_name = "SPAN", value_parser = time::span)]
     pub max_backoff: Option<Duration>,
     /// Factor by which each further wait is longer

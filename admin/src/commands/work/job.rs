@@ -3,6 +3,7 @@
 use std::{
     env,
     ffi::{OsStr, OsString},
+    io,
     os::unix::{ffi::OsStrExt, fs::PermissionsExt},
     path::PathBuf,
     process::{ExitStatus, Stdio},
@@ -12,15 +13,18 @@ use std::{
 
 use anyhow::{Context, ensure};
 use proto::admin::v1 as pb;
+use rustix::{
+    event::{PollFd, PollFlags, Timespec, poll},
+    process::{Pid, Signal, kill_process_group},
+};
 use tokio::{
     io::AsyncWriteExt,
-    process::Command,
-    sync::Semaphore,
+    process::{Child, Command},
     time::{Instant, sleep},
 };
 use tonic::Status;
 
-use super::{Client, RETRY_AFTER, WorkArgs};
+use super::{RETRY_AFTER, State, Worker};
 use crate::grpc;
 
 /// `EX_DATAERR` of sysexits.h: the input is wrong.
@@ -50,25 +54,54 @@ pub(super) fn check_program(command: &[OsString]) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Returns whether the reader of an output has ended, as `head` does.
+fn is_output_closed() -> bool {
+    let (output, errors) = (io::stdout(), io::stderr());
+    let mut both = [
+        PollFd::new(&output, PollFlags::empty()),
+        PollFd::new(&errors, PollFlags::empty()),
+    ];
+    poll(&mut both, Some(&Timespec::default())).is_ok_and(|closed| closed > 0)
+}
+
+/// A command. If it is dropped before its end, it is killed with the programs that it has started.
+struct Running(Child);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        if let Some(id) = self.0.id().and_then(|id| Pid::from_raw(id.cast_signed())) {
+            // An error means that they have ended.
+            let _ = kill_process_group(id, Signal::KILL);
+        }
+    }
+}
+
 /// One try of a record.
 pub(super) struct Job {
-    pub(super) client: Client,
-    pub(super) args: Arc<WorkArgs>,
+    pub(super) worker: Arc<Worker>,
     pub(super) delivery: pb::Delivery,
 }
 
 impl Job {
-    /// Runs the command when a slot is free. Fails only if the command cannot be started.
-    pub(super) async fn run(self, slots: Arc<Semaphore>) -> anyhow::Result<()> {
+    /// Runs the command when a slot is free. Fails, and stops the worker, if the command would fail for all records.
+    pub(super) async fn run(self) -> anyhow::Result<()> {
         let extend = async {
             self.extend().await;
             std::future::pending().await
         };
         let execute = async {
-            let _slot = slots.acquire().await?;
-            self.execute().await.context("cannot run the command")
+            let _slot = self.worker.slots.acquire().await?;
+            let status = self
+                .execute()
+                .await
+                .context("cannot run the command or its interpreter")?;
+            ensure!(
+                matches!(status.code(), Some(0 | REJECT)) || !is_output_closed(),
+                "the output of the command is closed"
+            );
+            Ok(status)
         };
-        let ended = tokio::select! {
+        let ended: anyhow::Result<ExitStatus> = tokio::select! {
             ended = execute => ended,
             never = extend => never,
         };
@@ -76,12 +109,22 @@ impl Job {
         let reason = ended
             .as_ref()
             .map_or_else(|why| format!("{why:#}"), ToString::to_string);
-        if code != Some(0) {
-            self.warn(&format!(
+        match code {
+            Some(0) => {}
+            Some(REJECT) => self.warn("the command has rejected the record"),
+            _ => self.warn(&format!(
                 "try {} has failed: {reason}",
                 self.delivery.delivery_count
-            ));
+            )),
         }
+        if ended.is_err() {
+            self.worker.stop();
+        }
+        self.worker
+            .state
+            .subscribe()
+            .wait_for(|state| *state != State::Stopping)
+            .await?;
         let lock_end = Instant::now() + self.lock_duration();
         while let Err(status) = self.answer(code, reason.clone()).await {
             if !grpc::is_lost(&status) || Instant::now() >= lock_end {
@@ -99,7 +142,11 @@ impl Job {
     async fn execute(&self) -> anyhow::Result<ExitStatus> {
         let (delivery, (program, arguments)) = (
             &self.delivery,
-            self.args.command.split_first().context("it is missing")?,
+            self.worker
+                .args
+                .command
+                .split_first()
+                .context("it is missing")?,
         );
         let key = delivery
             .key
@@ -107,7 +154,7 @@ impl Job {
             .filter(|key| key.len() <= KEY_BYTES_MAX && !key.contains(&0));
         let mut child = Command::new(program)
             .args(arguments)
-            .env("RECORD_TOPIC", &self.args.topic)
+            .env("RECORD_TOPIC", &self.worker.args.topic)
             .env("RECORD_PARTITION", delivery.partition.to_string())
             .env("RECORD_OFFSET", delivery.offset.to_string())
             .env("RECORD_TRY", delivery.delivery_count.to_string())
@@ -116,15 +163,14 @@ impl Job {
             .stdin(Stdio::piped())
             // Ctrl-C must not reach it.
             .process_group(0)
-            .kill_on_drop(true)
-            .spawn()?;
-        if let Some(mut stdin) = child.stdin.take() {
+            .spawn().map(Running)?;
+        if let Some(mut stdin) = child.0.stdin.take() {
             // The command need not read its input.
             let _ = stdin
                 .write_all(delivery.value.as_deref().unwrap_or_default())
                 .await;
         }
-        Ok(child.wait().await?)
+        Ok(child.0.wait().await?)
     }
 
     /// Extends the lock until that is refused.
@@ -134,6 +180,7 @@ impl Job {
             sleep(pause).await;
             let token = self.delivery.token.clone();
             pause = match self
+                .worker
                 .client
                 .clone()
                 .extend(pb::ExtendRequest { token })
@@ -152,7 +199,7 @@ impl Job {
     }
 
     async fn answer(&self, code: Option<i32>, reason: String) -> Result<(), Status> {
-        let (mut client, token) = (self.client.clone(), self.delivery.token.clone());
+        let (mut client, token) = (self.worker.client.clone(), self.delivery.token.clone());
         match code {
             Some(0) => client.ack(pb::AckRequest { token }).await.map(drop),
             Some(REJECT) => client
@@ -177,7 +224,7 @@ impl Job {
     fn warn(&self, text: &str) {
         output::warn(&format!(
             "{}-{}, offset {}: {text}",
-            self.args.topic, self.delivery.partition, self.delivery.offset
+            self.worker.args.topic, self.delivery.partition, self.delivery.offset
         ));
     }
 }

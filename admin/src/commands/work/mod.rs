@@ -7,7 +7,11 @@ use std::{ffi::OsString, process::ExitCode, sync::Arc, time::Duration};
 use anyhow::bail;
 use clap::{Args, value_parser};
 use proto::admin::v1::{self as pb, delivery_service_client::DeliveryServiceClient};
-use tokio::{sync::Semaphore, task::JoinSet, time::sleep};
+use tokio::{
+    sync::{Semaphore, watch},
+    task::JoinSet,
+    time::sleep,
+};
 use tonic::Streaming;
 
 use self::job::Job;
@@ -18,9 +22,12 @@ const RETRY_AFTER: Duration = Duration::from_millis(500);
 /// How long the node may take to begin a response.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// A worker that stops waits so long for deliveries that are on their way. They would lose a try.
+const QUIET_FOR: Duration = Duration::from_millis(500);
+
 const HELP: &str = "The command gets the value on its standard input, and the variables RECORD_TOPIC, RECORD_PARTITION, RECORD_OFFSET, RECORD_TRY and \
     RECORD_KEY (if the key has at most 64 KiB and no zero byte). Exit code 0 accepts the record, 65 rejects it, and any other releases it. The lock is \
-    extended while the command runs. After Ctrl-C or SIGTERM, running commands finish; a second signal kills them.";
+    extended while the command runs. It cannot read from the terminal. After Ctrl-C or SIGTERM, running commands finish; a second signal kills them.";
 
 type Client = DeliveryServiceClient<grpc::Channel>;
 
@@ -31,7 +38,7 @@ pub struct WorkArgs {
     /// The topic
     topic: String,
     /// The share group. A new one gets only new records, unless group setup says otherwise
-    #[arg(long)]
+    #[arg(short, long)]
     group: String,
     /// How many commands run at once
     #[arg(long, default_value_t = 1, value_parser = value_parser!(u32).range(1..=1_000))]
@@ -44,80 +51,121 @@ pub struct WorkArgs {
     command: Vec<OsString>,
 }
 
-pub(super) async fn run(admin: &Endpoint, args: WorkArgs) -> anyhow::Result<ExitCode> {
-    job::check_program(&args.command)?;
-    let client = Client::new(grpc::connect(admin, Some(CALL_TIMEOUT)).await?)
-        .max_decoding_message_size(usize::MAX);
-    let (mut signals, mut jobs) = (StopRequests::new(false)?, JoinSet::new());
-    let mut result = tokio::select! {
-        ended = start_jobs(client, Arc::new(args), &mut jobs) => ended,
-        () = signals.next() => Ok(()),
-    };
-    loop {
-        tokio::select! {
-            ended = jobs.join_next() => match ended {
-                Some(ended) => result = result.and(ended?),
-                None => return result.map(|()| ExitCode::SUCCESS),
-            },
-            () = signals.next() => {
-                jobs.shutdown().await;
-                bail!("the running commands were killed; their records return when their locks expire");
-            }
-        }
-    }
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum State {
+    Running,
+    /// Answers wait, so that no credit returns and the stream becomes quiet.
+    Stopping,
+    Unsubscribed,
 }
 
-/// Starts a job for each delivery. Subscribes again after the node was away.
-async fn start_jobs(
-    mut client: Client,
-    args: Arc<WorkArgs>,
-    jobs: &mut JoinSet<anyhow::Result<()>>,
-) -> anyhow::Result<()> {
-    let mut request = pb::SubscribeRequest {
-        group_id: args.group.clone(),
-        topic: args.topic.clone(),
-        credits: args.jobs,
-        max_deliveries: args.count.unwrap_or(0),
+/// The state that all jobs share.
+struct Worker {
+    client: Client,
+    args: WorkArgs,
+    /// A command can outlive its lock, and then the node has a credit too many.
+    slots: Semaphore,
+    state: watch::Sender<State>,
+}
+
+type Jobs = JoinSet<anyhow::Result<()>>;
+
+pub(super) async fn run(admin: &Endpoint, args: WorkArgs) -> anyhow::Result<ExitCode> {
+    job::check_program(&args.command)?;
+    let client = Client::new(grpc::connect(admin, Some(CALL_TIMEOUT)).await?);
+    let worker = Arc::new(Worker {
+        client: client.max_decoding_message_size(usize::MAX),
+        slots: Semaphore::new(args.jobs as usize),
+        args,
+        state: watch::Sender::new(State::Running),
+    });
+    let (mut signals, mut jobs) = (StopRequests::new(false)?, Jobs::new());
+    let second_signal = async {
+        signals.next().await;
+        output::warn("stopping after the running commands; a second signal kills them");
+        worker.stop();
+        signals.next().await;
     };
-    let mut stream = subscribe(&mut client, &request).await?;
-    // A command can outlive its lock, and then the node has a credit too many.
-    let slots = Arc::new(Semaphore::new(args.jobs as usize));
-    loop {
-        let message = tokio::select! {
-            message = stream.message() => message,
-            Some(ended) = jobs.join_next() => {
-                ended??;
-                continue;
+    tokio::select! {
+        ended = worker.run(&mut jobs) => return ended.map(|()| ExitCode::SUCCESS),
+        () = second_signal => {}
+    }
+    jobs.shutdown().await;
+    bail!("the running commands were killed; their records return when their locks expire")
+}
+
+impl Worker {
+    fn stop(&self) {
+        self.state.send_modify(|state| {
+            if *state == State::Running {
+                *state = State::Stopping;
             }
+        });
+    }
+
+    /// Runs until all jobs have ended.
+    async fn run(self: &Arc<Self>, jobs: &mut Jobs) -> anyhow::Result<()> {
+        let stopped = async {
+            // The sender is not dropped before.
+            let _ = self
+                .state
+                .subscribe()
+                .wait_for(|state| *state == State::Stopping)
+                .await;
+            sleep(QUIET_FOR).await;
         };
-        match message {
-            Ok(Some(response)) => {
-                for delivery in response.deliveries {
-                    request.max_deliveries = request.max_deliveries.saturating_sub(1);
-                    jobs.spawn(
-                        Job {
-                            client: client.clone(),
-                            args: Arc::clone(&args),
-                            delivery,
-                        }
-                        .run(Arc::clone(&slots)),
-                    );
-                }
-                if args.count.is_some() && request.max_deliveries == 0 {
-                    return Ok(());
-                }
+        let mut result = tokio::select! {
+            biased;
+            ended = self.start_jobs(jobs) => ended,
+            () = stopped => Ok(()),
+        };
+        self.state.send_replace(State::Unsubscribed);
+        while let Some(ended) = jobs.join_next().await {
+            result = result.and(ended?);
+        }
+        result
+    }
+
+    /// Starts a job for each delivery. Subscribes again after the node was away.
+    async fn start_jobs(self: &Arc<Self>, jobs: &mut Jobs) -> anyhow::Result<()> {
+        let (args, mut client) = (&self.args, self.client.clone());
+        let mut request = pb::SubscribeRequest {
+            group_id: args.group.clone(),
+            topic: args.topic.clone(),
+            credits: args.jobs,
+            max_deliveries: args.count.unwrap_or(0),
+        };
+        let mut stream = subscribe(&mut client, &request).await?;
+        while args.count.is_none() || request.max_deliveries > 0 {
+            while let Some(ended) = jobs.try_join_next() {
+                ended??;
             }
-            ended => {
-                // If the cause lasts, the next call fails.
-                let why = ended.err().map_or_else(
-                    || "the stream has ended".into(),
-                    |status| grpc::to_error(status).to_string(),
-                );
-                output::warn(&format!("subscribing again: {why}"));
-                sleep(RETRY_AFTER).await;
-                stream = subscribe(&mut client, &request).await?;
+            match stream.message().await {
+                Ok(Some(response)) => {
+                    for delivery in response.deliveries {
+                        request.max_deliveries = request.max_deliveries.saturating_sub(1);
+                        jobs.spawn(
+                            Job {
+                                worker: Arc::clone(self),
+                                delivery,
+                            }
+                            .run(),
+                        );
+                    }
+                }
+                ended => {
+                    // If the cause lasts, the next call fails.
+                    let why = ended.err().map_or_else(
+                        || "the stream has ended".into(),
+                        |status| grpc::to_error(status).to_string(),
+                    );
+                    output::warn(&format!("subscribing again: {why}"));
+                    sleep(RETRY_AFTER).await;
+                    stream = subscribe(&mut client, &request).await?;
+                }
             }
         }
+        Ok(())
     }
 }
 

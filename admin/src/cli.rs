@@ -15,11 +15,10 @@ use crate::{
     commands::{
         AclCommand, BenchCommand, ClusterCommand, ConfigCommand, ConsumeArgs, ContextCommand,
         DebugCommand, DedupCommand, DlqCommand, ForwardCommand, GroupCommand, ProduceArgs,
-        QuotaCommand, ReplayCommand, RpcArgs, ScheduleCommand, TopArgs, TopicChange, TxnCommand,
+        QuotaCommand, ReplayCommand, RpcArgs, ScheduleCommand, TopArgs, TopicCommand, TxnCommand,
         UserCommand, WorkArgs,
     },
     contexts::Node,
-    key_value::key_value,
     target::{Named, Target},
 };
 
@@ -295,48 +294,6 @@ pub enum Command {
         #[arg(default_value = "chronos-demo")]
         topic: String,
     },
-}
-
-/// A command about topics.
-#[derive(Debug, Subcommand)]
-pub enum TopicCommand {
-    /// Create a topic
-    Create {
-        /// The topic
-        name: String,
-        /// Number of partitions; -1 uses the broker's default
-        #[arg(short, long, default_value_t = -1, allow_negative_numbers = true)]
-        partitions: i32,
-        /// Replication factor; -1 uses the broker's default
-        #[arg(short, long, default_value_t = -1, allow_negative_numbers = true)]
-        replication_factor: i32,
-        /// A setting of the topic; may be given several times
-        #[arg(short, long, value_name = "KEY=VALUE", value_parser = key_value)]
-        config: Vec<(String, String)>,
-    },
-    /// List topics
-    List {
-        /// Include internal topics of the node
-        #[arg(long)]
-        internal: bool,
-    },
-    /// Describe a topic: partitions, offsets, settings
-    Describe {
-        /// The topic
-        name: String,
-    },
-    /// Delete topics
-    Delete {
-        /// The topics
-        #[arg(required = true)]
-        names: Vec<String>,
-        /// Show what would be deleted, and delete nothing (uses the admin API)
-        #[arg(long)]
-        dry_run: bool,
-    },
-    /// Commands that use the admin API
-    #[command(flatten)]
-    Change(TopicChange),
 }
 
 #[cfg(test)]

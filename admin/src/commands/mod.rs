@@ -59,7 +59,7 @@ pub use replay::{
 pub use rpc::RpcArgs;
 pub use schedule::{Filter as ScheduleFilter, RecordChoice, ScheduleCommand};
 pub use top::TopArgs;
-pub use topic::TopicChange;
+pub use topic::{TopicChange, TopicCommand};
 pub use txn::{AbortArgs, TxnCommand};
 pub use user::UserCommand;
 pub use work::WorkArgs;

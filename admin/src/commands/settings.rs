@@ -13,6 +13,8 @@ use crate::wire::{self, Cluster, Code};
 pub(super) const TOPIC: i8 = 2;
 /// The resource type of a group.
 pub(super) const GROUP: i8 = 32;
+/// The setting that allows groups to write dead letters to a topic.
+pub(super) const DEAD_LETTER_ENABLE: &str = "errors.deadletterqueue.group.enable";
 
 #[derive(Serialize)]
 pub(super) struct SettingRow {

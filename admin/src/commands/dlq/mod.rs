@@ -16,9 +16,6 @@ use reader::TopicReader;
 
 use crate::target::Target;
 
-/// The setting that allows groups to write dead letters to a topic.
-pub(super) const ENABLE: &str = "errors.deadletterqueue.group.enable";
-
 pub(super) async fn run(
     target: &Target,
     format: Format,

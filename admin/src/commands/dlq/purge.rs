@@ -10,10 +10,11 @@ use kafka_protocol::messages::{
 use output::Format;
 use security::acl::{Operation, Resource};
 
-use super::{ENABLE, reader};
+use super::reader;
 use crate::{
     commands::{
-        confirm, settings,
+        confirm,
+        settings::{self, DEAD_LETTER_ENABLE},
         topic::{Trimmed, timeout_ms},
     },
     endpoint::Endpoint,
@@ -30,11 +31,13 @@ pub(super) async fn run(
     // Dead letters that arrive during the confirmation stay.
     let ranges = reader::ranges(&mut cluster, topic).await?;
     let settings = settings::read(&mut cluster, settings::TOPIC, topic).await?;
-    let enable = settings.into_iter().find(|row| row.setting == ENABLE);
+    let enable = settings
+        .into_iter()
+        .find(|row| row.setting == DEAD_LETTER_ENABLE);
     let enable = enable.and_then(|row| row.value).unwrap_or_default();
     ensure!(
         enable.eq_ignore_ascii_case("true"),
-        "{topic} is not a dead-letter topic: it lacks {ENABLE}=true; chronosctl topic trim deletes records of any topic"
+        "{topic} is not a dead-letter topic: it lacks {DEAD_LETTER_ENABLE}=true; chronosctl topic trim deletes records of any topic"
     );
     if !is_confirmed && !ranges.is_empty() {
         ensure!(

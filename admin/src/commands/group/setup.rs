@@ -17,7 +17,7 @@ use security::acl::{Operation, Resource};
 
 use crate::{
     commands::{
-        dlq, settings,
+        settings,
         topic::{create_topic, refuse_repeated},
     },
     key_value::key_value,
@@ -163,7 +163,10 @@ async fn apply(
         {
             return Err(error);
         }
-        let config = [(dlq::ENABLE, "true"), ("cleanup.policy", "delete")];
+        let config = [
+            (settings::DEAD_LETTER_ENABLE, "true"),
+            ("cleanup.policy", "delete"),
+        ];
         let config = config.map(|(name, value)| (name.to_owned(), value.to_owned()));
         let (code, created) = create_topic(cluster, topic, (-1, -1), &config).await?;
         // Several workers can run the same setup at once.

@@ -1,8 +1,10 @@
 //! `chronosctl topic`: uses Kafka's protocol for requests that any broker supports, and the admin API for the others.
 
+mod args;
 mod change;
 mod lifecycle;
 
+pub use args::TopicCommand;
 pub use change::TopicChange;
 pub(super) use change::Trimmed;
 pub(super) use lifecycle::{create_topic, timeout_ms};
@@ -19,7 +21,6 @@ use serde::Serialize;
 
 use super::settings;
 use crate::{
-    cli::TopicCommand,
     endpoint::Endpoint,
     kafka::{self, TIMEOUT},
     target::Target,

@@ -404,6 +404,7 @@ def dead_letters_need_the_permissions_of_the_user_who_set_the_target(cluster: Cl
 
 
 FAULT_CASES = [
+    parked_records_of_a_trimmed_leader_epoch_give_dead_letters,
     waits_survive_kills_of_the_leader_and_of_all_nodes,
     retention_keeps_parked_records_after_a_failover_without_workers,
     dead_letters_are_written_once_when_a_leader_is_killed,
@@ -420,7 +421,6 @@ CASES = [
     a_late_accept_of_a_parked_record_is_refused,
     a_retry_is_cut_out_of_its_batch,
     a_trimmed_record_gives_an_empty_dead_letter,
-    parked_records_of_a_trimmed_leader_epoch_give_dead_letters,
     a_dead_letter_names_its_source_and_has_renamed_headers,
     only_a_dead_letter_above_the_segment_size_loses_its_value,
     an_unfit_target_cannot_be_set,

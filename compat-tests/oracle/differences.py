@@ -58,6 +58,7 @@ SHARE_GROUPS = [
     Difference("DescribeShareGroupOffsets", "empty-group-id", "*.Error*", UNHANDLED),
     Difference("ShareFetch", "record-limit", "2.*.AcquiredRecords*", "adjacent offsets with the same delivery count are one range"),
     Difference("ShareFetch", "full-window", "*.Responses[0]", "only unfinished records count towards share.partition.max.record.locks"),
+    *(Difference("Share*", case, "*.Records*", "a retry is cut out of its batch") for case in ("suspects", "each-its-own")),
     Difference("ShareFetch", "closed-session", "*.DeliveryCount", "records that a closing consumer has not acknowledged do not count as delivered", "2", "1"),
     Difference("ShareFetch", "read-committed", "*Records*", "markers are not acquired, and batches without an acquired record are not sent"),
     *(Difference("Share*", case, "*.Responses[0]", "a partition without records or acknowledgements gets a result, too", "<absent>") for case in ("no-records", "nothing")),

@@ -31,17 +31,17 @@ pub(super) struct Letters {
     pub(super) records: Vec<u8>,
 }
 
-/// What a dead letter has of its source record.
+/// Selects whether a dead letter has the key, value and headers of its source record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Content {
     Whole,
-    /// Nothing, as the group wishes.
+    /// The group has turned off the copying of records.
     Nothing,
-    /// Nothing, because it does not fit a segment.
+    /// The source record does not fit a segment of the target.
     TooLarge,
 }
 
-/// What the dead letters of a batch have in common.
+/// The source partition, group and settings of a batch of dead letters.
 #[derive(Debug)]
 pub(super) struct Template {
     pub(super) source: Arc<Partition>,

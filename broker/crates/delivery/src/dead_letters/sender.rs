@@ -62,7 +62,7 @@ impl<'a> Sender<'a> {
                         .into()
                 }
             };
-            // A change of a leader is over sooner.
+            // A leader election ends before the longest pause, so it is not reported.
             if pause == RETRY_AFTER_MAX
                 && self.with_window(|window| window.set_problem(&why)) == Some(true)
             {

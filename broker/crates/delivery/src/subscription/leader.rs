@@ -85,7 +85,7 @@ impl Locked {
     }
 }
 
-/// What a client says about one try.
+/// A client's acknowledgement of one delivery.
 #[derive(Debug)]
 pub struct Answer<'a> {
     /// The kind of the answer.

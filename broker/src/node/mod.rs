@@ -64,6 +64,9 @@ const BUSY_LOG_INTERVAL_SHORT: Duration = Duration::from_millis(250);
 /// The interval at which removed files are deleted whose delay is over.
 const DELETION_INTERVAL: Duration = Duration::from_secs(1);
 
+/// How long a node that stops waits for the acknowledgements of share groups.
+const WORKERS_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// A running node.
 #[derive(Debug)]
 pub struct Node {
@@ -206,6 +209,7 @@ impl Node {
     /// Stops the node: first the listeners, then the logs are closed.
     pub async fn stop(mut self) {
         info!("stopping");
+let _paused = partition::wait_for_workers(self.registry.online(), Instant::now() + WORKERS_TIMEOUT).await;
         if let Some(member) = &self.member {
             member.hand_over().await;
         }

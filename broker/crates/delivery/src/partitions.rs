@@ -103,7 +103,6 @@ impl SharePartitions {
     async fn run(self: Arc<Self>, share: Arc<SharePartition>) {
         let writer = Writer {
             share: &share,
-
             is_used: &|| Arc::strong_count(&share) > OWN_REFERENCES,
         };
         let work = async {
@@ -122,7 +121,7 @@ impl SharePartitions {
             Some(Err(code)) => code,
             None => Kafka::NotLeaderOrFollower,
         };
-        *blocking::lock_in_place(&share.window) = None;
+        *blocking::lock_in_place(&share.window) = None; *share.permit.lock() = None;
         share
             .stored
             .send_modify(|stored| stored.ended = Some(ended));

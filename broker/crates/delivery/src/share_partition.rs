@@ -13,7 +13,7 @@ use futures::{
 };
 use kafka_compat::{protocol::error::ResponseError as Kafka, records};
 use parking_lot::Mutex;
-use partition::Partition;
+use partition::{Partition, WorkPermit};
 use serde::{Deserialize, Serialize};
 use settings::share_groups::ShareGroupConfig;
 use storage::{
@@ -104,8 +104,10 @@ pub(crate) struct SharePartition {
     pub(crate) created: Instant,
     /// `None` before the load and after the end.
     pub(crate) window: Mutex<Option<Window>>,
-    /// Wakes the writer.
-    pub(crate) changed: Notify,
+    /// Delays a planned change of the leader. It changes under the lock of the window.
+pub(crate) permit: Mutex<Option<WorkPermit>>,
+/// Wakes the writer.
+pub(crate) changed: Notify,
     pub(crate) stored: watch::Sender<Stored>,
 }
 
@@ -123,7 +125,7 @@ impl SharePartition {
             epoch: source.leader_epoch(),
             source: Arc::downgrade(source),
             created: Instant::now(),
-            window: Mutex::default(),
+            window: Mutex::default(), permit: Mutex::default(),
             changed: Notify::new(),
             stored: watch::Sender::default(),
         }
@@ -179,6 +181,7 @@ impl SharePartition {
             self.stored.send_modify(|_| {});
         }
         let result = work(window, &rules);
+if !window.has_locks() && !window.has_changes() { *self.permit.lock() = None; }
         if window.has_changes() || window.next_deadline(&rules) < deadline {
             self.changed.notify_one();
         }
@@ -237,8 +240,7 @@ impl SharePartition {
         let source = self.source().ok_or(Kafka::NotLeaderOrFollower)?;
         let mut reader = Reader::new(&source, &config);
         let (mut acquired, news) = (Acquired::default(), self.news(&reader));
-        if self.stored.borrow().version >= version && may_acquire(&source) {
-            let read = self.with_window(config, |window, rules| {
+        if self.stored.borrow().version >= version && let Some(permit) = source.work_permit() { let read = self.with_window(config, |window, rules| { *self.permit.lock() = Some(permit);
                 acquired.fill(window, &mut reader, holder, budget, rules)
             });
             if acquired.ranges.is_empty() {
@@ -247,11 +249,6 @@ impl SharePartition {
         }
         Ok(Fetched { acquired, news })
     }
-}
-
-/// Returns whether a partition hands out records. Locks do not move to the next leader, and a wait for missing replicas would stop other partitions.
-pub(crate) fn may_acquire(source: &Partition) -> bool {
-    !source.is_leaving() && source.has_enough_replicas()
 }
 
 impl Acquired {

@@ -6,7 +6,7 @@
 //! ```
 //! A [`Partition`] is shared by handlers, the fire loop and the registry. Its log has a mutex for its writer and views for
 //! its readers; its held records have a mutex that is locked around an append, or for the
-//! read of a few timer blocks. No lock is held across an await.
+//! read of a few timer blocks. Neither is held across an await.
 //!
 //! | module | job |
 //! |---|---|
@@ -39,6 +39,7 @@ pub mod request_ids;
 pub mod testing;
 #[cfg(test)]
 mod tests;
+mod workers;
 
 pub use self::by_time::{SearchError, TimedOffset};
 pub use dedup::flush::Flushed;
@@ -52,3 +53,4 @@ pub use produce::{AppendedBatch, ProduceError, ProducedBatch};
 pub use registry::missing_folder::{how_to_give_up, waits_for_replica};
 pub use registry::{BUSY_LOG_BYTES, Offline, Registry, RegistryOptions, Slot, UNSYNCED_BYTES};
 pub use replica::Replica;
+pub use workers::{WorkPermit, wait_for_workers};

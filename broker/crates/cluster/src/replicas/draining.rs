@@ -1,9 +1,9 @@
 //! Finishes the appends of a leader before a planned change, so that no record is lost or sent twice.
 
-use std::sync::{Arc, atomic::Ordering::SeqCst};
+use std::{sync::{Arc, atomic::Ordering::SeqCst}, time::Duration};
 
 use metadata::Image;
-use partition::OffsetAndEpoch;
+use partition::{OffsetAndEpoch, wait_for_workers};
 use storage::units::PartitionKey;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
@@ -12,17 +12,25 @@ use super::{ReplicaManager, leading::LedPartition, messages::LeaderEpochOf};
 impl ReplicaManager {
     /// Refuses further records of clients in these leader epochs, and waits until all earlier ones are committed. Returns the epochs in which that
     /// takes too long. Fails if the disk of this node hangs. If no other epoch has begun after the session timeout, the partitions take records again.
+    ///
+    /// The workers of share groups first get half of that time. The controller decides nothing else meanwhile, so it cannot be longer.
     pub async fn drain(
         self: &Arc<Self>,
         epochs: Vec<LeaderEpochOf>,
     ) -> Result<Vec<LeaderEpochOf>, String> {
-        if self.is_drained.load(SeqCst) {
+        self.drain_after(self.timeouts.drain() / 2, epochs).await }
+
+async fn drain_after(self: &Arc<Self>, workers_timeout: Duration, epochs: Vec<LeaderEpochOf>) -> Result<Vec<LeaderEpochOf>, String> {
+if self.is_drained.load(SeqCst) {
             return Ok(Vec::new());
         }
         let deadline = Instant::now() + self.timeouts.drain();
         // It waits for appends that are under way, and so for the disk. The caller's task must not.
         let replicas = Arc::clone(self);
-        let mut task = tokio::spawn(async move { replicas.commit_all(&epochs, deadline).await });
+        let mut task = tokio::spawn(async move {
+let led = epochs.iter().filter_map(|of| Some(Arc::clone(&replicas.led_up_to(of)?.partition))).collect();
+let _paused = wait_for_workers(led, Instant::now() + workers_timeout).await;
+replicas.commit_all(&epochs, deadline).await });
         let drained = timeout_at(deadline + self.timeouts.round_trip_max() / 2, &mut task).await;
         task.abort();
         match drained {
@@ -36,8 +44,7 @@ impl ReplicaManager {
         self: &Arc<Self>,
         epochs: Vec<LeaderEpochOf>,
     ) -> Result<Vec<LeaderEpochOf>, String> {
-        let drained = self.drain(epochs).await;
-        self.is_drained.store(true, SeqCst);
+        let drained = self.drain_after(Duration::ZERO, epochs).await; self.is_drained.store(true, SeqCst);
         drained
     }
 
@@ -81,7 +88,13 @@ impl ReplicaManager {
         unfinished
     }
 
-    /// Refuses records in these epochs and in earlier ones until `stays_at`. Returns for each epoch its partition and log end, if it is in that epoch.
+    /// Returns a partition that this node leads in this epoch or in an earlier one.
+fn led_up_to(&self, of: &LeaderEpochOf) -> Option<Arc<LedPartition>> {
+let (topic, index) = (of.topic, of.partition);
+self.led(PartitionKey { topic, index }).filter(|led| led.epoch.0 <= of.epoch)
+}
+
+/// Refuses records in these epochs and in earlier ones until `stays_at`. Returns for each epoch its partition and log end, if it is in that epoch.
     fn leave(
         &self,
         epochs: &[LeaderEpochOf],
@@ -89,9 +102,7 @@ impl ReplicaManager {
     ) -> Vec<Option<(Arc<LedPartition>, OffsetAndEpoch)>> {
         let mut staying = Vec::new();
         let leaving = epochs.iter().map(|of| {
-            let (topic, index) = (of.topic, of.partition);
-            let led = self.led(PartitionKey { topic, index });
-            let led = led.filter(|led| led.epoch.0 <= of.epoch)?;
+let led = self.led_up_to(of)?;
             let end = led.leave(stays_at);
             // A partition that has another leader by then must not stay in memory.
             staying.push(Arc::downgrade(&led));

@@ -14,7 +14,7 @@ use crate::{
     acknowledgement::Ack,
     partitions::SharePartitions,
     reader::Reader,
-    share_partition::{Acquired, RESPONSE_BYTES_MAX, SharePartition, may_acquire},
+    share_partition::{Acquired, RESPONSE_BYTES_MAX, SharePartition},
     window::{Budget, Holder, not_acquired},
 };
 
@@ -180,7 +180,7 @@ impl SharePartitions {
                     (status.locks, status.expired) =
                         (status.locks + locks, status.expired + expired);
                     status.has_last_try |= window.has_last_try(poll.member, rules);
-                    status.has_records |= may_acquire(&source)
+                    status.has_records |= source.work_permit().is_some()
                         && window
                             .next_wanted(0, rules)
                             .is_some_and(|from| from < reader.end());

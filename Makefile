@@ -137,6 +137,10 @@ bench-cluster: build-dist ## three nodes of ours and of Apache Kafka 4.3.1 in tu
 	@$(ENV) scripts/clients.sh
 	$(call timed,bench-cluster,bench/bench_cluster.sh)
 
+bench-delivery: build-dist ## work queues of ours, Apache Kafka 4.3.1 and NATS JetStream, on one node and three: rates, CPU, lateness of retries, memory
+	@scripts/packages.sh tests
+	$(call timed,bench-delivery,bench/bench_delivery.sh)
+
 fuzz-smoke: packages ## each fuzz target for 20 seconds
 	$(call timed,fuzz,scripts/fuzz.sh smoke)
 
@@ -149,4 +153,4 @@ fix: ## format, and let clippy fix what it can
 clean: ## remove what was built here; RocksDB's build outside the checkout stays
 	cargo clean
 
-.PHONY: help packages build build-dist dist run cluster cluster-node secure demo verify test test-cluster test-links test-upgrade torture simulate soak oracle docs forward-soak bench bench-forward bench-held bench-native bench-groups bench-cluster fuzz-smoke fuzz fix clean chaos-single
+.PHONY: help packages build build-dist dist run cluster cluster-node secure demo verify test test-cluster test-links test-upgrade torture simulate soak oracle docs forward-soak bench bench-forward bench-held bench-native bench-groups bench-cluster bench-delivery fuzz-smoke fuzz fix clean chaos-single

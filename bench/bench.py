@@ -181,13 +181,13 @@ SESSIONS = {
     session_many: ({"many"}, ["flush.policy=os"], []),
 }
 MEASURES = set().union(*(session[0] for session in SESSIONS.values()))
-OURS, PEER = Chronos, Kafka
+BROKERS = [Chronos, Kafka]
 # Some runs are made only to support another measure. Their rows are omitted.
 ROW_MEASURE = {"produce_os_cpu": "produce-os", "produce_os_rate": "produce-os"}
 
 
 def run_session(session, broker_class, settings, number, wanted, memory, folder, write):
-    name, side = session.__name__.removeprefix("session_"), "ours" if broker_class is OURS else "peer"
+    name, side = session.__name__.removeprefix("session_"), broker_class.side
     say(f"round {number}: {name} of {broker_class.name}")
     try:
         broker = broker_class(os.path.join(folder, side), settings)
@@ -239,12 +239,11 @@ def main():
                 for session, (measures, ours, kafkas) in SESSIONS.items():
                     if not measures & wanted:
                         continue
-                    sides = [(OURS, ours)]
-                    if kafkas is not None and not os.environ.get("SKIP_KAFKA"):
-                        # The broker that begins changes with each round.
-                        sides.insert(number % 2, (PEER, kafkas))
-                    for broker_class, settings in sides:
-                        run_session(session, broker_class, settings, number, wanted, memory, folder, write)
+                    # The broker that begins changes with each round.
+                    for broker_class in BROKERS if number % 2 else reversed(BROKERS):
+                        settings = ours if broker_class.side == "ours" else None if os.environ.get("SKIP_KAFKA") else kafkas
+                        if settings is not None:
+                            run_session(session, broker_class, settings, number, wanted, memory, folder, write)
     finally:
         shutil.rmtree(folder, ignore_errors=True)
     print(bench_table.table(lines))

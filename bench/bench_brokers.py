@@ -1,4 +1,4 @@
-"""Starts and stops the measured brokers, ChronosDB and Apache Kafka. Each has its own ports and folder, and is ended only by its process
+"""Starts and stops the measured brokers: ChronosDB, Apache Kafka and NATS. Each has its own ports and folder, and is ended only by its process
 id."""
 
 import json
@@ -54,6 +54,8 @@ class Broker:
     """A broker with one node and its own folder."""
 
     name = ""
+    # The column of its results.
+    side = ""
     host = "127.0.0.1"
     # The options of chronosctl for a broker with TLS.
     client_options = ()
@@ -111,7 +113,10 @@ class Broker:
     def start(self):
         """Starts the broker and waits until it responds."""
         self.spawn()
-        self.wait_for(lambda: self.ctl("topic", "list") is not None, 0.1)
+        self.wait_for(self.responds, 0.1)
+
+    def responds(self) -> bool:
+        return self.ctl("topic", "list") is not None
 
     def wait_for(self, ready, pause):
         deadline = time.monotonic() + START_SECONDS
@@ -206,7 +211,7 @@ class Broker:
 class Chronos(Broker):
     """The optimized build of this repository."""
 
-    name = "ChronosDB"
+    name, side = "ChronosDB", "ours"
 
     def command(self):
         return node_command(self.folder / "data", self.address, self.settings)
@@ -230,8 +235,20 @@ class Chronos(Broker):
 class Kafka(Broker):
     """Apache Kafka 4.3.1 in KRaft mode, with its default settings."""
 
-    name = "Kafka"
+    name, side = "Kafka", "peer"
 
     def command(self):
         heap = os.environ.get("HEAP", "1g")
         return [str(KAFKA_PEER), "start", str(self.folder), str(self.port), heap, *self.settings]
+
+
+class Nats(Broker):
+    """NATS with JetStream, with its default settings."""
+
+    name, side = "NATS", "nats"
+
+    def command(self) -> list[str]:
+        return [os.environ.get("NATS_SERVER") or "nats-server", "-js", "-sd", str(self.folder), "-a", self.host, "-p", str(self.port)]
+
+    def responds(self) -> bool:
+        return self.accepts()

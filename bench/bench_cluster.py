@@ -187,7 +187,7 @@ bench.SESSIONS = {
     session_copy: ({"copy"}, OS, []),
 }
 bench.MEASURES = set().union(*(session[0] for session in bench.SESSIONS.values()))
-bench.OURS, bench.PEER = ChronosCluster, KafkaCluster
+bench.BROKERS = [ChronosCluster, KafkaCluster]
 
 if __name__ == "__main__":
     bench.main()

@@ -1,4 +1,4 @@
-"""Starts and stops clusters of three nodes, of ChronosDB and of Apache Kafka, for benchmarks."""
+"""Starts and stops clusters of three nodes for benchmarks."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import signal
 import time
 from typing import Any
 
-from bench_brokers import Broker, Chronos, Failed, Kafka
+from bench_brokers import Broker, Chronos, Failed, Kafka, Nats
 
 # The nodes have the addresses .1 to .3 of it.
 NETWORK = os.environ.get("CHRONOS_NETWORK", "127.0.4")
@@ -48,6 +48,14 @@ class KafkaNode(Node, Kafka):
         super().__init__(number, folder, own + settings)
 
 
+class NatsNode(Node, Nats):
+    """A node of NATS."""
+
+    def command(self) -> list[str]:
+        routes = [f"nats://{NETWORK}.{n}:{PEER_PORT}" for n in NODES]
+        return [*super().command(), "-n", f"n{self.number}", "--cluster_name", "bench", "--cluster", routes[self.number - 1], "--routes", ",".join(routes)]
+
+
 class Cluster(Broker):
     """Three nodes that are measured together."""
 
@@ -73,7 +81,7 @@ class Cluster(Broker):
 
     def wait_until_back(self, node: Node) -> None:
         """Waits until a node that was started responds."""
-        node.wait_for(lambda: node.ctl("topic", "list") is not None, 0.1)
+        node.wait_for(node.responds, 0.1)
 
     def kill(self) -> None:
         """Kills all nodes."""
@@ -120,10 +128,16 @@ class Cluster(Broker):
 class ChronosCluster(Cluster):
     """Three nodes of ChronosDB."""
 
-    name, node = "ChronosDB", ChronosNode
+    name, side, node = "ChronosDB", "ours", ChronosNode
 
 
 class KafkaCluster(Cluster):
     """Three nodes of Apache Kafka 4.3.1."""
 
-    name, node = "Kafka", KafkaNode
+    name, side, node = "Kafka", "peer", KafkaNode
+
+
+class NatsCluster(Cluster):
+    """Three nodes of NATS."""
+
+    name, side, node = "NATS", "nats", NatsNode

@@ -82,6 +82,14 @@ ROWS = {
     "cluster_held": ("leader of 10 million held records and message ids killed: first ack and read", "s", 1, LOW, Own(2)),
     "cluster_copy": ("a node returns and lacks 1 GB: in sync", "s", 1, LOW, Own(15)),
 }
+for prefix, nodes in (("queue1", "1 node"), ("queue3", "3 nodes")):
+    for batch in (500, 10):
+        ROWS[f"{prefix}_{batch}_rate"] = (f"{nodes}: accepted records, {batch} at once", "1/s", 1, HIGH, 2)
+        ROWS[f"{prefix}_{batch}_cpu"] = ("CPU per million of them", "s", 1e6, LOW, 1 / 3)
+    ROWS[f"{prefix}_late_p50"] = (f"{nodes}: lateness of 200 retries a second, p50", "ms", 1e-3, LOW, None)
+    ROWS[f"{prefix}_late_p99"] = ("their p99", "ms", 1e-3, LOW, Own(5))
+    ROWS[f"{prefix}_waiting_rss"] = (f"{nodes}: memory for a million parked records", "MB", 1e-6, LOW, Own(100))
+    ROWS[f"{prefix}_waiting_cpu"] = ("CPU of a delivery then, beside that with a tenth", "times", 1, LOW, Own(1))
 
 
 def figure(number):
@@ -138,7 +146,7 @@ def table(lines):
                 counts[line["side"]] += line["run"]["samples"]
         elif "failed" in line:
             failed[(line["session"], line["side"])] = failed.get((line["session"], line["side"]), 0) + 1
-    cells = [["measure", "unit", "ChronosDB", "Kafka 4.3.1", "ratio", "reach"]]
+    cells = [["measure", "unit", "ChronosDB", "Kafka 4.3.1", "ratio", "reach", "NATS"]]
     for row, (label, unit, _, better, goal) in ROWS.items():
         if row in values:
             ours, peer = (values[row].get(side, {}) for side in ("ours", "peer"))
@@ -146,7 +154,9 @@ def table(lines):
             if row in samples:
                 label += f" (N = {samples[row]['ours']} and {samples[row]['peer']})"
             cells.append([label, unit, spread(list(ours.values())), spread(list(peer.values())),
-                          spread(found), reach(found, better, goal, list(ours.values()))])
+                          spread(found), reach(found, better, goal, list(ours.values())), spread(list(values[row].get("nats", {}).values()))])
+    if not any("nats" in sides for sides in values.values()):
+        cells = [row[:-1] for row in cells]
     widths = [max(len(row[i]) for row in cells) for i in range(len(cells[0]))]
     out = ["| " + " | ".join(c.ljust(w) for c, w in zip(row, widths)) + " |" for row in cells]
     out.insert(1, "|" + "|".join("-" * (w + 2) for w in widths) + "|")

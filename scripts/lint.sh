@@ -14,7 +14,7 @@ if [ "${1:-}" != clients ]; then
   exit
 fi
 
-if [ -e "$cache/go/.done" ]; then go -C compat-tests/suites/go vet ./...; fi
+if [ -e "$cache/go/.done" ]; then go -C compat-tests/suites/go vet ./...; go -C bench/workers vet ./...; fi
 classes=$(mktemp -d); trap 'rm -rf "$classes"' EXIT
 for project in suites/java streams; do
   libraries=$cache/${project##*/}

@@ -6,7 +6,10 @@ use coordinators::group::Groups;
 use metadata::ProducerIds;
 use parking_lot::Mutex;
 use security::{Session, acl::Operation};
-use settings::{LiveConfig, share_groups::ShareGroupConfig};
+use settings::{
+    LiveConfig,
+    share_groups::{ShareConfig, ShareGroupConfig},
+};
 use storage::units::TimestampMs;
 use telemetry::Metrics;
 use tokio_util::sync::CancellationToken;
@@ -52,5 +55,24 @@ impl DeliveryContext {
             .groups
             .share
             .of_group(self.store.metadata.image().group_configs.get(group))
+    }
+}
+
+/// The settings of one group, with the version of the metadata and the node's settings from which they were parsed.
+#[derive(Debug, Default)]
+pub(crate) struct CachedConfig(Mutex<Option<((u64, ShareConfig), ShareGroupConfig)>>);
+
+impl CachedConfig {
+    /// Returns the current settings.
+    pub(crate) fn get(&self, context: &DeliveryContext, group: &str) -> ShareGroupConfig {
+        let source = (
+            context.store.metadata.image().version,
+            context.config.get().groups.share,
+        );
+        let mut cached = self.0.lock();
+        cached.take_if(|(known, _)| *known != source);
+        cached
+            .get_or_insert_with(|| (source, context.config_of(group)))
+            .1
     }
 }

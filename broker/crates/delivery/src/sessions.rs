@@ -22,6 +22,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     acknowledgement,
+    context::CachedConfig,
     partitions::SharePartitions,
     share_partition::{Fetched, PendingCommit, SharePartition},
     window::{Budget, Holder, not_acquired},
@@ -44,6 +45,7 @@ pub struct Session {
     /// Cancelled when the session is closed or replaced, or has lost its connection.
     pub ended: CancellationToken,
     key: MemberKey,
+    config: CachedConfig,
     /// The user, or without a login the address.
     client: String,
     holder: Holder,
@@ -105,6 +107,7 @@ impl Sessions {
         let session = Arc::new(Session {
             ended: connection.child_token(),
             key: key.clone(),
+            config: CachedConfig::default(),
             client,
             holder: holder
                 .unwrap_or_else(|| Holder::of_session(self.next_holder.fetch_add(1, Relaxed))),
@@ -176,7 +179,7 @@ fn key_of(request: &ShareRequest) -> MemberKey {
 impl Session {
     /// Returns the current settings of the group.
     pub fn config(&self) -> ShareGroupConfig {
-        self.partitions.context.config_of(&self.key.0)
+        self.config.get(&self.partitions.context, &self.key.0)
     }
 
     /// Adds and removes the partitions that a ShareFetch request names. Returns all of them.

@@ -27,7 +27,7 @@ use tokio::{
 
 use crate::{
     acknowledgement::Ack,
-    context::DeliveryContext,
+    context::{CachedConfig, DeliveryContext},
     reader::Reader,
     window::{Budget, Holder, Rules, Window},
 };
@@ -95,6 +95,7 @@ impl PendingCommit {
 pub(crate) struct SharePartition {
     pub(crate) context: Arc<DeliveryContext>,
     pub(crate) group: Arc<str>,
+    config: CachedConfig,
     pub(crate) topic: Arc<str>,
     pub(crate) key: PartitionKey,
     pub(crate) epoch: LeaderEpoch,
@@ -105,9 +106,9 @@ pub(crate) struct SharePartition {
     /// `None` before the load and after the end.
     pub(crate) window: Mutex<Option<Window>>,
     /// Delays a planned change of the leader. It changes under the lock of the window.
-pub(crate) permit: Mutex<Option<WorkPermit>>,
-/// Wakes the writer.
-pub(crate) changed: Notify,
+    pub(crate) permit: Mutex<Option<WorkPermit>>,
+    /// Wakes the writer.
+    pub(crate) changed: Notify,
     pub(crate) stored: watch::Sender<Stored>,
 }
 
@@ -121,11 +122,13 @@ impl SharePartition {
             context,
             topic: Arc::clone(&source.topic),
             group,
+            config: CachedConfig::default(),
             key: source.key,
             epoch: source.leader_epoch(),
             source: Arc::downgrade(source),
             created: Instant::now(),
-            window: Mutex::default(), permit: Mutex::default(),
+            window: Mutex::default(),
+            permit: Mutex::default(),
             changed: Notify::new(),
             stored: watch::Sender::default(),
         }
@@ -143,7 +146,7 @@ impl SharePartition {
 
     /// Returns the current settings of the group.
     pub(crate) fn config(&self) -> ShareGroupConfig {
-        self.context.config_of(&self.group)
+        self.config.get(&self.context, &self.group)
     }
 
     /// Returns the commit of a version of the window.
@@ -181,7 +184,9 @@ impl SharePartition {
             self.stored.send_modify(|_| {});
         }
         let result = work(window, &rules);
-if !window.has_locks() && !window.has_changes() { *self.permit.lock() = None; }
+        if !window.has_locks() && !window.has_changes() {
+            *self.permit.lock() = None;
+        }
         if window.has_changes() || window.next_deadline(&rules) < deadline {
             self.changed.notify_one();
         }
@@ -240,7 +245,11 @@ if !window.has_locks() && !window.has_changes() { *self.permit.lock() = None; }
         let source = self.source().ok_or(Kafka::NotLeaderOrFollower)?;
         let mut reader = Reader::new(&source, &config);
         let (mut acquired, news) = (Acquired::default(), self.news(&reader));
-        if self.stored.borrow().version >= version && let Some(permit) = source.work_permit() { let read = self.with_window(config, |window, rules| { *self.permit.lock() = Some(permit);
+        if self.stored.borrow().version >= version
+            && let Some(permit) = source.work_permit()
+        {
+            let read = self.with_window(config, |window, rules| {
+                *self.permit.lock() = Some(permit);
                 acquired.fill(window, &mut reader, holder, budget, rules)
             });
             if acquired.ranges.is_empty() {

@@ -222,6 +222,15 @@ impl BatchHeader {
         (self.attributes & ATTR_DELETE_HORIZON != 0).then_some(self.base_timestamp)
     }
 
+    /// Returns the timestamp of the record with this delta, in milliseconds.
+    pub fn timestamp_of(&self, delta: i64) -> i64 {
+        if self.log_append_time() {
+            self.max_timestamp
+        } else {
+            self.base_timestamp.saturating_add(delta)
+        }
+    }
+
     /// Whether the timestamps are append times.
     pub fn log_append_time(&self) -> bool {
         self.attributes & ATTR_LOG_APPEND_TIME != 0

@@ -33,11 +33,7 @@ pub fn first_record_at_or_after(
     let plain = plain(batch)?;
     let mut found = None;
     let walked = walk::outlines(&plain, header.records_count, |record| {
-        let at = if header.log_append_time() {
-            header.max_timestamp
-        } else {
-            header.base_timestamp.saturating_add(record.timestamp_delta)
-        };
+        let at = header.timestamp_of(record.timestamp_delta);
         let offset = header.base_offset + i64::from(record.offset_delta);
         if offset >= from && at >= timestamp {
             found = Some((offset, at));

@@ -14,7 +14,9 @@ use storage::{
 };
 use tracing::error;
 
-/// Bytes that are read at once.
+/// The bytes of the first read. A retry or a small fetch needs only one batch.
+const FIRST_READ_BYTES: usize = 4 << 10;
+/// The bytes of each further read.
 const READ_BYTES: usize = 64 << 10;
 /// A fetch stops after so many bytes of a partition, for example in a long transaction that was aborted.
 const TOTAL_BYTES_MAX: usize = 8 << 20;
@@ -38,6 +40,7 @@ pub(crate) struct Reader<'a> {
     buffer: Bytes,
     /// The transactions in the buffer whose records the group does not get.
     aborted: Vec<AbortedTransaction>,
+    read_bytes: usize,
     bytes_left: usize,
 }
 
@@ -63,6 +66,7 @@ impl<'a> Reader<'a> {
             offsets: partition.offsets(),
             buffer: Bytes::new(),
             aborted: Vec::new(),
+            read_bytes: FIRST_READ_BYTES,
             bytes_left: usize::MAX,
         }
     }
@@ -151,7 +155,8 @@ impl<'a> Reader<'a> {
 
     fn fill(&mut self, from: i64) -> Result<(), ReadError> {
         let log = self.partition.log();
-        let read = log.read(Offset(from), READ_BYTES, self.upto, true)?;
+        let read = log.read(Offset(from), self.read_bytes, self.upto, true)?;
+        self.read_bytes = READ_BYTES;
         if self.upto == ReadUpTo::Stable {
             self.aborted = log.aborted_transactions(Offset(from), read.end);
         }
@@ -179,11 +184,7 @@ impl<'a> Reader<'a> {
             if header.last_offset() < from {
                 continue;
             }
-            let is_aborted = header.is_transactional()
-                && self.aborted.iter().any(|aborted| {
-                    aborted.producer_id == header.producer_id
-                        && (aborted.first_offset.0..aborted.marker.0).contains(&header.base_offset)
-                });
+            let is_aborted = self.aborted.iter().any(|aborted| aborted.contains(&header));
             let records = if header.is_control() || is_aborted {
                 Vec::new()
             } else {

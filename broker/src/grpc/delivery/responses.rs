@@ -142,11 +142,7 @@ impl LockedBatch {
             key: String::from_utf8_lossy(header.name).into_owned(),
             value: shared(header.value),
         });
-        let time = if header.log_append_time() {
-            header.max_timestamp
-        } else {
-            header.base_timestamp.saturating_add(record.timestamp_delta)
-        };
+        let time = header.timestamp_of(record.timestamp_delta);
         pb::Delivery {
             token: token.to_string(),
             partition: token.partition,

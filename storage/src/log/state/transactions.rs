@@ -57,6 +57,15 @@ pub struct AbortedTransaction {
     pub last_stable: Offset,
 }
 
+impl AbortedTransaction {
+    /// Returns whether a batch has records of this transaction.
+    pub fn contains(&self, batch: &BatchHeader) -> bool {
+        batch.is_transactional()
+            && batch.producer_id == self.producer_id
+            && (self.first_offset.0..self.marker.0).contains(&batch.base_offset)
+    }
+}
+
 impl From<EndedTransaction> for AbortedTransaction {
     fn from(ended: EndedTransaction) -> Self {
         Self {

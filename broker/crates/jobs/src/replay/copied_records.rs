@@ -10,7 +10,7 @@ use storage::{
 
 use super::{
     RESPONSE_BYTES_MAX, Replay, Stop, Wanted,
-    cursor::{self, Cursor},
+    cursor::Cursor,
     encoding::{self, Fields},
     error::ReplayError,
     memory::Share,
@@ -247,7 +247,7 @@ impl Batch {
             let record = RecordRef::read(&rest).map_err(|_| damaged())?;
             let len = record.encoded.len();
             let offset = Offset(header.base_offset + i64::from(record.offset_delta));
-            let timestamp = cursor::timestamp(&header, record.timestamp_delta);
+            let timestamp = header.timestamp_of(record.timestamp_delta);
             if self.span.has(offset) && wanted.is_in_time(timestamp) {
                 if !response.has_space_for(len) {
                     self.open = Some((rest, left));

@@ -334,7 +334,7 @@ impl Cursor {
                 offset: header.base_offset,
             })?;
             let offset = Offset(header.base_offset + i64::from(record.offset_delta));
-            let timestamp = timestamp(header, record.timestamp_delta);
+            let timestamp = header.timestamp_of(record.timestamp_delta);
             let is_in_span = offset >= self.next && self.end.is_none_or(|end| offset < end);
             if is_in_span && plan.wanted.fits(timestamp, &record) {
                 self.ready.push_back(Replayed {
@@ -356,13 +356,11 @@ impl Cursor {
 }
 
 /// Returns the memory that decoding these records takes. Tiny records and headers take many times their size.
-fn decoded_bytes(mut plain: &[u8]) -> usize {
-    let mut bytes = 0;
-    while let Ok(record) = RecordRef::read(plain) {
-        bytes += size_of::<Replayed>() + record.headers().count() * size_of::<Header>();
-        plain = plain.get(record.encoded.len()..).unwrap_or_default();
-    }
-    bytes
+fn decoded_bytes(plain: &[u8]) -> usize {
+    let records = RecordRef::all(plain).map_while(Result::ok);
+    records
+        .map(|record| size_of::<Replayed>() + record.headers().count() * size_of::<Header>())
+        .sum()
 }
 
 /// Returns whether the header of a batch shows that it has no records for the replay: it is a transaction marker, was
@@ -372,21 +370,8 @@ pub(super) fn is_excluded(
     aborted: &[AbortedTransaction],
     plan: &Plan,
 ) -> bool {
-    let is_aborted = header.is_transactional()
-        && aborted.iter().any(|transaction| {
-            let offsets = transaction.first_offset.0..transaction.marker.0;
-            transaction.producer_id == header.producer_id && offsets.contains(&header.base_offset)
-        });
+    let is_aborted = aborted.iter().any(|aborted| aborted.contains(header));
     let start_ms = plan.wanted.start_ms;
     let is_before = start_ms.is_some_and(|start| header.max_timestamp < start);
     header.is_control() || is_aborted || is_before
-}
-
-/// Returns the timestamp of a record in a batch, in milliseconds.
-pub(super) fn timestamp(header: &BatchHeader, delta: i64) -> i64 {
-    if header.log_append_time() {
-        header.max_timestamp
-    } else {
-        header.base_timestamp.saturating_add(delta)
-    }
 }

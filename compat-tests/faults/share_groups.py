@@ -10,6 +10,7 @@ import threading
 import time
 from collections import defaultdict
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from common import NewTopic, TopicPartition, producer, send_all, wait_until
@@ -81,6 +82,28 @@ def kills_keep_accepts_and_counts_and_forget_unfinished_tries(cluster: Cluster, 
         for node in victims:
             node.wait_ready()
         assert worker.take() == {0: 2, 2: 1}
+
+
+def a_leader_that_stops_or_is_drained_waits_for_acknowledgements(cluster: Cluster, name: str) -> None:
+    worker = begin(cluster, name)
+    produce(worker, 5000)
+
+    def work_during(change: Callable[[], object]) -> None:
+        """Has a record at all times, until the leader hands out no more."""
+        held = worker.take(1)
+        with ThreadPoolExecutor() as pool:
+            changed = pool.submit(change)
+            while held:
+                done, held = held, worker.fetch(1, wait_ms=0)
+                worker.acknowledge(dict.fromkeys(done, ACCEPT))
+            changed.result()
+
+    old = cluster.leader(name)
+    work_during(lambda: old.ctl("cluster", "drain", str(old.number)).check_returncode())
+    old.ctl("cluster", "drain", str(old.number), "--undo").check_returncode()
+    wait_until("the first leader is back", lambda: cluster.leader(name) is old, WAIT_S)
+    work_during(old.stop)
+    old.start()
 
 
 def locks_survive_a_shard_that_hangs(cluster: Cluster, name: str) -> None:
@@ -212,6 +235,7 @@ CASES = [
     a_reset_reaches_the_leader_and_deleted_records_are_skipped,
     a_topic_that_is_created_again_begins_anew,
     kills_keep_accepts_and_counts_and_forget_unfinished_tries,
+    a_leader_that_stops_or_is_drained_waits_for_acknowledgements,
     locks_survive_a_shard_that_hangs,
     a_leader_that_is_cut_off_hands_out_nothing,
     a_lock_begins_when_a_late_follower_has_confirmed_the_fetch,

@@ -90,9 +90,9 @@ class Worker:
             raise Refused(errors[0])
         return results
 
-    def fetch(self, count: int = 100) -> dict[int, int]:
+    def fetch(self, count: int = 100, wait_ms: int = 300) -> dict[int, int]:
         """Returns the offsets of the acquired records, with their delivery counts."""
-        results = self.send("ShareFetch", {}, MaxWaitMs=300, MaxRecords=count, BatchSize=count, ShareAcquireMode=1)
+        results = self.send("ShareFetch", {}, MaxWaitMs=wait_ms, MaxRecords=count, BatchSize=count, ShareAcquireMode=1)
         return {offset: r["DeliveryCount"] for result in results for r in result["AcquiredRecords"] for offset in range(r["FirstOffset"], r["LastOffset"] + 1)}
 
     def try_fetch(self, count: int = 100) -> dict[int, int]:

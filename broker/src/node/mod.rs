@@ -209,7 +209,9 @@ impl Node {
     /// Stops the node: first the listeners, then the logs are closed.
     pub async fn stop(mut self) {
         info!("stopping");
-let _paused = partition::wait_for_workers(self.registry.online(), Instant::now() + WORKERS_TIMEOUT).await;
+        let _paused =
+            partition::wait_for_workers(self.registry.online(), Instant::now() + WORKERS_TIMEOUT)
+                .await;
         if let Some(member) = &self.member {
             member.hand_over().await;
         }

@@ -121,7 +121,8 @@ impl SharePartitions {
             Some(Err(code)) => code,
             None => Kafka::NotLeaderOrFollower,
         };
-        *blocking::lock_in_place(&share.window) = None; *share.permit.lock() = None;
+        *blocking::lock_in_place(&share.window) = None;
+        *share.permit.lock() = None;
         share
             .stored
             .send_modify(|stored| stored.ended = Some(ended));

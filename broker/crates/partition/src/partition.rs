@@ -65,8 +65,8 @@ pub struct Partition {
     /// Held records are not copied forward before this time, in milliseconds.
     pub(super) copy_again_at: AtomicI64,
     pub(super) dedup: Dedup,
-/// Its read guards are the permits of share groups.
-pub(super) work: Arc<tokio::sync::RwLock<()>>,
+    /// Its read guards are the permits of share groups.
+    pub(super) work: Arc<tokio::sync::RwLock<()>>,
 }
 
 impl Partition {
@@ -91,7 +91,8 @@ impl Partition {
             needed_bytes: AtomicU64::new(0),
             produced_at: AtomicI64::new(i64::MIN),
             copy_again_at: AtomicI64::new(0),
-            dedup: Dedup::new(ids), work: Arc::default(),
+            dedup: Dedup::new(ids),
+            work: Arc::default(),
         }
     }
 

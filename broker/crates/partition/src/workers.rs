@@ -23,7 +23,12 @@ impl Partition {
 }
 
 /// Refuses new permits, and waits until all are returned, or until `deadline`. Partitions without permits refuse them until the result is dropped.
-pub async fn wait_for_workers(partitions: Vec<Arc<Partition>>, deadline: Instant) -> Vec<OwnedRwLockWriteGuard<()>> {
-    let waits = partitions.into_iter().map(|partition| timeout_at(deadline, Arc::clone(&partition.work).write_owned()));
+pub async fn wait_for_workers(
+    partitions: Vec<Arc<Partition>>,
+    deadline: Instant,
+) -> Vec<OwnedRwLockWriteGuard<()>> {
+    let waits = partitions
+        .into_iter()
+        .map(|partition| timeout_at(deadline, Arc::clone(&partition.work).write_owned()));
     join_all(waits).await.into_iter().flatten().collect()
 }

@@ -1,6 +1,9 @@
 //! Finishes the appends of a leader before a planned change, so that no record is lost or sent twice.
 
-use std::{sync::{Arc, atomic::Ordering::SeqCst}, time::Duration};
+use std::{
+    sync::{Arc, atomic::Ordering::SeqCst},
+    time::Duration,
+};
 
 use metadata::Image;
 use partition::{OffsetAndEpoch, wait_for_workers};
@@ -18,19 +21,28 @@ impl ReplicaManager {
         self: &Arc<Self>,
         epochs: Vec<LeaderEpochOf>,
     ) -> Result<Vec<LeaderEpochOf>, String> {
-        self.drain_after(self.timeouts.drain() / 2, epochs).await }
+        self.drain_after(self.timeouts.drain() / 2, epochs).await
+    }
 
-async fn drain_after(self: &Arc<Self>, workers_timeout: Duration, epochs: Vec<LeaderEpochOf>) -> Result<Vec<LeaderEpochOf>, String> {
-if self.is_drained.load(SeqCst) {
+    async fn drain_after(
+        self: &Arc<Self>,
+        workers_timeout: Duration,
+        epochs: Vec<LeaderEpochOf>,
+    ) -> Result<Vec<LeaderEpochOf>, String> {
+        if self.is_drained.load(SeqCst) {
             return Ok(Vec::new());
         }
         let deadline = Instant::now() + self.timeouts.drain();
         // It waits for appends that are under way, and so for the disk. The caller's task must not.
         let replicas = Arc::clone(self);
         let mut task = tokio::spawn(async move {
-let led = epochs.iter().filter_map(|of| Some(Arc::clone(&replicas.led_up_to(of)?.partition))).collect();
-let _paused = wait_for_workers(led, Instant::now() + workers_timeout).await;
-replicas.commit_all(&epochs, deadline).await });
+            let led = epochs
+                .iter()
+                .filter_map(|of| Some(Arc::clone(&replicas.led_up_to(of)?.partition)))
+                .collect();
+            let _paused = wait_for_workers(led, Instant::now() + workers_timeout).await;
+            replicas.commit_all(&epochs, deadline).await
+        });
         let drained = timeout_at(deadline + self.timeouts.round_trip_max() / 2, &mut task).await;
         task.abort();
         match drained {
@@ -44,7 +56,8 @@ replicas.commit_all(&epochs, deadline).await });
         self: &Arc<Self>,
         epochs: Vec<LeaderEpochOf>,
     ) -> Result<Vec<LeaderEpochOf>, String> {
-        let drained = self.drain_after(Duration::ZERO, epochs).await; self.is_drained.store(true, SeqCst);
+        let drained = self.drain_after(Duration::ZERO, epochs).await;
+        self.is_drained.store(true, SeqCst);
         drained
     }
 
@@ -89,12 +102,13 @@ replicas.commit_all(&epochs, deadline).await });
     }
 
     /// Returns a partition that this node leads in this epoch or in an earlier one.
-fn led_up_to(&self, of: &LeaderEpochOf) -> Option<Arc<LedPartition>> {
-let (topic, index) = (of.topic, of.partition);
-self.led(PartitionKey { topic, index }).filter(|led| led.epoch.0 <= of.epoch)
-}
+    fn led_up_to(&self, of: &LeaderEpochOf) -> Option<Arc<LedPartition>> {
+        let (topic, index) = (of.topic, of.partition);
+        self.led(PartitionKey { topic, index })
+            .filter(|led| led.epoch.0 <= of.epoch)
+    }
 
-/// Refuses records in these epochs and in earlier ones until `stays_at`. Returns for each epoch its partition and log end, if it is in that epoch.
+    /// Refuses records in these epochs and in earlier ones until `stays_at`. Returns for each epoch its partition and log end, if it is in that epoch.
     fn leave(
         &self,
         epochs: &[LeaderEpochOf],
@@ -102,7 +116,7 @@ self.led(PartitionKey { topic, index }).filter(|led| led.epoch.0 <= of.epoch)
     ) -> Vec<Option<(Arc<LedPartition>, OffsetAndEpoch)>> {
         let mut staying = Vec::new();
         let leaving = epochs.iter().map(|of| {
-let led = self.led_up_to(of)?;
+            let led = self.led_up_to(of)?;
             let end = led.leave(stays_at);
             // A partition that has another leader by then must not stay in memory.
             staying.push(Arc::downgrade(&led));

@@ -144,6 +144,16 @@ def a_lock_begins_when_a_late_follower_has_confirmed_the_fetch(cluster: Cluster,
     assert time.monotonic() >= healed_at + 6
 
 
+def a_fetch_that_no_follower_confirms_is_no_try(cluster: Cluster, name: str) -> None:
+    worker, leader = begin(cluster, name, **{"min.insync.replicas": "2"}).configure(record_lock_duration_ms=4000), cluster.leader(name)
+    accept(worker, [0, 1, 2, 3])
+    produce(worker, 1)
+    cluster.cut(*((node.number, leader.number, "replication") for node in cluster.others(leader)))
+    assert not worker.try_fetch()
+    cluster.heal()
+    accept(worker, [4])
+
+
 def the_next_leader_knows_where_the_latest_was(cluster: Cluster, name: str) -> None:
     worker, old = begin(cluster, name).configure(auto_offset_reset="latest"), cluster.leader(name)
     produce(worker, 1)
@@ -239,6 +249,7 @@ CASES = [
     locks_survive_a_shard_that_hangs,
     a_leader_that_is_cut_off_hands_out_nothing,
     a_lock_begins_when_a_late_follower_has_confirmed_the_fetch,
+    a_fetch_that_no_follower_confirms_is_no_try,
     the_next_leader_knows_where_the_latest_was,
     new_records_at_accepted_offsets_arrive_after_an_unclean_election,
 ]

@@ -26,6 +26,8 @@ use crate::Broker;
 const UNKNOWN_PARTITIONS_MAX: usize = 1_000;
 /// If the replicas take longer to confirm the leader, locks begin again: the member has not had that time.
 const SLOW_CONFIRMATION: Duration = Duration::from_millis(100);
+/// How long the replicas may take to confirm the leader. A client that times out closes its connection, which counts as a try.
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(8);
 const BATCH_OPTIMIZED: i8 = 0;
 const RECORD_LIMIT: i8 = 1;
 
@@ -257,17 +259,22 @@ impl Exchange {
     /// Waits until the acquired records may be sent. Another node may lead already, and may have confirmed that they are accepted.
     async fn confirm(&mut self, session: &Session, sources: &[Arc<Partition>]) {
         let began = Instant::now();
+        // A lock that expires during the wait would count as a try.
+        let lock = Duration::from_millis(session.config().lock_ms.unsigned_abs().into());
+        let deadline = began + CONFIRMATION_TIMEOUT.min(lock / 2);
         let requests = sources
             .iter()
-            .map(|source| source.confirmed(source.request_confirmation()));
+            .map(|source| timeout_at(deadline, source.confirmed(source.request_confirmation())));
         let confirmations = join_all(requests).await;
         let was_slow = began.elapsed() > SLOW_CONFIRMATION;
         for (source, confirmed) in sources.iter().zip(confirmations) {
             let result = self.response.partitions.entry(source.key).or_default();
-            result.fetch_error = confirmed.err().map(|_| Kafka::NotLeaderOrFollower);
-            if result.fetch_error.is_some()
+            result.fetch_error =
+                matches!(confirmed, Ok(Err(_))).then_some(Kafka::NotLeaderOrFollower);
+            if !matches!(confirmed, Ok(Ok(())))
                 || (was_slow && !session.restart_locks(source.key, &result.acquired))
             {
+                session.release_unsent(source.key, &result.acquired);
                 (result.records, result.acquired) = Default::default();
             }
             source.metrics.fetched(result.records.len());

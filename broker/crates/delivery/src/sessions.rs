@@ -220,6 +220,17 @@ impl Session {
             .is_some_and(|share| share.restart_locks(self.holder, acquired))
     }
 
+    /// Frees acquired records that are not sent. They lose no try.
+    pub fn release_unsent(&self, key: PartitionKey, acquired: &[(Range<i64>, i16)]) {
+        if let Some(share) = self.partitions.get(&self.key.0, key) {
+            share.with_window(self.config(), |window, rules| {
+                for (offsets, _) in acquired {
+                    window.release(offsets.clone(), self.holder, false, rules);
+                }
+            });
+        }
+    }
+
     /// Returns whether the partitions of the session have so many bytes to fetch.
     pub fn has_bytes(&self, wanted: usize) -> bool {
         let (fetched, config) = (lock_in_place(&self.fetched), self.config());

@@ -339,9 +339,20 @@ impl Window {
 
     /// Takes all locks from a holder. Its tries count only if it `has_failed`.
     pub(crate) fn release_all(&mut self, holder: Holder, has_failed: bool, rules: &Rules) {
+        self.release(ALL, holder, has_failed, rules);
+    }
+
+    /// Takes the locks in `span` from a holder. Its tries count only if it `has_failed`.
+    pub(crate) fn release(
+        &mut self,
+        span: Range<i64>,
+        holder: Holder,
+        has_failed: bool,
+        rules: &Rules,
+    ) {
         let held = self
             .runs
-            .within(ALL)
+            .within(span)
             .filter(|(_, record)| is_held_by(*record, holder));
         for (offsets, record) in held.collect::<Vec<_>>() {
             if has_failed {

@@ -6,12 +6,16 @@
     reason = "a test that cannot continue has failed"
 )]
 
-use std::{net::TcpStream, time::Duration};
+use std::{
+    net::TcpStream,
+    process::{Command, Output},
+    time::Duration,
+};
 
 use anyhow::{Context, ensure};
 use bytes::Bytes;
 use compat_tests::{
-    cluster::Broker,
+    cluster::{Broker, binary},
     ctl,
     tool::eventually,
     wire::{self, Reaction},
@@ -182,4 +186,34 @@ async fn a_dead_letter_is_listed_redriven_and_purged() {
     assert_refused(node, "dlq purge dlq.mailers", "confirm it with --yes");
     rows(node, "dlq purge dlq.mailers --yes");
     assert!(rows(node, "dlq list dlq.mailers").is_empty());
+}
+
+/// Starts a node whose group `mailers` will get these values from `mails`.
+fn node_with_queue(values: &[&str]) -> Broker {
+    let node = Broker::start(&["share.coordinator.state.topic.num.partitions=1"]).unwrap();
+    rows(&node, "group setup mailers --from earliest --backoff 1h");
+    rows(&node, "topic create mails -p 1");
+    for value in values {
+        rows(&node, &format!("produce mails -v {value}"));
+    }
+    node
+}
+
+/// Runs a shell script for up to two records. `env` starts the worker, and can set how it handles signals.
+fn work(node: &Broker, env_options: &[&str], script: &str) -> Output {
+    Command::new("env")
+        .args(env_options)
+        .arg(binary().unwrap().with_file_name("chronosctl"))
+        .args(["--admin", &node.grpc])
+        .args("work mails --group mailers --count 2 -- sh -c".split(' '))
+        .arg(script)
+        .output()
+        .unwrap()
+}
+
+#[test]
+fn the_command_of_a_killed_worker_reads_the_whole_value() {
+    let node = node_with_queue(&[&"x".repeat(100_000)]);
+    let done = work(&node, &[], "kill -KILL $PPID; sleep 0.2; wc -c");
+    assert_eq!(String::from_utf8_lossy(&done.stdout), "100000\n");
 }

@@ -3,10 +3,11 @@
 use std::{
     env,
     ffi::{OsStr, OsString},
-    io,
+    fs::File,
+    io::{self, Seek, Write},
     os::unix::{ffi::OsStrExt, fs::PermissionsExt},
     path::PathBuf,
-    process::{ExitStatus, Stdio},
+    process::ExitStatus,
     sync::Arc,
     time::Duration,
 };
@@ -15,10 +16,10 @@ use anyhow::{Context, ensure};
 use proto::admin::v1 as pb;
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
+    fs::{MemfdFlags, memfd_create},
     process::{Pid, Signal, kill_process_group},
 };
 use tokio::{
-    io::AsyncWriteExt,
     process::{Child, Command},
     time::{Instant, sleep},
 };
@@ -62,6 +63,14 @@ fn is_output_closed() -> bool {
         PollFd::new(&errors, PollFlags::empty()),
     ];
     poll(&mut both, Some(&Timespec::default())).is_ok_and(|closed| closed > 0)
+}
+
+/// Returns a file in memory that holds a value. A pipe would end in the middle of a large value if the worker is killed.
+fn input_file(value: &[u8]) -> io::Result<File> {
+    let mut file = File::from(memfd_create("record", MemfdFlags::CLOEXEC)?);
+    file.write_all(value)?;
+    file.rewind()?;
+    Ok(file)
 }
 
 /// A command. If it is dropped before its end, it is killed with the programs that it has started.
@@ -152,6 +161,8 @@ impl Job {
             .key
             .as_deref()
             .filter(|key| key.len() <= KEY_BYTES_MAX && !key.contains(&0));
+        let input = input_file(delivery.value.as_deref().unwrap_or_default())
+            .context("cannot store the value in memory")?;
         let mut child = Command::new(program)
             .args(arguments)
             .env("RECORD_TOPIC", &self.worker.args.topic)
@@ -160,16 +171,10 @@ impl Job {
             .env("RECORD_TRY", delivery.delivery_count.to_string())
             .env_remove("RECORD_KEY")
             .envs(key.map(|key| ("RECORD_KEY", OsStr::from_bytes(key))))
-            .stdin(Stdio::piped())
+            .stdin(input)
             // Ctrl-C must not reach it.
             .process_group(0)
             .spawn().map(Running)?;
-        if let Some(mut stdin) = child.0.stdin.take() {
-            // The command need not read its input.
-            let _ = stdin
-                .write_all(delivery.value.as_deref().unwrap_or_default())
-                .await;
-        }
         Ok(child.0.wait().await?)
     }
 

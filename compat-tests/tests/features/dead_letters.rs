@@ -217,3 +217,18 @@ fn the_command_of_a_killed_worker_reads_the_whole_value() {
     let done = work(&node, &[], "kill -KILL $PPID; sleep 0.2; wc -c");
     assert_eq!(String::from_utf8_lossy(&done.stdout), "100000\n");
 }
+
+#[test]
+fn sighup_stops_a_worker_after_its_answer_unless_it_is_ignored() {
+    let node = node_with_queue(&["a", "b", "c"]);
+    let script = "kill -HUP $PPID; sleep 0.2; kill -HUP $PPID; sleep 0.2; cat";
+    for (option, values, lag) in [
+        ("--default-signal=HUP", "a", 2),
+        ("--ignore-signal=HUP", "bc", 0),
+    ] {
+        let done = work(&node, &[option], script);
+        assert!(done.status.success(), "{done:?}");
+        assert_eq!(String::from_utf8_lossy(&done.stdout), values);
+        find_row(&node, "group describe mailers", &json!({"lag": lag})).unwrap();
+    }
+}

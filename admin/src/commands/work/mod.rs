@@ -2,12 +2,13 @@
 
 mod job;
 
-use std::{ffi::OsString, process::ExitCode, sync::Arc, time::Duration};
+use std::{ffi::OsString, fs, process::ExitCode, sync::Arc, time::Duration};
 
 use anyhow::bail;
 use clap::{Args, value_parser};
 use proto::admin::v1::{self as pb, delivery_service_client::DeliveryServiceClient};
 use tokio::{
+    signal::unix::{SignalKind, signal},
     sync::{Semaphore, watch},
     task::JoinSet,
     time::sleep,
@@ -80,8 +81,19 @@ pub(super) async fn run(admin: &Endpoint, args: WorkArgs) -> anyhow::Result<Exit
         state: watch::Sender::new(State::Running),
     });
     let (mut signals, mut jobs) = (StopRequests::new(false)?, Jobs::new());
+    let mut hangup = if is_hangup_ignored() {
+        None
+    } else {
+        Some(signal(SignalKind::hangup())?)
+    };
     let second_signal = async {
-        signals.next().await;
+        // SIGHUP never counts as the second signal: a closed terminal can send it twice, and systemd can send it right after SIGTERM.
+        let hung_up = async { hangup.as_mut()?.recv().await };
+        tokio::select! {
+            biased;
+            () = signals.next() => {}
+            Some(()) = hung_up => {}
+        }
         output::warn("stopping after the running commands; a second signal kills them");
         worker.stop();
         signals.next().await;
@@ -92,6 +104,15 @@ pub(super) async fn run(admin: &Endpoint, args: WorkArgs) -> anyhow::Result<Exit
     }
     jobs.shutdown().await;
     bail!("the running commands were killed; their records return when their locks expire")
+}
+
+/// Returns whether the process ignores SIGHUP, as it does under `nohup`.
+fn is_hangup_ignored() -> bool {
+    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    // SIGHUP has the lowest bit.
+    mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok())
+        .is_some_and(|mask| mask & 1 != 0)
 }
 
 impl Worker {

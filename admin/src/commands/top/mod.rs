@@ -27,6 +27,7 @@ use crate::{
     command_config::{Api, Login},
     endpoint::Endpoint,
     grpc::{self, Channel},
+    stop_requests::StopRequests,
     time::span,
     wire,
 };
@@ -64,6 +65,7 @@ pub(super) async fn run(admin: &Endpoint, args: TopArgs) -> anyhow::Result<ExitC
     let mut client = channel.map(ScheduleServiceClient::new);
     let mut before = moment(&http, client.as_mut()).await?;
     let mut since = Instant::now();
+    let mut stop = StopRequests::new(false)?;
     let is_live = stdout().is_terminal();
     if is_live {
         output::bytes(ENTER.as_bytes());
@@ -73,11 +75,15 @@ pub(super) async fn run(admin: &Endpoint, args: TopArgs) -> anyhow::Result<ExitC
         if args.limit.is_some_and(|limit| shown >= limit) {
             break Ok(());
         }
-        tokio::select! {
-            () = tokio::time::sleep(interval) => {}
-            _ = tokio::signal::ctrl_c() => break Ok(()),
-        }
-        let now = match moment(&http, client.as_mut()).await {
+        let next = Box::pin(async {
+            tokio::time::sleep(interval).await;
+            moment(&http, client.as_mut()).await
+        });
+        let now = tokio::select! {
+            now = next => now,
+            () = stop.next() => break Ok(()),
+        };
+        let now = match now {
             Ok(now) => now,
             Err(error) => break Err(error),
         };

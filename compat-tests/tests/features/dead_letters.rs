@@ -232,3 +232,25 @@ fn sighup_stops_a_worker_after_its_answer_unless_it_is_ignored() {
         find_row(&node, "group describe mailers", &json!({"lag": lag})).unwrap();
     }
 }
+
+#[tokio::test]
+async fn top_shows_waiting_records_and_unsent_dead_letters() {
+    let node = node_with_queue(&["1", "65", "0"]);
+    rows(&node, "group setup mailers --dead-letter-topic dlq.mailers");
+    ctl::text(&node, &["topic", "delete", "dlq.mailers"]).unwrap();
+    assert!(work(&node, &[], "exit $(cat)").status.success());
+    let shown = eventually(TIMEOUT, || {
+        let screen = ctl::text(&node, &["top", "-n", "1", "--http", &node.http])?;
+        let words = screen.split_whitespace().collect::<Vec<_>>().join(" ");
+        // The row ends with the date of the next try.
+        for text in [
+            "mailers 3 1 1 20",
+            "mails-0, offset 0, failed tries 1",
+            "dlq.mailers does not exist",
+        ] {
+            ensure!(words.contains(text), "{text}: {screen}");
+        }
+        Ok(())
+    });
+    shown.await.unwrap();
+}

@@ -2,6 +2,7 @@
 
 mod metrics;
 mod screen;
+mod share;
 
 use std::{
     io::{ErrorKind, IsTerminal, stdout},
@@ -21,6 +22,7 @@ use tokio::{
 use self::{
     metrics::Page,
     screen::{Moment, draw},
+    share::ShareGroups,
 };
 use crate::{
     address::{self, HTTP_PORT},
@@ -60,10 +62,9 @@ pub(super) async fn run(admin: &Endpoint, args: TopArgs) -> anyhow::Result<ExitC
         None => address::with_port(admin.address(), HTTP_PORT),
     };
     let http = admin.with_api(Api::Http, &http);
-    // Without the admin API, the view has everything except due times.
+    // Without the admin API, the view has everything except due times and the table of share groups.
     let channel = grpc::connect(admin, Some(TIMEOUT)).await.ok();
-    let mut client = channel.map(ScheduleServiceClient::new);
-    let mut before = moment(&http, client.as_mut()).await?;
+    let mut before = moment(&http, channel.as_ref()).await?;
     let mut since = Instant::now();
     let mut stop = StopRequests::new(false)?;
     let is_live = stdout().is_terminal();
@@ -77,7 +78,7 @@ pub(super) async fn run(admin: &Endpoint, args: TopArgs) -> anyhow::Result<ExitC
         }
         let next = Box::pin(async {
             tokio::time::sleep(interval).await;
-            moment(&http, client.as_mut()).await
+            moment(&http, channel.as_ref()).await
         });
         let now = tokio::select! {
             now = next => now,
@@ -99,24 +100,33 @@ pub(super) async fn run(admin: &Endpoint, args: TopArgs) -> anyhow::Result<ExitC
     ended.map(|()| ExitCode::SUCCESS)
 }
 
-async fn moment(
-    http: &Endpoint,
-    client: Option<&mut ScheduleServiceClient<Channel>>,
-) -> anyhow::Result<Moment> {
+async fn moment(http: &Endpoint, channel: Option<&Channel>) -> anyhow::Result<Moment> {
+    // A delay after reading the metrics would distort the rates.
+    let share = match channel {
+        None => ShareGroups::default(),
+        Some(channel) => share::read(channel.clone()).await,
+    };
     let page = timeout(TIMEOUT, get(http, "/metrics")).await;
     let page = page.with_context(|| format!("no metrics from {http} within {TIMEOUT:?}"))??;
     let page = Page::read(&page);
-    let stats = match client {
+    let stats = match channel {
         None => None,
-        Some(client) => {
+        Some(channel) => {
+            let mut client = ScheduleServiceClient::new(channel.clone());
             let stats = client.get_schedule_stats(pb::GetScheduleStatsRequest::default());
             stats.await.ok().map(tonic::Response::into_inner)
         }
     };
     let groups = page.by("chronos_group_lag_offsets", "group", None);
     let mut lags: Vec<(String, f64)> = groups.into_iter().filter(|(_, lag)| *lag > 0.0).collect();
+    lags.retain(|(id, _)| share.groups.iter().all(|group| group.id != *id));
     lags.sort_by(|a, b| b.1.total_cmp(&a.1));
-    Ok(Moment { page, stats, lags })
+    Ok(Moment {
+        page,
+        stats,
+        lags,
+        share,
+    })
 }
 
 /// Fetches a page over HTTP. Supports only as much of HTTP/1.1 as the node uses.

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use proto::admin::v1 as pb;
 
-use super::metrics::Page;
+use super::{metrics::Page, share::ShareGroups};
 use crate::time::{millis, spoken};
 
 const TOPICS: usize = 12;
@@ -19,6 +19,7 @@ pub(super) struct Moment {
     pub(super) stats: Option<pb::GetScheduleStatsResponse>,
     /// Groups with lag: the group and its lag in offsets.
     pub(super) lags: Vec<(String, f64)>,
+    pub(super) share: ShareGroups,
 }
 
 /// Draws the screen from two states of a node, which are `seconds` apart.
@@ -64,6 +65,7 @@ pub(super) fn draw(address: &str, now: &Moment, before: &Moment, seconds: f64) -
     topics(&mut out, page, old, seconds);
     due(&mut out, now);
     lags(&mut out, now);
+    share_groups(&mut out, &now.share);
     out
 }
 
@@ -168,6 +170,44 @@ fn lags(out: &mut String, now: &Moment) {
     }
 }
 
+fn share_groups(out: &mut String, share: &ShareGroups) {
+    if !share.groups.is_empty() {
+        let _ = writeln!(
+            out,
+            "\n{:<28} {:>12} {:>10} {:>20}  next try",
+            "SHARE GROUP (all nodes)", "lag", "waiting", "unsent dead letters"
+        );
+    }
+    for group in share.groups.iter().take(GROUPS) {
+        let next_try = group.next_try_ms.map(output::local_time);
+        let _ = writeln!(
+            out,
+            "{:<28} {:>12} {:>10} {:>20}  {}",
+            cut(&output::escape::line(&group.id), 28),
+            group.lag,
+            group.waiting,
+            group.unsent,
+            next_try.as_deref().unwrap_or("-"),
+        );
+        if let Some((at, tries)) = &group.oldest {
+            let _ = writeln!(
+                out,
+                "  oldest unfinished record: {}-{}, offset {}, failed tries {tries}",
+                at.topic, at.partition, at.committed_offset
+            );
+        }
+        if let Some(problem) = &group.problem {
+            let _ = writeln!(out, "  {}", output::escape::line(problem));
+        }
+    }
+    if share.is_incomplete || share.groups.len() > GROUPS {
+        let _ = writeln!(
+            out,
+            "(share groups may be missing; see chronosctl group list)"
+        );
+    }
+}
+
 fn cut(text: &str, most: usize) -> String {
     if text.chars().count() <= most {
         return text.to_owned();
@@ -230,6 +270,7 @@ mod tests {
                 ..pb::GetScheduleStatsResponse::default()
             }),
             lags: vec![("billing orders".to_owned(), 12_345.0)],
+            share: ShareGroups::default(),
         };
         let shown = draw("here", &moment(50_000, 40), &moment(10_000, 20), 2.0);
         for text in [

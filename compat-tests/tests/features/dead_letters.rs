@@ -164,6 +164,7 @@ async fn a_dead_letter_is_listed_redriven_and_purged() {
     );
     assert!(rows(node, "dlq list dlq.mailers --group other").is_empty());
     assert_refused(node, "dlq redrive dlq.mailers 0:0 0:9", "no record at 0:9");
+    assert_refused(node, "dlq redrive dlq.mailers 0:0 -g x", "no dead letter");
     check("dlq redrive dlq.mailers 0:0 0:0", json!({"redriven": 1}));
     check("dlq redrive dlq.mailers 0:0", json!({"unfinished": 1}));
     assert_eq!(worker.take(REJECT).await, 1);

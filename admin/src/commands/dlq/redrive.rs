@@ -77,7 +77,10 @@ pub(super) async fn run(
     }
     done.and_then(|()| counts.check())?;
     if counts.redriven + counts.unfinished == 0 {
-        output::warn("no dead letter matches; chronosctl dlq list shows them with their groups");
+        let problem = "no dead letter matches; chronosctl dlq list shows them with their groups";
+        // With `--all`, an empty topic is not a failure.
+        ensure!(args.all, "{problem}");
+        output::warn(problem);
     }
     Ok(())
 }

@@ -187,6 +187,7 @@ fn tip(command: &clap::Command, unknown: &str) -> Option<&'static str> {
         ("add", "--password") => return Some(PASSWORD_TIP),
         // `acl add` has this option, and `user add` has not.
         ("add", _) if !has("user") && !unknown.starts_with('-') => return Some(PASSWORD_TIP),
+        (_, "--json") => return Some("write -o json"),
         ("consume", "--offset") => return Some("--from takes an offset"),
         ("consume", "-g" | "--group") => {
             return Some("this command reads without a group; kcat -G joins one");
@@ -343,6 +344,7 @@ mod tests {
             ("produce orders hello", "tip: give the value with -v"),
             ("topic alter t --partitions 2", "tip: chronosctl topic grow"),
             ("topic grow t --partitions 2", "without --partitions"),
+            ("dlq list t --json", "tip: write -o json"),
             ("consume t --group g", "kcat -G"),
             ("topic create t --partition 2", "exists: '--partitions'"),
         ] {

@@ -150,6 +150,7 @@ pub fn to_error(status: Status) -> anyhow::Error {
     match details.error_info() {
         Some(info) => anyhow::anyhow!("{message} ({:?}, {})", status.code(), info.reason),
         None if status.source().is_some() => {
+            let message = message.trim_end_matches("; is the node running?");
             anyhow::anyhow!("lost the connection to the node ({message}); is the node running?")
         }
         None if message.is_empty() => anyhow::anyhow!("the node answered {:?}", status.code()),

@@ -1,4 +1,4 @@
-"""Workers of a share group with a back-off. Each record is accepted, or becomes one dead letter. Locks and confirmed acknowledgements are kept."""
+"""Kafka and gRPC workers of a share group with a back-off. Each record is accepted, or becomes one dead letter. Locks and confirmed acknowledgements are kept."""
 
 from __future__ import annotations
 
@@ -10,14 +10,18 @@ from collections import Counter, defaultdict
 from dataclasses import dataclass
 
 from common import create_topic, header, now_ms, read_all
-from probes import Closed, Silent
+from delivery_stream import Delivery, answer, subscribe
+from probes import KAFKA_PORT, Closed, Connection, Silent
 from share_worker import ACCEPT, REJECT, RELEASE, TARGET, TARGET_ENABLE, WAIT_S, Refused, Worker, backoff
 
 from ..load import Load, show
 
-WORKERS = 2
+WORKERS, GRPC_WORKERS = 2, 2
+# The checks know only that a record was locked after its stream began, so streams are short.
+CREDITS, STREAM_DELIVERIES, STREAM_MS = 4, 10, 5_000
+CALL_TIMEOUT_S = 2
 TRIES = 10
-BACKOFF_MS, LOCK_MS = 500, 30_000
+BACKOFF_MS, LOCK_MS = 500, 15_000
 DEAD_LETTERS = "dlq.share-groups"
 
 
@@ -28,12 +32,13 @@ class Try:
     count: int
     requested_at: int
     received_at: int
-    # The worker still had its connection at this time, and had not acknowledged the record.
+    # The worker had not acknowledged the record at this time. A Kafka worker still had its connection.
     ended_at: int
     # None if the epoch is unknown, or has changed during the try.
     leader_epoch: int | None
     ack: int | None
     confirmed_at: float
+    is_grpc: bool = False
 
 
 def usual_ack(offset: int) -> int:
@@ -41,12 +46,26 @@ def usual_ack(offset: int) -> int:
     return random.Random(offset).choices([ACCEPT, REJECT, RELEASE], [88, 10, 2])[0]
 
 
+def ask_epoch(connection: Connection, name: str) -> int | None:
+    """Returns the leader epoch that a node knows."""
+    [topic] = connection.ask("Metadata", 7, {"Topics": [{"Name": name}]})["Topics"]
+    return next((p["LeaderEpoch"] for p in topic["Partitions"] if not p["ErrorCode"]), None)
+
+
+def agreed_epoch(connections: list[Connection], name: str) -> int | None:
+    """Returns the leader epoch if all nodes know the same one. A stream does not say which node has locked a record."""
+    try:
+        epochs = {ask_epoch(connection, name) for connection in connections}
+    except (Closed, Silent):
+        return None
+    return epochs.pop() if len(epochs) == 1 else None
+
+
 def leader_epoch(worker: Worker) -> int | None:
     """Asks for the leader epoch on the connection of the worker's session."""
     if worker.connection:
         try:
-            [topic] = worker.connection.ask("Metadata", 7, {"Topics": [{"Name": worker.name}]})["Topics"]
-            return next((p["LeaderEpoch"] for p in topic["Partitions"] if not p["ErrorCode"]), None)
+            return ask_epoch(worker.connection, worker.name)
         except (Closed, Silent):
             worker.disconnect()
     return None
@@ -55,19 +74,22 @@ def leader_epoch(worker: Worker) -> int | None:
 def conflict(one: Try, other: Try) -> str | None:
     """Returns the promise of one try that another try of the same record breaks."""
     is_later = other.requested_at > one.confirmed_at
-    if is_later and (one.ack != RELEASE or one.count >= TRIES):
+    is_final = one.ack != RELEASE or one.count >= TRIES
+    if is_final and is_later:
         return "is delivered after it was finished"
+    if is_final and one.confirmed_at < other.ended_at and other.confirmed_at < math.inf:
+        return "is acknowledged after it was finished"
     has_wait = one.ack == RELEASE and one.confirmed_at < math.inf
     if has_wait and (is_later or other.count > one.count) and other.received_at < one.ended_at + BACKOFF_MS:
         return "is delivered before its wait is over"
-    is_locked = one.received_at <= other.received_at < min(one.ended_at, one.requested_at + LOCK_MS)
+    is_locked = one.received_at <= other.received_at < min(one.ended_at, one.requested_at + LOCK_MS, other.requested_at + LOCK_MS)
     if is_locked and one.leader_epoch is not None and one.leader_epoch == other.leader_epoch:
         return "has two locks"
     return None
 
 
 class ShareGroups(Load):
-    """Half of the records are held for a second. The workers release and reject some records, and lose their connections."""
+    """Half of the records are held for a second. The workers release and reject some records, lose their connections, and let locks expire."""
 
     name = "share-groups"
 
@@ -80,6 +102,8 @@ class ShareGroups(Load):
         self.workers[0].configure({TARGET: DEAD_LETTERS, **backoff(BACKOFF_MS)}, auto_offset_reset="earliest", delivery_count_limit=TRIES, record_lock_duration_ms=LOCK_MS)
         for worker in self.workers:
             self.go(self.work, worker.join())
+        for _ in range(GRPC_WORKERS):
+            self.go(self.work_by_grpc)
         p = self.producer()
 
         def step() -> None:
@@ -87,6 +111,10 @@ class ShareGroups(Load):
             self.send(p, self.name, "held", headers=[("chronos-deliver-after", "1s")])
 
         self.go(self.repeat, p, step, 0.1)
+        self.expect("a gRPC worker answers a record", lambda: self.counts["gRPC answers"])
+
+    def choose_ack(self, offset: int) -> int:
+        return RELEASE if self.rng.random() < 0.1 else usual_ack(offset)
 
     def work(self, worker: Worker) -> None:
         while not self.stop.is_set():
@@ -103,12 +131,46 @@ class ShareGroups(Load):
         if records and self.rng.random() < 0.05:
             worker.disconnect()
         elif records:
-            acks = {offset: RELEASE if self.rng.random() < 0.1 else usual_ack(offset) for offset in records}
+            acks = {offset: self.choose_ack(offset) for offset in records}
             with contextlib.suppress(Refused):
                 worker.acknowledge(acks)
                 confirmed_at = now_ms()
         for offset, count in records.items():
             self.tries[offset].append(Try(count, requested_at, received_at, ended_at, epoch, acks.get(offset), confirmed_at))
+
+    def work_by_grpc(self) -> None:
+        while not self.stop.wait(0.1):
+            with contextlib.ExitStack() as stack:
+                self.read_stream(stack)
+
+    def read_stream(self, stack: contextlib.ExitStack) -> None:
+        """Subscribes on any node, keeps the locks while other workers fetch, and answers."""
+        nodes, connections = list(self.world.cluster.nodes), []
+        with contextlib.suppress(OSError):
+            connections = [stack.enter_context(contextlib.closing(Connection(node.host, KAFKA_PORT, CALL_TIMEOUT_S))) for node in nodes]
+        epoch, requested_at = agreed_epoch(connections, self.name), now_ms()
+        stream = subscribe(self.rng.choice(nodes), self.name, CREDITS, STREAM_DELIVERIES, CALL_TIMEOUT_S)
+        for deliveries in stack.enter_context(contextlib.closing(stream)):
+            received_at = now_ms()
+            self.stop.wait(0.2)
+            ended_at = now_ms()
+            if epoch is not None and epoch != agreed_epoch(connections, self.name):
+                epoch = None
+            for delivery in deliveries:
+                ack, confirmed_at = self.answer_by_grpc(delivery)
+                self.tries[delivery.offset].append(Try(delivery.count, requested_at, received_at, ended_at, epoch, ack, confirmed_at, is_grpc=True))
+            if now_ms() > requested_at + STREAM_MS:
+                return
+
+    def answer_by_grpc(self, delivery: Delivery) -> tuple[int | None, float]:
+        """Answers on any node, or lets the lock expire. Returns the answer, and when it was confirmed."""
+        if self.rng.random() < 0.02:
+            return None, math.inf
+        ack = self.choose_ack(delivery.offset)
+        if not answer(self.rng.choice(list(self.world.cluster.nodes)), delivery, ack, CALL_TIMEOUT_S):
+            return ack, math.inf
+        self.counts["gRPC answers"] += 1
+        return ack, now_ms()
 
     def halt(self) -> None:
         super().halt()
@@ -140,6 +202,9 @@ class ShareGroups(Load):
             self.wrong(f"offset {offset} is finished with {letters[offset]} dead letters on node {leader}, after {self.tries[offset]}")
 
     def finish(self) -> None:
+        by_grpc = [one for tries in self.tries.values() for one in tries if one.is_grpc]
+        with_epoch = sum(one.leader_epoch is not None for one in by_grpc)
+        print(f"{self.name}: {sum(map(len, self.tries.values()))} tries; by gRPC {len(by_grpc)}, {self.counts['gRPC answers']} confirmed, {with_epoch} with a known epoch")
         for offset, tries in self.tries.items():
             for one, other in itertools.permutations(tries, 2):
                 if broken := conflict(one, other):

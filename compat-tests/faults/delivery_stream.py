@@ -1,0 +1,76 @@
+"""A client of `DeliveryService` without retries or processes, so that a test knows when each call was sent."""
+
+from __future__ import annotations
+
+import contextlib
+import io
+import socket
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Any
+
+from grpc_client import API, OK, Channel, encode, frame
+from h2.exceptions import ProtocolError
+from nodes import Node
+from share_worker import ACCEPT, REJECT, RELEASE
+
+METHODS = {ACCEPT: "Ack", RELEASE: "Nack", REJECT: "Reject"}
+FRAME_HEADER_BYTES = 5
+# h2 refuses all frames after the GOAWAY of a node that stops.
+CONNECTION_ERRORS = (OSError, ProtocolError)
+
+
+@dataclass
+class Delivery:
+    """One try of a record."""
+
+    token: bytes
+    offset: int
+    count: int
+
+
+def decode(message: bytes) -> Iterator[tuple[int, Any]]:
+    """Yields the numbers and values of the fields of a protobuf message that has no fields of fixed width."""
+    source = io.BytesIO(message)
+
+    def varint() -> int:
+        [byte] = source.read(1)
+        return byte if byte < 128 else byte & 127 | varint() << 7
+
+    while source.tell() < len(message):
+        tag, number = varint(), varint()
+        yield tag >> 3, source.read(number) if tag & 7 else number
+
+
+def connect(node: Node, seconds: float) -> socket.socket:
+    """Connects to the gRPC port of a node."""
+    return socket.create_connection((node.host, int(node.grpc.rpartition(":")[2])), seconds)
+
+
+def subscribe(node: Node, name: str, credits: int, max_deliveries: int, seconds: float) -> Iterator[list[Delivery]]:
+    """Yields the deliveries that have arrived, until the stream ends, fails, or is silent for `seconds`. Group and topic have one name."""
+    with contextlib.suppress(*CONNECTION_ERRORS), connect(node, seconds) as connection:
+        channel = Channel(connection, [])
+        call = channel.start(f"{API}DeliveryService/Subscribe", frame(encode(1, name) + encode(2, name) + encode(3, credits) + encode(4, max_deliveries)))
+
+        def complete_frame() -> bytes:
+            size = FRAME_HEADER_BYTES + int.from_bytes(call.response[1:FRAME_HEADER_BYTES])
+            return bytes(call.response[:size]) if len(call.response) >= size else b""
+
+        while not call.outcome:
+            channel.wait(lambda: complete_frame() or call.outcome)
+            arrived = []
+            while response := complete_frame():
+                del call.response[:len(response)]
+                arrived += [dict(decode(delivery)) for _, delivery in decode(response[FRAME_HEADER_BYTES:])]
+            if arrived:
+                yield [Delivery(fields[1], fields.get(3, 0), fields[4]) for fields in arrived]
+
+
+def answer(node: Node, delivery: Delivery, ack: int, seconds: float) -> bool:
+    """Answers a delivery. Returns whether the node has confirmed that."""
+    try:
+        with connect(node, seconds) as connection:
+            return Channel(connection, []).call(f"{API}DeliveryService/{METHODS[ack]}", encode(1, delivery.token)).outcome == OK
+    except CONNECTION_ERRORS:
+        return False

@@ -1,6 +1,7 @@
 // Drives a broker with a client: CLIENT BOOTSTRAP [ONLY], where CLIENT is franz or sarama and ONLY is common, groups or
 // transactions (parts of it), own, or a part of the scenarios' names. ../SCENARIOS.md says what each proves.
 // With "secure" in place of BOOTSTRAP, it runs the cases on its standard input: see secure.go.
+// "franz share-worker BOOTSTRAP NAME" runs a share consumer: see share_worker.go.
 package main
 
 import (
@@ -27,6 +28,10 @@ func main() {
 	}
 	if os.Args[2] == "secure" {
 		runSecureCases(os.Args[1])
+		return
+	}
+	if os.Args[2] == "share-worker" && len(os.Args) == 5 {
+		runShareWorker(os.Args[3], os.Args[4])
 		return
 	}
 	s := &suite{

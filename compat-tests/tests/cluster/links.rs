@@ -49,6 +49,11 @@ fn workers_get_and_answer_records_through_any_node() {
 }
 
 #[test]
+fn the_share_consumers_of_three_clients_pass_their_scenarios() {
+    run_program("share_clients.py", &[]).unwrap();
+}
+
+#[test]
 fn the_workers_of_the_manual_accept_a_record() {
     run_program("manual_workers.py", &[]).unwrap();
 }

@@ -1,0 +1,38 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+// runShareWorker runs a share consumer that faults/share_clients.py controls.
+func runShareWorker(bootstrap, name string) {
+	acks := map[string]kgo.AckStatus{"ACCEPT": kgo.AckAccept, "RELEASE": kgo.AckRelease}
+	report := kgo.ShareAckCallback(func(_ *kgo.Client, results kgo.ShareAckResults) {
+		if results.Ok() {
+			fmt.Println("confirmed")
+		} else {
+			fmt.Println("refused", results.Error())
+		}
+	})
+	consumer := must(kgo.NewClient(kgo.SeedBrokers(bootstrap), kgo.ShareGroup(name), kgo.ConsumeTopics(name), report))
+	for {
+		fetches := consumer.PollFetches(context.Background())
+		// franz-go does not adopt the id of a topic that was created again. Its README gives this remedy.
+		if errors.Is(fetches.Err(), kerr.UnknownTopicID) {
+			consumer.PurgeTopicsFromClient(name)
+			consumer.AddConsumeTopics(name)
+		}
+		for _, r := range fetches.Records() {
+			fmt.Println("record", string(r.Value), r.DeliveryCount())
+			var answer string
+			must(fmt.Scanln(&answer))
+			r.Ack(acks[answer])
+		}
+		do(consumer.FlushAcks(context.Background()))
+	}
+}

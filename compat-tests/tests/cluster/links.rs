@@ -54,6 +54,11 @@ fn the_share_consumers_of_three_clients_pass_their_scenarios() {
 }
 
 #[test]
+fn kills_of_a_node_neither_lose_nor_double_a_dead_letter() {
+    run_program("share_kills.py", &[]).unwrap();
+}
+
+#[test]
 fn the_workers_of_the_manual_accept_a_record() {
     run_program("manual_workers.py", &[]).unwrap();
 }

@@ -6,7 +6,8 @@
 RELEASED is the folder with the binaries of the last release; scripts/released.sh prints it. The load and its checks are those of nemesis.py.
 
 While both releases run, each hands the controller's role over to the other, and sends it a snapshot. One node goes back and is upgraded again.
-`finish-upgrade` is refused while an old node is there. Afterwards the old binary is refused. With --logs, the nodes' logs of a failure are kept in a folder.
+`finish-upgrade` is refused while an old node is there. Afterwards the old binary is refused.
+Share groups are refused until `finish-upgrade`, and then work on records of the last release. With --logs, the nodes' logs of a failure are kept in a folder.
 """
 
 from __future__ import annotations
@@ -23,6 +24,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import probes
+import upgrade_share_groups
 from cluster_load import FlushedTransactions, Records
 from common import binary, wait_until
 from nemesis import PARTS, run_parts
@@ -152,6 +154,13 @@ class Upgrade:
             assert done.returncode == 1 and REASON.search(said), f"finish-upgrade on {self.name(node)} ends with {done.returncode}: {said}"
             assert node.binary == self.old or any(re.search(rf"\b{number}\b", said) for number in old), f"finish-upgrade names no old node: {said}"
             self.say(f"finish-upgrade on {self.name(node)}, with {self.name(self.cluster.controller())} as controller, is refused: {said}")
+        self.share_groups_are_refused()
+
+    def share_groups_are_refused(self) -> None:
+        """Expects that no node allows share groups."""
+        for node in self.cluster.nodes:
+            upgrade_share_groups.expect_refused(self.cluster, node, is_new=node.binary == self.new)
+        self.say("all nodes refuse share groups")
 
     def finish(self) -> None:
         """Finishes the upgrade."""
@@ -186,6 +195,7 @@ class Upgrade:
     def steps(self) -> None:
         """Runs the upgrade."""
         first, second, third = self.cluster.nodes
+        upgrade_share_groups.write_records(self.cluster)
         self.restart_with(first, self.new)
         self.hand_over(second, first)
         self.finish_is_refused()
@@ -200,7 +210,10 @@ class Upgrade:
         self.finish_is_refused()
         self.hand_over(third, first)
         self.restart_with(first, self.new)
+        self.share_groups_are_refused()
         self.finish()
+        upgrade_share_groups.expect_working(self.cluster)
+        self.say("a share group has retried records of the last release, and has written their dead letters")
 
         self.stop(third)
         self.old_is_refused(third, third.data, "its folder")

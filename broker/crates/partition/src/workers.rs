@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use futures::future::join_all;
+use futures::future::{join_all, maybe_done};
 use tokio::{
-    sync::{OwnedRwLockReadGuard, OwnedRwLockWriteGuard},
+    sync::OwnedRwLockReadGuard,
     time::{Instant, timeout_at},
 };
 
@@ -22,13 +22,29 @@ impl Partition {
     }
 }
 
-/// Refuses new permits, and waits until all are returned, or until `deadline`. Partitions without permits refuse them until the result is dropped.
-pub async fn wait_for_workers(
-    partitions: Vec<Arc<Partition>>,
-    deadline: Instant,
-) -> Vec<OwnedRwLockWriteGuard<()>> {
-    let waits = partitions
+/// Waits until all permits are returned, or until `deadline`. The partitions refuse new ones until the result is dropped.
+pub async fn wait_for_workers(partitions: Vec<Arc<Partition>>, deadline: Instant) -> impl Send {
+    let writers = partitions
         .into_iter()
-        .map(|partition| timeout_at(deadline, Arc::clone(&partition.work).write_owned()));
-    join_all(waits).await.into_iter().flatten().collect()
+        .map(|partition| Box::pin(maybe_done(Arc::clone(&partition.work).write_owned())));
+    let mut writers: Vec<_> = writers.collect();
+    let _late = timeout_at(deadline, join_all(&mut writers)).await;
+    writers
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{T0, World, new_disk};
+
+    #[tokio::test]
+    async fn a_partition_whose_workers_are_late_hands_out_no_records() {
+        let world = World::open(new_disk(), T0, &[]).unwrap();
+        let partition = &world.partition;
+        let _late = partition.work_permit().unwrap();
+        let paused = wait_for_workers(vec![Arc::clone(partition)], Instant::now()).await;
+        assert!(partition.work_permit().is_none());
+        drop(paused);
+        assert!(partition.work_permit().is_some());
+    }
 }

@@ -42,6 +42,11 @@ impl ClusterTimeouts {
         self.lease() / 2
     }
 
+    /// Returns how long a leader waits for the workers of share groups before a planned change. The controller decides nothing else meanwhile.
+    pub fn workers(&self) -> Duration {
+        self.session / 4
+    }
+
     /// Returns how long a leader waits for its records to be committed before a planned change.
     pub fn drain(&self) -> Duration {
         self.session / 2

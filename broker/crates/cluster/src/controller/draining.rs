@@ -49,7 +49,7 @@ impl Postponed {
 }
 
 impl Controller {
-    /// Waits until the leaders that a change deposes have committed all their records, or for about half of the session timeout. Removes those
+    /// Waits until the leaders that a change deposes have committed all their records, or for about three quarters of the session timeout. Removes those
     /// partitions from the change that have not, and can wait.
     pub(super) async fn drain_leaders(&self, image: &Image, change: &mut ClusterChange) {
         let drains = ending_epochs(image, change).into_iter();
@@ -102,7 +102,8 @@ impl Controller {
         if image.level < Level::DRAINED_LEADERS {
             return Ok(Vec::new());
         }
-        let timeout = self.timeouts.drain() + self.timeouts.round_trip_max();
+        let timeout =
+            self.timeouts.workers() + self.timeouts.drain() + self.timeouts.round_trip_max();
         let payload = json(&epochs)?;
         let drained = self
             .metadata

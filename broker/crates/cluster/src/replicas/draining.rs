@@ -1,9 +1,6 @@
 //! Finishes the appends of a leader before a planned change, so that no record is lost or sent twice.
 
-use std::{
-    sync::{Arc, atomic::Ordering::SeqCst},
-    time::Duration,
-};
+use std::sync::{Arc, atomic::Ordering::SeqCst};
 
 use metadata::Image;
 use partition::{OffsetAndEpoch, wait_for_workers};
@@ -16,33 +13,30 @@ impl ReplicaManager {
     /// Refuses further records of clients in these leader epochs, and waits until all earlier ones are committed. Returns the epochs in which that
     /// takes too long. Fails if the disk of this node hangs. If no other epoch has begun after the session timeout, the partitions take records again.
     ///
-    /// The workers of share groups first get half of that time. The controller decides nothing else meanwhile, so it cannot be longer.
+    /// The workers of share groups first get a time of their own to acknowledge their records.
     pub async fn drain(
         self: &Arc<Self>,
-        epochs: Vec<LeaderEpochOf>,
-    ) -> Result<Vec<LeaderEpochOf>, String> {
-        self.drain_after(self.timeouts.drain() / 2, epochs).await
-    }
-
-    async fn drain_after(
-        self: &Arc<Self>,
-        workers_timeout: Duration,
         epochs: Vec<LeaderEpochOf>,
     ) -> Result<Vec<LeaderEpochOf>, String> {
         if self.is_drained.load(SeqCst) {
             return Ok(Vec::new());
         }
+        let led = epochs
+            .iter()
+            .filter_map(|of| Some(Arc::clone(&self.led_up_to(of)?.partition)))
+            .collect();
+        let _paused = wait_for_workers(led, Instant::now() + self.timeouts.workers()).await;
+        self.finish_appends(epochs).await
+    }
+
+    async fn finish_appends(
+        self: &Arc<Self>,
+        epochs: Vec<LeaderEpochOf>,
+    ) -> Result<Vec<LeaderEpochOf>, String> {
         let deadline = Instant::now() + self.timeouts.drain();
         // It waits for appends that are under way, and so for the disk. The caller's task must not.
         let replicas = Arc::clone(self);
-        let mut task = tokio::spawn(async move {
-            let led = epochs
-                .iter()
-                .filter_map(|of| Some(Arc::clone(&replicas.led_up_to(of)?.partition)))
-                .collect();
-            let _paused = wait_for_workers(led, Instant::now() + workers_timeout).await;
-            replicas.commit_all(&epochs, deadline).await
-        });
+        let mut task = tokio::spawn(async move { replicas.commit_all(&epochs, deadline).await });
         let drained = timeout_at(deadline + self.timeouts.round_trip_max() / 2, &mut task).await;
         task.abort();
         match drained {
@@ -51,12 +45,12 @@ impl ReplicaManager {
         }
     }
 
-    /// Drains these epochs because this node stops. Later calls of [`Self::drain`] report no epoch, so that the controller postpones no change.
+    /// Drains these epochs because this node stops, after it has waited for its workers. Later calls of [`Self::drain`] report no epoch, so that the controller postpones no change.
     pub async fn drain_for_stop(
         self: &Arc<Self>,
         epochs: Vec<LeaderEpochOf>,
     ) -> Result<Vec<LeaderEpochOf>, String> {
-        let drained = self.drain_after(Duration::ZERO, epochs).await;
+        let drained = self.finish_appends(epochs).await;
         self.is_drained.store(true, SeqCst);
         drained
     }

@@ -9,7 +9,6 @@ impl DeliveryContext {
     pub fn count(&self, census: &mut Census, ends: &VisibleEnds) {
         let image = self.store.metadata.image();
         let (mut waiting, mut unsent, mut problems, mut full) = (0, 0, 0, 0);
-        let committed_offsets = census.offsets;
         // Other nodes have the shards of a node that is cut off.
         for shard in self
             .store
@@ -21,7 +20,7 @@ impl DeliveryContext {
                     return;
                 };
                 let done = progress.end - progress.lag(&(0..progress.end));
-                census.topic(group, &topic.name, [(key.index, done)].into_iter(), ends);
+                census.lag(group, &topic.name, [(key.index, done)].into_iter(), ends);
                 let parked = &progress.parked;
                 waiting += parked.waiting;
                 unsent += parked.given_up;
@@ -30,8 +29,6 @@ impl DeliveryContext {
                 full += i64::from(count > 0 && count >= self.config_of(group).parked_max);
             });
         }
-        // Share groups commit no offsets.
-        census.offsets = committed_offsets;
         let metrics = self.metrics.shares();
         metrics.waiting.set(waiting);
         metrics.unsent.set(unsent);

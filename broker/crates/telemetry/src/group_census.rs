@@ -26,6 +26,8 @@ pub struct Census {
     pub lags: BTreeMap<(String, String), i64>,
     /// The number of committed offsets that `lags` lacks, because there are too many, or their leader has not answered.
     pub left_out: usize,
+    /// The number of offsets whose lag was asked for.
+    looked_at: usize,
 }
 
 impl Census {
@@ -43,9 +45,21 @@ impl Census {
         committed: impl ExactSizeIterator<Item = (i32, i64)>,
         ends: &VisibleEnds,
     ) {
-        let count = committed.len();
-        self.offsets += count;
-        if self.offsets > LOOKED_AT_MAX {
+        self.offsets += committed.len();
+        self.lag(group, topic, committed, ends);
+    }
+
+    /// Adds the lag of a group that has reached these offsets in the partitions of a topic.
+    pub fn lag(
+        &mut self,
+        group: &str,
+        topic: &str,
+        reached: impl ExactSizeIterator<Item = (i32, i64)>,
+        ends: &VisibleEnds,
+    ) {
+        let count = reached.len();
+        self.looked_at += count;
+        if self.looked_at > LOOKED_AT_MAX {
             self.left_out += count;
             return;
         }
@@ -53,7 +67,7 @@ impl Census {
             return;
         };
         let (mut lag, mut unknown) = (0i64, 0);
-        for (partition, offset) in committed {
+        for (partition, offset) in reached {
             match ends.get(&partition) {
                 // An offset beyond the end was committed for an earlier topic with the same name.
                 Some(Some(end)) => lag = lag.saturating_add(end.0.saturating_sub(offset).max(0)),

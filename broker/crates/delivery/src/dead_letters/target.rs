@@ -73,7 +73,7 @@ impl DeliveryContext {
         let Some((plan, letters)) = &request.batch else {
             return Ok(partition.offsets().high_watermark.0);
         };
-        let end = run_in_place(|| {
+        let appended = run_in_place(|| {
             let _locked = self.dead_letter_lock.lock();
             if !has_batch(&partition, plan)? {
                 let topic =
@@ -86,12 +86,22 @@ impl DeliveryContext {
                 self.append(&partition, plan, letters)?;
             }
             Ok(partition.in_epoch(partition.offsets().log_end))
-        })?;
-        let committed = timeout(COMMIT_TIMEOUT, partition.committed(end)).await;
-        committed
+        });
+        let decided = async {
+            match &appended {
+                Ok(end) => partition.committed(*end).await,
+                // The sender can drop a refused plan. A later leader may have its batch.
+                Err(Failure::Refused(_)) => {
+                    partition.confirmed(partition.request_confirmation()).await
+                }
+                Err(_) => Ok(()),
+            }
+        };
+        timeout(COMMIT_TIMEOUT, decided)
+            .await
             .map_err(|_| unknown("its replicas do not respond"))?
             .map_err(unknown)?;
-        Ok(end.offset.0)
+        appended.map(|end| end.offset.0)
     }
 
     fn append(&self, partition: &Partition, plan: &Plan, letters: &Letters) -> Result<(), Failure> {

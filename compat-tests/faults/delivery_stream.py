@@ -9,11 +9,12 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
 
-from grpc_client import API, OK, Channel, encode, frame
+from grpc_client import API, OK, Call, Channel, encode, frame
 from h2.exceptions import ProtocolError
 from nodes import Node
 from share_worker import ACCEPT, REJECT, RELEASE
 
+SUBSCRIBE = f"{API}DeliveryService/Subscribe"
 METHODS = {ACCEPT: "Ack", RELEASE: "Nack", REJECT: "Reject"}
 FRAME_HEADER_BYTES = 5
 # h2 refuses all frames after the GOAWAY of a node that stops.
@@ -47,24 +48,35 @@ def connect(node: Node, seconds: float) -> socket.socket:
     return socket.create_connection((node.host, int(node.grpc.rpartition(":")[2])), seconds)
 
 
+def subscribe_request(name: str, credits: int, max_deliveries: int) -> bytes:
+    """Returns the request of Subscribe for a group and a topic that have one name."""
+    return encode(1, name) + encode(2, name) + encode(3, credits) + encode(4, max_deliveries)
+
+
+def complete_frame(call: Call) -> bytes:
+    """Returns the next response with its header, if all of it has arrived."""
+    size = FRAME_HEADER_BYTES + int.from_bytes(call.response[1:FRAME_HEADER_BYTES])
+    return bytes(call.response[:size]) if len(call.response) >= size else b""
+
+
+def take_deliveries(call: Call) -> list[Delivery]:
+    """Removes the complete responses from a call, and returns their deliveries."""
+    arrived = []
+    while response := complete_frame(call):
+        del call.response[:len(response)]
+        arrived += [dict(decode(delivery)) for _, delivery in decode(response[FRAME_HEADER_BYTES:])]
+    return [Delivery(fields[1], fields.get(3, 0), fields[4]) for fields in arrived]
+
+
 def subscribe(node: Node, name: str, credits: int, max_deliveries: int, seconds: float) -> Iterator[list[Delivery]]:
-    """Yields the deliveries that have arrived, until the stream ends, fails, or is silent for `seconds`. Group and topic have one name."""
+    """Yields the deliveries that have arrived, until the stream ends, fails, or is silent for `seconds`."""
     with contextlib.suppress(*CONNECTION_ERRORS), connect(node, seconds) as connection:
         channel = Channel(connection, [])
-        call = channel.start(f"{API}DeliveryService/Subscribe", frame(encode(1, name) + encode(2, name) + encode(3, credits) + encode(4, max_deliveries)))
-
-        def complete_frame() -> bytes:
-            size = FRAME_HEADER_BYTES + int.from_bytes(call.response[1:FRAME_HEADER_BYTES])
-            return bytes(call.response[:size]) if len(call.response) >= size else b""
-
+        call = channel.start(SUBSCRIBE, frame(subscribe_request(name, credits, max_deliveries)))
         while not call.outcome:
-            channel.wait(lambda: complete_frame() or call.outcome)
-            arrived = []
-            while response := complete_frame():
-                del call.response[:len(response)]
-                arrived += [dict(decode(delivery)) for _, delivery in decode(response[FRAME_HEADER_BYTES:])]
-            if arrived:
-                yield [Delivery(fields[1], fields.get(3, 0), fields[4]) for fields in arrived]
+            channel.wait(lambda: complete_frame(call) or call.outcome)
+            if arrived := take_deliveries(call):
+                yield arrived
 
 
 def answer(node: Node, delivery: Delivery, ack: int, seconds: float) -> bool:

@@ -43,6 +43,7 @@ READ, WRITE, CREATE, ALTER, ALTER_CONFIGS = 3, 4, 5, 7, 11
 ACLS = {
     "producer": [(TOPIC, "orders", [READ, WRITE])],
     "app": [(TOPIC, "app", [READ, WRITE])],
+    "worker": [(TOPIC, "app", [READ]), (GROUP, "app", [READ])],
     "creator": [(TOPIC, "new", [CREATE])],
     "tuner": [(TOPIC, "app", [ALTER_CONFIGS]), (GROUP, "app", [ALTER_CONFIGS]), (CLUSTER, "kafka-cluster", [ALTER_CONFIGS])],
     "jobs": [(TOPIC, "app", [READ, WRITE]), (CLUSTER, "kafka-cluster", [ALTER])],

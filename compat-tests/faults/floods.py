@@ -23,6 +23,7 @@ import flood_connections as connections
 import flood_memory as memory
 import flood_metadata as metadata
 import flood_sizes as sizes
+import flood_subscriptions as subscriptions
 from flood_trial import Trial
 
 Step = Callable[[Trial], None]
@@ -43,6 +44,7 @@ NODES: list[tuple[list[str], list[Step]]] = [
     ([], [connections.login_time]),
     ([], [memory.compressed_records]),
     ([], [memory.many_entries]),
+    (subscriptions.SETTINGS, [subscriptions.unread_subscriptions, subscriptions.oversized_delivery]),
 ]
 
 

@@ -14,9 +14,11 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+import share_groups
 from common import NewTopic, binary, header, read_all, send_all, wait_until
+from links import UNACKED_S
 from nodes import Cluster, Node
-from share_groups import SETTINGS, in_sync, run_cases
+from share_groups import SETTINGS, STATE, in_sync, run_cases
 from share_worker import WAIT_S
 
 CTL = str(Path(binary()).with_name("chronosctl"))
@@ -185,6 +187,22 @@ def a_credit_outlasts_its_leader_and_a_lock_the_node_of_its_stream(cluster: Clus
     other.start()
 
 
+def a_lost_response_of_a_leader_is_no_try(cluster: Cluster, name: str) -> None:
+    share_groups.begin(cluster, name, **{"min.insync.replicas": "2"}).heartbeat(-1)
+    node, leader = cluster.leader(STATE), cluster.leader(name)
+    with subscribe(node, name) as stream:
+        first = stream.take()
+        # The leader locks the next record, and holds its response back until the follower has confirmed it.
+        cluster.cut(*((other.number, leader.number, "replication") for other in cluster.others(leader)))
+        assert not answer(node, "Ack", first)
+        time.sleep(0.5)
+        cluster.cut((leader.number, node.number, "replay_jobs"))
+        time.sleep(UNACKED_S + 1)
+        cluster.heal()
+        second = stream.take()
+        assert (second["offset"], second["deliveryCount"]) == ("1", 1), second
+
+
 CASES = [
     credits_go_to_the_leaders_that_have_records,
     a_wrong_or_late_answer_changes_nothing,
@@ -193,11 +211,12 @@ CASES = [
     a_new_group_gets_the_records_after_the_first_response,
     work_answers_by_the_exit_code_and_finishes_before_it_stops,
     work_stops_when_its_output_is_closed,
+    a_lost_response_of_a_leader_is_no_try,
     a_credit_outlasts_its_leader_and_a_lock_the_node_of_its_stream,
 ]
 
 
 if __name__ == "__main__":
-    with tempfile.TemporaryDirectory(prefix="subscriptions-") as scratch, Cluster(Path(scratch), SETTINGS) as three:
+    with tempfile.TemporaryDirectory(prefix="subscriptions-") as scratch, Cluster(Path(scratch), SETTINGS, cuttable=True) as three:
         three.formed()
         run_cases(three, CASES)

@@ -5,7 +5,7 @@
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use coordinators::group::{Refused, is_share_member_id};
-use delivery::{Budget, PendingCommit, RESPONSE_BYTES_MAX, Session};
+use delivery::{Budget, PendingCommit, RESPONSE_BYTES_MAX, Session, Unconfirmed};
 use futures::{FutureExt, StreamExt, future::join_all, stream::FuturesUnordered};
 use kafka_compat::{
     protocol::messages::{ApiKey, TopicName},
@@ -24,10 +24,6 @@ use crate::Broker;
 
 /// The most partitions of a session that do not exist. Some are new, and not in the metadata of this node yet.
 const UNKNOWN_PARTITIONS_MAX: usize = 1_000;
-/// If the replicas take longer to confirm the leader, locks begin again: the member has not had that time.
-const SLOW_CONFIRMATION: Duration = Duration::from_millis(100);
-/// How long the replicas may take to confirm the leader. A client that times out closes its connection, which counts as a try.
-const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(8);
 const BATCH_OPTIMIZED: i8 = 0;
 const RECORD_LIMIT: i8 = 1;
 
@@ -211,7 +207,7 @@ impl Exchange {
     async fn fetch(&mut self, session: &Session, mut keys: Vec<PartitionKey>, sizes: FetchSizes) {
         let size = |bytes: i32| usize::try_from(bytes).unwrap_or(0).min(RESPONSE_BYTES_MAX);
         session.rotate(&mut keys);
-        let mut sources = Vec::new();
+        let mut acquired = Vec::new();
         while !session.ended.is_cancelled() {
             let mut is_last = Instant::now() >= self.deadline;
             let has_enough =
@@ -232,12 +228,7 @@ impl Exchange {
                 let fetched = self.partition(*key).and_then(|source| {
                     let fetched = session.fetch(&source, &mut budget, config)?;
                     news.push(fetched.news);
-                    if !fetched.acquired.ranges.is_empty() {
-                        let result = self.result(*key);
-                        (result.records, result.acquired) =
-                            (fetched.acquired.batches, fetched.acquired.ranges);
-                        sources.push(source);
-                    }
+                    acquired.extend(fetched.records);
                     Ok(())
                 });
                 if let Err(code) = fetched {
@@ -253,31 +244,20 @@ impl Exchange {
             news.push(session.ended.clone().cancelled_owned().boxed());
             let _woken = timeout_at(self.deadline, news.next()).await;
         }
-        self.confirm(session, &sources).await;
+        self.confirm(acquired).await;
     }
 
-    /// Waits until the acquired records may be sent. Another node may lead already, and may have confirmed that they are accepted.
-    async fn confirm(&mut self, session: &Session, sources: &[Arc<Partition>]) {
-        let began = Instant::now();
-        // A lock that expires during the wait would count as a try.
-        let lock = Duration::from_millis(session.config().lock_ms.unsigned_abs().into());
-        let deadline = began + CONFIRMATION_TIMEOUT.min(lock / 2);
-        let requests = sources
-            .iter()
-            .map(|source| timeout_at(deadline, source.confirmed(source.request_confirmation())));
-        let confirmations = join_all(requests).await;
-        let was_slow = began.elapsed() > SLOW_CONFIRMATION;
-        for (source, confirmed) in sources.iter().zip(confirmations) {
-            let result = self.response.partitions.entry(source.key).or_default();
-            result.fetch_error =
-                matches!(confirmed, Ok(Err(_))).then_some(Kafka::NotLeaderOrFollower);
-            if !matches!(confirmed, Ok(Ok(())))
-                || (was_slow && !session.restart_locks(source.key, &result.acquired))
-            {
-                session.release_unsent(source.key, &result.acquired);
-                (result.records, result.acquired) = Default::default();
+    /// Adds the acquired records to the response when they may be sent.
+    async fn confirm(&mut self, acquired: Vec<Unconfirmed>) {
+        let confirmations = acquired
+            .into_iter()
+            .map(async |records| (records.key(), records.confirm().await));
+        for (key, confirmed) in join_all(confirmations).await {
+            let result = self.response.partitions.entry(key).or_default();
+            match confirmed {
+                Ok(sent) => (result.records, result.acquired) = (sent.batches, sent.ranges),
+                Err(code) => result.fetch_error = Some(code),
             }
-            source.metrics.fetched(result.records.len());
             if let Some(throttle) = self.caller.throttle() {
                 throttle.share_fetch(result.records.len());
             }

@@ -102,6 +102,12 @@ impl CallMemory {
         self.connection.session().address
     }
 
+    /// Returns the most bytes that the calls of the client can have.
+    pub(super) fn max(&self) -> usize {
+        let of_user = self.connection.slot().memory();
+        of_user.map_or(CONNECTION_BYTES, |memory| memory.max() as usize)
+    }
+
     /// Reserves memory, or fails at once.
     pub(super) fn reserve(&self, bytes: usize) -> Result<Reservation, Status> {
         let permits = u32::try_from(bytes).unwrap_or(u32::MAX);

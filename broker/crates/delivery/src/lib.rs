@@ -22,6 +22,7 @@ mod sessions;
 mod share_partition;
 mod state;
 mod subscription;
+mod unconfirmed;
 mod window;
 mod writer;
 
@@ -33,5 +34,6 @@ pub use partitions::SharePartitions;
 pub use sessions::{Session, Sessions};
 pub use share_partition::{Acquired, Fetched, PendingCommit, RESPONSE_BYTES_MAX};
 pub use state::{ParkedSummary, StateChange, StateStore};
-pub use subscription::{Answer, Ended, Locked, Subscriber, Subscription};
+pub use subscription::{Answer, Ended, InFlight, Locked, Subscriber, Subscription};
+pub use unconfirmed::Unconfirmed;
 pub use window::{Budget, Holder, Redriven};

@@ -63,6 +63,12 @@ impl SharePartitions {
         share.filter(|share| share.source().is_some())
     }
 
+    /// Returns the share partitions of a group in their current leader epochs.
+    pub(crate) fn of_group(&self, group: &str) -> impl Iterator<Item = Arc<SharePartition>> {
+        let all = self.by_group.lock().get(group).cloned().unwrap_or_default();
+        all.into_values().filter(|share| share.source().is_some())
+    }
+
     /// Returns a share partition of the current leader epoch, and begins to load it if there is none.
     pub(crate) fn open(
         self: &Arc<Self>,
@@ -89,11 +95,10 @@ impl SharePartitions {
 
     /// Takes all locks from a holder. Its tries count only if it `has_failed`, and not because the node stops.
     pub(crate) fn release_all(&self, group: &str, holder: Holder, has_failed: bool) {
-        let of_group = self.by_group.lock().get(group).cloned().unwrap_or_default();
         let counts = has_failed
             && !self.context.stopped.is_cancelled()
             && self.context.store.registry.lease().is_valid();
-        for share in of_group.values().filter(|share| share.source().is_some()) {
+        for share in self.of_group(group) {
             share.with_window(share.config(), |window, rules| {
                 window.release_all(holder, counts, rules);
             });

@@ -2,7 +2,6 @@
 
 use std::{
     collections::{BTreeMap, HashMap},
-    ops::Range,
     sync::{
         Arc,
         atomic::{AtomicI32, AtomicU64, AtomicUsize, Ordering::Relaxed},
@@ -213,24 +212,6 @@ impl Session {
         applied.unwrap_or_else(|| Err(not_acquired(batches.first().map_or(0, |batch| batch.first))))
     }
 
-    /// Lets the locks of acquired records begin now. Returns false if they are over.
-    pub fn restart_locks(&self, key: PartitionKey, acquired: &[(Range<i64>, i16)]) -> bool {
-        self.partitions
-            .get(&self.key.0, key)
-            .is_some_and(|share| share.restart_locks(self.holder, acquired))
-    }
-
-    /// Frees acquired records that are not sent. They lose no try.
-    pub fn release_unsent(&self, key: PartitionKey, acquired: &[(Range<i64>, i16)]) {
-        if let Some(share) = self.partitions.get(&self.key.0, key) {
-            share.with_window(self.config(), |window, rules| {
-                for (offsets, _) in acquired {
-                    window.release(offsets.clone(), self.holder, false, rules);
-                }
-            });
-        }
-    }
-
     /// Returns whether the partitions of the session have so many bytes to fetch.
     pub fn has_bytes(&self, wanted: usize) -> bool {
         let (fetched, config) = (lock_in_place(&self.fetched), self.config());
@@ -241,7 +222,7 @@ impl Session {
         bytes.sum::<usize>() >= wanted
     }
 
-    /// Acquires records of a partition. They may be sent when the replicas have confirmed that this node leads it.
+    /// Acquires records of a partition.
     pub fn fetch(
         &self,
         source: &Arc<Partition>,

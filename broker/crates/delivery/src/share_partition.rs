@@ -29,6 +29,7 @@ use crate::{
     acknowledgement::Ack,
     context::{CachedConfig, DeliveryContext},
     reader::Reader,
+    unconfirmed::Unconfirmed,
     window::{Budget, Holder, Rules, Window},
 };
 
@@ -42,6 +43,7 @@ pub const RESPONSE_BYTES_MAX: usize = 1 << 20;
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Acquired {
     /// The stored batches that have the records.
+    #[serde(with = "serde_bytes")]
     pub batches: Vec<u8>,
     /// Their offsets, ascending, with their delivery counts.
     pub ranges: Vec<(Range<i64>, i16)>,
@@ -49,15 +51,15 @@ pub struct Acquired {
 
 /// The result of a fetch from one partition.
 pub struct Fetched {
-    /// The records.
-    pub acquired: Acquired,
+    /// The records, if there are any.
+    pub records: Option<Unconfirmed>,
     /// Ends when another fetch could get more.
     pub news: BoxFuture<'static, ()>,
 }
 
 impl std::fmt::Debug for Fetched {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        self.acquired.ranges.fmt(f)
+        self.records.fmt(f)
     }
 }
 
@@ -206,19 +208,6 @@ impl SharePartition {
         Some(version.map(|version| self.commit_of(version)))
     }
 
-    /// Lets the locks of acquired records begin now. Returns false if they are over.
-    pub(crate) fn restart_locks(&self, holder: Holder, acquired: &[(Range<i64>, i16)]) -> bool {
-        let renewals: Vec<_> = acquired
-            .iter()
-            .map(|(offsets, _)| (offsets.clone(), Ack::Renew))
-            .collect();
-        let config = ShareGroupConfig {
-            may_renew: true,
-            ..self.config()
-        };
-        matches!(self.acknowledge(holder, &renewals, config), Some(Ok(_)))
-    }
-
     /// Returns a future that ends when the window has changed, or the log has more than `reader` sees.
     pub(crate) fn news(&self, reader: &Reader<'_>) -> BoxFuture<'static, ()> {
         let mut stored = self.stored.subscribe();
@@ -236,7 +225,7 @@ impl SharePartition {
 
     /// Acquires records, if `version` of the window is stored.
     pub(crate) fn fetch(
-        &self,
+        self: &Arc<Self>,
         holder: Holder,
         version: u64,
         budget: &mut Budget,
@@ -256,7 +245,12 @@ impl SharePartition {
                 read.transpose()?;
             }
         }
-        Ok(Fetched { acquired, news })
+        let records = (!acquired.ranges.is_empty()).then(|| Unconfirmed {
+            share: Arc::clone(self),
+            holder,
+            acquired,
+        });
+        Ok(Fetched { records, news })
     }
 }
 

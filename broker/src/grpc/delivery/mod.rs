@@ -7,13 +7,14 @@ use std::{sync::Arc, time::Duration};
 use coordinators::group::Refused;
 use delivery::{Ack, Answer, Ended, Subscriber, Subscription};
 use futures::{
-    StreamExt, TryStreamExt,
+    StreamExt,
     stream::{self, BoxStream},
 };
 use proto::admin::v1::{self as pb, delivery_service_server::DeliveryService};
 use settings::share_groups::WAIT_MS_MAX;
 use tonic::{Code, Request, Response, Status};
 
+use self::responses::Responses;
 use super::{
     call_memory::CallMemory,
     conversions,
@@ -152,27 +153,21 @@ impl DeliveryService for Service {
             request.credits.max(1) as usize,
             wanted,
         );
-        let for_batches = memory.clone();
-        let (mut acquired, ended) = joined
-            .await
-            .map_err(refusal)?
-            .start(move |locked| responses::batches(locked, &for_batches));
-        let batches = stream::poll_fn(move |context| acquired.poll_recv(context))
-            .map_ok(|batches| stream::iter(batches).map(Ok::<_, Status>));
-        let responses = batches.try_flatten().map(move |batch| {
-            let (responses, reserved) = batch?.responses(&subscriber, &memory)?;
-            Ok::<_, Status>(stream::iter(responses).map(move |response| {
-                let _until_sent = &reserved;
-                Ok(response)
-            }))
+        let (joined, subscriber) = (joined.await.map_err(refusal)?, Arc::new(subscriber));
+        let (mut acquired, ended) = joined.start(move |locked, in_flight| {
+            Responses::new(locked, in_flight, Arc::clone(&subscriber), memory.clone())
         });
+        let responses = stream::poll_fn(move |context| acquired.poll_recv(context));
         let end = stream::once(ended).flat_map(move |ended| {
             let _until_end = &of_stream;
             stream::iter(end_status(ended.unwrap_or(Ended::Stopping)).map(Err))
         });
         let first = stream::iter([Ok(pb::SubscribeResponse::default())]);
         Ok(Response::new(
-            first.chain(responses.try_flatten()).chain(end).boxed(),
+            first
+                .chain(responses.flat_map(stream::iter))
+                .chain(end)
+                .boxed(),
         ))
     }
 

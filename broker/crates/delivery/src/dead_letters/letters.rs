@@ -28,6 +28,7 @@ const RENAMED_HEADERS: &[u8] = b"__dlq.source.";
 pub(super) struct Letters {
     pub(super) count: u16,
     pub(super) codec: u8,
+    #[serde(with = "serde_bytes")]
     pub(super) records: Vec<u8>,
 }
 

@@ -11,6 +11,7 @@ use metadata::{
 use serde::{Deserialize, Serialize};
 
 use super::{
+    in_flight::Unsent,
     leader::{Poll, Polled},
     member::Heartbeat,
 };
@@ -21,6 +22,7 @@ use crate::{partitions::SharePartitions, state::encode};
 enum Call {
     Heartbeat(Heartbeat),
     Poll(Poll),
+    Release(Unsent),
 }
 
 impl SharePartitions {
@@ -34,6 +36,10 @@ impl SharePartitions {
                     .map_err(|refused| (refused.code.code(), refused.why)),
             ),
             Call::Poll(poll) => encode(&self.poll_here(&poll).await),
+            Call::Release(unsent) => {
+                unsent.release(self);
+                encode(&())
+            }
         }
     }
 
@@ -67,5 +73,16 @@ impl SharePartitions {
             .store
             .call_node(node, Kind::Subscription, &Call::Poll(poll))
             .await?
+    }
+
+    /// Lets a leader release records; `None` if it does not respond.
+    pub(super) async fn release_unsent(&self, node: i32, unsent: &Unsent) -> Option<()> {
+        let store = &self.context.store;
+        if node == store.registry.node_id() {
+            unsent.release(self);
+            return Some(());
+        }
+        let call = Call::Release(unsent.clone());
+        store.call_node(node, Kind::Subscription, &call).await
     }
 }

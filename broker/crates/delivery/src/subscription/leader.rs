@@ -7,8 +7,7 @@ use futures::{FutureExt, StreamExt, future::join_all, stream::FuturesUnordered};
 use serde::{Deserialize, Serialize};
 use settings::share_groups::{Backoff, ShareGroupConfig};
 use storage::units::{PartitionKey, TopicId};
-use tokio::time::{Instant, sleep_until, timeout, timeout_at};
-use uuid::Uuid;
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::{
     acknowledgement::Ack,
@@ -20,15 +19,14 @@ use crate::{
 
 /// The longest wait for news. The next poll finds partitions that this node has begun to lead.
 const WAIT_MAX: Duration = Duration::from_secs(1);
-/// How long replicas may take to confirm the leader. The call between the nodes may take longer.
-const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Acquires records, or else waits until the status changes.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Poll {
     pub(super) group: String,
     pub(super) topic: TopicId,
-    pub(super) member: u64,
+    /// The member, with the id of this acquisition.
+    pub(super) holder: Holder,
     /// The status of the last response.
     pub(super) known: Option<Status>,
     /// The most records to acquire.
@@ -67,8 +65,6 @@ pub(super) struct Polled {
 pub struct Locked {
     /// The partition.
     pub partition: i32,
-    /// Identifies this try of the records.
-    pub holder: Holder,
     /// The duration of the locks.
     pub lock_ms: i32,
     /// The records.
@@ -176,10 +172,10 @@ impl SharePartitions {
                 let reader = Reader::new(&source, &config);
                 news.push(share.news(&reader));
                 share.with_window(config, |window, rules| {
-                    let (locks, expired) = window.locks_of(poll.member);
+                    let (locks, expired) = window.locks_of(poll.holder.member);
                     (status.locks, status.expired) =
                         (status.locks + locks, status.expired + expired);
-                    status.has_last_try |= window.has_last_try(poll.member, rules);
+                    status.has_last_try |= window.has_last_try(poll.holder.member, rules);
                     status.has_records |= source.work_permit().is_some()
                         && window
                             .next_wanted(0, rules)
@@ -201,11 +197,7 @@ async fn acquire(
     poll: &Poll,
     config: ShareGroupConfig,
 ) -> Option<Vec<Locked>> {
-    // The second half of a UUID is never 0.
-    let holder = Holder {
-        member: poll.member,
-        attempt: Uuid::new_v4().as_u64_pair().1,
-    };
+    let holder = poll.holder;
     // Any partition can be the first, so that a busy one cannot starve the others.
     shares.rotate_left(usize::try_from(holder.attempt % shares.len().max(1) as u64).ok()?);
     let mut budget = Budget {
@@ -215,46 +207,23 @@ async fn acquire(
         range_len: i64::MAX,
         is_used: false,
     };
-    let (mut confirmations, mut has_error) = (Vec::new(), false);
+    let (mut acquired, mut has_error) = (Vec::new(), false);
     for share in &*shares {
         match share.fetch(holder, 0, &mut budget, config) {
-            Ok(fetched) if fetched.acquired.ranges.is_empty() => {}
-            Ok(fetched) => confirmations.push(confirm(share, holder, fetched.acquired)),
+            Ok(fetched) => acquired.extend(fetched.records),
             Err(_) => has_error = true,
         }
     }
-    let confirmed = join_all(confirmations).await.into_iter().flatten();
-    let restarted =
-        confirmed.filter(|(share, acquired)| share.restart_locks(holder, &acquired.ranges));
-    let locked: Vec<_> = restarted
-        .map(|(share, acquired)| Locked {
-            partition: share.key.index,
-            holder,
+    let confirmations = acquired.into_iter().map(async |records| {
+        let partition = records.key().index;
+        let acquired = records.confirm().await.ok()?;
+        (!acquired.ranges.is_empty()).then_some(Locked {
+            partition,
             lock_ms: config.lock_ms,
             acquired,
         })
-        .collect();
-    Some(locked).filter(|locked| !(locked.is_empty() && has_error))
-}
-
-/// Waits until the replicas confirm that this node leads. Otherwise it gives the records back.
-async fn confirm(
-    share: &SharePartition,
-    holder: Holder,
-    acquired: Acquired,
-) -> Option<(&SharePartition, Acquired)> {
-    let source = share.source()?;
-    if let Ok(Ok(())) = timeout(
-        CONFIRMATION_TIMEOUT,
-        source.confirmed(source.request_confirmation()),
-    )
-    .await
-    {
-        source.metrics.fetched(acquired.batches.len());
-        return Some((share, acquired));
-    }
-    share.with_window(share.config(), |window, rules| {
-        window.release_all(holder, false, rules);
     });
-    None
+    let confirmed = join_all(confirmations).await;
+    let locked: Vec<_> = confirmed.into_iter().flatten().collect();
+    Some(locked).filter(|locked| !(locked.is_empty() && has_error))
 }

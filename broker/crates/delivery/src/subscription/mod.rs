@@ -6,6 +6,7 @@
 //! ```
 
 mod calls;
+mod in_flight;
 mod leader;
 mod member;
 
@@ -29,6 +30,7 @@ use tokio::{
 };
 
 pub use self::{
+    in_flight::InFlight,
     leader::{Answer, Locked},
     member::Subscriber,
 };
@@ -36,7 +38,7 @@ use self::{
     leader::{Poll, Polled},
     member::Member,
 };
-use crate::partitions::SharePartitions;
+use crate::{partitions::SharePartitions, window::Holder};
 
 /// The pause after a leader has not responded.
 const RETRY_AFTER: Duration = Duration::from_millis(200);
@@ -64,8 +66,8 @@ pub struct Subscription {
     member: Member,
     credits: usize,
     free_credits: Semaphore,
-    /// Only one node is asked for records at a time. It keeps this permit during a last try, so that no other record fails with that one.
-    turn: Semaphore,
+    /// Allows one acquisition at a time. Held until its records are sent, and during a last try, so that no other record fails with that one.
+    turn: Arc<Semaphore>,
     /// The deliveries that the client still wants.
     wanted: AtomicUsize,
     /// The locks that have expired since the last answer.
@@ -84,7 +86,7 @@ impl Subscription {
             member: Member::join(Arc::clone(shares), subscriber).await?,
             credits,
             free_credits: Semaphore::new(credits),
-            turn: Semaphore::new(1),
+            turn: Arc::new(Semaphore::new(1)),
             wanted: wanted.into(),
             unanswered: 0.into(),
         };
@@ -106,16 +108,19 @@ impl Subscription {
         Poll {
             group: self.member.subscriber.group.clone(),
             topic: self.member.subscriber.topic,
-            member: self.member.number,
+            holder: Holder {
+                member: self.member.number,
+                attempt: 0,
+            },
             known: None,
             acquire: 0,
         }
     }
 
-    /// Acquires records, and passes them through `wrap`. Nothing is acquired until the receiver has taken the last ones.
+    /// Acquires records, and passes them through `wrap`. Nothing is acquired until the last [`InFlight`] is dropped.
     pub fn start<T: Send + 'static>(
         self,
-        wrap: impl Fn(Vec<Locked>) -> T + Send + Sync + 'static,
+        wrap: impl Fn(Vec<Locked>, InFlight) -> T + Send + Sync + 'static,
     ) -> (mpsc::Receiver<T>, JoinHandle<Ended>) {
         let ((sender, receiver), runtime) = (mpsc::channel(1), self.member.shares.runtime.clone());
         let task = runtime.spawn(async move {
@@ -126,7 +131,11 @@ impl Subscription {
         (receiver, task)
     }
 
-    async fn run<T>(&self, sender: &mpsc::Sender<T>, wrap: &impl Fn(Vec<Locked>) -> T) -> Ended {
+    async fn run<T>(
+        &self,
+        sender: &mpsc::Sender<T>,
+        wrap: &impl Fn(Vec<Locked>, InFlight) -> T,
+    ) -> Ended {
         let context = &self.member.shares.context;
         let (mut images, mut heartbeats) =
             (context.store.metadata.watch(), pin!(self.member.stay()));
@@ -173,7 +182,7 @@ impl Subscription {
         &self,
         node: i32,
         sender: &mpsc::Sender<T>,
-        wrap: &impl Fn(Vec<Locked>) -> T,
+        wrap: &impl Fn(Vec<Locked>, InFlight) -> T,
     ) -> Option<Ended> {
         let (shares, mut poll) = (&self.member.shares, self.first_poll());
         let mut credits = self.free_credits.try_acquire_many(0).ok()?;
@@ -182,27 +191,27 @@ impl Subscription {
             let known = poll.known.unwrap_or_default();
             let may_acquire = async {
                 let credit = self.free_credits.acquire().await.ok()?;
-                let turn = self.turn.acquire().await.ok()?;
-                Some((credit, turn, sender.reserve().await.ok()?))
+                Some((credit, Arc::clone(&self.turn).acquire_owned().await.ok()?))
             };
-            let (polled, turn, place) = tokio::select! {
+            let (polled, in_flight) = tokio::select! {
                 biased;
-                Some((credit, turn, place)) = may_acquire, if known.has_records => {
+                Some((credit, turn)) = may_acquire, if known.has_records => {
                     let more = u32::try_from(self.free_credits.available_permits()).ok()?;
                     let before = credits.num_permits();
                     credits.merge(credit);
                     credits.merge(self.free_credits.try_acquire_many(more).ok()?);
                     let acquire = (credits.num_permits() - before).min(self.wanted.load(Relaxed));
-                    (shares.poll(node, Poll { acquire, ..poll.clone() }).await, Some(turn), Some(place))
+                    let in_flight = InFlight::new(&self.member, node, turn);
+                    let holder = in_flight.holder();
+                    (shares.poll(node, Poll { holder, acquire, ..poll.clone() }).await, Some(in_flight))
                 }
-                polled = shares.poll(node, poll.clone()) => (polled, None, None),
+                polled = shares.poll(node, poll.clone()) => (polled, None),
             };
             let Some(Polled { status, records }) =
                 polled.filter(|polled| !polled.records.is_empty() || self.is_leader(node))
             else {
                 drop((
-                    turn,
-                    place,
+                    in_flight,
                     credits.split(credits.num_permits().saturating_sub(known.locks)),
                 ));
                 // A node that stops leading loses its locks.
@@ -216,11 +225,16 @@ impl Subscription {
                 continue;
             };
             (poll.known, responded_at) = (Some(status), Instant::now());
+            let turn = in_flight.as_ref().map(|sent| Arc::clone(&sent.turn));
             last_try = turn.or(last_try).filter(|_| status.has_last_try);
             drop(credits.split(credits.num_permits().saturating_sub(status.locks)));
             let acquired = records.iter().map(Locked::count).sum::<usize>();
-            if let Some(place) = place.filter(|_| acquired > 0) {
-                place.send(wrap(records));
+            if let Some(mut in_flight) = in_flight {
+                in_flight.on_locked(&records);
+                // The channel is empty, because each message has the turn.
+                if acquired > 0 && sender.try_send(wrap(records, in_flight)).is_err() {
+                    return Some(Ended::Done);
+                }
             }
             if self.wanted.fetch_sub(acquired, Relaxed) == acquired {
                 return Some(Ended::Done);

@@ -33,7 +33,7 @@ use crate::{
     state::{Pages, ParkedSummary, Plan, Progress, Reason},
 };
 
-const ALL: Range<i64> = 0..i64::MAX;
+pub(crate) const ALL: Range<i64> = 0..i64::MAX;
 
 /// What a fetch may still acquire, in all its partitions.
 #[derive(Clone, Copy, Debug)]

@@ -2,6 +2,7 @@
 
 use std::{cmp::Reverse, time::Duration};
 
+use futures::{StreamExt, stream};
 use proto::admin::v1::{self as pb, group_service_client::GroupServiceClient};
 use tokio::time::timeout;
 
@@ -9,6 +10,7 @@ use crate::{grpc::Channel, time::millis};
 
 /// Each group costs one call in each update.
 const GROUPS_MAX: i32 = 100;
+const CALLS_AT_ONCE: usize = 8;
 /// A lost node must not delay the rest of the view for long.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -84,11 +86,20 @@ async fn collect(channel: Channel, groups: &mut Vec<ShareGroup>) -> bool {
     };
     let page = page.into_inner();
     let mut has_all = page.next_page_token.is_empty();
-    for summary in page.groups {
-        let group_id = summary.group_id.clone();
-        if let Ok(answer) = client.get_group(pb::GetGroupRequest { group_id }).await {
+    let calls = page.groups.into_iter().map(|summary| {
+        let (mut client, group_id) = (client.clone(), summary.group_id.clone());
+        async move {
+            (
+                summary.group_id,
+                client.get_group(pb::GetGroupRequest { group_id }).await,
+            )
+        }
+    });
+    let mut answers = stream::iter(calls).buffered(CALLS_AT_ONCE);
+    while let Some((id, answer)) = answers.next().await {
+        if let Ok(answer) = answer {
             let group = answer.into_inner().group.unwrap_or_default();
-            groups.push(ShareGroup::new(summary.group_id, &group));
+            groups.push(ShareGroup::new(id, &group));
         } else {
             has_all = false;
         }

@@ -117,11 +117,15 @@ fn check_value(name: &str, value: &str, config: &Config) -> Result<(), String> {
     };
     let (min, max) = (node_setting_of(name, "min."), node_setting_of(name, "max."));
     let limit = |setting: &str| config.text(setting).0.parse::<i32>().ok();
-    if limit(&min).is_some_and(|min| number < min) {
-        return Err(format!("{name} must be greater than or equal to {min}"));
+    if let Some(limit) = limit(&min).filter(|min| number < *min) {
+        return Err(format!(
+            "{name} must be greater than or equal to {min}, which is {limit}"
+        ));
     }
-    if limit(&max).is_some_and(|max| number > max) {
-        return Err(format!("{name} must be less than or equal to {max}"));
+    if let Some(limit) = limit(&max).filter(|max| number > *max) {
+        return Err(format!(
+            "{name} must be less than or equal to {max}, which is {limit}"
+        ));
     }
     Ok(())
 }

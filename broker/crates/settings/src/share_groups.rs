@@ -112,6 +112,16 @@ pub fn refuse(key: &Key, value: &str) -> Option<String> {
         MULTIPLIER | JITTER if value.trim().parse().is_ok_and(f64::is_nan) => {
             Some("Not a number of type DOUBLE".into())
         }
+        BACKOFF | BACKOFF_MAX
+            if value
+                .trim()
+                .parse()
+                .is_ok_and(|ms: i128| ms > WAIT_MS_MAX.into()) =>
+        {
+            Some(format!(
+                "Value must be no more than {WAIT_MS_MAX}, which is 7 days"
+            ))
+        }
         _ => key.refuse(value),
     }
 }

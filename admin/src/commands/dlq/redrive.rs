@@ -1,11 +1,15 @@
 //! `chronosctl dlq redrive`.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{
+    collections::{BTreeSet, VecDeque},
+    time::Duration,
+};
 
 use anyhow::ensure;
 use output::{Format, escape};
 use proto::admin::v1::{self as pb, RedriveResult, group_service_client::GroupServiceClient};
 use serde::Serialize;
+use tokio::time::{Instant, sleep};
 
 use super::{
     RedriveArgs, TopicReader,
@@ -18,6 +22,9 @@ use crate::{
 };
 
 const TIMEOUT: Duration = Duration::from_mins(1);
+/// How long a group may have too many parked records, before the other records are left out.
+const FULL_TIMEOUT: Duration = Duration::from_secs(10);
+const FULL_RETRY_AFTER: Duration = Duration::from_millis(200);
 /// The most records in one request.
 const REQUEST_RECORDS_MAX: usize = 1_000;
 /// The most source records in memory. For more, the topic is read again.
@@ -47,7 +54,7 @@ impl Counts {
             ),
             (
                 self.too_many,
-                "above the group's chronos.share.parked.max; raise it, or let the group catch up",
+                "above the group's chronos.share.parked.max; raise it, or start workers. Another redrive of all also delivers the redriven records again",
             ),
             (self.refused, "refused by the node, or not confirmed"),
         ];
@@ -131,14 +138,15 @@ fn source_record(letter: DeadLetter) -> Option<SourceRecord> {
     Some((partition, (letter.source_offset, letter.leader_epoch?)))
 }
 
-/// Redrives records of one partition, up to the first failed request. Repeating that request could deliver a record twice.
+/// Redrives records of one partition, as fast as the group finishes its parked records. Stops at the first failed request, because repeating it
+/// could deliver a record twice.
 async fn send(
     client: &mut GroupServiceClient<Channel>,
     source: &SharePartition,
     positions: &BTreeSet<(i64, i32)>,
     counts: &mut Counts,
 ) {
-    let records: Vec<_> = positions
+    let mut records: VecDeque<_> = positions
         .iter()
         .map(|&(offset, leader_epoch)| pb::RecordPosition {
             offset,
@@ -147,14 +155,15 @@ async fn send(
         .filter(|record| record.leader_epoch != REMOVED_EPOCH)
         .collect();
     counts.removed += positions.len() - records.len();
-    let mut unanswered = records.len();
-    for chunk in records.chunks(REQUEST_RECORDS_MAX) {
+    let mut advanced_at = Instant::now();
+    while !records.is_empty() {
+        let chunk: Vec<_> = records.iter().take(REQUEST_RECORDS_MAX).copied().collect();
         let request = pb::RedriveRecordsRequest {
             group_id: source.group.clone(),
             topic: source.topic.clone(),
             topic_id: source.topic_id.clone(),
             partition: source.partition,
-            records: chunk.to_vec(),
+            records: chunk.clone(),
         };
         let answer = match client.redrive_records(request).await {
             Ok(answer) => answer.into_inner(),
@@ -166,19 +175,34 @@ async fn send(
                     source.group,
                     grpc::to_error(status)
                 )));
-                break;
+                counts.refused += records.len();
+                return;
             }
         };
-        for result in answer.results().take(chunk.len()) {
-            unanswered -= 1;
-            match result {
-                RedriveResult::Redriven => counts.redriven += 1,
+        records.drain(..chunk.len());
+        let (mut results, mut too_many) = (answer.results(), Vec::new());
+        for record in chunk {
+            match results.next().unwrap_or_default() {
+                RedriveResult::Redriven => {
+                    counts.redriven += 1;
+                    advanced_at = Instant::now();
+                }
                 RedriveResult::Unfinished => counts.unfinished += 1,
                 RedriveResult::Removed => counts.removed += 1,
-                RedriveResult::TooMany => counts.too_many += 1,
+                RedriveResult::TooMany => too_many.push(record),
                 RedriveResult::Unspecified => counts.refused += 1,
             }
         }
+        if too_many.is_empty() {
+            continue;
+        }
+        for record in too_many.into_iter().rev() {
+            records.push_front(record);
+        }
+        if advanced_at.elapsed() > FULL_TIMEOUT {
+            counts.too_many += records.len();
+            return;
+        }
+        sleep(FULL_RETRY_AFTER).await;
     }
-    counts.refused += unanswered;
 }

@@ -49,8 +49,7 @@ def expect_refused(cluster: Cluster, node: Node, *, is_new: bool) -> None:
     subscribe = ("rpc", "DeliveryService/Subscribe", json.dumps({"groupId": NAME, "topic": NAME}))
     for command in SETUP, subscribe, ("work", NAME, "--group", NAME, "--", "true"):
         done = node.ctl(*command)
-        # `group setup` sends its request to the controller.
-        has_advice = is_new and (command != SETUP or cluster.controller().binary == node.binary)
+        has_advice = is_new or command != subscribe
         assert done.returncode == 1 and (not has_advice or ADVICE in done.stderr), f"{' '.join(command)} on node {node.number} ends with {done.returncode}: {done.stderr}"
     assert not cluster.describes(STATE) and not cluster.describes(DEAD_LETTERS), f"a refused request to node {node.number} has created a topic"
 

@@ -74,7 +74,14 @@ pub async fn run(cli: Cli) -> anyhow::Result<ExitCode> {
     let (format, target) = (cli.output, &cli.target);
     match cli.command {
         Command::Context(command) => context::run(format, command, &target.given()),
-        Command::Top(args) => top::run(&target.admin().await?, args).await,
+        Command::Top(args) => {
+            if !format.is_for_people() {
+                output::warn(
+                    "top prints only text; scripts can read /metrics, or chronosctl group describe",
+                );
+            }
+            top::run(&target.admin().await?, args).await
+        }
         Command::Completions { shell } => {
             output::shell::completions::<Cli>(shell);
             Ok(ExitCode::SUCCESS)

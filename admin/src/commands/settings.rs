@@ -20,7 +20,7 @@ pub(super) const DEAD_LETTER_ENABLE: &str = "errors.deadletterqueue.group.enable
 pub(super) struct SettingRow {
     pub(super) setting: String,
     pub(super) value: Option<String>,
-    source: &'static str,
+    pub(super) source: &'static str,
 }
 
 /// Returns all settings of a [`TOPIC`] or a [`GROUP`], sorted by name.

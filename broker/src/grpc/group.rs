@@ -265,12 +265,15 @@ impl Service {
         self.check_coordinator(&request.group_id)?;
         let target = request.target.as_ref();
         let target = target.ok_or_else(|| invalid("target", "this field is required"))?;
-        if self
-            .all()?
-            .iter()
-            .any(|g| g.group == request.group_id && g.state != EMPTY)
-        {
-            return Err(kafka::error_status(Kafka::NonEmptyGroup, None));
+        match self.all()?.iter().find(|g| g.group == request.group_id) {
+            Some(group) if group.kind == share_group::KIND => {
+                let why = "this is a share group; reset it with chronosctl group seek";
+                return Err(invalid("group_id", why));
+            }
+            Some(group) if group.state != EMPTY => {
+                return Err(kafka::error_status(Kafka::NonEmptyGroup, None));
+            }
+            _ => {}
         }
         let mut committed = self.committed(&request.group_id)?;
         committed.retain(|(topic, _), _| caller.sees_topic(topic));

@@ -234,6 +234,78 @@ fn sighup_stops_a_worker_after_its_answer_unless_it_is_ignored() {
     }
 }
 
+#[test]
+fn seek_resets_a_share_group_and_drops_its_waits() {
+    let node = node_with_queue(&["a", "b"]);
+    assert!(work(&node, &[], "false").status.success());
+    let moved = json!({"before": 0, "after": 1, "done": true, "note": "waits to drop: 2"});
+    find_row(&node, "group seek mailers --shift 1", &moved).unwrap();
+    rows(&node, "produce mails -v c");
+    let done = work(&node, &[], "cat; echo $RECORD_TRY");
+    assert_eq!(String::from_utf8_lossy(&done.stdout), "b1\nc1\n");
+    let note = json!({"note": "finished records to get again, at most: 3"});
+    find_row(&node, "group seek mailers --to 0 --dry-run", &note).unwrap();
+    let reset = r#"rpc GroupService/ResetGroupOffsets {"group_id":"mailers","offset":0}"#;
+    assert_refused(&node, reset, "is a share group");
+}
+
+#[test]
+fn seek_creates_a_share_group_that_is_only_set_up() {
+    let node = node_with_queue(&["a", "b", "c"]);
+    rows(&node, "group seek mailers -t mails --to 1");
+    assert_eq!(work(&node, &[], "cat").stdout, b"bc");
+}
+
+#[test]
+fn a_signal_that_arrives_twice_kills_no_command() {
+    let node = node_with_queue(&["a"]);
+    let done = work(
+        &node,
+        &[],
+        "kill -TERM $PPID; kill -INT $PPID; sleep 0.5; cat",
+    );
+    assert_eq!(done.stdout, b"a", "{done:?}");
+}
+
+#[tokio::test]
+async fn a_redrive_waits_for_a_group_with_too_many_parked_records() {
+    let node = node_with_queue(&["a", "b"]);
+    rows(
+        &node,
+        "group setup mailers --dead-letter-topic dlq.mailers --set chronos.share.parked.max=1",
+    );
+    assert!(work(&node, &[], "exit 65").status.success());
+    let finished = || find_row(&node, "group describe mailers", &json!({"lag": 0}));
+    eventually(TIMEOUT, finished).await.unwrap();
+    std::thread::scope(|scope| {
+        let redrive = scope.spawn(|| rows(&node, "dlq redrive dlq.mailers --all"));
+        assert_eq!(work(&node, &[], "cat").stdout, b"ab");
+        assert_eq!(redrive.join().unwrap()[0]["redriven"], 2);
+    });
+}
+
+#[test]
+fn setup_names_a_limit_and_a_consumer_group() {
+    let node = node_with_queue(&[]);
+    rows(&node, "group seek readers -t mails --to 0");
+    for (line, text) in [
+        ("mailers --tries 20", "which is 10"),
+        ("mailers --lock 5m", "which is 60000"),
+        ("mailers --backoff 30d", "which is 7 days"),
+        ("readers --tries 3", "readers is a consumer group"),
+    ] {
+        let arguments: Vec<_> = ["group", "setup"]
+            .into_iter()
+            .chain(line.split(' '))
+            .collect();
+        let done = ctl::run(&node, &arguments).unwrap();
+        assert!(
+            String::from_utf8_lossy(&done.stderr).contains(text),
+            "{done:?}"
+        );
+    }
+}
+
 #[tokio::test]
 async fn top_shows_waiting_records_and_unsent_dead_letters() {
     let node = node_with_queue(&["1", "65", "0"]);

@@ -50,7 +50,7 @@ pub enum GroupCommand {
         #[arg(long)]
         state: bool,
     },
-    /// Set the committed offsets of a group; refused while it has members
+    /// Set the committed offsets of a group, or the start offsets of a share group; refused while it has members
     Seek(SeekArgs),
     /// Change and show the settings of a share group: start, retries, dead letters
     Setup(SetupArgs),
@@ -65,7 +65,7 @@ pub enum GroupCommand {
 /// The options of `chronosctl group seek`.
 #[derive(Debug, Args)]
 pub struct SeekArgs {
-    /// The group; created if it does not exist
+    /// The group; created if it does not exist, as a share group only after group setup
     pub group: String,
     /// earliest, latest, or an offset; an offset outside of a partition becomes its first or end offset
     #[arg(long, value_name = "PLACE", allow_hyphen_values = true, value_parser = target, required_unless_present_any = ["to_time", "shift"])]

@@ -11,12 +11,14 @@ mod list;
 mod seek;
 mod setup;
 mod share;
+mod start_offsets;
 
 use std::process::ExitCode;
 
 pub use args::{GroupCommand, SeekArgs, Target};
 pub(super) use assignment::places as assigned;
 pub use setup::SetupArgs;
+pub(super) use setup::UPGRADE_ADVICE;
 
 use output::Format;
 
@@ -43,7 +45,7 @@ pub(super) async fn run(
             };
             describe::run(target, &mut cluster, format, &groups, views).await
         }
-        GroupCommand::Seek(args) => seek::run(&mut cluster, format, &args).await,
+        GroupCommand::Seek(args) => Box::pin(seek::run(target, &mut cluster, format, &args)).await,
         GroupCommand::Setup(args) => setup::run(&mut cluster, format, &args).await,
         GroupCommand::Delete { groups } => delete::run(&mut cluster, format, &groups).await,
     }

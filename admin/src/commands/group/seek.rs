@@ -1,4 +1,4 @@
-//! `chronosctl group seek`: commits offsets for a group without members.
+//! `chronosctl group seek`: sets the offsets of a group without members.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -18,9 +18,12 @@ use serde::Serialize;
 
 use super::{
     args::{SeekArgs, Target},
-    described, lag,
+    described, lag, setup, share, start_offsets,
 };
-use crate::wire::{self, Cluster, Code, CoordinatorKind, EARLIEST, LATEST, TopicPartition};
+use crate::{
+    target,
+    wire::{self, Cluster, Code, CoordinatorKind, EARLIEST, LATEST, TopicPartition},
+};
 
 /// The last version of OffsetCommit with topic names instead of ids.
 const OFFSET_COMMIT_MAX: i16 = 8;
@@ -54,17 +57,33 @@ struct Bounds {
 }
 
 pub(super) async fn run(
+    target: &target::Target,
     cluster: &mut Cluster,
     format: Format,
     args: &SeekArgs,
 ) -> anyhow::Result<ExitCode> {
     let goal = goal(args)?;
-    refuse_while_read(cluster, &args.group).await?;
-    let committed = lag::committed(cluster, &args.group).await?;
+    let group = described::one(cluster, &args.group).await?;
+    group.as_ref().map(check).transpose()?;
+    let is_share = match &group {
+        Some(group) => group.kind == "share",
+        None => setup::has_settings(cluster, &args.group).await,
+    };
+    let committed = match (is_share, &group) {
+        (true, Some(_)) => start_offsets::read(cluster, &args.group).await?,
+        (true, None) => BTreeMap::new(),
+        (false, _) => lag::committed(cluster, &args.group).await?,
+    };
     let places = places(cluster, args, &committed).await?;
     let mut rows = plan(cluster, goal, &places, &committed).await?;
+    if let Some(progress) = share::offsets(target, cluster.id(), group.as_slice())
+        .await
+        .get(&args.group)
+    {
+        note_side_effects(progress, &mut rows);
+    }
     if !args.dry_run {
-        commit(cluster, &args.group, &mut rows).await?;
+        apply(cluster, &args.group, is_share, &mut rows).await?;
     }
     output::rows(format, &rows)?;
     if args.dry_run {
@@ -89,18 +108,17 @@ fn goal(args: &SeekArgs) -> anyhow::Result<Goal> {
     })
 }
 
-async fn refuse_while_read(cluster: &mut Cluster, id: &str) -> anyhow::Result<()> {
-    let Some(group) = described::one(cluster, id).await? else {
-        return Ok(());
-    };
+/// Fails unless the offsets of a group can be set.
+fn check(group: &described::Group) -> anyhow::Result<()> {
+    let id = &group.id;
     ensure!(
-        group.commits(),
-        "{id} is a {} group, which keeps no committed offsets; a share group is reset with kafka-share-groups.sh --reset-offsets",
+        group.commits() || group.kind == "share",
+        "{id} is a {} group, whose offsets this command cannot set",
         group.kind
     );
     ensure!(
         WITHOUT_MEMBERS.contains(&group.state.as_str()),
-        "group {id} is {} and has members ({}): stop them first, or they would overwrite the new offsets",
+        "group {id} is {} and has members ({}): stop them first, or they would overwrite the new offsets; a killed member stays until its session times out",
         group.state,
         group.size()
     );
@@ -236,26 +254,88 @@ fn next(
     })
 }
 
-async fn commit(cluster: &mut Cluster, group: &str, rows: &mut [Row]) -> anyhow::Result<()> {
-    let mut topics: BTreeMap<&str, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
-    for row in rows.iter() {
-        let Some(after) = row.after else {
+/// Notes what a share group forgets in each partition.
+fn note_side_effects(progress: &share::Offsets, rows: &mut [Row]) {
+    for row in rows {
+        let (topic, partition) = (row.topic.clone(), row.partition);
+        let Some((at, after)) = progress
+            .get(&TopicPartition { topic, partition })
+            .zip(row.after)
+        else {
             continue;
         };
-        let partition = OffsetCommitRequestPartition::default()
-            .with_partition_index(row.partition)
-            .with_committed_offset(after)
-            .with_committed_leader_epoch(-1)
-            .with_committed_metadata(Some(wire::text("")));
-        topics.entry(&row.topic).or_default().push(partition);
+        let (end, parked) = (
+            at.end_offset.unwrap_or(0),
+            at.share.clone().unwrap_or_default(),
+        );
+        let finished = at
+            .lag
+            .map_or(0, |lag| end - at.committed_offset.max(0) - lag);
+        let repeated = (finished + (at.committed_offset - after).max(0)).min(end - after);
+        let effects = [
+            (repeated, "finished records to get again, at most"),
+            (parked.waiting_records, "waits to drop"),
+            (parked.unsent_dead_letters, "unsent dead letters to drop"),
+        ];
+        let effects = effects.into_iter().filter(|(count, _)| *count > 0);
+        let effects = effects.map(|(count, what)| format!("{what}: {count}"));
+        let notes: Vec<_> = row.note.take().into_iter().chain(effects).collect();
+        row.note = Some(notes.join("; ")).filter(|note| !note.is_empty());
     }
-    if topics.is_empty() {
+}
+
+/// Sets the planned offsets, and notes the results in their rows.
+async fn apply(
+    cluster: &mut Cluster,
+    group: &str,
+    is_share: bool,
+    rows: &mut [Row],
+) -> anyhow::Result<()> {
+    let mut offsets: BTreeMap<&str, Vec<(i32, i64)>> = BTreeMap::new();
+    for row in rows.iter() {
+        if let Some(after) = row.after {
+            offsets
+                .entry(&row.topic)
+                .or_default()
+                .push((row.partition, after));
+        }
+    }
+    if offsets.is_empty() {
         return Ok(());
     }
-    let topics = topics.into_iter().map(|(name, partitions)| {
+    let codes = if is_share {
+        start_offsets::set(cluster, group, &offsets).await
+    } else {
+        commit(cluster, group, &offsets).await
+    };
+    let codes = codes.context("cannot commit")?;
+    for row in rows.iter_mut().filter(|row| row.after.is_some()) {
+        match codes.get(&(row.topic.clone(), row.partition)) {
+            Some(code) if code.is_ok() => row.done = true,
+            Some(code) => row.note = Some(refusal(*code)),
+            None => row.note = Some("the broker returned no result for the partition".into()),
+        }
+    }
+    Ok(())
+}
+
+/// Commits the offsets of a consumer group. Returns the result of each partition.
+async fn commit(
+    cluster: &mut Cluster,
+    group: &str,
+    offsets: &BTreeMap<&str, Vec<(i32, i64)>>,
+) -> anyhow::Result<HashMap<(String, i32), Code>> {
+    let topics = offsets.iter().map(|(name, partitions)| {
+        let partitions = partitions.iter().map(|(index, offset)| {
+            OffsetCommitRequestPartition::default()
+                .with_partition_index(*index)
+                .with_committed_offset(*offset)
+                .with_committed_leader_epoch(-1)
+                .with_committed_metadata(Some(wire::text("")))
+        });
         OffsetCommitRequestTopic::default()
             .with_name(wire::topic(name))
-            .with_partitions(partitions)
+            .with_partitions(partitions.collect())
     });
     // Generation -1 is a commit from outside of the group.
     let request = OffsetCommitRequest::default()
@@ -270,8 +350,7 @@ async fn commit(cluster: &mut Cluster, group: &str, rows: &mut [Row]) -> anyhow:
     let key = (CoordinatorKind::Group, group);
     let answer = cluster
         .ask_coordinator(key, (&request, OFFSET_COMMIT_MAX), first)
-        .await
-        .context("cannot commit")?;
+        .await?;
     let mut codes = HashMap::new();
     for reported in answer.topics {
         for partition in reported.partitions {
@@ -279,14 +358,7 @@ async fn commit(cluster: &mut Cluster, group: &str, rows: &mut [Row]) -> anyhow:
             codes.insert(place, Code(partition.error_code));
         }
     }
-    for row in rows.iter_mut().filter(|row| row.after.is_some()) {
-        match codes.get(&(row.topic.clone(), row.partition)) {
-            Some(code) if code.is_ok() => row.done = true,
-            Some(code) => row.note = Some(refusal(*code)),
-            None => row.note = Some("the broker returned no result for the partition".into()),
-        }
-    }
-    Ok(())
+    Ok(codes)
 }
 
 fn refusal(code: Code) -> String {

@@ -3,7 +3,7 @@
 use std::{process::ExitCode, time::Duration};
 
 use anyhow::{Context, ensure};
-use clap::Args;
+use clap::{Args, builder::NonEmptyStringValueParser};
 use jiff::SignedDuration;
 use kafka_protocol::{
     error::ResponseError as Kafka,
@@ -15,9 +15,10 @@ use kafka_protocol::{
 use output::{Format, escape};
 use security::acl::{Operation, Resource};
 
+use super::described;
 use crate::{
     commands::{
-        settings,
+        settings::{self, SettingRow},
         topic::{create_topic, refuse_repeated},
     },
     key_value::key_value,
@@ -25,6 +26,10 @@ use crate::{
     wire::{self, Cluster, Code},
 };
 
+/// What a user can do about a node without share groups.
+pub(in crate::commands) const UPGRADE_ADVICE: &str =
+    "upgrade all nodes, and run chronosctl cluster finish-upgrade";
+const OFFSET_RESET: &str = "share.auto.offset.reset";
 const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 /// The prefixes of the settings that apply to share groups.
 const PREFIXES: [&str; 3] = ["share.", "chronos.share.", "errors."];
@@ -59,7 +64,7 @@ pub struct SetupArgs {
     #[arg(long, value_name = "SPAN", value_parser = time::span)]
     pub lock: Option<Duration>,
     /// Topic for the records that are given up; created if it does not exist
-    #[arg(long, value_name = "TOPIC")]
+    #[arg(long, value_name = "TOPIC", value_parser = NonEmptyStringValueParser::new())]
     pub dead_letter_topic: Option<String>,
     /// New value of a setting; may be given several times
     #[arg(long, value_name = "NAME=VALUE", value_parser = key_value)]
@@ -77,7 +82,7 @@ impl SetupArgs {
         let ms = |span: Duration| span.as_millis().to_string();
         let number = |number: f64| number.to_string();
         let options = [
-            ("share.auto.offset.reset", self.from.clone()),
+            (OFFSET_RESET, self.from.clone()),
             ("chronos.share.retry.backoff.ms", self.backoff.map(ms)),
             (
                 "chronos.share.retry.backoff.max.ms",
@@ -126,6 +131,10 @@ pub(super) async fn run(
 ) -> anyhow::Result<ExitCode> {
     let (group, changes) = (&args.group, args.changes()?);
     let mut rows = settings::read(cluster, settings::GROUP, group).await?;
+    ensure!(
+        rows.iter().any(|row| row.setting == OFFSET_RESET),
+        "the controller has no share groups; {UPGRADE_ADVICE}"
+    );
     // The broker ignores the reset of an unknown setting, so a misspelled name would seem to work.
     for name in &args.reset {
         ensure!(
@@ -139,13 +148,33 @@ pub(super) async fn run(
         applied.with_context(|| format!("cannot set up group {}", escape::line(group)))?;
         rows = settings::read(cluster, settings::GROUP, group).await?;
     }
-    rows.retain(|row| {
-        PREFIXES
-            .iter()
-            .any(|prefix| row.setting.starts_with(prefix))
-    });
+    // The settings need no permission to describe the group, so an error is ignored.
+    match described::one(cluster, group).await {
+        Ok(Some(other)) if other.commits() => output::warn(&format!(
+            "{} is a consumer group, which ignores these settings; choose another id, or use chronosctl group delete",
+            escape::line(group)
+        )),
+        Ok(Some(_)) if args.from.is_some() => output::note(
+            format,
+            "the group exists, so --from applies only to partitions that it has not read; chronosctl group seek moves it",
+        ),
+        _ => {}
+    }
+    rows.retain(is_of_share_groups);
     output::rows(format, &rows)?;
     Ok(ExitCode::SUCCESS)
+}
+
+fn is_of_share_groups(row: &SettingRow) -> bool {
+    let mut prefixes = PREFIXES.iter();
+    prefixes.any(|prefix| row.setting.starts_with(prefix))
+}
+
+/// Returns whether a group is known to have settings of a share group.
+pub(super) async fn has_settings(cluster: &mut Cluster, group: &str) -> bool {
+    let rows = settings::read(cluster, settings::GROUP, group).await;
+    let is_own = |row: &SettingRow| row.source == "group" && is_of_share_groups(row);
+    rows.is_ok_and(|rows| rows.iter().any(is_own))
 }
 
 /// Changes the settings. Creates a missing dead-letter topic only if the broker accepts everything else: it checks the topic last.

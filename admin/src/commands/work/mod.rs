@@ -11,11 +11,12 @@ use tokio::{
     signal::unix::{SignalKind, signal},
     sync::{Semaphore, watch},
     task::JoinSet,
-    time::sleep,
+    time::{sleep, timeout},
 };
-use tonic::Streaming;
+use tonic::{Code, Streaming};
 
 use self::job::Job;
+use super::group::UPGRADE_ADVICE;
 use crate::{endpoint::Endpoint, grpc, stop_requests::StopRequests};
 
 /// The pause before a node that cannot be reached is called again.
@@ -25,6 +26,8 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A worker that stops waits so long for deliveries that are on their way. They would lose a try.
 const QUIET_FOR: Duration = Duration::from_millis(500);
+/// Signals within this time count as one: timeout(1) signals its command, and then their process group.
+const SAME_SIGNAL_WITHIN: Duration = Duration::from_millis(100);
 
 const HELP: &str = "The command gets the value on its standard input, and the variables RECORD_TOPIC, RECORD_PARTITION, RECORD_OFFSET, RECORD_TRY and \
     RECORD_KEY (if the key has at most 64 KiB and no zero byte). Exit code 0 accepts the record, 65 rejects it, and any other releases it. The lock is \
@@ -96,6 +99,12 @@ pub(super) async fn run(admin: &Endpoint, args: WorkArgs) -> anyhow::Result<Exit
         }
         output::warn("stopping after the running commands; a second signal kills them");
         worker.stop();
+        let repeated = async {
+            loop {
+                signals.next().await;
+            }
+        };
+        let _over = timeout(SAME_SIGNAL_WITHIN, repeated).await;
         signals.next().await;
     };
     tokio::select! {
@@ -203,6 +212,9 @@ async fn subscribe(
                     output::warn(&format!("waiting for the node: {}", grpc::to_error(status)));
                 }
                 sleep(RETRY_AFTER).await;
+            }
+            Err(status) if status.code() == Code::Unimplemented => {
+                bail!("the node has no work queues; {UPGRADE_ADVICE}");
             }
             decided => return Ok(decided.map_err(grpc::to_error)?.into_inner()),
         }

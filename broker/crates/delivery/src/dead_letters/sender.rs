@@ -213,10 +213,22 @@ impl<'a> Sender<'a> {
         let request = Request {
             group: self.share.group.to_string(),
             source: self.share.topic.to_string(),
+            sender: (self.share.key, self.share.epoch.0),
             target,
             batch,
         };
-        self.context.call_target(&request).await
+        let failure = match self.context.call_target(&request).await {
+            Err(Failure::Unknown(why)) => why,
+            decided => return decided,
+        };
+        // The topic of a plan need not be the one that the group names now.
+        let image = self.context.store.metadata.image();
+        let topic = image.topic_by_id(target.topic);
+        let name = topic.map_or("a deleted topic", |topic| &topic.name);
+        Err(Failure::Unknown(format!(
+            "cannot write to partition {} of {name}: {failure}",
+            target.index
+        )))
     }
 
     fn finish(&self, records: &[ParkedRecord]) {

@@ -28,6 +28,8 @@ pub(super) struct Request {
     pub(super) group: String,
     /// The name of the source topic.
     pub(super) source: String,
+    /// The source partition, and the leader epoch of the sender.
+    pub(super) sender: (PartitionKey, i32),
     pub(super) target: PartitionKey,
     pub(super) batch: Option<(Plan, Letters)>,
 }
@@ -44,14 +46,14 @@ pub(super) enum Failure {
 }
 
 fn unknown(why: impl Display) -> Failure {
-    Failure::Unknown(format!("cannot write to the dead-letter topic: {why}"))
+    Failure::Unknown(why.to_string())
 }
 
 impl DeliveryContext {
     /// Calls the leader of the target, on this node or on another.
     pub(super) async fn call_target(&self, request: &Request) -> Result<i64, Failure> {
         let node = self.store.metadata.image().leader_of(request.target);
-        let node = node.ok_or_else(|| unknown("its partition has no leader"))?;
+        let node = node.ok_or_else(|| unknown("it has no leader"))?;
         if node == self.store.registry.node_id() {
             return self.call_target_here(request).await;
         }
@@ -69,7 +71,7 @@ impl DeliveryContext {
         let partition = self
             .store
             .led(request.target)
-            .ok_or_else(|| unknown("its partition is offline, or gets a new leader"))?;
+            .ok_or_else(|| unknown("it is offline, or gets a new leader"))?;
         let Some((plan, letters)) = &request.batch else {
             return Ok(partition.offsets().high_watermark.0);
         };
@@ -83,6 +85,7 @@ impl DeliveryContext {
                         "the dead-letter topic of the group has changed".into(),
                     ));
                 }
+                self.check_sender(request.sender)?;
                 self.append(&partition, plan, letters)?;
             }
             Ok(partition.in_epoch(partition.offsets().log_end))
@@ -102,6 +105,17 @@ impl DeliveryContext {
             .map_err(|_| unknown("its replicas do not respond"))?
             .map_err(unknown)?;
         appended.map(|end| end.offset.0)
+    }
+
+    /// Fails if the source has a later leader. That one may have dropped the plan, while the group named another topic.
+    fn check_sender(&self, (source, epoch): (PartitionKey, i32)) -> Result<(), Failure> {
+        let image = self.store.metadata.image();
+        match image.partition((source.topic, source.index)) {
+            Some(state) if state.leader_epoch > epoch => {
+                Err(unknown("its source has a new leader"))
+            }
+            _ => Ok(()),
+        }
     }
 
     fn append(&self, partition: &Partition, plan: &Plan, letters: &Letters) -> Result<(), Failure> {

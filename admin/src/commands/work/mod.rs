@@ -9,7 +9,7 @@ use clap::{Args, value_parser};
 use proto::admin::v1::{self as pb, delivery_service_client::DeliveryServiceClient};
 use tokio::{
     signal::unix::{SignalKind, signal},
-    sync::{Semaphore, watch},
+    sync::{Notify, Semaphore, watch},
     task::JoinSet,
     time::{sleep, timeout},
 };
@@ -26,6 +26,8 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A worker that stops waits so long for deliveries that are on their way. They would lose a try.
 const QUIET_FOR: Duration = Duration::from_millis(500);
+/// It then ends its stream in a pause between deliveries. They pause at the latest when all credits are used.
+const QUIET_AFTER_DELIVERY: Duration = Duration::from_millis(100);
 /// Signals within this time count as one: timeout(1) signals its command, and then their process group.
 const SAME_SIGNAL_WITHIN: Duration = Duration::from_millis(100);
 
@@ -70,6 +72,7 @@ struct Worker {
     /// A command can outlive its lock, and then the node has a credit too many.
     slots: Semaphore,
     state: watch::Sender<State>,
+    delivered: Notify,
 }
 
 type Jobs = JoinSet<anyhow::Result<()>>;
@@ -82,6 +85,7 @@ pub(super) async fn run(admin: &Endpoint, args: WorkArgs) -> anyhow::Result<Exit
         slots: Semaphore::new(args.jobs as usize),
         args,
         state: watch::Sender::new(State::Running),
+        delivered: Notify::new(),
     });
     let (mut signals, mut jobs) = (StopRequests::new(false)?, Jobs::new());
     let mut hangup = if is_hangup_ignored() {
@@ -143,6 +147,10 @@ impl Worker {
                 .wait_for(|state| *state == State::Stopping)
                 .await;
             sleep(QUIET_FOR).await;
+            while timeout(QUIET_AFTER_DELIVERY, self.delivered.notified())
+                .await
+                .is_ok()
+            {}
         };
         let mut result = tokio::select! {
             biased;
@@ -172,6 +180,7 @@ impl Worker {
             }
             match stream.message().await {
                 Ok(Some(response)) => {
+                    self.delivered.notify_waiters();
                     for delivery in response.deliveries {
                         request.max_deliveries = request.max_deliveries.saturating_sub(1);
                         jobs.spawn(

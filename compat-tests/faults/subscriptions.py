@@ -138,6 +138,30 @@ def no_record_joins_one_in_its_last_try(cluster: Cluster, name: str) -> None:
             assert not answer(node, "Ack", delivery)
 
 
+def a_last_try_waits_for_the_other_records_of_its_stream(cluster: Cluster, name: str) -> None:
+    begin(cluster, name, "60s", ["a"], ["b"])
+    node = cluster.nodes[2]
+    with subscribe(node, name, credits=3) as stream:
+        failed, other = stream.take(), stream.take()
+        assert not answer(node, "Nack", failed)
+        assert not answer(node, "Extend", other)
+        send_all(cluster.bootstrap, name, ["c"], 2, WAIT_S)
+        assert not answer(node, "Extend", other) and len(stream.deliveries()) == 2
+        assert not answer(node, "Ack", other)
+        for value, count in (failed["value"], 2), ("Yw==", 1):
+            delivery = stream.take()
+            assert (delivery["value"], delivery["deliveryCount"]) == (value, count) and len(stream.deliveries()) == stream.taken
+            assert not answer(node, "Ack", delivery)
+
+
+def a_small_record_before_one_above_the_limit_loses_no_try(cluster: Cluster, name: str) -> None:
+    begin(cluster, name, "60s")
+    send_all(cluster.bootstrap, name, [b"a", bytes(17 << 20)], 0, WAIT_S, **{"compression.type": "zstd", "message.max.bytes": 20 << 20})
+    with subscribe(cluster.nodes[1], name, credits=2) as stream:
+        assert "MESSAGE_TOO_LARGE" in stream.end()[1]
+        assert [(delivery["value"], delivery["deliveryCount"]) for delivery in stream.deliveries()] == [("YQ==", 1)]
+
+
 def a_new_group_gets_the_records_after_the_first_response(cluster: Cluster, name: str) -> None:
     begin(cluster, name, "60s", ["old"])
     with subscribe(cluster.nodes[1], name, groupId="new") as stream:
@@ -208,6 +232,8 @@ CASES = [
     a_wrong_or_late_answer_changes_nothing,
     a_worker_that_never_answers_loses_its_stream,
     no_record_joins_one_in_its_last_try,
+    a_last_try_waits_for_the_other_records_of_its_stream,
+    a_small_record_before_one_above_the_limit_loses_no_try,
     a_new_group_gets_the_records_after_the_first_response,
     work_answers_by_the_exit_code_and_finishes_before_it_stops,
     work_stops_when_its_output_is_closed,

@@ -6,7 +6,7 @@ use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use coordinators::group::{Refused, is_share_member_id};
 use delivery::{Budget, PendingCommit, RESPONSE_BYTES_MAX, Session, Unconfirmed};
-use futures::{FutureExt, StreamExt, future::join_all, stream::FuturesUnordered};
+use futures::{FutureExt, StreamExt, stream::FuturesUnordered};
 use kafka_compat::{
     protocol::messages::{ApiKey, TopicName},
     service::Reply,
@@ -222,6 +222,7 @@ impl Exchange {
                 bytes: size(sizes.max_bytes),
                 range_len: sizes.batch_size.into(),
                 is_used: false,
+                is_busy: false,
             };
             let (config, mut news) = (session.config(), FuturesUnordered::new());
             keys.retain(|key| {
@@ -249,10 +250,7 @@ impl Exchange {
 
     /// Adds the acquired records to the response when they may be sent.
     async fn confirm(&mut self, acquired: Vec<Unconfirmed>) {
-        let confirmations = acquired
-            .into_iter()
-            .map(async |records| (records.key(), records.confirm().await));
-        for (key, confirmed) in join_all(confirmations).await {
+        for (key, confirmed) in Unconfirmed::confirm(acquired).await {
             let result = self.response.partitions.entry(key).or_default();
             match confirmed {
                 Ok(sent) => (result.records, result.acquired) = (sent.batches, sent.ranges),

@@ -13,7 +13,7 @@ use futures::{
 };
 use kafka_compat::{protocol::error::ResponseError as Kafka, records};
 use parking_lot::Mutex;
-use partition::{Partition, WorkPermit};
+use partition::{Confirmation, Partition, WorkPermit};
 use serde::{Deserialize, Serialize};
 use settings::share_groups::ShareGroupConfig;
 use storage::{
@@ -109,6 +109,8 @@ pub(crate) struct SharePartition {
     pub(crate) window: Mutex<Option<Window>>,
     /// Delays a planned change of the leader. It changes under the lock of the window.
     pub(crate) permit: Mutex<Option<WorkPermit>>,
+    /// A confirmation of the leader for which a fetch has waited in vain.
+    pub(crate) overdue: Mutex<Option<Confirmation>>,
     /// Wakes the writer.
     pub(crate) changed: Notify,
     pub(crate) stored: watch::Sender<Stored>,
@@ -131,6 +133,7 @@ impl SharePartition {
             created: Instant::now(),
             window: Mutex::default(),
             permit: Mutex::default(),
+            overdue: Mutex::default(),
             changed: Notify::new(),
             stored: watch::Sender::default(),
         }
@@ -144,6 +147,13 @@ impl SharePartition {
             .filter(|_| self.stored.borrow().ended.is_none())?;
         (source.leads() && source.leader_epoch() == self.epoch && !source.offsets().closed)
             .then_some(source)
+    }
+
+    /// Returns a permit if records may be handed out. Each wait for a replica that is cut off would stop the other partitions of a member.
+    pub(crate) fn work_permit(&self, source: &Partition) -> Option<WorkPermit> {
+        let mut overdue = self.overdue.lock();
+        overdue.take_if(|wanted| source.confirmed(Some(*wanted)).now_or_never().is_some());
+        source.work_permit().filter(|_| overdue.is_none())
     }
 
     /// Returns the current settings of the group.
@@ -235,7 +245,7 @@ impl SharePartition {
         let mut reader = Reader::new(&source, &config);
         let (mut acquired, news) = (Acquired::default(), self.news(&reader));
         if self.stored.borrow().version >= version
-            && let Some(permit) = source.work_permit()
+            && let Some(permit) = self.work_permit(&source)
         {
             let read = self.with_window(config, |window, rules| {
                 *self.permit.lock() = Some(permit);

@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use futures::future::join_all;
 use kafka_compat::protocol::error::ResponseError as Kafka;
 use settings::share_groups::ShareGroupConfig;
 use storage::units::PartitionKey;
@@ -27,34 +28,45 @@ pub struct Unconfirmed {
 }
 
 impl Unconfirmed {
-    /// Returns the partition.
-    pub fn key(&self) -> PartitionKey {
-        self.share.key
+    /// Waits for the replicas of all partitions of a response, and returns its records. A partition that takes too long has none, and they lose no try.
+    pub async fn confirm(all: Vec<Self>) -> Vec<(PartitionKey, Result<Acquired, Kafka>)> {
+        let began = Instant::now();
+        let confirmed = join_all(all.iter().map(Self::wait)).await;
+        let was_slow = began.elapsed() > SLOW_CONFIRMATION;
+        let results = all.into_iter().zip(confirmed).map(|(records, confirmed)| {
+            let key = records.share.key;
+            if confirmed == Ok(true) && (!was_slow || records.restart_locks()) {
+                return (key, Ok(records.acquired));
+            }
+            records.release();
+            (key, confirmed.map(|_| Acquired::default()))
+        });
+        results.collect()
     }
 
-    /// Waits for the replicas, and returns the records. If that takes too long, it returns none, and they lose no try.
-    pub async fn confirm(self) -> Result<Acquired, Kafka> {
+    /// Returns whether the replicas have confirmed the leader in time.
+    async fn wait(&self) -> Result<bool, Kafka> {
         let source = self.share.source().ok_or(Kafka::NotLeaderOrFollower)?;
-        let (began, config) = (Instant::now(), self.share.config());
         // A lock that expires during the wait would count as a try.
-        let lock = Duration::from_millis(config.lock_ms.unsigned_abs().into());
-        let confirmation = source.confirmed(source.request_confirmation());
-        let confirmed = timeout(CONFIRMATION_TIMEOUT.min(lock / 2), confirmation).await;
-        if matches!(confirmed, Ok(Ok(())))
-            && (began.elapsed() <= SLOW_CONFIRMATION || self.restart_locks())
-        {
-            source.metrics.fetched(self.acquired.batches.len());
-            return Ok(self.acquired);
-        }
-        self.share.with_window(config, |window, rules| {
-            for (offsets, _) in &self.acquired.ranges {
-                window.release(offsets.clone(), self.holder, false, rules);
-            }
-        });
-        match confirmed {
-            Ok(Err(_deposed)) => Err(Kafka::NotLeaderOrFollower),
-            _ => Ok(Acquired::default()),
-        }
+        let lock = Duration::from_millis(self.share.config().lock_ms.unsigned_abs().into());
+        let wanted = source.request_confirmation();
+        let confirmed = timeout(CONFIRMATION_TIMEOUT.min(lock / 2), source.confirmed(wanted));
+        let Ok(confirmed) = confirmed.await else {
+            *self.share.overdue.lock() = wanted;
+            return Ok(false);
+        };
+        confirmed.map_err(|_| Kafka::NotLeaderOrFollower)?;
+        source.metrics.fetched(self.acquired.batches.len());
+        Ok(true)
+    }
+
+    fn release(&self) {
+        self.share
+            .with_window(self.share.config(), |window, rules| {
+                for (offsets, _) in &self.acquired.ranges {
+                    window.release(offsets.clone(), self.holder, false, rules);
+                }
+            });
     }
 
     /// Lets the locks begin now. Returns false if they are over.

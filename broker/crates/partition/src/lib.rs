@@ -42,6 +42,7 @@ mod tests;
 mod workers;
 
 pub use self::by_time::{SearchError, TimedOffset};
+pub use confirmations::Confirmation;
 pub use dedup::flush::Flushed;
 pub use dedup::{DedupState, NotAppended, Once};
 pub use huge_pages::disable_huge_pages;

@@ -6,7 +6,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use delivery::{Holder, InFlight, Locked, Subscriber};
+use delivery::{InFlight, Locked, Subscriber};
 use kafka_compat::records;
 use prost::Message;
 use proto::admin::v1 as pb;
@@ -17,8 +17,8 @@ use storage::{
 use tonic::{Code, Status};
 
 use crate::grpc::{
-    call_memory::CallMemory, conversions, delivery_token::Token, errors::status,
-    reservation::Reservation,
+    RESPONSE_BYTES_MAX, call_memory::CallMemory, conversions, delivery_token::Token,
+    errors::status, reservation::Reservation,
 };
 
 /// The size of a response, unless its only record is larger. By default, gRPC clients take 4 MiB.
@@ -36,12 +36,16 @@ pub(super) struct Responses {
     memory: CallMemory,
     /// The batches that are not decoded yet.
     batches: VecDeque<LockedBatch>,
-    /// The status with which the stream ends.
-    error: Option<Status>,
+    /// The size of all batches.
+    stored_bytes: usize,
+    _of_batches: Option<Reservation>,
     /// The responses of the current batch.
     decoded: VecDeque<pb::SubscribeResponse>,
     of_decoded: Vec<Reservation>,
-    _of_batches: Option<Reservation>,
+    /// The partition and offset of the record that is decoded, or of the last one of a batch that is decompressed.
+    at: (i32, i64),
+    /// Ends the stream after the decoded responses.
+    failure: Option<Failure>,
 }
 
 /// A stored batch with locked records.
@@ -54,11 +58,11 @@ struct LockedBatch {
     counts: BTreeMap<i64, i16>,
 }
 
-/// Why a batch is not sent.
+/// Why a record is not sent.
 #[derive(Debug)]
 struct Failure {
     status: Status,
-    /// Whether each further try would fail, too. Only then does the try count, so that such a batch cannot stop its group forever.
+    /// Whether further tries would fail, too. Only then does the try count, so that such a record cannot stop its group forever.
     is_lasting: bool,
 }
 
@@ -69,11 +73,11 @@ fn damaged(why: impl std::fmt::Display) -> Failure {
     }
 }
 
-/// Reserves `bytes` for a batch that needs at least `total` with them.
-fn reserve(memory: &CallMemory, bytes: usize, total: usize) -> Result<Reservation, Failure> {
+/// Reserves `bytes` for a record that needs `more` besides them.
+fn reserve(memory: &CallMemory, bytes: usize, more: usize) -> Result<Reservation, Failure> {
     memory.reserve(bytes).map_err(|status| Failure {
         status,
-        is_lasting: total > memory.max(),
+        is_lasting: bytes + more > memory.max(),
     })
 }
 
@@ -84,41 +88,101 @@ impl Responses {
         subscriber: Arc<Subscriber>,
         memory: CallMemory,
     ) -> Self {
-        let bytes = all.iter().map(|locked| locked.acquired.batches.len()).sum();
-        // The responses will take as much again.
-        let (reserved, mut batches) = (reserve(&memory, bytes, 2 * bytes), VecDeque::new());
-        let divided = all
+        let stored_bytes = all.iter().map(|locked| locked.acquired.batches.len()).sum();
+        let mut batches = VecDeque::new();
+        let reserved = all
             .into_iter()
-            .try_for_each(|locked| divide(locked, &mut batches));
+            .try_for_each(|locked| divide(locked, &mut batches))
+            .and_then(|()| reserve(&memory, stored_bytes, stored_bytes));
+        let at = batches.front().map(LockedBatch::end).unwrap_or_default();
         let (reserved, failure) = match reserved {
-            Ok(reserved) => (Some(reserved), divided.err()),
+            Ok(reserved) => (Some(reserved), None),
             Err(failure) => (None, Some(failure)),
         };
-        let mut responses = Self {
+        if failure.is_some() {
+            batches.clear();
+        }
+        Self {
             in_flight,
             subscriber,
             memory,
             batches,
-            error: None,
+            stored_bytes,
+            _of_batches: reserved,
             decoded: VecDeque::new(),
             of_decoded: Vec::new(),
-            _of_batches: reserved,
-        };
-        if let Some(failure) = failure {
-            responses.fail(failure);
+            at,
+            failure,
         }
-        responses
     }
 
-    /// Ends the stream at the next batch.
-    fn fail(&mut self, failure: Failure) {
-        if let Some(next) = self.batches.front().filter(|_| failure.is_lasting) {
-            let last = next.batch.header.last_offset();
-            self.in_flight.count_tries(next.partition, last);
+    /// Returns the records of a batch without compression, and the memory that this takes.
+    fn decompress(&mut self, batch: &BatchView) -> Result<(Bytes, usize), Failure> {
+        if batch.header.compression() == 0 {
+            return Ok((batch.records(), 0));
         }
-        self.batches.clear();
+        let mut bytes_max = PLAIN_BYTES;
+        loop {
+            let reserved = reserve(&self.memory, bytes_max, self.stored_bytes)?;
+            if let Some(plain) = records::plain_within(batch, bytes_max).map_err(damaged)? {
+                self.of_decoded.push(reserved);
+                return Ok((plain, bytes_max));
+            }
+            bytes_max *= 2;
+        }
+    }
+
+    /// Makes the responses for the locked records of a batch, up to the first one that fails.
+    fn decode(&mut self, locked: &LockedBatch) -> Result<(), Failure> {
         self.of_decoded.clear();
-        self.error = Some(failure.status);
+        self.at = locked.end();
+        let ((plain, plain_bytes), mut bytes) = (self.decompress(&locked.batch)?, 0);
+        for record in RecordRef::all(&plain) {
+            let record = record.map_err(damaged)?;
+            let offset = locked.batch.header.base_offset + i64::from(record.offset_delta);
+            let Some(count) = locked.counts.get(&offset) else {
+                continue;
+            };
+            self.at = (locked.partition, offset);
+            let needed = DELIVERY_BYTES
+                + record.encoded.len()
+                + record.encoded_headers().0 * size_of::<pb::Header>();
+            let reserved = reserve(&self.memory, needed, self.stored_bytes + plain_bytes)?;
+            self.of_decoded.push(reserved);
+            let token = Token {
+                topic: &self.subscriber.topic_name,
+                partition: locked.partition,
+                offset,
+                holder: self.in_flight.holder(),
+                group: &self.subscriber.group,
+            };
+            let response = pb::SubscribeResponse {
+                deliveries: vec![locked.delivery(&token, *count, record, &plain)],
+            };
+            let len = response.encoded_len();
+            // At its own check of the size, tonic would drop the responses before this one.
+            if len > RESPONSE_BYTES_MAX {
+                let why = format!(
+                    "{}-{}, offset {offset}, has {len} bytes, and a response at most {RESPONSE_BYTES_MAX}; use a share consumer for such records",
+                    token.topic, token.partition
+                );
+                return Err(Failure {
+                    status: status(Code::OutOfRange, "MESSAGE_TOO_LARGE", why),
+                    is_lasting: true,
+                });
+            }
+            bytes += len;
+            match self.decoded.back_mut() {
+                Some(last) if bytes <= RESPONSE_BYTES => {
+                    last.deliveries.extend(response.deliveries);
+                }
+                _ => {
+                    bytes = len;
+                    self.decoded.push_back(response);
+                }
+            }
+        }
+        Ok(())
     }
 }
 
@@ -127,25 +191,23 @@ impl Iterator for Responses {
 
     fn next(&mut self) -> Option<Self::Item> {
         while self.decoded.is_empty()
-            && let Some(batch) = self.batches.front()
+            && let Some(batch) = self.batches.pop_front()
         {
-            self.of_decoded.clear();
-            let holder = self.in_flight.holder();
-            match batch.decode(&self.subscriber, holder, &self.memory) {
-                Ok(decoded) => {
-                    (self.decoded, self.of_decoded) = decoded;
-                    self.batches.pop_front();
-                }
-                Err(failure) => self.fail(failure),
+            if let Err(failure) = self.decode(&batch) {
+                self.batches.clear();
+                self.failure = Some(failure);
             }
         }
-        let Some(response) = self.decoded.pop_front() else {
-            return self.error.take().map(Err);
-        };
-        if let Some(last) = response.deliveries.last() {
+        if let Some(response) = self.decoded.pop_front() {
+            let last = response.deliveries.last()?;
             self.in_flight.count_tries(last.partition, last.offset);
+            return Some(Ok(response));
         }
-        Some(Ok(response))
+        let failure = self.failure.take()?;
+        if failure.is_lasting {
+            self.in_flight.count_tries(self.at.0, self.at.1);
+        }
+        Some(Err(failure.status))
     }
 }
 
@@ -172,62 +234,9 @@ fn divide(locked: Locked, batches: &mut VecDeque<LockedBatch>) -> Result<(), Fai
 }
 
 impl LockedBatch {
-    /// Returns the records without compression, and the memory that this takes.
-    fn plain(&self, memory: &CallMemory) -> Result<(Bytes, Vec<Reservation>, usize), Failure> {
-        if self.batch.header.compression() == 0 {
-            return Ok((self.batch.records(), Vec::new(), 0));
-        }
-        let mut bytes_max = PLAIN_BYTES;
-        loop {
-            let reserved = reserve(memory, bytes_max, self.batch.bytes.len() + bytes_max)?;
-            match records::plain_within(&self.batch, bytes_max).map_err(damaged)? {
-                Some(plain) => return Ok((plain, vec![reserved], bytes_max)),
-                None => bytes_max *= 2,
-            }
-        }
-    }
-
-    /// Returns the responses with the locked records, and their memory.
-    fn decode(
-        &self,
-        subscriber: &Subscriber,
-        holder: Holder,
-        memory: &CallMemory,
-    ) -> Result<(VecDeque<pb::SubscribeResponse>, Vec<Reservation>), Failure> {
-        let (plain, mut reserved, plain_bytes) = self.plain(memory)?;
-        let mut total = self.batch.bytes.len() + plain_bytes;
-        let (mut responses, mut bytes) = (VecDeque::<pb::SubscribeResponse>::new(), 0);
-        for record in RecordRef::all(&plain) {
-            let record = record.map_err(damaged)?;
-            let offset = self.batch.header.base_offset + i64::from(record.offset_delta);
-            let Some(count) = self.counts.get(&offset) else {
-                continue;
-            };
-            let needed = DELIVERY_BYTES
-                + record.encoded.len()
-                + record.encoded_headers().0 * size_of::<pb::Header>();
-            total += needed;
-            reserved.push(reserve(memory, needed, total)?);
-            let token = Token {
-                topic: &subscriber.topic_name,
-                partition: self.partition,
-                offset,
-                holder,
-                group: &subscriber.group,
-            };
-            let delivery = self.delivery(&token, *count, record, &plain);
-            bytes += delivery.encoded_len();
-            match responses.back_mut() {
-                Some(last) if bytes <= RESPONSE_BYTES => last.deliveries.push(delivery),
-                _ => {
-                    bytes = delivery.encoded_len();
-                    responses.push_back(pb::SubscribeResponse {
-                        deliveries: vec![delivery],
-                    });
-                }
-            }
-        }
-        Ok((responses, reserved))
+    /// Returns the partition and the last offset.
+    fn end(&self) -> (i32, i64) {
+        (self.partition, self.batch.header.last_offset())
     }
 
     fn delivery(

@@ -14,6 +14,7 @@ use crate::{
     partitions::SharePartitions,
     reader::Reader,
     share_partition::{Acquired, RESPONSE_BYTES_MAX, SharePartition},
+    unconfirmed::Unconfirmed,
     window::{Budget, Holder, not_acquired},
 };
 
@@ -31,6 +32,8 @@ pub(super) struct Poll {
     pub(super) known: Option<Status>,
     /// The most records to acquire.
     pub(super) acquire: usize,
+    /// Whether the member has a lock on any node.
+    pub(super) is_busy: bool,
 }
 
 /// The state of a member on a node.
@@ -39,15 +42,26 @@ pub(super) struct Status {
     pub(super) locks: usize,
     /// The locks that have expired so far.
     pub(super) expired: usize,
-    pub(super) has_records: bool,
+    /// The records that could be acquired.
+    pub(super) offer: Offer,
     /// Whether a locked record is in its last try.
     pub(super) has_last_try: bool,
+}
+
+/// What the partitions of a node can hand out next. The last of these that applies to a partition counts.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) enum Offer {
+    #[default]
+    Nothing,
+    Records,
+    /// A record for a member without locks.
+    LastTry,
 }
 
 impl Status {
     pub(super) fn without_records(self) -> Self {
         Self {
-            has_records: false,
+            offer: Offer::Nothing,
             ..self
         }
     }
@@ -171,15 +185,18 @@ impl SharePartitions {
             {
                 let reader = Reader::new(&source, &config);
                 news.push(share.news(&reader));
+                let may_work = share.work_permit(&source).is_some();
                 share.with_window(config, |window, rules| {
                     let (locks, expired) = window.locks_of(poll.holder.member);
                     (status.locks, status.expired) =
                         (status.locks + locks, status.expired + expired);
                     status.has_last_try |= window.has_last_try(poll.holder.member, rules);
-                    status.has_records |= source.work_permit().is_some()
-                        && window
-                            .next_wanted(0, rules)
-                            .is_some_and(|from| from < reader.end());
+                    let next = window.next_wanted(0, rules);
+                    if may_work && window.offers_last_try(rules) {
+                        status.offer = Offer::LastTry;
+                    } else if may_work && next.is_some_and(|from| from < reader.end()) {
+                        status.offer = status.offer.max(Offer::Records);
+                    }
                 });
             }
             if poll.acquire > 0 || poll.known != Some(status) || Instant::now() >= deadline {
@@ -200,12 +217,22 @@ async fn acquire(
     let holder = poll.holder;
     // Any partition can be the first, so that a busy one cannot starve the others.
     shares.rotate_left(usize::try_from(holder.attempt % shares.len().max(1) as u64).ok()?);
+    if poll
+        .known
+        .is_some_and(|known| known.offer == Offer::LastTry)
+    {
+        // The member has finished its other records for that try.
+        shares.sort_by_cached_key(|share| {
+            share.with_window(config, |window, rules| window.offers_last_try(rules)) != Some(true)
+        });
+    }
     let mut budget = Budget {
         records: poll.acquire.try_into().ok()?,
         is_strict: true,
         bytes: RESPONSE_BYTES_MAX,
         range_len: i64::MAX,
         is_used: false,
+        is_busy: poll.is_busy,
     };
     let (mut acquired, mut has_error) = (Vec::new(), false);
     for share in &*shares {
@@ -214,16 +241,14 @@ async fn acquire(
             Err(_) => has_error = true,
         }
     }
-    let confirmations = acquired.into_iter().map(async |records| {
-        let partition = records.key().index;
-        let acquired = records.confirm().await.ok()?;
-        (!acquired.ranges.is_empty()).then_some(Locked {
-            partition,
+    let confirmed = Unconfirmed::confirm(acquired).await.into_iter();
+    let locked = confirmed.filter_map(|(key, acquired)| {
+        Some(Locked {
+            partition: key.index,
             lock_ms: config.lock_ms,
-            acquired,
+            acquired: acquired.ok().filter(|sent| !sent.ranges.is_empty())?,
         })
     });
-    let confirmed = join_all(confirmations).await;
-    let locked: Vec<_> = confirmed.into_iter().flatten().collect();
+    let locked: Vec<_> = locked.collect();
     Some(locked).filter(|locked| !(locked.is_empty() && has_error))
 }

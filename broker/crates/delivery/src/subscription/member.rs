@@ -6,7 +6,7 @@ use coordinators::group::{Refused, STREAM_MEMBER_PREFIX, ShareHeartbeat};
 use kafka_compat::protocol::error::ResponseError as Kafka;
 use serde::{Deserialize, Serialize};
 use storage::units::{PartitionKey, TopicId};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use uuid::Uuid;
 
 use crate::{context::DeliveryContext, partitions::SharePartitions};
@@ -61,16 +61,18 @@ impl Member {
 
     /// Sends heartbeats until one fails.
     pub(super) async fn stay(&self) -> Refused {
-        let mut initialized = None;
+        let (mut initialized, mut renewed_at) = (None, Instant::now());
         loop {
-            let interval_ms = self
-                .shares
-                .context
-                .config_of(&self.subscriber.group)
-                .heartbeat_interval_ms;
-            sleep(Duration::from_millis(interval_ms.unsigned_abs().into())).await;
+            let config = self.shares.context.config_of(&self.subscriber.group);
+            let millis = |ms: i32| Duration::from_millis(ms.unsigned_abs().into());
+            sleep(millis(config.heartbeat_interval_ms)).await;
             match self.renew(initialized).await {
-                Ok(now) => initialized = Some(now),
+                Ok(now) => {
+                    // A group that has lost its members can be deleted, and reach the same epoch again.
+                    let has_expired = renewed_at.elapsed() >= millis(config.session_timeout_ms);
+                    initialized = Some(now).filter(|_| !has_expired);
+                    renewed_at = Instant::now();
+                }
                 Err(refused) => return refused,
             }
         }

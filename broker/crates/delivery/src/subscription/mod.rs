@@ -24,7 +24,7 @@ use coordinators::group::Refused;
 use futures::{StreamExt, future::join_all, stream::FuturesUnordered};
 use kafka_compat::protocol::error::ResponseError as Kafka;
 use tokio::{
-    sync::{Semaphore, mpsc},
+    sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit, mpsc},
     task::JoinHandle,
     time::{Instant, sleep, timeout},
 };
@@ -35,7 +35,7 @@ pub use self::{
     member::Subscriber,
 };
 use self::{
-    leader::{Poll, Polled},
+    leader::{Offer, Poll, Polled},
     member::Member,
 };
 use crate::{partitions::SharePartitions, window::Holder};
@@ -66,7 +66,7 @@ pub struct Subscription {
     member: Member,
     credits: usize,
     free_credits: Semaphore,
-    /// Allows one acquisition at a time. Held until its records are sent, and during a last try, so that no other record fails with that one.
+    /// Allows one acquisition at a time. Held from the wait for credits until its records are sent, and during a last try, so that no other record fails with that one.
     turn: Arc<Semaphore>,
     /// The deliveries that the client still wants.
     wanted: AtomicUsize,
@@ -114,6 +114,7 @@ impl Subscription {
             },
             known: None,
             acquire: 0,
+            is_busy: true,
         }
     }
 
@@ -186,24 +187,16 @@ impl Subscription {
     ) -> Option<Ended> {
         let (shares, mut poll) = (&self.member.shares, self.first_poll());
         let mut credits = self.free_credits.try_acquire_many(0).ok()?;
-        let (mut last_try, mut responded_at) = (None, Instant::now());
+        let (mut turn, mut last_try, mut responded_at) = (None, None, Instant::now());
         loop {
             let known = poll.known.unwrap_or_default();
-            let may_acquire = async {
-                let credit = self.free_credits.acquire().await.ok()?;
-                Some((credit, Arc::clone(&self.turn).acquire_owned().await.ok()?))
-            };
             let (polled, in_flight) = tokio::select! {
                 biased;
-                Some((credit, turn)) = may_acquire, if known.has_records => {
-                    let more = u32::try_from(self.free_credits.available_permits()).ok()?;
-                    let before = credits.num_permits();
-                    credits.merge(credit);
-                    credits.merge(self.free_credits.try_acquire_many(more).ok()?);
-                    let acquire = (credits.num_permits() - before).min(self.wanted.load(Relaxed));
-                    let in_flight = InFlight::new(&self.member, node, turn);
-                    let holder = in_flight.holder();
-                    (shares.poll(node, Poll { holder, acquire, ..poll.clone() }).await, Some(in_flight))
+                Some((free, turn)) = self.reserve(known.offer, &mut turn), if known.offer != Offer::Nothing => {
+                    let count = free.num_permits();
+                    credits.merge(free);
+                    let (polled, in_flight) = self.acquire(node, &poll, count, turn).await?;
+                    (polled, Some(in_flight))
                 }
                 polled = shares.poll(node, poll.clone()) => (polled, None),
             };
@@ -212,6 +205,7 @@ impl Subscription {
             else {
                 drop((
                     in_flight,
+                    turn.take(),
                     credits.split(credits.num_permits().saturating_sub(known.locks)),
                 ));
                 // A node that stops leading loses its locks.
@@ -225,8 +219,9 @@ impl Subscription {
                 continue;
             };
             (poll.known, responded_at) = (Some(status), Instant::now());
-            let turn = in_flight.as_ref().map(|sent| Arc::clone(&sent.turn));
-            last_try = turn.or(last_try).filter(|_| status.has_last_try);
+            turn.take_if(|_| status.offer == Offer::Nothing);
+            let used_turn = in_flight.as_ref().map(|sent| Arc::clone(&sent.turn));
+            last_try = used_turn.or(last_try).filter(|_| status.has_last_try);
             drop(credits.split(credits.num_permits().saturating_sub(status.locks)));
             let acquired = records.iter().map(Locked::count).sum::<usize>();
             if let Some(mut in_flight) = in_flight {
@@ -246,6 +241,50 @@ impl Subscription {
                 return Some(Ended::NotAnswered);
             }
         }
+    }
+
+    /// Waits for the turn and for a credit, or for all credits before a last try. Returns the free credits. If it is canceled, `turn` keeps the turn.
+    async fn reserve(
+        &self,
+        offer: Offer,
+        turn: &mut Option<OwnedSemaphorePermit>,
+    ) -> Option<(SemaphorePermit<'_>, OwnedSemaphorePermit)> {
+        if turn.is_none() {
+            *turn = Arc::clone(&self.turn).acquire_owned().await.ok();
+        }
+        let needed = if offer == Offer::LastTry {
+            self.credits
+        } else {
+            1
+        };
+        let mut free = self
+            .free_credits
+            .acquire_many(needed.try_into().ok()?)
+            .await
+            .ok()?;
+        let more = self.free_credits.available_permits().try_into().ok()?;
+        free.merge(self.free_credits.try_acquire_many(more).ok()?);
+        Some((free, turn.take()?))
+    }
+
+    /// Acquires records for `free` credits. The call outlasts the stream, so that a release cannot overtake it.
+    async fn acquire(
+        &self,
+        node: i32,
+        last: &Poll,
+        free: usize,
+        turn: OwnedSemaphorePermit,
+    ) -> Option<(Option<Polled>, InFlight)> {
+        let in_flight = InFlight::new(&self.member, node, turn);
+        let poll = Poll {
+            holder: in_flight.holder(),
+            acquire: free.min(self.wanted.load(Relaxed)),
+            is_busy: free < self.credits,
+            ..last.clone()
+        };
+        let shares = Arc::clone(&self.member.shares);
+        let call = async move { (shares.poll(node, poll).await, in_flight) };
+        self.member.shares.runtime.spawn(call).await.ok()
     }
 
     fn is_leader(&self, node: i32) -> bool {

@@ -48,6 +48,8 @@ pub struct Budget {
     pub range_len: i64,
     /// Whether a record was acquired.
     pub is_used: bool,
+    /// Whether a subscription works on other records, so that it gets no last try.
+    pub is_busy: bool,
 }
 
 /// Numbers of records that the metrics do not have yet.
@@ -249,7 +251,7 @@ impl Window {
             }
             if let Some(max) = rules.suspects_max(record, batch.end - batch.start) {
                 budget.records = 0;
-                if budget.is_used {
+                if budget.is_used || (budget.is_busy && rules.is_last_try(record)) {
                     break;
                 }
                 offsets.end = offsets.end.min(offsets.start + max);

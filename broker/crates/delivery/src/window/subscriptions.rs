@@ -71,6 +71,12 @@ impl Window {
             .any(|(_, record)| subscription_of(record) == Some(member) && rules.is_last_try(record))
     }
 
+    /// Returns whether the next record to acquire is in its last try.
+    pub(crate) fn offers_last_try(&self, rules: &Rules) -> bool {
+        let next = self.first_free(ALL);
+        next.is_some_and(|(_, record)| rules.is_last_try(record))
+    }
+
     pub(super) fn count_expired(&mut self, offsets: Range<i64>, record: Record) {
         let Some(member) = subscription_of(record) else {
             return;

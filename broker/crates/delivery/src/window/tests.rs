@@ -66,6 +66,7 @@ fn budget(records: i64) -> Budget {
         bytes: 1,
         range_len: 1,
         is_used: false,
+        is_busy: false,
     }
 }
 

@@ -109,8 +109,8 @@ pub(crate) struct SharePartition {
     pub(crate) window: Mutex<Option<Window>>,
     /// Delays a planned change of the leader. It changes under the lock of the window.
     pub(crate) permit: Mutex<Option<WorkPermit>>,
-    /// A confirmation of the leader for which a fetch has waited in vain.
-    pub(crate) overdue: Mutex<Option<Confirmation>>,
+    /// A confirmation of the leader that must arrive before more records are handed out.
+    overdue: Mutex<Option<Confirmation>>,
     /// Wakes the writer.
     pub(crate) changed: Notify,
     pub(crate) stored: watch::Sender<Stored>,
@@ -154,6 +154,13 @@ impl SharePartition {
         let mut overdue = self.overdue.lock();
         overdue.take_if(|wanted| source.confirmed(Some(*wanted)).now_or_never().is_some());
         source.work_permit().filter(|_| overdue.is_none())
+    }
+
+    /// Hands out no records until the replicas have confirmed that this node leads.
+    pub(crate) fn pause_until_confirmed(&self) {
+        *self.overdue.lock() = self
+            .source()
+            .and_then(|source| source.request_confirmation());
     }
 
     /// Returns the current settings of the group.

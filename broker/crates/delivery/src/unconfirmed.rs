@@ -52,7 +52,7 @@ impl Unconfirmed {
         let wanted = source.request_confirmation();
         let confirmed = timeout(CONFIRMATION_TIMEOUT.min(lock / 2), source.confirmed(wanted));
         let Ok(confirmed) = confirmed.await else {
-            *self.share.overdue.lock() = wanted;
+            self.share.pause_until_confirmed();
             return Ok(false);
         };
         confirmed.map_err(|_| Kafka::NotLeaderOrFollower)?;

@@ -32,8 +32,15 @@ pub(super) struct Poll {
     pub(super) known: Option<Status>,
     /// The most records to acquire.
     pub(super) acquire: usize,
-    /// Whether the member has a lock on any node.
+    /// Whether the member has other records, for which it has not waited.
     pub(super) is_busy: bool,
+}
+
+impl Poll {
+    pub(super) fn is_for_last_try(&self) -> bool {
+        self.known
+            .is_some_and(|known| known.offer == Offer::LastTry)
+    }
 }
 
 /// The state of a member on a node.
@@ -54,7 +61,7 @@ pub(super) enum Offer {
     #[default]
     Nothing,
     Records,
-    /// A record for a member without locks.
+    /// A record for a member that has waited for its other ones.
     LastTry,
 }
 
@@ -192,10 +199,14 @@ impl SharePartitions {
                         (status.locks + locks, status.expired + expired);
                     status.has_last_try |= window.has_last_try(poll.holder.member, rules);
                     let next = window.next_wanted(0, rules);
-                    if may_work && window.offers_last_try(rules) {
-                        status.offer = Offer::LastTry;
-                    } else if may_work && next.is_some_and(|from| from < reader.end()) {
-                        status.offer = status.offer.max(Offer::Records);
+                    if may_work && next.is_some_and(|from| from < reader.end()) {
+                        let is_last = window.offers_last_try(rules);
+                        let offer = if is_last {
+                            Offer::LastTry
+                        } else {
+                            Offer::Records
+                        };
+                        status.offer = status.offer.max(offer);
                     }
                 });
             }
@@ -217,11 +228,8 @@ async fn acquire(
     let holder = poll.holder;
     // Any partition can be the first, so that a busy one cannot starve the others.
     shares.rotate_left(usize::try_from(holder.attempt % shares.len().max(1) as u64).ok()?);
-    if poll
-        .known
-        .is_some_and(|known| known.offer == Offer::LastTry)
-    {
-        // The member has finished its other records for that try.
+    if poll.is_for_last_try() {
+        // The member has waited for that try.
         shares.sort_by_cached_key(|share| {
             share.with_window(config, |window, rules| window.offers_last_try(rules)) != Some(true)
         });
@@ -241,8 +249,16 @@ async fn acquire(
             Err(_) => has_error = true,
         }
     }
-    let confirmed = Unconfirmed::confirm(acquired).await.into_iter();
-    let locked = confirmed.filter_map(|(key, acquired)| {
+    let confirmed = Unconfirmed::confirm(acquired).await;
+    let is_late =
+        |result: &Result<Acquired, _>| result.as_ref().is_ok_and(|sent| sent.ranges.is_empty());
+    if confirmed.iter().any(|(_, result)| is_late(result)) {
+        // The other partitions can have the same follower, and the stream would wait for each in turn.
+        for share in &*shares {
+            share.pause_until_confirmed();
+        }
+    }
+    let locked = confirmed.into_iter().filter_map(|(key, acquired)| {
         Some(Locked {
             partition: key.index,
             lock_ms: config.lock_ms,

@@ -6,6 +6,7 @@
 //! ```
 
 mod calls;
+mod credits;
 mod in_flight;
 mod leader;
 mod member;
@@ -24,19 +25,20 @@ use coordinators::group::Refused;
 use futures::{StreamExt, future::join_all, stream::FuturesUnordered};
 use kafka_compat::protocol::error::ResponseError as Kafka;
 use tokio::{
-    sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit, mpsc},
+    sync::{OwnedSemaphorePermit, mpsc},
     task::JoinHandle,
     time::{Instant, sleep, timeout},
 };
 
+use self::{
+    credits::Credits,
+    leader::{Offer, Poll, Polled},
+    member::Member,
+};
 pub use self::{
     in_flight::InFlight,
     leader::{Answer, Locked},
     member::Subscriber,
-};
-use self::{
-    leader::{Offer, Poll, Polled},
-    member::Member,
 };
 use crate::{partitions::SharePartitions, window::Holder};
 
@@ -64,10 +66,7 @@ pub enum Ended {
 #[derive(Debug)]
 pub struct Subscription {
     member: Member,
-    credits: usize,
-    free_credits: Semaphore,
-    /// Allows one acquisition at a time. Held from the wait for credits until its records are sent, and during a last try, so that no other record fails with that one.
-    turn: Arc<Semaphore>,
+    credits: Credits,
     /// The deliveries that the client still wants.
     wanted: AtomicUsize,
     /// The locks that have expired since the last answer.
@@ -84,9 +83,7 @@ impl Subscription {
     ) -> Result<Self, Refused> {
         let joined = Self {
             member: Member::join(Arc::clone(shares), subscriber).await?,
-            credits,
-            free_credits: Semaphore::new(credits),
-            turn: Arc::new(Semaphore::new(1)),
+            credits: Credits::new(credits),
             wanted: wanted.into(),
             unanswered: 0.into(),
         };
@@ -186,13 +183,13 @@ impl Subscription {
         wrap: &impl Fn(Vec<Locked>, InFlight) -> T,
     ) -> Option<Ended> {
         let (shares, mut poll) = (&self.member.shares, self.first_poll());
-        let mut credits = self.free_credits.try_acquire_many(0).ok()?;
+        let mut credits = self.credits.none()?;
         let (mut turn, mut last_try, mut responded_at) = (None, None, Instant::now());
         loop {
             let known = poll.known.unwrap_or_default();
             let (polled, in_flight) = tokio::select! {
                 biased;
-                Some((free, turn)) = self.reserve(known.offer, &mut turn), if known.offer != Offer::Nothing => {
+                Some((free, turn)) = self.credits.reserve(poll.is_for_last_try(), &mut turn), if known.offer != Offer::Nothing => {
                     let count = free.num_permits();
                     credits.merge(free);
                     let (polled, in_flight) = self.acquire(node, &poll, count, turn).await?;
@@ -237,34 +234,10 @@ impl Subscription {
             let expired = status.expired.saturating_sub(known.expired);
             if known.locks + acquired > status.locks + expired {
                 self.unanswered.store(0, Relaxed);
-            } else if self.unanswered.fetch_add(expired, Relaxed) + expired >= self.credits {
+            } else if self.unanswered.fetch_add(expired, Relaxed) + expired >= self.credits.total {
                 return Some(Ended::NotAnswered);
             }
         }
-    }
-
-    /// Waits for the turn and for a credit, or for all credits before a last try. Returns the free credits. If it is canceled, `turn` keeps the turn.
-    async fn reserve(
-        &self,
-        offer: Offer,
-        turn: &mut Option<OwnedSemaphorePermit>,
-    ) -> Option<(SemaphorePermit<'_>, OwnedSemaphorePermit)> {
-        if turn.is_none() {
-            *turn = Arc::clone(&self.turn).acquire_owned().await.ok();
-        }
-        let needed = if offer == Offer::LastTry {
-            self.credits
-        } else {
-            1
-        };
-        let mut free = self
-            .free_credits
-            .acquire_many(needed.try_into().ok()?)
-            .await
-            .ok()?;
-        let more = self.free_credits.available_permits().try_into().ok()?;
-        free.merge(self.free_credits.try_acquire_many(more).ok()?);
-        Some((free, turn.take()?))
     }
 
     /// Acquires records for `free` credits. The call outlasts the stream, so that a release cannot overtake it.
@@ -279,7 +252,7 @@ impl Subscription {
         let poll = Poll {
             holder: in_flight.holder(),
             acquire: free.min(self.wanted.load(Relaxed)),
-            is_busy: free < self.credits,
+            is_busy: free < self.credits.total && !last.is_for_last_try(),
             ..last.clone()
         };
         let shares = Arc::clone(&self.member.shares);

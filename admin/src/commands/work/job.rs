@@ -5,7 +5,7 @@ use std::{
     ffi::{OsStr, OsString},
     fs::File,
     io::{self, Seek, Write},
-    os::unix::{ffi::OsStrExt, fs::PermissionsExt},
+    os::unix::{ffi::OsStrExt, fs::PermissionsExt, process::ExitStatusExt},
     path::PathBuf,
     process::ExitStatus,
     sync::Arc,
@@ -13,6 +13,7 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
+use futures::FutureExt;
 use proto::admin::v1 as pb;
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
@@ -21,11 +22,11 @@ use rustix::{
 };
 use tokio::{
     process::{Child, Command},
-    time::{Instant, sleep},
+    time::{Instant, sleep, timeout},
 };
 use tonic::Status;
 
-use super::{RETRY_AFTER, State, Worker};
+use super::{RETRY_AFTER, SAME_SIGNAL_WITHIN, State, Worker};
 use crate::grpc;
 
 /// `EX_DATAERR` of sysexits.h: the input is wrong.
@@ -148,7 +149,24 @@ impl Job {
         ended.map(drop)
     }
 
+    /// Runs the command. A signal for the worker's process group also ends a command that has not left the group yet; that one starts again.
     async fn execute(&self) -> anyhow::Result<ExitStatus> {
+        let mut child = self.spawn()?;
+        let (started, status) = (Instant::now(), child.0.wait().await?);
+        let signal = status.signal().and_then(Signal::from_named_raw);
+        if matches!(signal, Some(Signal::INT | Signal::TERM | Signal::HUP))
+            && started.elapsed() < SAME_SIGNAL_WITHIN
+        {
+            let mut state = self.worker.state.subscribe();
+            let stops = state.wait_for(|state| *state == State::Stopping).map(drop);
+            if timeout(SAME_SIGNAL_WITHIN, stops).await.is_ok() {
+                return Ok(self.spawn()?.0.wait().await?);
+            }
+        }
+        Ok(status)
+    }
+
+    fn spawn(&self) -> anyhow::Result<Running> {
         let (delivery, (program, arguments)) = (
             &self.delivery,
             self.worker
@@ -163,7 +181,7 @@ impl Job {
             .filter(|key| key.len() <= KEY_BYTES_MAX && !key.contains(&0));
         let input = input_file(delivery.value.as_deref().unwrap_or_default())
             .context("cannot store the value in memory")?;
-        let mut child = Command::new(program)
+        let child = Command::new(program)
             .args(arguments)
             .env("RECORD_TOPIC", &self.worker.args.topic)
             .env("RECORD_PARTITION", delivery.partition.to_string())
@@ -174,8 +192,8 @@ impl Job {
             .stdin(input)
             // Ctrl-C must not reach it.
             .process_group(0)
-            .spawn().map(Running)?;
-        Ok(child.0.wait().await?)
+            .spawn()?;
+        Ok(Running(child))
     }
 
     /// Extends the lock until that is refused.

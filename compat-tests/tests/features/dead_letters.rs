@@ -183,6 +183,8 @@ async fn a_dead_letter_is_listed_redriven_and_purged() {
     rows(node, "topic trim mails -p 0 --before 1");
     assert_refused(node, "dlq redrive dlq.mailers --all", "1 removed from");
 
+    rows(node, "produce mails -v other");
+    assert_refused(node, "dlq redrive mails --all", "no dead letter");
     assert_refused(node, "dlq purge mails --yes", "not a dead-letter topic");
     assert_refused(node, "dlq purge dlq.mailers", "confirm it with --yes");
     rows(node, "dlq purge dlq.mailers --yes");
@@ -238,7 +240,8 @@ fn sighup_stops_a_worker_after_its_answer_unless_it_is_ignored() {
 fn seek_resets_a_share_group_and_drops_its_waits() {
     let node = node_with_queue(&["a", "b"]);
     assert!(work(&node, &[], "false").status.success());
-    let moved = json!({"before": 0, "after": 1, "done": true, "note": "waits to drop: 2"});
+    let note = "unfinished records to skip, at most: 1; waits to drop: 2";
+    let moved = json!({"before": 0, "after": 1, "done": true, "note": note});
     find_row(&node, "group seek mailers --shift 1", &moved).unwrap();
     rows(&node, "produce mails -v c");
     let done = work(&node, &[], "cat; echo $RECORD_TRY");

@@ -54,7 +54,7 @@ impl Counts {
             ),
             (
                 self.too_many,
-                "above the group's chronos.share.parked.max; raise it, or start workers. Another redrive of all also delivers the redriven records again",
+                "above the group's chronos.share.parked.max; raise it, or let workers finish parked records sooner. Another redrive of all also delivers the redriven records again",
             ),
             (self.refused, "refused by the node, or not confirmed"),
         ];
@@ -86,7 +86,7 @@ pub(super) async fn run(
     if counts.redriven + counts.unfinished == 0 {
         let problem = "no dead letter matches; chronosctl dlq list shows them with their groups";
         // With `--all`, an empty topic is not a failure.
-        ensure!(args.all, "{problem}");
+        ensure!(args.all && counts.skipped == 0, "{problem}");
         output::warn(problem);
     }
     Ok(())
@@ -155,7 +155,7 @@ async fn send(
         .filter(|record| record.leader_epoch != REMOVED_EPOCH)
         .collect();
     counts.removed += positions.len() - records.len();
-    let mut advanced_at = Instant::now();
+    let (mut advanced_at, mut has_waited) = (Instant::now(), false);
     while !records.is_empty() {
         let chunk: Vec<_> = records.iter().take(REQUEST_RECORDS_MAX).copied().collect();
         let request = pb::RedriveRecordsRequest {
@@ -202,6 +202,12 @@ async fn send(
         if advanced_at.elapsed() > FULL_TIMEOUT {
             counts.too_many += records.len();
             return;
+        }
+        if !std::mem::replace(&mut has_waited, true) {
+            output::warn(&escape::line(&format!(
+                "group {} has too many parked records of {}-{}; waiting for its workers",
+                source.group, source.topic, source.partition
+            )));
         }
         sleep(FULL_RETRY_AFTER).await;
     }

@@ -65,7 +65,7 @@ pub enum GroupCommand {
 /// The options of `chronosctl group seek`.
 #[derive(Debug, Args)]
 pub struct SeekArgs {
-    /// The group; created if it does not exist, as a share group only after group setup
+    /// The group; created if it does not exist, as a share group only if group setup has changed a setting of it
     pub group: String,
     /// earliest, latest, or an offset; an offset outside of a partition becomes its first or end offset
     #[arg(long, value_name = "PLACE", allow_hyphen_values = true, value_parser = target, required_unless_present_any = ["to_time", "shift"])]

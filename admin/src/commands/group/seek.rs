@@ -86,6 +86,10 @@ pub(super) async fn run(
         apply(cluster, &args.group, is_share, &mut rows).await?;
     }
     output::rows(format, &rows)?;
+    if group.is_none() && !is_share {
+        let note = "the group is new, and this makes it a consumer group; a share group first needs chronosctl group setup --from";
+        output::note(format, note);
+    }
     if args.dry_run {
         output::note(format, "nothing was committed: this was a dry run");
     }
@@ -118,7 +122,7 @@ fn check(group: &described::Group) -> anyhow::Result<()> {
     );
     ensure!(
         WITHOUT_MEMBERS.contains(&group.state.as_str()),
-        "group {id} is {} and has members ({}): stop them first, or they would overwrite the new offsets; a killed member stays until its session times out",
+        "group {id} is {} and has members ({}): stop them first, or they would overwrite the new offsets; after a crash of a member or of its node, wait for its session timeout",
         group.state,
         group.size()
     );
@@ -272,7 +276,9 @@ fn note_side_effects(progress: &share::Offsets, rows: &mut [Row]) {
             .lag
             .map_or(0, |lag| end - at.committed_offset.max(0) - lag);
         let repeated = (finished + (at.committed_offset - after).max(0)).min(end - after);
+        let skipped = at.lag.unwrap_or(0).min(after - at.committed_offset);
         let effects = [
+            (skipped, "unfinished records to skip, at most"),
             (repeated, "finished records to get again, at most"),
             (parked.waiting_records, "waits to drop"),
             (parked.unsent_dead_letters, "unsent dead letters to drop"),

@@ -88,7 +88,9 @@ def session_delivery(broker: Broker, wanted: set[str]) -> Measured:
         fill(broker, "retries", 0)
         if broker.side == "ours":
             set_up(broker, "retries", "chronos.share.retry.backoff.ms=1000", "chronos.share.retry.backoff.jitter=0")
-        run = workers(broker, "retry", topic="retries", group="retries", backoff="1s", records=200 * SECONDS)
+        # A fetch of nats.go that has found no record waits for a whole batch.
+        batch = 1 if broker.side == "nats" else 500
+        run = workers(broker, "retry", topic="retries", group="retries", batch=batch, backoff="1s", records=200 * SECONDS)
         if run["min_us"] < 0:
             raise Failed(f"a retry came {-run['min_us']} µs early")
         yield f"{row}_late_p50", run["p50_us"], run

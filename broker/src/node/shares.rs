@@ -84,6 +84,14 @@ impl Host for ShareHost {
         time_for_new_records(self.member.as_deref(), &*self.clock)
     }
 
+    fn wait_start(&self) -> TimestampMs {
+        let member = self.member.as_ref();
+        member.map_or_else(
+            || self.clock.wall(),
+            |member| member.clock().for_new_waits(),
+        )
+    }
+
     fn delivery_time(&self) -> TimestampMs {
         delivery_clock(self.member.as_ref(), &self.clock).wall()
     }

@@ -103,6 +103,15 @@ impl ClusterClock {
         let median = state.clocks.median(state.peers.iter().copied(), now);
         TimestampMs(median.map_or(now.wall, |median| state.clocks.firing_time(median, now)))
     }
+
+    /// Returns the time at which a wait begins: that of this node, unless it is far off. A slow link makes the median lag, and its recovery would shorten the wait.
+    pub fn for_new_waits(&self) -> TimestampMs {
+        let now = self.now();
+        let state = self.state.lock();
+        let median = state.clocks.median(state.peers.iter().copied(), now);
+        let instead = median.filter(|median| state.clocks.is_off(*median, now));
+        TimestampMs(instead.unwrap_or(now.wall))
+    }
 }
 
 impl Clock for ClusterClock {
@@ -136,5 +145,18 @@ mod tests {
         assert!(clock.wall() >= still);
         assert!(!clock.is_off());
         assert!(clock.behind_machine_ms() < 1_000);
+    }
+
+    #[tokio::test]
+    async fn late_heartbeats_do_not_let_a_wait_begin_in_the_past() {
+        for (behind_ms, is_own) in [(500, true), (60_000, false)] {
+            let (clock, before) = (
+                ClusterClock::new(Duration::from_secs(30)),
+                SystemClock.wall(),
+            );
+            clock.set_peers(vec![2]);
+            clock.on_heartbeat(2, before.0 - behind_ms);
+            assert_eq!(clock.for_new_waits() >= before, is_own);
+        }
     }
 }

@@ -20,6 +20,8 @@ use crate::state::StateStore;
 pub trait Host: Debug + Send + Sync {
     /// Returns the time for new records.
     fn now(&self) -> TimestampMs;
+    /// Returns the time at which a new wait begins.
+    fn wait_start(&self) -> TimestampMs;
     /// Returns the time up to which held records are due.
     fn delivery_time(&self) -> TimestampMs;
     /// Returns whether a user may do something with a topic.

@@ -193,7 +193,7 @@ impl SharePartition {
         let rules = Rules {
             config,
             now: i64::try_from(self.created.elapsed().as_millis()).ok()?,
-            wall: self.context.host.now().0,
+            wall: self.context.host.wait_start().0,
             due: self.context.host.delivery_time().0,
         };
         let deadline = window.next_deadline(&rules);

@@ -98,16 +98,19 @@ class Group:
         return [json.loads(line) for line in output.splitlines()]
 
     def start(self, workers: int, ack: str | None, *options: str, partitions: int = 1) -> None:
-        """Creates the topic, sets up the group with these options, and waits until each worker has a partition."""
+        """Creates the topic, sets up the group with these options, and waits until each worker has its final partitions."""
         create_topic(self.node.kafka, self.name, partitions)
         self.ctl("setup", "--from", "earliest", *options)
         self.workers += (WorkerProcess([*COMMANDS[self.client], self.node.kafka, self.name], self.tries, ack) for _ in range(workers))
-        wait_until("each worker has a partition", lambda: self.assigned_members() == workers, WAIT_S, 0.1)
+        # Java's consumer drops the acknowledgements for a partition that it has lost.
+        wait_until("each worker has its final partitions", lambda: self.is_assigned(workers, partitions), WAIT_S, 0.1)
 
-    def assigned_members(self) -> int:
+    def is_assigned(self, workers: int, partitions: int) -> bool:
         with contextlib.closing(connect(self.node.kafka)) as connection:
             [group] = connection.ask("ShareGroupDescribe", 1, {"GroupIds": [self.name]})["Groups"]
-        return sum(bool(member["Assignment"]["TopicPartitions"]) for member in group["Members"])
+        current = [member for member in group["Members"] if member["MemberEpoch"] == group["GroupEpoch"]]
+        counts = [sum(len(topic["Partitions"]) for topic in member["Assignment"]["TopicPartitions"]) for member in current]
+        return len(counts) == workers and all(counts) and sum(counts) == max(workers, partitions)
 
     def send(self, count: int, prefix: str = "v") -> list[str]:
         """Produces records with new values, and returns the values."""

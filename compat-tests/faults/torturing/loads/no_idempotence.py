@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections import Counter
 
 from cluster_load import PATIENT
+from common import wait_until
 
 from ..load import Load, Sent, show
+
+COMMIT_S = 10
 
 
 def has_timed_out(sent: Sent) -> bool:
@@ -32,6 +36,10 @@ class WithoutIdempotence(Load):
         def is_excused(sent: Sent) -> bool:
             return any(sent.sent_at <= ended and began <= (sent.acked_at or ended) for began, ended in unplanned)
 
+        # With acks=1, the last records are acked before they are committed. If they never are, they count as lost below.
+        acked = [sent.value for sent in self.sent if sent.acked_at]
+        with contextlib.suppress(TimeoutError):
+            wait_until("the last record is visible", lambda: any(value in acked[-1:] for _, _, value in show(self.bootstrap, self.name).records), COMMIT_S, 0.2)
         times = Counter(value for _, _, value in show(self.bootstrap, self.name).records)
         lost = [sent for sent in self.sent if sent.acked_at and not times[sent.value] and not (self.ACKS == "1" and is_excused(sent))]
         doubled = [sent for sent in self.sent if times[sent.value] > 1 and not is_excused(sent) and not has_timed_out(sent)]

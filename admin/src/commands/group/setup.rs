@@ -26,7 +26,7 @@ use crate::{
     wire::{self, Cluster, Code},
 };
 
-/// What a user can do about a node without share groups.
+/// The advice in the error for a node that has no share groups.
 pub(in crate::commands) const UPGRADE_ADVICE: &str =
     "upgrade all nodes, and run chronosctl cluster finish-upgrade";
 const OFFSET_RESET: &str = "share.auto.offset.reset";

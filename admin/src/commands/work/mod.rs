@@ -26,7 +26,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A worker that stops waits so long for deliveries that are on their way. They would lose a try.
 const QUIET_FOR: Duration = Duration::from_millis(500);
-/// It then ends its stream in a pause between deliveries. They pause at the latest when all credits are used.
+/// After `QUIET_FOR`, a worker ends its stream when no delivery has arrived for this long, at the latest when all credits are used.
 const QUIET_AFTER_DELIVERY: Duration = Duration::from_millis(100);
 /// Signals within this time count as one: timeout(1) signals its command, and then their process group.
 const SAME_SIGNAL_WITHIN: Duration = Duration::from_millis(100);

@@ -1,4 +1,4 @@
-//! The credits of a subscription, and the turn in which the polls of its leaders use them.
+//! Shares the credits of a subscription between its leaders. The *turn* is a lock that lets one of them acquire records at a time.
 
 use std::{
     sync::{
@@ -25,7 +25,7 @@ pub(super) struct Credits {
     free: Semaphore,
     /// Allows one acquisition at a time. Held from the wait for credits until its records are sent, and during a last try.
     turn: Arc<Semaphore>,
-    /// The credits for which a last try has waited in vain. Further ones do not wait for them.
+    /// The number of credits that did not return within `DRAIN_TIMEOUT`. Later last tries do not wait for them.
     slow: AtomicUsize,
 }
 

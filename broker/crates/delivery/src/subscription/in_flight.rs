@@ -28,7 +28,7 @@ pub(super) struct Unsent {
     spans: Option<BTreeMap<i32, Range<i64>>>,
 }
 
-/// An acquisition, from before its poll until its records are sent. Dropping it releases the others.
+/// An acquisition, from before its poll until its records are sent. Dropping it releases the unsent records.
 #[derive(Debug)]
 pub struct InFlight {
     shares: Arc<SharePartitions>,

@@ -32,7 +32,7 @@ pub(super) struct Poll {
     pub(super) known: Option<Status>,
     /// The most records to acquire.
     pub(super) acquire: usize,
-    /// Whether the member has other records, for which it has not waited.
+    /// Whether the member holds other locks and has not waited for their end. It then gets no last try.
     pub(super) is_busy: bool,
 }
 
@@ -55,7 +55,7 @@ pub(super) struct Status {
     pub(super) has_last_try: bool,
 }
 
-/// What the partitions of a node can hand out next. The last of these that applies to a partition counts.
+/// The kind of record that a node can hand out next. A node reports the highest variant among its partitions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) enum Offer {
     #[default]
@@ -229,7 +229,7 @@ async fn acquire(
     // Any partition can be the first, so that a busy one cannot starve the others.
     shares.rotate_left(usize::try_from(holder.attempt % shares.len().max(1) as u64).ok()?);
     if poll.is_for_last_try() {
-        // The member has waited for that try.
+        // The member has waited for a last try, so partitions that offer one go first.
         shares.sort_by_cached_key(|share| {
             share.with_window(config, |window, rules| window.offers_last_try(rules)) != Some(true)
         });

@@ -19,13 +19,18 @@ func runShareWorker(bootstrap, name string) {
 			fmt.Println("refused", results.Error())
 		}
 	})
-	consumer := must(kgo.NewClient(kgo.SeedBrokers(bootstrap), kgo.ShareGroup(name), kgo.ConsumeTopics(name), report))
+	connect := func() *kgo.Client {
+		return must(kgo.NewClient(kgo.SeedBrokers(bootstrap), kgo.ShareGroup(name), kgo.ConsumeTopics(name), report))
+	}
+	consumer := connect()
 	for {
 		fetches := consumer.PollFetches(context.Background())
-		// franz-go does not adopt the id of a topic that was created again. Its README gives this remedy.
+		// franz-go does not adopt the id of a topic that was created again, and its README advises a new client.
+		// PurgeTopicsFromClient is not enough: a later poll can repeat the error, and a second purge drops acknowledgements.
 		if errors.Is(fetches.Err(), kerr.UnknownTopicID) {
-			consumer.PurgeTopicsFromClient(name)
-			consumer.AddConsumeTopics(name)
+			consumer.Close()
+			consumer = connect()
+			continue
 		}
 		for _, r := range fetches.Records() {
 			fmt.Println("record", string(r.Value), r.DeliveryCount())

@@ -55,6 +55,10 @@ impl Group {
         self.kind == "classic" || self.kind == "consumer"
     }
 
+    pub(super) fn is_share_group(&self) -> bool {
+        self.kind == "share"
+    }
+
     pub(super) fn size(&self) -> usize {
         self.members.as_ref().map_or(0, Vec::len)
     }

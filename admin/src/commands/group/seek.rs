@@ -66,7 +66,7 @@ pub(super) async fn run(
     let group = described::one(cluster, &args.group).await?;
     group.as_ref().map(check).transpose()?;
     let is_share = match &group {
-        Some(group) => group.kind == "share",
+        Some(group) => group.is_share_group(),
         None => setup::has_settings(cluster, &args.group).await,
     };
     let committed = match (is_share, &group) {
@@ -116,7 +116,7 @@ fn goal(args: &SeekArgs) -> anyhow::Result<Goal> {
 fn check(group: &described::Group) -> anyhow::Result<()> {
     let id = &group.id;
     ensure!(
-        group.commits() || group.kind == "share",
+        group.commits() || group.is_share_group(),
         "{id} is a {} group, whose offsets this command cannot set",
         group.kind
     );

@@ -58,7 +58,7 @@ pub(super) async fn offsets(
     let mut all = BTreeMap::new();
     let groups: Vec<_> = groups
         .iter()
-        .filter(|group| group.kind == "share")
+        .filter(|group| group.is_share_group())
         .collect();
     if groups.is_empty() {
         return all;

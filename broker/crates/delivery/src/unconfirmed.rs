@@ -48,7 +48,7 @@ impl Unconfirmed {
     async fn wait(&self) -> Result<bool, Kafka> {
         let source = self.share.source().ok_or(Kafka::NotLeaderOrFollower)?;
         // A lock that expires during the wait would count as a try.
-        let lock = Duration::from_millis(self.share.config().lock_ms.unsigned_abs().into());
+        let lock = self.share.config().lock_duration();
         let wanted = source.request_confirmation();
         let confirmed = timeout(CONFIRMATION_TIMEOUT.min(lock / 2), source.confirmed(wanted));
         let Ok(confirmed) = confirmed.await else {

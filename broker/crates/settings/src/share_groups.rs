@@ -231,6 +231,11 @@ pub struct ShareGroupConfig {
 }
 
 impl ShareGroupConfig {
+    /// Returns how long a lock lasts.
+    pub fn lock_duration(&self) -> std::time::Duration {
+        std::time::Duration::from_millis(self.lock_ms.unsigned_abs().into())
+    }
+
     /// Returns whether records that fail are parked.
     pub fn parks(&self) -> bool {
         self.backoff.first_ms > 0.0 || self.has_dead_letters

@@ -2,7 +2,7 @@
 //!
 //! That happens if the response of the leader is lost, if the node has no memory for them, or if the stream ends.
 
-use std::{collections::BTreeMap, ops::Range, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 use storage::units::TopicId;
@@ -90,13 +90,12 @@ impl Drop for InFlight {
             return;
         }
         let (shares, leader, unsent) = (Arc::clone(&self.shares), self.leader, self.unsent.clone());
-        let lock_ms = shares.context.config_of(&unsent.group).lock_ms;
+        let lock = shares.context.config_of(&unsent.group).lock_duration();
         let calls = async move {
             while shares.release_unsent(leader, &unsent).await.is_none() {
                 sleep(RETRY_AFTER).await;
             }
         };
-        let lock = Duration::from_millis(lock_ms.unsigned_abs().into());
         let runtime = &self.shares.runtime;
         runtime.spawn(async move { timeout(lock, calls).await });
     }

@@ -100,6 +100,11 @@ impl Broker {
         time_for_new_records(self.member.as_deref(), &*self.clock)
     }
 
+    /// Returns the time at which a delay begins.
+    pub(crate) fn wait_start(&self) -> TimestampMs {
+        time_for_new_waits(self.member.as_deref(), &*self.clock)
+    }
+
     /// Gets the latest metadata from the controller. If none responds, this node continues with the image that it has.
     pub(crate) async fn catch_up(&self) {
         if let Some(member) = &self.member {
@@ -130,4 +135,9 @@ pub(crate) fn time_for_new_records(
     clock: &dyn Clock,
 ) -> TimestampMs {
     member.map_or_else(|| clock.wall(), |member| member.clock().for_new_records())
+}
+
+/// Returns the time of [`Broker::wait_start`].
+pub(crate) fn time_for_new_waits(member: Option<&ClusterMember>, clock: &dyn Clock) -> TimestampMs {
+    member.map_or_else(|| clock.wall(), |member| member.clock().for_new_waits())
 }

@@ -116,16 +116,42 @@ impl Alias {
             .collect()
     }
 
-    fn due(&self, value: &[u8], now_ms: i64) -> Result<i64, HeaderRefused> {
+    fn due(&self, value: &[u8], arrival: Arrival) -> Result<i64, HeaderRefused> {
         let malformed =
             || HeaderRefused::Malformed(format!("header {} is no such number", self.name));
         let number = number(value).and_then(Result::ok).ok_or_else(malformed)?;
         Ok(match self.unit {
             AliasUnit::Seconds => number.saturating_mul(1_000),
             AliasUnit::Millis => number,
-            AliasUnit::AfterSeconds => now_ms.saturating_add(number.saturating_mul(1_000)),
-            AliasUnit::AfterMillis => now_ms.saturating_add(number),
+            AliasUnit::AfterSeconds => arrival.after(number.saturating_mul(1_000)),
+            AliasUnit::AfterMillis => arrival.after(number),
         })
+    }
+}
+
+/// The time at which a record arrives.
+#[derive(Clone, Copy, Debug)]
+pub struct Arrival {
+    /// The time by which records are delivered. In a cluster, it lags while links are slow.
+    pub now_ms: i64,
+    /// The time at which a delay begins. It does not lag, so that links which recover do not shorten the delay.
+    pub delay_start_ms: i64,
+}
+
+impl Arrival {
+    /// Returns an arrival by a single clock.
+    pub const fn at(now_ms: i64) -> Self {
+        Self {
+            now_ms,
+            delay_start_ms: now_ms,
+        }
+    }
+
+    fn after(self, delay_ms: i64) -> i64 {
+        match delay_ms {
+            0 => self.now_ms,
+            _ => self.delay_start_ms.saturating_add(delay_ms),
+        }
     }
 }
 
@@ -207,7 +233,7 @@ impl<'a> ChronosHeaders<'a> {
     pub fn due_time(
         &self,
         aliases: &[Alias],
-        now_ms: i64,
+        arrival: Arrival,
         max_delay_ms: i64,
     ) -> Result<Option<DueTime>, HeaderRefused> {
         let due = match (self.deliver_at, self.deliver_after) {
@@ -218,15 +244,16 @@ impl<'a> ChronosHeaders<'a> {
                 let Some((alias, at)) = alias else {
                     return Ok(None);
                 };
-                alias.due(at, now_ms)?
+                alias.due(at, arrival)?
             }
             (Some(_), Some(_)) => {
                 let why = format!("headers {DELIVER_AT} and {DELIVER_AFTER} exclude each other");
                 return Err(HeaderRefused::Malformed(why));
             }
             (Some(at), None) => deliver_at(at)?,
-            (None, Some(after)) => now_ms.saturating_add(deliver_after(after)?),
+            (None, Some(after)) => arrival.after(deliver_after(after)?),
         };
+        let now_ms = arrival.delay_start_ms;
         if due.saturating_sub(now_ms) > max_delay_ms {
             let why = format!(
                 "due at {due} is more than schedule.max.delay.ms {max_delay_ms} after {now_ms}"

@@ -15,7 +15,7 @@ use storage::batch::{
 use crate::{
     compress::{self, Codec},
     message_ids::{MessageId, MessageIdHash},
-    record_headers::Alias,
+    record_headers::{Alias, Arrival},
     split,
     walk::{self, Stop},
 };
@@ -60,7 +60,7 @@ pub struct RecordRules {
     /// Headers of other schedulers that also set the delivery time.
     pub aliases: Arc<[Alias]>,
     /// The current time.
-    pub now_ms: i64,
+    pub arrival: Arrival,
     /// The setting `schedule.max.delay.ms`.
     pub max_delay_ms: i64,
     /// Whether `message.timestamp.type` is LogAppendTime.
@@ -183,7 +183,7 @@ pub fn check_produce(records: Option<Bytes>, rules: &RecordRules) -> Result<Chec
         may_have_chronos_header,
     } = check_records(&batch.header, &plain, rules).map_err(looked_into)?;
     if rules.log_append_time {
-        batch.header = stamp_append_time(&batch, rules.now_ms);
+        batch.header = stamp_append_time(&batch, rules.arrival.now_ms);
     } else if batch.header.max_timestamp != max_timestamp || batch.header.log_append_time() {
         // The largest timestamp is computed, because lookups by time use it and the client's value may be wrong. The
         // topic decides on the timestamp type.
@@ -376,8 +376,10 @@ fn check_records(
         may_have_chronos_header |= record.may_have_chronos_header;
         // The time limits do not apply to records without a timestamp.
         if !rules.log_append_time && timestamp != NO_TIMESTAMP {
-            let before = rules.now_ms.saturating_sub(timestamp) > rules.timestamp_before_max_ms;
-            let after = timestamp.saturating_sub(rules.now_ms) > rules.timestamp_after_max_ms;
+            let before =
+                rules.arrival.now_ms.saturating_sub(timestamp) > rules.timestamp_before_max_ms;
+            let after =
+                timestamp.saturating_sub(rules.arrival.now_ms) > rules.timestamp_after_max_ms;
             if (before || after) && bad_times.len() < RECORD_ERRORS_MAX {
                 bad_times.push((expected, format!("timestamp {timestamp} is out of range")));
             }

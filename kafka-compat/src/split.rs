@@ -181,7 +181,7 @@ impl<'a> Split<'a> {
             return Ok(());
         }
         let message_id = parsed.message_id()?;
-        let due = parsed.due_time(&rules.aliases, rules.now_ms, rules.max_delay_ms)?;
+        let due = parsed.due_time(&rules.aliases, rules.arrival, rules.max_delay_ms)?;
         let key = parsed.schedule_key()?.map(Bytes::copy_from_slice);
         if let (Some(hash), Some(id)) = (&rules.message_ids, message_id) {
             self.found.push((record.offset_delta, hash.of(id)));
@@ -193,7 +193,7 @@ impl<'a> Split<'a> {
                 return Ok(());
             }
         }
-        let due = due.filter(|due| due.0 > rules.now_ms);
+        let due = due.filter(|due| due.0 > rules.arrival.now_ms);
         if let Some(key) = &key {
             self.refuse_in_transaction(SCHEDULE_KEY)?;
             let held = due.map(|_| Held {
@@ -253,7 +253,7 @@ impl<'a> Split<'a> {
 
     fn created(&self, record: &RecordRef<'_>) -> i64 {
         if self.rules.log_append_time {
-            return self.rules.now_ms;
+            return self.rules.arrival.now_ms;
         }
         let base = self.header.base_timestamp;
         base.saturating_add(record.timestamp_delta)
@@ -387,7 +387,7 @@ mod tests {
             inspect: true,
             message_ids: None,
             aliases: [].into(),
-            now_ms: NOW_MS,
+            arrival: crate::record_headers::Arrival::at(NOW_MS),
             max_delay_ms: 366 * 86_400_000,
             log_append_time: false,
             timestamp_before_max_ms: i64::MAX,

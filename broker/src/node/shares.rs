@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 use super::{membership::delivery_clock, tasks::Tasks};
 use crate::{
     auth::{Auth, Caller},
-    broker::time_for_new_records,
+    broker::{time_for_new_records, time_for_new_waits},
 };
 
 /// The clocks and the ACLs of this node.
@@ -85,11 +85,7 @@ impl Host for ShareHost {
     }
 
     fn wait_start(&self) -> TimestampMs {
-        let member = self.member.as_ref();
-        member.map_or_else(
-            || self.clock.wall(),
-            |member| member.clock().for_new_waits(),
-        )
+        time_for_new_waits(self.member.as_deref(), &*self.clock)
     }
 
     fn delivery_time(&self) -> TimestampMs {

@@ -4,6 +4,7 @@
 use bytes::Bytes;
 use kafka_compat::{
     message_ids::MessageIdHash,
+    record_headers::Arrival,
     records::{self, RecordRules},
 };
 use storage::batch::{BatchHeader, HEADER_LEN, build_batch};
@@ -19,7 +20,7 @@ pub fn run(data: &[u8]) {
         inspect: true,
         message_ids: Some(MessageIdHash { key: [7; 16] }),
         aliases: [].into(),
-        now_ms: NOW_MS,
+        arrival: Arrival::at(NOW_MS),
         max_delay_ms: 366 * 86_400_000,
         log_append_time: false,
         timestamp_before_max_ms: i64::MAX,

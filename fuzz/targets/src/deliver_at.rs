@@ -1,7 +1,9 @@
 //! The scheduling headers' values: text of a time or a duration.
 
 use bytes::Bytes;
-use kafka_compat::record_headers::{ChronosHeaders, DELIVER_AFTER, DELIVER_AT, MESSAGE_ID};
+use kafka_compat::record_headers::{
+    Arrival, ChronosHeaders, DELIVER_AFTER, DELIVER_AT, MESSAGE_ID,
+};
 use storage::record::{Record, RecordRef};
 
 const NOW_MS: i64 = 1_800_000_000_000;
@@ -18,7 +20,7 @@ pub fn run(data: &[u8]) {
         record.encode(&mut bytes);
         let record = RecordRef::read(&bytes).expect("it was just encoded");
         let asked = ChronosHeaders::read(&record, &[]).expect("it was just encoded");
-        if let Ok(Some(due)) = asked.due_time(&[], NOW_MS, MAX_DELAY_MS) {
+        if let Ok(Some(due)) = asked.due_time(&[], Arrival::at(NOW_MS), MAX_DELAY_MS) {
             assert!(due.0 <= NOW_MS + MAX_DELAY_MS, "{due:?} is too far");
         }
     }

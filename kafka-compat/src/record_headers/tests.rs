@@ -28,12 +28,26 @@ fn due(headers: &[(&'static str, &'static [u8])]) -> Result<Option<i64>, String>
     let due = |parsed: ChronosHeaders<'_>| {
         parsed.schedule_key()?;
         parsed.message_id()?;
-        parsed.due_time(&[], NOW, MAX)
+        parsed.due_time(&[], Arrival::at(NOW), MAX)
     };
     match parsed(headers, &[], due) {
         Ok(due) => Ok(due.map(|d| d.0)),
         Err(HeaderRefused::Malformed(why)) => Err(format!("malformed: {why}")),
         Err(HeaderRefused::TooFar(why)) => Err(format!("too far: {why}")),
+    }
+}
+
+#[test]
+fn a_delay_begins_by_the_clock_that_does_not_lag() {
+    let arrival = Arrival {
+        now_ms: NOW - 500,
+        delay_start_ms: NOW,
+    };
+    for (delay, expected) in [(0, NOW - 500), (1, NOW + 1), (MAX, NOW + MAX)] {
+        let delay = delay.to_string();
+        let headers = [(DELIVER_AFTER, delay.as_bytes())];
+        let due = parsed(&headers, &[], |parsed| parsed.due_time(&[], arrival, MAX));
+        assert_eq!(due, Ok(Some(DueTime(expected))));
     }
 }
 
@@ -65,7 +79,7 @@ fn aliases_are_read_and_followed() {
         ("z", "3", Ok(None)),
     ] {
         let due = parsed(&[(name, value.as_bytes())], &aliases, |parsed| {
-            parsed.due_time(&aliases, NOW, MAX)
+            parsed.due_time(&aliases, Arrival::at(NOW), MAX)
         });
         let due = due.map(|d| d.map(|d| d.0)).map_err(|_| ());
         assert_eq!(due, expected, "{name}");
@@ -78,7 +92,7 @@ fn aliases_are_read_and_followed() {
     // counts.
     let both: [(&str, &[u8]); 3] = [("y", b"3"), ("x-delay", b"1"), ("x-delay", b"2")];
     let due = parsed(&both, &aliases, |parsed| {
-        parsed.due_time(&aliases, NOW, MAX)
+        parsed.due_time(&aliases, Arrival::at(NOW), MAX)
     });
     assert_eq!(due, Ok(Some(DueTime(NOW + 2_000))));
 }
@@ -186,7 +200,7 @@ fn a_header_with_a_null_value_is_not_set() {
     record.encode(&mut bytes);
     let parsed = ChronosHeaders::read(&RecordRef::read(&bytes).unwrap(), &aliases).unwrap();
     assert_eq!(
-        parsed.due_time(&aliases, NOW, MAX),
+        parsed.due_time(&aliases, Arrival::at(NOW), MAX),
         Ok(Some(DueTime(NOW + 5)))
     );
     assert_eq!(parsed.cancelled(), Ok(None));

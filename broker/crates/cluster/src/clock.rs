@@ -93,23 +93,23 @@ impl ClusterClock {
         }
         (state.last, now.wall)
     }
-}
 
-impl ClusterClock {
     /// Returns the time for new records: that by which they are delivered, or that of this node while too few clocks are known.
     pub fn for_new_records(&self) -> TimestampMs {
-        let now = self.now();
-        let state = self.state.lock();
-        let median = state.clocks.median(state.peers.iter().copied(), now);
-        TimestampMs(median.map_or(now.wall, |median| state.clocks.firing_time(median, now)))
+        self.own_unless(|clocks, median, now| Some(clocks.firing_time(median, now)))
     }
 
     /// Returns the time at which a wait begins: that of this node, unless it is far off. A slow link makes the median lag, and its recovery would shorten the wait.
     pub fn for_new_waits(&self) -> TimestampMs {
+        self.own_unless(|clocks, median, now| clocks.is_off(median, now).then_some(median))
+    }
+
+    /// Returns the time of this node, unless the median is known and `instead` derives a time from it.
+    fn own_unless(&self, instead: impl FnOnce(&Clocks, i64, Now) -> Option<i64>) -> TimestampMs {
         let now = self.now();
         let state = self.state.lock();
         let median = state.clocks.median(state.peers.iter().copied(), now);
-        let instead = median.filter(|median| state.clocks.is_off(*median, now));
+        let instead = median.and_then(|median| instead(&state.clocks, median, now));
         TimestampMs(instead.unwrap_or(now.wall))
     }
 }

@@ -275,7 +275,7 @@ impl World {
             inspect: true,
             message_ids: self.partition.id_hash(),
             aliases: [].into(),
-            now_ms: now.0,
+            arrival: kafka_compat::record_headers::Arrival::at(now.0),
             max_delay_ms: 3_660 * DAY,
             log_append_time: false,
             timestamp_before_max_ms: i64::MAX,

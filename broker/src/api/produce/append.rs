@@ -9,6 +9,7 @@ use kafka_compat::{
         },
         protocol::StrBytes,
     },
+    record_headers::Arrival,
     records::RecordRules,
 };
 use metadata::{PartitionState, Topic};
@@ -219,6 +220,10 @@ fn rules(
     let index = partition.key.index;
     RecordRules {
         produce_version: request.version,
+        arrival: Arrival {
+            now_ms: now.0,
+            delay_start_ms: request.broker.wait_start().0,
+        },
         message_ids: partition.id_hash(),
         aliases: Arc::clone(&settings.schedule_header_aliases),
         ..config.record_rules(&partition.topic, index, now.0, max_delay_ms)

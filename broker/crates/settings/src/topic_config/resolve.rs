@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use kafka_compat::{compress::Codec, records::RecordRules};
+use kafka_compat::{compress::Codec, record_headers::Arrival, records::RecordRules};
 use storage::log::{CompactionRules, FlushPolicy, LogConfig, RetentionRules};
 
 use crate::Config;
@@ -116,7 +116,7 @@ impl TopicConfig {
             inspect: self.schedule_enable,
             message_ids: None,
             aliases: Arc::default(),
-            now_ms,
+            arrival: Arrival::at(now_ms),
             max_delay_ms,
             log_append_time: self.log_append_time,
             timestamp_before_max_ms: self.timestamp_before_max_ms,

@@ -85,6 +85,11 @@ impl Port {
     }
 }
 
+/// Returns a second listener on a port. A child process does not inherit it: a worker would keep the port after the node is killed.
+pub(super) fn copy(port: &TcpListener) -> io::Result<TcpListener> {
+    TcpListener::from_std(rustix::io::fcntl_dupfd_cloexec(port, 0)?.into())
+}
+
 fn cannot_bind(setting: &str, address: SocketAddr, error: &io::Error) -> anyhow::Error {
     anyhow!("{setting}: cannot bind {address}: {error}; name another address or port")
 }
@@ -104,6 +109,13 @@ mod tests {
     use tokio::net::TcpStream;
 
     use super::*;
+
+    #[tokio::test]
+    async fn a_child_process_does_not_inherit_the_copy_of_a_port() {
+        let copy = copy(&TcpListener::bind("127.0.0.1:0").await.unwrap()).unwrap();
+        let flags = rustix::io::fcntl_getfd(&copy).unwrap();
+        assert!(flags.contains(rustix::io::FdFlags::CLOEXEC));
+    }
 
     #[tokio::test]
     async fn connections_of_this_machine_are_not_paced() {

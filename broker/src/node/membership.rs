@@ -110,10 +110,7 @@ pub(super) fn report_start(
     http: &TcpListener,
     grpc: &TcpListener,
 ) -> anyhow::Result<StartReport> {
-    let copy = |port: &TcpListener, listener| {
-        let port = TcpListener::from_std(rustix::io::dup(port)?.into())?;
-        anyhow::Ok(Acceptor::new(port, listener))
-    };
+    let copy = |port, listener| anyhow::Ok(Acceptor::new(super::listener::copy(port)?, listener));
     // Nobody can log in yet, and the reason has addresses of nodes.
     let why = |listener: &Listener| {
         let (waits_for, is_public) = (waits_for.clone(), !listener.requires_login);

@@ -19,6 +19,7 @@ import tempfile
 import time
 
 from bench_brokers import Chronos, Failed, Nats
+from bench_cluster_nodes import ChronosCluster
 from bench_machine import rss_mb, say
 
 SCALE = float(os.environ.get("SCALE", "1"))
@@ -131,6 +132,40 @@ def cancels(folder):
         say(f"{cancelled:,} of {records:,} cancelled by id, by four clients, in {took:.1f} s")
 
 
+def schedules(folder):
+    """Measures recurring schedules: the lateness of their occurrences, and the memory of many."""
+    with Chronos(folder, ["flush.policy=ack"]) as broker:
+        run = broker.bench("held", "--window", "5s", "--after", "4s", "--occurrences", "5", "--patience", "60s", "-p", PARTITIONS, topic="ticks", records=50_000, size=512)
+        say(f"10,000 occurrences/s: lateness p50 {run['p50_us'] / 1e3:.1f} p99 {run['p99_us'] / 1e3:.1f} max {run['max_us'] / 1e3:.1f} ms"
+            f" (a thread that only sleeps: p99 {run['waking_p99_us'] / 1e3:.1f})")
+    for records in (int(1_000_000 * SCALE), int(10_000_000 * SCALE)):
+        with Chronos(f"{folder}-{records}", ["flush.policy=ack"]) as broker:
+            words = ["bench", "held", "--bootstrap", broker.address, "-t", "daily", "-p", PARTITIONS, "--records", str(records), "--window", "24h", "--after", "1h", "--occurrences", "9"]
+            started = time.monotonic()
+            # The command would wait for the deliveries.
+            with subprocess.Popen([os.environ["CHRONOSCTL_BIN"], *words], stdout=subprocess.DEVNULL) as loading:
+                try:
+                    time.sleep(2)
+                    while loading.poll() is None and schedule(broker, "watch", "-n", "1")[0]["pending"] < records:
+                        time.sleep(0.5)
+                    if loading.poll() is not None:
+                        raise Failed("bench held has ended before all schedules were stored")
+                finally:
+                    loading.kill()
+            loaded = time.monotonic() - started
+            time.sleep(8)
+            say(f"{records:,} schedules: loaded in {loaded:.0f} s, RSS {rss_mb(broker.pid):.0f} MB")
+
+
+def limit(folder):
+    """Measures how long three nodes take for a burst in a topic with a limit, if it is in one partition and in many."""
+    with ChronosCluster(folder, []) as cluster:
+        for partitions in ("1", "2", PARTITIONS):
+            run = cluster.bench("held", "--window", "1ms", "--after", "3s", "--patience", "60s", "-p", partitions,
+                                "--topic-config", "chronos.schedule.max.deliveries.per.second=1000", topic=f"limit-{partitions}", records=20_000)
+            say(f"a limit of 1,000/s, {partitions} partitions: {10_000e6 / run['p50_us']:.0f}/s in the first half, {20_000e6 / run['max_us']:.0f}/s in all")
+
+
 def mixed(folder):
     """Measures produce and fetch requests while other records are delivered and many are held, and compares them with an idle node. Both
     are measured in turns, because a single pause of the disk decides on a p99. It is also measured with `flush.policy=os`, which does not
@@ -228,7 +263,7 @@ def nats(folder):
 
 def main():
     with tempfile.TemporaryDirectory(prefix="bench-held-", dir=os.environ.get("BENCH_DIR")) as folder:
-        parts = {"lateness": ours, "pending": pending, "cancels": cancels, "mixed": mixed, "nats": nats}
+        parts = {"lateness": ours, "pending": pending, "cancels": cancels, "schedules": schedules, "limit": limit, "mixed": mixed, "nats": nats}
         wanted = sys.argv[1:] or parts
         for name, run in parts.items():
             if name in wanted:

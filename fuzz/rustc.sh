@@ -4,7 +4,7 @@
 set -euo pipefail
 crate=$(grep -oP -- ' --crate-name \K\w+' <<< " $*" || true)
 case $crate in
-  fuzz_targets | kafka_compat | kafka_protocol | scheduler | storage)
+  croner | fuzz_targets | kafka_compat | kafka_protocol | recurrence | scheduler | storage)
     set -- "$@" -Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-level=4 -Cllvm-args=-sanitizer-coverage-inline-8bit-counters \
       -Cllvm-args=-sanitizer-coverage-pc-table ;;&
   kafka_compat | kafka_protocol) set -- "$@" -Cllvm-args=-sanitizer-coverage-trace-compares ;;

@@ -8,7 +8,7 @@
 # test.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-targets=(frame request batch deliver_at derived_files recovery timer_files)
+targets=(frame request batch deliver_at repeat derived_files recovery timer_files)
 host=$(rustc -vV | sed -n 's/^host: //p')
 out=${CARGO_TARGET_DIR:-$PWD/target}/fuzz
 build() {

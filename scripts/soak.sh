@@ -17,7 +17,7 @@ CHRONOS_REPLAY_ROUNDS=34 soak replay_jobs::
 CHRONOS_REBALANCE_SECONDS=180 soak rebalance::
 for _ in $(seq 10); do soak disk_full:: sync_failure::; done
 python3 -B compat-tests/faults/full_disk.py --rounds 256 --seed "$CHRONOS_SEED"
-PROPTEST_CASES=20000 CHRONOS_EQUAL_TIMERS=2000000 cargo-nextest nextest run --locked --package storage --package kafka-compat --package scheduler --package 'broker*'
+PROPTEST_CASES=20000 CHRONOS_EQUAL_TIMERS=2000000 cargo-nextest nextest run --locked --package storage --package kafka-compat --package recurrence --package scheduler --package 'broker*'
 python3 -B compat-tests/faults/power_loss.py --cycles 200 --seed "$CHRONOS_SEED"
 python3 -B compat-tests/faults/disk.py --seed "$CHRONOS_SEED"
 python3 -B compat-tests/faults/malformed.py --seed "$CHRONOS_SEED"

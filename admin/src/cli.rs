@@ -196,6 +196,14 @@ fn tip(command: &clap::Command, unknown: &str) -> Option<&'static str> {
     }
     if unknown.starts_with('-') {
         None
+    } else if has("repeat") && has("topic") {
+        Some(
+            "put the rule in quotation marks, and give the topic with -t and the key with --schedule-key",
+        )
+    } else if has("repeat") {
+        Some("give the value with -v, and put a rule in quotation marks")
+    } else if has("schedule-key") {
+        Some("give the topic with -t, and the key with --schedule-key")
     } else if has("topic") {
         Some("give the topic with -t")
     } else {

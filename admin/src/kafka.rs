@@ -169,7 +169,17 @@ pub fn no_partition(topic: &str, partition: i32, count: usize) -> String {
 /// Returns a producer with `acks=all` and without retries: a command reports a failure, and never writes a record twice. An idempotent producer
 /// could retry, but librdkafka needs half a second to get a producer id.
 pub fn producer(bootstrap: &Endpoint) -> anyhow::Result<Producer> {
+    producer_with(bootstrap, "consistent_random")
+}
+
+/// Returns a [`producer`] with Java's partitioner, which the node requires for recurring schedules.
+pub fn schedule_producer(bootstrap: &Endpoint) -> anyhow::Result<Producer> {
+    producer_with(bootstrap, "murmur2_random")
+}
+
+fn producer_with(bootstrap: &Endpoint, partitioner: &str) -> anyhow::Result<Producer> {
     let client = config(bootstrap)
+        .set("partitioner", partitioner)
         .set("acks", "all")
         .set("message.send.max.retries", "0")
         .set("message.timeout.ms", "10000")

@@ -9,6 +9,18 @@ use rdkafka::{bindings, message::BorrowedMessage, types::RDKafkaRespErr};
 pub const DELIVER_AT: &str = "chronos-deliver-at";
 /// The delay after which the record is delivered.
 pub const DELIVER_AFTER: &str = "chronos-deliver-after";
+/// The span after its time within which the record is delivered.
+pub const DELIVER_SPREAD: &str = "chronos-deliver-spread";
+/// The time after which the record is dropped instead of delivered.
+pub const DELIVER_BY: &str = "chronos-deliver-by";
+/// The held record to cancel.
+pub const CANCEL: &str = "chronos-cancel";
+/// The rule of a recurring schedule.
+pub const REPEAT: &str = "chronos-repeat";
+/// The number of deliveries of a recurring schedule.
+pub const REPEAT_COUNT: &str = "chronos-repeat-count";
+/// The key by which a held record is replaced and cancelled.
+pub const SCHEDULE_KEY: &str = "chronos-schedule-key";
 /// The message id: of all records with the same id, the first is stored.
 pub const MESSAGE_ID: &str = "chronos-message-id";
 /// The time at which a delivered record was due. The broker sets it.

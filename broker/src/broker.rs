@@ -51,6 +51,8 @@ pub struct Broker {
     pub registry: Arc<Registry>,
     /// Tells the fire loops which partitions have new held records.
     pub fire: FireHandle,
+    /// The records that are about to be due in each topic with a limit of deliveries. Other nodes ask for them.
+    pub demand: parking_lot::Mutex<std::collections::HashMap<storage::units::TopicId, u64>>,
     /// The consumer groups.
     pub groups: Groups,
     /// The stored progress of share groups.

@@ -125,6 +125,7 @@ fn facts(partition: &Partition, now: TimestampMs) -> LogFacts<'_> {
         held_bytes: held.bytes,
         overdue: backlog.map_or(0, |backlog| backlog.due),
         oldest_overdue: Duration::from_millis(u64::try_from(late).unwrap_or(0)),
+        is_limited: partition.max_deliveries().is_some(),
         timers_in_memory: backlog.map_or(0, |backlog| backlog.timers_in_memory),
     }
 }

@@ -26,6 +26,8 @@
 //! | `delivery::sessions` | per share session | releasing its locks | its end | closed, replaced, client disconnects |
 //! | `background::compaction` | 1 | compacting logs | a timer | shutdown |
 //! | `background::scrub` | 1 | finding damage in logs | a timer | shutdown |
+//! | `background::zones` | 1 | planning schedules again with other zone data | a timer | shutdown |
+//! | `schedule_calls::share_limits` | 1 in a cluster | this node's shares of the topics' limits of deliveries | a timer, metadata images | shutdown |
 //! | `replay::job` | 1, and 1 for each running job | the progress of a job | metadata images | shutdown |
 //! | `forward::supervisor` | 1, and 1 for each running job | worker processes, the progress of jobs | metadata images, reports | shutdown |
 //! | `forward::in_settings` | 1 | the job that the settings define | a timer, reloads | shutdown |
@@ -46,5 +48,6 @@ pub mod grpc;
 pub mod http;
 pub mod node;
 pub mod process;
+mod schedule_calls;
 
 pub use self::broker::Broker;

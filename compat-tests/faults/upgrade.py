@@ -24,6 +24,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import probes
+import upgrade_schedules
 import upgrade_share_groups
 from cluster_load import FlushedTransactions, Records
 from common import binary, wait_until
@@ -211,7 +212,9 @@ class Upgrade:
         self.hand_over(third, first)
         self.restart_with(first, self.new)
         self.share_groups_are_refused()
+        upgrade_schedules.expect_refused(first)
         self.finish()
+        upgrade_schedules.expect_working(self.cluster)
         upgrade_share_groups.expect_working(self.cluster)
         self.say("a share group has retried records of the last release, and has written their dead letters")
 

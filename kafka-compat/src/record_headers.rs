@@ -1,42 +1,30 @@
 //! Defines the names of ChronosDB's record headers, and parses their values.
 //!
-//! Producers set these headers:
-//!
-//! | header | value |
-//! |---|---|
-//! | `chronos-deliver-at` | epoch milliseconds in ASCII decimal, or RFC 3339 with offset (rounded up), or 8 bytes big-endian |
-//! | `chronos-deliver-after` | milliseconds in ASCII decimal or 8 bytes big-endian, or `1h30m`, or ISO 8601 `PT15M`; counted from arrival |
-//! | `chronos-cancel` | the schedule id of a held record of the same partition, in ASCII decimal: the offset in its Produce response |
-//! | `chronos-schedule-key` | 1 to 256 bytes: the record replaces the held record of the same partition that has the same key |
-//! | `chronos-message-id` | 1 to 256 bytes: of all records with the same id, only the first is stored, see [`crate::records::MessageIds`] |
+//! `docs/held-records.md` and `docs/schedules.md` list the headers that producers set, and those that the broker adds.
 //!
 //! If a header is repeated, the last one counts. A header with a null value counts as absent. A record with both
 //! `chronos-deliver-at` and `chronos-deliver-after` is refused. So is a record with a malformed time or a misspelled
 //! header, because it would be delivered at once otherwise.
-//!
-//! The broker writes these headers on a delivered record. If a producer sends them on a record that is to be held, the
-//! broker removes them:
-//!
-//! | header | value |
-//! |---|---|
-//! | `chronos-due-at` | when the record was due, epoch milliseconds in ASCII decimal |
-//! | `chronos-schedule-id` | the schedule id of the record, in ASCII decimal |
-//! | `chronos-created-at` | the timestamp that the record was produced with, epoch milliseconds in ASCII decimal |
 //!
 //! **All these names are a disk format.** Logs have records with these headers, and the broker reads them back. After a
 //! crash it finds delivered records by [`DUE_AT`] and [`SCHEDULE_ID`], and duplicates by [`MESSAGE_ID`]. If a header
 //! were renamed, old records would be delivered twice. Other code must use the constants of this file.
 
 mod names;
+mod repeat;
 mod values;
 
 use storage::{
-    record::{HeaderRef, RecordError, RecordRef},
+    record::{Header, HeaderRef, RecordError, RecordRef},
     units::{DueTime, ScheduleId},
 };
 
 pub(crate) use self::names::may_be_chronos_header;
-use self::values::{deliver_after, deliver_at, number, shown};
+pub use self::repeat::{first_occurrence, with_state};
+use self::{
+    repeat::RepeatHeaders,
+    values::{number, shown, span, text, time},
+};
 
 /// The prefix of all ChronosDB headers.
 pub const PREFIX: &str = "chronos-";
@@ -44,9 +32,33 @@ pub const PREFIX: &str = "chronos-";
 pub const DELIVER_AT: &str = "chronos-deliver-at";
 /// The delay after which the record is delivered.
 pub const DELIVER_AFTER: &str = "chronos-deliver-after";
+/// The span after its time within which the record is delivered.
+pub const DELIVER_SPREAD: &str = "chronos-deliver-spread";
+/// The time after which the record is dropped instead of delivered. Stored in logs.
+pub const DELIVER_BY: &str = "chronos-deliver-by";
+/// The rule of a recurring schedule, and the beginning of the names of its other headers. All are stored in logs.
+pub const REPEAT: &str = "chronos-repeat";
+/// The time zone of the rule.
+pub const REPEAT_ZONE: &str = "chronos-repeat-zone";
+/// The latest planned time of a schedule.
+pub const REPEAT_UNTIL: &str = "chronos-repeat-until";
+/// The most deliveries of a schedule.
+pub const REPEAT_COUNT: &str = "chronos-repeat-count";
+/// The span by a part of which each occurrence is later.
+pub const REPEAT_JITTER: &str = "chronos-repeat-jitter";
+/// The policy for missed occurrences.
+pub const REPEAT_MISSED: &str = "chronos-repeat-missed";
+/// The [`recurrence::State`] of a schedule. Only a held record with this header repeats.
+pub const REPEAT_STATE: &str = "chronos-repeat-state";
+/// The schedule key of a delivered occurrence.
+pub const OCCURRENCE_OF: &str = "chronos-occurrence-of";
+/// The planned time of a delivered occurrence.
+pub const OCCURRENCE_AT: &str = "chronos-occurrence-at";
+/// The number of missed occurrences that a delivered one stands for.
+pub const MISSED: &str = "chronos-missed";
 /// The message id: of all records with the same id, the first is stored. Stored in logs.
 pub const MESSAGE_ID: &str = "chronos-message-id";
-/// The schedule id of a held record to cancel. The broker cancels it and does not store the record with this header.
+/// The schedule id of a held record to cancel, or `key` for the one with the schedule key. The broker cancels it and does not store the record with this header.
 pub const CANCEL: &str = "chronos-cancel";
 /// The schedule key: a new held record replaces the held record with the same key (debounce). Stored in logs.
 pub const SCHEDULE_KEY: &str = "chronos-schedule-key";
@@ -57,7 +69,7 @@ pub const SCHEDULE_ID: &str = ScheduleId::HEADER;
 /// The timestamp with which a delivered record was produced. Stored in logs.
 pub const CREATED_AT: &str = "chronos-created-at";
 /// Headers that only the broker may write.
-const RESERVED: [&str; 3] = [DUE_AT, SCHEDULE_ID, CREATED_AT];
+const RESERVED: [&str; 4] = [DUE_AT, SCHEDULE_ID, CREATED_AT, REPEAT_STATE];
 /// A smaller number is probably a time in seconds: as milliseconds it is before 1973, as seconds it is up to the year
 /// 5138.
 pub const MILLIS_MIN: i64 = 100_000_000_000;
@@ -147,6 +159,17 @@ impl Arrival {
         }
     }
 
+    /// Fails if a record would be held for longer than `max_delay_ms`.
+    pub(crate) fn check_delay(self, due: i64, max_delay_ms: i64) -> Result<(), HeaderRefused> {
+        let now_ms = self.delay_start_ms;
+        if due.saturating_sub(now_ms) <= max_delay_ms {
+            return Ok(());
+        }
+        Err(HeaderRefused::TooFar(format!(
+            "due at {due} is more than schedule.max.delay.ms {max_delay_ms} after {now_ms}"
+        )))
+    }
+
     fn after(self, delay_ms: i64) -> i64 {
         match delay_ms {
             0 => self.now_ms,
@@ -164,6 +187,22 @@ pub enum HeaderRefused {
     TooFar(String),
 }
 
+impl std::fmt::Display for HeaderRefused {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let (Self::Malformed(why) | Self::TooFar(why)) = self;
+        f.write_str(why)
+    }
+}
+
+/// The held record that a produced record cancels.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cancelled<'a> {
+    /// The record with this schedule id.
+    Id(ScheduleId),
+    /// The record with this schedule key.
+    Key(&'a [u8]),
+}
+
 /// The ChronosDB headers of a record. If a header is repeated, the last one counts. A header with a null value counts
 /// as absent.
 #[derive(Clone, Copy, Debug, Default)]
@@ -173,6 +212,12 @@ pub struct ChronosHeaders<'a> {
     cancel: Option<&'a [u8]>,
     schedule_key: Option<&'a [u8]>,
     message_id: Option<&'a [u8]>,
+    spread: Option<&'a [u8]>,
+    deadline: Option<&'a [u8]>,
+    repeat: RepeatHeaders<'a>,
+    state: Option<&'a [u8]>,
+    /// A name that is probably one of the `chronos-repeat` headers.
+    shortened: Option<&'static str>,
     /// The index and the value of the record's first alias, in the order of the setting.
     alias: Option<(usize, &'a [u8])>,
     /// The first misspelled header, and the header that was probably meant.
@@ -187,21 +232,41 @@ impl<'a> ChronosHeaders<'a> {
         let mut parsed = Self::default();
         for header in record.headers() {
             let HeaderRef { name, value, .. } = header?;
-            if let Some(field) = parsed.field(name) {
-                *field = value;
-            } else if is_reserved(name) {
-                parsed.has_reserved = true;
-            } else if let Some(at) = aliases.iter().position(|a| a.name.as_bytes() == name) {
-                if let Some(value) = value
-                    && parsed.alias.is_none_or(|(best, _)| at <= best)
-                {
-                    parsed.alias = Some((at, value));
-                }
-            } else if may_be_chronos_header(name) && parsed.misspelled.is_none() {
-                parsed.misspelled = names::probable_name(name).map(|meant| (name, meant));
-            }
+            parsed.add(name, value, aliases);
         }
         Ok(parsed)
+    }
+
+    /// Reads decoded headers, without aliases.
+    pub fn of(headers: &'a [Header]) -> Self {
+        let mut parsed = Self::default();
+        for (name, value) in headers {
+            parsed.add(name, value.as_deref(), &[]);
+        }
+        parsed
+    }
+
+    fn add(&mut self, name: &'a [u8], value: Option<&'a [u8]>, aliases: &[Alias]) {
+        if let Some(field) = self.field(name) {
+            *field = value;
+        } else if is_reserved(name) {
+            self.has_reserved = true;
+            if name == REPEAT_STATE.as_bytes() {
+                self.state = value;
+            }
+        } else if let Some(at) = aliases.iter().position(|a| a.name.as_bytes() == name) {
+            if let Some(value) = value
+                && self.alias.is_none_or(|(best, _)| at <= best)
+            {
+                self.alias = Some((at, value));
+            }
+        } else if may_be_chronos_header(name) && self.misspelled.is_none() {
+            self.misspelled = names::probable_name(name).map(|meant| (name, meant));
+            let mut shortened = repeat::SHORTENED.into_iter();
+            self.shortened = self
+                .shortened
+                .or(shortened.find(|short| short.as_bytes() == name));
+        }
     }
 
     fn field(&mut self, name: &[u8]) -> Option<&mut Option<&'a [u8]>> {
@@ -214,9 +279,12 @@ impl<'a> ChronosHeaders<'a> {
             (CANCEL, &mut self.cancel),
             (SCHEDULE_KEY, &mut self.schedule_key),
             (MESSAGE_ID, &mut self.message_id),
+            (DELIVER_SPREAD, &mut self.spread),
+            (DELIVER_BY, &mut self.deadline),
         ]
         .into_iter()
         .find_map(|(known, field)| (known.as_bytes() == name).then_some(field))
+        .or_else(|| self.repeat.field(name))
     }
 
     /// Returns an error if a header is misspelled: otherwise the record would be delivered without its delay.
@@ -250,16 +318,10 @@ impl<'a> ChronosHeaders<'a> {
                 let why = format!("headers {DELIVER_AT} and {DELIVER_AFTER} exclude each other");
                 return Err(HeaderRefused::Malformed(why));
             }
-            (Some(at), None) => deliver_at(at)?,
-            (None, Some(after)) => arrival.after(deliver_after(after)?),
+            (Some(at), None) => time(DELIVER_AT, at)?,
+            (None, Some(after)) => arrival.after(span(DELIVER_AFTER, after)?),
         };
-        let now_ms = arrival.delay_start_ms;
-        if due.saturating_sub(now_ms) > max_delay_ms {
-            let why = format!(
-                "due at {due} is more than schedule.max.delay.ms {max_delay_ms} after {now_ms}"
-            );
-            return Err(HeaderRefused::TooFar(why));
-        }
+        arrival.check_delay(due, max_delay_ms)?;
         Ok(Some(DueTime(due)))
     }
 
@@ -273,26 +335,44 @@ impl<'a> ChronosHeaders<'a> {
         identifier(self.schedule_key, SCHEDULE_KEY)
     }
 
-    /// Returns the id of the held record that this record cancels; `None` if it cancels none.
-    pub fn cancelled(&self) -> Result<Option<ScheduleId>, HeaderRefused> {
-        let Some(id) = self.cancel else {
+    /// Returns the span within which the record is delivered, in milliseconds; `None` if it has none.
+    pub fn spread_ms(&self) -> Result<Option<i64>, HeaderRefused> {
+        let spread = self.spread.map(|value| span(DELIVER_SPREAD, value));
+        spread.transpose()
+    }
+
+    /// Returns the time after which the record is dropped; `None` if it has none.
+    pub fn deadline(&self) -> Result<Option<i64>, HeaderRefused> {
+        self.deadline.map(|at| time(DELIVER_BY, at)).transpose()
+    }
+
+    /// Returns the held record that this record cancels; `None` if it cancels none.
+    pub fn cancelled(&self) -> Result<Option<Cancelled<'a>>, HeaderRefused> {
+        let Some(value) = self.cancel else {
             return Ok(None);
         };
+        let by_key = text(value).is_some_and(|text| text.eq_ignore_ascii_case("key"));
         let others = [
-            (DELIVER_AT, self.deliver_at),
-            (DELIVER_AFTER, self.deliver_after),
-            (SCHEDULE_KEY, self.schedule_key),
+            (DELIVER_AT, self.deliver_at.is_some()),
+            (DELIVER_AFTER, self.deliver_after.is_some()),
+            (DELIVER_SPREAD, self.spread.is_some()),
+            (DELIVER_BY, self.deadline.is_some()),
+            (REPEAT, self.repeats()),
         ];
-        if let Some((name, _)) = others.iter().find(|(_, header)| header.is_some()) {
+        if let Some((name, _)) = others.iter().find(|(_, is_set)| *is_set) {
             let why = format!("headers {CANCEL} and {name} exclude each other");
             return Err(HeaderRefused::Malformed(why));
         }
-        match number(id) {
-            Some(Ok(id)) => Ok(Some(ScheduleId(id))),
-            _ => Err(HeaderRefused::Malformed(format!(
-                "header {CANCEL} is no schedule id"
-            ))),
-        }
+        let why = match (self.schedule_key()?, number(value)) {
+            (Some(key), _) if by_key => return Ok(Some(Cancelled::Key(key))),
+            (None, Some(Ok(id))) => return Ok(Some(Cancelled::Id(ScheduleId(id)))),
+            (Some(_), _) => format!(
+                "headers {CANCEL} and {SCHEDULE_KEY} exclude each other, unless {CANCEL} is the word key"
+            ),
+            (None, _) if by_key => format!("header {CANCEL} is key, and needs {SCHEDULE_KEY}"),
+            (None, _) => format!("header {CANCEL} is no schedule id"),
+        };
+        Err(HeaderRefused::Malformed(why))
     }
 }
 

@@ -23,7 +23,7 @@ use crate::{
 pub use self::stored::{
     Unreadable, cut, decode, first_record_at_or_after, latest_record, offsets, plain, plain_within,
 };
-pub use crate::split::HeldBatch;
+pub use crate::split::{HeldBatch, Upsert};
 
 pub(crate) const CORRUPT_MESSAGE: i16 = 2;
 pub(crate) const MESSAGE_TOO_LARGE: i16 = 10;
@@ -63,6 +63,10 @@ pub struct RecordRules {
     pub arrival: Arrival,
     /// The setting `schedule.max.delay.ms`.
     pub max_delay_ms: i64,
+    /// Whether all nodes know schedules, spreads and deadlines.
+    pub is_upgraded: bool,
+    /// The rules for recurring schedules; `None` refuses them.
+    pub schedules: Option<ScheduleRules>,
     /// Whether `message.timestamp.type` is LogAppendTime.
     pub log_append_time: bool,
     /// The setting `message.timestamp.before.max.ms`.
@@ -73,6 +77,15 @@ pub struct RecordRules {
     pub keys_of: Option<String>,
     /// The codec of the setting `compression.type`; `None` keeps the codec of the producer.
     pub codec: Option<Codec>,
+}
+
+/// The rules for the recurring schedules of a partition.
+#[derive(Clone, Debug)]
+pub struct ScheduleRules {
+    /// The time zones of the node.
+    pub zones: recurrence::Zones,
+    /// The partition and the number of partitions, if a schedule must be in the partition of its record key.
+    pub checked_partition: Option<(usize, usize)>,
 }
 
 impl RecordRules {

@@ -1,7 +1,10 @@
 //! Splits a produced batch into held records, cancels, and records that are stored at once.
 
+mod timing;
+
 use bytes::Bytes;
 use kafka_protocol::indexmap::IndexMap;
+use recurrence::Schedule;
 use storage::{
     batch::{BatchHeader, BatchView, HEADER_LEN, build_batch},
     frame::{Hold, Holds},
@@ -9,11 +12,13 @@ use storage::{
     units::{DueTime, ScheduleId, TimestampMs},
 };
 
+use self::timing::Timing;
 use crate::{
     compress,
     message_ids::MessageId,
     record_headers::{
-        CANCEL, ChronosHeaders, HeaderRefused, MESSAGE_ID, SCHEDULE_KEY, is_reserved,
+        CANCEL, Cancelled, ChronosHeaders, HeaderRefused, MESSAGE_ID, SCHEDULE_KEY, is_reserved,
+        with_state,
     },
     records::{
         INVALID_RECORD, INVALID_TIMESTAMP, MESSAGE_TOO_LARGE, RecordRules, Refusal, check_segment,
@@ -31,8 +36,25 @@ pub struct HeldBatch {
     pub cancels: Vec<ScheduleId>,
     /// The schedule keys in the batch, each once. Held records of earlier batches with these keys are replaced.
     pub keys: Vec<Bytes>,
+    /// The held records that are recurring schedules.
+    pub upserts: Vec<Upsert>,
     /// The records that are stored at once, at their original offsets.
     pub rest: Option<BatchView>,
+}
+
+/// A recurring schedule in a produced batch.
+#[derive(Debug)]
+pub struct Upsert {
+    /// The place of its record in the batch.
+    pub offset_delta: i32,
+    /// The schedule key.
+    pub key: Bytes,
+    /// The schedule.
+    pub schedule: Schedule,
+    /// The occurrence that is held if the schedule is new.
+    pub first: recurrence::Held,
+    /// Whether an earlier record of the batch has ended the schedule that the key had.
+    pub begins_anew: bool,
 }
 
 /// The result of [`split`].
@@ -92,11 +114,14 @@ pub(crate) fn split(
     if rest.is_all && newest.is_empty() {
         return Ok(Parts { held: None, found });
     }
+    let keys = newest.keys().cloned().collect();
+    let upserts = newest.into_values().filter_map(|held| held?.upsert);
     let held = HeldBatch {
         original: header,
         holds,
         cancels,
-        keys: newest.into_keys().collect(),
+        keys,
+        upserts: upserts.collect(),
         rest: rest.into_batch(plain, &header, rules)?,
     };
     let held = Some(held);
@@ -157,6 +182,7 @@ struct Held<'a> {
     offset_delta: i32,
     created: i64,
     message_id: Option<&'a [u8]>,
+    upsert: Option<Upsert>,
 }
 
 impl<'a> Split<'a> {
@@ -174,14 +200,17 @@ impl<'a> Split<'a> {
         let rules = self.rules;
         let parsed = ChronosHeaders::read(record, &rules.aliases)?;
         parsed.check_names()?;
-        if let Some(id) = parsed.cancelled()? {
+        if let Some(cancelled) = parsed.cancelled()? {
             self.refuse_in_transaction(CANCEL)?;
             self.rest.leave_out(self.plain, at);
-            self.cancels.push(id);
+            match cancelled {
+                Cancelled::Id(id) => self.cancels.push(id),
+                Cancelled::Key(key) => self.set_newest(Bytes::copy_from_slice(key), None),
+            }
             return Ok(());
         }
         let message_id = parsed.message_id()?;
-        let due = parsed.due_time(&rules.aliases, rules.arrival, rules.max_delay_ms)?;
+        let timing = timing::of(record, &parsed, &self.header, rules)?;
         let key = parsed.schedule_key()?.map(Bytes::copy_from_slice);
         if let (Some(hash), Some(id)) = (&rules.message_ids, message_id) {
             self.found.push((record.offset_delta, hash.of(id)));
@@ -193,34 +222,56 @@ impl<'a> Split<'a> {
                 return Ok(());
             }
         }
-        let due = due.filter(|due| due.0 > rules.arrival.now_ms);
-        if let Some(key) = &key {
+        if key.is_some() {
             self.refuse_in_transaction(SCHEDULE_KEY)?;
-            let held = due.map(|_| Held {
+        }
+        let (due, recurring) = match timing {
+            Timing::Now => {
+                self.rest.push(record);
+                if let Some(key) = key {
+                    self.set_newest(key, None);
+                }
+                return Ok(());
+            }
+            Timing::Once(due) => (due, None),
+            Timing::Recurring(schedule, first) => (DueTime(first.due), Some((schedule, first))),
+        };
+        self.rest.leave_out(self.plain, at);
+        let state = recurring.as_ref().map(|(_, first)| first.state);
+        self.hold(record, &parsed, (due, state), key.clone())?;
+        if let Some(key) = key {
+            let upsert = recurring.map(|(schedule, first)| Upsert {
+                offset_delta: record.offset_delta,
+                begins_anew: self.newest.get(&key).is_some_and(|before| {
+                    let upsert = before.as_ref().and_then(|held| held.upsert.as_ref());
+                    upsert.is_none_or(|upsert| upsert.begins_anew)
+                }),
+                key: key.clone(),
+                schedule,
+                first,
+            });
+            let held = Held {
                 offset_delta: record.offset_delta,
                 created: self.created(record),
                 message_id,
-            });
-            // If a batch has several records with one schedule key, the last one counts. The offsets of the others are
-            // never readable.
-            let before = self.newest.insert(key.clone(), held).flatten();
-            self.replaced.extend(before);
-        }
-        match due {
-            None => self.rest.push(record),
-            Some(due) => {
-                self.rest.leave_out(self.plain, at);
-                self.hold(record, &parsed, due, key)?;
-            }
+                upsert,
+            };
+            self.set_newest(key, Some(held));
         }
         Ok(())
+    }
+
+    /// Notes a record with a schedule key. The last one of the batch counts. The offsets of earlier held ones are never readable.
+    fn set_newest(&mut self, key: Bytes, held: Option<Held<'a>>) {
+        let before = self.newest.insert(key, held).flatten();
+        self.replaced.extend(before);
     }
 
     fn hold(
         &mut self,
         record: &RecordRef<'_>,
         parsed: &ChronosHeaders<'_>,
-        due: DueTime,
+        (due, state): (DueTime, Option<recurrence::State>),
         schedule_key: Option<Bytes>,
     ) -> Result<(), Refused> {
         // A held record is delivered uncompressed, possibly in a batch of its own. Consumers must accept that batch.
@@ -240,8 +291,12 @@ impl<'a> Split<'a> {
             due,
             created: TimestampMs(created),
             schedule_key,
+            repeats: state.is_some(),
         };
-        if parsed.has_reserved {
+        if let Some(state) = state {
+            let encoded = with_state(record, state, |name| !is_reserved(name))?;
+            self.holds.push(hold, &RecordRef::read(&encoded)?, None);
+        } else if parsed.has_reserved {
             let count = self.keep_headers(record)?;
             let headers = Some((count, self.kept_headers.as_slice()));
             self.holds.push(hold, record, headers);
@@ -389,6 +444,11 @@ mod tests {
             aliases: [].into(),
             arrival: crate::record_headers::Arrival::at(NOW_MS),
             max_delay_ms: 366 * 86_400_000,
+            is_upgraded: true,
+            schedules: Some(crate::records::ScheduleRules {
+                zones: recurrence::Zones::bundled(),
+                checked_partition: None,
+            }),
             log_append_time: false,
             timestamp_before_max_ms: i64::MAX,
             timestamp_after_max_ms: i64::MAX,

@@ -25,11 +25,15 @@ use rdkafka::{
 use serde::Serialize;
 use tokio::sync::mpsc;
 
+use super::schedule::Repeat;
 use crate::{
     endpoint::Endpoint,
     kafka,
     producer::Producer,
-    record_headers::{DELIVER_AFTER, DELIVER_AT, MESSAGE_ID},
+    record_headers::{
+        CANCEL, DELIVER_AFTER, DELIVER_AT, DELIVER_BY, DELIVER_SPREAD, MESSAGE_ID, REPEAT,
+        SCHEDULE_KEY,
+    },
     time::{delay, fixed, is_in_future, span},
 };
 
@@ -51,7 +55,7 @@ pub struct ProduceArgs {
     /// File whose whole content is the value; - reads standard input
     #[arg(short, long, conflicts_with = "value")]
     pub file: Option<PathBuf>,
-    /// The key of every record
+    /// The key of every record [default: that of --schedule-key]
     #[arg(short, long)]
     pub key: Option<OsString>,
     /// The partition [default: chosen by the key]
@@ -66,6 +70,18 @@ pub struct ProduceArgs {
     /// Delivery delay: milliseconds, 1h30m, or PT15M
     #[arg(long, value_name = "SPAN", allow_hyphen_values = true, value_parser = delay)]
     pub deliver_after: Option<String>,
+    /// Deliver at some time within this span after the delivery time
+    #[arg(long, value_name = "SPAN", allow_hyphen_values = true, value_parser = delay, conflicts_with = "repeat")]
+    pub deliver_spread: Option<String>,
+    /// Drop the record if it cannot be delivered by this time
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = fixed, conflicts_with = "repeat")]
+    pub deliver_by: Option<String>,
+    /// Schedule key: the record replaces the held record with this key; required with --repeat
+    #[arg(short = 's', long, value_name = "KEY")]
+    pub schedule_key: Option<String>,
+    /// The times of a recurring schedule
+    #[command(flatten)]
+    pub times: Repeat,
     /// Message id: the record is stored only if the partition got no record with this id within the topic's window
     #[arg(long, value_name = "ID")]
     pub message_id: Option<String>,
@@ -111,10 +127,21 @@ impl Produced {
 pub(super) async fn run(
     bootstrap: &Endpoint,
     format: Format,
-    args: ProduceArgs,
+    mut args: ProduceArgs,
 ) -> anyhow::Result<ExitCode> {
     kafka::check_writable(bootstrap, &args.topic, args.partition).await?;
-    let producer = kafka::producer(bootstrap)?;
+    let has_key_option = args.schedule_key.is_some();
+    add_options_as_headers(&mut args);
+    let cancels_by_key =
+        last_header(&args, CANCEL).is_some_and(|what| what.eq_ignore_ascii_case(b"key"));
+    let producer = if has_key_option || cancels_by_key || last_header(&args, REPEAT).is_some() {
+        let schedule_key =
+            last_header(&args, SCHEDULE_KEY).map(|key| OsString::from_vec(key.to_vec()));
+        args.key = args.key.or(schedule_key);
+        kafka::schedule_producer(bootstrap)?
+    } else {
+        kafka::producer(bootstrap)?
+    };
     if let Some(value) = &args.value {
         let produced = send(&producer, &args, value.as_bytes()).await?;
         produced.print(format)?;
@@ -221,39 +248,49 @@ async fn send(producer: &Producer, args: &ProduceArgs, value: &[u8]) -> anyhow::
     })
 }
 
-/// Returns whether the node holds the record: an option or a header has a delivery time in the future.
-fn is_held(args: &ProduceArgs) -> bool {
+/// Adds the headers that the options stand for.
+fn add_options_as_headers(args: &mut ProduceArgs) {
     let own = [
-        (DELIVER_AT, &args.deliver_at),
-        (DELIVER_AFTER, &args.deliver_after),
+        (DELIVER_AT, args.deliver_at.take()),
+        (DELIVER_AFTER, args.deliver_after.take()),
+        (DELIVER_SPREAD, args.deliver_spread.take()),
+        (DELIVER_BY, args.deliver_by.take()),
+        (SCHEDULE_KEY, args.schedule_key.take()),
+        (MESSAGE_ID, args.message_id.take()),
     ];
     let own = own
-        .iter()
-        .filter_map(|(name, value)| Some((*name, value.as_deref()?)));
-    let headers = args.header.iter().map(|(name, value)| {
+        .into_iter()
+        .filter_map(|(name, value)| Some((name, value?)));
+    let own = own.chain(args.times.headers());
+    args.header
+        .extend(own.map(|(name, value)| (name.to_owned(), value.into_bytes())));
+}
+
+fn last_header<'a>(args: &'a ProduceArgs, name: &str) -> Option<&'a [u8]> {
+    let found = args.header.iter().rfind(|(other, _)| other == name);
+    found.map(|(_, value)| value.as_slice())
+}
+
+/// Returns whether the node holds the record, as far as its headers tell.
+fn is_held(args: &ProduceArgs) -> bool {
+    args.header.iter().any(|(name, value)| {
         let value = std::str::from_utf8(value).unwrap_or_default();
-        (name.as_str(), value)
-    });
-    own.chain(headers).any(|(name, value)| match name {
-        DELIVER_AT => is_in_future(value),
-        DELIVER_AFTER => value.parse() != Ok(0) && span(value).ok() != Some(Duration::ZERO),
-        _ => false,
+        match name.as_str() {
+            DELIVER_AT => is_in_future(value),
+            DELIVER_AFTER | DELIVER_SPREAD => {
+                value.parse() != Ok(0) && span(value).ok() != Some(Duration::ZERO)
+            }
+            // The node holds a record that has missed its deadline, and then drops it.
+            DELIVER_BY => !is_in_future(value),
+            name => name == REPEAT,
+        }
     })
 }
 
 fn headers(args: &ProduceArgs) -> OwnedHeaders {
-    let own = [
-        (DELIVER_AT, &args.deliver_at),
-        (DELIVER_AFTER, &args.deliver_after),
-        (MESSAGE_ID, &args.message_id),
-    ];
-    let own = own
-        .iter()
-        .filter_map(|(name, value)| Some((*name, value.as_deref()?.as_bytes())));
     args.header
         .iter()
         .map(|(name, value)| (name.as_str(), value.as_slice()))
-        .chain(own)
         .fold(OwnedHeaders::new(), |headers, (key, value)| {
             headers.insert(Header {
                 key,

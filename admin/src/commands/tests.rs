@@ -20,7 +20,7 @@ topic alter | name config reset dry-run | | t -c a=b
 topic grow | name partitions dry-run | | t 2
 topic trim | name partition before dry-run | | t -p 0 --before 1
 topic offsets | name time partition | | t --time 0
-produce | topic value file key partition header deliver-at deliver-after message-id | deliver-after+deliver-at file+value | t -v v
+produce | topic value file key partition header deliver-at deliver-after deliver-spread deliver-by schedule-key repeat zone until count jitter missed message-id | deliver-after+deliver-at file+value deliver-spread+repeat deliver-by+repeat | t -v v
 consume | topic partition from from-beginning limit follow | from+from-beginning | t
 group list | state | |
 group describe | groups offsets members state | | g
@@ -56,11 +56,16 @@ forward pause | job | |
 forward resume | job | |
 forward stop | job | |
 forward run | topics to job prefix all-records config dead-letter-topic at-least-once progress-file until-input-ends | | t --to ADDRESS
-schedule list | topic partition after before key header limit | | -t t
-schedule get | topic partition id | | -t t 1
-schedule cancel | topic partition after before key header ids ids-from dry-run all | after+ids after+ids-from all+ids all+ids-from before+ids before+ids-from header+ids header+ids-from ids+ids-from ids+key ids-from+key | -t t 1
+schedule list | topic partition after before key header recurring limit held-twice | | -t t
+schedule get | topic partition id schedule-key | id+schedule-key | -t t 1
+schedule cancel | topic partition after before key header recurring ids ids-from schedule-key dry-run all | ids+recurring ids-from+recurring ids+schedule-key ids-from+schedule-key all+schedule-key after+schedule-key before+schedule-key key+schedule-key header+schedule-key recurring+schedule-key after+ids after+ids-from all+ids all+ids-from before+ids before+ids-from header+ids header+ids-from ids+ids-from ids+key ids-from+key | -t t 1
 schedule reschedule | topic partition id to expected | | -t t 1 +1h
 schedule fire | topic partition id | | -t t 1
+schedule upsert | topic schedule-key repeat zone until count jitter missed start value key header | | -t t -s k --repeat @daily -v v
+schedule pause | topic partition schedule-key | | -t t -s k
+schedule resume | topic partition schedule-key | | -t t -s k
+schedule trigger | topic partition schedule-key | | -t t -s k
+schedule next | topic schedule-key repeat zone until count jitter missed start from limit | repeat+topic topic+zone topic+until count+topic jitter+topic missed+topic start+topic from+topic | --repeat @daily
 schedule stats | topic width buckets | |
 schedule watch | topic interval limit | |
 cluster info | | |
@@ -106,7 +111,7 @@ bench produce | topic partitions topic-config set broker-pid records seconds siz
 bench consume | topic partitions topic-config set broker-pid records | | -n 1
 bench replay | topic partitions topic-config set broker-pid from to records merged batches streams | batches+merged batches+records | -n 1
 bench e2e | topic partitions topic-config set broker-pid rate seconds warmup-seconds size acks | |
-bench held | topic partitions topic-config set broker-pid records window after patience size read-from | | -n 1
+bench held | topic partitions topic-config set broker-pid records occurrences window after patience size read-from | | -n 1
 bench groups join | topic partitions broker-pid members rounds protocol heartbeat-ms | | -m 1
 bench groups commit | topic partitions broker-pid groups commits offsets connections in-flight | | -n 1
 bench groups ready | topic partitions broker-pid groups sample patience-seconds | | -

@@ -3,8 +3,8 @@
 use super::progress;
 use crate::{
     record_headers::{
-        DELIVER_AFTER, DELIVER_AT, Header, SCHEDULE_ID, SCHEDULER_EPOCH, SCHEDULER_TARGET_KEY,
-        SCHEDULER_TARGET_TOPIC, TARGET_TOPIC,
+        DELIVER_AFTER, DELIVER_AT, DELIVER_SPREAD, Header, SCHEDULE_ID, SCHEDULER_EPOCH,
+        SCHEDULER_TARGET_KEY, SCHEDULER_TARGET_TOPIC, TARGET_TOPIC,
     },
     wire,
 };
@@ -54,7 +54,7 @@ impl Routing {
             match std::str::from_utf8(name).unwrap_or_default() {
                 SCHEDULE_ID => has_delivery_time = true,
                 // The record was already due when it was produced, so that the node did not hold it.
-                DELIVER_AT | DELIVER_AFTER | SCHEDULER_EPOCH => {
+                DELIVER_AT | DELIVER_AFTER | DELIVER_SPREAD | SCHEDULER_EPOCH => {
                     has_delivery_time |= value.is_some();
                 }
                 // The last one counts, as for all headers of ChronosDB.

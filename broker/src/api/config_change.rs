@@ -4,9 +4,12 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use kafka_compat::protocol::protocol::StrBytes;
-use metadata::{Command, Outcome, Topic, alter};
+use metadata::{
+    Command, Image, Outcome, Topic, alter,
+    level::{Level, LevelTooLow},
+};
 use security::acl::{Operation, Resource};
-use settings::{Config, Kind, find_key, topic_config};
+use settings::{Config, Kind, find_key, share_groups::DEAD_LETTER_ENABLE, topic_config};
 
 use super::{
     Caller, authorized,
@@ -36,6 +39,25 @@ fn size(settings: &BTreeMap<String, String>) -> usize {
         .iter()
         .map(|(name, value)| name.len() + value.len())
         .sum()
+}
+
+/// Refuses settings of a topic that nodes of an earlier release would ignore.
+pub(super) fn check_level(
+    of_topic: &BTreeMap<String, String>,
+    image: &Image,
+) -> Result<(), Refused> {
+    let refused = |why: LevelTooLow| (Kafka::InvalidConfig, why.to_string());
+    if of_topic.contains_key(DEAD_LETTER_ENABLE) {
+        image.allow_share_groups().map_err(refused)?;
+    }
+    let name = topic_config::MAX_DELIVERIES;
+    if of_topic.contains_key(name) && !image.has_schedule_level() {
+        image
+            .level
+            .require(Level::SCHEDULES, format_args!("{name}"))
+            .map_err(refused)?;
+    }
+    Ok(())
 }
 
 /// Fails if the settings of a resource are too large for the metadata.
@@ -218,7 +240,7 @@ impl Target {
         match self {
             Self::Topic(_) => {
                 let after = self.own_after(broker, changes);
-                dead_letter_config::check_level(&after, &broker.metadata.image())?;
+                check_level(&after, &broker.metadata.image())?;
                 let is_changed = |name: &str| changes.contains_key(name);
                 topic_config::validate_changed(&after, is_changed, &broker.config.get())
                     .map_err(|why| (Kafka::InvalidConfig, why))

@@ -11,6 +11,7 @@ use kafka_compat::protocol::{
 };
 use metadata::{Command, Image, Outcome};
 use security::acl::{Operation, Resource};
+use settings::{TopicConfig, topic_config::PARTITION_CHECK};
 use storage::units::TopicId;
 
 use super::{
@@ -19,7 +20,7 @@ use super::{
     error_code::{self, Kafka},
     repeated::repeated,
 };
-use crate::Broker;
+use crate::{Broker, schedule_calls};
 
 /// The first version whose clients know `THROTTLING_QUOTA_EXCEEDED`.
 const KNOWS_QUOTA: i16 = 3;
@@ -77,6 +78,7 @@ async fn grow(
         .map_err(authorized::refused)?;
     loop {
         let (topic_id, existing, added) = check(broker, asked)?;
+        check_schedules(broker, topic_id).await?;
         let _accepted = check_files(broker, &asked.name, asked.count)?;
         if validate_only {
             return Ok(());
@@ -95,6 +97,30 @@ async fn grow(
             Ok(_) => return Ok(()),
             Err(error) => return Err((error_code::of_metadata(&error), error.to_string())),
         }
+    }
+}
+
+/// Refuses more partitions for a topic with recurring schedules: the next upsert of a key could reach another partition.
+async fn check_schedules(broker: &Broker, topic: TopicId) -> Result<(), Refused> {
+    let image = broker.metadata.image();
+    let own = &image.topic_by_id(topic).ok_or_else(unknown)?.configs;
+    if !TopicConfig::resolve(own, &broker.config.get()).checks_partition {
+        return Ok(());
+    }
+    match schedule_calls::has_schedules(broker, topic).await {
+        Ok(false) => Ok(()),
+        Ok(true) => Err((
+            Kafka::InvalidPartitions,
+            format!(
+                "The topic has recurring schedules. With more partitions, their next upserts would create them twice. Cancel them first, or set {PARTITION_CHECK}=false."
+            ),
+        )),
+        Err(why) => Err((
+            Kafka::RequestTimedOut,
+            format!(
+                "Cannot find out whether the topic has recurring schedules ({why}). Try again."
+            ),
+        )),
     }
 }
 

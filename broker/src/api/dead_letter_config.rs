@@ -3,25 +3,12 @@
 use std::collections::BTreeMap;
 
 use delivery::{DEAD_LETTER_OWNER, check_dead_letter_topic};
-use metadata::{Image, alter};
+use metadata::alter;
 use security::acl::{Operation, Resource};
-use settings::share_groups::{DEAD_LETTER_ENABLE, DEAD_LETTER_PREFIX, dead_letter_topic};
+use settings::share_groups::{DEAD_LETTER_PREFIX, dead_letter_topic};
 
 use super::{Caller, auto_create::Refused, error_code::Kafka, topic_name};
 use crate::Broker;
-
-/// Fails if a topic takes dead letters, and a node of the cluster may not know that setting.
-pub(super) fn check_level(
-    of_topic: &BTreeMap<String, String>,
-    image: &Image,
-) -> Result<(), Refused> {
-    match image.allow_share_groups() {
-        Err(why) if of_topic.contains_key(DEAD_LETTER_ENABLE) => {
-            Err((Kafka::InvalidConfig, why.to_string()))
-        }
-        _ => Ok(()),
-    }
-}
 
 /// Checks changes of the dead letters of a group that has these settings. Adds the caller, whose permissions apply to them from now on.
 pub(super) async fn check_and_set_owner(

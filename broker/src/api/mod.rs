@@ -76,7 +76,7 @@ mod offset_delete;
 mod offset_fetch;
 mod offset_for_leader_epoch;
 mod partitions_by_topic;
-mod produce;
+pub(crate) mod produce;
 mod repeated;
 mod reply;
 mod share_fetch;

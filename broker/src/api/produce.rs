@@ -34,7 +34,7 @@ use kafka_compat::{
     response::Response,
     service::Reply,
 };
-use metadata::Image;
+use metadata::{Image, Topic};
 use partition::{AppendedUnit, Partition};
 use security::acl::{Operation, Resource};
 use storage::{
@@ -81,6 +81,7 @@ pub(super) async fn handle(
         broker,
         version,
         acks,
+        is_upgraded: image.has_schedule_level(),
         deadline: begun + timeout,
     };
     let (refused, mut parts) = match transaction_of(caller, &request) {
@@ -153,6 +154,28 @@ pub(super) async fn handle(
         response(responses)
     };
     Reply::Later(answered.boxed())
+}
+
+/// Appends a batch for a client of the gRPC API, and waits for its commit.
+pub(crate) async fn one_batch(
+    broker: &Broker,
+    topic: &Topic,
+    index: i32,
+    batch: bytes::Bytes,
+) -> PartitionProduceResponse {
+    let deadline = Instant::now() + SYNC_TIMEOUT;
+    let request = append::Request {
+        broker,
+        version: i16::MAX,
+        acks: ACKS_ALL,
+        is_upgraded: broker.metadata.image().has_schedule_level(),
+        deadline,
+    };
+    let data = PartitionProduceData::default()
+        .with_index(index)
+        .with_records(Some(batch));
+    let outcome = append::append(request, topic, data, None).await;
+    outcome.answered(deadline).await
 }
 
 fn of_topic(

@@ -3,6 +3,7 @@
 mod agreement;
 mod cluster;
 mod few_replicas;
+mod held_twice;
 mod links;
 
 use std::{fmt, panic::AssertUnwindSafe, sync::Arc};
@@ -12,7 +13,12 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tracing::error;
 
-pub use self::{agreement::check_upgrade, cluster::problems_of_cluster, links::problems_of_links};
+pub use self::{
+    agreement::check_upgrade,
+    cluster::problems_of_cluster,
+    held_twice::{KeySample, sample_keys},
+    links::problems_of_links,
+};
 
 use ::cluster::{ClusterMember, Excluded, NotServing};
 use metadata::JobState;
@@ -80,6 +86,8 @@ pub enum Reason {
     SettingsDiffer,
     /// All nodes run a release above the level of the cluster.
     UpgradeNotFinished,
+    /// A schedule key is held in two partitions.
+    HeldTwice,
 }
 
 impl Reason {
@@ -104,6 +112,7 @@ impl Reason {
             Self::TwoReplicas => "TWO_REPLICAS",
             Self::SettingsDiffer => "SETTINGS_DIFFER",
             Self::UpgradeNotFinished => "UPGRADE_NOT_FINISHED",
+            Self::HeldTwice => "HELD_TWICE",
         }
     }
 
@@ -126,6 +135,7 @@ impl Reason {
             | Self::TwoReplicas
             | Self::SettingsDiffer
             | Self::UpgradeNotFinished
+            | Self::HeldTwice
             | Self::ClockDiffers => Gravity::Degraded,
         }
     }
@@ -263,12 +273,12 @@ pub fn problems(broker: &Broker) -> Vec<Problem> {
     found
 }
 
-/// Returns for how many milliseconds the first held record has been due, if that is too long.
+/// Returns for how many milliseconds the first held record has been due, if that is too long. Records may wait for the limit of their topic.
 fn late(partition: &Partition, now: storage::units::TimestampMs) -> Option<i64> {
     // An error of the timer store is already logged.
     let since = partition.held().backlog(now, 1).ok()?.since?;
     let late_ms = now.0.saturating_sub(since.0);
-    (late_ms > OVERDUE_MS).then_some(late_ms)
+    (late_ms > OVERDUE_MS && partition.max_deliveries().is_none()).then_some(late_ms)
 }
 
 fn disk((total, free): (i64, i64)) -> Option<Problem> {

@@ -19,7 +19,7 @@ use settings::SettingValues;
 use storage::units::{Offset, TopicId};
 use telemetry::{Usage, VisibleEnds};
 
-use super::health::{self, Problem};
+use super::health::{self, KeySample, Problem};
 use crate::{Broker, process::build};
 
 /// The request for the visible ends instead of the report.
@@ -65,6 +65,8 @@ pub struct NodeReport {
     pub own_settings: SettingValues,
     /// The forward job that the settings of the node define.
     pub forward_job: Option<String>,
+    /// Hashes of the first schedule keys in the partitions that the node leads.
+    pub key_samples: Vec<KeySample>,
 }
 
 /// The reports of nodes, or why a node has sent none.
@@ -94,7 +96,11 @@ pub fn own(broker: &Broker) -> NodeReport {
     let log_bytes: u64 = logs.iter().map(|(log, ..)| log.size_bytes()).sum();
     let member = broker.member.as_ref();
     let file = broker.config.of_file();
+    let mut own_settings = file.own_values();
+    let zones = broker.config.get().zones.version().to_owned();
+    own_settings.insert("time zone data".to_owned(), zones);
     NodeReport {
+        key_samples: health::sample_keys(&broker.metadata.image(), &all),
         version: build::VERSION.into(),
         uptime_ms: i64::try_from(broker.metrics.uptime().as_millis()).unwrap_or(i64::MAX),
         resident_bytes: used.resident_bytes,
@@ -112,7 +118,7 @@ pub fn own(broker: &Broker) -> NodeReport {
             .unwrap_or_default(),
         level: Level::LATEST,
         shared_settings: file.shared_values(),
-        own_settings: file.own_values(),
+        own_settings,
         forward_job: (broker.config.get().forward.job.as_ref()).map(|(id, _)| id.clone()),
         problems: health::problems(broker),
         behind: member.map_or_else(Vec::new, |member| member.replicas_behind()),

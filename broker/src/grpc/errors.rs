@@ -94,6 +94,8 @@ pub(super) fn held_status(error: &HeldError) -> Status {
             retry(Code::ResourceExhausted, "DISK_FULL", message)
         }
         HeldError::RequestIdReused => invalid("request_id", message),
+        HeldError::NotRecurring => status(Code::FailedPrecondition, "NOT_RECURRING", message),
+        HeldError::Rule(_) => status(Code::FailedPrecondition, "INVALID_RULE", message),
         HeldError::TooManyMoved => status(Code::ResourceExhausted, "TOO_MANY_MOVED", message),
         HeldError::Read(_) | HeldError::Frame(..) | HeldError::Store(_) | HeldError::Append(_) => {
             status(Code::Internal, "STORAGE", message)

@@ -64,6 +64,10 @@ fn code(error: Kafka) -> Code {
         | Kafka::InvalidReplicaAssignment
         | Kafka::InvalidRequest
         | Kafka::InvalidGroupId
+        | Kafka::InvalidRecord
+        | Kafka::InvalidTimestamp
+        | Kafka::MessageTooLarge
+        | Kafka::RecordListTooLarge
         | Kafka::OffsetMetadataTooLarge => Code::InvalidArgument,
         Kafka::TopicAuthorizationFailed
         | Kafka::GroupAuthorizationFailed
@@ -72,6 +76,8 @@ fn code(error: Kafka) -> Code {
         Kafka::RequestTimedOut
         | Kafka::KafkaStorageError
         | Kafka::NotLeaderOrFollower
+        | Kafka::NotEnoughReplicas
+        | Kafka::NotEnoughReplicasAfterAppend
         | Kafka::NotCoordinator
         | Kafka::CoordinatorNotAvailable
         | Kafka::CoordinatorLoadInProgress => Code::Unavailable,

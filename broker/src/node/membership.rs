@@ -1,6 +1,6 @@
 //! The start of a node that belongs to a cluster.
 
-use std::{net::SocketAddr, sync::Arc};
+use std::{collections::HashMap, net::SocketAddr, sync::Arc};
 
 use anyhow::bail;
 use cluster::{ClusterMember, WaitReason};
@@ -19,7 +19,7 @@ use crate::{
     api::transactional,
     auth::{Acceptor, OpenListeners},
     diagnostics::report,
-    grpc, http,
+    grpc, http, schedule_calls,
 };
 
 /// Refuses to start an empty single node in the data folder of a node of a cluster, whose `node.id` and `cluster.seeds` were forgotten.
@@ -136,7 +136,7 @@ pub(super) fn delivery_clock(
     }
 }
 
-/// Lets the other nodes ask this one about transactions, replay jobs, share groups and its state.
+/// Lets the other nodes ask this one about transactions, replay jobs, share groups, schedules and its state.
 pub(super) fn set_call_handler(member: Option<&Arc<ClusterMember>>, broker: &Arc<Broker>) {
     let Some(member) = member else { return };
     let broker = Arc::downgrade(broker);
@@ -146,6 +146,7 @@ pub(super) fn set_call_handler(member: Option<&Arc<ClusterMember>>, broker: &Arc
             let broker = broker.ok_or("this node is stopping")?;
             match kind {
                 Kind::Report => report::answer(broker, &payload).await,
+                Kind::Schedules => schedule_calls::answer(&broker, &payload).await,
                 Kind::ReplayJob => broker.replay_jobs.answer(payload).await,
                 Kind::ShareState => broker.share_state.answer(&payload).await,
                 Kind::VisibleEnds => broker.share_state.answer_visible_ends(&payload),
@@ -161,7 +162,7 @@ pub(super) fn set_call_handler(member: Option<&Arc<ClusterMember>>, broker: &Arc
 
 /// Takes part in the cluster, after the partitions were opened.
 pub(super) fn take_part(
-    broker: &Broker,
+    broker: &Arc<Broker>,
     data_dir: &Arc<DataDir>,
     tasks: &mut Tasks,
     stopped: CancellationToken,
@@ -169,6 +170,10 @@ pub(super) fn take_part(
     if let Some(member) = &broker.member {
         let shared = Shared::new(member, &broker.metadata, &broker.config, data_dir);
         tasks.spawn("sharing settings", shared.run(stopped.clone()));
+        // Until the first division, this node must not use a topic's whole limit.
+        broker.fire.limits().set_shares(HashMap::new());
+        let limits = schedule_calls::share_limits(Arc::clone(broker), stopped.clone());
+        tasks.spawn("sharing limits of deliveries", limits);
         let run = Arc::clone(member).run(Arc::clone(&broker.registry), stopped);
         tasks.spawn("taking part in the cluster", run);
     }

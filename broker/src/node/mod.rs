@@ -31,7 +31,7 @@ use kafka_compat::error_log::ErrorLog;
 use metadata::{CONSUMER_OFFSETS, Metadata, TRANSACTION_STATE};
 use partition::{
     BUSY_LOG_BYTES, Registry, UNSYNCED_BYTES,
-    background::{compaction, message_ids, scrub},
+    background::{compaction, message_ids, scrub, zones},
     firing::fire_loop::FireHandle,
     registry::prepare,
 };
@@ -170,6 +170,7 @@ impl Node {
             metrics,
             failed_tasks: tasks.failed(),
             error_log: ErrorLog::default(),
+            demand: parking_lot::Mutex::default(),
         });
         membership::set_call_handler(member.as_ref(), &broker);
         bootstrap.apply(&broker, data_dir.path()).await?;
@@ -334,6 +335,8 @@ fn maintain(tasks: &mut Tasks, broker: &Broker, stopped: &CancellationToken) {
     tasks.spawn("compacting logs", compact);
     let scrub = scrub::run(registry(), live.clone(), metrics, stopped());
     tasks.spawn("searching logs for damage", scrub);
+    let replan = zones::run(registry(), broker.fire.clone(), stopped());
+    tasks.spawn("applying time zones", replan);
     let retention = retention(
         registry(),
         live.clone(),

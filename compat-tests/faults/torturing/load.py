@@ -5,15 +5,16 @@ from __future__ import annotations
 import importlib
 import pkgutil
 import random
+import threading
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
 from chaos_single import TIMEOUT_S, Part
-from cluster_load import PATIENT
+from cluster_load import OFFSET_ERRORS, PATIENT
 from common import KafkaError, ReadFailed, TopicPartition, consumer, create_topic, drain, producer
-from confluent_kafka import KafkaException, Producer
+from confluent_kafka import OFFSET_BEGINNING, KafkaException, Message, Producer
 
 from . import loads
 from .world import World
@@ -57,6 +58,8 @@ class Load(Part):
         self.world = world
         # The settings of its topics.
         self.topics: dict[str, dict[str, str]] = {}
+        # The wall times at which retention has overtaken the consumer of `follow`.
+        self.overtaken: list[float] = []
 
     def create(self, topic: str, config: dict[str, str], partitions: int = 1) -> None:
         """Creates a topic, whose replicas are compared at the end."""
@@ -67,8 +70,8 @@ class Load(Part):
         """Returns a producer that never gives up a record. It sends few batches, since all nodes share the cores of one machine."""
         return producer(self.bootstrap, **{**PATIENT, "linger.ms": 100, **settings})
 
-    def send(self, p: Producer, topic: str, value: str, **fields: Any) -> Sent:
-        """Produces a record to the first partition."""
+    def send(self, p: Producer, topic: str, value: str, partition: int = 0, **fields: Any) -> Sent:
+        """Produces a record."""
         sent = Sent(value, time.time())
 
         def answered(error: KafkaError | None, message: Any) -> None:
@@ -79,7 +82,7 @@ class Load(Part):
             sent.acked_at, sent.offset = time.time(), message.offset() if (message.offset() or 0) >= 0 else None
             self.counts["records"] += 1
 
-        p.produce(topic, value.encode(), partition=0, on_delivery=answered, **fields)
+        p.produce(topic, value.encode(), partition=partition, on_delivery=answered, **fields)
         return sent
 
     def repeat(self, p: Producer, step: Callable[[], None], pause_s: float) -> None:
@@ -96,6 +99,27 @@ class Load(Part):
         """Waits for all acks."""
         if left := p.flush(TIMEOUT_S):
             self.wrong(f"{left} records are not answered")
+
+    def follow(self, topic: str, until: threading.Event, on_record: Callable[[Message], None], partitions: int = 1) -> None:
+        """Reads each record once, as soon as it is delivered."""
+        c = consumer(self.bootstrap, **{"enable.partition.eof": False, "socket.timeout.ms": 5000, "fetch.wait.max.ms": 200})
+        c.assign([TopicPartition(topic, index, 0) for index in range(partitions)])
+        positions = [0] * partitions
+        while not until.is_set():
+            for message in c.consume(500, 0.1):
+                if (error := message.error()) is None:
+                    if message.offset() >= positions[message.partition()]:
+                        positions[message.partition()] = message.offset() + 1
+                        on_record(message)
+                elif error.code() in OFFSET_ERRORS:
+                    self.overtaken.append(time.time())
+                    self.counts["overtaken"] += 1
+                    c.assign([TopicPartition(topic, index, OFFSET_BEGINNING) for index in range(partitions)])
+        c.close()
+
+    def was_overtaken(self, after_ms: int) -> bool:
+        """Returns whether retention has overtaken the consumer of `follow` after this time."""
+        return any(after_ms / 1000 < at for at in self.overtaken)
 
     def probe(self, leader: int) -> None:
         """Checks a node that leads all partitions of which it has a replica."""

@@ -59,6 +59,11 @@ fn kills_of_a_node_neither_lose_nor_double_a_dead_letter() {
 }
 
 #[test]
+fn schedules_and_limits_hold_when_leaders_change() {
+    run_program("schedules.py", &[]).unwrap();
+}
+
+#[test]
 fn the_workers_of_the_manual_accept_a_record() {
     run_program("manual_workers.py", &[]).unwrap();
 }

@@ -12,3 +12,4 @@ mod held_topics;
 mod replay;
 mod replay_jobs;
 mod schedule_service;
+mod schedule_zones;

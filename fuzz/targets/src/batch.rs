@@ -22,6 +22,11 @@ pub fn run(data: &[u8]) {
         aliases: [].into(),
         arrival: Arrival::at(NOW_MS),
         max_delay_ms: 366 * 86_400_000,
+        is_upgraded: true,
+        schedules: Some(records::ScheduleRules {
+            zones: recurrence::Zones::bundled(),
+            checked_partition: None,
+        }),
         log_append_time: false,
         timestamp_before_max_ms: i64::MAX,
         timestamp_after_max_ms: i64::MAX,

@@ -13,6 +13,7 @@ pub mod derived_files;
 pub mod frame;
 mod log;
 pub mod recovery;
+pub mod repeat;
 pub mod request;
 pub mod timer_files;
 
@@ -31,12 +32,13 @@ mod tests {
 
     type Target = fn(&[u8]);
 
-    const TARGETS: [(&str, Target); 7] = [
+    const TARGETS: [(&str, Target); 8] = [
         ("batch", batch::run),
         ("deliver_at", deliver_at::run),
         ("derived_files", derived_files::run),
         ("frame", frame::run),
         ("recovery", recovery::run),
+        ("repeat", repeat::run),
         ("request", request::run),
         ("timer_files", timer_files::run),
     ];

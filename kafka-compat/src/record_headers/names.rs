@@ -1,9 +1,28 @@
 //! Recognizes ChronosDB headers by their names, also if they are misspelled.
 
-use super::{CANCEL, DELIVER_AFTER, DELIVER_AT, MESSAGE_ID, PREFIX, SCHEDULE_KEY};
+use super::{
+    CANCEL, DELIVER_AFTER, DELIVER_AT, DELIVER_BY, DELIVER_SPREAD, MESSAGE_ID, PREFIX, REPEAT,
+    REPEAT_COUNT, REPEAT_JITTER, REPEAT_MISSED, REPEAT_UNTIL, REPEAT_ZONE, SCHEDULE_KEY,
+};
 
 /// The headers that producers set.
-const KNOWN: [&str; 5] = [DELIVER_AT, DELIVER_AFTER, CANCEL, SCHEDULE_KEY, MESSAGE_ID];
+const KNOWN: [&str; 13] = [
+    DELIVER_AT,
+    DELIVER_AFTER,
+    CANCEL,
+    SCHEDULE_KEY,
+    MESSAGE_ID,
+    DELIVER_SPREAD,
+    DELIVER_BY,
+    REPEAT,
+    REPEAT_ZONE,
+    REPEAT_UNTIL,
+    REPEAT_COUNT,
+    REPEAT_JITTER,
+    REPEAT_MISSED,
+];
+/// The headers that a name like `chronos-repeat-timezone` may mean. If it were ignored, the schedule would have other times.
+const OF_REPEAT: &str = "chronos-repeat-zone, -until, -count, -jitter or -missed";
 /// A misspelled name may have one typing error per this many letters.
 const LETTERS_PER_ERROR: usize = 8;
 
@@ -47,6 +66,10 @@ pub(super) fn probable_name(name: &[u8]) -> Option<&'static str> {
     similar
         .min_by_key(|(errors, _)| *errors)
         .map(|(_, known)| known)
+        .or_else(|| {
+            let rest = word.strip_prefix(REPEAT.as_bytes())?;
+            matches!(rest, [b'-' | b'_', ..]).then_some(OF_REPEAT)
+        })
 }
 
 #[cfg(test)]
@@ -71,6 +94,9 @@ mod tests {
             (" chronos-schedule-key", SCHEDULE_KEY),
             ("chronos-mesage-id", MESSAGE_ID),
             ("chronos-cancle", CANCEL),
+            ("chronos-repaet", REPEAT),
+            ("chronos-repeat-untill", REPEAT_UNTIL),
+            ("chronos-repeat-timezone", OF_REPEAT),
         ] {
             assert!(may_be_chronos_header(typed.as_bytes()), "{typed}");
             assert_eq!(probable_name(typed.as_bytes()), Some(meant), "{typed}");

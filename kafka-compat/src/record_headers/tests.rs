@@ -37,6 +37,13 @@ fn due(headers: &[(&'static str, &'static [u8])]) -> Result<Option<i64>, String>
     }
 }
 
+fn cancelled_id(parsed: ChronosHeaders<'_>) -> Result<Option<ScheduleId>, HeaderRefused> {
+    Ok(parsed.cancelled()?.map(|cancelled| match cancelled {
+        Cancelled::Id(id) => id,
+        Cancelled::Key(_) => panic!("{cancelled:?}"),
+    }))
+}
+
 #[test]
 fn a_delay_begins_by_the_clock_that_does_not_lag() {
     let arrival = Arrival {
@@ -55,7 +62,7 @@ fn a_delay_begins_by_the_clock_that_does_not_lag() {
 fn a_cancel_has_one_schedule_id_and_no_delay() {
     let cancel = |headers: &[(&str, &str)]| {
         let headers: Vec<_> = headers.iter().map(|(k, v)| (*k, v.as_bytes())).collect();
-        parsed(&headers, &[], |parsed| parsed.cancelled())
+        parsed(&headers, &[], cancelled_id)
     };
     assert_eq!(cancel(&[("k", "v")]), Ok(None));
     assert_eq!(cancel(&[(CANCEL, "7")]), Ok(Some(ScheduleId(7))));
@@ -157,9 +164,7 @@ fn times_of_other_programs_are_understood() {
             "{text}"
         );
     }
-    let cancelled = parsed(&[(CANCEL, &[0, 0, 0, 0, 0, 0, 0, 7])], &[], |parsed| {
-        parsed.cancelled()
-    });
+    let cancelled = parsed(&[(CANCEL, &[0, 0, 0, 0, 0, 0, 0, 7])], &[], cancelled_id);
     assert_eq!(cancelled, Ok(Some(ScheduleId(7))));
     for refused in [
         "P1M",

@@ -7,17 +7,15 @@
 //! | Apache Camel, Java's serializers | 8 or 4 bytes, big-endian | the number of milliseconds |
 //! | Debezium | ASCII decimal | `P0Y0M0DT0H0M5S` |
 
-use jiff::{
-    SignedDuration, Span, SpanRelativeTo, Timestamp, civil::DateTime, fmt::temporal::Pieces,
-};
+use jiff::{Timestamp, civil::DateTime, fmt::temporal::Pieces};
+use recurrence::duration_ms;
 
-use super::{DELIVER_AFTER, DELIVER_AT, HeaderRefused, MILLIS_MIN};
+use super::{HeaderRefused, MILLIS_MIN};
 
-/// Parses a delivery time into epoch milliseconds.
-pub(super) fn deliver_at(value: &[u8]) -> Result<i64, HeaderRefused> {
-    let malformed = |why: &str| {
-        HeaderRefused::Malformed(format!("header {DELIVER_AT} '{}' {why}", shown(value)))
-    };
+/// Parses the time in the header `name` into epoch milliseconds.
+pub(super) fn time(name: &str, value: &[u8]) -> Result<i64, HeaderRefused> {
+    let malformed =
+        |why: &str| HeaderRefused::Malformed(format!("header {name} '{}' {why}", shown(value)));
     let millis = if let Some(number) = number(value) {
         number.map_err(|()| malformed("is too large"))?
     } else if let Some(at) = rfc3339(unquoted(value)) {
@@ -35,37 +33,25 @@ pub(super) fn deliver_at(value: &[u8]) -> Result<i64, HeaderRefused> {
     Ok(millis)
 }
 
-/// Parses a delay into milliseconds.
-pub(super) fn deliver_after(value: &[u8]) -> Result<i64, HeaderRefused> {
-    let malformed = || {
+/// Parses the duration in the header `name` into milliseconds. It is rounded up, so that a record is never delivered early.
+pub(super) fn span(name: &str, value: &[u8]) -> Result<i64, HeaderRefused> {
+    let millis = match decimal(unquoted(value)) {
+        Some(number) => number.ok(),
+        None => text(value)
+            .and_then(|text| duration_ms(text.trim()))
+            .or_else(|| binary(value)),
+    };
+    millis.ok_or_else(|| {
         HeaderRefused::Malformed(format!(
-            "header {DELIVER_AFTER} '{}' is neither milliseconds, nor like 1h30m, nor like PT15M",
+            "header {name} '{}' is neither milliseconds, nor like 1h30m, nor like PT15M",
             shown(value)
         ))
-    };
-    let text = unquoted(value);
-    if let Some(number) = decimal(text) {
-        return number.map_err(|()| malformed());
-    }
-    let text = std::str::from_utf8(text).ok();
-    let Some(delay) = text.and_then(|text| duration(text.trim())) else {
-        return binary(value).ok_or_else(malformed);
-    };
-    if delay.is_negative() {
-        return Err(malformed());
-    }
-    // The delay is rounded up, so that the record is never delivered early.
-    let millis = delay.as_millis() + i128::from(delay.subsec_nanos() % 1_000_000 != 0);
-    i64::try_from(millis).map_err(|_| malformed())
+    })
 }
 
-/// Parses a duration. A day has 24 hours and a week has seven days; months and years are refused, since their length varies.
-fn duration(text: &str) -> Option<SignedDuration> {
-    let without_days = text.parse().ok();
-    without_days.or_else(|| {
-        let span: Span = text.parse().ok()?;
-        span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()
-    })
+/// Returns a value as text; `None` if it is not UTF-8.
+pub(super) fn text(value: &[u8]) -> Option<&str> {
+    std::str::from_utf8(unquoted(value)).ok()
 }
 
 /// Parses a whole number. Returns `None` if the value is not a number, and an error if the number is too large.

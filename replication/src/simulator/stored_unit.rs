@@ -55,6 +55,7 @@ fn produced(frames: &[Frame]) -> Vec<(BatchHeader, Bytes)> {
                     due: DueTime(*due),
                     created: CREATED,
                     schedule_key: None,
+                    repeats: false,
                 };
                 if let Ok(record) = RecordRef::read(&bytes) {
                     holds.push(hold, &record, None);

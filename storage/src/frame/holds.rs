@@ -32,6 +32,8 @@ pub struct Hold {
     pub created: TimestampMs,
     /// Its schedule key, which is also in its headers.
     pub schedule_key: Option<Bytes>,
+    /// Whether it is an occurrence of a recurring schedule.
+    pub repeats: bool,
 }
 
 /// The records of a HOLD that is to be written.
@@ -76,8 +78,31 @@ impl Holds {
             due: NEVER,
             created: TimestampMs(record.timestamp_delta),
             schedule_key: None,
+            repeats: false,
         };
         self.replaced.push((hold, from..self.bytes.len()));
+    }
+
+    /// Returns the encoded record with this offset delta.
+    pub fn record(&self, offset_delta: i32) -> Option<&[u8]> {
+        let (_, record) = self.entries.get(self.index_of(offset_delta)?)?;
+        self.bytes.get(record.clone())
+    }
+
+    /// Replaces the due time and the encoded record with this offset delta.
+    pub fn replace(&mut self, offset_delta: i32, due: DueTime, encoded: &[u8]) {
+        let index = self.index_of(offset_delta);
+        if let Some((hold, record)) = index.and_then(|index| self.entries.get_mut(index)) {
+            hold.due = due;
+            *record = self.bytes.len()..self.bytes.len() + encoded.len();
+            self.bytes.extend_from_slice(encoded);
+        }
+    }
+
+    fn index_of(&self, offset_delta: i32) -> Option<usize> {
+        let entries = &self.entries;
+        let found = entries.binary_search_by_key(&offset_delta, |(hold, _)| hold.offset_delta);
+        found.ok()
     }
 
     /// Removes the records with these offset deltas.
@@ -144,7 +169,11 @@ impl Holds {
                 + blocks.len() * BLOCK_HEAD_LEN
                 + self.bytes.len(),
         );
-        put_format(&mut body, FrameFormat::Hold1);
+        if self.entries.iter().any(|(hold, _)| hold.repeats) {
+            put_format(&mut body, FrameFormat::Hold2);
+        } else {
+            put_format(&mut body, FrameFormat::Hold1);
+        }
         let mut entries = self.entries.iter();
         let has_keys = entries.any(|(hold, _)| hold.schedule_key.is_some());
         if let Some(flags) = body.last_mut() {

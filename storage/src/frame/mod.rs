@@ -3,7 +3,7 @@
 //! A hidden frame is a v2 batch with attribute bit 14. Its body begins with
 //! ```text
 //! 0  kind      u8   1 HOLD, 2 CANCEL, 3 FORGET
-//! 1  version   u8   1; of CANCEL 2
+//! 1  version   u8   1; of CANCEL 2; of a HOLD with an occurrence of a schedule 2
 //! 2  flags     u16  of HOLD: bit 0, a record has a schedule key; bit 1, `answer_offset` is an offset of the log; bit 2, the last
 //!                   entries are replaced records; else 0
 //! ```
@@ -29,7 +29,9 @@
 //! last entries of the HOLD, with the largest possible due time and in blocks of their own. They are never delivered, but a resent record
 //! with their message id is a duplicate.
 //!
-//! **CANCEL** cancels held records, or changes their due times.
+//! The broker's own HOLD opens a unit that delivers occurrences of schedules: a FIRE behind it has the first offsets, and the next occurrences the others.
+//!
+//! **CANCEL** cancels held records, or changes their due times. With the request id [`EXPIRED`], its cancelled records have missed their deadline.
 //! ```text
 //!  4  request_id_len    u16, bytes
 //!  .  count             u32
@@ -66,6 +68,9 @@ use crate::{
     units::TimestampMs,
 };
 
+/// The request id of a CANCEL that drops records after their deadline. No client has it, since it is not UTF-8.
+pub const EXPIRED: &[u8] = b"\xffexpired";
+
 const KIND_HOLD: u8 = 1;
 const KIND_CANCEL: u8 = 2;
 const KIND_FORGET: u8 = 3;
@@ -75,6 +80,8 @@ const KIND_FORGET: u8 = 3;
 pub enum FrameFormat {
     /// HOLD, version 1.
     Hold1,
+    /// HOLD, version 2. It has the layout of version 1, and an occurrence of a schedule. An earlier release would end the schedule.
+    Hold2,
     /// CANCEL, version 1: without due times.
     Cancel1,
     /// CANCEL, version 2.
@@ -85,11 +92,18 @@ pub enum FrameFormat {
 
 impl FrameFormat {
     /// The formats that this release reads.
-    pub const ALL: [Self; 4] = [Self::Hold1, Self::Cancel1, Self::Cancel2, Self::Forget1];
+    pub const ALL: [Self; 5] = [
+        Self::Hold1,
+        Self::Hold2,
+        Self::Cancel1,
+        Self::Cancel2,
+        Self::Forget1,
+    ];
 
     const fn kind_and_version(self) -> (u8, u8) {
         match self {
             Self::Hold1 => (KIND_HOLD, 1),
+            Self::Hold2 => (KIND_HOLD, 2),
             Self::Cancel1 => (KIND_CANCEL, 1),
             Self::Cancel2 => (KIND_CANCEL, 2),
             Self::Forget1 => (KIND_FORGET, 1),
@@ -245,6 +259,7 @@ mod tests {
                 due: DueTime(1_000 + i64::from(delta)),
                 created: TimestampMs(15),
                 schedule_key: (delta == 3).then(|| Bytes::from_static(b"k")),
+                repeats: false,
             };
             let len = holds.push(hold, &RecordRef::read(&bytes).unwrap(), None);
             assert_eq!(len, record.encoded_len());
@@ -383,12 +398,12 @@ mod tests {
             attributes: ATTR_HIDDEN,
             ..original(0)
         };
-        let view = stored_at(0, header, &Bytes::from_static(&[1, 2, 0, 0, 0, 0]));
+        let view = stored_at(0, header, &Bytes::from_static(&[1, 3, 0, 0, 0, 0]));
         assert_eq!(
             HoldFrame::parse(&view).unwrap_err(),
             FrameError::Unknown {
                 kind: 1,
-                version: 2
+                version: 3
             }
         );
     }

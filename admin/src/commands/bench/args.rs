@@ -187,6 +187,9 @@ pub struct HeldArgs {
     /// Number of records
     #[arg(short = 'n', long, default_value_t = 100_000, value_parser = clap::value_parser!(u64).range(1..))]
     pub records: u64,
+    /// With more than 1, each record is a recurring schedule that is delivered so often, once in each window
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
+    pub occurrences: u32,
     /// Due times are spread evenly over this time
     #[arg(long = "window", value_name = "SPAN", allow_hyphen_values = true, default_value = "10s", value_parser = span)]
     #[serde(rename = "window_ms", serialize_with = "millis")]

@@ -15,7 +15,7 @@ use output::Format;
 use rdkafka::{
     Message,
     error::{KafkaError, RDKafkaErrorCode as Code},
-    message::{Header, OwnedHeaders},
+    message::{BorrowedMessage, Header, OwnedHeaders},
 };
 use serde::Serialize;
 
@@ -31,7 +31,12 @@ use super::{
     stamp::{STAMP_BYTES, Seen, Stamp, WARM_UP},
     waking,
 };
-use crate::{command_config::Api, endpoint::Endpoint, kafka::Reader, record_headers::DELIVER_AT};
+use crate::{
+    command_config::Api,
+    endpoint::Endpoint,
+    kafka::Reader,
+    record_headers::{self, DELIVER_AT, DUE_AT, REPEAT, REPEAT_COUNT, SCHEDULE_KEY},
+};
 
 const TURN: Duration = Duration::from_millis(100);
 /// How long to wait for duplicates after all records have arrived.
@@ -75,7 +80,10 @@ pub(super) async fn run(
     let clock = Clock::start();
     let done = Done::default();
     let set = &args.common.set;
-    let own = [("socket.nagle.disable", "true".to_owned())];
+    let own = [
+        ("socket.nagle.disable", "true".to_owned()),
+        ("partitioner", "murmur2_random".to_owned()),
+    ];
     let producer = client::producer(bootstrap, clock, Done::default(), "all", &own, set)?;
     // The other cluster does not get the login of this one.
     let read_from = args
@@ -93,7 +101,7 @@ pub(super) async fn run(
     let monitor = Monitor {
         name: "held",
         done: done.clone(),
-        end: End::Records(args.records),
+        end: End::Records(plan.deliveries()),
         broker_pid: args.common.broker_pid,
     };
     let ((send_seconds, arrivals, waking), usage) = monitor.watch(|| {
@@ -121,7 +129,7 @@ pub(super) async fn run(
         acked_after_due: results.behind,
         early: arrivals.early,
         max_early_us: arrivals.max_early_us,
-        missing: args.records - seen.distinct,
+        missing: plan.deliveries() - seen.distinct,
         duplicates: seen.duplicates,
         lateness: arrivals.lateness.quantiles(),
         waking_p99_us: waking.quantiles().p99_us,
@@ -168,8 +176,32 @@ impl<'a> Plan<'a> {
         }
     }
 
+    fn deliveries(&self) -> u64 {
+        self.args
+            .records
+            .saturating_mul(self.args.occurrences.into())
+    }
+
+    /// Returns the due time of a delivery. The numbers of later occurrences continue after those of the records.
     fn due_ms(&self, number: u64) -> i64 {
         self.first_due_ms + spread_ms(self.args.window, number, self.args.records)
+    }
+
+    /// Returns the stamp of an occurrence, from the stamp of its record and its headers.
+    fn of_occurrence(&self, stamp: Stamp, record: &BorrowedMessage<'_>) -> Option<Stamp> {
+        if self.args.occurrences == 1 {
+            return Some(stamp);
+        }
+        let (_, due) = record_headers::of(record)?.find(|(name, _)| *name == DUE_AT.as_bytes())?;
+        let time: u64 = std::str::from_utf8(due?).ok()?.parse().ok()?;
+        let window_ms = u64::try_from(self.args.window.as_millis()).ok()?;
+        let earlier = time.checked_sub(stamp.time)?.checked_div(window_ms)?;
+        let number = stamp.number + earlier * self.args.records;
+        Some(Stamp {
+            number,
+            time,
+            ..stamp
+        })
     }
 
     /// Returns the range of due times on the clock.
@@ -178,13 +210,15 @@ impl<'a> Plan<'a> {
             let us = self.due_ms(number) * 1_000 - self.clock_zero_us;
             Duration::from_micros(us.max(0).unsigned_abs())
         };
-        at(0)..at(self.args.records)
+        at(0)..at(self.deliveries())
     }
 
     /// Sends all records as fast as possible, and returns the seconds.
     fn send(&self, producer: &Producer) -> anyhow::Result<f64> {
         let started = self.clock.seconds();
         let mut value = vec![0; self.args.value_bytes];
+        let rule = format!("@every {}ms", self.args.window.as_millis());
+        let count = self.args.occurrences.to_string();
         for number in 0..self.args.records {
             let due_ms = self.due_ms(number);
             Stamp {
@@ -200,10 +234,25 @@ impl<'a> Plan<'a> {
             });
             let due_nanos = (due_ms * 1_000 - self.clock_zero_us).max(0).unsigned_abs() * 1_000;
             let partition = number % u64::from(self.topic.partitions.unsigned_abs());
-            let record = Record::with_opaque_to(&self.topic.name, client::opaque(due_nanos))
-                .partition(i32::try_from(partition)?)
-                .headers(headers)
-                .payload(&value);
+            let record =
+                Record::with_opaque_to(&self.topic.name, client::opaque(due_nanos)).payload(&value);
+            let key = number.to_string();
+            let record = if self.args.occurrences == 1 {
+                record.partition(i32::try_from(partition)?).headers(headers)
+            } else {
+                let repeats = [
+                    (REPEAT, &rule),
+                    (REPEAT_COUNT, &count),
+                    (SCHEDULE_KEY, &key),
+                ];
+                let headers = repeats.into_iter().fold(headers, |headers, (key, value)| {
+                    headers.insert(Header {
+                        key,
+                        value: Some(value),
+                    })
+                });
+                record.key(key.as_bytes()).headers(headers)
+            };
             client::send(producer, record)?;
         }
         client::drain(producer)?;
@@ -213,12 +262,12 @@ impl<'a> Plan<'a> {
     /// Receives records until all have arrived and the time for duplicates is over, or until the patience ends.
     fn receive(&self, consumer: &Reader, done: &Done) -> anyhow::Result<Arrivals> {
         let mut arrivals = Arrivals {
-            seen: Seen::of(self.args.records)?,
+            seen: Seen::of(self.deliveries())?,
             lateness: Latencies::new()?,
             early: 0,
             max_early_us: 0,
         };
-        let last_due_us = self.due_ms(self.args.records) * 1_000;
+        let last_due_us = self.due_ms(self.deliveries()) * 1_000;
         let mut until_us = last_due_us + micros(self.args.patience);
         let mut complete = false;
         loop {
@@ -235,11 +284,12 @@ impl<'a> Plan<'a> {
             let payload = message.payload().unwrap_or_default();
             if let Some(stamp) = Stamp::read(payload, self.run)
                 && stamp.number != WARM_UP
+                && let Some(stamp) = self.of_occurrence(stamp, &message)
             {
                 arrivals.add(stamp, now_us);
                 done.set(arrivals.seen.distinct);
             }
-            if !complete && arrivals.seen.distinct == self.args.records {
+            if !complete && arrivals.seen.distinct == self.deliveries() {
                 complete = true;
                 until_us = until_us.min(now_us + micros(AFTERWARDS));
             }

@@ -1,23 +1,23 @@
 //! Defines the options of `chronosctl schedule`.
 
-use std::{path::PathBuf, time::Duration};
+use std::{ffi::OsString, path::PathBuf, time::Duration};
 
 use clap::{Args, Subcommand};
 use proto::admin::v1 as pb;
 
-use super::{RecordChoice, place::schedule_id};
+use super::{RecordChoice, Repeat, place::schedule_id};
 use crate::{
     key_value::key_value,
     time::{When, span, timestamp},
 };
 
 /// The options of a [`Filter`] that cannot be combined with ids. `--topic` and `--partition` can: they say which partition the ids belong to.
-const FILTERS_WITHOUT_IDS: [&str; 4] = ["after", "before", "key", "header"];
+const FILTERS_WITHOUT_IDS: [&str; 5] = ["after", "before", "key", "header", "recurring"];
 
-/// A command about held records.
+/// A command about held records and recurring schedules.
 #[derive(Debug, Subcommand)]
 pub enum ScheduleCommand {
-    /// List held records by due time
+    /// List held records by due time, or recurring schedules by key
     List {
         /// The records
         #[command(flatten)]
@@ -25,14 +25,17 @@ pub enum ScheduleCommand {
         /// Show at most this many records
         #[arg(short = 'n', long, default_value_t = 100)]
         limit: usize,
+        /// List the schedule keys that are held in several partitions
+        #[arg(long)]
+        held_twice: bool,
     },
-    /// Show a held record
+    /// Show a held record or a recurring schedule
     Get {
         /// The record
         #[command(flatten)]
-        place: RecordChoice,
+        place: RecordOrKey,
     },
-    /// Cancel held records by schedule id, or by a filter
+    /// Cancel held records by schedule id, by schedule key, or by a filter
     Cancel {
         /// The records
         #[command(flatten)]
@@ -43,6 +46,9 @@ pub enum ScheduleCommand {
         /// File with one schedule id per line (- reads standard input); shows how many records had which result
         #[arg(long, value_name = "FILE", conflicts_with = "ids", conflicts_with_all = FILTERS_WITHOUT_IDS)]
         ids_from: Option<PathBuf>,
+        /// The schedule key of a recurring schedule or a one-time record
+        #[arg(short = 's', long, value_name = "KEY", conflicts_with_all = ["ids", "ids_from", "all"], conflicts_with_all = FILTERS_WITHOUT_IDS)]
+        schedule_key: Option<String>,
         /// Show which or how many records would be cancelled, and cancel nothing
         #[arg(long)]
         dry_run: bool,
@@ -68,6 +74,17 @@ pub enum ScheduleCommand {
         #[command(flatten)]
         place: RecordChoice,
     },
+    /// Create a recurring schedule, or replace the one with the same key
+    #[command(alias = "create")]
+    Upsert(Upsert),
+    /// Stop the deliveries of a recurring schedule
+    Pause(KeyChoice),
+    /// Continue a paused schedule with its next occurrence
+    Resume(KeyChoice),
+    /// Deliver a copy of a recurring schedule's record now
+    Trigger(KeyChoice),
+    /// Show the next delivery times of a schedule, or of a rule that is not stored
+    Next(Next),
     /// Count held records by due time
     Stats {
         /// The topic [default: all]
@@ -94,6 +111,109 @@ pub enum ScheduleCommand {
     },
 }
 
+/// The options that choose a held record by its id or by its schedule key.
+#[derive(Debug, Args)]
+pub struct RecordOrKey {
+    /// The topic
+    #[arg(short, long)]
+    topic: String,
+    /// The partition; with an id, it is required if the topic has several
+    #[arg(short, long)]
+    partition: Option<i32>,
+    /// The schedule id: the offset that the producer got for the record
+    #[arg(value_parser = schedule_id, required_unless_present = "schedule_key")]
+    id: Option<i64>,
+    /// The schedule key, instead of an id
+    #[arg(short = 's', long, value_name = "KEY", conflicts_with = "id")]
+    schedule_key: Option<String>,
+}
+
+impl RecordOrKey {
+    /// Returns the record with the id, or else the key.
+    pub(super) fn choice(self) -> Result<RecordChoice, KeyChoice> {
+        let Self {
+            topic,
+            partition,
+            id,
+            schedule_key,
+        } = self;
+        match id {
+            Some(id) => Ok(RecordChoice {
+                topic,
+                partition,
+                id,
+            }),
+            None => Err(KeyChoice {
+                topic,
+                partition: partition.into_iter().collect(),
+                schedule_key: schedule_key.unwrap_or_default(),
+            }),
+        }
+    }
+}
+
+/// The options that choose a schedule.
+#[derive(Debug, Args)]
+pub struct KeyChoice {
+    /// The topic
+    #[arg(short, long)]
+    pub(super) topic: String,
+    /// A partition; may be given several times [default: all]
+    #[arg(short, long)]
+    pub(super) partition: Vec<i32>,
+    /// The schedule key
+    #[arg(short = 's', long, value_name = "KEY")]
+    pub(super) schedule_key: String,
+}
+
+/// The options of `chronosctl schedule upsert`.
+#[derive(Debug, Args)]
+#[command(mut_arg("repeat", |rule| rule.required(true)))]
+pub struct Upsert {
+    /// The topic
+    #[arg(short, long)]
+    pub(super) topic: String,
+    /// The schedule key
+    #[arg(short = 's', long, value_name = "KEY")]
+    pub(super) schedule_key: String,
+    #[command(flatten)]
+    pub(super) times: Repeat,
+    /// Earliest occurrence, from which @every counts: epoch milliseconds, RFC 3339 with offset, or +1h from now
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
+    pub(super) start: Option<When>,
+    /// The value of the delivered records
+    #[arg(short, long)]
+    pub(super) value: OsString,
+    /// The key of the delivered records, which decides the partition [default: the key that the schedule has, or else its schedule key]
+    #[arg(short, long)]
+    pub(super) key: Option<OsString>,
+    /// A header of the delivered records; may be given several times
+    #[arg(short = 'H', long, value_name = "NAME=VALUE", value_parser = key_value)]
+    pub(super) header: Vec<(String, String)>,
+}
+
+/// The options of `chronosctl schedule next`.
+#[derive(Debug, Args)]
+pub struct Next {
+    /// The topic of a stored schedule; not needed with --repeat
+    #[arg(short, long, requires = "schedule_key", required_unless_present = "repeat", conflicts_with_all = ["Repeat", "start", "from"])]
+    pub(super) topic: Option<String>,
+    /// The schedule key; for a rule that is not stored, it decides the jitter
+    #[arg(short = 's', long, value_name = "KEY")]
+    pub(super) schedule_key: Option<String>,
+    #[command(flatten)]
+    pub(super) times: Repeat,
+    /// Earliest occurrence of the rule, from which @every counts
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
+    pub(super) start: Option<When>,
+    /// Show the times of the rule after this time [default: now]
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
+    pub(super) from: Option<When>,
+    /// Number of times
+    #[arg(short = 'n', long, default_value_t = 5, value_parser = clap::value_parser!(i32).range(1..=1_000))]
+    pub(super) limit: i32,
+}
+
 /// The options that choose held records.
 #[derive(Debug, Args)]
 pub struct Filter {
@@ -115,6 +235,9 @@ pub struct Filter {
     /// Records with this header
     #[arg(short = 'H', long, value_name = "NAME=VALUE", value_parser = key_value)]
     header: Option<(String, String)>,
+    /// Recurring schedules; without this option, a filter cancels only one-time records
+    #[arg(long)]
+    pub(super) recurring: bool,
 }
 
 impl Filter {
@@ -129,6 +252,7 @@ impl Filter {
     pub(super) fn into_message(self) -> pb::ScheduleFilter {
         let at = |when: When| timestamp(when.ms());
         pb::ScheduleFilter {
+            recurring: self.recurring,
             topic: self.topic,
             partitions: self.partition,
             deliver_after: self.after.map(at),

@@ -151,6 +151,12 @@ async fn by_filter(
         dry_run,
     };
     output::rows(format, &[row])?;
+    if answer.kept_schedules > 0 {
+        let count = answer.kept_schedules;
+        output::warn(&format!(
+            "recurring schedules that match and were kept: {count}; add --recurring to cancel them"
+        ));
+    }
     Ok(ExitCode::SUCCESS)
 }
 
@@ -227,7 +233,7 @@ async fn look_up_one(
             let details = status.get_error_details();
             let info = details.error_info();
             match info.map(|info| info.reason.as_str()) {
-                Some("NOT_FOUND") => (NOT_FOUND, None),
+                Some("NOT_FOUND" | "EXPIRED") => (NOT_FOUND, None),
                 Some("ALREADY_DELIVERED") => {
                     let offset = info.and_then(|info| info.metadata.get("offset")?.parse().ok());
                     (ALREADY_DELIVERED, offset)

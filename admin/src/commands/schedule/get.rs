@@ -14,7 +14,7 @@ use super::{
 use crate::{grpc, time::millis};
 
 #[derive(Serialize)]
-struct Full {
+pub(super) struct Full {
     name: String,
     due: String,
     due_ms: i64,
@@ -31,6 +31,29 @@ struct Full {
     headers_base64: Option<Vec<(String, Option<String>)>>,
 }
 
+impl Full {
+    pub(super) fn new(format: Format, message: pb::ScheduledMessage) -> Self {
+        let due_ms = millis(message.deliver_time.as_ref());
+        let headers = message.headers.iter().map(|header| {
+            let value = header.value.as_deref().map_or_else(|| "-".to_owned(), text);
+            format!("{}={value}", header.key)
+        });
+        Self {
+            due: output::local_time(due_ms),
+            due_ms,
+            due_in: relative(due_ms),
+            created: output::local_time(millis(message.create_time.as_ref())),
+            key: message.key.as_deref().map(text),
+            value: message.value.as_deref().map(text),
+            headers: headers.collect(),
+            key_base64: base64(format, message.key.as_deref()),
+            value_base64: base64(format, message.value.as_deref()),
+            headers_base64: headers_base64(format, &message.headers),
+            name: message.name,
+        }
+    }
+}
+
 pub(super) async fn run(
     mut client: Client,
     format: Format,
@@ -45,24 +68,6 @@ pub(super) async fn run(
         .into_inner()
         .message
         .context("the node returned no record")?;
-    let due_ms = millis(message.deliver_time.as_ref());
-    let headers = message.headers.iter().map(|header| {
-        let value = header.value.as_deref().map_or_else(|| "-".to_owned(), text);
-        format!("{}={value}", header.key)
-    });
-    let row = Full {
-        due: output::local_time(due_ms),
-        due_ms,
-        due_in: relative(due_ms),
-        created: output::local_time(millis(message.create_time.as_ref())),
-        key: message.key.as_deref().map(text),
-        value: message.value.as_deref().map(text),
-        headers: headers.collect(),
-        key_base64: base64(format, message.key.as_deref()),
-        value_base64: base64(format, message.value.as_deref()),
-        headers_base64: headers_base64(format, &message.headers),
-        name: message.name,
-    };
-    output::fields(format, &row)?;
+    output::fields(format, &Full::new(format, message))?;
     Ok(ExitCode::SUCCESS)
 }

@@ -1,11 +1,13 @@
-//! `chronosctl schedule list|get|cancel|reschedule|fire|stats|watch`.
+//! `chronosctl schedule`: held records and recurring schedules.
 
 mod args;
+mod by_key;
 mod cancel;
 mod client;
 mod get;
 mod list;
 mod place;
+mod repeat;
 mod reschedule;
 mod shown;
 mod stats;
@@ -15,11 +17,12 @@ use std::{process::ExitCode, time::Duration};
 
 use output::Format;
 
+pub(super) use self::repeat::Repeat;
+use self::{args::KeyChoice, by_key::Change, cancel::Records, client::Client};
 pub use self::{
     args::{Filter, ScheduleCommand},
     place::RecordChoice,
 };
-use self::{cancel::Records, client::Client};
 use crate::{endpoint::Endpoint, grpc};
 
 /// The longest time for a call: statistics of a hundred million held records take long.
@@ -34,9 +37,37 @@ pub(super) async fn run(
     let channel = grpc::connect(admin, (!watches).then_some(TIMEOUT)).await?;
     let client = Client::new(channel.clone()).max_decoding_message_size(16 << 20);
     match command {
-        ScheduleCommand::List { filter, limit } => list::run(client, format, filter, limit).await,
-        ScheduleCommand::Get { place } => {
-            get::run(client, format, place.name(&channel).await?).await
+        ScheduleCommand::List {
+            filter,
+            limit,
+            held_twice,
+        } if filter.recurring || held_twice => {
+            by_key::list(client, format, filter.into_message(), (limit, held_twice)).await
+        }
+        ScheduleCommand::List { filter, limit, .. } => {
+            list::run(client, format, filter, limit).await
+        }
+        ScheduleCommand::Get { place } => match place.choice() {
+            Ok(record) => get::run(client, format, record.name(&channel).await?).await,
+            Err(key) => by_key::get(client, format, key).await,
+        },
+        ScheduleCommand::Upsert(args) => by_key::upsert(client, format, args).await,
+        ScheduleCommand::Pause(key) => by_key::change(client, format, key, Change::Pause).await,
+        ScheduleCommand::Resume(key) => by_key::change(client, format, key, Change::Resume).await,
+        ScheduleCommand::Trigger(key) => by_key::change(client, format, key, Change::Trigger).await,
+        ScheduleCommand::Next(args) => by_key::next(client, format, args).await,
+        ScheduleCommand::Cancel {
+            filter,
+            schedule_key: Some(schedule_key),
+            dry_run,
+            ..
+        } => {
+            let key = KeyChoice {
+                topic: filter.topic,
+                partition: filter.partition,
+                schedule_key,
+            };
+            by_key::change(client, format, key, Change::Cancel { dry_run }).await
         }
         ScheduleCommand::Cancel {
             filter,
@@ -44,6 +75,7 @@ pub(super) async fn run(
             ids_from,
             dry_run,
             all,
+            ..
         } => {
             let records = match ids_from {
                 Some(file) => Records::ids_of(&file)?,

@@ -16,19 +16,22 @@ const LOOKED_INTO_MAX: i32 = 256;
 pub struct RecordChoice {
     /// The topic
     #[arg(short, long)]
-    topic: String,
+    pub(super) topic: String,
     /// The partition; required if the topic has several
     #[arg(short, long)]
-    partition: Option<i32>,
+    pub(super) partition: Option<i32>,
     /// The schedule id: the offset that the producer got for the record
     #[arg(value_parser = schedule_id)]
-    id: i64,
+    pub(super) id: i64,
 }
 
 /// Parses a schedule id. Other commands take a topic in this position, so the error says how to give it here.
 pub(super) fn schedule_id(word: &str) -> Result<i64, String> {
     let id = word.parse();
-    id.map_err(|_| "a schedule id is a number; give the topic with -t".to_owned())
+    id.map_err(|_| {
+        "a schedule id is a number; give the topic with -t, and a schedule key with --schedule-key"
+            .to_owned()
+    })
 }
 
 impl RecordChoice {

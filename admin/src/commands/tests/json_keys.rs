@@ -11,7 +11,7 @@ admin/src/commands/bench/args.rs: ..common records seconds value_bytes batch_byt
 admin/src/commands/bench/args.rs: ..common records
 admin/src/commands/bench/args.rs: ..common from to records merged batches streams
 admin/src/commands/bench/args.rs: ..common target_records_per_second seconds warmup_seconds value_bytes acks
-admin/src/commands/bench/args.rs: ..common records window_ms after_ms patience_ms value_bytes read_from?
+admin/src/commands/bench/args.rs: ..common records occurrences window_ms after_ms patience_ms value_bytes read_from?
 admin/src/commands/bench/consume.rs: ..subject ..rates first_record_ms ..cost
 admin/src/commands/bench/e2e.rs: ..subject ..rates sent errors first_error missing duplicates ..latency send_lag_p50_us send_lag_p99_us send_lag_max_us ..cost
 admin/src/commands/bench/groups/args.rs: topic partitions broker_pid
@@ -76,6 +76,9 @@ admin/src/commands/replay/estimate.rs: records bytes offsets
 admin/src/commands/replay/job.rs: job topic into state done remaining records bytes created_ms failure user
 admin/src/commands/replay/stream.rs: partition offset timestamp ..content pending
 admin/src/commands/rpc.rs: method request answer
+admin/src/commands/schedule/by_key.rs: schedule_key partition rule zone state next next_ms? next_in delivered held_twice schedule_key_base64?
+admin/src/commands/schedule/by_key.rs: ..row start until count jitter missed problem? ..record
+admin/src/commands/schedule/by_key.rs: due due_ms? due_in
 admin/src/commands/schedule/cancel.rs: schedule_id result delivered_offset
 admin/src/commands/schedule/cancel.rs: result records
 admin/src/commands/schedule/cancel.rs: matched cancelled dry_run

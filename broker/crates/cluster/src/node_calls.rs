@@ -108,6 +108,7 @@ impl Handler for ClusterMember {
             | Kind::VisibleEnds
             | Kind::ParkingGroups
             | Kind::DeadLetters
+            | Kind::Schedules
             | Kind::Subscription => {
                 let handler = self.calls.get();
                 handler.ok_or("this node is starting")?(kind, payload).await

@@ -122,6 +122,11 @@ impl Image {
             .require(Level::SHARE_GROUPS, format_args!("a share group"))
     }
 
+    /// Returns whether the level of the cluster allows recurring schedules, and the control of bursts. A node that runs alone has them at any level.
+    pub fn has_schedule_level(&self) -> bool {
+        self.level >= Level::SCHEDULES || !self.has_members()
+    }
+
     /// Returns why share groups cannot be used, if a user's topic has the name that they need.
     pub fn share_topic_conflict(&self) -> Option<String> {
         let is_taken = !self.topics.get(SHARE_GROUP_STATE)?.internal;

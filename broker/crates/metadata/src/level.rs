@@ -8,7 +8,7 @@
 //! | metadata commands, also those that create internal topics | `Command::level` | `Metadata::propose`, and again on the leader |
 //! | calls between nodes | `Kind::level` | `Peer::call`, `Peer::notify` |
 //! | requests to the controller | `ControlRequest::level` | `ClusterMember::control` |
-//! | hidden frames | [`of_frame`] | the build |
+//! | hidden frames | [`of_frame`] | `Image::has_schedule_level`, and the build |
 //!
 //! An optional field needs no level if an earlier release may drop it.
 
@@ -34,6 +34,8 @@ impl Level {
     pub const LACKING_IDS: Self = Self(2);
     /// Share groups: their APIs, settings, calls and topic.
     pub const SHARE_GROUPS: Self = Self(2);
+    /// Recurring schedules, deadlines and limits of deliveries: their headers, settings, frame and call.
+    pub const SCHEDULES: Self = Self(2);
     /// The level of this release.
     pub const LATEST: Self = Self::SHARED_SETTINGS;
 
@@ -97,6 +99,7 @@ const fn of_frame(format: FrameFormat) -> Level {
         FrameFormat::Hold1 | FrameFormat::Cancel1 | FrameFormat::Cancel2 | FrameFormat::Forget1 => {
             Level::FIRST
         }
+        FrameFormat::Hold2 => Level::SCHEDULES,
     }
 }
 
@@ -104,7 +107,7 @@ const _: () = {
     let mut formats = FrameFormat::ALL.as_slice();
     while let [format, others @ ..] = formats {
         assert!(
-            of_frame(*format).0 == Level::FIRST.0,
+            of_frame(*format).0 == Level::FIRST.0 || matches!(format, FrameFormat::Hold2),
             "no writer of frames checks the level of the cluster; add that check for this format"
         );
         formats = others;

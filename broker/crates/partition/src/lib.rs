@@ -14,11 +14,12 @@
 //! | [`produce`] | appends the batch of a producer |
 //! | [`held`], [`firing`] | know the held records of a partition; deliver them |
 //! | [`message_ids`], [`dedup`] | the index of message ids; their use by a partition |
-//! | [`background`] | compaction, the search for damage, and the writes to that index |
+//! | [`background`] | compaction, the search for damage, changes of time zones, and the writes to that index |
 
 pub mod background;
 mod by_time;
 mod change;
+mod change_by_key;
 mod confirmations;
 mod copy_forward;
 mod dedup;
@@ -42,6 +43,7 @@ mod tests;
 mod workers;
 
 pub use self::by_time::{SearchError, TimedOffset};
+pub use change_by_key::KeyChange;
 pub use confirmations::Confirmation;
 pub use dedup::flush::Flushed;
 pub use dedup::{DedupState, NotAppended, Once};

@@ -13,6 +13,7 @@ use parking_lot::RwLock;
 use scheduler::TimerEntry;
 use settings::TopicConfig;
 use storage::{
+    blocking,
     control::Marker,
     frame::{CancelAction, CancelEntry},
     log::{
@@ -27,7 +28,10 @@ use crate::{
     OffsetAndEpoch,
     confirmations::{Confirmation, Confirmations},
     dedup::{Dedup, DedupState, NotAppended, Once, flush::Flushed},
-    held::{HeldRecords, SettledRecords, accept::Accepted, change_request::Change},
+    held::{
+        HeldRecords, HeldState, SettledRecords, accept::Accepted, change_request::Change,
+        own_unit::OwnUnit,
+    },
     leadership::{AppendedUnit, Leadership},
     offset_and_epoch::{has_replicas, reached, replicas_lag},
 };
@@ -204,6 +208,11 @@ impl Partition {
         self.config.read().log_config().flush_policy == FlushPolicy::Ack
     }
 
+    /// Returns how many held records the topic may deliver per second; `None` if it has no limit.
+    pub fn max_deliveries(&self) -> Option<u32> {
+        self.config.read().max_deliveries
+    }
+
     /// Returns the current offsets of the log.
     pub fn offsets(&self) -> Offsets {
         self.log.offsets()
@@ -213,7 +222,7 @@ impl Partition {
     /// held records wait for the marker. With `once`, the batch is appended only if its message ids are still as the lookup found them.
     pub fn append(
         &self,
-        accepted: Accepted,
+        mut accepted: Accepted,
         origin: Origin,
         once: Option<&Once<'_>>,
         now: TimestampMs,
@@ -226,12 +235,19 @@ impl Partition {
         }
         let SettledRecords {
             cancelled: mut settled,
-            replaced,
+            mut replaced,
         } = found;
         let cancelled = settled.len();
         let ids: HashSet<_> = settled.iter().map(|entry| entry.key.id).collect();
-        let replaced = replaced.into_iter();
-        settled.extend(replaced.filter(|entry| !ids.contains(&entry.key.id)));
+        replaced.retain(|entry| !ids.contains(&entry.key.id));
+        if !accepted.upserts.is_empty() {
+            let zones = &self.config().zones;
+            blocking::run_in_place(|| {
+                self.held
+                    .take_over(&held, &mut accepted, &replaced, (zones, now))
+            })?;
+        }
+        settled.extend(replaced);
         let entry = |(at, settled): (usize, &TimerEntry)| CancelEntry {
             id: settled.key.id,
             due: Some(settled.key.due),
@@ -246,10 +262,9 @@ impl Partition {
         if !is_unread {
             self.produced_at.store(now.0, Ordering::Relaxed);
         }
-        let held_keys = accepted.held_keys();
         let original = *accepted.original();
         let (answer, oldest) = (accepted.answer, accepted.oldest);
-        let (unit, timers) = accepted.into_unit(entries, now);
+        let (unit, new) = accepted.into_unit(entries, now);
         let noted = Noted {
             oldest,
             ..Noted::default()
@@ -264,30 +279,56 @@ impl Partition {
             if !settled.is_empty() {
                 held.change(&settled, Change::Cancel);
             }
-            let timers = timers(appended.unit_base);
+            let new = new.at(appended.unit_base);
             if original.is_transactional() {
-                held.hold_in_transaction(original.producer_id, timers);
+                held.hold_in_transaction(original.producer_id, new.timers);
             } else {
-                held.hold(appended.committed_at.offset, timers);
+                held.hold(appended.committed_at.offset, new.timers);
             }
-            self.held
-                .remember_keys(&mut held, &held_keys, appended.unit_base);
+            self.held.remember_keys(&mut held, new.keys);
             appended.is_unread = is_unread;
             appended.base_offset = answer.unwrap_or(appended.base_offset);
         }
         Ok(appended)
     }
 
-    /// Appends a FIRE frame, whose records the fire loop has in hand.
-    pub fn append_fire(
+    /// Appends a FIRE frame whose records the fire loop has in hand, in one unit with the records that it holds and drops.
+    pub(crate) fn append_fire(
         &self,
-        frame: Frame,
-        noted: Noted<'_>,
+        own: OwnUnit,
+        fire: Option<(Frame, Noted<'_>)>,
         now: TimestampMs,
     ) -> Result<AppendedUnit, AppendError> {
-        let frames = vec![frame];
-        self.leadership
-            .append(Unit { frames }, noted, now, Origin::CLIENT)
+        match fire {
+            Some((frame, noted)) if own.is_empty() => {
+                let unit = Unit {
+                    frames: vec![frame],
+                };
+                self.leadership.append(unit, noted, now, Origin::CLIENT)
+            }
+            fire => self.append_unit(&mut self.held.lock(), own, fire, now),
+        }
+    }
+
+    /// Appends a unit of the broker, and holds its new records. The caller settles the old ones.
+    pub(super) fn append_unit(
+        &self,
+        held: &mut HeldState,
+        own: OwnUnit,
+        fire: Option<(Frame, Noted<'_>)>,
+        now: TimestampMs,
+    ) -> Result<AppendedUnit, AppendError> {
+        let (fire, noted) = fire.unzip();
+        let (unit, new) = own
+            .build(fire, now)
+            .map_err(io::Error::other)
+            .map_err(AppendError::Io)?;
+        let noted = noted.unwrap_or_default();
+        let appended = self.leadership.append(unit, noted, now, Origin::CLIENT)?;
+        let new = new.at(appended.unit_base);
+        held.hold(appended.committed_at.offset, new.timers);
+        self.held.remember_keys(held, new.keys);
+        Ok(appended)
     }
 
     /// Appends the marker of a producer's transaction. A commit lets its held records fire when they are due; an abort drops them.

@@ -277,6 +277,11 @@ impl World {
             aliases: [].into(),
             arrival: kafka_compat::record_headers::Arrival::at(now.0),
             max_delay_ms: 3_660 * DAY,
+            is_upgraded: true,
+            schedules: Some(records::ScheduleRules {
+                zones: recurrence::Zones::bundled(),
+                checked_partition: None,
+            }),
             log_append_time: false,
             timestamp_before_max_ms: i64::MAX,
             timestamp_after_max_ms: i64::MAX,

@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, path::PathBuf, str::FromStr, sync::Arc, time::Duration};
 
 use kafka_compat::record_headers::Alias;
+use recurrence::Zones;
 
 use crate::{
     AccessConfig, CleanerConfig, ClusterConfig, ConfigEntry, ConfigError, ForwardConfig,
@@ -87,6 +88,8 @@ pub struct Config {
     pub schedule_max_delay_ms: i64,
     /// `schedule.header.aliases`
     pub schedule_header_aliases: Arc<[Alias]>,
+    /// `schedule.zoneinfo.dir`
+    pub zones: Zones,
     loaded: Loaded,
     /// The agreed values of the cluster that differ from those of this node.
     agreed: SettingValues,
@@ -130,6 +133,7 @@ impl Config {
             scrub_bytes_per_second: l.number("log.scrub.bytes.per.second")?,
             schedule_max_delay_ms: l.number("schedule.max.delay.ms")?,
             schedule_header_aliases: aliases(l)?,
+            zones: zones(l)?,
             groups: GroupConfig::read(l)?,
             transactions: TransactionConfig::read(l)?,
             cleaner: CleanerConfig::read(l)?,
@@ -284,6 +288,14 @@ fn aliases(l: &Loaded) -> Result<Arc<[Alias]>, ConfigError> {
     let key = "schedule.header.aliases";
     let list = Alias::list(l.text(key)).map_err(|why| l.invalid(key, &why))?;
     Ok(list.into())
+}
+
+fn zones(l: &Loaded) -> Result<Zones, ConfigError> {
+    let key = "schedule.zoneinfo.dir";
+    match l.text(key) {
+        "" => Ok(Zones::bundled()),
+        dir => Zones::from_dir(dir.as_ref()).map_err(|why| l.invalid(key, &why)),
+    }
 }
 
 fn overrides(l: &Loaded) -> Result<Overrides, ConfigError> {

@@ -50,6 +50,8 @@ pub struct TopicMetrics {
     delivered: IntCounter,
     cancelled: IntCounter,
     rescheduled: IntCounter,
+    expired: IntCounter,
+    missed: IntCounter,
     carried: IntCounter,
     carried_bytes: IntCounter,
     fire_failed: IntCounter,
@@ -102,6 +104,12 @@ impl TopicMetrics {
         self.cancelled.inc_by(records as u64);
     }
 
+    /// Counts records that have missed their deadlines, and occurrences that are never delivered.
+    pub fn dropped(&self, expired: u64, missed: u64) {
+        self.expired.inc_by(expired);
+        self.missed.inc_by(missed);
+    }
+
     /// Counts rescheduled records.
     pub fn rescheduled(&self, records: usize) {
         self.rescheduled.inc_by(records as u64);
@@ -134,6 +142,8 @@ pub struct LogFacts<'a> {
     pub overdue: u64,
     /// How long the first of them has been due.
     pub oldest_overdue: Duration,
+    /// Whether the topic limits its deliveries. Its due records are not overdue then.
+    pub is_limited: bool,
     /// Number of timers in memory.
     pub timers_in_memory: usize,
 }
@@ -315,6 +325,8 @@ security: SecurityMetrics::new(&r)?,
             delivered: self.schedule.delivered.with_label_values(labels),
             cancelled: self.schedule.cancelled.with_label_values(labels),
             rescheduled: self.schedule.rescheduled.with_label_values(labels),
+            expired: self.schedule.expired.with_label_values(labels),
+            missed: self.schedule.missed.with_label_values(labels),
             carried: self.schedule.carried.with_label_values(labels),
             carried_bytes: self.schedule.carried_bytes.with_label_values(labels),
             fire_failed: self.schedule.fire_failed.with_label_values(labels),

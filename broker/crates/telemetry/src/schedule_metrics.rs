@@ -15,6 +15,7 @@ pub(super) struct ScheduleMetrics {
     pinned_bytes: IntGauge,
     pending: IntGaugeVec,
     pending_bytes: IntGaugeVec,
+    limited: IntGaugeVec,
     overdue: IntGauge,
     oldest_overdue: prometheus::Gauge,
     timers_in_memory: IntGauge,
@@ -22,6 +23,8 @@ pub(super) struct ScheduleMetrics {
     pub(super) delivered: IntCounterVec,
     pub(super) cancelled: IntCounterVec,
     pub(super) rescheduled: IntCounterVec,
+    pub(super) expired: IntCounterVec,
+    pub(super) missed: IntCounterVec,
     pub(super) carried: IntCounterVec,
     pub(super) carried_bytes: IntCounterVec,
     pub(super) fire_failed: IntCounterVec,
@@ -46,6 +49,11 @@ impl ScheduleMetrics {
             pending_bytes: r.gauges(
                 "chronos_schedule_pending_bytes",
                 "Size of the records that wait for delivery.",
+                &["topic"],
+            )?,
+            limited: r.gauges(
+                "chronos_schedule_limited_messages",
+                "Due records that wait for chronos.schedule.max.deliveries.per.second. They are not overdue. At most 100,000 of each partition are counted.",
                 &["topic"],
             )?,
             overdue: r.gauge(
@@ -80,6 +88,16 @@ impl ScheduleMetrics {
                 "Held records that got another delivery time.",
                 &["topic"],
             )?,
+            expired: r.counters(
+                "chronos_schedule_expired_total",
+                "Held records that were dropped, because they could not be delivered by their chronos-deliver-by.",
+                &["topic"],
+            )?,
+            missed: r.counters(
+                "chronos_schedule_missed_total",
+                "Occurrences of schedules that were left out, because they were more than a minute late.",
+                &["topic"],
+            )?,
             carried: r.counters(
                 "chronos_schedule_carried_total",
                 "Held records that were copied forward: appended again, so that an old segment could be deleted.",
@@ -97,7 +115,7 @@ impl ScheduleMetrics {
             )?,
             lateness: r.histogram(
                 "chronos_schedule_delivery_lateness_seconds",
-                "Time from a held record's delivery time until its delivery was committed.",
+                "Time from a held record's delivery time until its delivery was committed, without the wait for the limit of its topic.",
                 seconds,
             )?,
         })
@@ -121,6 +139,8 @@ impl ScheduleMetrics {
             &self.delivered,
             &self.cancelled,
             &self.rescheduled,
+            &self.expired,
+            &self.missed,
             &self.carried,
             &self.carried_bytes,
             &self.fire_failed,
@@ -136,12 +156,18 @@ impl ScheduleMetrics {
         let (mut pinned, mut overdue, mut in_memory) = (0, 0, 0);
         let mut oldest = Duration::ZERO;
         self.pending.reset();
+        self.limited.reset();
         self.pending_bytes.reset();
         for log in logs {
             pinned += log.pinned_bytes;
-            overdue += log.overdue;
             in_memory += log.timers_in_memory as u64;
-            oldest = oldest.max(log.oldest_overdue);
+            if log.is_limited {
+                let limited = self.limited.with_label_values(&[label(log.topic)]);
+                limited.add(gauge(log.overdue));
+            } else {
+                overdue += log.overdue;
+                oldest = oldest.max(log.oldest_overdue);
+            }
             if log.held_records > 0 {
                 let labels = &[label(log.topic)];
                 let (records, bytes) = (log.held_records, log.held_bytes);

@@ -10,7 +10,7 @@ use kafka_compat::{
         protocol::StrBytes,
     },
     record_headers::Arrival,
-    records::RecordRules,
+    records::{RecordRules, ScheduleRules},
 };
 use metadata::{PartitionState, Topic};
 use partition::{Partition, ProduceError, ProducedBatch, Slot};
@@ -37,6 +37,8 @@ pub(super) struct Request<'a> {
     pub(super) broker: &'a Broker,
     pub(super) version: i16,
     pub(super) acks: i16,
+    /// Whether the level of the cluster allows schedules.
+    pub(super) is_upgraded: bool,
     /// How long the request may wait until a partition is open, or until it is known whether a record is a duplicate.
     pub(super) deadline: Instant,
 }
@@ -95,7 +97,7 @@ pub(super) async fn append(
             registry: &broker.registry,
             partition: &partition,
             config: &config,
-            rules: &rules(request, &partition, &config, now),
+            rules: &rules(request, (topic, &partition), &config, now),
             guard,
             acks_all: acks == ACKS_ALL,
             now,
@@ -211,7 +213,7 @@ fn refused_by(partition: &Partition, index: i32, error: ProduceError) -> Outcome
 
 fn rules(
     request: Request<'_>,
-    partition: &Partition,
+    (topic, partition): (&Topic, &Partition),
     config: &TopicConfig,
     now: TimestampMs,
 ) -> RecordRules {
@@ -224,6 +226,12 @@ fn rules(
             now_ms: now.0,
             delay_start_ms: request.broker.wait_start().0,
         },
+        is_upgraded: request.is_upgraded,
+        schedules: Some(ScheduleRules {
+            zones: config.zones.clone(),
+            checked_partition: (config.checks_partition)
+                .then(|| (index.unsigned_abs() as usize, topic.partitions.len())),
+        }),
         message_ids: partition.id_hash(),
         aliases: Arc::clone(&settings.schedule_header_aliases),
         ..config.record_rules(&partition.topic, index, now.0, max_delay_ms)

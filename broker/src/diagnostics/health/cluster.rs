@@ -10,7 +10,9 @@ use metadata::{Image, PartitionState, Topic};
 use replication::partition::Nodes;
 use storage::units::TopicId;
 
-use super::{PROBLEMS_MAX, Problem, Reason, agreement, few_replicas, problem, problems_of_links};
+use super::{
+    PROBLEMS_MAX, Problem, Reason, agreement, few_replicas, held_twice, problem, problems_of_links,
+};
 use crate::diagnostics::report::{NoReport, Reports};
 
 /// If more replicas of a node are not in sync, only their number is shown.
@@ -75,6 +77,7 @@ pub fn problems_of_cluster(
     }
     count_replicas(&mut found);
     found.extend(agreement::problems(image, &reports));
+    found.extend(held_twice::problems(image, &reports));
     found.extend(of_single_nodes(reports, &found));
     found.sort_by_key(|problem| Reverse(problem.reason.gravity()));
     found.truncate(PROBLEMS_MAX);

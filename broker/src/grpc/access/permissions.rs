@@ -430,8 +430,43 @@ fn of_held_records(call: &Call, method: &str) -> Row {
             Ok(describe(&r.topic))
         }),
         "WatchSchedule" => streams(call, |r: &pb::WatchScheduleRequest| Ok(describe(&r.topic))),
+        // Applications upsert schedules as they produce records, so this is not audited.
+        "UpsertSchedule" => reads(call, |r: &pb::UpsertScheduleRequest| {
+            Ok(topic(Write, &r.topic))
+        }),
+        "GetSchedule" => reads(call, |r: &pb::GetScheduleRequest| Ok(topic(Read, &r.topic))),
+        "ListSchedules" => reads(call, |r: &pb::ListSchedulesRequest| {
+            filtered(Read, r.filter.as_ref())
+        }),
+        "PauseSchedule" => changes_records(
+            call,
+            |r: &mut pb::PauseScheduleRequest| hide(&mut r.schedule_key),
+            |r| Ok(reads_and(Alter, &r.topic)),
+        ),
+        "ResumeSchedule" => changes_records(
+            call,
+            |r: &mut pb::ResumeScheduleRequest| hide(&mut r.schedule_key),
+            |r| Ok(reads_and(Alter, &r.topic)),
+        ),
+        "TriggerSchedule" => changes_records(
+            call,
+            |r: &mut pb::TriggerScheduleRequest| hide(&mut r.schedule_key),
+            |r| Ok(reads_and(Alter, &r.topic)),
+        ),
+        "CancelSchedule" => reads(call, |r: &pb::CancelScheduleRequest| {
+            Ok(reads_and(Write, &r.topic))
+        }),
+        "PreviewSchedule" => fixed(Vec::new()),
         _ => None,
     }
+}
+
+/// Returns the permissions of a change whose response has the held record.
+fn reads_and(operation: Operation, name: &str) -> Vec<Need> {
+    vec![
+        need(operation, Resource::topic(name)),
+        need(Read, Resource::topic(name)),
+    ]
 }
 
 fn of_topics(call: &Call, method: &str) -> Row {

@@ -17,6 +17,7 @@ mod nodes;
 mod replay;
 mod replay_part;
 mod schedule;
+mod schedule_keys;
 mod table;
 mod topics;
 

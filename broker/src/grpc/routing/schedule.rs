@@ -76,8 +76,9 @@ impl Divided for pb::ListScheduledMessagesRequest {
         let mut part = self.clone();
         part.set_partitions(partitions.to_vec());
         if !self.page_token.is_empty() {
-            let first: Position = pages::first(&self.page_token, &filter_of(self))?;
-            part.page_token = pages::token(&first, &filter_of(&part));
+            let first: Position =
+                pages::first(&self.page_token, &encoded_filter(self.filter.as_ref()))?;
+            part.page_token = pages::token(&first, &encoded_filter(part.filter.as_ref()));
         }
         Ok(part)
     }
@@ -88,8 +89,12 @@ impl Divided for pb::ListScheduledMessagesRequest {
         _unavailable: i32,
     ) -> Result<Self::Response, Status> {
         let parts = parts.into_iter().map(|(request, part)| {
-            let next = (!part.next_page_token.is_empty())
-                .then(|| pages::first(&part.next_page_token, &filter_of(&request)));
+            let next = (!part.next_page_token.is_empty()).then(|| {
+                pages::first(
+                    &part.next_page_token,
+                    &encoded_filter(request.filter.as_ref()),
+                )
+            });
             Ok((part.messages, next.transpose()?))
         });
         let parts: Vec<_> = parts.collect::<Result<_, Status>>()?;
@@ -97,15 +102,16 @@ impl Divided for pb::ListScheduledMessagesRequest {
         let (messages, next) = pages::merge(parts, size, position_of);
         Ok(pb::ListScheduledMessagesResponse {
             messages,
-            next_page_token: next
-                .map_or_else(String::new, |at| pages::token(&at, &filter_of(self))),
+            next_page_token: next.map_or_else(String::new, |at| {
+                pages::token(&at, &encoded_filter(self.filter.as_ref()))
+            }),
         })
     }
 }
 
 /// Returns the encoded filter, which page tokens are valid for.
-fn filter_of(request: &pb::ListScheduledMessagesRequest) -> Vec<u8> {
-    request.filter.clone().unwrap_or_default().encode_to_vec()
+pub(super) fn encoded_filter(filter: Option<&pb::ScheduleFilter>) -> Vec<u8> {
+    filter.map(Message::encode_to_vec).unwrap_or_default()
 }
 
 fn position_of(message: &pb::ScheduledMessage) -> Position {
@@ -145,6 +151,7 @@ impl Divided for pb::BatchCancelScheduledMessagesRequest {
         Ok(pb::BatchCancelScheduledMessagesResponse {
             matched: parts().map(|part| part.matched).sum(),
             cancelled: parts().map(|part| part.cancelled).sum(),
+            kept_schedules: parts().map(|part| part.kept_schedules).sum(),
         })
     }
 }

@@ -24,28 +24,6 @@ macro_rules! by {
 /// Returns the row of a method, which is named without its service.
 fn route(method: &str) -> Option<Route> {
     let route: Route = match method {
-        "GetScheduledMessage" => by!(relay_named, |r: &pb::GetScheduledMessageRequest| r
-            .name
-            .clone()),
-        "RescheduleScheduledMessage" => {
-            by!(relay_named, |r: &pb::RescheduleScheduledMessageRequest| r
-                .name
-                .clone())
-        }
-        "DeliverScheduledMessageNow" => {
-            by!(relay_named, |r: &pb::DeliverScheduledMessageNowRequest| r
-                .name
-                .clone())
-        }
-        "CancelScheduledMessages" => by!(
-            relay_to_leader,
-            |r: pb::CancelScheduledMessagesRequest| (r.topic, r.partition)
-        ),
-        "ListScheduledMessages" => by!(divide::<pb::ListScheduledMessagesRequest>),
-        "BatchCancelScheduledMessages" => by!(divide::<pb::BatchCancelScheduledMessagesRequest>),
-        "GetScheduleStats" => by!(divide::<pb::GetScheduleStatsRequest>),
-        "WatchSchedule" => by!(watch_schedule),
-
         "CheckMessageIds" => by!(relay_to_leader, |r: pb::CheckMessageIdsRequest| (
             r.topic,
             r.partition
@@ -107,6 +85,7 @@ fn route(method: &str) -> Option<Route> {
         | "CancelReplayJob"
         | "DeleteReplayJob"
         | "Subscribe"
+        | "PreviewSchedule"
         | "GetCluster"
         | "ListNodes"
         | "GetNode"
@@ -126,6 +105,41 @@ fn route(method: &str) -> Option<Route> {
         | "SetLogLevel"
         | "CreateSupportBundle"
         | "GetVersion" => by!(respond_here),
+        _ => return of_held_records(method),
+    };
+    Some(route)
+}
+
+fn of_held_records(method: &str) -> Option<Route> {
+    let route: Route = match method {
+        "GetScheduledMessage" => by!(relay_named, |r: &pb::GetScheduledMessageRequest| r
+            .name
+            .clone()),
+        "RescheduleScheduledMessage" => {
+            by!(relay_named, |r: &pb::RescheduleScheduledMessageRequest| r
+                .name
+                .clone())
+        }
+        "DeliverScheduledMessageNow" => {
+            by!(relay_named, |r: &pb::DeliverScheduledMessageNowRequest| r
+                .name
+                .clone())
+        }
+        "CancelScheduledMessages" => by!(
+            relay_to_leader,
+            |r: pb::CancelScheduledMessagesRequest| (r.topic, r.partition)
+        ),
+        "ListScheduledMessages" => by!(divide::<pb::ListScheduledMessagesRequest>),
+        "BatchCancelScheduledMessages" => by!(divide::<pb::BatchCancelScheduledMessagesRequest>),
+        "GetScheduleStats" => by!(divide::<pb::GetScheduleStatsRequest>),
+        "WatchSchedule" => by!(watch_schedule),
+        "UpsertSchedule" => by!(upsert_schedule),
+        "GetSchedule" => by!(divide::<pb::GetScheduleRequest>),
+        "ListSchedules" => by!(divide::<pb::ListSchedulesRequest>),
+        "PauseSchedule" => by!(divide::<pb::PauseScheduleRequest>),
+        "ResumeSchedule" => by!(divide::<pb::ResumeScheduleRequest>),
+        "TriggerSchedule" => by!(divide::<pb::TriggerScheduleRequest>),
+        "CancelSchedule" => by!(divide::<pb::CancelScheduleRequest>),
         _ => return None,
     };
     Some(route)

@@ -28,6 +28,7 @@ pub(super) struct Filter {
     pub(super) partitions: Vec<Arc<Partition>>,
     pub(super) after: DueTime,
     pub(super) before: DueTime,
+    pub(super) is_recurring: bool,
     key: Option<Bytes>,
     header: Option<pb::Header>,
 }
@@ -53,6 +54,7 @@ impl Filter {
             partitions: lookup::partitions(broker, &filter.topic, &filter.partitions)?,
             after: DueTime(after.unwrap_or(0)),
             before: DueTime(before.unwrap_or(i64::MAX)),
+            is_recurring: filter.recurring,
             key: filter.key.clone(),
             header: filter.header.clone(),
         })
@@ -60,10 +62,13 @@ impl Filter {
 
     /// Whether the filter needs the content of records, so that they must be read.
     pub(super) fn looks_into_records(&self) -> bool {
-        self.key.is_some() || self.header.is_some()
+        self.key.is_some() || self.header.is_some() || self.is_recurring
     }
 
     pub(super) fn fits(&self, held: &HeldRecord) -> bool {
+        if !(self.after..self.before).contains(&held.due) || self.is_recurring && !held.repeats() {
+            return false;
+        }
         let key = self.key.as_ref();
         if key.is_some() && held.record.key.as_ref() != key {
             return false;
@@ -76,27 +81,41 @@ impl Filter {
     }
 }
 
-/// Returns the next records from `from` on that match the filter, and the last key that was checked; `None` if there are no more.
+/// The next records that match a filter.
+#[derive(Default)]
+pub(super) struct Fitting {
+    /// The one-time records.
+    pub(super) ids: Vec<ScheduleId>,
+    /// The number of recurring schedules.
+    pub(super) schedules: i64,
+    /// The last key that was checked; `None` if there are no more.
+    pub(super) last: Option<TimerKey>,
+}
+
+/// Returns the next records from `from` on that match the filter.
 pub(super) fn fitting(
     filter: &Filter,
     partition: &Partition,
     from: TimerKey,
-) -> Result<(Vec<ScheduleId>, Option<TimerKey>), HeldError> {
+) -> Result<Fitting, HeldError> {
     let entries = partition.held().list(from, filter.before, BULK)?;
-    let last = entries
-        .last()
-        .map(|entry| entry.key)
-        .filter(|_| entries.len() == BULK);
-    let ids = if filter.looks_into_records() {
-        let mut loader = Loader::new(partition.held());
-        let mut ids = Vec::new();
-        for entry in &entries {
-            let held = loader.load_if_whole(entry)?;
-            ids.extend(held.filter(|held| filter.fits(held)).map(|held| held.id));
-        }
-        ids
-    } else {
-        entries.iter().map(|entry| entry.key.id).collect()
+    let last = entries.last().filter(|_| entries.len() == BULK);
+    let mut found = Fitting {
+        last: last.map(|entry| entry.key),
+        ..Fitting::default()
     };
-    Ok((ids, last))
+    if !filter.looks_into_records() && !partition.held().has_keys() {
+        found.ids.extend(entries.iter().map(|entry| entry.key.id));
+        return Ok(found);
+    }
+    let mut loader = Loader::new(partition.held());
+    for entry in &entries {
+        match loader.load_if_whole(entry)? {
+            Some(held) if !filter.fits(&held) => {}
+            Some(held) if held.repeats() => found.schedules += 1,
+            None if filter.looks_into_records() => {}
+            _ => found.ids.push(entry.key.id),
+        }
+    }
+    Ok(found)
 }

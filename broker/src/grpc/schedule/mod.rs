@@ -1,11 +1,17 @@
-//! `ScheduleService`: lists, cancels and reschedules held records. [`partition`] does the work.
+//! `ScheduleService`: lists, cancels and reschedules held records, and manages recurring schedules. [`partition`] does the work.
 
+mod by_key;
+mod counts;
 mod filter;
+mod key_pages;
 mod page;
+mod recurrence;
 
-use std::{collections::HashMap, pin::Pin, sync::Arc, time::Duration};
+use std::{collections::HashMap, pin::Pin, sync::Arc};
 
 use futures::Stream;
+use kafka_compat::record_headers::{ChronosHeaders, DELIVER_BY};
+use partition::KeyChange;
 use partition::held::{
     HeldError,
     change_request::{Change, ChangeRequest, Outcome},
@@ -19,8 +25,13 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Request, Response, Status};
 
+pub(super) use self::{
+    by_key::partition_of,
+    counts::{compacted, watch, watch_interval},
+    key_pages::KeyPosition,
+};
 use self::{
-    filter::{Filter, fitting},
+    filter::{Filter, Fitting, fitting},
     page::{message, page},
 };
 use super::{
@@ -37,21 +48,6 @@ const CLOCK_SKEW_MAX_MS: i64 = 60_000;
 const CANCELS_MAX: usize = 100_000;
 /// How many pages with values are made at the same time.
 pub(super) const LARGE_PAGES_MAX: usize = 2;
-const BUCKETS_MAX: i32 = 1_000;
-const WATCH_LEAST: Duration = Duration::from_millis(100);
-/// The ends of the default buckets: 1 s, 10 s, 1 min, 10 min, 1 h, 6 h, 1 d, 7 d, 30 d, 365 d.
-const GROWING_MS: [i64; 10] = [
-    1_000,
-    10_000,
-    60_000,
-    600_000,
-    3_600_000,
-    21_600_000,
-    86_400_000,
-    604_800_000,
-    2_592_000_000,
-    31_536_000_000,
-];
 
 /// The service.
 #[derive(Clone, Debug)]
@@ -95,11 +91,20 @@ impl Service {
             );
             return Err(status(Code::InvalidArgument, "TOO_FAR", why));
         }
-        if let Change::MoveTo(due) = change
-            && due.0 < now.0
-        {
+        if let Change::MoveTo(due) = change {
             let of = Arc::clone(&partition);
             let held = blocking(move || of.held().find(id)).await?;
+            let headers = held
+                .as_ref()
+                .map(|held| ChronosHeaders::of(&held.record.headers));
+            if let Some(Ok(Some(deadline))) = headers.map(|headers| headers.deadline())
+                && deadline < due.0
+            {
+                let why = format!(
+                    "must not be after the record's {DELIVER_BY} ({deadline} ms), when it is dropped"
+                );
+                return Err(invalid("deliver_time", why));
+            }
             let created = held.map_or(i64::MIN, |held| held.created.0);
             if (due.0.saturating_add(CLOCK_SKEW_MAX_MS)..=now.0).contains(&created) {
                 let why = format!(
@@ -190,6 +195,11 @@ impl ScheduleService for Service {
                 message: Some(message(topic, index, &held, true)),
             })),
             Held::Fired(offset) => Err(already_delivered(&name, offset.0)),
+            Held::Expired => {
+                let why =
+                    format!("{name} was dropped: it could not be delivered by its {DELIVER_BY}");
+                Err(status(Code::NotFound, "EXPIRED", why))
+            }
             Held::NotFound => Err(not_found(&name)),
         }
     }
@@ -270,6 +280,10 @@ impl ScheduleService for Service {
     ) -> Result<Response<pb::BatchCancelScheduledMessagesResponse>, Status> {
         let request = request.into_inner();
         let filter = Arc::new(Filter::new(&self.broker, request.filter.as_ref())?);
+        if filter.is_recurring {
+            let counts = by_key::cancel_matching(&self.broker, filter, request.dry_run).await?;
+            return Ok(Response::new(counts));
+        }
         let mut answer = pb::BatchCancelScheduledMessagesResponse::default();
         for partition in &filter.partitions {
             let mut from = TimerKey {
@@ -278,7 +292,12 @@ impl ScheduleService for Service {
             };
             loop {
                 let (asked, of) = (Arc::clone(&filter), Arc::clone(partition));
-                let (ids, last) = blocking(move || fitting(&asked, &of, from)).await?;
+                let Fitting {
+                    ids,
+                    schedules,
+                    last,
+                } = blocking(move || fitting(&asked, &of, from)).await?;
+                answer.kept_schedules += schedules;
                 answer.matched += to_i64(ids.len() as u64);
                 if !request.dry_run && !ids.is_empty() {
                     let outcomes = partition.cancel(&ids, b"", self.now()).await;
@@ -300,45 +319,9 @@ impl ScheduleService for Service {
         &self,
         request: Request<pb::GetScheduleStatsRequest>,
     ) -> Result<Response<pb::GetScheduleStatsResponse>, Status> {
-        let request = request.into_inner();
-        let (partitions, unavailable_partitions) =
-            lookup::partitions_or_all(&self.broker, &request.topic, &request.partitions)?;
-        let edges = edges(&request, self.now())?;
-        let of = edges.clone();
-        let counts = blocking(move || {
-            let mut sums = vec![0u64; of.len() + 1];
-            for partition in partitions {
-                for (sum, count) in sums.iter_mut().zip(partition.held().histogram(&of)?) {
-                    *sum += count;
-                }
-            }
-            Ok(sums)
-        })
-        .await?;
-        let lateness = |share| {
-            let late = self.broker.metrics.lateness(share)?;
-            prost_types::Duration::try_from(late).ok()
-        };
-        let starts = std::iter::once(None).chain(edges.iter().copied().map(Some));
-        let ends = edges.iter().copied().map(Some).chain([None]);
-        let buckets =
-            starts
-                .zip(ends)
-                .zip(&counts)
-                .map(|((start, end), count)| pb::ScheduleBucket {
-                    start_time: start.map(|at| timestamp(at.0)),
-                    end_time: end.map(|at| timestamp(at.0)),
-                    count: to_i64(*count),
-                });
-        Ok(Response::new(pb::GetScheduleStatsResponse {
-            pending: to_i64(counts.iter().sum()),
-            overdue: to_i64(counts.first().copied().unwrap_or(0)),
-            buckets: buckets.collect(),
-            unavailable_partitions,
-            lateness_p50: lateness(0.5),
-            lateness_p99: lateness(0.99),
-            lateness_p999: lateness(0.999),
-        }))
+        Ok(Response::new(
+            counts::stats(&self.broker, request.into_inner()).await?,
+        ))
     }
 
     type WatchScheduleStream =
@@ -351,101 +334,111 @@ impl ScheduleService for Service {
         let request = compacted(request.into_inner());
         let interval = watch_interval(request.interval)?;
         lookup::partitions_or_all(&self.broker, &request.topic, &request.partitions)?;
-        let service = self.clone();
-        let count = move || counts_now(service.clone(), request.clone());
+        let broker = Arc::clone(&self.broker);
+        let count = move || counts::counts_now(Arc::clone(&broker), request.clone());
         let stream = watch(self.stopped.clone(), interval, count);
         Ok(Response::new(Box::pin(stream)))
     }
-}
 
-/// Returns a request that names each partition once. It stays in memory as long as its stream runs.
-pub(super) fn compacted(mut request: pb::WatchScheduleRequest) -> pb::WatchScheduleRequest {
-    let partitions = &mut request.partitions;
-    partitions.sort_unstable();
-    partitions.dedup();
-    partitions.shrink_to_fit();
-    request
-}
-
-/// Returns the time between two responses of `WatchSchedule`.
-pub(super) fn watch_interval(asked: Option<prost_types::Duration>) -> Result<Duration, Status> {
-    match asked {
-        None => Ok(Duration::from_secs(1)),
-        Some(span) => Duration::try_from(span)
-            .map(|span| span.max(WATCH_LEAST))
-            .map_err(|_| invalid("interval", "must not be negative")),
+    async fn upsert_schedule(
+        &self,
+        request: Request<pb::UpsertScheduleRequest>,
+    ) -> Result<Response<pb::UpsertScheduleResponse>, Status> {
+        let stored = by_key::upsert(&self.broker, request.into_inner()).await?;
+        Ok(Response::new(stored))
     }
-}
 
-/// Counts at once and then at intervals, until `stopped` is cancelled.
-pub(super) fn watch<F: Future>(
-    stopped: CancellationToken,
-    interval: Duration,
-    count: impl Fn() -> F,
-) -> impl Stream<Item = F::Output> {
-    let begun = (stopped, count, true);
-    futures::stream::unfold(begun, move |(stopped, count, first)| async move {
-        if !first {
-            tokio::select! {
-                () = stopped.cancelled() => return None,
-                () = tokio::time::sleep(interval) => {}
-            }
-        }
-        Some((count().await, (stopped, count, false)))
-    })
-}
+    async fn get_schedule(
+        &self,
+        request: Request<pb::GetScheduleRequest>,
+    ) -> Result<Response<pb::GetScheduleResponse>, Status> {
+        let schedules = by_key::get(&self.broker, request.into_inner()).await?;
+        Ok(Response::new(pb::GetScheduleResponse { schedules }))
+    }
 
-async fn counts_now(
-    service: Service,
-    request: pb::WatchScheduleRequest,
-) -> Result<pb::WatchScheduleResponse, Status> {
-    let (partitions, unavailable_partitions) =
-        lookup::partitions_or_all(&service.broker, &request.topic, &request.partitions)?;
-    let now = service.now();
-    blocking(move || {
-        let (mut pending, mut next) = (0, None::<DueTime>);
-        for partition in partitions {
-            pending += partition.held().size().records;
-            let found = partition
-                .held()
-                .list(TimerKey::FIRST, DueTime(i64::MAX), 1)?;
-            let due = found.first().map(|entry| entry.key.due);
-            next = [next, due].into_iter().flatten().min();
-        }
-        Ok(pb::WatchScheduleResponse {
-            time: Some(timestamp(now.0)),
-            pending: i64::try_from(pending).unwrap_or(i64::MAX),
-            next_deliver_time: next.map(|due| timestamp(due.0)),
-            unavailable_partitions,
-        })
-    })
-    .await
-}
+    async fn list_schedules(
+        &self,
+        request: Request<pb::ListSchedulesRequest>,
+    ) -> Result<Response<pb::ListSchedulesResponse>, Status> {
+        let request = request.into_inner();
+        let filter = Filter::new(&self.broker, request.filter.as_ref())?;
+        let size = pages::size(request.page_size)?;
+        let asked = prost::Message::encode_to_vec(&request.filter.unwrap_or_default());
+        let from = match request.page_token.as_str() {
+            "" => KeyPosition::default(),
+            token => pages::first(token, &asked)?,
+        };
+        let (schedules, next) = blocking(move || key_pages::page(&filter, from, size)).await?;
+        Ok(Response::new(pb::ListSchedulesResponse {
+            schedules,
+            next_page_token: next.map_or_else(String::new, |at| pages::token(&at, &asked)),
+        }))
+    }
 
-/// Returns the limits between the buckets of a histogram. The first one is the current time.
-fn edges(request: &pb::GetScheduleStatsRequest, now: TimestampMs) -> Result<Vec<DueTime>, Status> {
-    let first = DueTime(now.0.saturating_add(1));
-    let Some(width) = request.bucket_width else {
-        let grown = GROWING_MS
-            .iter()
-            .map(|ms| DueTime(now.0.saturating_add(*ms)));
-        return Ok(std::iter::once(first).chain(grown).collect());
-    };
-    let width = Duration::try_from(width)
-        .ok()
-        .and_then(|w| i64::try_from(w.as_millis()).ok());
-    let width = width.filter(|ms| *ms > 0);
-    let width = width.ok_or_else(|| invalid("bucket_width", "must be at least a millisecond"))?;
-    let count = match request.buckets {
-        0 => 24,
-        1..=BUCKETS_MAX => request.buckets,
-        _ => {
-            return Err(invalid("buckets", format!("must be 1 to {BUCKETS_MAX}")));
-        }
-    };
-    let ends =
-        (1..=i64::from(count)).map(|n| DueTime(now.0.saturating_add(n.saturating_mul(width))));
-    Ok(std::iter::once(first).chain(ends).collect())
+    async fn pause_schedule(
+        &self,
+        request: Request<pb::PauseScheduleRequest>,
+    ) -> Result<Response<pb::PauseScheduleResponse>, Status> {
+        let r = request.into_inner();
+        let schedules = by_key::change(
+            &self.broker,
+            (r.topic, r.schedule_key, r.partitions),
+            KeyChange::Pause,
+        )
+        .await?;
+        Ok(Response::new(pb::PauseScheduleResponse { schedules }))
+    }
+
+    async fn resume_schedule(
+        &self,
+        request: Request<pb::ResumeScheduleRequest>,
+    ) -> Result<Response<pb::ResumeScheduleResponse>, Status> {
+        let r = request.into_inner();
+        let schedules = by_key::change(
+            &self.broker,
+            (r.topic, r.schedule_key, r.partitions),
+            KeyChange::Resume,
+        )
+        .await?;
+        Ok(Response::new(pb::ResumeScheduleResponse { schedules }))
+    }
+
+    async fn trigger_schedule(
+        &self,
+        request: Request<pb::TriggerScheduleRequest>,
+    ) -> Result<Response<pb::TriggerScheduleResponse>, Status> {
+        let r = request.into_inner();
+        let schedules = by_key::change(
+            &self.broker,
+            (r.topic, r.schedule_key, r.partitions),
+            KeyChange::Trigger,
+        )
+        .await?;
+        Ok(Response::new(pb::TriggerScheduleResponse { schedules }))
+    }
+
+    async fn cancel_schedule(
+        &self,
+        request: Request<pb::CancelScheduleRequest>,
+    ) -> Result<Response<pb::CancelScheduleResponse>, Status> {
+        let r = request.into_inner();
+        let schedules = by_key::change(
+            &self.broker,
+            (r.topic, r.schedule_key, r.partitions),
+            KeyChange::Cancel,
+        )
+        .await?;
+        Ok(Response::new(pb::CancelScheduleResponse { schedules }))
+    }
+
+    async fn preview_schedule(
+        &self,
+        request: Request<pb::PreviewScheduleRequest>,
+    ) -> Result<Response<pb::PreviewScheduleResponse>, Status> {
+        let (zones, now) = (self.broker.config.get().zones.clone(), self.now());
+        let preview = move || recurrence::preview(request.into_inner(), &zones, now);
+        Ok(Response::new(super::run_blocking(preview).await??))
+    }
 }
 
 fn already_delivered(name: &str, offset: i64) -> Status {

@@ -61,7 +61,7 @@ pub(super) fn page(
 }
 
 /// Removes the value of a record that is larger than a page, and also its key and headers if the rest is still too large.
-fn without_large_parts(mut message: pb::ScheduledMessage) -> pb::ScheduledMessage {
+pub(super) fn without_large_parts(mut message: pb::ScheduledMessage) -> pb::ScheduledMessage {
     if pages::entry_len(&message) > PAGE_BYTES_MAX {
         message.value = None;
     }

@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 import threading
-import time
 from collections import Counter
 from contextlib import suppress
 from dataclasses import dataclass
 
-from cluster_load import OFFSET_ERRORS
-from common import TopicPartition, consumer, now_ms, wait_until
-from confluent_kafka import OFFSET_BEGINNING, Producer
+from common import now_ms, wait_until
+from confluent_kafka import Message, Producer
 
 from ..load import COMPACTED, SHORT_SEGMENTS, Load, Sent
 
@@ -55,12 +53,10 @@ class HeldRecords(Load):
         self.held: list[Held] = []
         self.by_key: dict[str, Held] = {}
         self.delivered: Counter[str] = Counter()
-        # The wall times at which the consumer was overtaken by retention.
-        self.overtaken: list[float] = []
         self.has_read_all = threading.Event()
         p = self.producer()
         self.go(self.repeat, p, lambda: self.change(p), 0.04)
-        self.go(self.follow)
+        self.go(self.follow, self.name, self.has_read_all, self.on_record)
         self.go(self.reschedule)
 
     def hold(self, p: Producer, delay_ms: int, schedule_key: str | None = None) -> Held:
@@ -95,36 +91,18 @@ class HeldRecords(Load):
                 self.moved[sent.offset] = due_ms = now_ms() + 2 * HOUR_MS
                 self.world.ctl("schedule", "reschedule", "-t", self.name, sent.offset, due_ms)
 
-    def follow(self) -> None:
-        """Reads each record as soon as it is delivered."""
-        c = consumer(self.bootstrap, **{"enable.partition.eof": False, "socket.timeout.ms": 5000, "fetch.wait.max.ms": 200})
-        c.assign([TopicPartition(self.name, 0, 0)])
-        position = 0
-        while not self.has_read_all.is_set():
-            for message in c.consume(500, 0.1):
-                if (error := message.error()) is None:
-                    number = message.value().decode().split()[0]
-                    if message.offset() >= position:
-                        self.delivered[number] += 1
-                    position = max(position, message.offset() + 1)
-                    if not number.isdigit() or now_ms() < self.held[int(number)].due_ms:
-                        self.wrong(f"record {number} is delivered early, at offset {message.offset()}")
-                elif error.code() in OFFSET_ERRORS:
-                    self.overtaken.append(time.time())
-                    self.counts["overtaken"] += 1
-                    c.assign([TopicPartition(self.name, 0, OFFSET_BEGINNING)])
-        c.close()
+    def on_record(self, message: Message) -> None:
+        number = message.value().decode().split()[0]
+        self.delivered[number] += 1
+        if not number.isdigit() or now_ms() < self.held[int(number)].due_ms:
+            self.wrong(f"record {number} is delivered early, at offset {message.offset()}")
 
     def misdelivered(self) -> list[str]:
         """Returns the records that were not delivered as often as they should."""
-
-        def may_be_missed(held: Held) -> bool:
-            return any(held.due_ms / 1000 < at - KEPT_MS / 1000 for at in self.overtaken)
-
         found = []
         for number, held in enumerate(self.held):
             count = self.delivered[str(number)]
-            if count not in held.deliveries() and (count or not may_be_missed(held)):
+            if count not in held.deliveries() and (count or not self.was_overtaken(held.due_ms + KEPT_MS)):
                 found.append(f"record {number} with schedule id {held.sent.offset}, due at {held.due_ms}, {count} times")
         return found
 

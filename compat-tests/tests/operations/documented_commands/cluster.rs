@@ -1,4 +1,4 @@
-//! Runs the commands of the page on clusters with three nodes.
+//! Runs the commands of the page on clusters and of the tutorial with three nodes.
 
 use std::time::Duration;
 
@@ -22,6 +22,16 @@ fn words(text: &str) -> Vec<&str> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_page_on_clusters() {
+    check("docs/cluster.md").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_tutorial() {
+    check("docs/tutorial.md").await;
+}
+
+#[expect(clippy::indexing_slicing, reason = "there are three nodes")]
+async fn check(path: &str) {
     if !tool::is_there("kcat") {
         assert!(std::env::var_os("CI").is_none(), "there is no kcat");
         return;
@@ -33,7 +43,7 @@ async fn the_page_on_clusters() {
             format!("{}:", cluster.address(id)),
         )
     });
-    for example in examples(&page("docs/cluster.md")) {
+    for example in examples(&page(path)) {
         let command = &example.command;
         if command.starts_with("pkill") {
             cluster.brokers[KILLED].kill().unwrap();

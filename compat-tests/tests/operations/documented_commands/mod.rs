@@ -239,6 +239,11 @@ fn the_page_on_held_records() {
 }
 
 #[test]
+fn the_page_on_schedules() {
+    check("docs/schedules.md", &[]);
+}
+
+#[test]
 fn the_page_on_operations() {
     check("docs/operations.md", &[]);
 }

@@ -18,7 +18,7 @@ const SECRET: &str = "secret";
 const ROWS: &[(&[&str], &str)] = &[
     (
         &[],
-        "GetCluster GetVersion ListTopics ListGroups ListReplayJobs",
+        "GetCluster GetVersion PreviewSchedule ListTopics ListGroups ListReplayJobs",
     ),
     (
         &["describe --cluster"],
@@ -37,11 +37,19 @@ const ROWS: &[(&[&str], &str)] = &[
     ),
     (
         &["read --topic secret"],
-        "CheckMessageIds LookupMessageId StreamReplay EstimateReplay ListScheduledMessages GetScheduledMessage",
+        "CheckMessageIds LookupMessageId StreamReplay EstimateReplay ListScheduledMessages GetScheduledMessage GetSchedule ListSchedules",
     ),
     (
         &["write --topic secret"],
-        "CancelScheduledMessages BatchCancelScheduledMessages",
+        "CancelScheduledMessages BatchCancelScheduledMessages UpsertSchedule",
+    ),
+    (
+        &["write --topic secret", "read --topic secret"],
+        "CancelSchedule",
+    ),
+    (
+        &["alter --topic secret", "read --topic secret"],
+        "PauseSchedule ResumeSchedule TriggerSchedule",
     ),
     (
         &["alter --topic secret"],
@@ -66,7 +74,7 @@ const ROWS: &[(&[&str], &str)] = &[
     (&["delete --topic secret"], "TruncatePartition DeleteTopic"),
 ];
 
-/// Sets the fields that name a resource.
+/// Sets the fields that name a resource, and the rule of a schedule.
 fn name_resources(message: &mut DynamicMessage) {
     let text = |text: &str| Value::String(text.into());
     for field in message.descriptor().fields() {
@@ -76,7 +84,8 @@ fn name_resources(message: &mut DynamicMessage) {
             "token" => text("secret/0/0/1/1/secret"),
             "target_topic" => text("secret-copy"),
             "name" => text("topics/secret/partitions/0/scheduledMessages/0"),
-            "filter" => {
+            "rule" => text("@daily"),
+            "filter" | "recurrence" => {
                 name_resources(message.get_field_mut(&field).as_message_mut().unwrap());
                 continue;
             }

@@ -29,7 +29,7 @@ use crate::{
 /// What the caller knows of a unit that it appends.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Noted<'a> {
-    /// Ranges of the frame's body that the log already has. The journal refers to them instead of writing them again.
+    /// Ranges of the last frame's body that the log already has. The journal refers to them instead of writing them again.
     pub copied: &'a [CopiedBytes],
     /// The unit is withheld from readers until [`Log::show`], which is called after so long.
     pub shown_in: Option<Duration>,
@@ -88,7 +88,8 @@ impl Log {
         writer.apply(&unit, noted.oldest, &config, now_ms);
         if config.flush_policy != FlushPolicy::Os {
             let active = writer.active.first_offset;
-            let body_at = position + HEADER_LEN as u64;
+            let body_len = unit.frames.last().map_or(0, |last| last.body.len());
+            let body_at = position + len - body_len as u64;
             writer.copies.note(active, body_at, noted.copied);
         }
         self.note_append(

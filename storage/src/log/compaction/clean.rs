@@ -182,7 +182,8 @@ impl Cleaner<'_> {
         }
         let mut left = Vec::new();
         for frame in unit.frames.iter().skip(1) {
-            if frame.header.is_hidden() {
+            let header = &frame.header;
+            if header.is_hidden() || header.is_fire() && self.delivers_from_kept_hold(frame)? {
                 left.push(frame.clone());
                 continue;
             }

@@ -25,8 +25,8 @@ enum Step {
     Produce(u8, bool),
     /// A batch with three records, of which these are held.
     Hold(u8, Vec<i32>),
-    /// Some held records are due; each becomes a value or a tombstone of a key.
-    Fire(Vec<(u8, u8, bool)>),
+    /// Some held records are due; each becomes a value or a tombstone of a key. With true, their unit holds a next occurrence.
+    Fire(Vec<(u8, u8, bool)>, bool),
     Cancel(u8),
     /// Some held records are appended again.
     CopyForward(u8),
@@ -41,7 +41,7 @@ fn step() -> impl Strategy<Value = Step> {
         8 => (any::<u8>(), any::<bool>()).prop_map(|(key, is_value)| Step::Produce(key, is_value)),
         5 => (any::<u8>(), prop::sample::subsequence(vec![0, 1, 2], 1..3))
             .prop_map(|(key, held)| Step::Hold(key, held)),
-        5 => prop::collection::vec(fired, 1..4).prop_map(Step::Fire),
+        5 => (prop::collection::vec(fired, 1..4), any::<bool>()).prop_map(|(due, repeats)| Step::Fire(due, repeats)),
         1 => any::<u8>().prop_map(Step::Cancel),
         1 => any::<u8>().prop_map(Step::CopyForward),
         2 => Just(Step::Compact),
@@ -87,6 +87,16 @@ pub(super) fn fired(records: &[(i64, String, Option<String>)]) -> Unit {
     Unit {
         frames: vec![sealed(header, body.into())],
     }
+}
+
+/// Puts a HOLD with one record before a FIRE frame.
+fn with_next_occurrence(mut unit: Unit) -> Unit {
+    let fire = unit.frames[0].header;
+    let offsets = BatchHeader::plain(fire.records_count + 1, NOW_MS);
+    let next = holds_of(&[(fire.records_count, "next".to_owned())]);
+    let (header, body) = next.encode(&offsets, &[fire.total_len()], None);
+    unit.frames.insert(0, Frame { header, body });
+    unit
 }
 
 /// Returns a HOLD frame of records that were held before.
@@ -161,7 +171,7 @@ proptest! {
                     let base = append(&log, keyed_and_held(&list, &places));
                     held.extend(places.into_iter().map(|delta| base + i64::from(delta)));
                 }
-                Step::Fire(due) => {
+                Step::Fire(due, repeats) => {
                     let mut records = Vec::new();
                     for (which, of, is_value) in due {
                         if let Some(id) = choose(&held, which) {
@@ -169,7 +179,10 @@ proptest! {
                             records.push((id, key(of), is_value.then(|| text.clone())));
                         }
                     }
-                    if !records.is_empty() {
+                    if repeats && !records.is_empty() {
+                        let base = append(&log, with_next_occurrence(fired(&records)));
+                        held.insert(base + i64::try_from(records.len()).unwrap());
+                    } else if !records.is_empty() {
                         append(&log, fired(&records));
                     }
                 }

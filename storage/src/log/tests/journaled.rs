@@ -202,26 +202,16 @@ impl Model {
 #[derive(Debug)]
 struct AppendFailed(String);
 
-/// Appends a unit. If it has one frame, notes the bytes that the last committed frame has, too.
+/// Appends a unit. Notes the bytes of its last frame that the last committed frame has, too.
 fn append_copying(log: &Log, unit: Unit) -> Result<Appended, AppendError> {
-    let [frame] = &unit.frames[..] else {
-        return log.append(unit, EPOCH, NOW_MS);
-    };
+    let frame = unit.frames.last().unwrap();
     let copied: Vec<_> = same_in_last(log, &frame.body).into_iter().collect();
     let noted = Noted {
         copied: &copied,
         shown_in: None,
         oldest: None,
     };
-    log.append_produced(
-        Unit {
-            frames: vec![frame.clone()],
-        },
-        noted,
-        EPOCH,
-        NOW_MS,
-        Origin::CLIENT,
-    )
+    log.append_produced(unit, noted, EPOCH, NOW_MS, Origin::CLIENT)
 }
 
 /// Finds a run of the letter `j`, of which all values consist, in the new body and in the last committed frame.

@@ -180,6 +180,7 @@ fn holds_of(list: &[(i32, String)]) -> Holds {
             due: DueTime(9_000 + i64::from(*delta)),
             created: TimestampMs(7),
             schedule_key: None,
+            repeats: false,
         };
         holds.push(hold, &RecordRef::read(&bytes).unwrap(), None);
     }

@@ -74,6 +74,8 @@ pub enum Kind {
     DeadLetters = 55,
     /// A heartbeat or a poll for a client of `DeliveryService`.
     Subscription = 56,
+    /// The schedules and the due records of partitions that another node leads.
+    Schedules = 57,
 }
 
 impl Kind {
@@ -100,12 +102,13 @@ impl Kind {
             | Self::ParkingGroups
             | Self::DeadLetters
             | Self::Subscription => Level::SHARE_GROUPS,
+            Self::Schedules => Level::SCHEDULES,
             Self::Drain => Level::DRAINED_LEADERS,
         }
     }
 
     pub(super) fn of(number: u8) -> Option<Self> {
-        const ALL: [Kind; 21] = [
+        const ALL: [Kind; 22] = [
             Kind::Status,
             Kind::Join,
             Kind::AppendEntries,
@@ -127,6 +130,7 @@ impl Kind {
             Kind::ParkingGroups,
             Kind::DeadLetters,
             Kind::Subscription,
+            Kind::Schedules,
         ];
         ALL.into_iter().find(|kind| *kind as u8 == number)
     }

@@ -4,3 +4,4 @@ pub mod compaction;
 pub mod message_ids;
 pub mod pace;
 pub mod scrub;
+pub mod zones;

@@ -1,16 +1,19 @@
-//! Builds a FIRE frame from due records.
+//! Builds a FIRE frame from due records. Also decides which of them are dropped instead, and which are held again as their next occurrences.
 
 use bytes::Bytes;
 use kafka_compat::{
     compress::{self, Codec},
     record_headers::{
-        CREATED_AT, DELIVER_AFTER, DELIVER_AT, DUE_AT, PREFIX, SCHEDULE_ID, SCHEDULE_KEY,
+        CREATED_AT, ChronosHeaders, DELIVER_AFTER, DELIVER_AT, DELIVER_BY, DELIVER_SPREAD, DUE_AT,
+        MESSAGE_ID, MISSED, OCCURRENCE_AT, OCCURRENCE_OF, PREFIX, REPEAT, REPEAT_STATE,
+        SCHEDULE_ID, SCHEDULE_KEY,
     },
 };
+use recurrence::{COUNTED_MAX, Occurrence, Zones};
 use scheduler::TimerEntry;
 use storage::{
     batch::{ATTR_FIRE, ATTR_LOG_APPEND_TIME, BatchHeader, HEADER_LEN, MAGIC_V2, seal_header},
-    frame::HoldEntry,
+    frame::{CancelAction, HoldEntry},
     log::{CopiedBytes, Frame, SegmentPlace},
     record::{RecordError, RecordRef, put_header},
     units::{ScheduleId, TimestampMs},
@@ -19,6 +22,7 @@ use storage::{
 use crate::held::{
     HeldRecords,
     hold_cache::{HoldCache, HoldError},
+    own_unit::OwnUnit,
 };
 
 /// If a record fires later than this after its due time, its timestamp is the time of the append. With the due time as its timestamp,
@@ -28,35 +32,49 @@ const LATE_MS: i64 = 1_000;
 /// four whole frames. If frames were a little larger than half a megabyte, every second one would be sent twice.
 pub const FIRE_BYTES_MAX: usize = 256 * 1024 - HEADER_LEN;
 
-/// The number of headers that a fired record gains.
-const HEADERS_ADDED: usize = 3;
-/// The approximate size of these headers.
+/// A frame ends after this many searches for missed occurrences, so that other partitions and upserts need not wait long.
+const SEARCHES_MAX: u64 = 20_000;
+/// The approximate size of the headers that a fired record gains.
 const GROWN_BY: usize = 120;
 
 /// Headers that a fired record does not keep: those that asked for the delay, and those that only the broker may set.
-const DROPPED: [&str; 6] = [
+const DROPPED: [&str; 8] = [
     DELIVER_AT,
     DELIVER_AFTER,
+    DELIVER_SPREAD,
+    DELIVER_BY,
     SCHEDULE_KEY,
     DUE_AT,
     SCHEDULE_ID,
     CREATED_AT,
 ];
+/// Further headers that an occurrence does not keep. With the message id, consumers would take each later occurrence for a duplicate.
+const DROPPED_OF_OCCURRENCE: [&str; 4] = [MESSAGE_ID, OCCURRENCE_OF, OCCURRENCE_AT, MISSED];
 
 /// A FIRE frame, and the held records that it delivers.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Fire {
-    /// The frame to append; `None` if no record could be read.
+    /// The frame to append; `None` if no record is delivered.
     pub frame: Option<Frame>,
+    /// The records that the unit of the frame holds and drops.
+    pub(crate) own: OwnUnit,
     /// The parts of the frame's body that are also in HOLD frames, byte for byte.
     pub copied: Vec<CopiedBytes>,
     /// The size of the records before compression, in bytes.
     pub plain_bytes: usize,
     /// The records that the frame delivers, in order.
     pub fired: Vec<TimerEntry>,
+    /// The records that the unit drops.
+    pub dropped: Vec<TimerEntry>,
+    /// The number of these that have missed their deadlines.
+    pub expired: u64,
+    /// The number of occurrences that are never delivered.
+    pub missed: u64,
+    /// The number of searches that counted them.
+    searches: u64,
     /// Due records that did not fit.
     pub left: Vec<TimerEntry>,
-    /// The schedule keys of the delivered records.
+    /// The schedule keys that have no held record any more.
     pub keys: Vec<(Bytes, ScheduleId)>,
     /// Records that cannot be fired.
     pub failed: Vec<(TimerEntry, HoldError)>,
@@ -64,7 +82,13 @@ pub struct Fire {
 
 /// How fired records are timestamped and compressed.
 #[derive(Clone, Copy, Debug)]
-pub struct FireRules {
+pub struct FireRules<'a> {
+    /// The time zones of the node.
+    pub zones: &'a Zones,
+    /// The most records to deliver.
+    pub max_records: usize,
+    /// The wall time.
+    pub wall: TimestampMs,
     /// The wall time, or the last due time of the frame if that is later.
     pub now: TimestampMs,
     /// Whether the topic uses append times as timestamps.
@@ -78,33 +102,28 @@ pub fn build(
     held: &HeldRecords,
     holds: &mut HoldCache,
     due: Vec<TimerEntry>,
-    rules: FireRules,
+    rules: FireRules<'_>,
 ) -> Fire {
     let mut fire = Fire {
-        frame: None,
-        copied: Vec::new(),
-        plain_bytes: 0,
         fired: Vec::with_capacity(due.len()),
-        left: Vec::new(),
-        keys: Vec::new(),
-        failed: Vec::new(),
+        ..Fire::default()
     };
     let mut body = FireBody::with_room_for(&due);
     for entry in due {
-        let len = body.bytes.len() + entry.place.bytes as usize + GROWN_BY;
-        let is_full = body.count > 0 && len > FIRE_BYTES_MAX;
+        let bytes = body.bytes.len().max(fire.own.hold_bytes());
+        let is_full = bytes > 0 && bytes + entry.place.bytes as usize + GROWN_BY > FIRE_BYTES_MAX;
         // After the first record that does not fit, smaller ones must wait, too: they would overtake it.
-        if is_full || !fire.left.is_empty() {
+        let is_over = fire.fired.len() >= rules.max_records || fire.searches >= SEARCHES_MAX;
+        if is_full || is_over || !fire.left.is_empty() {
             fire.left.push(entry);
             continue;
         }
-        let pushed = holds.read(held, &entry).and_then(|(hold, record, place)| {
-            let key = body.push(&hold, &entry, (record, place), rules)?;
-            fire.keys.extend(key.map(|key| (key, hold.id)));
-            Ok(())
+        let added = holds.read(held, &entry).and_then(|(hold, stored, place)| {
+            fire.add(&mut body, (&hold, &entry), (stored, place), rules)
         });
-        match pushed {
-            Ok(()) => fire.fired.push(entry),
+        match added {
+            Ok(true) => fire.fired.push(entry),
+            Ok(false) => fire.dropped.push(entry),
             Err(error) => fire.failed.push((entry, error)),
         }
     }
@@ -116,12 +135,64 @@ pub fn build(
     fire
 }
 
+impl Fire {
+    /// Adds the record that the bytes of `stored` begin with. Returns whether it is delivered.
+    fn add(
+        &mut self,
+        body: &mut FireBody,
+        (hold, entry): (&HoldEntry, &TimerEntry),
+        (stored, place): (&[u8], SegmentPlace),
+        rules: FireRules<'_>,
+    ) -> Result<bool, HoldError> {
+        let damaged =
+            |_: RecordError| HoldError::damaged(entry.place.hold, entry.place.index as usize);
+        let record = RecordRef::read(stored).map_err(damaged)?;
+        let (key, has_conditions) = body.keep_headers(&record, false).map_err(damaged)?;
+        let (mut is_delivered, mut is_last) = (true, true);
+        if has_conditions {
+            let due = entry.key.due.0;
+            let now = rules.wall.0.max(due);
+            let parsed = ChronosHeaders::read(&record, &[]).map_err(damaged)?;
+            let recurring = parsed.recurring(rules.zones, due);
+            let recurring = recurring.map_err(|why| HoldError::Rule(why.to_string()))?;
+            if let Some(((schedule, held), key)) = recurring.zip(key) {
+                let step = schedule.on_due(held, now);
+                body.keep_headers(&record, true).map_err(damaged)?;
+                if let Some(next) = step.next {
+                    self.own
+                        .hold_occurrence(&record, key, next)
+                        .map_err(damaged)?;
+                }
+                match step.delivered {
+                    Some(occurrence) => body.add_occurrence(key, occurrence),
+                    None => self.own.cancel(entry, CancelAction::Replaced),
+                }
+                self.missed += step.missed;
+                self.searches += step.missed.min(COUNTED_MAX);
+                (is_delivered, is_last) = (step.delivered.is_some(), step.next.is_none());
+            } else if matches!(parsed.deadline(), Ok(Some(deadline)) if deadline < now) {
+                self.own.expire(entry);
+                self.expired += 1;
+                is_delivered = false;
+            }
+        }
+        if let Some(key) = key.filter(|_| is_last) {
+            self.keys.push((Bytes::copy_from_slice(key), hold.id));
+        }
+        if is_delivered {
+            body.push(hold, entry, (&record, place), rules);
+        }
+        Ok(is_delivered)
+    }
+}
+
 #[derive(Default)]
 struct FireBody {
     bytes: Vec<u8>,
     copied: Vec<CopiedBytes>,
     /// The headers of the record that is being added.
     headers: Vec<u8>,
+    header_count: usize,
     count: i32,
     base_timestamp: i64,
     max_timestamp: i64,
@@ -138,41 +209,58 @@ impl FireBody {
         }
     }
 
-    /// Adds the record that the bytes of `stored` begin with. Returns its schedule key.
+    /// Copies the headers that a record keeps. Returns its schedule key, and whether it has a deadline or is an occurrence.
+    fn keep_headers<'a>(
+        &mut self,
+        record: &RecordRef<'a>,
+        is_occurrence: bool,
+    ) -> Result<(Option<&'a [u8]>, bool), RecordError> {
+        let (mut key, mut has_conditions) = (None, false);
+        self.headers.clear();
+        self.header_count = 0;
+        for header in record.headers() {
+            let header = header?;
+            if !is_dropped(header.name, is_occurrence) {
+                self.headers.extend_from_slice(header.encoded);
+                self.header_count += 1;
+            } else if header.name == SCHEDULE_KEY.as_bytes() {
+                key = header.value;
+            } else {
+                has_conditions |= is_one_of(header.name, &[DELIVER_BY, REPEAT_STATE]);
+            }
+        }
+        Ok((key, has_conditions))
+    }
+
+    fn add_header(&mut self, name: &str, value: &[u8]) {
+        put_header(&mut self.headers, name.as_bytes(), value);
+        self.header_count += 1;
+    }
+
+    fn add_number(&mut self, name: &str, number: impl itoa::Integer) {
+        self.add_header(name, itoa::Buffer::new().format(number).as_bytes());
+    }
+
+    fn add_occurrence(&mut self, key: &[u8], occurrence: Occurrence) {
+        self.add_header(OCCURRENCE_OF, key);
+        self.add_number(OCCURRENCE_AT, occurrence.planned);
+        if occurrence.missed > 0 {
+            self.add_number(MISSED, occurrence.missed);
+        }
+    }
+
+    /// Adds a record with the headers that were kept and added.
     fn push(
         &mut self,
         hold: &HoldEntry,
         entry: &TimerEntry,
-        (stored, place): (&[u8], SegmentPlace),
-        rules: FireRules,
-    ) -> Result<Option<Bytes>, HoldError> {
-        let damaged =
-            |_: RecordError| HoldError::damaged(entry.place.hold, entry.place.index as usize);
-        let record = RecordRef::read(stored).map_err(damaged)?;
+        (record, place): (&RecordRef<'_>, SegmentPlace),
+        rules: FireRules<'_>,
+    ) {
         let due = entry.key.due.0;
-        let mut key = None;
-        let mut header_count = HEADERS_ADDED;
-        self.headers.clear();
-        for header in record.headers() {
-            let header = header.map_err(damaged)?;
-            if header.name == SCHEDULE_KEY.as_bytes() {
-                key = header.value;
-            }
-            if !is_dropped(header.name) {
-                self.headers.extend_from_slice(header.encoded);
-                header_count += 1;
-            }
-        }
-        let mut decimal = itoa::Buffer::new();
-        let added: [_; HEADERS_ADDED] = [
-            (DUE_AT, due),
-            (SCHEDULE_ID, hold.id.0),
-            (CREATED_AT, hold.created.0),
-        ];
-        for (name, number) in added {
-            let number = decimal.format(number).as_bytes();
-            put_header(&mut self.headers, name.as_bytes(), number);
-        }
+        self.add_number(DUE_AT, due);
+        self.add_number(SCHEDULE_ID, hold.id.0);
+        self.add_number(CREATED_AT, hold.created.0);
         let late = rules.now.0.saturating_sub(due) > LATE_MS;
         let timestamp = if late || rules.log_append_time {
             rules.now.0
@@ -187,7 +275,7 @@ impl FireBody {
         let at = record.encode_with(
             timestamp.saturating_sub(self.base_timestamp),
             self.count,
-            (header_count, &self.headers),
+            (self.header_count, &self.headers),
             &mut self.bytes,
         );
         self.copied.push(CopiedBytes {
@@ -199,10 +287,9 @@ impl FireBody {
             },
         });
         self.count += 1;
-        Ok(key.map(Bytes::copy_from_slice))
     }
 
-    fn into_frame(self, rules: FireRules) -> Option<(Frame, Vec<CopiedBytes>)> {
+    fn into_frame(self, rules: FireRules<'_>) -> Option<(Frame, Vec<CopiedBytes>)> {
         if self.count == 0 {
             return None;
         }
@@ -252,6 +339,14 @@ impl FireBody {
     }
 }
 
-fn is_dropped(name: &[u8]) -> bool {
-    name.starts_with(PREFIX.as_bytes()) && DROPPED.iter().any(|dropped| dropped.as_bytes() == name)
+/// Returns whether a delivered record loses a header. With the `chronos-repeat` headers, a copy of it would start a schedule.
+pub(crate) fn is_dropped(name: &[u8], is_occurrence: bool) -> bool {
+    name.starts_with(PREFIX.as_bytes())
+        && (is_one_of(name, &DROPPED)
+            || matches!(name.strip_prefix(REPEAT.as_bytes()), Some([] | [b'-', ..]))
+            || is_occurrence && is_one_of(name, &DROPPED_OF_OCCURRENCE))
+}
+
+fn is_one_of(name: &[u8], names: &[&str]) -> bool {
+    names.iter().any(|other| other.as_bytes() == name)
 }

@@ -107,6 +107,8 @@ pub struct FireLoop {
     retrying: HashSet<EpochKey>,
     /// Partitions with records that the disk did not return, each with a `RetryUnreadable` to come.
     unreadable: HashSet<EpochKey>,
+    /// Partitions with a limit whose last turn has dropped records.
+    dropping: HashSet<PartitionKey>,
     events: FuturesUnordered<BoxFuture<'static, Event>>,
     show: ShowHandle,
     holds: HoldCache,
@@ -136,6 +138,7 @@ impl FireLoop {
             firing: HashSet::new(),
             retrying: HashSet::new(),
             unreadable: HashSet::new(),
+            dropping: HashSet::new(),
             events: FuturesUnordered::new(),
             show,
             holds,
@@ -268,8 +271,11 @@ impl FireLoop {
         let is_taking_over = uncommitted.is_some_and(|end| end <= partition.began_at());
         let waits =
             is_taking_over || self.firing.contains(&in_epoch) || self.retrying.contains(&in_epoch);
+        let can_fire = !is_taking_over && !self.retrying.contains(&in_epoch);
+        let allowed_at = self.queue_for_limit(partition, next.filter(|_| can_fire), now);
         if let Some(next) = next.filter(|_| !waits) {
             let fire_at = self.fire_time(partition, next, now).fire_at(next.due);
+            let fire_at = fire_at.max(allowed_at.unwrap_or(i64::MIN));
             let partition = Arc::clone(partition);
             self.deadlines.set(key, fire_at);
             let tracked = Tracked {
@@ -294,6 +300,23 @@ impl FireLoop {
         }
     }
 
+    /// Updates the place of a partition in the queue of its topic's limit. Returns when it may try to fire; `None` if it need not wait.
+    fn queue_for_limit(
+        &self,
+        partition: &Arc<Partition>,
+        next: Option<NextDue>,
+        now: TimestampMs,
+    ) -> Option<i64> {
+        let rate = partition.max_deliveries()?;
+        let due = next.map(|next| next.due.0).filter(|due| *due <= now.0);
+        let waiting = (partition.key, Arc::downgrade(partition));
+        let (allowed_at, first) = self.handle.limits().queue(waiting, due, rate, now.0);
+        if let Some(first) = first.and_then(|first| first.upgrade()) {
+            self.handle.watch(&first);
+        }
+        due.map(|_| allowed_at)
+    }
+
     /// Returns whether the deadline of a partition belongs to another time in which this node leads it.
     fn is_replaced(&self, partition: &Arc<Partition>) -> bool {
         let tracked = self.tracked.get(&partition.key);
@@ -308,7 +331,7 @@ impl FireLoop {
 
     /// Returns when the next records of a partition are fired, as far as that is known now.
     fn fire_time(&self, partition: &Partition, next: NextDue, now: TimestampMs) -> FireTime {
-        if !partition.is_synced_at_once() {
+        if !partition.is_synced_at_once() || partition.max_deliveries().is_some() {
             return FireTime::default();
         }
         let alone = self.show.lead_time().fire_time(false, next.is_burst);
@@ -358,7 +381,7 @@ impl FireLoop {
             } else {
                 fire_time.last_due(now).max(next.due.0)
             };
-            let fired = self.fire(&partition, now, TimestampMs(up_to.max(now.0)));
+            let fired = self.fire_within_limit(&partition, now, TimestampMs(up_to.max(now.0)));
             if let Fired::Appended(frame) = fired {
                 bytes += frame;
             }
@@ -367,6 +390,25 @@ impl FireLoop {
                 Fired::Later => {}
             }
         }
+    }
+
+    fn fire_within_limit(
+        &mut self,
+        partition: &Arc<Partition>,
+        now: TimestampMs,
+        up_to: TimestampMs,
+    ) -> Fired {
+        let Some(rate) = partition.max_deliveries() else {
+            let mut tokens = usize::MAX;
+            return self.fire(partition, now, up_to, &mut tokens);
+        };
+        let mut tokens = self.handle.limits().take(partition.key, rate, now.0);
+        if tokens == 0 {
+            return Fired::Nothing;
+        }
+        let fired = self.fire(partition, now, up_to, &mut tokens);
+        self.handle.limits().give_back(partition.key.topic, tokens);
+        fired
     }
 
     fn retry_after(&mut self, partition: &Arc<Partition>, error: &RecoveryError) {

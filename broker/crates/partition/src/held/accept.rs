@@ -2,14 +2,20 @@
 //! frame, a CANCEL frame and a DATA frame with the other records.
 
 use bytes::Bytes;
-use kafka_compat::records::{Checked, HeldBatch};
+use kafka_compat::{
+    record_headers::with_state,
+    records::{Checked, HeldBatch, Upsert},
+};
 use scheduler::{HoldPlace, TimerEntry, TimerKey};
 use storage::{
     batch::BatchHeader,
     frame::{CancelEntry, CancelFrame, Hold, Holds},
     log::{Frame, Unit},
+    record::{RecordError, RecordRef},
     units::{DueTime, Offset, ScheduleId, TimestampMs},
 };
+
+use super::key_index::NewKey;
 
 /// The bytes that a HOLD frame has for each record besides the record itself.
 pub const ENTRY_BYTES: u64 = 40;
@@ -49,6 +55,8 @@ pub struct Accepted {
     pub cancels: Vec<ScheduleId>,
     /// Schedule keys of the batch's records. Older held records with these keys are replaced.
     pub keys: Vec<Bytes>,
+    /// The held records that are recurring schedules.
+    pub upserts: Vec<Upsert>,
     /// The offset for the producer's response if the batch has only duplicates, and their originals lie one after another. It is that of
     /// the first original.
     pub answer: Option<Offset>,
@@ -101,14 +109,23 @@ impl Accepted {
         }
     }
 
-    /// Returns the schedule keys of the records to hold, each with the record's place in the batch and its due time.
-    pub fn held_keys(&self) -> Vec<(Bytes, i32, DueTime)> {
-        self.holds()
-            .filter_map(|(hold, _)| {
-                let key = hold.schedule_key.clone()?;
-                Some((key, hold.offset_delta, hold.due))
-            })
-            .collect()
+    /// Gives each schedule of the batch the occurrence that `plan` returns for it.
+    pub(super) fn plan_upserts(
+        &mut self,
+        plan: impl Fn(&Upsert) -> recurrence::Held,
+    ) -> Result<(), RecordError> {
+        let Whole::Split { holds, .. } = &mut self.whole else {
+            return Ok(());
+        };
+        for upsert in &self.upserts {
+            let (held, at) = (plan(upsert), upsert.offset_delta);
+            if held != upsert.first {
+                let record = RecordRef::read(holds.record(at).unwrap_or_default())?;
+                let encoded = with_state(&record, held.state, |_| true)?;
+                holds.replace(at, DueTime(held.due), &encoded);
+            }
+        }
+        Ok(())
     }
 
     /// Returns the batch header that the producer sent.
@@ -119,32 +136,64 @@ impl Accepted {
         }
     }
 
-    /// Returns the unit to append, and a function that takes the unit's base offset and returns the timers of its held records. `cancelled`
-    /// are the entries of its CANCEL frame.
-    pub fn into_unit(
+    /// Returns the unit to append, and the records that it holds. `cancelled` are the entries of its CANCEL frame.
+    pub(crate) fn into_unit(
         self,
         cancelled: Vec<CancelEntry>,
         now: TimestampMs,
-    ) -> (Unit, impl FnOnce(Offset) -> Vec<TimerEntry>) {
-        let (frames, timers) = match self.whole {
-            Whole::Batch(frame) => (vec![frame], Vec::new()),
+    ) -> (Unit, NewHolds) {
+        let (frames, new) = match self.whole {
+            Whole::Batch(frame) => (vec![frame], NewHolds::default()),
             Whole::Split {
                 original,
                 holds,
                 rest,
             } => {
-                let frames = split_frames(&original, &holds, rest, cancelled, self.answer, now);
-                (frames, timers(&holds))
+                let cancel = CancelFrame {
+                    request_id: Bytes::new(),
+                    entries: cancelled,
+                };
+                let frames = opened_by_hold(&original, &holds, (cancel, rest), self.answer, now);
+                (frames, NewHolds::of(&holds))
             }
         };
-        (Unit { frames }, move |base: Offset| {
-            let mut timers = timers;
-            for timer in &mut timers {
-                timer.key.id.0 += base.0;
-                timer.place.hold = base;
-            }
-            timers
-        })
+        (Unit { frames }, new)
+    }
+}
+
+/// The records that a unit holds. Their ids count from 0 until [`Self::at`] gives them the unit's base offset.
+#[derive(Debug, Default)]
+pub(crate) struct NewHolds {
+    pub(crate) timers: Vec<TimerEntry>,
+    pub(crate) keys: Vec<NewKey>,
+}
+
+impl NewHolds {
+    pub(super) fn of(holds: &Holds) -> Self {
+        let keys = holds.iter().filter_map(|(hold, _)| {
+            Some(NewKey {
+                key: hold.schedule_key.clone()?,
+                id: ScheduleId(hold.offset_delta.into()),
+                due: hold.due,
+                repeats: hold.repeats,
+            })
+        });
+        Self {
+            timers: timers(holds),
+            keys: keys.collect(),
+        }
+    }
+
+    /// Returns the records of a unit that was appended at `base`.
+    pub(crate) fn at(mut self, base: Offset) -> Self {
+        for timer in &mut self.timers {
+            timer.key.id.0 += base.0;
+            timer.place.hold = base;
+        }
+        for key in &mut self.keys {
+            key.id.0 += base.0;
+        }
+        self
     }
 }
 
@@ -155,6 +204,7 @@ pub fn accept(checked: Checked) -> Accepted {
             whole: Whole::Batch(Frame::from_batch(&checked.batch)),
             cancels: Vec::new(),
             keys: Vec::new(),
+            upserts: Vec::new(),
             answer: None,
             duplicates: 0,
             oldest: checked.oldest,
@@ -165,6 +215,7 @@ pub fn accept(checked: Checked) -> Accepted {
         holds,
         cancels,
         keys,
+        upserts,
         rest,
     } = held;
     Accepted {
@@ -175,26 +226,23 @@ pub fn accept(checked: Checked) -> Accepted {
         },
         cancels,
         keys,
+        upserts,
         answer: None,
         duplicates: 0,
         oldest: checked.oldest,
     }
 }
 
-fn split_frames(
+/// Returns the frames of a unit that begins with a HOLD. `original` has its offsets. A CANCEL without entries is left out.
+pub(super) fn opened_by_hold(
     original: &BatchHeader,
     holds: &Holds,
-    rest: Option<Frame>,
-    cancelled: Vec<CancelEntry>,
+    (cancel, rest): (CancelFrame, Option<Frame>),
     answer: Option<Offset>,
     now: TimestampMs,
 ) -> Vec<Frame> {
-    let cancel = (!cancelled.is_empty()).then(|| {
-        let frame = CancelFrame {
-            request_id: Bytes::new(),
-            entries: cancelled,
-        };
-        let (header, body) = frame.into_frame(now);
+    let cancel = (!cancel.entries.is_empty()).then(|| {
+        let (header, body) = cancel.into_frame(now);
         Frame { header, body }
     });
     let following: Vec<Frame> = cancel.into_iter().chain(rest).collect();

@@ -2,7 +2,7 @@
 //! can be deleted. See `docs/adr/0009-copy-forward.md`.
 
 use bytes::Bytes;
-use kafka_compat::record_headers::SCHEDULE_KEY;
+use kafka_compat::record_headers::{REPEAT_STATE, SCHEDULE_KEY};
 use scheduler::{HoldPlace, TimerEntry};
 use storage::{
     frame::{Hold, Holds},
@@ -165,12 +165,13 @@ fn push(
     let damaged = |_: RecordError| HoldError::damaged(at, index);
     let (hold, bytes, _) = holds.read(held, entry)?;
     let record = RecordRef::read(bytes).map_err(damaged)?;
-    let mut schedule_key = None;
+    let (mut schedule_key, mut repeats) = (None, false);
     for header in record.headers() {
         let header = header.map_err(damaged)?;
         if header.name == SCHEDULE_KEY.as_bytes() {
             schedule_key = header.value.map(Bytes::copy_from_slice);
         }
+        repeats |= header.name == REPEAT_STATE.as_bytes();
     }
     let delta = i32::try_from(hold.id.0 - base.0);
     let hold = Hold {
@@ -178,6 +179,7 @@ fn push(
         due: entry.key.due,
         created: hold.created,
         schedule_key,
+        repeats,
     };
     let len = copied.push(hold, &record, None);
     Ok(u32::try_from(len).unwrap_or(u32::MAX))

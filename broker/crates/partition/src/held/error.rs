@@ -63,6 +63,12 @@ pub enum HeldError {
     /// Another request had the same id.
     #[error("the request id was used for another request")]
     RequestIdReused,
+    /// The change is for schedules, and the key has a one-time record.
+    #[error("the schedule key has a one-time record, and no recurring schedule")]
+    NotRecurring,
+    /// The rule of a stored schedule cannot be parsed, for example because this node lacks its zone.
+    #[error("{0}")]
+    Rule(String),
     /// Too many records are rescheduled: their due times are kept in memory.
     #[error(
         "a million records of the partition wait for a time that they were moved to: cancel them, and hold new ones instead"
@@ -83,6 +89,12 @@ impl HeldError {
 impl From<Reused> for HeldError {
     fn from(_: Reused) -> Self {
         Self::RequestIdReused
+    }
+}
+
+impl From<KvError> for HeldError {
+    fn from(error: KvError) -> Self {
+        RecoveryError::Keys(error).into()
     }
 }
 

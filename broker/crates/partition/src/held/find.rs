@@ -72,8 +72,14 @@ impl HeldRecords {
                 lookups += 1;
                 continue;
             }
-            let cancelled = state.locate_all(&cancels, &places.places)?;
-            let replaced = self.waiting_under(&mut state, &accepted.keys, &keyed)?;
+            let (cancelled, replaced) = loop {
+                let cancelled = state.locate_all(&cancels, &places.places)?;
+                let replaced = self.waiting_under(&mut state, &accepted.keys, &keyed)?;
+                match cancelled.zip(replaced) {
+                    Some(found) => break found,
+                    None => self.wait_ahead_of_fire_loop(&mut state),
+                }
+            };
             let settled = SettledRecords {
                 cancelled,
                 replaced,
@@ -114,11 +120,7 @@ impl HeldRecords {
         hold_due: Option<DueTime>,
     ) -> Result<Option<TimerEntry>, StoreError> {
         let mut state = self.lock();
-        let in_hand = state.in_hand.iter().find(|entry| entry.key.id == id);
-        if let Some(entry) = in_hand {
-            return Ok(Some(*entry));
-        }
-        state.locate(id, hold_due, &RunPlaces::default())
+        state.locate_anywhere(id, hold_due, &RunPlaces::default())
     }
 
     /// Reads the places of many records from the timer files before the partition is locked. Blocks on the disk.

@@ -1,9 +1,10 @@
 //! The records that the fire loop has in hand: they are due and taken out of the timers, but their FIRE frames are not appended yet.
 
+use parking_lot::MutexGuard;
 use scheduler::{NextDue, TimerEntry, TimerKey};
 use storage::units::{Offset, TimestampMs};
 
-use super::{HeldRecords, error::RecoveryError};
+use super::{HeldRecords, HeldState, error::RecoveryError};
 
 /// At least this many records that are due in the same millisecond are a burst.
 const BURST_MIN: usize = 64;
@@ -32,7 +33,7 @@ impl HeldRecords {
     /// Takes due records out of the timers, in firing order. The fire loop has them in hand until it calls [`Self::empty_hand`].
     pub fn pop_due(&self, now: TimestampMs, max: usize) -> Result<Vec<TimerEntry>, RecoveryError> {
         let mut state = self.lock();
-        if state.closed {
+        if state.closed || state.hand_waiters > 0 {
             return Ok(Vec::new());
         }
         let due = self.or_rebuilt(&mut state, now, |timers| timers.pop_due(now, max))?;
@@ -64,6 +65,13 @@ impl HeldRecords {
         if !state.in_hand.is_empty() {
             self.hand_emptied.wait(&mut state);
         }
+    }
+
+    /// Waits until the fire loop has fewer records in hand, and keeps it from taking others before the lock is back.
+    pub(super) fn wait_ahead_of_fire_loop(&self, state: &mut MutexGuard<'_, HeldState>) {
+        state.hand_waiters += 1;
+        self.hand_emptied.wait(state);
+        state.hand_waiters -= 1;
     }
 
     /// Removes a record that cannot be read from the fire loop's hand. The record is still held, so its HOLD stays in the log, but the fire

@@ -32,6 +32,9 @@ pub enum HoldError {
     /// The frame has another id or due time at the record's place: the timer is wrong, and must not fire.
     #[error("the HOLD at offset {0} does not agree with the timer")]
     Disagrees(Offset),
+    /// The rule of a schedule cannot be parsed, for example because this node lacks its zone.
+    #[error("{0}")]
+    Rule(String),
 }
 
 impl HoldError {

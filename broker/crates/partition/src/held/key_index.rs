@@ -3,7 +3,9 @@
 //! ```text
 //! key                                              value, behind its CRC32C u32
 //! topic id 16 | partition i32 | schedule key       schedule id i64 | due time in its HOLD i64 | run of the process that wrote the entry u64
+//!                                                  | 1 u8, only if the record is an occurrence of a schedule
 //! topic id 16 | partition i32                      the highest schedule id that was written i64
+//! topic id 16 | -1 - partition i32                 the release of the zone data with which all schedules were compared
 //! ```
 //! The index is derived: its readers check an entry against the timers and the HOLD. Entries that a crash lost are read from the log again,
 //! because a checkpoint of timers is written only when the index is durable up to it. After a power loss the index can have records that the
@@ -18,7 +20,7 @@ use std::{
 };
 
 use bytes::{Buf, BufMut, Bytes};
-use kafka_compat::record_headers::SCHEDULE_KEY;
+use kafka_compat::record_headers::{REPEAT_STATE, SCHEDULE_KEY};
 use parking_lot::Mutex;
 use storage::{
     frame::HoldFrame,
@@ -57,6 +59,17 @@ pub struct Keyed {
     pub due: DueTime,
     /// Whether this process wrote the entry.
     pub is_of_this_run: bool,
+    /// Whether the record is an occurrence of a schedule.
+    pub repeats: bool,
+}
+
+/// A record that has become the newest one of its schedule key.
+#[derive(Clone, Debug)]
+pub(crate) struct NewKey {
+    pub(super) key: Bytes,
+    pub(super) id: ScheduleId,
+    pub(super) due: DueTime,
+    pub(super) repeats: bool,
 }
 
 impl KeyIndex {
@@ -95,21 +108,23 @@ impl KeyIndex {
             return Ok(None);
         };
         let value = store.get(&entry(partition, key))?;
-        Ok(value.and_then(|value| {
-            let mut b = value.as_slice();
-            (b.len() == 24).then(|| Keyed {
-                id: ScheduleId(b.get_i64()),
-                due: DueTime(b.get_i64()),
-                is_of_this_run: b.get_u64() == self.run,
-            })
-        }))
+        Ok(value.and_then(|value| self.decode(&value)))
+    }
+
+    fn decode(&self, mut value: &[u8]) -> Option<Keyed> {
+        (value.len() >= 24).then(|| Keyed {
+            id: ScheduleId(value.get_i64()),
+            due: DueTime(value.get_i64()),
+            is_of_this_run: value.get_u64() == self.run,
+            repeats: value == [1],
+        })
     }
 
     /// Notes that these records are the newest ones with their schedule keys.
-    pub fn put<'a>(
+    pub(super) fn put<'a>(
         &self,
         partition: PartitionKey,
-        keyed: impl IntoIterator<Item = (&'a [u8], ScheduleId, DueTime)>,
+        keyed: impl IntoIterator<Item = &'a NewKey>,
     ) -> Result<(), KvError> {
         let mut keyed = keyed.into_iter().peekable();
         // Most appends have no schedule keys. They need neither a store nor a write.
@@ -119,13 +134,21 @@ impl KeyIndex {
         let mut writes = Writes::default();
         // Recovery writes older records again, while the index can have newer ones.
         let mut last = self.last_id(partition)?.unwrap_or(ScheduleId(0));
-        for (key, id, due) in keyed {
-            let mut value = Vec::with_capacity(24);
+        let mut value = Vec::new();
+        for NewKey {
+            key,
+            id,
+            due,
+            repeats,
+        } in keyed
+        {
+            value.clear();
             value.put_i64(id.0);
             value.put_i64(due.0);
             value.put_u64(self.run);
+            value.extend(repeats.then_some(1));
             writes.put(&entry(partition, key), &value);
-            last = last.max(id);
+            last = last.max(*id);
         }
         writes.put(&entry(partition, LAST_ID), &last.0.to_be_bytes());
         self.made()?.write_lazily(writes)
@@ -197,11 +220,23 @@ impl KeyIndex {
         after: Option<&Bytes>,
         max: usize,
     ) -> Result<Vec<(Bytes, ScheduleId)>, KvError> {
+        let from = [after.map_or(LAST_ID, |key| key), &[0]].concat();
+        let entries = self.entries(partition, &from, max)?.into_iter();
+        Ok(entries.map(|(key, keyed)| (key, keyed.id)).collect())
+    }
+
+    /// Returns up to `max` keys of a partition from `from` on, sorted.
+    pub(super) fn entries(
+        &self,
+        partition: PartitionKey,
+        from: &[u8],
+        max: usize,
+    ) -> Result<Vec<(Bytes, Keyed)>, KvError> {
         let Some(store) = self.existing() else {
             return Ok(Vec::new());
         };
-        let mut from = entry(partition, after.map_or(LAST_ID, |key| key));
-        from.push(0);
+        // The empty key has the last id.
+        let from = entry(partition, from.max(&[0]));
         let to = PartitionKey {
             index: partition.index.saturating_add(1),
             ..partition
@@ -209,10 +244,29 @@ impl KeyIndex {
         let found = store.scan_some(&from, &entry(to, b""), max)?.into_iter();
         let keyed = found.filter_map(|(mut name, value)| {
             let key = name.split_off(KEY_AT.min(name.len()));
-            let id = i64::from_be_bytes(*value.first_chunk()?);
-            Some((key.into(), ScheduleId(id)))
+            Some((key.into(), self.decode(&value)?))
         });
         Ok(keyed.collect())
+    }
+
+    /// Returns whether a partition has keys, and its schedules were not compared with this release of the zone data.
+    pub(super) fn may_have_other_zones(
+        &self,
+        partition: PartitionKey,
+        version: &str,
+    ) -> Result<bool, KvError> {
+        if self.last_id(partition)?.is_none() {
+            return Ok(false);
+        }
+        let compared = self.made()?.get(&zones_entry(partition))?;
+        Ok(compared.as_deref() != Some(version.as_bytes()))
+    }
+
+    /// Notes that the schedules of a partition were compared with this release of the zone data.
+    pub(super) fn note_zones(&self, partition: PartitionKey, version: &str) -> Result<(), KvError> {
+        let mut writes = Writes::default();
+        writes.put(&zones_entry(partition), version.as_bytes());
+        self.made()?.write_lazily(writes)
     }
 
     /// Returns whether the index probably has so many keys without a held record that a sweep is worthwhile. `pending` is the number of all
@@ -268,12 +322,16 @@ impl PartitionKeys<'_> {
         for (entry, record) in hold.entries.iter().zip(hold.records()) {
             let record = record.map_err(|e| RecoveryError::Frame(hold.base_offset, e))?;
             if let Some(Some(key)) = record.last_header(SCHEDULE_KEY) {
-                keyed.push((key.clone(), entry.id, entry.due));
+                keyed.push(NewKey {
+                    key: key.clone(),
+                    id: entry.id,
+                    due: entry.due,
+                    repeats: record.last_header(REPEAT_STATE).is_some(),
+                });
             }
         }
-        let keyed = keyed.iter().map(|(key, id, due)| (&key[..], *id, *due));
         self.index
-            .put(self.partition, keyed)
+            .put(self.partition, &keyed)
             .map_err(RecoveryError::Keys)
     }
 }
@@ -284,6 +342,11 @@ fn entry(partition: PartitionKey, key: &[u8]) -> Vec<u8> {
     entry.put_i32(partition.index);
     entry.extend_from_slice(key);
     entry
+}
+
+fn zones_entry(partition: PartitionKey) -> Vec<u8> {
+    let index = -1 - partition.index;
+    entry(PartitionKey { index, ..partition }, b"")
 }
 
 fn open_store(path: &Path) -> Result<Arc<Kv>, KvError> {
@@ -303,6 +366,16 @@ mod tests {
         index: 0,
     };
 
+    fn put(index: &KeyIndex, key: &[u8], id: i64) {
+        let new = NewKey {
+            key: Bytes::copy_from_slice(key),
+            id: ScheduleId(id),
+            due: DueTime(1),
+            repeats: false,
+        };
+        index.put(PARTITION, [&new]).unwrap();
+    }
+
     fn id_of(index: &KeyIndex, key: u8) -> Option<ScheduleId> {
         index.get(PARTITION, &[key]).unwrap().map(|keyed| keyed.id)
     }
@@ -312,8 +385,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let index = KeyIndex::open(dir.path().join("keys")).unwrap();
         for (key, id) in [(b"k", 9), (b"j", 3)] {
-            let keyed = (&key[..], ScheduleId(id), DueTime(1));
-            index.put(PARTITION, [keyed]).unwrap();
+            put(&index, key, id);
         }
         assert!(index.is_ahead(PARTITION, Offset(5)).unwrap());
         index.end_at(PARTITION, Offset(5)).unwrap();
@@ -328,8 +400,7 @@ mod tests {
         let path = dir.path().join("keys");
         let index = KeyIndex::open(path.clone()).unwrap();
         for id in 0..200u8 {
-            let keyed = (&[id][..], ScheduleId(id.into()), DueTime(1));
-            index.put(PARTITION, [keyed]).unwrap();
+            put(&index, &[id], id.into());
         }
         drop(index);
         let mut logs: Vec<_> = fs::read_dir(&path)

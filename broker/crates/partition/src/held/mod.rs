@@ -16,6 +16,8 @@
 //! - *Exactly once*: pending = holds − fires − cancels, by log order. A fired record carries its schedule id in the same log,
 //!   so there is no second place that could disagree. A crash between taking a timer and appending its FIRE leaves the HOLD
 //!   unsettled; a crash after leaves it settled.
+//!
+//! A recurring schedule is a chain of held records: the unit that delivers one occurrence holds the next (`own_unit`, ADR 21).
 
 pub mod accept;
 pub mod change_request;
@@ -30,9 +32,11 @@ mod hand;
 pub mod hold_cache;
 pub mod key_index;
 mod key_sweep;
+pub(crate) mod own_unit;
 pub mod read;
 mod records;
 mod recovery;
+mod recurring;
 mod schedule_keys;
 pub mod settled;
 mod size;

@@ -38,6 +38,8 @@ pub enum Held {
     Pending(HeldRecord),
     /// The record was delivered at this offset.
     Fired(Offset),
+    /// The record was dropped, because it had missed its deadline.
+    Expired,
     /// The record was cancelled, was never held, or is gone from the log.
     NotFound,
 }
@@ -62,6 +64,7 @@ impl HeldRecords {
             let settled = settled::find(&self.log, ids, true, Change::Cancel, b"")?;
             return Ok(match settled.outcomes.get(&id) {
                 Some(Outcome::AlreadyFired(at)) => Held::Fired(*at),
+                _ if settled.expired.contains(&id) => Held::Expired,
                 _ => Held::NotFound,
             });
         };
@@ -145,6 +148,15 @@ impl<'a> Loader<'a> {
         }
     }
 
+    /// Returns the held record with a schedule key, committed or not; `None` if there is none, or if it is damaged. Blocks on the disk.
+    pub fn load_by_key(&mut self, key: &[u8]) -> Result<Option<HeldRecord>, HeldError> {
+        let Some(entry) = self.held.timer_of_key(key)? else {
+            return Ok(None);
+        };
+        let record = self.load_if_whole(&entry)?;
+        Ok(record.filter(|record| record.schedule_key().is_some_and(|own| own == key)))
+    }
+
     /// Returns the record at a timer's place in the log; `None` if the log has another record there. Does not look for a newer place of the
     /// record, so the state of the held records is not locked. Blocks on the disk.
     pub(super) fn read(&mut self, entry: &TimerEntry) -> Result<Option<HeldRecord>, HeldError> {
@@ -152,6 +164,7 @@ impl<'a> Loader<'a> {
         let (held, record) = match loaded {
             Ok(loaded) => loaded,
             Err(HoldError::NoHold(_) | HoldError::Disagrees(_)) => return Ok(None),
+            Err(HoldError::Rule(why)) => return Err(HeldError::Rule(why)),
             Err(HoldError::Read(_, error)) => return Err(error.into()),
             Err(HoldError::Damaged(at, error)) => return Err(HeldError::Frame(at, error)),
         };

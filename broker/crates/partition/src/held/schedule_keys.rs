@@ -1,20 +1,26 @@
 //! Finds held records by their schedule keys. An entry of the key index counts only if the timers and the record's HOLD agree with it.
 
+use std::collections::HashMap;
+
 use bytes::Bytes;
-use kafka_compat::record_headers::SCHEDULE_KEY;
-use scheduler::TimerEntry;
+use parking_lot::MutexGuard;
+use scheduler::{RunPlaces, TimerEntry};
 use storage::{
+    kv::KvError,
     log::AppendError,
     units::{DueTime, Offset, ScheduleId},
 };
 
 use super::{
-    HeldRecords, HeldState,
+    HeldError, HeldRecords, HeldState,
     find::{ReadPlaces, UNLOCKED_LOOKUP_MIN},
-    key_index::Keyed,
-    read::Loader,
+    key_index::{Keyed, NewKey},
+    read::{HeldRecord, Loader},
     state::refused,
 };
+
+/// The timer and the record of a schedule key.
+type KeyedRecord = (TimerEntry, HeldRecord);
 
 /// The held records of many schedule keys, looked up before the partition was locked.
 #[derive(Debug, Default)]
@@ -63,8 +69,8 @@ impl HeldRecords {
             let is_valid = keyed.is_of_this_run || {
                 let entry = self
                     .lock()
-                    .locate_all(&[record(keyed)], &places.places)?
-                    .pop();
+                    .locate_anywhere(keyed.id, Some(keyed.due), &places.places);
+                let entry = entry.map_err(refused)?;
                 entry.map_or(Ok(false), |entry| has_key(&mut loader, &entry, key))?
             };
             if is_valid {
@@ -78,13 +84,17 @@ impl HeldRecords {
         })
     }
 
-    /// Returns the held records with these schedule keys: those that the index names, if the timers and the HOLD agree.
+    /// Returns the held records with these schedule keys: those that the index names, if the timers and the HOLD agree. Returns `None` if the
+    /// fire loop is firing one of them.
     pub(super) fn waiting_under(
         &self,
         state: &mut HeldState,
         keys: &[Bytes],
         found: &KeyedRecords,
-    ) -> Result<Vec<TimerEntry>, AppendError> {
+    ) -> Result<Option<Vec<TimerEntry>>, AppendError> {
+        if !keys.is_empty() {
+            self.write_keys(state).map_err(refused)?;
+        }
         if found.keyed_appends == Some(state.keyed_appends) {
             return state.locate_all(&found.records, &found.places.places);
         }
@@ -96,39 +106,101 @@ impl HeldRecords {
                 id,
                 due,
                 is_of_this_run,
+                ..
             }) = keyed
             else {
                 continue;
             };
-            let located = state.locate(id, Some(due), &found.places.places);
+            let Some(located) = state.locate_all(&[(id, Some(due))], &found.places.places)? else {
+                return Ok(None);
+            };
             // The HOLDs of nearly all records were read before the partition was locked.
             let is_valid = is_of_this_run || found.has(id);
-            if let Some(entry) = located.map_err(refused)?
-                && (is_valid || has_key(&mut loader, &entry, key)?)
-            {
-                waiting.push(entry);
+            for entry in located {
+                if is_valid || has_key(&mut loader, &entry, key)? {
+                    waiting.push(entry);
+                }
             }
         }
-        Ok(waiting)
+        Ok(Some(waiting))
     }
 
-    /// Notes in the index that the records appended at `base` are the newest of their schedule keys.
-    pub fn remember_keys(
+    /// Locks the held records, and reads the one with a schedule key. Waits while the fire loop is firing it. Blocks on the disk.
+    pub(crate) fn lock_key(
         &self,
-        state: &mut HeldState,
-        held: &[(Bytes, i32, DueTime)],
-        base: Offset,
-    ) {
-        state.keyed_appends += u64::from(!held.is_empty());
-        let keyed = held.iter().map(|(key, delta, due)| {
-            let id = ScheduleId(base.0 + i64::from(*delta));
-            (&key[..], id, *due)
-        });
-        if let Err(error) = self.keys.put(self.key, keyed) {
-            // The records are held anyway, but newer records with their keys would not replace them.
-            tracing::error!(topic = %self.topic, partition = self.key.index, %error,
-                "schedule keys could not be written down");
+        key: &Bytes,
+    ) -> Result<(MutexGuard<'_, HeldState>, Option<KeyedRecord>), HeldError> {
+        let mut state = self.lock();
+        let timer = loop {
+            if state.closed {
+                return Err(HeldError::Closed);
+            }
+            let keys = std::slice::from_ref(key);
+            let found = self.waiting_under(&mut state, keys, &KeyedRecords::default());
+            match found.map_err(HeldError::Append)? {
+                Some(mut timers) => break timers.pop(),
+                None => self.wait_ahead_of_fire_loop(&mut state),
+            }
+        };
+        let record = timer.map(|timer| Loader::new(self).read(&timer));
+        Ok((state, timer.zip(record.transpose()?.flatten())))
+    }
+
+    /// Returns the timer that the index names for a schedule key, if that record is held.
+    pub(super) fn timer_of_key(&self, key: &[u8]) -> Result<Option<TimerEntry>, HeldError> {
+        let mut state = self.lock();
+        self.write_keys(&mut state)?;
+        let Some(Keyed { id, due, .. }) = self.keys.get(self.key, key)? else {
+            return Ok(None);
+        };
+        Ok(state.locate_anywhere(id, Some(due), &RunPlaces::default())?)
+    }
+
+    /// Returns up to `max` schedule keys from `from` on, sorted. Some may have no held record any more. Blocks on the disk.
+    pub fn keys_from(&self, from: &[u8], max: usize) -> Result<Vec<(Bytes, Keyed)>, HeldError> {
+        Ok(self.keys.entries(self.key, from, max)?)
+    }
+
+    /// Returns whether a record with a schedule key was ever held here.
+    pub fn has_keys(&self) -> bool {
+        !matches!(self.keys.is_ahead(self.key, Offset(0)), Ok(false))
+    }
+
+    /// Returns whether schedules may have been planned with another release of the zone data.
+    pub(crate) fn may_have_other_zones(&self, version: &str) -> Result<bool, HeldError> {
+        Ok(self.keys.may_have_other_zones(self.key, version)?)
+    }
+
+    /// Notes that all schedules are planned with this release of the zone data.
+    pub(crate) fn note_zones(&self, version: &str) -> Result<(), HeldError> {
+        Ok(self.keys.note_zones(self.key, version)?)
+    }
+
+    /// Notes in the index that appended records are the newest of their schedule keys.
+    pub(crate) fn remember_keys(&self, state: &mut HeldState, keys: Vec<NewKey>) {
+        if keys.is_empty() {
+            return;
         }
+        state.keyed_appends += 1;
+        let written = self.write_keys(state);
+        if let Err(error) = written.and_then(|()| self.keys.put(self.key, &keys)) {
+            if state.unwritten_keys.is_empty() {
+                tracing::error!(topic = %self.topic, partition = self.key.index, %error,
+                    "cannot write schedule keys; records with keys are refused until that works again");
+            }
+            let keys = keys.into_iter().map(|new| (new.key.clone(), new));
+            state.unwritten_keys.extend(keys);
+        }
+    }
+
+    /// Writes the schedule keys that the index could not take before.
+    pub(super) fn write_keys(&self, state: &mut HeldState) -> Result<(), KvError> {
+        if !state.unwritten_keys.is_empty() && !state.closed {
+            self.keys.put(self.key, state.unwritten_keys.values())?;
+            state.unwritten_keys = HashMap::new();
+            state.keyed_appends += 1;
+        }
+        Ok(())
     }
 
     /// Removes schedule keys from the index whose records are not held any more. A key with a newer record stays.
@@ -158,11 +230,12 @@ fn has_key(loader: &mut Loader<'_>, entry: &TimerEntry, key: &Bytes) -> Result<b
         Err(error) if error.is_damage() => None,
         held => held.map_err(refused)?,
     };
-    Ok(held.is_some_and(|held| held.record.last_header(SCHEDULE_KEY) == Some(&Some(key.clone()))))
+    Ok(held.is_some_and(|held| held.schedule_key() == Some(key)))
 }
 
 #[cfg(test)]
 mod tests {
+    use kafka_compat::record_headers::SCHEDULE_KEY;
     use storage::units::TimestampMs;
 
     use super::*;
@@ -194,7 +267,10 @@ mod tests {
         hold(&world, "key-7");
         let reads = world.disk.counters().reads;
         let mut state = held.lock();
-        let waiting = held.waiting_under(&mut state, &keys, &found).unwrap();
+        let waiting = held
+            .waiting_under(&mut state, &keys, &found)
+            .unwrap()
+            .unwrap();
         drop(state);
         let ids: Vec<_> = waiting.iter().map(|entry| entry.key.id.0).collect();
         let expected: Vec<_> = (0..100).map(|id| if id == 7 { 100 } else { id }).collect();

@@ -7,7 +7,7 @@ use std::{
 
 use storage::{
     batch::BatchHeader,
-    frame::{CancelAction, CancelFrame},
+    frame::{CancelAction, CancelFrame, EXPIRED},
     log::{Log, ReadError},
     units::{Offset, ScheduleId},
 };
@@ -22,6 +22,8 @@ use super::{
 pub struct Settled {
     /// The outcome of each record that was found to be settled.
     pub outcomes: BTreeMap<ScheduleId, Outcome>,
+    /// The records that were dropped, because they had missed their deadlines.
+    pub expired: BTreeSet<ScheduleId>,
     /// The log end that must be committed before a client gets the outcomes.
     pub committed_at: Offset,
 }
@@ -65,6 +67,9 @@ pub fn find(
                 };
                 if sought.remove(&entry.id) {
                     settled.outcomes.insert(entry.id, outcome);
+                    if cancel.request_id == EXPIRED && entry.action == CancelAction::Cancelled {
+                        settled.expired.insert(entry.id);
+                    }
                 }
             }
         }

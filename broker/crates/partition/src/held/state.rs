@@ -13,10 +13,11 @@
 //! Partitions call them when they append, and [`HeldState::apply_frame`] calls them for frames that are read from the log.
 
 use std::{
-    collections::{BTreeMap, HashSet},
+    collections::{BTreeMap, HashMap, HashSet},
     io,
 };
 
+use bytes::Bytes;
 use scheduler::{HoldPlace, Marks, RunPlaces, StoreError, TimerEntry, TimerKey, TimerStore};
 use storage::{
     control::MarkerKind,
@@ -27,6 +28,7 @@ use storage::{
 use super::{
     change_request::{Change, ChangeResult},
     copying::{CopyingForward, UncommittedCopies},
+    key_index::NewKey,
     transactional::Transactional,
     uncommitted::Uncommitted,
 };
@@ -65,6 +67,12 @@ pub struct HeldState {
     pub(super) is_damaged: bool,
     /// The number of appends with schedule keys so far.
     pub(super) keyed_appends: u64,
+    /// The newest records of schedule keys that the index could not take. Keys are not looked up until it has them.
+    pub(super) unwritten_keys: HashMap<Bytes, NewKey>,
+    /// The number of requests that wait for records in hand. The fire loop takes no further ones meanwhile.
+    pub(super) hand_waiters: usize,
+    /// The latest due time of the records that were fired.
+    pub(super) fired_to: DueTime,
     /// Increases when the timer files may have changed. Places that were read from them before are then outdated.
     pub(super) files_version: u64,
     /// Whether the topic was deleted.
@@ -89,6 +97,9 @@ impl HeldState {
             copying: None,
             is_damaged: false,
             keyed_appends: 0,
+            unwritten_keys: HashMap::new(),
+            hand_waiters: 0,
+            fired_to: DueTime(0),
             files_version: 0,
             closed: false,
         }
@@ -106,19 +117,37 @@ impl HeldState {
         self.in_hand.iter().any(|entry| entry.key.id == id)
     }
 
-    /// Returns the timers of the given records, each with the due time of its HOLD, if known. Leaves out records that are not held, and
-    /// those that the fire loop is firing.
+    /// Returns the timers of the given records, each with the due time of its HOLD, if known. Leaves out records that are not held. Returns
+    /// `None` if the fire loop is firing one of them: it may stay held, or be followed by its next occurrence.
     pub(super) fn locate_all(
         &mut self,
         asked: &[(ScheduleId, Option<DueTime>)],
         known: &RunPlaces,
-    ) -> Result<Vec<TimerEntry>, AppendError> {
+    ) -> Result<Option<Vec<TimerEntry>>, AppendError> {
         let mut found = Vec::new();
         for (id, hold_due) in asked {
-            let located = self.locate(*id, *hold_due, known);
-            found.extend(located.map_err(refused)?);
+            match self.locate(*id, *hold_due, known).map_err(refused)? {
+                None if self.is_in_hand(*id) => return Ok(None),
+                located => found.extend(located),
+            }
         }
-        Ok(found)
+        Ok(Some(found))
+    }
+
+    /// Returns the timer of a held record as [`Self::locate`] does, also if the fire loop has it in hand.
+    pub(super) fn locate_anywhere(
+        &mut self,
+        id: ScheduleId,
+        hold_due: Option<DueTime>,
+        known: &RunPlaces,
+    ) -> Result<Option<TimerEntry>, StoreError> {
+        let located = self.locate(id, hold_due, known)?;
+        Ok(located.or_else(|| {
+            self.in_hand
+                .iter()
+                .find(|entry| entry.key.id == id)
+                .copied()
+        }))
     }
 
     /// Holds the records of a HOLD frame, which are sorted by id. They are committed when the log is committed up to `end`.
@@ -161,6 +190,7 @@ impl HeldState {
     pub fn fire(&mut self, fired: &[TimerKey]) -> Result<(), StoreError> {
         for key in fired {
             self.copies.remove(key.id);
+            self.fired_to = self.fired_to.max(key.due);
         }
         if !self.in_hand.is_empty() {
             let fired: HashSet<_> = fired.iter().collect();

@@ -81,6 +81,7 @@ impl HeldRecords {
             if !state.in_hand.is_empty() {
                 return Ok(false);
             }
+            self.write_keys(&mut state).map_err(io::Error::other)?;
             self.capture_timers(&mut state, now)
                 .map_err(io::Error::other)?
         };

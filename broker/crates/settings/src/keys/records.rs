@@ -3,7 +3,7 @@
 use super::key::{Key, key};
 use crate::kind::{I32, I64, Kind};
 
-pub(super) const KEYS: [Key; 4] = [
+pub(super) const KEYS: [Key; 5] = [
     key(
         "dedup.index.interval.ms",
         Kind::Int(1, I32),
@@ -27,5 +27,11 @@ pub(super) const KEYS: [Key; 4] = [
         Kind::Text,
         "",
         "Headers of other schedulers that set a delivery time as well: a comma-separated list of NAME:UNIT. Units are s and ms (since 1970), after-s and after-ms (from now).",
+    ),
+    key(
+        "schedule.zoneinfo.dir",
+        Kind::Text,
+        "",
+        "Folder with time zone data for recurring schedules, for example /usr/share/zoneinfo. Without one, the node uses the data of its release.",
     ),
 ];

@@ -46,7 +46,7 @@ const I32: i64 = i32::MAX as i64;
 const I64: i64 = i64::MAX;
 
 /// All topic settings, sorted by name.
-pub(super) const TOPIC_KEYS: [Key; 39] = [
+pub(super) const TOPIC_KEYS: [Key; 41] = [
     acts(
         "chronos.dedup.window.ms",
         Kind::Long(0, I64),
@@ -60,6 +60,12 @@ pub(super) const TOPIC_KEYS: [Key; 39] = [
         "Act on the chronos- headers of produced records. If false, records are appended at once, and duplicates are not detected.",
     ),
     acts(
+        super::MAX_DELIVERIES,
+        Kind::Long(-1, I32),
+        Value("-1"),
+        "Largest number of held records that the topic delivers per second, on all nodes together. The others stay held. 0 pauses deliveries, and -1 sets no limit.",
+    ),
+    acts(
         "chronos.schedule.max.pending.bytes",
         Kind::Long(-1, I64),
         Value("-1"),
@@ -70,6 +76,12 @@ pub(super) const TOPIC_KEYS: [Key; 39] = [
         Kind::Long(-1, I64),
         Value("-1"),
         "Largest number of held records in the topic. In a cluster, each node counts the partitions that it leads. A batch that would exceed it is refused. -1 sets no limit.",
+    ),
+    acts(
+        super::PARTITION_CHECK,
+        Kind::Bool,
+        Value("true"),
+        "Refuse a recurring schedule that is not in the partition of its record key, and refuse more partitions while there are schedules. Both could let a schedule exist twice.",
     ),
     acts(
         "cleanup.policy",

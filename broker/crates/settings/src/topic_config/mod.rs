@@ -13,6 +13,11 @@ pub use resolve::TopicConfig;
 use self::keys::{Fallback, Key, TOPIC_KEYS};
 use crate::{Config, ConfigEntry, Kind, Synonym, earlier_value, find_key, source};
 
+/// The setting that limits the deliveries of held records.
+pub const MAX_DELIVERIES: &str = "chronos.schedule.max.deliveries.per.second";
+/// The setting that keeps a schedule in one partition.
+pub const PARTITION_CHECK: &str = "chronos.schedule.partition.check";
+
 /// Checks the settings of a topic. An error says in Kafka's words what is wrong. Source: Apache Kafka, `LogConfig.validate`.
 pub fn validate(own: &BTreeMap<String, String>, broker: &Config) -> Result<(), String> {
     validate_changed(own, |_| true, broker)

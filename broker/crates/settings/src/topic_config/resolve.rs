@@ -9,6 +9,7 @@ use crate::Config;
 
 /// The settings of a topic, parsed. The comment of each field names the setting.
 #[derive(Clone, Debug, PartialEq)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a setting")]
 pub struct TopicConfig {
     /// `chronos.schedule.enable`
     pub schedule_enable: bool,
@@ -18,6 +19,12 @@ pub struct TopicConfig {
     pub max_pending_records: Option<u64>,
     /// `chronos.schedule.max.pending.bytes`
     pub max_pending_bytes: Option<u64>,
+    /// `chronos.schedule.max.deliveries.per.second`
+    pub max_deliveries: Option<u32>,
+    /// `chronos.schedule.partition.check`
+    pub checks_partition: bool,
+    /// `schedule.zoneinfo.dir` of the node
+    pub zones: recurrence::Zones,
     /// `max.message.bytes`
     pub max_message_bytes: usize,
     /// Whether `message.timestamp.type` is LogAppendTime.
@@ -69,6 +76,9 @@ impl TopicConfig {
             },
             max_pending_records: at_least_0("chronos.schedule.max.pending.records"),
             max_pending_bytes: at_least_0("chronos.schedule.max.pending.bytes"),
+            max_deliveries: u32::try_from(number(super::MAX_DELIVERIES)).ok(),
+            checks_partition: is_true(&text(super::PARTITION_CHECK)),
+            zones: broker.zones.clone(),
             max_message_bytes: usize::try_from(number("max.message.bytes")).unwrap_or(0),
             log_append_time: text("message.timestamp.type") == "LogAppendTime",
             timestamp_before_max_ms: number("message.timestamp.before.max.ms"),
@@ -101,7 +111,7 @@ impl TopicConfig {
         }
     }
 
-    /// Returns the rules for batches of partition `index` of `topic`, without header aliases and message ids: callers that need them add them.
+    /// Returns the rules for batches of partition `index` of `topic`, without header aliases, message ids and schedules: callers that need them add them.
     pub fn record_rules(
         &self,
         topic: &str,
@@ -118,6 +128,8 @@ impl TopicConfig {
             aliases: Arc::default(),
             arrival: Arrival::at(now_ms),
             max_delay_ms,
+            is_upgraded: true,
+            schedules: None,
             log_append_time: self.log_append_time,
             timestamp_before_max_ms: self.timestamp_before_max_ms,
             timestamp_after_max_ms: self.timestamp_after_max_ms,

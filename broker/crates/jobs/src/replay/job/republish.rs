@@ -1,7 +1,10 @@
 //! Changes replayed records for the target: their headers, partition and batch. These functions are pure.
 
 use bytes::Bytes;
-use kafka_compat::record_headers::{DELIVER_AFTER, DELIVER_AT, PREFIX};
+use kafka_compat::{
+    partitioner::partition_for_key,
+    record_headers::{DELIVER_AFTER, DELIVER_AT, DELIVER_BY, DELIVER_SPREAD, PREFIX},
+};
 use metadata::{JobDeliver, JobSpec};
 use storage::{
     batch::{BatchHeader, MAGIC_V2, build_batch},
@@ -18,12 +21,10 @@ const THOUSAND: i64 = 1_000;
 /// Returns the number of the target partition for a record, of `count` partitions.
 pub(super) fn partition_of(spec: &JobSpec, replayed: &Replayed, count: usize) -> usize {
     let key = replayed.record.key.as_deref().filter(|_| spec.by_key);
-    let number = match key {
-        // This equals Kafka's `BuiltInPartitioner.partitionForKey`.
-        Some(key) => murmur2(key) & 0x7fff_ffff,
-        None => replayed.partition.unsigned_abs(),
-    };
-    usize::try_from(number).unwrap_or(0) % count.max(1)
+    match key {
+        Some(key) => partition_for_key(key, count),
+        None => replayed.partition.unsigned_abs() as usize % count.max(1),
+    }
 }
 
 /// Returns the size of a record's key and value.
@@ -42,8 +43,16 @@ pub(super) fn set_headers(spec: &JobSpec) -> Vec<Header> {
 /// Gives a record the headers that it has in the target. `set` is the result of [`set_headers`].
 pub(super) fn rewrite(spec: &JobSpec, set: &[Header], replayed: &mut Replayed) {
     let timestamp = replayed.timestamp;
-    let record = &mut replayed.record;
+    let (record, is_pending) = (&mut replayed.record, replayed.is_pending);
     let goes = |name: &[u8]| {
+        // A record that was stored at once has kept these headers. Its copy would be dropped, or spread again.
+        if !is_pending
+            && [DELIVER_BY, DELIVER_SPREAD]
+                .map(str::as_bytes)
+                .contains(&name)
+        {
+            return true;
+        }
         let is_ours = name.starts_with(PREFIX.as_bytes());
         let is_named = |named: &String| named.as_bytes() == name;
         (is_ours && !spec.keeps_chronos_headers)
@@ -56,7 +65,7 @@ pub(super) fn rewrite(spec: &JobSpec, set: &[Header], replayed: &mut Replayed) {
         let due = due_ms(deliver, timestamp).to_string();
         // The record's old delivery headers would contradict the new time.
         let says_when = |name: &[u8]| {
-            [DELIVER_AT, DELIVER_AFTER]
+            [DELIVER_AT, DELIVER_AFTER, DELIVER_SPREAD, DELIVER_BY]
                 .map(str::as_bytes)
                 .contains(&name)
         };
@@ -149,29 +158,6 @@ pub(super) fn offset_of(sequence: i32, from: i64) -> i64 {
     from + (i64::from(sequence) - from).rem_euclid(SEQUENCES)
 }
 
-/// Computes Kafka's hash of a key. Source: Apache Kafka, `Utils.murmur2`; Austin Appleby's `MurmurHash2`.
-fn murmur2(bytes: &[u8]) -> u32 {
-    const SEED: u32 = 0x9747_b28c;
-    const MIX: u32 = 0x5bd1_e995;
-    let mut hash = SEED ^ u32::try_from(bytes.len()).unwrap_or(0);
-    let (words, tail) = bytes.as_chunks::<4>();
-    for word in words {
-        let mut k = u32::from_le_bytes(*word).wrapping_mul(MIX);
-        k ^= k >> 24;
-        hash = hash.wrapping_mul(MIX) ^ k.wrapping_mul(MIX);
-    }
-    if !tail.is_empty() {
-        let last = tail
-            .iter()
-            .rev()
-            .fold(0, |last, byte| last << 8 | u32::from(*byte));
-        hash = (hash ^ last).wrapping_mul(MIX);
-    }
-    hash ^= hash >> 13;
-    hash = hash.wrapping_mul(MIX);
-    hash ^ hash >> 15
-}
-
 #[cfg(test)]
 mod tests {
     use storage::{batch::BatchView, units::Offset};
@@ -195,22 +181,8 @@ mod tests {
         }
     }
 
-    /// Source: Apache Kafka, `UtilsTest.testMurmur2`.
     #[test]
     fn keys_go_where_kafkas_own_producers_send_them() {
-        for (key, hash) in [
-            ("21", -973_932_308),
-            ("foobar", -790_332_482),
-            ("a-little-bit-long-string", -985_981_536),
-            ("a-little-bit-longer-string", -1_486_304_829),
-            (
-                "lkjh234lh9fiuh90y23oiuhsafujhadof229phr9h19h89h8",
-                -58_897_971,
-            ),
-            ("abc", 479_470_107),
-        ] {
-            assert_eq!(murmur2(key.as_bytes()).cast_signed(), hash, "{key}");
-        }
         let by_key = JobSpec {
             by_key: true,
             ..JobSpec::default()

@@ -1,6 +1,9 @@
 //! Passes partitions with held records to the fire loops.
 
-use std::{collections::HashMap, sync::Arc};
+use std::{
+    collections::HashMap,
+    sync::{Arc, Weak},
+};
 
 use parking_lot::Mutex;
 use scheduler::Clock;
@@ -10,7 +13,7 @@ use tokio::sync::Notify;
 use super::{EpochKey, FireLoop, epoch_key};
 use crate::{
     Lease, Partition,
-    firing::{fired_ahead::FiredFrame, show_loop::ShowLoop},
+    firing::{fired_ahead::FiredFrame, rate_limits::RateLimits, show_loop::ShowLoop},
 };
 
 /// Passes partitions to the fire loops. A clone is cheap.
@@ -18,6 +21,7 @@ use crate::{
 pub struct FireHandle {
     pub(super) inboxes: Arc<[Inbox]>,
     lease: Arc<Lease>,
+    limits: Arc<RateLimits<Weak<Partition>>>,
 }
 
 /// Partitions and frames that a fire loop must handle.
@@ -37,12 +41,18 @@ impl FireHandle {
         Self {
             inboxes: (0..loops.max(1)).map(|_| Inbox::default()).collect(),
             lease: Arc::default(),
+            limits: Arc::default(),
         }
     }
 
     /// Returns the lease of the node. The loops fire only while it is valid.
     pub(crate) fn lease(&self) -> &Lease {
         &self.lease
+    }
+
+    /// Returns the limits of the topics' deliveries.
+    pub fn limits(&self) -> &RateLimits<Weak<Partition>> {
+        &self.limits
     }
 
     /// Tells the fire loop of a partition that its held records changed.

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use scheduler::{TimerEntry, TimerKey};
 use storage::{
     log::{AppendError, Noted},
-    units::TimestampMs,
+    units::{DueTime, TimestampMs},
 };
 use tracing::{error, warn};
 
@@ -24,28 +24,41 @@ use crate::{
 /// node and consumers more than its records do.
 const WORTH_SHARING: usize = 2;
 
+/// A dropped record counts as so many appended bytes. They limit a turn, and reading the record takes time, too.
+const DROPPED_BYTES: usize = 128;
+
 /// The result of firing a partition's due records.
 #[derive(Default)]
 struct Turn {
-    /// Records whose FIRE frames are appended.
-    fired: Vec<TimerKey>,
+    /// Records whose FIRE or CANCEL frames are appended.
+    settled: Vec<TimerKey>,
+    /// The number of records that may still be delivered.
+    tokens: usize,
     /// The number of records that were tried and are still to be fired.
     left: usize,
 }
 
 impl FireLoop {
     /// Fires the records of a partition that are due at `up_to` or before: one frame has those that are due now, and others have those that are due later.
+    /// Each delivered record uses one of the `tokens`.
     pub(super) fn fire(
         &mut self,
         partition: &Arc<Partition>,
         now: TimestampMs,
         up_to: TimestampMs,
+        tokens: &mut usize,
     ) -> Fired {
         // One record more than fits, so that frames are full.
         let fit = FIRE_BYTES_MAX / self.record_bytes.max(1) + 1;
+        // Dropped records use no tokens. After some, more are likely to follow.
+        let wanted = if self.dropping.remove(&partition.key) {
+            fit
+        } else {
+            fit.min(*tokens)
+        };
         let due = match partition
             .held()
-            .pop_due(up_to, fit.min(RECORDS_PER_TURN_MAX))
+            .pop_due(up_to, wanted.min(RECORDS_PER_TURN_MAX))
         {
             Ok(due) => due,
             Err(error) => {
@@ -54,7 +67,10 @@ impl FireLoop {
             }
         };
         let mut bytes = 0;
-        let mut turn = Turn::default();
+        let mut turn = Turn {
+            tokens: *tokens,
+            ..Turn::default()
+        };
         let mut is_stopped = false;
         for due in frames(due, now) {
             match self.write(partition, due, now, &mut turn) {
@@ -78,7 +94,11 @@ impl FireLoop {
                 break;
             }
         }
-        partition.held().empty_hand(&turn.fired);
+        if turn.settled.len() > *tokens - turn.tokens && partition.max_deliveries().is_some() {
+            self.dropping.insert(partition.key);
+        }
+        *tokens = turn.tokens;
+        partition.held().empty_hand(&turn.settled);
         match bytes {
             _ if is_stopped => Fired::Later,
             0 => Fired::Nothing,
@@ -97,27 +117,36 @@ impl FireLoop {
         let config = partition.config();
         let last = due.last().map_or(now, |entry| TimestampMs(entry.key.due.0));
         let rules = FireRules {
+            zones: &config.zones,
+            max_records: turn.tokens,
+            wall: now,
             now: now.max(last),
             log_append_time: config.log_append_time,
             codec: config.codec,
         };
         let Fire {
             frame,
+            own,
+            dropped,
+            expired,
+            missed,
             copied,
             plain_bytes,
             fired,
             left,
             keys,
             failed,
+            ..
         } = fire::build(partition.held(), &mut self.holds, due, rules);
         turn.left += left.len();
         turn.left += self.put_aside(partition, failed);
-        let Some(frame) = frame else {
+        if frame.is_none() && own.is_empty() {
             return Ok(0);
-        };
-        let bytes = frame.header.total_len();
-        self.record_bytes = plain_bytes / fired.len().max(1);
-        let dues: Vec<_> = fired.iter().map(|entry| entry.key.due).collect();
+        }
+        let fire_bytes = frame.as_ref().map_or(0, |frame| frame.header.total_len());
+        let bytes = fire_bytes + own.hold_bytes() + dropped.len() * DROPPED_BYTES;
+        self.record_bytes = plain_bytes.max(own.hold_bytes()) / (fired.len() + dropped.len());
+        let mut dues: Vec<_> = fired.iter().map(|entry| entry.key.due).collect();
         let ahead = dues.last().map_or(0, |last| last.0 - now.0);
         let shown_in = (ahead > 0).then(|| Duration::from_millis(ahead.unsigned_abs()));
         let noted = Noted {
@@ -126,14 +155,23 @@ impl FireLoop {
             // Very late records get the time of their delivery as timestamp, which is not smaller.
             oldest: dues.first().map(|first| first.0),
         };
-        let end = match partition.append_fire(frame, noted, now) {
+        let end = match partition.append_fire(own, frame.zip(Some(noted)), now) {
             Ok(appended) => appended.committed_at,
             Err(error) => {
-                turn.left += fired.len();
+                turn.left += fired.len() + dropped.len();
                 return Err(error);
             }
         };
-        turn.fired.extend(fired.iter().map(|entry| entry.key));
+        turn.tokens -= fired.len();
+        turn.settled
+            .extend(fired.iter().chain(&dropped).map(|entry| entry.key));
+        partition.metrics.dropped(expired, missed);
+        if config.max_deliveries.is_some() {
+            // The wait for the topic's limit is no lateness.
+            for due in &mut dues {
+                *due = DueTime(now.0).max(*due);
+            }
+        }
         // Another leader can truncate the frame, and its records are held again then. So replicas leave their keys to the sweep.
         if !has_replicas(partition.log()) {
             partition.held().forget_keys(&keys);

@@ -5,6 +5,7 @@ mod clock;
 mod copied_forward;
 mod crowded;
 mod model;
+mod recurring;
 mod transactional;
 mod waiting;
 

@@ -118,6 +118,7 @@ fn log_with_carry(dir: &Path, created: TimestampMs, is_forgotten: bool) -> Arc<L
         due: DueTime(NOW.0 + 1_000_000),
         created,
         schedule_key: None,
+        repeats: false,
     };
     holds.push(hold, &RecordRef::read(&bytes).unwrap(), None);
     let (header, body) = holds.encode_carry(ScheduleId(0), NOW);

@@ -1,0 +1,382 @@
+//! `chronosctl schedule upsert|pause|resume|trigger|next`, and `list`, `get` and `cancel` for schedule keys.
+
+use std::{os::unix::ffi::OsStringExt, process::ExitCode};
+
+use anyhow::{Context, ensure};
+use bytes::Bytes;
+use output::Format;
+use proto::admin::v1 as pb;
+use serde::Serialize;
+use tonic::Code;
+
+use super::{
+    Client,
+    args::{KeyChoice, Next, Upsert},
+    get::Full,
+    shown::{base64, relative, text},
+};
+use crate::{
+    grpc,
+    time::{duration_ms, millis, spoken, timestamp},
+};
+
+/// A command that changes the held record of a key.
+#[derive(Clone, Copy)]
+pub(super) enum Change {
+    Pause,
+    Resume,
+    Trigger,
+    Cancel { dry_run: bool },
+}
+
+#[derive(Serialize)]
+struct Row {
+    schedule_key: String,
+    partition: i32,
+    rule: Option<String>,
+    zone: Option<String>,
+    state: &'static str,
+    next: Option<String>,
+    /// Milliseconds since the epoch, in JSON and YAML only.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    next_ms: Option<i64>,
+    next_in: Option<String>,
+    delivered: i64,
+    held_twice: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    schedule_key_base64: Option<String>,
+}
+
+impl Row {
+    fn new(format: Format, schedule: &pb::Schedule, held_twice: bool) -> Self {
+        let (held, times) = (schedule.message.as_ref(), schedule.recurrence.as_ref());
+        let next = held.filter(|_| !schedule.paused);
+        let next = next.map(|held| millis(held.deliver_time.as_ref()));
+        Self {
+            schedule_key: text(&schedule.schedule_key),
+            partition: held.map_or(0, |held| held.partition),
+            rule: times.map(|times| times.rule.clone()),
+            zone: times
+                .map(|times| times.zone.clone())
+                .filter(|zone| !zone.is_empty()),
+            state: match times {
+                None => "one-time",
+                Some(_) if !schedule.problem.is_empty() => "failed",
+                Some(_) if schedule.paused => "paused",
+                Some(_) => "active",
+            },
+            next: next.map(output::local_time),
+            next_ms: next.filter(|_| !format.is_for_people()),
+            next_in: next.map(relative),
+            delivered: schedule.delivered,
+            held_twice,
+            schedule_key_base64: base64(format, Some(&schedule.schedule_key)),
+        }
+    }
+
+    /// Returns the row of a record that has ended.
+    fn cancelled(self) -> Self {
+        Self {
+            state: "cancelled",
+            next: None,
+            next_ms: None,
+            next_in: None,
+            ..self
+        }
+    }
+}
+
+#[derive(Serialize)]
+struct Details {
+    #[serde(flatten)]
+    row: Row,
+    start: Option<String>,
+    until: Option<String>,
+    count: Option<i64>,
+    jitter: Option<String>,
+    missed: Option<String>,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    problem: String,
+    #[serde(flatten)]
+    record: Full,
+}
+
+#[derive(Serialize)]
+struct Time {
+    due: String,
+    /// Milliseconds since the epoch, in JSON and YAML only.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    due_ms: Option<i64>,
+    due_in: String,
+}
+
+/// Makes a request about the key of a [`KeyChoice`].
+macro_rules! request {
+    ($name:ident, $key:expr) => {{
+        let mut request = pb::$name::default();
+        request.topic.clone_from(&$key.topic);
+        request.schedule_key = $key.schedule_key.clone().into();
+        request.partitions.clone_from(&$key.partition);
+        request
+    }};
+}
+
+pub(super) async fn upsert(
+    mut client: Client,
+    format: Format,
+    args: Upsert,
+) -> anyhow::Result<ExitCode> {
+    let key = KeyChoice {
+        topic: args.topic,
+        partition: Vec::new(),
+        schedule_key: args.schedule_key,
+    };
+    let record_key =
+        record_key(&mut client, &key, args.key.map(|key| key.into_vec().into())).await?;
+    let headers = args.header.into_iter().map(|(key, value)| pb::Header {
+        key,
+        value: Some(value.into()),
+    });
+    let request = pb::UpsertScheduleRequest {
+        topic: key.topic.clone(),
+        schedule_key: key.schedule_key.clone().into(),
+        recurrence: args.times.into_message(args.start),
+        key: record_key,
+        value: Some(args.value.into_vec().into()),
+        headers: headers.collect(),
+    };
+    let stored = client
+        .upsert_schedule(request)
+        .await
+        .map_err(grpc::to_error)?;
+    match client.get_schedule(request!(GetScheduleRequest, key)).await {
+        Ok(found) if found.get_ref().schedules.is_empty() => {
+            output::warn("the schedule has ended: it has reached its --count or --until");
+        }
+        Ok(found) => print(format, &found.into_inner().schedules, |row| row)?,
+        Err(status) => {
+            let partition = stored.into_inner().partition;
+            output::note(
+                format,
+                &format!("the schedule is stored in partition {partition}"),
+            );
+            if status.code() != Code::PermissionDenied {
+                output::warn(&format!(
+                    "cannot show the schedule: {:#}",
+                    grpc::to_error(status)
+                ));
+            }
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Returns the record key for an upsert. Another one than the schedule has could create it again in another partition.
+async fn record_key(
+    client: &mut Client,
+    key: &KeyChoice,
+    given: Option<Bytes>,
+) -> anyhow::Result<Option<Bytes>> {
+    let found = match client.get_schedule(request!(GetScheduleRequest, key)).await {
+        Err(status) if status.code() == Code::PermissionDenied => return Ok(given),
+        found => found.map_err(grpc::to_error)?.into_inner().schedules,
+    };
+    let Some(stored) = found.into_iter().find_map(|schedule| schedule.message?.key) else {
+        return Ok(given);
+    };
+    ensure!(
+        given.is_none_or(|given| given == stored),
+        "the schedule has the record key '{}'; leave out --key, or cancel the schedule first",
+        text(&stored)
+    );
+    Ok(Some(stored))
+}
+
+pub(super) async fn change(
+    mut client: Client,
+    format: Format,
+    key: KeyChoice,
+    change: Change,
+) -> anyhow::Result<ExitCode> {
+    let before = match change {
+        Change::Pause => (client
+            .pause_schedule(request!(PauseScheduleRequest, key))
+            .await)
+            .map(|answer| answer.into_inner().schedules),
+        Change::Resume => (client
+            .resume_schedule(request!(ResumeScheduleRequest, key))
+            .await)
+            .map(|answer| answer.into_inner().schedules),
+        Change::Trigger => (client
+            .trigger_schedule(request!(TriggerScheduleRequest, key))
+            .await)
+            .map(|answer| answer.into_inner().schedules),
+        Change::Cancel { dry_run: false } => (client
+            .cancel_schedule(request!(CancelScheduleRequest, key))
+            .await)
+            .map(|answer| answer.into_inner().schedules),
+        Change::Cancel { dry_run: true } => Ok(find(&mut client, &key, 1).await?),
+    };
+    let before = check_found(before.map_err(grpc::to_error)?, &key)?;
+    match change {
+        Change::Pause | Change::Resume => {
+            let after = client.get_schedule(request!(GetScheduleRequest, key)).await;
+            let after = after
+                .map_err(grpc::to_error)
+                .context("the schedule is changed, but cannot be shown")?;
+            print(format, &after.into_inner().schedules, |row| row)?;
+        }
+        Change::Trigger => {
+            print(format, &before, |row| row)?;
+            output::note(format, "a copy is due now; the times of the schedule stay");
+        }
+        Change::Cancel { dry_run: false } => print(format, &before, Row::cancelled)?,
+        Change::Cancel { dry_run: true } => {
+            print(format, &before, |row| row)?;
+            output::note(format, "nothing was cancelled: this was a dry run");
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+pub(super) async fn get(
+    mut client: Client,
+    format: Format,
+    key: KeyChoice,
+) -> anyhow::Result<ExitCode> {
+    let found = find(&mut client, &key, 1).await?;
+    for schedule in &found {
+        let times = schedule.recurrence.clone().unwrap_or_default();
+        let time = |at: prost_types::Timestamp| output::local_time(millis(Some(&at)));
+        let details = Details {
+            row: Row::new(format, schedule, found.len() > 1),
+            start: times.start_time.map(time),
+            until: times.until_time.map(time),
+            count: Some(times.count).filter(|count| *count > 0),
+            jitter: times.jitter.map(|span| spoken(duration_ms(&span))),
+            missed: Some(times.missed).filter(|missed| !missed.is_empty()),
+            problem: schedule.problem.clone(),
+            record: Full::new(format, schedule.message.clone().unwrap_or_default()),
+        };
+        output::fields(format, &details)?;
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+pub(super) async fn next(
+    mut client: Client,
+    format: Format,
+    args: Next,
+) -> anyhow::Result<ExitCode> {
+    let schedule_key = args.schedule_key.unwrap_or_default();
+    let times = if let Some(topic) = args.topic {
+        let key = KeyChoice {
+            topic,
+            partition: Vec::new(),
+            schedule_key,
+        };
+        let schedule = find(&mut client, &key, args.limit).await?.swap_remove(0);
+        ensure!(schedule.problem.is_empty(), "{}", schedule.problem);
+        if schedule.paused {
+            output::warn("the schedule is paused; these are its times after a resume");
+        }
+        schedule.next_times
+    } else {
+        let request = pb::PreviewScheduleRequest {
+            recurrence: args.times.into_message(args.start),
+            schedule_key: schedule_key.into(),
+            create_time: args.from.map(|at| timestamp(at.ms())),
+            limit: args.limit,
+        };
+        let preview = client.preview_schedule(request).await;
+        preview.map_err(grpc::to_error)?.into_inner().next_times
+    };
+    let rows = times.iter().map(|at| millis(Some(at))).map(|ms| Time {
+        due: output::local_time(ms),
+        due_ms: (!format.is_for_people()).then_some(ms),
+        due_in: relative(ms),
+    });
+    output::rows(format, &rows.collect::<Vec<_>>())?;
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Lists held records by their schedule keys. With `only_twice`, keys that are in one partition are left out.
+pub(super) async fn list(
+    mut client: Client,
+    format: Format,
+    filter: pb::ScheduleFilter,
+    (limit, only_twice): (usize, bool),
+) -> anyhow::Result<ExitCode> {
+    // The entries of one key are together, and may continue on the next page.
+    let (mut rows, mut unfinished) = (Vec::new(), Vec::<pb::Schedule>::new());
+    let mut request = pb::ListSchedulesRequest {
+        filter: Some(filter),
+        page_size: 1_000,
+        page_token: String::new(),
+    };
+    while rows.len() <= limit {
+        let page = client.list_schedules(request.clone()).await;
+        let page = page.map_err(grpc::to_error)?.into_inner();
+        unfinished.extend(page.schedules);
+        let mut keys: Vec<_> = unfinished
+            .chunk_by(|a, b| a.schedule_key == b.schedule_key)
+            .collect();
+        let is_last = page.next_page_token.is_empty();
+        let rest = if is_last { None } else { keys.pop() };
+        for of_key in keys
+            .into_iter()
+            .filter(|of_key| of_key.len() > 1 || !only_twice)
+        {
+            rows.extend(
+                of_key
+                    .iter()
+                    .map(|one| Row::new(format, one, of_key.len() > 1)),
+            );
+        }
+        if is_last {
+            break;
+        }
+        (unfinished, request.page_token) =
+            (rest.unwrap_or_default().to_vec(), page.next_page_token);
+    }
+    output::rows(format, rows.get(..limit).unwrap_or(&rows))?;
+    if rows.len() > limit {
+        output::warn("there are more records: show them with a larger -n");
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Returns the held records of a key, at least one, each with `limit` next times.
+async fn find(
+    client: &mut Client,
+    key: &KeyChoice,
+    limit: i32,
+) -> anyhow::Result<Vec<pb::Schedule>> {
+    let request = pb::GetScheduleRequest {
+        limit,
+        ..request!(GetScheduleRequest, key)
+    };
+    let found = client.get_schedule(request).await.map_err(grpc::to_error)?;
+    check_found(found.into_inner().schedules, key)
+}
+
+fn check_found(found: Vec<pb::Schedule>, key: &KeyChoice) -> anyhow::Result<Vec<pb::Schedule>> {
+    let KeyChoice {
+        topic,
+        schedule_key,
+        ..
+    } = key;
+    ensure!(
+        !found.is_empty(),
+        "{topic} holds no record with the schedule key '{schedule_key}'; chronosctl schedule list -t {topic} --recurring shows its schedules"
+    );
+    Ok(found)
+}
+
+/// Prints the held records of one key.
+fn print(format: Format, found: &[pb::Schedule], shown: fn(Row) -> Row) -> anyhow::Result<()> {
+    let rows = found
+        .iter()
+        .map(|one| shown(Row::new(format, one, found.len() > 1)));
+    output::rows(format, &rows.collect::<Vec<_>>())
+}

@@ -1,0 +1,111 @@
+//! Pauses, resumes, triggers and cancels the held record of a schedule key. Each change is one unit in the log.
+
+use bytes::Bytes;
+use kafka_compat::record_headers::{OCCURRENCE_AT, OCCURRENCE_OF};
+use storage::{
+    frame::{CancelAction, FrameError},
+    record::{Record, RecordError, RecordRef},
+    units::{DueTime, TimestampMs},
+};
+
+use crate::{
+    OffsetAndEpoch, Partition,
+    firing::fire::is_dropped,
+    held::{HeldError, change_request::Change, own_unit::OwnUnit, read::HeldRecord},
+};
+
+/// A change of the held record of a schedule key. Only [`Self::Cancel`] applies to one-time records, too.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KeyChange {
+    /// Stops the deliveries.
+    Pause,
+    /// Continues the deliveries with the next occurrence.
+    Resume,
+    /// Delivers a one-time copy now.
+    Trigger,
+    /// Drops the record.
+    Cancel,
+    /// Plans the held occurrence again with the zone data of this node.
+    Replan,
+}
+
+impl Partition {
+    /// Waits until the end of the log is committed, and the replicas have confirmed that this node leads. A change that found nothing to do
+    /// depends on both.
+    pub async fn confirm_changes(&self) -> Result<(), HeldError> {
+        let end = self.in_epoch(OffsetAndEpoch::end_of(&self.log).offset);
+        let confirmation = self.request_confirmation();
+        self.committed(end).await.map_err(HeldError::Append)?;
+        let confirmed = self.confirmed(confirmation).await;
+        confirmed.map_err(HeldError::Append)
+    }
+
+    /// Changes the held record of a schedule key. Returns the record as it was before; `None` if there is none. The caller tells the fire
+    /// loop, and waits for [`Self::confirm_changes`]. Blocks on the disk.
+    pub fn change_by_key(
+        &self,
+        key: &Bytes,
+        change: KeyChange,
+        now: TimestampMs,
+    ) -> Result<Option<HeldRecord>, HeldError> {
+        let (mut state, found) = self.held.lock_key(key)?;
+        let Some((timer, record)) = found else {
+            return Ok(None);
+        };
+        let damaged = |_: RecordError| {
+            let index = timer.place.index as usize;
+            HeldError::Frame(timer.place.hold, FrameError::Entry(index))
+        };
+        let mut unit = OwnUnit::default();
+        if change == KeyChange::Cancel {
+            unit.cancel(&timer, CancelAction::Cancelled);
+        } else {
+            let recurring = record.recurring(&self.config().zones);
+            let recurring = recurring.map_err(|why| HeldError::Rule(why.to_string()))?;
+            let (schedule, held) = recurring.ok_or(HeldError::NotRecurring)?;
+            let next = match change {
+                KeyChange::Pause => schedule.pause(held, now.0),
+                KeyChange::Resume => schedule.resume(held, now.0),
+                KeyChange::Replan => schedule.replan(held, now.0),
+                KeyChange::Trigger | KeyChange::Cancel => held,
+            };
+            if change == KeyChange::Trigger {
+                let copy = encoded(&one_time_copy(&record.record, key, now));
+                unit.hold(copy, None, (DueTime(now.0), record.created));
+            } else if next == held {
+                return Ok(Some(record));
+            } else {
+                let bytes = encoded(&record.record);
+                let stored = RecordRef::read(&bytes).map_err(damaged)?;
+                unit.hold_occurrence(&stored, key, next).map_err(damaged)?;
+                unit.cancel(&timer, CancelAction::Replaced);
+            }
+        }
+        let appended = self.append_unit(&mut state, unit, None, now);
+        appended.map_err(HeldError::Append)?;
+        if change != KeyChange::Trigger {
+            state.change(&[timer], Change::Cancel);
+        }
+        if change == KeyChange::Cancel {
+            self.metrics.cancelled(1);
+        }
+        Ok(Some(record))
+    }
+}
+
+/// Returns the record of a schedule with the headers of an occurrence, and without those that would repeat it.
+fn one_time_copy(record: &Record, key: &Bytes, now: TimestampMs) -> Record {
+    let mut copy = record.clone();
+    copy.headers.retain(|(name, _)| !is_dropped(name, true));
+    copy.headers.extend([
+        (OCCURRENCE_OF.into(), Some(key.clone())),
+        (OCCURRENCE_AT.into(), Some(now.0.to_string().into())),
+    ]);
+    copy
+}
+
+fn encoded(record: &Record) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(record.encoded_len());
+    record.encode(&mut bytes);
+    bytes
+}

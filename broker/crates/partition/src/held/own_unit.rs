@@ -1,0 +1,104 @@
+//! Builds a unit in which the broker itself holds and drops records: `[HOLD][CANCEL][FIRE]`.
+//!
+//! A crash or a change of the leader keeps or loses a unit as a whole. So the log never has a delivered occurrence without the next one, nor a
+//! paused schedule beside its old record.
+
+use bytes::Bytes;
+use kafka_compat::record_headers::{MESSAGE_ID, with_state};
+use scheduler::{TimerEntry, TimerKey};
+use storage::{
+    batch::BatchHeader,
+    frame::{CancelAction, CancelEntry, CancelFrame, EXPIRED, Hold, Holds},
+    log::{Frame, Unit},
+    record::{RecordError, RecordRef},
+    units::{DueTime, TimestampMs},
+};
+
+use super::accept::{NewHolds, opened_by_hold};
+
+/// The records that a unit holds and drops.
+#[derive(Debug, Default)]
+pub(crate) struct OwnUnit {
+    /// The records to hold, encoded. They get their offset deltas at the end.
+    holds: Vec<(Hold, Vec<u8>)>,
+    hold_bytes: usize,
+    dropped: Vec<CancelEntry>,
+    has_expired: bool,
+}
+
+impl OwnUnit {
+    /// Holds the record of a schedule again, as another occurrence. The message id counts only for the upsert.
+    pub(crate) fn hold_occurrence(
+        &mut self,
+        record: &RecordRef<'_>,
+        key: &[u8],
+        next: recurrence::Held,
+    ) -> Result<(), RecordError> {
+        let encoded = with_state(record, next.state, |name| name != MESSAGE_ID.as_bytes())?;
+        let created = TimestampMs(record.timestamp_delta);
+        self.hold(encoded, Some(key), (DueTime(next.due), created));
+        Ok(())
+    }
+
+    /// Holds an encoded record. With a key, it is an occurrence of that schedule.
+    pub(crate) fn hold(
+        &mut self,
+        encoded: Vec<u8>,
+        key: Option<&[u8]>,
+        (due, created): (DueTime, TimestampMs),
+    ) {
+        let hold = Hold {
+            offset_delta: 0,
+            due,
+            created,
+            schedule_key: key.map(Bytes::copy_from_slice),
+            repeats: key.is_some(),
+        };
+        self.hold_bytes += encoded.len();
+        self.holds.push((hold, encoded));
+    }
+
+    /// Drops a held record.
+    pub(crate) fn cancel(&mut self, timer: &TimerEntry, action: CancelAction) {
+        let TimerKey { due, id } = timer.key;
+        let due = Some(due);
+        self.dropped.push(CancelEntry { id, due, action });
+    }
+
+    /// Drops a held record that has missed its deadline.
+    pub(crate) fn expire(&mut self, timer: &TimerEntry) {
+        self.has_expired = true;
+        self.cancel(timer, CancelAction::Cancelled);
+    }
+
+    /// Returns the size of the records to hold.
+    pub(crate) fn hold_bytes(&self) -> usize {
+        self.hold_bytes
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.holds.is_empty() && self.dropped.is_empty()
+    }
+
+    /// Returns the unit, and the records that it holds. The records of `fire` have the first offsets.
+    pub(crate) fn build(
+        self,
+        fire: Option<Frame>,
+        now: TimestampMs,
+    ) -> Result<(Unit, NewHolds), RecordError> {
+        let mut offsets = fire.as_ref().map_or(0, |fire| fire.header.records_count);
+        let mut holds = Holds::with_room_for(self.hold_bytes);
+        for (mut hold, encoded) in self.holds {
+            hold.offset_delta = offsets;
+            holds.push(hold, &RecordRef::read(&encoded)?, None);
+            offsets += 1;
+        }
+        let cancel = CancelFrame {
+            request_id: Bytes::from_static(if self.has_expired { EXPIRED } else { b"" }),
+            entries: self.dropped,
+        };
+        let header = BatchHeader::plain(offsets.max(1), now.0);
+        let frames = opened_by_hold(&header, &holds, (cancel, fire), None, now);
+        Ok((Unit { frames }, NewHolds::of(&holds)))
+    }
+}

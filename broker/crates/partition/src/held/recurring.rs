@@ -1,0 +1,105 @@
+//! Reads the schedules of held records, and lets upserts take over from them.
+
+use std::collections::HashMap;
+
+use bytes::Bytes;
+use kafka_compat::record_headers::{ChronosHeaders, HeaderRefused, REPEAT_STATE, SCHEDULE_KEY};
+use recurrence::{Held, Schedule, Zones};
+use scheduler::TimerEntry;
+use storage::{log::AppendError, units::TimestampMs};
+
+use super::{
+    HeldError, HeldRecords, HeldState,
+    accept::Accepted,
+    read::{HeldRecord, Loader},
+    state::refused,
+};
+
+/// The clock may have been set back. Records that were fired further ahead than this do not delay new schedules.
+const FIRED_AHEAD_MS_MAX: i64 = 60_000;
+/// The number of schedule keys that are read from the index at once.
+const KEYS_PER_READ: usize = 10_000;
+
+impl HeldRecord {
+    /// Returns the schedule key of the record.
+    pub fn schedule_key(&self) -> Option<&Bytes> {
+        self.record.last_header(SCHEDULE_KEY)?.as_ref()
+    }
+
+    /// Returns whether the record is an occurrence of a schedule.
+    pub fn repeats(&self) -> bool {
+        self.record.last_header(REPEAT_STATE).is_some()
+    }
+
+    /// Returns the schedule of which the record is the held occurrence; `None` for a one-time record.
+    pub fn recurring(&self, zones: &Zones) -> Result<Option<(Schedule, Held)>, HeaderRefused> {
+        ChronosHeaders::of(&self.record.headers).recurring(zones, self.due.0)
+    }
+}
+
+impl HeldRecords {
+    /// Gives the schedules of a batch the occurrences, counts and pauses of the records that they replace. Blocks on the disk.
+    pub(crate) fn take_over(
+        &self,
+        state: &HeldState,
+        accepted: &mut Accepted,
+        replaced: &[TimerEntry],
+        (zones, now): (&Zones, TimestampMs),
+    ) -> Result<(), AppendError> {
+        let mut replaced = replaced.to_vec();
+        // Each HOLD is read once.
+        replaced.sort_unstable_by_key(|entry| (entry.place.hold, entry.place.index));
+        let (mut loader, mut previous) = (Loader::new(self), HashMap::new());
+        for entry in &replaced {
+            let record = match loader.read(entry) {
+                Err(error) if error.is_damage() => None,
+                record => record.map_err(refused)?,
+            };
+            // An upsert repairs a schedule that cannot be read any more.
+            previous.extend(record.and_then(|record| {
+                let key = Bytes::copy_from_slice(record.schedule_key()?);
+                Some((key, record.recurring(zones).ok()??))
+            }));
+        }
+        let fired_to = state.fired_to.0.min(now.0 + FIRED_AHEAD_MS_MAX);
+        let planned = accepted.plan_upserts(|upsert| {
+            let previous = previous.get(&upsert.key).filter(|_| !upsert.begins_anew);
+            let previous = previous.map(|(schedule, held)| (schedule, *held));
+            let schedule = &upsert.schedule;
+            schedule.upsert(upsert.first, previous, (now.0, fired_to))
+        });
+        planned.map_err(refused)
+    }
+
+    /// Calls `each` with the held occurrence of each schedule, until it returns false. Blocks on the disk.
+    pub fn for_each_schedule(
+        &self,
+        each: &mut dyn FnMut(HeldRecord) -> Result<bool, HeldError>,
+    ) -> Result<(), HeldError> {
+        let (mut loader, mut from) = (Loader::new(self), Vec::new());
+        loop {
+            let keys = self.keys_from(&from, KEYS_PER_READ)?;
+            for (key, _) in keys.iter().filter(|(_, keyed)| keyed.repeats) {
+                if let Some(record) = loader.load_by_key(key)?
+                    && !each(record)?
+                {
+                    return Ok(());
+                }
+            }
+            let Some((last, _)) = keys.last() else {
+                return Ok(());
+            };
+            from = [last, &[0][..]].concat();
+        }
+    }
+
+    /// Returns whether the partition has a recurring schedule. Blocks on the disk.
+    pub fn has_schedules(&self) -> Result<bool, HeldError> {
+        let mut found = false;
+        self.for_each_schedule(&mut |_| {
+            found = true;
+            Ok(false)
+        })?;
+        Ok(found)
+    }
+}

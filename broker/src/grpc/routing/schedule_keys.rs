@@ -1,0 +1,113 @@
+//! Schedule keys in the partitions of several leaders.
+
+use proto::admin::v1 as pb;
+use tonic::{Status, codegen::http};
+
+use super::{Cluster, call::Call, divided::Divided, leader_of, schedule::encoded_filter};
+use crate::grpc::{
+    data::Body,
+    pages,
+    schedule::{KeyPosition, partition_of},
+};
+
+impl Cluster {
+    /// Lets the leader of the record key's partition respond.
+    pub(super) async fn upsert_schedule(&self, call: &Call) -> http::Response<Body> {
+        let request = call.decode::<pb::UpsertScheduleRequest>();
+        self.relay(call, |image| {
+            let request = request.as_ref()?;
+            let count = image.topics.get(&request.topic)?.partitions.len();
+            leader_of(image, &request.topic, partition_of(request, count))
+        })
+        .await
+    }
+}
+
+/// Divides requests that search the partitions of a topic for one key.
+macro_rules! searches_key {
+    ($($request:ident => $response:ident),*) => {$(
+        impl Divided for pb::$request {
+            type Response = pb::$response;
+
+            fn topic(&self) -> &str {
+                &self.topic
+            }
+
+            fn partitions(&self) -> &[i32] {
+                &self.partitions
+            }
+
+            fn set_partitions(&mut self, partitions: Vec<i32>) {
+                self.partitions = partitions;
+            }
+
+            fn merge(&self, parts: Vec<(Self, Self::Response)>, _: i32) -> Result<Self::Response, Status> {
+                let mut schedules: Vec<_> = parts.into_iter().flat_map(|(_, part)| part.schedules).collect();
+                schedules.sort_by_key(KeyPosition::of);
+                Ok(pb::$response { schedules })
+            }
+        }
+    )*};
+}
+
+searches_key!(
+    GetScheduleRequest => GetScheduleResponse,
+    PauseScheduleRequest => PauseScheduleResponse,
+    ResumeScheduleRequest => ResumeScheduleResponse,
+    TriggerScheduleRequest => TriggerScheduleResponse,
+    CancelScheduleRequest => CancelScheduleResponse
+);
+
+impl Divided for pb::ListSchedulesRequest {
+    type Response = pb::ListSchedulesResponse;
+
+    fn topic(&self) -> &str {
+        self.filter.as_ref().map_or("", |filter| &filter.topic)
+    }
+
+    fn partitions(&self) -> &[i32] {
+        self.filter
+            .as_ref()
+            .map_or(&[], |filter| &filter.partitions)
+    }
+
+    fn set_partitions(&mut self, partitions: Vec<i32>) {
+        if let Some(filter) = &mut self.filter {
+            filter.partitions = partitions;
+        }
+    }
+
+    fn part(&self, partitions: &[i32], _others: &[i32]) -> Result<Self, Status> {
+        let mut part = self.clone();
+        part.set_partitions(partitions.to_vec());
+        if !self.page_token.is_empty() {
+            let first: KeyPosition =
+                pages::first(&self.page_token, &encoded_filter(self.filter.as_ref()))?;
+            part.page_token = pages::token(&first, &encoded_filter(part.filter.as_ref()));
+        }
+        Ok(part)
+    }
+
+    fn merge(
+        &self,
+        parts: Vec<(Self, Self::Response)>,
+        _unavailable: i32,
+    ) -> Result<Self::Response, Status> {
+        let parts = parts.into_iter().map(|(request, part)| {
+            let next = (!part.next_page_token.is_empty()).then(|| {
+                pages::first(
+                    &part.next_page_token,
+                    &encoded_filter(request.filter.as_ref()),
+                )
+            });
+            Ok((part.schedules, next.transpose()?))
+        });
+        let parts: Vec<_> = parts.collect::<Result<_, Status>>()?;
+        let (schedules, next) = pages::merge(parts, pages::size(self.page_size)?, KeyPosition::of);
+        let token = |at| pages::token(&at, &encoded_filter(self.filter.as_ref()));
+        Ok(pb::ListSchedulesResponse {
+            schedules,
+            next_page_token: next.map_or_else(String::new, token),
+        })
+    }
+}

@@ -1,0 +1,191 @@
+//! Upserts, finds and changes held records by their schedule keys.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::future::join_all;
+use kafka_compat::{
+    partitioner::partition_for_key,
+    record_headers::{ChronosHeaders, ID_LEN_MAX},
+};
+use partition::{KeyChange, Partition, held::read::Loader};
+use proto::admin::v1 as pb;
+use storage::{
+    batch::{BatchHeader, build_batch},
+    record::Record,
+};
+use tonic::Status;
+
+use super::{
+    blocking,
+    filter::Filter,
+    recurrence::{headers, times_limit, to_message},
+};
+use crate::{
+    Broker,
+    api::{self, error_code::Kafka},
+    grpc::{
+        errors::{held_status, invalid, not_leader, topic_not_found},
+        kafka, lookup,
+    },
+};
+
+/// Returns the partition of an upsert, of `count` partitions.
+pub(in crate::grpc) fn partition_of(request: &pb::UpsertScheduleRequest, count: usize) -> i32 {
+    let key = request.key.as_ref().unwrap_or(&request.schedule_key);
+    i32::try_from(partition_for_key(key, count)).unwrap_or(0)
+}
+
+/// Produces the record of a schedule.
+pub(super) async fn upsert(
+    broker: &Broker,
+    request: pb::UpsertScheduleRequest,
+) -> Result<pb::UpsertScheduleResponse, Status> {
+    check_key(&request.schedule_key)?;
+    let image = broker.metadata.image();
+    let topic = image.topics.get(&request.topic);
+    let topic =
+        topic.ok_or_else(|| topic_not_found(format!("there is no topic '{}'", request.topic)))?;
+    let partition = partition_of(&request, topic.partitions.len());
+    if !lookup::partition(broker, &topic.name, partition)?
+        .config()
+        .schedule_enable
+    {
+        return Err(invalid(
+            "topic",
+            "has no held records: chronos.schedule.enable is false",
+        ));
+    }
+    let own = request.headers.into_iter().map(|h| (h.key.into(), h.value));
+    let mut record = Record {
+        key: request.key.or(Some(request.schedule_key.clone())),
+        value: request.value,
+        headers: own.collect(),
+        ..Record::default()
+    };
+    if ChronosHeaders::of(&record.headers).repeats() {
+        return Err(invalid(
+            "headers",
+            "must not have chronos-repeat headers; set recurrence",
+        ));
+    }
+    record
+        .headers
+        .extend(headers(request.schedule_key, request.recurrence)?);
+    let mut body = Vec::new();
+    record.encode(&mut body);
+    let batch = build_batch(BatchHeader::plain(1, broker.now().0), &body);
+    let answer = api::produce::one_batch(broker, topic, partition, batch).await;
+    // The call is repeated on the next leader. A second upsert changes nothing.
+    if answer.error_code == Kafka::NotLeaderOrFollower.code() {
+        return Err(not_leader(
+            "the leader of the partition has changed; try again",
+        ));
+    }
+    kafka::check(answer.error_code, answer.error_message.as_ref())?;
+    Ok(pb::UpsertScheduleResponse { partition })
+}
+
+/// Returns the held records of a key.
+pub(super) async fn get(
+    broker: &Broker,
+    request: pb::GetScheduleRequest,
+) -> Result<Vec<pb::Schedule>, Status> {
+    check_key(&request.schedule_key)?;
+    let details = Some((broker.now(), times_limit(request.limit)?));
+    let partitions = lookup::partitions(broker, &request.topic, &request.partitions)?;
+    blocking(move || {
+        let mut found = Vec::new();
+        for partition in partitions {
+            let held = Loader::new(partition.held()).load_by_key(&request.schedule_key)?;
+            found.extend(held.map(|held| to_message(&partition, &held, details)));
+        }
+        Ok(found)
+    })
+    .await
+}
+
+/// Changes the held records of a key. Returns them as they were before.
+pub(super) async fn change(
+    broker: &Broker,
+    (topic, key, partitions): (String, Bytes, Vec<i32>),
+    change: KeyChange,
+) -> Result<Vec<pb::Schedule>, Status> {
+    check_key(&key)?;
+    let mut partitions = lookup::partitions(broker, &topic, &partitions)?;
+    let (fire, now, searched) = (broker.fire.clone(), broker.now(), partitions.clone());
+    let found = blocking(move || {
+        let mut found = Vec::new();
+        for partition in searched {
+            if let Some(held) = partition.change_by_key(&key, change, now)? {
+                fire.watch(&partition);
+                found.push(to_message(&partition, &held, None));
+            }
+        }
+        Ok(found)
+    });
+    let found = found.await?;
+    if change == KeyChange::Trigger {
+        // A client repeats a call that fails. Other partitions must not cause a second copy.
+        let held = || {
+            found
+                .iter()
+                .filter_map(|schedule| schedule.message.as_ref())
+        };
+        partitions.retain(|partition| held().any(|held| held.partition == partition.key.index));
+    }
+    confirm(&partitions).await?;
+    Ok(found)
+}
+
+/// Cancels the recurring schedules that match a filter. They are cancelled by their keys, since their ids change with each delivery.
+pub(super) async fn cancel_matching(
+    broker: &Broker,
+    filter: Arc<Filter>,
+    dry_run: bool,
+) -> Result<pb::BatchCancelScheduledMessagesResponse, Status> {
+    let (now, of) = (broker.now(), Arc::clone(&filter));
+    let counts = blocking(move || {
+        let mut counts = pb::BatchCancelScheduledMessagesResponse::default();
+        for partition in &of.partitions {
+            partition.held().for_each_schedule(&mut |held| {
+                if let Some(key) = held.schedule_key().filter(|_| of.fits(&held)) {
+                    counts.matched += 1;
+                    if !dry_run
+                        && partition
+                            .change_by_key(key, KeyChange::Cancel, now)?
+                            .is_some()
+                    {
+                        counts.cancelled += 1;
+                    }
+                }
+                Ok(true)
+            })?;
+        }
+        Ok(counts)
+    });
+    let counts = counts.await?;
+    confirm(&filter.partitions).await?;
+    Ok(counts)
+}
+
+async fn confirm(partitions: &[Arc<Partition>]) -> Result<(), Status> {
+    let confirmed = join_all(
+        partitions
+            .iter()
+            .map(|partition| partition.confirm_changes()),
+    )
+    .await;
+    let confirmed: Result<(), _> = confirmed.into_iter().collect();
+    confirmed.map_err(|error| held_status(&error))
+}
+
+fn check_key(key: &[u8]) -> Result<(), Status> {
+    if (1..=ID_LEN_MAX).contains(&key.len()) {
+        return Ok(());
+    }
+    Err(invalid(
+        "schedule_key",
+        format!("must have 1 to {ID_LEN_MAX} bytes"),
+    ))
+}

@@ -1,0 +1,175 @@
+//! Counts held records: once by delivery time, or at intervals.
+
+use std::{sync::Arc, time::Duration};
+
+use futures::Stream;
+use proto::admin::v1 as pb;
+use scheduler::TimerKey;
+use storage::units::{DueTime, TimestampMs};
+use tokio_util::sync::CancellationToken;
+use tonic::Status;
+
+use super::blocking;
+use crate::{
+    Broker,
+    grpc::{
+        conversions::{timestamp, to_i64},
+        errors::invalid,
+        lookup,
+    },
+};
+
+const BUCKETS_MAX: i32 = 1_000;
+const WATCH_LEAST: Duration = Duration::from_millis(100);
+/// The ends of the default buckets: 1 s, 10 s, 1 min, 10 min, 1 h, 6 h, 1 d, 7 d, 30 d, 365 d.
+const GROWING_MS: [i64; 10] = [
+    1_000,
+    10_000,
+    60_000,
+    600_000,
+    3_600_000,
+    21_600_000,
+    86_400_000,
+    604_800_000,
+    2_592_000_000,
+    31_536_000_000,
+];
+
+/// Counts held records by delivery time.
+pub(super) async fn stats(
+    broker: &Broker,
+    request: pb::GetScheduleStatsRequest,
+) -> Result<pb::GetScheduleStatsResponse, Status> {
+    let (partitions, unavailable_partitions) =
+        lookup::partitions_or_all(broker, &request.topic, &request.partitions)?;
+    let edges = edges(&request, broker.now())?;
+    let of = edges.clone();
+    let counts = blocking(move || {
+        let mut sums = vec![0u64; of.len() + 1];
+        for partition in partitions {
+            for (sum, count) in sums.iter_mut().zip(partition.held().histogram(&of)?) {
+                *sum += count;
+            }
+        }
+        Ok(sums)
+    })
+    .await?;
+    let lateness = |share| {
+        let late = broker.metrics.lateness(share)?;
+        prost_types::Duration::try_from(late).ok()
+    };
+    let starts = std::iter::once(None).chain(edges.iter().copied().map(Some));
+    let ends = edges.iter().copied().map(Some).chain([None]);
+    let buckets = starts
+        .zip(ends)
+        .zip(&counts)
+        .map(|((start, end), count)| pb::ScheduleBucket {
+            start_time: start.map(|at| timestamp(at.0)),
+            end_time: end.map(|at| timestamp(at.0)),
+            count: to_i64(*count),
+        });
+    Ok(pb::GetScheduleStatsResponse {
+        pending: to_i64(counts.iter().sum()),
+        overdue: to_i64(counts.first().copied().unwrap_or(0)),
+        buckets: buckets.collect(),
+        unavailable_partitions,
+        lateness_p50: lateness(0.5),
+        lateness_p99: lateness(0.99),
+        lateness_p999: lateness(0.999),
+    })
+}
+
+/// Returns a request that names each partition once. It stays in memory as long as its stream runs.
+pub(in crate::grpc) fn compacted(
+    mut request: pb::WatchScheduleRequest,
+) -> pb::WatchScheduleRequest {
+    let partitions = &mut request.partitions;
+    partitions.sort_unstable();
+    partitions.dedup();
+    partitions.shrink_to_fit();
+    request
+}
+
+/// Returns the time between two responses of `WatchSchedule`.
+pub(in crate::grpc) fn watch_interval(
+    asked: Option<prost_types::Duration>,
+) -> Result<Duration, Status> {
+    match asked {
+        None => Ok(Duration::from_secs(1)),
+        Some(span) => Duration::try_from(span)
+            .map(|span| span.max(WATCH_LEAST))
+            .map_err(|_| invalid("interval", "must not be negative")),
+    }
+}
+
+/// Counts at once and then at intervals, until `stopped` is cancelled.
+pub(in crate::grpc) fn watch<F: Future>(
+    stopped: CancellationToken,
+    interval: Duration,
+    count: impl Fn() -> F,
+) -> impl Stream<Item = F::Output> {
+    let begun = (stopped, count, true);
+    futures::stream::unfold(begun, move |(stopped, count, first)| async move {
+        if !first {
+            tokio::select! {
+                () = stopped.cancelled() => return None,
+                () = tokio::time::sleep(interval) => {}
+            }
+        }
+        Some((count().await, (stopped, count, false)))
+    })
+}
+
+/// Counts held records for a response of `WatchSchedule`.
+pub(super) async fn counts_now(
+    broker: Arc<Broker>,
+    request: pb::WatchScheduleRequest,
+) -> Result<pb::WatchScheduleResponse, Status> {
+    let (partitions, unavailable_partitions) =
+        lookup::partitions_or_all(&broker, &request.topic, &request.partitions)?;
+    let now = broker.now();
+    blocking(move || {
+        let (mut pending, mut next) = (0, None::<DueTime>);
+        for partition in partitions {
+            pending += partition.held().size().records;
+            let found = partition
+                .held()
+                .list(TimerKey::FIRST, DueTime(i64::MAX), 1)?;
+            let due = found.first().map(|entry| entry.key.due);
+            next = [next, due].into_iter().flatten().min();
+        }
+        Ok(pb::WatchScheduleResponse {
+            time: Some(timestamp(now.0)),
+            pending: i64::try_from(pending).unwrap_or(i64::MAX),
+            next_deliver_time: next.map(|due| timestamp(due.0)),
+            unavailable_partitions,
+        })
+    })
+    .await
+}
+
+/// Returns the limits between the buckets of a histogram. The first one is the current time.
+fn edges(request: &pb::GetScheduleStatsRequest, now: TimestampMs) -> Result<Vec<DueTime>, Status> {
+    let first = DueTime(now.0.saturating_add(1));
+    let Some(width) = request.bucket_width else {
+        let grown = GROWING_MS
+            .iter()
+            .map(|ms| DueTime(now.0.saturating_add(*ms)));
+        return Ok(std::iter::once(first).chain(grown).collect());
+    };
+    let width = Duration::try_from(width)
+        .ok()
+        .and_then(|w| i64::try_from(w.as_millis()).ok());
+    let width = width.filter(|ms| *ms > 0);
+    let width = width.ok_or_else(|| invalid("bucket_width", "must be at least a millisecond"))?;
+    let count = match request.buckets {
+        0 => 24,
+        1..=BUCKETS_MAX => request.buckets,
+        _ => {
+            return Err(invalid("buckets", format!("must be 1 to {BUCKETS_MAX}")));
+        }
+    };
+    let ends =
+        (1..=i64::from(count)).map(|n| DueTime(now.0.saturating_add(n.saturating_mul(width))));
+    Ok(std::iter::once(first).chain(ends).collect())
+}

@@ -1,0 +1,233 @@
+//! Asks the leaders of a topic's partitions about their held records: whether they have schedules, and how many of their records are due.
+
+use std::{
+    collections::{BTreeSet, HashMap},
+    sync::Arc,
+    time::Duration,
+};
+
+use futures::future::{join_all, try_join_all};
+use metadata::{
+    Image, Topic,
+    peers::{Kind, Payload, json},
+};
+use partition::Slot;
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use settings::topic_config::MAX_DELIVERIES;
+use storage::units::{PartitionKey, TimestampMs, TopicId};
+use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
+
+use crate::Broker;
+
+/// The time between two divisions of the topics' limits.
+const SHARE_INTERVAL: Duration = Duration::from_millis(250);
+const DEMAND_TIMEOUT: Duration = Duration::from_millis(500);
+/// Records count as demand this long before they are due. The other nodes lower their shares in that time.
+const DEMAND_AHEAD_MS: i64 = 1_000;
+/// The most records of a topic that a node counts.
+const DEMAND_MAX: u64 = 20_000;
+/// The weight of a due record, where a node without any has the weight 1.
+const WEIGHT_OF_RECORD: u64 = 100;
+/// How long the search for schedules waits for a leader, or for the next one.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The number of records that are about to be due on a node, for each topic with a limit.
+type Demand = HashMap<TopicId, u64>;
+
+#[derive(Debug, Serialize, Deserialize)]
+enum Call {
+    /// Asks for the [`Demand`].
+    Demand,
+    /// Asks whether one of these partitions of a topic has a recurring schedule.
+    HasSchedules(TopicId, Vec<i32>),
+}
+
+/// Answers a call of another node.
+pub(crate) async fn answer(broker: &Broker, request: &[u8]) -> Result<Payload, String> {
+    match serde_json::from_slice(request).map_err(|error| error.to_string())? {
+        Call::Demand => json(&*broker.demand.lock()),
+        Call::HasSchedules(topic, partitions) => json(&search(broker, topic, partitions).await?),
+    }
+}
+
+async fn ask<T: DeserializeOwned>(
+    broker: &Broker,
+    node: i32,
+    call: &Call,
+    timeout: Duration,
+) -> Result<T, String> {
+    let metadata = &broker.metadata;
+    let answer = metadata
+        .call_broker(node, Kind::Schedules, json(call)?, timeout)
+        .await;
+    let answer = answer.map_err(|error| format!("node {node}: {error}"))?;
+    serde_json::from_slice(&answer).map_err(|error| error.to_string())
+}
+
+/// Returns whether a topic has a recurring schedule. Partitions without a leader are left out.
+pub(crate) async fn has_schedules(broker: &Broker, topic: TopicId) -> Result<bool, String> {
+    let deadline = Instant::now() + SEARCH_TIMEOUT;
+    loop {
+        let image = broker.metadata.image();
+        let Some(found) = image
+            .topic_by_id(topic)
+            .filter(|_| image.has_schedule_level())
+        else {
+            return Ok(false);
+        };
+        let answers = leaders(found).into_iter().map(async |node| {
+            let led = (0..)
+                .zip(&found.partitions)
+                .filter(|(_, p)| p.leader == node);
+            let led = led.map(|(index, _)| index).collect();
+            if node == broker.node_id || !image.has_members() {
+                return search(broker, topic, led).await;
+            }
+            ask(
+                broker,
+                node,
+                &Call::HasSchedules(topic, led),
+                SEARCH_TIMEOUT / 2,
+            )
+            .await
+        });
+        match try_join_all(answers).await {
+            Err(_) if Instant::now() < deadline => sleep(SHARE_INTERVAL).await,
+            answers => return Ok(answers?.contains(&true)),
+        }
+    }
+}
+
+/// Searches partitions that this node leads for a schedule.
+async fn search(broker: &Broker, topic: TopicId, partitions: Vec<i32>) -> Result<bool, String> {
+    let registry = Arc::clone(&broker.registry);
+    let found = tokio::task::spawn_blocking(move || {
+        for index in partitions {
+            match registry.get(PartitionKey { topic, index }) {
+                Some(Slot::Online(partition)) => {
+                    if partition
+                        .held()
+                        .has_schedules()
+                        .map_err(|e| e.to_string())?
+                    {
+                        return Ok(true);
+                    }
+                }
+                Some(Slot::Following(_)) => {
+                    return Err(format!("partition {index} changes its leader"));
+                }
+                // The partition is new, or offline.
+                Some(Slot::Offline { .. }) | None => {}
+            }
+        }
+        Ok(false)
+    });
+    found.await.map_err(|error| error.to_string())?
+}
+
+/// Divides the limit of each topic between the leaders of its partitions, in proportion to their demand. Runs until the node stops.
+pub(crate) async fn share_limits(broker: Arc<Broker>, stopped: CancellationToken) {
+    let mut images = broker.metadata.watch();
+    let share = async {
+        loop {
+            let image = Arc::clone(&images.borrow_and_update());
+            let limited = limited_topics(&image, broker.node_id);
+            let is_idle = limited.is_empty();
+            broker
+                .fire
+                .limits()
+                .set_shares(shares(&broker, limited).await);
+            sleep(SHARE_INTERVAL).await;
+            if is_idle && images.changed().await.is_err() {
+                return;
+            }
+        }
+    };
+    stopped.run_until_cancelled(share).await;
+}
+
+/// Returns the topics with a limit of which a node leads a partition, each with the most records that count as demand.
+fn limited_topics(image: &Image, node: i32) -> Vec<(Arc<Topic>, u64)> {
+    let limited = image.topics.values().filter_map(|topic| {
+        let rate: u64 = topic.configs.get(MAX_DELIVERIES)?.trim().parse().ok()?;
+        let leads = topic.partitions.iter().any(|p| p.leader == node);
+        // While deliveries are paused, the demand is counted for the moment when they continue.
+        leads.then(|| (Arc::clone(topic), rate.clamp(1, DEMAND_MAX)))
+    });
+    limited.collect()
+}
+
+fn leaders(topic: &Topic) -> BTreeSet<i32> {
+    let all = topic.partitions.iter().map(|partition| partition.leader);
+    all.filter(|node| *node >= 0).collect()
+}
+
+async fn shares(
+    broker: &Arc<Broker>,
+    limited: Vec<(Arc<Topic>, u64)>,
+) -> HashMap<TopicId, (u64, u64)> {
+    let (of, topics) = (Arc::clone(broker), limited.clone());
+    let own = tokio::task::spawn_blocking(move || {
+        let demand = topics
+            .iter()
+            .map(|(topic, max)| (topic.id, count_due(&of, topic, *max)));
+        demand.collect::<Demand>()
+    });
+    let own = own.await.unwrap_or_default();
+    broker.demand.lock().clone_from(&own);
+    let nodes: BTreeSet<i32> = limited
+        .iter()
+        .flat_map(|(topic, _)| leaders(topic))
+        .collect();
+    let demands = nodes.into_iter().map(async |node| {
+        if node == broker.node_id {
+            return (node, own.clone());
+        }
+        (
+            node,
+            ask(broker, node, &Call::Demand, DEMAND_TIMEOUT)
+                .await
+                .unwrap_or_default(),
+        )
+    });
+    let demands: HashMap<i32, Demand> = join_all(demands).await.into_iter().collect();
+    let shares = limited.iter().map(|(topic, max)| {
+        // A node that does not answer may deliver all it can. A node without demand keeps a share for new records.
+        let demand = |node: i32| {
+            demands
+                .get(&node)
+                .and_then(|of| of.get(&topic.id))
+                .unwrap_or(max)
+        };
+        let weight = |node: i32| demand(node) * WEIGHT_OF_RECORD + 1;
+        (
+            topic.id,
+            (
+                weight(broker.node_id),
+                leaders(topic).into_iter().map(weight).sum(),
+            ),
+        )
+    });
+    shares.collect()
+}
+
+/// Counts the records of a topic that are about to be due on this node, up to `max`. Blocks on the disk.
+fn count_due(broker: &Broker, topic: &Topic, max: u64) -> u64 {
+    let by = TimestampMs(broker.now().0 + DEMAND_AHEAD_MS);
+    let mut count = 0;
+    for (index, _) in (0..).zip(&topic.partitions) {
+        if count < max
+            && let Some(Slot::Online(partition)) = broker.registry.get(PartitionKey {
+                topic: topic.id,
+                index,
+            })
+        {
+            count += partition
+                .held()
+                .backlog(by, max - count)
+                .map_or(0, |backlog| backlog.due);
+        }
+    }
+    count.min(max)
+}

@@ -1,0 +1,187 @@
+#!/usr/bin/env python3
+"""Recurring schedules and limits of deliveries on three nodes: schedules.py [CASE]..."""
+
+from __future__ import annotations
+
+import json
+import tempfile
+import threading
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+from importlib import resources
+from pathlib import Path
+from typing import Any
+
+from common import create_topic, header, now_ms, producer, read_all, wait_until
+from confluent_kafka import KafkaError, Message
+from nodes import Cluster
+from share_groups import CONNECT_AT_ONCE, run_cases
+from share_worker import WAIT_S
+
+LIMIT = "chronos.schedule.max.deliveries.per.second"
+ZONES = resources.files("tzdata") / "zoneinfo"
+
+
+def rows(cluster: Cluster, *words: object) -> list[dict[str, Any]]:
+    """Runs chronosctl against the first node that runs, and expects success."""
+    done = next(node for node in cluster.nodes if node.running()).ctl(*map(str, words), "-o", "json")
+    assert not done.returncode, f"{words}: {done.stderr}"
+    return [json.loads(line) for line in done.stdout.splitlines()]
+
+
+def refusal(cluster: Cluster, *words: str) -> str:
+    """Runs chronosctl, expects that it fails, and returns its message."""
+    done = cluster.nodes[0].ctl(*words)
+    assert done.returncode == 1, f"{words}: {done.stdout}{done.stderr}"
+    return done.stderr
+
+
+def records(cluster: Cluster, topic: str, partitions: int = 1) -> list[Message]:
+    """Returns the delivered records."""
+    return [message for _, message in sorted(read_all(cluster.bootstrap, topic, range(partitions), WAIT_S).items())]
+
+
+def upserts_and_a_kill_neither_double_nor_lose_an_occurrence(cluster: Cluster, name: str) -> None:
+    """Three clients upsert a schedule until it has ended."""
+    create_topic(cluster.bootstrap, name)
+    clients, ended = [producer(cluster.bootstrap, **CONNECT_AT_ONCE) for _ in range(3)], threading.Event()
+    first = (now_ms() // 1000 + 4) * 1000
+    until = first + 11_000
+    headers = {"chronos-repeat": "* * * * * *", "chronos-schedule-key": "tick", "chronos-deliver-at": str(first), "chronos-repeat-until": str(until)}
+    errors: list[KafkaError | None] = []
+
+    def upsert(client: Any) -> None:
+        while not ended.wait(0.02):
+            client.produce(name, "v", headers=headers, on_delivery=lambda error, _: errors.append(error))
+            client.flush(WAIT_S)
+
+    with ThreadPoolExecutor() as pool:
+        try:
+            threads = [pool.submit(upsert, client) for client in clients]
+            wait_until("four occurrences", lambda: len(records(cluster, name)) >= 4, WAIT_S)
+            cluster.leader(name).kill()
+            wait_until("an upsert after the end is refused", lambda: now_ms() > until + 500 and any(errors), WAIT_S)
+        finally:
+            ended.set()
+    assert [thread.result() for thread in threads] and {error.code() for error in errors if error} == {KafkaError.INVALID_RECORD}
+    wait_until("the last occurrence", lambda: int(header(records(cluster, name)[-1], "chronos-occurrence-at")) == until, WAIT_S)
+    cluster.start_all()
+    assert [int(header(message, "chronos-occurrence-at")) for message in records(cluster, name)] == list(range(first, until + 1, 1000))
+    assert not rows(cluster, "schedule", "list", "-t", name, "--recurring")
+
+
+def any_node_changes_a_schedule_by_its_key(cluster: Cluster, name: str) -> None:
+    """The pause and the count outlast an upsert and the leader."""
+    create_topic(cluster.bootstrap, name, 3)
+    key, rule = ("-t", name, "--schedule-key", "report"), ("--repeat", "0 9 1 1 *", "--zone", "Asia/Tokyo")
+    [stored] = rows(cluster, "schedule", "upsert", *key, *rule, "--value", "old")
+    assert [row["due_ms"] for row in rows(cluster, "schedule", "next", *key)] == [row["due_ms"] for row in rows(cluster, "schedule", "next", *rule)]
+    for node, command, state in zip(cluster.nodes, ("pause", "resume", "pause"), ("paused", "active", "paused"), strict=True):
+        assert [row["state"] for row in node.rows("schedule", command, *key)] == [state]
+    rows(cluster, "produce", name, "--schedule-key", "report", *rule, "--value", "new")
+    leader = cluster.leader(name, stored["partition"])
+    leader.kill()
+    cluster.new_leader(name, stored["partition"], leader)
+    cluster.start_all()
+    cluster.in_sync()
+    assert [(row["state"], row["value"]) for row in rows(cluster, "schedule", "get", *key)] == [("paused", "new")]
+    rows(cluster, "schedule", "trigger", *key)
+    [copy] = wait_until("the copy is delivered", lambda: records(cluster, name, 3), WAIT_S)
+    assert (copy.key(), copy.value(), header(copy, "chronos-occurrence-of"), header(copy, "chronos-repeat")) == (b"report", b"new", "report", None)
+    assert [row["next_ms"] for row in rows(cluster, "schedule", "resume", *key)] == [stored["next_ms"]]
+    assert [row["cancelled"] for row in rows(cluster, "schedule", "cancel", "-t", name, "--all")] == [0]
+    assert [row["state"] for row in rows(cluster, "schedule", "cancel", *key)] == ["cancelled"]
+    assert "holds no record" in refusal(cluster, "schedule", "pause", *key)
+
+
+def a_schedule_stays_in_one_partition(cluster: Cluster, name: str) -> None:
+    """Other partitioners and more partitions are refused. One-time keys that are held twice are found."""
+    create_topic(cluster.bootstrap, name, 3)
+    keys = [f"key-{number:04}" for number in range(2500)]
+    client = producer(cluster.bootstrap, partitioner="murmur2_random", **CONNECT_AT_ONCE)
+    for key in keys:
+        client.produce(name, "v", key=key, headers={"chronos-repeat": "@yearly", "chronos-schedule-key": key})
+    assert not client.flush(WAIT_S)
+    listed = rows(cluster, "schedule", "list", "-t", name, "--recurring", "-n", 9999)
+    assert [row["schedule_key"] for row in listed] == keys
+    other = str((listed[0]["partition"] + 1) % 3)
+    assert "partitioner=murmur2_random" in refusal(cluster, "produce", name, "-p", other, "-s", keys[0], "--repeat", "@yearly", "--value", "v")
+    assert "leave out --key" in refusal(cluster, "schedule", "upsert", "-t", name, "-s", keys[0], "-k", "other", "--repeat", "@yearly", "--value", "v")
+    grow = ("topic", "grow", name, "4")
+    assert "has recurring schedules" in refusal(cluster, *grow)
+
+    def reasons() -> set[str]:
+        return {problem["reason"] for problem in cluster.nodes[0].rows("cluster", "health")[0]["problems"]}
+
+    assert "HELD_TWICE" not in reasons()
+    rows(cluster, "produce", name, "-p", other, "-s", keys[0], "-k", keys[0], "--deliver-after", "1h", "--value", "v")
+    assert "HELD_TWICE" in reasons()
+    assert sorted((row["schedule_key"], row["state"]) for row in rows(cluster, "schedule", "list", "-t", name, "--held-twice")) == [(keys[0], "active"), (keys[0], "one-time")]
+    assert [row["cancelled"] for row in rows(cluster, "schedule", "cancel", "-t", name, "--all", "--recurring")] == [len(keys)]
+    rows(cluster, *grow)
+
+
+def the_leaders_share_the_limit_of_a_topic(cluster: Cluster, name: str) -> None:
+    """A burst waits during a pause. A record that misses its deadline meanwhile is dropped."""
+    create_topic(cluster.bootstrap, name, 3, {LIMIT: "0", "message.timestamp.type": "LogAppendTime"})
+    client, due, rate, count = producer(cluster.bootstrap, **CONNECT_AT_ONCE), now_ms() + 3000, 200, 1200
+    for number in range(count):
+        client.produce(name, str(number), partition=number % 3, headers={"chronos-deliver-after": "1"})
+    assert not client.flush(WAIT_S)
+    [late] = rows(cluster, "produce", name, "-p", 0, "--deliver-after", 500, "--deliver-by", due, "--value", "late")
+    wait_until("the deadline", lambda: now_ms() > due)
+    assert not records(cluster, name, 3) and not any(node.metric("chronos_schedule_overdue_messages") for node in cluster.nodes)
+    rows(cluster, "topic", "alter", name, "-c", f"{LIMIT}={rate}")
+    wait_until("nothing is held", lambda: not rows(cluster, "schedule", "list", "-t", name, "-n", 1), WAIT_S, 0.5)
+    delivered = wait_until("all are committed", lambda: len(found := records(cluster, name, 3)) >= count and found, WAIT_S)
+    assert Counter(message.value().decode() for message in delivered) == Counter(map(str, range(count)))
+    times = [message.timestamp()[1] for message in delivered]
+    # A slow machine can only make this longer. Three nodes with the whole limit each would take a third.
+    assert max(times) - min(times) > 0.8 * 1000 * count / rate
+    assert "was dropped" in refusal(cluster, "schedule", "get", "-t", name, "-p", "0", str(late["offset"]))
+
+
+def new_zone_data_moves_a_held_occurrence(cluster: Cluster, name: str) -> None:
+    """The occurrence is earlier by the new data, so its timer alone would be too late."""
+    create_topic(cluster.bootstrap, name)
+
+    def restart(node: Any, release: str, zone: str) -> None:
+        folder = cluster.scratch / release
+        (folder / "America").mkdir(parents=True, exist_ok=True)
+        (folder / "+VERSION").write_text(release)
+        (folder / "America/Vancouver").write_bytes((ZONES / zone).read_bytes())
+        node.stop()
+        node.settings = [*(setting for setting in node.settings if "zoneinfo" not in setting), f"schedule.zoneinfo.dir={folder}"]
+        node.start()
+        cluster.in_sync()
+
+    key = ("-t", name, "--schedule-key", "k")
+    for node in cluster.nodes:
+        restart(node, "2025b", "Etc/GMT+8")
+    [old] = rows(cluster, "schedule", "upsert", *key, "--repeat", "0 9 * * *", "--zone", "America/Vancouver", "--start", "+2d", "--value", "v")
+    assert old["next_ms"] % 86_400_000 == 17 * 3_600_000
+    restart(cluster.nodes[0], "2026f", "Etc/GMT+7")
+    assert "time zone data" in cluster.nodes[0].ctl("cluster", "health").stdout
+    for node in cluster.nodes[1:]:
+        restart(node, "2026f", "Etc/GMT+7")
+    wait_until("the occurrence is at 16:00", lambda: [row["next_ms"] for row in cluster.nodes[0].rows("schedule", "get", *key)] == [old["next_ms"] - 3_600_000], WAIT_S, 0.3)
+
+
+CASES = [
+    upserts_and_a_kill_neither_double_nor_lose_an_occurrence,
+    any_node_changes_a_schedule_by_its_key,
+    a_schedule_stays_in_one_partition,
+    the_leaders_share_the_limit_of_a_topic,
+    new_zone_data_moves_a_held_occurrence,
+]
+
+
+def main() -> None:
+    """Runs the cases on one cluster."""
+    with tempfile.TemporaryDirectory(prefix="schedules-") as scratch, Cluster(Path(scratch)) as cluster:
+        cluster.formed()
+        run_cases(cluster, CASES)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,190 @@
+//! Parses the headers of a recurring schedule, and writes the held record of its next occurrence.
+
+use recurrence::{Held, Missed, Schedule, State, Zones, offset_within};
+use storage::record::{RecordError, RecordRef, put_header};
+
+use super::{
+    ChronosHeaders, DELIVER_AT, DELIVER_BY, DELIVER_SPREAD, HeaderRefused, REPEAT, REPEAT_COUNT,
+    REPEAT_JITTER, REPEAT_MISSED, REPEAT_STATE, REPEAT_UNTIL, REPEAT_ZONE, SCHEDULE_KEY,
+    values::{number, shown, span, text, time},
+};
+
+/// The longest jitter: 366 days.
+const JITTER_MS_MAX: i64 = 366 * 86_400_000;
+
+/// Names that lack `repeat-`. Other records may have them, but a schedule would ignore its zone or its limits without a word.
+pub(super) const SHORTENED: [&str; 6] = [
+    "chronos-zone",
+    "chronos-timezone",
+    "chronos-tz",
+    "chronos-until",
+    "chronos-count",
+    "chronos-jitter",
+];
+
+/// The values of the `chronos-repeat` headers.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct RepeatHeaders<'a> {
+    rule: Option<&'a [u8]>,
+    zone: Option<&'a [u8]>,
+    until: Option<&'a [u8]>,
+    count: Option<&'a [u8]>,
+    jitter: Option<&'a [u8]>,
+    missed: Option<&'a [u8]>,
+}
+
+impl<'a> RepeatHeaders<'a> {
+    pub(super) fn field(&mut self, name: &[u8]) -> Option<&mut Option<&'a [u8]>> {
+        [
+            (REPEAT, &mut self.rule),
+            (REPEAT_ZONE, &mut self.zone),
+            (REPEAT_UNTIL, &mut self.until),
+            (REPEAT_COUNT, &mut self.count),
+            (REPEAT_JITTER, &mut self.jitter),
+            (REPEAT_MISSED, &mut self.missed),
+        ]
+        .into_iter()
+        .find_map(|(known, field)| (known.as_bytes() == name).then_some(field))
+    }
+}
+
+impl ChronosHeaders<'_> {
+    /// Returns whether the record has one of the `chronos-repeat` headers.
+    pub fn repeats(&self) -> bool {
+        self.repeat != RepeatHeaders::default()
+    }
+
+    /// Returns the rule and the zone as the producer wrote them.
+    pub fn rule_and_zone(&self) -> [Option<&str>; 2] {
+        [self.repeat.rule, self.repeat.zone].map(|value| text(value?))
+    }
+
+    /// Returns the largest jitter of the schedule, in milliseconds.
+    pub fn jitter_ms(&self) -> Result<i64, HeaderRefused> {
+        let jitter = self.repeat.jitter.map(|value| span(REPEAT_JITTER, value));
+        match jitter.transpose()? {
+            Some(ms) if ms > JITTER_MS_MAX => Err(malformed(REPEAT_JITTER, "is above 366 days")),
+            jitter => Ok(jitter.unwrap_or(0)),
+        }
+    }
+
+    /// Returns the schedule of a record that [repeats](Self::repeats).
+    pub fn schedule(&self, zones: &Zones) -> Result<Schedule, HeaderRefused> {
+        let RepeatHeaders {
+            rule,
+            zone,
+            until,
+            count,
+            missed,
+            ..
+        } = self.repeat;
+        let rule = rule.ok_or_else(|| {
+            malformed(
+                REPEAT,
+                &format!("is missing; the other {REPEAT} headers need it"),
+            )
+        })?;
+        if let Some(name) = self.shortened {
+            let why =
+                format!("is not known: did you mean {REPEAT_ZONE}, -until, -count or -jitter?");
+            return Err(malformed(name, &why));
+        }
+        let refused = |why: &str| malformed(REPEAT, &format!("'{}' {why}", shown(rule)));
+        let as_text = |value| text(value).ok_or_else(|| refused("or its zone is not UTF-8"));
+        let parsed = zones.rule(as_text(rule)?, zone.map(as_text).transpose()?);
+        let parsed = parsed.map_err(|why| refused(&why))?;
+        let key = self.schedule_key()?.ok_or_else(|| {
+            let why =
+                format!("needs {SCHEDULE_KEY}, by which the schedule is replaced and cancelled");
+            malformed(REPEAT, &why)
+        })?;
+        for (name, value, instead) in [
+            (DELIVER_SPREAD, self.spread, REPEAT_JITTER),
+            (DELIVER_BY, self.deadline, REPEAT_MISSED),
+        ] {
+            if value.is_some() {
+                let why = format!("is for one-time records; a schedule has {instead}");
+                return Err(malformed(name, &why));
+            }
+        }
+        Ok(Schedule {
+            rule: parsed,
+            start: self.deliver_at.map(|at| time(DELIVER_AT, at)).transpose()?,
+            until: until.map(|at| time(REPEAT_UNTIL, at)).transpose()?,
+            count: count.map(parse_count).transpose()?,
+            delay_ms: offset_within(self.jitter_ms()?, key, 0),
+            missed: missed.map(parse_missed).transpose()?.unwrap_or_default(),
+        })
+    }
+
+    /// Returns the schedule of a held record with this due time; `None` for a one-time record.
+    pub fn recurring(
+        &self,
+        zones: &Zones,
+        due: i64,
+    ) -> Result<Option<(Schedule, Held)>, HeaderRefused> {
+        let Some(state) = self.state else {
+            return Ok(None);
+        };
+        let state = State::parse(state).ok_or_else(|| malformed(REPEAT_STATE, "is not valid"))?;
+        Ok(Some((self.schedule(zones)?, Held { state, due })))
+    }
+}
+
+/// Returns the first occurrence of a new schedule that is planned after `after`.
+pub fn first_occurrence(schedule: &Schedule, after: i64) -> Result<Held, HeaderRefused> {
+    schedule.first(after).ok_or_else(|| match schedule.until {
+        Some(_) => malformed(REPEAT_UNTIL, "is before the first occurrence"),
+        None => malformed(REPEAT, "has no occurrence; do its times exist in its zone?"),
+    })
+}
+
+/// Encodes a record as an occurrence with this state. Headers for which `keeps` returns false are left out.
+pub fn with_state(
+    record: &RecordRef<'_>,
+    state: State,
+    keeps: impl Fn(&[u8]) -> bool,
+) -> Result<Vec<u8>, RecordError> {
+    let (mut headers, mut count) = (Vec::new(), 1);
+    for header in record.headers() {
+        let header = header?;
+        if header.name != REPEAT_STATE.as_bytes() && keeps(header.name) {
+            headers.extend_from_slice(header.encoded);
+            count += 1;
+        }
+    }
+    put_header(
+        &mut headers,
+        REPEAT_STATE.as_bytes(),
+        state.to_string().as_bytes(),
+    );
+    let mut encoded = Vec::with_capacity(record.key_and_value.len() + headers.len() + 32);
+    let (timestamp, offset) = (record.timestamp_delta, record.offset_delta);
+    record.encode_with(timestamp, offset, (count, &headers), &mut encoded);
+    Ok(encoded)
+}
+
+fn parse_count(value: &[u8]) -> Result<u64, HeaderRefused> {
+    if let Some(Ok(count @ 1..)) = number(value) {
+        return Ok(count.unsigned_abs());
+    }
+    let why = format!("'{}' is not a number from 1 on", shown(value));
+    Err(malformed(REPEAT_COUNT, &why))
+}
+
+fn parse_missed(value: &[u8]) -> Result<Missed, HeaderRefused> {
+    let name = text(value).unwrap_or_default().trim();
+    let mut all = Missed::ALL.into_iter();
+    let found = all.find(|missed| missed.name().eq_ignore_ascii_case(name));
+    found.ok_or_else(|| {
+        let why = format!(
+            "'{}' is not known; allowed values: latest, all, skip",
+            shown(value)
+        );
+        malformed(REPEAT_MISSED, &why)
+    })
+}
+
+fn malformed(name: &str, why: &str) -> HeaderRefused {
+    HeaderRefused::Malformed(format!("header {name} {why}"))
+}

@@ -1,0 +1,102 @@
+//! Decides when a produced record is due: at its time, later within its spread, or at the first occurrence of its schedule.
+
+use recurrence::{AHEAD_MS, Held, Schedule, offset_within};
+use storage::{batch::BatchHeader, record::RecordRef, units::DueTime};
+
+use crate::{
+    partitioner::partition_for_key,
+    record_headers::{
+        ChronosHeaders, DELIVER_BY, DELIVER_SPREAD, HeaderRefused, REPEAT, first_occurrence,
+    },
+    records::RecordRules,
+};
+
+/// When a record is due.
+pub(super) enum Timing {
+    /// The record is stored at once.
+    Now,
+    /// The record is held until this time.
+    Once(DueTime),
+    /// The record is a schedule, which has this first occurrence.
+    Recurring(Schedule, Held),
+}
+
+/// Returns when a record of a batch is due.
+pub(super) fn of(
+    record: &RecordRef<'_>,
+    parsed: &ChronosHeaders<'_>,
+    batch: &BatchHeader,
+    rules: &RecordRules,
+) -> Result<Timing, HeaderRefused> {
+    let now = rules.arrival.now_ms;
+    let due = parsed.due_time(&rules.aliases, rules.arrival, rules.max_delay_ms)?;
+    let once = |due: i64| {
+        if due > now {
+            Timing::Once(DueTime(due))
+        } else {
+            Timing::Now
+        }
+    };
+    let (spread_ms, deadline) = (parsed.spread_ms()?, parsed.deadline()?);
+    if !parsed.repeats() && spread_ms.is_none() && deadline.is_none() {
+        return Ok(due.map_or(Timing::Now, |due| once(due.0)));
+    }
+    if !rules.is_upgraded {
+        return Err(HeaderRefused::Malformed(format!(
+            "headers {REPEAT}, {DELIVER_SPREAD} and {DELIVER_BY} need cluster level 2; upgrade all nodes, and run chronosctl cluster finish-upgrade"
+        )));
+    }
+    if parsed.repeats() {
+        return recurring(record, parsed, due, rules);
+    }
+    let (earliest, spread_ms) = (due.map_or(now, |due| due.0), spread_ms.unwrap_or(0));
+    let latest = earliest.saturating_add(spread_ms);
+    rules.arrival.check_delay(latest, rules.max_delay_ms)?;
+    match deadline {
+        Some(deadline) if deadline < latest => Err(HeaderRefused::Malformed(format!(
+            "header {DELIVER_BY} is {} ms before the record can be due; set a later time",
+            latest - deadline
+        ))),
+        // The record has arrived too late. It is held, so that the fire loop drops and counts it.
+        Some(deadline) if deadline < now => Ok(Timing::Once(DueTime(now))),
+        _ => {
+            // Sending a schedule key again does not move its record.
+            let offset = if let Some(key) = parsed.schedule_key()? {
+                offset_within(spread_ms, key, 0)
+            } else {
+                let seed = now.cast_unsigned() << 32 | u64::from(batch.crc);
+                offset_within(spread_ms, &record.offset_delta.to_be_bytes(), seed)
+            };
+            Ok(once(earliest + offset))
+        }
+    }
+}
+
+fn recurring(
+    record: &RecordRef<'_>,
+    parsed: &ChronosHeaders<'_>,
+    earliest: Option<DueTime>,
+    rules: &RecordRules,
+) -> Result<Timing, HeaderRefused> {
+    let refused = |why: &str| HeaderRefused::Malformed(format!("header {REPEAT} {why}"));
+    let of_topic = rules.schedules.as_ref();
+    let of_topic =
+        of_topic.ok_or_else(|| refused("is only for producers; a job cannot copy a schedule"))?;
+    let schedule = parsed.schedule(&of_topic.zones)?;
+    if let Some((index, count @ 2..)) = of_topic.checked_partition {
+        let expected = record.key().map(|key| partition_for_key(key, count));
+        if expected != Some(index) {
+            return Err(refused(&match expected {
+                None => "needs a record key in a topic with several partitions, so that each upsert reaches the same one".to_owned(),
+                Some(expected) => format!(
+                    "was sent to partition {index}, but its record key belongs to partition {expected}, so the schedule could exist twice; use Java's partitioner (librdkafka: partitioner=murmur2_random), or set chronos.schedule.partition.check=false"
+                ),
+            }));
+        }
+    }
+    let after = rules.arrival.now_ms + AHEAD_MS;
+    let after = earliest.map_or(after, |at| after.max(at.0 - 1));
+    let first = first_occurrence(&schedule, after)
+        .or_else(|refused| schedule.ending(after, rules.arrival.now_ms).ok_or(refused))?;
+    Ok(Timing::Recurring(schedule, first))
+}

@@ -1,0 +1,112 @@
+//! Accepts cron rules as crontab, Quartz, Spring and Kubernetes write them, and refuses those about which they disagree.
+
+/// The fields of a rule, for messages.
+const FIELDS: &str = "[SECOND] MINUTE HOUR DAY MONTH WEEKDAY";
+
+/// Returns the zone of `CRON_TZ=` or `TZ=` at the beginning of a rule, and the rest of the rule.
+pub(crate) fn split_zone(text: &str) -> (Option<&str>, &str) {
+    let (first, rest) = text.split_once(char::is_whitespace).unwrap_or((text, ""));
+    let is_zone = |name: &str| {
+        ["CRON_TZ", "TZ"]
+            .iter()
+            .any(|n| n.eq_ignore_ascii_case(name))
+    };
+    match first.split_once('=') {
+        Some((name, zone)) if is_zone(name) => (Some(zone.trim_matches('"')), rest.trim_start()),
+        _ => (None, text),
+    }
+}
+
+/// Returns a rule for croner: six fields.
+pub(crate) fn normalize(text: &str) -> Result<String, String> {
+    let text = text.to_ascii_uppercase();
+    let fields: Vec<&str> = text.split_whitespace().collect();
+    let is_year = |field: &str| field.starts_with(|first: char| first.is_ascii_digit());
+    let (has_seconds, six) = match *fields.as_slice() {
+        [name] if name.starts_with('@') => return named(name),
+        [minute, hour, day, month, weekday] => (false, ["0", minute, hour, day, month, weekday]),
+        [_, _, _, _, _, _, year] if is_year(year) => {
+            return Err("has a year; remove it, and set chronos-repeat-until".into());
+        }
+        [second, minute, hour, day, month, weekday]
+        | [second, minute, hour, day, month, weekday, "*"] => {
+            (true, [second, minute, hour, day, month, weekday])
+        }
+        _ => {
+            let count = fields.len();
+            return Err(format!(
+                "has {count} fields; write {FIELDS}, without a command, or @every 90m"
+            ));
+        }
+    };
+    check(six, has_seconds)?;
+    Ok(six
+        .map(|field| if field == "?" { "*" } else { field })
+        .join(" "))
+}
+
+fn named(name: &str) -> Result<String, String> {
+    let fields = match name {
+        "@YEARLY" | "@ANNUALLY" => "0 0 0 1 1 *",
+        "@MONTHLY" => "0 0 0 1 * *",
+        "@WEEKLY" => "0 0 0 * * 0",
+        "@DAILY" | "@MIDNIGHT" => "0 0 0 * * *",
+        "@HOURLY" => "0 0 * * * *",
+        _ => return Err("is not known; allowed names: @yearly, @monthly, @weekly, @daily, @hourly, and @every with a duration".into()),
+    };
+    Ok(fields.to_owned())
+}
+
+fn check(fields: [&str; 6], has_seconds: bool) -> Result<(), String> {
+    let [second, minute, hour, day, month, weekday] = fields;
+    let is_any = |field: &str| field == "*" || field == "?";
+    let has_number = |entry: &str| {
+        let days = entry.split(['#', '/']).next().unwrap_or_default();
+        days.contains(|c: char| c.is_ascii_digit())
+    };
+    let has_open_step = |entry: &str| entry.contains('/') && !entry.contains(['*', '-']);
+    let why = if [second, minute, hour, month]
+        .iter()
+        .any(|field| field.contains('?'))
+    {
+        return Err(format!(
+            "has ? outside the day and the weekday; write {FIELDS}, without a year: remove the last field of a rule of EventBridge"
+        ));
+    } else if weekday.starts_with('/') || weekday.contains(['.', '=']) {
+        return Err(format!(
+            "has more than a rule; write {FIELDS}, without a command"
+        ));
+    } else if [second, minute, hour, day]
+        .iter()
+        .any(|field| field.contains('H'))
+    {
+        "has the H of Jenkins; write a number or *, and set chronos-repeat-jitter"
+    } else if day.contains("L-") {
+        "counts back from the last day, which is not supported; write L, or the number of a day"
+    } else if !is_any(day) && !is_any(weekday) {
+        "sets the day and the weekday, which means OR in crontab and AND in Spring; set only one, as in MON#1 for the first Monday"
+    } else if day == "?" && weekday.split(',').any(has_number) {
+        "has ? and a weekday number: 6 is Friday in Quartz, and Saturday in crontab; write names, as in MON-FRI"
+    } else if weekday.contains('/') && (has_seconds || weekday.split(',').any(has_open_step)) {
+        "has a step in the weekday, which schedulers count in different ways; write names, as in MON,WED,FRI"
+    } else {
+        return check_steps(fields);
+    };
+    Err(why.into())
+}
+
+/// Refuses `*/90` for minutes. It reads like every 90 minutes, but means each hour.
+fn check_steps(fields: [&str; 6]) -> Result<(), String> {
+    for (field, values) in fields.into_iter().zip([60, 60, 24, 31, 12, 7]) {
+        let steps = field.split(',').filter_map(|entry| entry.split_once('/'));
+        if let Some(step) = steps
+            .filter_map(|(_, step)| step.parse::<u32>().ok())
+            .find(|step| *step > values)
+        {
+            return Err(format!(
+                "has the step {step} in a field of {values} values; for a longer interval, write @every, as in @every 90m"
+            ));
+        }
+    }
+    Ok(())
+}

@@ -3,7 +3,11 @@
 
 use std::{ffi::CStr, ptr, slice};
 
-use rdkafka::{bindings, message::BorrowedMessage, types::RDKafkaRespErr};
+use rdkafka::{
+    Message, bindings,
+    message::{self, BorrowedHeaders, BorrowedMessage, OwnedHeaders},
+    types::RDKafkaRespErr,
+};
 
 /// The time at which the record is delivered.
 pub const DELIVER_AT: &str = "chronos-deliver-at";
@@ -38,6 +42,24 @@ pub const TARGET_TOPIC: &str = "chronos-target-topic";
 
 /// The name and the value of a header.
 pub type Header<'a> = (&'a [u8], Option<&'a [u8]>);
+
+/// Returns the headers for a copy of a delivered record. One that was not held still has its spread and its deadline, by which another
+/// ChronosDB would delay or drop the copy.
+pub fn for_copy(record: &BorrowedMessage<'_>) -> Option<OwnedHeaders> {
+    let is_kept = |(name, _): &Header<'_>| {
+        ![DELIVER_BY, DELIVER_SPREAD]
+            .map(str::as_bytes)
+            .contains(name)
+    };
+    if of(record)?.all(|header| is_kept(&header)) {
+        return record.headers().map(BorrowedHeaders::detach);
+    }
+    let kept = of(record)?.filter(is_kept);
+    Some(kept.fold(OwnedHeaders::new(), |headers, (name, value)| {
+        let key = &String::from_utf8_lossy(name);
+        headers.insert(message::Header { key, value })
+    }))
+}
 
 /// Returns the headers of a record; `None` if librdkafka cannot read them, for example more than 100,000. The crate rdkafka panics at a name that
 /// is not UTF-8, which brokers accept.

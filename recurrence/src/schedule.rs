@@ -103,13 +103,6 @@ impl Schedule {
         self.held(self.new_state(after))
     }
 
-    /// Returns a record for a schedule that has no occurrence after `after`, if its last one is not due yet at `now`. The record is never
-    /// delivered, but lets [`Self::upsert`] take over that last occurrence.
-    pub fn ending(&self, after: i64, now: i64) -> Option<Held> {
-        self.first(now - self.delay_ms)?;
-        Some(self.held_or_ending(self.new_state(after), now))
-    }
-
     fn new_state(&self, after: i64) -> State {
         let new = State {
             planned: NEVER,
@@ -137,14 +130,7 @@ impl Schedule {
             return self.held_or_ending(state, now);
         };
         if !self.has_times_of(previous) {
-            let planned = held.state.planned;
-            let is_waiting = planned < state.planned && previous.held(held.state).is_some();
-            // Jitter or a limit can keep an occurrence of both rules waiting after its planned time.
-            if is_waiting && self.new_state(planned - 1).planned == planned {
-                state = self.planned_at(planned, state);
-            }
-            state.is_paused = held.state.is_paused;
-            return self.held_or_ending(state, now);
+            return self.held_or_ending(self.after_other_rule(state, (previous, held), now), now);
         }
         let old = self.with_current_zone(held.state);
         let starts_earlier = (old.last + 1..old.planned).contains(&state.planned);
@@ -156,6 +142,30 @@ impl Schedule {
             Some(_) if previous.is_rescheduled(held) => Held { state: old, ..held },
             _ => self.held_or_ending(old, now),
         }
+    }
+
+    /// Returns the state with which this schedule replaces one that has other times. `first` is that of a new schedule.
+    fn after_other_rule(&self, first: State, (previous, held): (&Self, Held), now: i64) -> State {
+        let State {
+            planned,
+            last,
+            is_paused,
+            ..
+        } = held.state;
+        let state = State { is_paused, ..first };
+        // A user may have fired the last occurrence early, or the clock was set back.
+        if first.planned == last || (first.planned..=now + MISSED_AFTER_MS).contains(&last) {
+            return self.planned_after(last, State { last, ..state });
+        }
+        // Jitter or a limit can keep an occurrence waiting after its planned time. It stays if it is also this rule's last one.
+        let is_waiting = planned <= now + AHEAD_MS && previous.held(held.state) == Some(held);
+        if is_waiting
+            && self.new_state(planned - 1).planned == planned
+            && self.next(planned) == Some(first.planned)
+        {
+            return self.planned_at(planned, state);
+        }
+        state
     }
 
     /// Returns the occurrence to hold after a pause.

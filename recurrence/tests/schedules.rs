@@ -237,9 +237,9 @@ fn an_upsert_takes_over_the_occurrence_the_count_and_the_pause() {
         (at("01-01 10:30"), None, None)
     );
 
-    let first = hourly.first(ending.due).unwrap();
+    let again = hourly.first(ending.due).unwrap();
     assert_eq!(
-        hourly.upsert(first, Some((&once, ending)), (ending.due, 0)),
+        hourly.upsert(again, Some((&once, ending)), (ending.due, 0)),
         held
     );
     let waiting = upsert(&schedule("0 8-17 * * *"), held, "01-01 11:10");
@@ -255,18 +255,37 @@ fn an_upsert_takes_over_the_occurrence_the_count_and_the_pause() {
 }
 
 #[test]
-fn the_last_occurrence_is_taken_over_during_its_jitter() {
-    let mut once = schedule("0 9 * * *");
-    (once.until, once.delay_ms) = (Some(at("01-01 09:00")), HOUR);
-    let (held, now) = (once.first(at("01-01 00:00")).unwrap(), at("01-01 09:30"));
-    let ending = once.ending(now, now).unwrap();
-    assert_eq!(once.upsert(ending, Some((&once, held)), (now, 0)), held);
+fn another_rule_neither_repeats_nor_invents_an_occurrence() {
+    let hourly = schedule("0 * * * *");
+    let held = hourly.first(at("01-01 09:10")).unwrap();
+    let changed = |rule: &str, held: Held, [now, after]: [&str; 2]| {
+        let new = schedule(rule);
+        let first = new.first(at(after)).unwrap();
+        new.upsert(first, Some((&hourly, held)), (at(now), 0)).due
+    };
     assert_eq!(
-        once.on_due(once.upsert(ending, None, (now, 0)), now)
-            .delivered,
-        None
+        changed("* * * * *", held, ["01-01 10:05:30"; 2]),
+        at("01-01 10:06")
     );
-    assert_eq!(once.ending(held.due, held.due), None);
+    let delayed = ["01-01 09:30", "01-01 10:30"];
+    assert_eq!(changed("0 8-17 * * *", held, delayed), at("01-01 11:00"));
+    let moved = Held {
+        due: at("01-01 10:30"),
+        ..held
+    };
+    assert_eq!(
+        changed("0 8-17 * * *", moved, ["01-01 10:05"; 2]),
+        at("01-01 11:00")
+    );
+    let next = hourly.on_due(held, held.due).next.unwrap();
+    assert_eq!(
+        changed("0 */2 * * *", next, ["01-01 09:30"; 2]),
+        at("01-01 12:00")
+    );
+    assert_eq!(
+        changed("* * * * * *", next, ["01-01 09:59:56"; 2]),
+        at("01-01 10:00:01")
+    );
 }
 
 #[test]

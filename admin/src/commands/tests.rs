@@ -61,7 +61,7 @@ schedule get | topic partition id schedule-key | id+schedule-key | -t t 1
 schedule cancel | topic partition after before key header recurring ids ids-from schedule-key dry-run all | ids+recurring ids-from+recurring ids+schedule-key ids-from+schedule-key all+schedule-key after+schedule-key before+schedule-key key+schedule-key header+schedule-key recurring+schedule-key after+ids after+ids-from all+ids all+ids-from before+ids before+ids-from header+ids header+ids-from ids+ids-from ids+key ids-from+key | -t t 1
 schedule reschedule | topic partition id to expected | | -t t 1 +1h
 schedule fire | topic partition id | | -t t 1
-schedule upsert | topic schedule-key repeat zone until count jitter missed start value key header | | -t t -s k --repeat @daily -v v
+schedule upsert | topic schedule-key zone until count jitter missed start value key header repeat | | -t t -s k --repeat @daily -v v
 schedule pause | topic partition schedule-key | | -t t -s k
 schedule resume | topic partition schedule-key | | -t t -s k
 schedule trigger | topic partition schedule-key | | -t t -s k

@@ -2,10 +2,10 @@
 
 use rdkafka::{
     Message,
-    message::{BorrowedHeaders, BorrowedMessage, Header, OwnedHeaders},
+    message::{BorrowedMessage, Header, OwnedHeaders},
 };
 
-use crate::wire::TopicPartition;
+use crate::{record_headers, wire::TopicPartition};
 
 /// Returns the headers of a record, followed by why the target has refused it and where it is in the node.
 pub(super) fn headers(
@@ -13,9 +13,7 @@ pub(super) fn headers(
     place: &TopicPartition,
     cause: &str,
 ) -> OwnedHeaders {
-    let own = record
-        .headers()
-        .map_or_else(OwnedHeaders::new, BorrowedHeaders::detach);
+    let own = record_headers::for_copy(record).unwrap_or_default();
     [
         ("chronos-forward-error", cause),
         ("chronos-forward-topic", &place.topic),

@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, rc::Rc, time::Duration};
 
 use rdkafka::{
     Message,
-    message::{BorrowedHeaders, BorrowedMessage, OwnedHeaders},
+    message::{BorrowedMessage, OwnedHeaders},
 };
 use tokio::time::Instant;
 
@@ -217,7 +217,7 @@ impl<'w, 'a> Session<'w, 'a> {
                         partition: partition.filter(|_| key.is_none()),
                         key: key.or(record.key()),
                     };
-                    let headers = record.headers().map(BorrowedHeaders::detach);
+                    let headers = record_headers::for_copy(record);
                     self.send(record, place, destination, headers)
                 }
                 Err(Failure::Refused(cause)) => {

@@ -96,7 +96,6 @@ fn recurring(
     }
     let after = rules.arrival.now_ms + AHEAD_MS;
     let after = earliest.map_or(after, |at| after.max(at.0 - 1));
-    let first = first_occurrence(&schedule, after)
-        .or_else(|refused| schedule.ending(after, rules.arrival.now_ms).ok_or(refused))?;
+    let first = first_occurrence(&schedule, after)?;
     Ok(Timing::Recurring(schedule, first))
 }

@@ -37,6 +37,9 @@ impl HeldRecords {
             return Ok(Vec::new());
         }
         let due = self.or_rebuilt(&mut state, now, |timers| timers.pop_due(now, max))?;
+        if let Some(last) = due.last() {
+            state.fired_to = state.fired_to.max(last.key.due);
+        }
         state.in_hand.clone_from(&due);
         state.add_changed(&due);
         Ok(due)

@@ -71,7 +71,7 @@ pub struct HeldState {
     pub(super) unwritten_keys: HashMap<Bytes, NewKey>,
     /// The number of requests that wait for records in hand. The fire loop takes no further ones meanwhile.
     pub(super) hand_waiters: usize,
-    /// The latest due time of the records that were fired.
+    /// The latest due time of the records that were fired, or are being fired.
     pub(super) fired_to: DueTime,
     /// Increases when the timer files may have changed. Places that were read from them before are then outdated.
     pub(super) files_version: u64,

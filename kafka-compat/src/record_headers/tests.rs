@@ -10,7 +10,7 @@ const MAX: i64 = 366 * 24 * 3_600_000;
 fn parsed<T>(
     headers: &[(&str, &[u8])],
     aliases: &[Alias],
-    ask: impl Fn(ChronosHeaders<'_>) -> T,
+    ask: impl Fn(&ChronosHeaders<'_>) -> T,
 ) -> T {
     let headers = headers
         .iter()
@@ -21,11 +21,11 @@ fn parsed<T>(
     };
     let mut bytes = Vec::new();
     record.encode(&mut bytes);
-    ask(ChronosHeaders::read(&RecordRef::read(&bytes).unwrap(), aliases).unwrap())
+    ask(&ChronosHeaders::read(&RecordRef::read(&bytes).unwrap(), aliases).unwrap())
 }
 
 fn due(headers: &[(&'static str, &'static [u8])]) -> Result<Option<i64>, String> {
-    let due = |parsed: ChronosHeaders<'_>| {
+    let due = |parsed: &ChronosHeaders<'_>| {
         parsed.schedule_key()?;
         parsed.message_id()?;
         parsed.due_time(&[], Arrival::at(NOW), MAX)
@@ -37,7 +37,7 @@ fn due(headers: &[(&'static str, &'static [u8])]) -> Result<Option<i64>, String>
     }
 }
 
-fn cancelled_id(parsed: ChronosHeaders<'_>) -> Result<Option<ScheduleId>, HeaderRefused> {
+fn cancelled_id(parsed: &ChronosHeaders<'_>) -> Result<Option<ScheduleId>, HeaderRefused> {
     Ok(parsed.cancelled()?.map(|cancelled| match cancelled {
         Cancelled::Id(id) => id,
         Cancelled::Key(_) => panic!("{cancelled:?}"),

@@ -13,7 +13,14 @@ use super::{
     divided::{Divided, Progress},
     encode, response,
 };
-use crate::grpc::{conversions, data::Body, encoded, errors::is_not_leader, pages, schedule};
+use crate::grpc::{
+    conversions,
+    data::Body,
+    encoded,
+    errors::is_not_leader,
+    pages::{self, Place},
+    schedule,
+};
 
 impl Cluster {
     /// Streams the number of held records.
@@ -75,11 +82,8 @@ impl Divided for pb::ListScheduledMessagesRequest {
     fn part(&self, partitions: &[i32], _others: &[i32]) -> Result<Self, Status> {
         let mut part = self.clone();
         part.set_partitions(partitions.to_vec());
-        if !self.page_token.is_empty() {
-            let first: Position =
-                pages::first(&self.page_token, &encoded_filter(self.filter.as_ref()))?;
-            part.page_token = pages::token(&first, &encoded_filter(part.filter.as_ref()));
-        }
+        part.page_token =
+            token_for::<Position>(&self.page_token, self.filter.as_ref(), part.filter.as_ref())?;
         Ok(part)
     }
 
@@ -88,29 +92,58 @@ impl Divided for pb::ListScheduledMessagesRequest {
         parts: Vec<(Self, Self::Response)>,
         _unavailable: i32,
     ) -> Result<Self::Response, Status> {
-        let parts = parts.into_iter().map(|(request, part)| {
-            let next = (!part.next_page_token.is_empty()).then(|| {
-                pages::first(
-                    &part.next_page_token,
-                    &encoded_filter(request.filter.as_ref()),
-                )
-            });
-            Ok((part.messages, next.transpose()?))
-        });
-        let parts: Vec<_> = parts.collect::<Result<_, Status>>()?;
-        let size = pages::size(self.page_size)?;
-        let (messages, next) = pages::merge(parts, size, position_of);
+        let parts = parts
+            .into_iter()
+            .map(|(request, part)| (request.filter, part.messages, part.next_page_token));
+        let (messages, next_page_token) =
+            merge_pages(parts, self.filter.as_ref(), self.page_size, position_of)?;
         Ok(pb::ListScheduledMessagesResponse {
             messages,
-            next_page_token: next.map_or_else(String::new, |at| {
-                pages::token(&at, &encoded_filter(self.filter.as_ref()))
-            }),
+            next_page_token,
         })
     }
 }
 
+/// Returns the token of the same page for the filter of one leader.
+pub(super) fn token_for<P: Place>(
+    token: &str,
+    filter: Option<&pb::ScheduleFilter>,
+    part: Option<&pb::ScheduleFilter>,
+) -> Result<String, Status> {
+    Ok(token_of(first_of::<P>(token, filter)?, part))
+}
+
+/// Merges the pages of leaders, each with its filter and its next token. Returns one page and the token of the next.
+pub(super) fn merge_pages<M: Message, P: Place>(
+    parts: impl Iterator<Item = (Option<pb::ScheduleFilter>, Vec<M>, String)>,
+    filter: Option<&pb::ScheduleFilter>,
+    page_size: i32,
+    place_of: impl Fn(&M) -> P,
+) -> Result<(Vec<M>, String), Status> {
+    let parts =
+        parts.map(|(filter, entries, next)| Ok((entries, first_of(&next, filter.as_ref())?)));
+    let parts = parts.collect::<Result<_, Status>>()?;
+    let (entries, next) = pages::merge(parts, pages::size(page_size)?, place_of);
+    Ok((entries, token_of(next, filter)))
+}
+
+fn first_of<P: Place>(
+    token: &str,
+    filter: Option<&pb::ScheduleFilter>,
+) -> Result<Option<P>, Status> {
+    (!token.is_empty())
+        .then(|| pages::first(token, &encoded_filter(filter)))
+        .transpose()
+}
+
+fn token_of(first: Option<impl Place>, filter: Option<&pb::ScheduleFilter>) -> String {
+    first.map_or_else(String::new, |first| {
+        pages::token(&first, &encoded_filter(filter))
+    })
+}
+
 /// Returns the encoded filter, which page tokens are valid for.
-pub(super) fn encoded_filter(filter: Option<&pb::ScheduleFilter>) -> Vec<u8> {
+fn encoded_filter(filter: Option<&pb::ScheduleFilter>) -> Vec<u8> {
     filter.map(Message::encode_to_vec).unwrap_or_default()
 }
 

@@ -3,10 +3,15 @@
 use proto::admin::v1 as pb;
 use tonic::{Status, codegen::http};
 
-use super::{Cluster, call::Call, divided::Divided, leader_of, schedule::encoded_filter};
+use super::{
+    Cluster,
+    call::Call,
+    divided::Divided,
+    leader_of,
+    schedule::{merge_pages, token_for},
+};
 use crate::grpc::{
     data::Body,
-    pages,
     schedule::{KeyPosition, partition_of},
 };
 
@@ -80,11 +85,8 @@ impl Divided for pb::ListSchedulesRequest {
     fn part(&self, partitions: &[i32], _others: &[i32]) -> Result<Self, Status> {
         let mut part = self.clone();
         part.set_partitions(partitions.to_vec());
-        if !self.page_token.is_empty() {
-            let first: KeyPosition =
-                pages::first(&self.page_token, &encoded_filter(self.filter.as_ref()))?;
-            part.page_token = pages::token(&first, &encoded_filter(part.filter.as_ref()));
-        }
+        part.page_token =
+            token_for::<KeyPosition>(&self.page_token, self.filter.as_ref(), part.filter.as_ref())?;
         Ok(part)
     }
 
@@ -93,21 +95,14 @@ impl Divided for pb::ListSchedulesRequest {
         parts: Vec<(Self, Self::Response)>,
         _unavailable: i32,
     ) -> Result<Self::Response, Status> {
-        let parts = parts.into_iter().map(|(request, part)| {
-            let next = (!part.next_page_token.is_empty()).then(|| {
-                pages::first(
-                    &part.next_page_token,
-                    &encoded_filter(request.filter.as_ref()),
-                )
-            });
-            Ok((part.schedules, next.transpose()?))
-        });
-        let parts: Vec<_> = parts.collect::<Result<_, Status>>()?;
-        let (schedules, next) = pages::merge(parts, pages::size(self.page_size)?, KeyPosition::of);
-        let token = |at| pages::token(&at, &encoded_filter(self.filter.as_ref()));
+        let parts = parts
+            .into_iter()
+            .map(|(request, part)| (request.filter, part.schedules, part.next_page_token));
+        let (schedules, next_page_token) =
+            merge_pages(parts, self.filter.as_ref(), self.page_size, KeyPosition::of)?;
         Ok(pb::ListSchedulesResponse {
             schedules,
-            next_page_token: next.map_or_else(String::new, token),
+            next_page_token,
         })
     }
 }

@@ -152,6 +152,7 @@ async fn every_method(tool: Tool) {
     cluster(&caller);
     maintenance(&caller);
     forward(&caller);
+    schedules(&caller);
     assert_eq!(*caller.called.borrow(), all_methods(&broker));
 }
 
@@ -405,6 +406,39 @@ async fn held(caller: &Caller<'_>) {
     let every = json!({"interval": "0.1s"});
     let first = caller.ask("ScheduleService/WatchSchedule", every);
     assert_eq!(first["pending"], "4", "{first}");
+}
+
+/// The behavior of recurring schedules is tested in `faults/schedules.py`.
+fn schedules(caller: &Caller<'_>) {
+    let rule = json!({"rule": "0 9 * * *", "zone": "Asia/Tokyo"});
+    let preview = json!({"recurrence": rule, "createTime": "2027-01-01T05:00:00Z", "limit": 1});
+    let times = caller.ask("ScheduleService/PreviewSchedule", preview);
+    assert_eq!(times["nextTimes"], json!(["2027-01-02T00:00:00Z"]));
+    // The keys are "a" and "b" in Base64.
+    for key in ["YQ==", "Yg=="] {
+        let upsert = json!({"topic": "t", "scheduleKey": key, "recurrence": rule});
+        caller.ask("ScheduleService/UpsertSchedule", upsert);
+    }
+    let list = |token: &Value| {
+        let request = json!({"filter": {"topic": "t"}, "pageSize": 1, "pageToken": token});
+        caller.ask("ScheduleService/ListSchedules", request)
+    };
+    let first = list(&json!(""));
+    assert_eq!(first["schedules"][0]["scheduleKey"], "YQ==", "{first}");
+    let second = list(&first["nextPageToken"]);
+    assert_eq!(second["schedules"][0]["scheduleKey"], "Yg==", "{second}");
+    let ask = |verb: &str| {
+        let request = json!({"topic": "t", "scheduleKey": "YQ=="});
+        caller.ask(&format!("ScheduleService/{verb}Schedule"), request)["schedules"][0].clone()
+    };
+    assert_eq!(ask("Get")["recurrence"]["zone"], "Asia/Tokyo");
+    ask("Pause");
+    assert_eq!(ask("Get")["paused"], true);
+    ask("Resume");
+    assert_ne!(ask("Get")["paused"], true);
+    assert_eq!(ask("Trigger")["scheduleKey"], "YQ==");
+    assert_eq!(ask("Cancel")["scheduleKey"], "YQ==");
+    assert_eq!(ask("Get"), Value::Null);
 }
 
 /// The message id of a record is taken until it is forgotten.

@@ -3,7 +3,7 @@
 //! Labels are bounded: APIs, error names, at most [`TOPICS_MAX`] topics, 500 pairs of group and topic, and 1,000 replay jobs; never a
 //! partition, key, client or message id.
 
-use std::{collections::HashSet, time::Duration};
+use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use kafka_compat::{
     api_table::APIS,
@@ -50,8 +50,10 @@ pub struct TopicMetrics {
     delivered: IntCounter,
     cancelled: IntCounter,
     rescheduled: IntCounter,
-    expired: IntCounter,
-    missed: IntCounter,
+    /// Few topics drop records, so these two get their series with the first drop.
+    expired: IntCounterVec,
+    missed: IntCounterVec,
+    label: Arc<str>,
     carried: IntCounter,
     carried_bytes: IntCounter,
     fire_failed: IntCounter,
@@ -106,8 +108,11 @@ impl TopicMetrics {
 
     /// Counts records that have missed their deadlines, and occurrences that are never delivered.
     pub fn dropped(&self, expired: u64, missed: u64) {
-        self.expired.inc_by(expired);
-        self.missed.inc_by(missed);
+        for (counters, count) in [(&self.expired, expired), (&self.missed, missed)] {
+            if count > 0 {
+                counters.with_label_values(&[&*self.label]).inc_by(count);
+            }
+        }
     }
 
     /// Counts rescheduled records.
@@ -325,8 +330,9 @@ security: SecurityMetrics::new(&r)?,
             delivered: self.schedule.delivered.with_label_values(labels),
             cancelled: self.schedule.cancelled.with_label_values(labels),
             rescheduled: self.schedule.rescheduled.with_label_values(labels),
-            expired: self.schedule.expired.with_label_values(labels),
-            missed: self.schedule.missed.with_label_values(labels),
+            expired: self.schedule.expired.clone(),
+            missed: self.schedule.missed.clone(),
+            label: topic.as_str().into(),
             carried: self.schedule.carried.with_label_values(labels),
             carried_bytes: self.schedule.carried_bytes.with_label_values(labels),
             fire_failed: self.schedule.fire_failed.with_label_values(labels),

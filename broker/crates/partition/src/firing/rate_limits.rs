@@ -43,18 +43,25 @@ struct Bucket<P> {
     is_busy: bool,
     /// The partition that knows that it is the first in the queue.
     notified: Option<i32>,
-    queue: BTreeSet<Place>,
+    queue: BTreeSet<QueueKey>,
     waiting: HashMap<i32, Waiting<P>>,
     /// The number of times that tokens were taken.
     turns: u64,
 }
 
-/// The due time of a partition's first record, its last turn, and its number.
-type Place = (i64, u64, i32);
+/// The sort key of a partition in the queue. The fields are compared in this order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct QueueKey {
+    /// The due time of the partition's first record.
+    due: i64,
+    /// The value of [`Bucket::turns`] when the partition last took tokens.
+    last_turn: u64,
+    partition: i32,
+}
 
 #[derive(Debug)]
 struct Waiting<P> {
-    place: Place,
+    key: QueueKey,
     asked_at: i64,
     handle: P,
 }
@@ -85,9 +92,14 @@ impl<P: Clone> RateLimits<P> {
     ) -> (i64, Option<P>) {
         let mut limits = self.0.lock();
         let (bucket, per_ms) = limits.filled(key.topic, rate, now);
-        let turn = bucket.remove(key.index).map_or(0, |(_, turn, _)| turn);
+        let last_turn = bucket.remove(key.index).map_or(0, |key| key.last_turn);
         if let Some(due) = due {
-            bucket.insert((due, turn, key.index), now, handle);
+            let queued = QueueKey {
+                due,
+                last_turn,
+                partition: key.index,
+            };
+            bucket.insert(queued, now, handle);
         }
         bucket.remove_stale(now);
         let first = bucket.first();
@@ -121,9 +133,9 @@ impl<P: Clone> RateLimits<P> {
         bucket.turns += 1;
         // Partitions whose records are due at the same time take turns.
         if let Some(waiting) = bucket.waiting.get_mut(&key.index) {
-            bucket.queue.remove(&waiting.place);
-            waiting.place.1 = bucket.turns;
-            bucket.queue.insert(waiting.place);
+            bucket.queue.remove(&waiting.key);
+            waiting.key.last_turn = bucket.turns;
+            bucket.queue.insert(waiting.key);
         }
         usize::try_from(tokens).unwrap_or(0)
     }
@@ -175,22 +187,22 @@ impl<P> Limits<P> {
 
 impl<P> Bucket<P> {
     fn first(&self) -> Option<i32> {
-        self.queue.first().map(|(_, _, index)| *index)
+        self.queue.first().map(|key| key.partition)
     }
 
-    fn insert(&mut self, place: Place, asked_at: i64, handle: P) {
+    fn insert(&mut self, key: QueueKey, asked_at: i64, handle: P) {
         let waiting = Waiting {
-            place,
+            key,
             asked_at,
             handle,
         };
-        self.queue.insert(place);
-        self.waiting.insert(place.2, waiting);
+        self.queue.insert(key);
+        self.waiting.insert(key.partition, waiting);
     }
 
-    fn remove(&mut self, index: i32) -> Option<Place> {
-        let Waiting { place, .. } = self.waiting.remove(&index)?;
-        self.queue.take(&place)
+    fn remove(&mut self, index: i32) -> Option<QueueKey> {
+        let Waiting { key, .. } = self.waiting.remove(&index)?;
+        self.queue.take(&key)
     }
 
     fn remove_stale(&mut self, now: i64) {

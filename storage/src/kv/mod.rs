@@ -14,7 +14,8 @@ use std::{
 };
 
 use rocksdb::{
-    DB, DBRecoveryMode, Direction, IteratorMode, Options, WriteBatch, WriteOptions, properties,
+    BlockBasedOptions, Cache, DB, DBRecoveryMode, Direction, IteratorMode, Options, WriteBatch,
+    WriteOptions, properties,
 };
 use thiserror::Error;
 
@@ -23,6 +24,12 @@ use crate::disk::{Disk, OpenMode, RealDisk};
 
 /// Memory for writes that are not in a table file yet. Little is enough, since metadata is small and changes rarely.
 const WRITE_BUFFER_BYTES: usize = 256 << 10;
+/// Memory for the unflushed writes of an index, which can get millions of keys. Two such buffers fit into [`SPARE_BYTES`].
+const INDEX_WRITE_BUFFER_BYTES: usize = 1 << 20;
+/// The block cache of an index. RocksDB's default is 32 MB, but the page cache has the blocks, too.
+const INDEX_CACHE_BYTES: usize = 2 << 20;
+/// The size of Bloom filters. With 10 bits, a lookup reads 1 % of the files that lack its key.
+const BITS_PER_KEY: f64 = 10.0;
 /// A file that shows that the store was created. It is beside the store's folder, so that an emptied folder is noticed.
 const MARKER: &str = "kv.initialised";
 /// Space that is reserved for the next start, which writes the records of the write-ahead log to a table file. Without it, a node that was killed on
@@ -127,7 +134,7 @@ impl Kv {
         Self::open_with(path, Durability::EachWrite)
     }
 
-    /// Opens or creates a store that is written with [`Kv::write_lazily`]. After a power loss it opens without the records that were not synced.
+    /// Opens or creates an index: a large store that is written with [`Kv::write_lazily`]. After a power loss it opens without the records that were not synced.
     pub fn open_lazy(path: &Path) -> Result<Self, KvError> {
         Self::open_with(path, Durability::Lazy)
     }
@@ -148,7 +155,10 @@ impl Kv {
         options.set_paranoid_checks(true);
         // Torn records were removed before, so a record that RocksDB finds broken is damaged.
         options.set_wal_recovery_mode(DBRecoveryMode::TolerateCorruptedTailRecords);
-        options.set_write_buffer_size(WRITE_BUFFER_BYTES);
+        match durability {
+            Durability::EachWrite => options.set_write_buffer_size(WRITE_BUFFER_BYTES),
+            Durability::Lazy => tune_for_index(&mut options),
+        }
         options.set_max_open_files(64);
         options.set_keep_log_file_num(2);
         options.set_max_background_jobs(1);
@@ -257,6 +267,15 @@ impl Kv {
             source,
         }
     }
+}
+
+/// Sets the options of a store with many keys, which is often asked for keys that it does not have.
+fn tune_for_index(options: &mut Options) {
+    let mut blocks = BlockBasedOptions::default();
+    blocks.set_block_cache(&Cache::new_lru_cache(INDEX_CACHE_BYTES));
+    blocks.set_bloom_filter(BITS_PER_KEY, false);
+    options.set_block_based_table_factory(&blocks);
+    options.set_write_buffer_size(INDEX_WRITE_BUFFER_BYTES);
 }
 
 fn hex(bytes: &[u8]) -> String {

@@ -8,10 +8,9 @@ use rocksdb::{
 };
 
 use super::{MARKS, OWNER_LEN, Owner, Rule, Value};
-use crate::kv::merging::Merging;
+use crate::kv::{BITS_PER_KEY, merging::Merging};
 
 const BLOCK_BYTES: usize = 4 << 10;
-const BITS_PER_KEY: f64 = 10.0;
 /// The largest size of merged files. The removal of an owner can delete whole files.
 const FILE_BYTES: u64 = 256 << 20;
 /// Bytes that are read ahead from a file during a merge.

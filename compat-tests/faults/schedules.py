@@ -131,6 +131,7 @@ def the_leaders_share_the_limit_of_a_topic(cluster: Cluster, name: str) -> None:
     [late] = rows(cluster, "produce", name, "-p", 0, "--deliver-after", 500, "--deliver-by", due, "--value", "late")
     wait_until("the deadline", lambda: now_ms() > due)
     assert not records(cluster, name, 3) and not any(node.metric("chronos_schedule_overdue_messages") for node in cluster.nodes)
+    assert f"overdue 0\n{count + 1} due records wait" in cluster.nodes[0].ctl("schedule", "stats", "-t", name).stdout
     rows(cluster, "topic", "alter", name, "-c", f"{LIMIT}={rate}")
     wait_until("nothing is held", lambda: not rows(cluster, "schedule", "list", "-t", name, "-n", 1), WAIT_S, 0.5)
     delivered = wait_until("all are committed", lambda: len(found := records(cluster, name, 3)) >= count and found, WAIT_S)

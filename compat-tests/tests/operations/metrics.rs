@@ -221,7 +221,10 @@ async fn all_metrics_of_the_alerts_and_the_dashboard_exist() {
         &keystore,
     ])
     .unwrap();
-    client::create_topic(&broker.kafka, "t", &[]).await.unwrap();
+    let limit = [("chronos.schedule.max.deliveries.per.second", "1000")];
+    client::create_topic(&broker.kafka, "t", &limit)
+        .await
+        .unwrap();
     let producer = client::producer(&broker.kafka, Duration::from_secs(10)).unwrap();
     let later = tool::now_ms() + 3_600_000;
     client::send_held(&producer, "t", "x", later).await.unwrap();

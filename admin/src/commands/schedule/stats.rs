@@ -62,6 +62,11 @@ pub(super) async fn run(
         format,
         &format!("held {}  overdue {}", stats.pending, stats.overdue),
     );
+    if stats.limited > 0 {
+        let limited = stats.limited;
+        let line = format!("{limited} due records wait for the delivery limit of their topic");
+        output::note(format, &line);
+    }
     if stats.unavailable_partitions > 0 {
         let offline = stats.unavailable_partitions;
         output::note(
@@ -88,7 +93,7 @@ pub(super) async fn run(
         .unwrap_or(0);
     for bucket in &stats.buckets {
         let until = match bucket.end_time.as_ref() {
-            Some(_) if bucket.start_time.is_none() => "overdue".to_owned(),
+            Some(_) if bucket.start_time.is_none() => "due".to_owned(),
             // Counts from the node's current time, at which the first span ends.
             Some(end) => format!("within {}", spoken(millis(Some(end)).saturating_sub(now))),
             None => "later".to_owned(),

@@ -145,7 +145,7 @@ fn due(out: &mut String, now: &Moment) {
         .unwrap_or(1);
     for bucket in stats.buckets.iter().filter(|bucket| bucket.count > 0) {
         let until = match &bucket.end_time {
-            Some(_) if bucket.start_time.is_none() => "overdue".to_owned(),
+            Some(_) if bucket.start_time.is_none() => "due".to_owned(),
             Some(end) => format!("within {}", spoken(millis(Some(end)).saturating_sub(at))),
             None => "later".to_owned(),
         };

@@ -215,6 +215,7 @@ impl Divided for pb::GetScheduleStatsRequest {
         for part in parts {
             sum.pending += part.pending;
             sum.overdue += part.overdue;
+            sum.limited += part.limited;
             sum.unavailable_partitions += part.unavailable_partitions;
             // The clocks of the nodes differ a little, and so do the times of the buckets.
             for (bucket, other) in sum.buckets.iter_mut().zip(part.buckets) {

@@ -44,14 +44,18 @@ pub(super) async fn stats(
         lookup::partitions_or_all(broker, &request.topic, &request.partitions)?;
     let edges = edges(&request, broker.now())?;
     let of = edges.clone();
-    let counts = blocking(move || {
-        let mut sums = vec![0u64; of.len() + 1];
+    let (counts, limited) = blocking(move || {
+        let (mut sums, mut limited) = (vec![0u64; of.len() + 1], 0);
         for partition in partitions {
-            for (sum, count) in sums.iter_mut().zip(partition.held().histogram(&of)?) {
+            let counts = partition.held().histogram(&of)?;
+            if partition.max_deliveries().is_some() {
+                limited += counts.first().unwrap_or(&0);
+            }
+            for (sum, count) in sums.iter_mut().zip(counts) {
                 *sum += count;
             }
         }
-        Ok(sums)
+        Ok((sums, limited))
     })
     .await?;
     let lateness = |share| {
@@ -70,7 +74,8 @@ pub(super) async fn stats(
         });
     Ok(pb::GetScheduleStatsResponse {
         pending: to_i64(counts.iter().sum()),
-        overdue: to_i64(counts.first().copied().unwrap_or(0)),
+        overdue: to_i64(counts.first().map_or(0, |due| due - limited)),
+        limited: to_i64(limited),
         buckets: buckets.collect(),
         unavailable_partitions,
         lateness_p50: lateness(0.5),

@@ -65,7 +65,7 @@ async fn ask<T: DeserializeOwned>(
     serde_json::from_slice(&answer).map_err(|error| error.to_string())
 }
 
-/// Returns whether a topic has a recurring schedule. Partitions without a leader are left out.
+/// Returns whether a topic has a recurring schedule. Fails if a partition stays offline.
 pub(crate) async fn has_schedules(broker: &Broker, topic: TopicId) -> Result<bool, String> {
     let deadline = Instant::now() + SEARCH_TIMEOUT;
     loop {
@@ -92,7 +92,11 @@ pub(crate) async fn has_schedules(broker: &Broker, topic: TopicId) -> Result<boo
             )
             .await
         });
-        match try_join_all(answers).await {
+        let answers = match found.partitions.iter().position(|p| p.leader < 0) {
+            Some(index) => Err(format!("partition {index} has no leader")),
+            None => try_join_all(answers).await,
+        };
+        match answers {
             Err(_) if Instant::now() < deadline => sleep(SHARE_INTERVAL).await,
             answers => return Ok(answers?.contains(&true)),
         }
@@ -114,11 +118,11 @@ async fn search(broker: &Broker, topic: TopicId, partitions: Vec<i32>) -> Result
                         return Ok(true);
                     }
                 }
-                Some(Slot::Following(_)) => {
-                    return Err(format!("partition {index} changes its leader"));
+                _ => {
+                    return Err(format!(
+                        "partition {index} is offline, or changes its leader"
+                    ));
                 }
-                // The partition is new, or offline.
-                Some(Slot::Offline { .. }) | None => {}
             }
         }
         Ok(false)
@@ -222,6 +226,7 @@ fn count_due(broker: &Broker, topic: &Topic, max: u64) -> u64 {
                 topic: topic.id,
                 index,
             })
+            && partition.has_enough_replicas()
         {
             count += partition
                 .held()

@@ -3,6 +3,7 @@
 
 from __future__ import annotations
 
+import itertools
 import json
 import tempfile
 import threading
@@ -14,6 +15,7 @@ from typing import Any
 
 from common import create_topic, header, now_ms, producer, read_all, wait_until
 from confluent_kafka import KafkaError, Message
+from confluent_kafka.admin import NewTopic
 from nodes import Cluster
 from share_groups import CONNECT_AT_ONCE, run_cases
 from share_worker import WAIT_S
@@ -68,6 +70,48 @@ def upserts_and_a_kill_neither_double_nor_lose_an_occurrence(cluster: Cluster, n
     cluster.start_all()
     assert [int(header(message, "chronos-occurrence-at")) for message in records(cluster, name)] == list(range(first, until + 1, 1000))
     assert not rows(cluster, "schedule", "list", "-t", name, "--recurring")
+
+
+def upserts_that_are_faster_than_commits_let_occurrences_fire(cluster: Cluster, name: str) -> None:
+    """The held record is replaced before each of its commits."""
+    create_topic(cluster.bootstrap, name)
+    clients, ended = [producer(cluster.bootstrap, **CONNECT_AT_ONCE) for _ in range(3)], threading.Event()
+
+    def upsert() -> None:
+        for client in itertools.cycle(clients):
+            if ended.wait(0.01):
+                return
+            client.produce(name, "v", headers={"chronos-repeat": "@every 1s", "chronos-schedule-key": "tick"})
+
+    assert cluster.links
+    cluster.links.delay(100)
+    with ThreadPoolExecutor() as pool:
+        try:
+            pool.submit(upsert)
+            wait_until("five occurrences", lambda: len(records(cluster, name)) >= 5, WAIT_S, 1)
+        finally:
+            ended.set()
+            cluster.links.delay(0)
+    assert not any(client.flush(WAIT_S) for client in clients)
+    rows(cluster, "schedule", "cancel", "-t", name, "-s", "tick")
+
+
+def partitions_without_replicas_leave_the_limit_to_others(cluster: Cluster, name: str) -> None:
+    """Twelve partitions have the earliest records and cannot deliver them. A topic without a leader may have schedules, and cannot grow."""
+    topic = NewTopic(name, 13, replica_assignment=[[1, 2]] + [[1, 3]] * 12, config={LIMIT: "100", "min.insync.replicas": "2"})
+    alone = NewTopic(f"{name}-alone", 1, replica_assignment=[[3]])
+    for created in cluster.admin.create_topics([topic, alone]).values():
+        created.result(WAIT_S)
+    client, due = producer(cluster.bootstrap, **CONNECT_AT_ONCE), now_ms() + 8000
+    for partition in range(1, 13):
+        client.produce(name, "v", partition=partition, headers={"chronos-deliver-at": str(due + partition * 83)})
+    for _ in range(200):
+        client.produce(name, "v", partition=0, headers={"chronos-deliver-at": str(due + 2000)})
+    assert not client.flush(WAIT_S)
+    cluster.node(3).kill()
+    assert "Cannot find out whether the topic has recurring schedules" in refusal(cluster, "topic", "grow", alone.topic, "2")
+    wait_until("the healthy partition delivers", lambda: len(records(cluster, name)) == 200, WAIT_S, 0.5)
+    cluster.start_all()
 
 
 def any_node_changes_a_schedule_by_its_key(cluster: Cluster, name: str) -> None:
@@ -170,6 +214,8 @@ def new_zone_data_moves_a_held_occurrence(cluster: Cluster, name: str) -> None:
 
 CASES = [
     upserts_and_a_kill_neither_double_nor_lose_an_occurrence,
+    upserts_that_are_faster_than_commits_let_occurrences_fire,
+    partitions_without_replicas_leave_the_limit_to_others,
     any_node_changes_a_schedule_by_its_key,
     a_schedule_stays_in_one_partition,
     the_leaders_share_the_limit_of_a_topic,
@@ -179,7 +225,7 @@ CASES = [
 
 def main() -> None:
     """Runs the cases on one cluster."""
-    with tempfile.TemporaryDirectory(prefix="schedules-") as scratch, Cluster(Path(scratch)) as cluster:
+    with tempfile.TemporaryDirectory(prefix="schedules-") as scratch, Cluster(Path(scratch), cuttable=True) as cluster:
         cluster.formed()
         run_cases(cluster, CASES)
 

@@ -19,6 +19,7 @@ pub(crate) fn split_zone(text: &str) -> (Option<&str>, &str) {
 
 /// Returns a rule for croner: six fields.
 pub(crate) fn normalize(text: &str) -> Result<String, String> {
+    check_characters(text)?;
     let text = text.to_ascii_uppercase();
     let fields: Vec<&str> = text.split_whitespace().collect();
     let is_year = |field: &str| field.starts_with(|first: char| first.is_ascii_digit());
@@ -43,6 +44,21 @@ pub(crate) fn normalize(text: &str) -> Result<String, String> {
     Ok(six
         .map(|field| if field == "?" { "*" } else { field })
         .join(" "))
+}
+
+/// Refuses what comes along when a rule is copied from a file or a page.
+fn check_characters(text: &str) -> Result<(), String> {
+    let is_foreign = |c: &char| !(c.is_ascii() || c.is_whitespace()) || "\"'`\\():".contains(*c);
+    if let Some(c) = text.chars().find(is_foreign) {
+        let code = u32::from(c);
+        return Err(format!(
+            "has the character '{c}' (U+{code:04X}); write only {FIELDS}, or @every 90m"
+        ));
+    }
+    if text.split_whitespace().any(|field| field.starts_with('#')) {
+        return Err("has a comment; remove it".into());
+    }
+    Ok(())
 }
 
 fn named(name: &str) -> Result<String, String> {

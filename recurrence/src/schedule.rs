@@ -129,14 +129,26 @@ impl Schedule {
         let Some((previous, held)) = previous else {
             return self.held_or_ending(state, now);
         };
-        if !self.has_times_of(previous) {
-            return self.held_or_ending(self.after_other_rule(state, (previous, held), now), now);
+        let mut next = if self.has_times_of(previous) {
+            self.after_same_rule(state, (previous, held), now)
+        } else {
+            let state = self.after_other_rule(state, (previous, held), (now, fired_to));
+            self.held_or_ending(state, now)
+        };
+        // Less jitter must not make the held occurrence count as missed.
+        if next.state.planned == held.state.planned {
+            next.due = next.due.max(held.due.min(now));
         }
+        next
+    }
+
+    /// Returns the occurrence with which this schedule replaces one that has the same times. `first` is the state of a new schedule.
+    fn after_same_rule(&self, first: State, (previous, held): (&Self, Held), now: i64) -> Held {
         let old = self.with_current_zone(held.state);
-        let starts_earlier = (old.last + 1..old.planned).contains(&state.planned);
+        let starts_earlier = (old.last + 1..old.planned).contains(&first.planned);
         let starts_later = self.start.is_some_and(|start| start > now.max(old.planned));
         if starts_earlier || starts_later {
-            return self.held_or_ending(self.planned_at(state.planned, old), now);
+            return self.held_or_ending(self.planned_at(first.planned, old), now);
         }
         match self.held(old) {
             Some(_) if previous.is_rescheduled(held) => Held { state: old, ..held },
@@ -145,7 +157,12 @@ impl Schedule {
     }
 
     /// Returns the state with which this schedule replaces one that has other times. `first` is that of a new schedule.
-    fn after_other_rule(&self, first: State, (previous, held): (&Self, Held), now: i64) -> State {
+    fn after_other_rule(
+        &self,
+        first: State,
+        (previous, held): (&Self, Held),
+        (now, fired_to): (i64, i64),
+    ) -> State {
         let State {
             planned,
             last,
@@ -157,8 +174,9 @@ impl Schedule {
         if first.planned == last || (first.planned..=now + MISSED_AFTER_MS).contains(&last) {
             return self.planned_after(last, State { last, ..state });
         }
-        // Jitter or a limit can keep an occurrence waiting after its planned time. It stays if it is also this rule's last one.
-        let is_waiting = planned <= now + AHEAD_MS && previous.held(held.state) == Some(held);
+        // Jitter, a limit or a burst can keep an occurrence waiting after its planned time. It stays if it is also this rule's last one.
+        let is_waiting =
+            planned <= fired_to.max(now + AHEAD_MS) && previous.held(held.state) == Some(held);
         if is_waiting
             && self.new_state(planned - 1).planned == planned
             && self.next(planned) == Some(first.planned)
@@ -238,11 +256,18 @@ impl Schedule {
     pub fn due_times(&self, held: Held, now: i64) -> impl Iterator<Item = i64> {
         let first = self.replan(self.resume(held, now), now);
         let first = self.held(first.state).map(|_| first);
-        let all = std::iter::successors(first, |held| self.on_due(*held, held.due).next);
-        // Occurrences wait for an earlier one that was rescheduled beyond them.
-        all.scan(i64::MIN, |latest, held| {
-            *latest = held.due.max(*latest);
-            Some(*latest)
+        let (mut next, mut latest) = (first, i64::MIN);
+        std::iter::from_fn(move || {
+            loop {
+                let held = next?;
+                // Occurrences wait for an earlier one that was rescheduled beyond them, and can be missed meanwhile.
+                latest = latest.max(held.due);
+                let step = self.on_due(held, latest.max(now));
+                next = step.next;
+                if step.delivered.is_some() {
+                    return Some(latest);
+                }
+            }
         })
     }
 

@@ -367,3 +367,52 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn an_upsert_keeps_an_occurrence_that_waits_in_a_burst_or_for_its_jitter() {
+    let (hourly, ten) = (schedule("0 * * * *"), at("01-01 10:00"));
+    let held = hourly.first(ten - 1).unwrap();
+    // The upsert has arrived before the burst, and gets the lock during it.
+    let (other, arrived) = (schedule("@every 1h"), ten - AHEAD_MS - 1);
+    let first = other.first(arrived + AHEAD_MS).unwrap();
+    assert_eq!(
+        other
+            .upsert(first, Some((&hourly, held)), (arrived, ten))
+            .due,
+        ten
+    );
+
+    let skips = Schedule {
+        missed: Missed::Skip,
+        ..hourly
+    };
+    let jittered = Schedule {
+        delay_ms: 30 * MINUTE,
+        ..skips.clone()
+    };
+    let (held, now) = (jittered.first(ten - 1).unwrap(), ten + 10 * MINUTE);
+    let kept = skips.upsert(skips.first(now).unwrap(), Some((&jittered, held)), (now, 0));
+    let step = skips.on_due(kept, now);
+    assert_eq!(step.delivered.map(|delivered| delivered.planned), Some(ten));
+    assert_eq!(step.next.unwrap().due, ten + HOUR);
+}
+
+#[test]
+fn next_times_leave_out_the_occurrences_that_a_move_lets_be_missed() {
+    let ten = at("01-01 10:00");
+    let minutes = |missed| {
+        let hourly = Schedule {
+            missed,
+            ..schedule("@hourly")
+        };
+        let moved = Held {
+            due: ten + 7 * HOUR / 2,
+            ..hourly.first(ten - 1).unwrap()
+        };
+        let times = hourly.due_times(moved, ten - 1).take(4);
+        times.map(|time| (time - ten) / MINUTE).collect::<Vec<_>>()
+    };
+    assert_eq!(minutes(Missed::All), [210; 4]);
+    assert_eq!(minutes(Missed::Latest), [210, 210, 240, 300]);
+    assert_eq!(minutes(Missed::Skip), [210, 240, 300, 360]);
+}

@@ -118,7 +118,7 @@ async fn check_schedules(broker: &Broker, topic: TopicId) -> Result<(), Refused>
         Err(why) => Err((
             Kafka::RequestTimedOut,
             format!(
-                "Cannot find out whether the topic has recurring schedules ({why}). Try again."
+                "Cannot find out whether the topic has recurring schedules ({why}). Try again, or set {PARTITION_CHECK}=false."
             ),
         )),
     }

@@ -77,7 +77,7 @@ pub(super) async fn open(
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let fire = FireHandle::new(cores.min(FIRE_LOOPS_MAX));
     let index = data_dir.path().join("index");
-    let keys = KeyIndex::open(index.join("keys")).context(
+    let keys = KeyIndex::open_in(data_dir).context(
         "cannot open the index of schedule keys; to build it again from the logs, delete `index/keys`, `index/kv.initialised` and the \
          folder `timers` of each partition",
     )?;

@@ -48,7 +48,7 @@ pub enum ScheduleCommand {
         ids_from: Option<PathBuf>,
         /// The schedule key of a recurring schedule or a one-time record
         #[arg(short = 's', long, value_name = "KEY", conflicts_with_all = ["ids", "ids_from", "all"], conflicts_with_all = FILTERS_WITHOUT_IDS)]
-        schedule_key: Option<String>,
+        schedule_key: Option<OsString>,
         /// Show which or how many records would be cancelled, and cancel nothing
         #[arg(long)]
         dry_run: bool,
@@ -125,7 +125,7 @@ pub struct RecordOrKey {
     id: Option<i64>,
     /// The schedule key, instead of an id
     #[arg(short = 's', long, value_name = "KEY", conflicts_with = "id")]
-    schedule_key: Option<String>,
+    schedule_key: Option<OsString>,
 }
 
 impl RecordOrKey {
@@ -163,7 +163,7 @@ pub struct KeyChoice {
     pub(super) partition: Vec<i32>,
     /// The schedule key
     #[arg(short = 's', long, value_name = "KEY")]
-    pub(super) schedule_key: String,
+    pub(super) schedule_key: OsString,
 }
 
 /// The options of `chronosctl schedule upsert`.
@@ -175,7 +175,7 @@ pub struct Upsert {
     pub(super) topic: String,
     /// The schedule key
     #[arg(short = 's', long, value_name = "KEY")]
-    pub(super) schedule_key: String,
+    pub(super) schedule_key: OsString,
     #[command(flatten)]
     pub(super) times: Repeat,
     /// Earliest occurrence, from which @every counts: epoch milliseconds, RFC 3339 with offset, or +1h from now
@@ -200,7 +200,7 @@ pub struct Next {
     pub(super) topic: Option<String>,
     /// The schedule key; for a rule that is not stored, it decides the jitter
     #[arg(short = 's', long, value_name = "KEY")]
-    pub(super) schedule_key: Option<String>,
+    pub(super) schedule_key: Option<OsString>,
     #[command(flatten)]
     pub(super) times: Repeat,
     /// Earliest occurrence of the rule, from which @every counts
@@ -235,7 +235,7 @@ pub struct Filter {
     /// Records with this header
     #[arg(short = 'H', long, value_name = "NAME=VALUE", value_parser = key_value)]
     header: Option<(String, String)>,
-    /// Recurring schedules; without this option, a filter cancels only one-time records
+    /// Only recurring schedules; without this option, a filter cancels only one-time records
     #[arg(long)]
     pub(super) recurring: bool,
 }

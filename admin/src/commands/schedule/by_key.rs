@@ -20,6 +20,8 @@ use crate::{
     time::{duration_ms, millis, spoken, timestamp},
 };
 
+const HAS_ENDED: &str = "the schedule has ended: it has reached its --count or --until";
+
 /// A command that changes the held record of a key.
 #[derive(Clone, Copy)]
 pub(super) enum Change {
@@ -115,7 +117,7 @@ macro_rules! request {
     ($name:ident, $key:expr) => {{
         let mut request = pb::$name::default();
         request.topic.clone_from(&$key.topic);
-        request.schedule_key = $key.schedule_key.clone().into();
+        request.schedule_key = $key.schedule_key.clone().into_vec().into();
         request.partitions.clone_from(&$key.partition);
         request
     }};
@@ -139,7 +141,7 @@ pub(super) async fn upsert(
     });
     let request = pb::UpsertScheduleRequest {
         topic: key.topic.clone(),
-        schedule_key: key.schedule_key.clone().into(),
+        schedule_key: key.schedule_key.clone().into_vec().into(),
         recurrence: args.times.into_message(args.start),
         key: record_key,
         value: Some(args.value.into_vec().into()),
@@ -150,9 +152,7 @@ pub(super) async fn upsert(
         .await
         .map_err(grpc::to_error)?;
     match client.get_schedule(request!(GetScheduleRequest, key)).await {
-        Ok(found) if found.get_ref().schedules.is_empty() => {
-            output::warn("the schedule has ended: it has reached its --count or --until");
-        }
+        Ok(found) if found.get_ref().schedules.is_empty() => output::warn(HAS_ENDED),
         Ok(found) => print(format, &found.into_inner().schedules, |row| row)?,
         Err(status) => {
             let partition = stored.into_inner().partition;
@@ -217,14 +217,25 @@ pub(super) async fn change(
             .map(|answer| answer.into_inner().schedules),
         Change::Cancel { dry_run: true } => Ok(find(&mut client, &key, 1).await?),
     };
-    let before = check_found(before.map_err(grpc::to_error)?, &key)?;
+    let before = before.map_err(|status| match (change, status.code()) {
+        (Change::Trigger, Code::Unavailable) => grpc::to_error(status)
+            .context("the copy may have been delivered; look at the topic before you try again"),
+        (_, Code::Unavailable) => {
+            grpc::to_error(status).context("the change may have been made; it is safe to try again")
+        }
+        _ => grpc::to_error(status),
+    });
+    let before = check_found(before?, &key)?;
     match change {
         Change::Pause | Change::Resume => {
             let after = client.get_schedule(request!(GetScheduleRequest, key)).await;
             let after = after
                 .map_err(grpc::to_error)
                 .context("the schedule is changed, but cannot be shown")?;
-            print(format, &after.into_inner().schedules, |row| row)?;
+            match after.into_inner().schedules.as_slice() {
+                [] => output::warn(HAS_ENDED),
+                found => print(format, found, |row| row)?,
+            }
         }
         Change::Trigger => {
             print(format, &before, |row| row)?;
@@ -284,7 +295,7 @@ pub(super) async fn next(
     } else {
         let request = pb::PreviewScheduleRequest {
             recurrence: args.times.into_message(args.start),
-            schedule_key: schedule_key.into(),
+            schedule_key: schedule_key.into_vec().into(),
             create_time: args.from.map(|at| timestamp(at.ms())),
             limit: args.limit,
         };
@@ -361,20 +372,30 @@ async fn find(
 }
 
 fn check_found(found: Vec<pb::Schedule>, key: &KeyChoice) -> anyhow::Result<Vec<pb::Schedule>> {
-    let KeyChoice {
-        topic,
-        schedule_key,
-        ..
-    } = key;
+    let (topic, name) = (&key.topic, key.schedule_key.to_string_lossy());
+    let place = match key.partition.as_slice() {
+        [] => String::new(),
+        some => format!(" in the partitions {some:?}"),
+    };
+    let hex = if name.starts_with("0x") {
+        r"; write a key that it shows as 0x61ff as $'\x61\xff'"
+    } else {
+        ""
+    };
     ensure!(
         !found.is_empty(),
-        "{topic} holds no record with the schedule key '{schedule_key}'; chronosctl schedule list -t {topic} --recurring shows its schedules"
+        "{topic} holds no record with the schedule key '{name}'{place}; chronosctl schedule list -t {topic} --recurring shows its schedules{hex}"
     );
     Ok(found)
 }
 
 /// Prints the held records of one key.
 fn print(format: Format, found: &[pb::Schedule], shown: fn(Row) -> Row) -> anyhow::Result<()> {
+    if found.len() > 1 {
+        output::warn(
+            "the key is held in several partitions; cancel all but one with schedule cancel --schedule-key and --partition",
+        );
+    }
     let rows = found
         .iter()
         .map(|one| shown(Row::new(format, one, found.len() > 1)));

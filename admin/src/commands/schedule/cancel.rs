@@ -136,6 +136,7 @@ async fn by_filter(
             "this would cancel all held records of the topic: add --all to do so, or --dry-run to count them"
         );
     }
+    let is_recurring = filter.recurring;
     let request = pb::BatchCancelScheduledMessagesRequest {
         filter: Some(filter.into_message()),
         dry_run,
@@ -151,10 +152,16 @@ async fn by_filter(
         dry_run,
     };
     output::rows(format, &[row])?;
+    if is_recurring {
+        output::note(
+            format,
+            "one-time records are kept; the same command without --recurring cancels them",
+        );
+    }
     if answer.kept_schedules > 0 {
         let count = answer.kept_schedules;
         output::warn(&format!(
-            "recurring schedules that match and were kept: {count}; add --recurring to cancel them"
+            "recurring schedules that match and were kept: {count}; the same command with --recurring cancels them"
         ));
     }
     Ok(ExitCode::SUCCESS)

@@ -14,6 +14,7 @@ use storage::{
     batch::{BatchHeader, build_batch},
     record::Record,
 };
+use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
 use super::{
@@ -145,9 +146,12 @@ pub(super) async fn cancel_matching(
     dry_run: bool,
 ) -> Result<pb::BatchCancelScheduledMessagesResponse, Status> {
     let (now, of) = (broker.now(), Arc::clone(&filter));
+    // The work ends with the call, for example after Ctrl-C.
+    let ended = CancellationToken::new();
+    let _call = ended.clone().drop_guard();
     let counts = blocking(move || {
         let mut counts = pb::BatchCancelScheduledMessagesResponse::default();
-        for partition in &of.partitions {
+        for partition in of.partitions.iter().take_while(|_| !ended.is_cancelled()) {
             partition.held().for_each_schedule(&mut |held| {
                 if let Some(key) = held.schedule_key().filter(|_| of.fits(&held)) {
                     counts.matched += 1;
@@ -159,7 +163,7 @@ pub(super) async fn cancel_matching(
                         counts.cancelled += 1;
                     }
                 }
-                Ok(true)
+                Ok(!ended.is_cancelled())
             })?;
         }
         Ok(counts)

@@ -252,6 +252,11 @@ impl FireLoop {
 
     /// Updates the deadline of a partition, and waits for the commit of its uncommitted records.
     fn track(&mut self, partition: &Arc<Partition>) {
+        self.track_after(partition, false);
+    }
+
+    /// Does the work of [`Self::track`]. `has_fired` says that the partition has just had its turn.
+    fn track_after(&mut self, partition: &Arc<Partition>, has_fired: bool) {
         let key = partition.key;
         if self.is_replaced(partition) && partition.held().lock().closed {
             return;
@@ -271,8 +276,15 @@ impl FireLoop {
         let is_taking_over = uncommitted.is_some_and(|end| end <= partition.began_at());
         let waits =
             is_taking_over || self.firing.contains(&in_epoch) || self.retrying.contains(&in_epoch);
-        let can_fire = !is_taking_over && !self.retrying.contains(&in_epoch);
-        let allowed_at = self.queue_for_limit(partition, next.filter(|_| can_fire), now);
+        let can_fire = !is_taking_over
+            && !self.retrying.contains(&in_epoch)
+            && partition.has_enough_replicas();
+        // A partition whose frame is not committed must lose its place in the queue after a while, even if producers write to it.
+        let allowed_at = if self.firing.contains(&in_epoch) && !has_fired {
+            None
+        } else {
+            self.queue_for_limit(partition, next.filter(|_| can_fire), now)
+        };
         if let Some(next) = next.filter(|_| !waits) {
             let fire_at = self.fire_time(partition, next, now).fire_at(next.due);
             let fire_at = fire_at.max(allowed_at.unwrap_or(i64::MIN));
@@ -386,7 +398,7 @@ impl FireLoop {
                 bytes += frame;
             }
             match fired {
-                Fired::Appended(_) | Fired::Nothing => self.track(&partition),
+                Fired::Appended(_) | Fired::Nothing => self.track_after(&partition, true),
                 Fired::Later => {}
             }
         }
@@ -427,6 +439,7 @@ impl FireLoop {
 
     /// Tries a partition again after a while.
     fn retry(&mut self, partition: &Arc<Partition>) {
+        self.queue_for_limit(partition, None, self.clock.wall());
         let key = epoch_key(partition);
         if self.retrying.insert(key) {
             self.send_after(RETRY_AFTER, Event::Retry(Arc::clone(partition), key));

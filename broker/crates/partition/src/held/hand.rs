@@ -30,6 +30,15 @@ impl HeldRecords {
         self.lock().uncommitted.next_end()
     }
 
+    /// Returns whether a record is due, and waits for its commit.
+    pub(crate) fn has_uncommitted_due(&self, now: TimestampMs) -> bool {
+        let state = self.lock();
+        state
+            .uncommitted
+            .iter()
+            .any(|entry| entry.key.due.0 <= now.0)
+    }
+
     /// Takes due records out of the timers, in firing order. The fire loop has them in hand until it calls [`Self::empty_hand`].
     pub fn pop_due(&self, now: TimestampMs, max: usize) -> Result<Vec<TimerEntry>, RecoveryError> {
         let mut state = self.lock();

@@ -12,6 +12,7 @@
 //! log lost. These hide older ones of their keys, so all keys of the partition are read from the log again then. The highest schedule id shows that.
 
 use std::{
+    io,
     path::{Path, PathBuf},
     sync::{
         Arc,
@@ -23,6 +24,9 @@ use bytes::{Buf, BufMut, Bytes};
 use kafka_compat::record_headers::{REPEAT_STATE, SCHEDULE_KEY};
 use parking_lot::Mutex;
 use storage::{
+    checkpoint,
+    data_dir::DataDir,
+    disk::RealDisk,
     frame::HoldFrame,
     kv::{Kv, KvError, Writes},
     units::{DueTime, Offset, PartitionKey, ScheduleId, TopicId},
@@ -40,10 +44,15 @@ const LAST_ID: &[u8] = b"";
 /// The position of the schedule key in an entry's name, after the topic id and the partition.
 const KEY_AT: usize = 20;
 
+/// A file of the data folder that shows that there was an index, even if the whole folder `index` is lost.
+const MARKER: &str = "schedule-keys.initialised";
+
 /// The keys of all partitions.
 #[derive(Debug)]
 pub struct KeyIndex {
     path: PathBuf,
+    /// The place of [`MARKER`].
+    marker: Option<PathBuf>,
     store: Mutex<Option<Arc<Kv>>>,
     run: u64,
     /// The approximate number of keys after the last sweep.
@@ -79,9 +88,43 @@ impl KeyIndex {
         Ok(Self {
             store: Mutex::new(store),
             path,
+            marker: None,
             run: Uuid::new_v4().as_u64_pair().1,
             left_by_sweep: AtomicU64::new(0),
         })
+    }
+
+    /// Opens the index of a data folder. If it was removed, so are the timers of all partitions: both are then built again from the logs.
+    pub fn open_in(data_dir: &DataDir) -> Result<Self, KvError> {
+        let (path, marker) = (
+            data_dir.path().join("index/keys"),
+            data_dir.path().join(MARKER),
+        );
+        if marker.exists() && !Kv::was_made(&path) {
+            tracing::warn!(
+                "the index of schedule keys is missing; it is built again from the logs, which can take long"
+            );
+            let partitions = data_dir.partitions_dir();
+            remove_timers(&partitions).map_err(failed_at(&partitions))?;
+            open_store(&path)?;
+        }
+        let index = Self {
+            marker: Some(marker),
+            ..Self::open(path)?
+        };
+        if index.existing().is_some() {
+            index.mark()?;
+        }
+        Ok(index)
+    }
+
+    fn mark(&self) -> Result<(), KvError> {
+        match self.marker.as_ref().filter(|marker| !marker.exists()) {
+            Some(marker) => {
+                checkpoint::replace(&RealDisk, marker, b"1\n").map_err(failed_at(marker))
+            }
+            None => Ok(()),
+        }
     }
 
     fn existing(&self) -> Option<Arc<Kv>> {
@@ -93,11 +136,8 @@ impl KeyIndex {
         if let Some(store) = &*store {
             return Ok(Arc::clone(store));
         }
-        std::fs::create_dir_all(&self.path).map_err(|source| KvError::Io {
-            path: self.path.clone(),
-            source,
-        })?;
         let made = open_store(&self.path)?;
+        self.mark()?;
         *store = Some(Arc::clone(&made));
         Ok(made)
     }
@@ -349,7 +389,28 @@ fn zones_entry(partition: PartitionKey) -> Vec<u8> {
     entry(PartitionKey { index, ..partition }, b"")
 }
 
+fn failed_at(path: &Path) -> impl FnOnce(io::Error) -> KvError {
+    let path = path.to_owned();
+    |source| KvError::Io { path, source }
+}
+
+/// Removes the timer files of all partitions durably.
+fn remove_timers(partitions: &Path) -> io::Result<()> {
+    for partition in std::fs::read_dir(partitions)? {
+        let partition = partition?.path();
+        let timers = partition.join("timers");
+        if timers.exists() {
+            std::fs::remove_dir_all(timers)?;
+            std::fs::File::open(partition)?.sync_all()?;
+        }
+    }
+    Ok(())
+}
+
 fn open_store(path: &Path) -> Result<Arc<Kv>, KvError> {
+    if !Kv::was_made(path) {
+        std::fs::create_dir_all(path).map_err(failed_at(path))?;
+    }
     let store = Kv::open_lazy(path)?;
     store.keep_room();
     Ok(Arc::new(store))
@@ -390,6 +451,24 @@ mod tests {
         assert!(index.is_ahead(PARTITION, Offset(5)).unwrap());
         index.end_at(PARTITION, Offset(5)).unwrap();
         assert!(!index.is_ahead(PARTITION, Offset(5)).unwrap());
+    }
+
+    #[test]
+    fn the_timers_are_removed_once_if_the_index_is_lost() {
+        let dir = tempfile::tempdir().unwrap();
+        let data_dir = DataDir::open(dir.path(), 1).unwrap();
+        let timers = data_dir.partition_dir("t", 0).join("timers");
+        let are_kept = || {
+            fs::create_dir_all(&timers).unwrap();
+            drop(KeyIndex::open_in(&data_dir).unwrap());
+            timers.exists()
+        };
+        assert!(are_kept());
+        put(&KeyIndex::open_in(&data_dir).unwrap(), b"k", 1);
+        assert!(are_kept());
+        fs::remove_dir_all(dir.path().join("index")).unwrap();
+        assert!(!are_kept());
+        assert!(are_kept());
     }
 
     /// A power loss may take any page of the unsynced writes. The timers' checkpoint is older than these, so their keys are read from the log

@@ -61,7 +61,8 @@ impl HeldRecords {
                 Some((key, record.recurring(zones).ok()??))
             }));
         }
-        let fired_to = state.fired_to.0.min(now.0 + FIRED_AHEAD_MS_MAX);
+        let fired_to = Some(state.fired_to.0).filter(|to| *to <= now.0 + FIRED_AHEAD_MS_MAX);
+        let fired_to = fired_to.unwrap_or(0);
         let planned = accepted.plan_upserts(|upsert| {
             let previous = previous.get(&upsert.key).filter(|_| !upsert.begins_anew);
             let previous = previous.map(|(schedule, held)| (schedule, *held));

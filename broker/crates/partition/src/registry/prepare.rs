@@ -354,7 +354,7 @@ impl Registry {
     }
 
     /// Removes the schedule keys of a partition.
-    fn forget_keys(&self, partition: PartitionKey) -> Result<(), KvError> {
+    pub(super) fn forget_keys(&self, partition: PartitionKey) -> Result<(), KvError> {
         let keys = &self.options.keys;
         if keys.is_ahead(partition, Offset(0))? {
             keys.remove_lost(partition, Offset(0))?;

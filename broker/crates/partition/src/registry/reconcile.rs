@@ -10,7 +10,7 @@ use std::{
 };
 
 use metadata::{Image, Topic};
-use scheduler::StoreOptions;
+use scheduler::{StoreOptions, TimerStore};
 use settings::{Config, TopicConfig};
 use storage::{
     kv::KvError,
@@ -354,6 +354,11 @@ impl Registry {
         if o.is_member && log.offsets().log_end == Offset(0) {
             // The indexes can have entries of a folder that was lost.
             self.forget_indexed(*key)?;
+        } else if o.is_member && o.keys.is_ahead(*key, log.offsets().log_end)? {
+            // A power loss took the end of the log. When the log has grown again, nothing shows that the index has keys of that end.
+            let timers = StoreOptions::new(dir.join("timers"), Arc::clone(&o.disk));
+            TimerStore::create(timers).map_err(RecoveryError::Store)?;
+            self.forget_keys(*key)?;
         }
         Ok(log)
     }

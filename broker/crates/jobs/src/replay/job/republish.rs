@@ -65,9 +65,10 @@ pub(super) fn rewrite(spec: &JobSpec, set: &[Header], replayed: &mut Replayed) {
         let due = due_ms(deliver, timestamp).to_string();
         // The record's old delivery headers would contradict the new time.
         let says_when = |name: &[u8]| {
-            [DELIVER_AT, DELIVER_AFTER, DELIVER_SPREAD, DELIVER_BY]
-                .map(str::as_bytes)
-                .contains(&name)
+            let is_one_of = |names: [&str; 2]| names.map(str::as_bytes).contains(&name);
+            let is_set = set.iter().any(|(named, _)| named == name);
+            is_one_of([DELIVER_AT, DELIVER_AFTER])
+                || is_one_of([DELIVER_SPREAD, DELIVER_BY]) && !is_set
         };
         record.headers.retain(|(name, _)| !says_when(name));
         record.headers.push((DELIVER_AT.into(), Some(due.into())));

@@ -43,11 +43,11 @@ pub const TARGET_TOPIC: &str = "chronos-target-topic";
 /// The name and the value of a header.
 pub type Header<'a> = (&'a [u8], Option<&'a [u8]>);
 
-/// Returns the headers for a copy of a delivered record. One that was not held still has its spread and its deadline, by which another
-/// ChronosDB would delay or drop the copy.
+/// Returns the headers for a copy of a delivered record. One that was not held still has its spread, its deadline and its schedule key, by which
+/// another ChronosDB would delay, drop or refuse the copy.
 pub fn for_copy(record: &BorrowedMessage<'_>) -> Option<OwnedHeaders> {
     let is_kept = |(name, _): &Header<'_>| {
-        ![DELIVER_BY, DELIVER_SPREAD]
+        ![DELIVER_BY, DELIVER_SPREAD, SCHEDULE_KEY]
             .map(str::as_bytes)
             .contains(name)
     };

@@ -22,7 +22,6 @@ use crate::Broker;
 
 /// The time between two divisions of the topics' limits.
 const SHARE_INTERVAL: Duration = Duration::from_millis(250);
-const DEMAND_TIMEOUT: Duration = Duration::from_millis(500);
 /// Records count as demand this long before they are due. The other nodes lower their shares in that time.
 const DEMAND_AHEAD_MS: i64 = 1_000;
 /// The most records of a topic that a node counts.
@@ -184,13 +183,16 @@ async fn shares(
         .iter()
         .flat_map(|(topic, _)| leaders(topic))
         .collect();
+    let config = broker.config.get();
+    let timeout = (config.cluster.as_ref())
+        .map_or(SHARE_INTERVAL, |cluster| cluster.timeouts.round_trip_max());
     let demands = nodes.into_iter().map(async |node| {
         if node == broker.node_id {
             return (node, own.clone());
         }
         (
             node,
-            ask(broker, node, &Call::Demand, DEMAND_TIMEOUT)
+            ask(broker, node, &Call::Demand, timeout)
                 .await
                 .unwrap_or_default(),
         )

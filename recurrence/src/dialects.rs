@@ -12,7 +12,9 @@ pub(crate) fn split_zone(text: &str) -> (Option<&str>, &str) {
             .any(|n| n.eq_ignore_ascii_case(name))
     };
     match first.split_once('=') {
-        Some((name, zone)) if is_zone(name) => (Some(zone.trim_matches('"')), rest.trim_start()),
+        Some((name, zone)) if is_zone(name) => {
+            (Some(zone.trim_matches(['"', '\''])), rest.trim_start())
+        }
         _ => (None, text),
     }
 }
@@ -28,6 +30,9 @@ pub(crate) fn normalize(text: &str) -> Result<String, String> {
         [minute, hour, day, month, weekday] => (false, ["0", minute, hour, day, month, weekday]),
         [_, _, _, _, _, _, year] if is_year(year) => {
             return Err("has a year; remove it, and set chronos-repeat-until".into());
+        }
+        [_, _, _, _, _, weekday, "*"] if weekday.split(',').any(has_number) => {
+            return Err("has seven fields and a weekday number: 6 is Friday in Quartz, and Saturday in crontab; write names, as in MON-FRI".into());
         }
         [second, minute, hour, day, month, weekday]
         | [second, minute, hour, day, month, weekday, "*"] => {
@@ -73,13 +78,15 @@ fn named(name: &str) -> Result<String, String> {
     Ok(fields.to_owned())
 }
 
+/// Returns whether an entry of the weekday field names a day by its number.
+fn has_number(entry: &str) -> bool {
+    let days = entry.split(['#', '/']).next().unwrap_or_default();
+    days.contains(|c: char| c.is_ascii_digit())
+}
+
 fn check(fields: [&str; 6], has_seconds: bool) -> Result<(), String> {
     let [second, minute, hour, day, month, weekday] = fields;
     let is_any = |field: &str| field == "*" || field == "?";
-    let has_number = |entry: &str| {
-        let days = entry.split(['#', '/']).next().unwrap_or_default();
-        days.contains(|c: char| c.is_ascii_digit())
-    };
     let has_open_step = |entry: &str| entry.contains('/') && !entry.contains(['*', '-']);
     let why = if [second, minute, hour, month]
         .iter()

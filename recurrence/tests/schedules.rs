@@ -113,6 +113,9 @@ fn a_refusal_says_what_to_write() {
     for (rule, advice) in [
         ("", "has 0 fields"),
         ("0 9 * *", "has 4 fields"),
+        ("0 0 9 * * 2-6 *", "write names"),
+        ("\u{feff}0 9 * * *", "U+FEFF"),
+        ("0 9 * * * # daily", "has a comment"),
         ("0 9 * * * /usr/bin/report", "without a command"),
         ("0 9 * * * root report", "without a command"),
         ("0 9 1 * MON", "MON#1"),

@@ -178,7 +178,14 @@ async fn record_key(
     given: Option<Bytes>,
 ) -> anyhow::Result<Option<Bytes>> {
     let found = match client.get_schedule(request!(GetScheduleRequest, key)).await {
-        Err(status) if status.code() == Code::PermissionDenied => return Ok(given),
+        Err(status) if status.code() == Code::PermissionDenied => {
+            if given.is_none() {
+                output::warn(
+                    "without Read on the topic, the record key of the stored schedule is unknown; if it is not the schedule key, give it with --key, or the schedule exists twice",
+                );
+            }
+            return Ok(given);
+        }
         found => found.map_err(grpc::to_error)?.into_inner().schedules,
     };
     let Some(stored) = found.into_iter().find_map(|schedule| schedule.message?.key) else {

@@ -35,6 +35,7 @@ mod produce;
 pub mod registry;
 mod replica;
 pub mod request_ids;
+mod reserve;
 #[cfg(any(test, feature = "testing"))]
 #[doc(hidden)]
 pub mod testing;

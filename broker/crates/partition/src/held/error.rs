@@ -37,7 +37,9 @@ impl RecoveryError {
     pub fn is_passing(&self) -> bool {
         matches!(
             self,
-            Self::Read(ReadError::Io(_)) | Self::Store(StoreError::Io(_))
+            Self::Read(ReadError::Io(_))
+                | Self::Store(StoreError::Io(_))
+                | Self::Keys(KvError::Store { .. } | KvError::Io { .. })
         )
     }
 }

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 use kafka_compat::record_headers::{ChronosHeaders, HeaderRefused, REPEAT_STATE, SCHEDULE_KEY};
-use recurrence::{Held, Schedule, Zones};
+use recurrence::{Held, Schedule, State, Zones};
 use scheduler::TimerEntry;
 use storage::{log::AppendError, units::TimestampMs};
 
@@ -55,19 +55,28 @@ impl HeldRecords {
                 Err(error) if error.is_damage() => None,
                 record => record.map_err(refused)?,
             };
-            // An upsert repairs a schedule that cannot be read any more.
             previous.extend(record.and_then(|record| {
                 let key = Bytes::copy_from_slice(record.schedule_key()?);
-                Some((key, record.recurring(zones).ok()??))
+                let state = State::parse(record.record.last_header(REPEAT_STATE)?.as_ref()?)?;
+                Some((key, (record.recurring(zones).ok().flatten(), state)))
             }));
         }
         let fired_to = Some(state.fired_to.0).filter(|to| *to <= now.0 + FIRED_AHEAD_MS_MAX);
         let fired_to = fired_to.unwrap_or(0);
         let planned = accepted.plan_upserts(|upsert| {
             let previous = previous.get(&upsert.key).filter(|_| !upsert.begins_anew);
-            let previous = previous.map(|(schedule, held)| (schedule, *held));
+            let readable = previous.and_then(|(readable, _)| readable.as_ref());
             let schedule = &upsert.schedule;
-            schedule.upsert(upsert.first, previous, (now.0, fired_to))
+            let held = schedule.upsert(
+                upsert.first,
+                readable.map(|(schedule, held)| (schedule, *held)),
+                (now.0, fired_to),
+            );
+            match previous {
+                // An upsert repairs a schedule whose rule cannot be read any more, and keeps only its pause.
+                Some((None, state)) if state.is_paused => schedule.pause(held, now.0),
+                _ => held,
+            }
         });
         planned.map_err(refused)
     }

@@ -48,8 +48,18 @@ impl ProducedBatch<'_> {
             return Ok(None);
         }
         let settled = self.partition.held().size_settled_by(accepted)?;
-        after.records = after.records.saturating_sub(settled.records);
-        after.bytes = after.bytes.saturating_sub(settled.bytes);
+        // The total can be above a limit: the broker's own records are exempt, and one that is being fired counts twice. A batch that adds
+        // nothing passes then, too.
+        let rest = |total: u64, added: u64, settled: u64| {
+            if added > settled {
+                total.saturating_sub(settled)
+            } else {
+                0
+            }
+        };
+        let added = accepted.held_size();
+        after.records = rest(after.records, added.records, settled.records);
+        after.bytes = rest(after.bytes, added.bytes, settled.bytes);
         Ok(exceeded(after))
     }
 }

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use kafka_compat::records::{self, RecordRules, Refusal};
 use settings::TopicConfig;
 use storage::{
+    batch::BatchHeader,
     log::{AppendError, Guard, Origin},
     units::TimestampMs,
 };
@@ -116,7 +117,18 @@ impl ProducedBatch<'_> {
         records: Option<Bytes>,
         deadline: Instant,
     ) -> Result<Option<AppendedBatch>, ProduceError> {
-        let checked = records::check_produce(records, self.rules)?;
+        let checked = match records::check_produce(records.clone(), self.rules) {
+            // Schedules and deadlines are checked against the clock. The retry of a stored batch must get the answer of a duplicate.
+            Err(_) if self.is_stored(records.as_ref()) => {
+                let rules = RecordRules {
+                    inspect: false,
+                    message_ids: None,
+                    ..self.rules.clone()
+                };
+                records::check_produce(records, &rules)?
+            }
+            checked => checked?,
+        };
         let has_upserts = checked
             .held
             .as_ref()
@@ -130,6 +142,11 @@ impl ProducedBatch<'_> {
         let count = checked.batch.header.records_count;
         let attempt = self.attempt(accept::accept(checked), count, None)?;
         attempt.into_result().map(Some)
+    }
+
+    fn is_stored(&self, records: Option<&Bytes>) -> bool {
+        let header = records.and_then(|records| BatchHeader::parse(records).ok());
+        header.is_some_and(|header| self.partition.log().has(&header))
     }
 
     /// Waits until the fire loop could take the records that are due now. It takes only committed ones, so upserts that come faster than commits

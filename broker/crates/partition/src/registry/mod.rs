@@ -8,7 +8,6 @@ mod parallel;
 pub mod prepare;
 mod reconcile;
 mod removal;
-mod reserve;
 mod upkeep;
 
 use std::{
@@ -29,7 +28,7 @@ use storage::{
 use telemetry::Metrics;
 use tokio::sync::watch;
 
-use self::{created_partitions::CreatedPartitions, deleted::DeletedFolders, reserve::Reserve};
+use self::{created_partitions::CreatedPartitions, deleted::DeletedFolders};
 use crate::{
     Lease,
     firing::fire_loop::FireHandle,
@@ -102,7 +101,6 @@ pub struct Registry {
     pub(super) followed: Mutex<Followed>,
     /// Whether the last reconcile could not remove the folders of a deleted topic.
     pub(super) removal_failed: AtomicBool,
-    reserve: Reserve,
     /// The partitions whose folder is missing, and whose ISR this node must leave.
     pub(super) damaged: watch::Sender<BTreeSet<(TopicId, i32)>>,
     /// The partitions that are not opened because their folder was missing or incomplete.
@@ -132,7 +130,13 @@ pub(super) struct Followed {
 impl Registry {
     /// Creates a registry without open partitions.
     pub fn new(options: RegistryOptions) -> Self {
-        let topics = options.data_dir.path().join("topics");
+        let folder = options.data_dir.path();
+        options
+            .fire
+            .reserve()
+            .folder
+            .get_or_init(|| folder.to_owned());
+        let topics = folder.join("topics");
         Self {
             created: CreatedPartitions::new(topics, Arc::clone(&options.disk)),
             deleted: DeletedFolders::new(Arc::clone(&options.data_dir), Arc::clone(&options.disk)),
@@ -140,7 +144,6 @@ impl Registry {
             slots: RwLock::default(),
             followed: Mutex::default(),
             removal_failed: AtomicBool::new(false),
-            reserve: Reserve::default(),
             damaged: watch::Sender::default(),
             lost_folders: Mutex::default(),
             reconciled: watch::Sender::new(0),
@@ -331,14 +334,12 @@ impl Registry {
 
     /// Returns the size of the file system and its free space, in bytes.
     pub fn disk_bytes(&self) -> Option<(i64, i64)> {
-        let stat = rustix::fs::statvfs(self.options.data_dir.path()).ok()?;
-        let bytes = |blocks: u64| i64::try_from(blocks.saturating_mul(stat.f_frsize)).ok();
-        Some((bytes(stat.f_blocks)?, bytes(stat.f_bavail)?))
+        crate::reserve::disk_bytes(self.options.data_dir.path())
     }
 
     /// Returns whether records of clients must be refused, so that held records can still be delivered and cancelled.
     pub fn lacks_space(&self, now: TimestampMs) -> bool {
-        self.reserve.is_touched(now, || self.disk_bytes())
+        self.options.fire.reserve().lacks_space(now)
     }
 }
 

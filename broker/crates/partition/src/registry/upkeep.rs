@@ -8,7 +8,8 @@ use storage::{
 };
 use tracing::{error, info, warn};
 
-use super::{Registry, parallel::for_each_parallel, reserve::has_free_reserves};
+use super::{Registry, parallel::for_each_parallel};
+use crate::reserve::has_free_reserves;
 use crate::{dedup::flush::flush_all, partition::Partition};
 
 /// Logs free their preallocated blocks when the disk has less than this many times the reserve left.

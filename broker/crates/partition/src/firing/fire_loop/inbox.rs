@@ -14,6 +14,7 @@ use super::{EpochKey, FireLoop, epoch_key};
 use crate::{
     Lease, Partition,
     firing::{fired_ahead::FiredFrame, rate_limits::RateLimits, show_loop::ShowLoop},
+    reserve::Reserve,
 };
 
 /// Passes partitions to the fire loops. A clone is cheap.
@@ -21,6 +22,7 @@ use crate::{
 pub struct FireHandle {
     pub(super) inboxes: Arc<[Inbox]>,
     lease: Arc<Lease>,
+    reserve: Arc<Reserve>,
     limits: Arc<RateLimits<Weak<Partition>>>,
 }
 
@@ -41,6 +43,7 @@ impl FireHandle {
         Self {
             inboxes: (0..loops.max(1)).map(|_| Inbox::default()).collect(),
             lease: Arc::default(),
+            reserve: Arc::default(),
             limits: Arc::default(),
         }
     }
@@ -48,6 +51,11 @@ impl FireHandle {
     /// Returns the lease of the node. The loops fire only while it is valid.
     pub(crate) fn lease(&self) -> &Lease {
         &self.lease
+    }
+
+    /// Returns the reserve of the disk. Schedules wait while it is in use.
+    pub(crate) fn reserve(&self) -> &Reserve {
+        &self.reserve
     }
 
     /// Returns the limits of the topics' deliveries.

@@ -155,7 +155,12 @@ impl FireLoop {
             // Very late records get the time of their delivery as timestamp, which is not smaller.
             oldest: dues.first().map(|first| first.0),
         };
-        let end = match partition.append_fire(own, frame.zip(Some(noted)), now) {
+        let appended = if own.hold_bytes() > 0 && self.handle.reserve().lacks_space(now) {
+            Err(AppendError::StorageFull)
+        } else {
+            partition.append_fire(own, frame.zip(Some(noted)), now)
+        };
+        let end = match appended {
             Ok(appended) => appended.committed_at,
             Err(error) => {
                 turn.left += fired.len() + dropped.len();

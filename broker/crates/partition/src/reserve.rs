@@ -1,7 +1,13 @@
 //! Reserves disk space that records of clients must not use. The broker needs it to fire held records, which appends them again. Cancelling
-//! and copying forward free space, but they also write first.
+//! and copying forward free space, but they also write first. The next occurrences of schedules count as records of clients: they have no end.
 
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::{
+    path::{Path, PathBuf},
+    sync::{
+        OnceLock,
+        atomic::{AtomicBool, AtomicI64, Ordering},
+    },
+};
 
 use storage::{disk::DiskSpace, units::TimestampMs};
 
@@ -10,14 +16,21 @@ const LOOK_AGAIN_MS: i64 = 100;
 
 /// Remembers whether the disk has less free space than the reserve.
 #[derive(Debug, Default)]
-pub(super) struct Reserve {
+pub(crate) struct Reserve {
+    /// The data folder. Without it, the disk is never full.
+    pub(crate) folder: OnceLock<PathBuf>,
     is_touched: AtomicBool,
     looked_at: AtomicI64,
 }
 
 impl Reserve {
-    /// Returns whether the disk has less free space than the reserve. `disk_bytes` returns the size of the disk and its free space.
-    pub(super) fn is_touched(
+    /// Returns whether the disk has less free space than the reserve.
+    pub(crate) fn lacks_space(&self, now: TimestampMs) -> bool {
+        self.is_touched(now, || disk_bytes(self.folder.get()?))
+    }
+
+    /// Does the work of [`Self::lacks_space`]. `disk_bytes` returns the size of the disk and its free space.
+    fn is_touched(
         &self,
         now: TimestampMs,
         disk_bytes: impl FnOnce() -> Option<(i64, i64)>,
@@ -33,12 +46,19 @@ impl Reserve {
     }
 }
 
+/// Returns the size of a folder's file system and its free space, in bytes.
+pub(crate) fn disk_bytes(folder: &Path) -> Option<(i64, i64)> {
+    let stat = rustix::fs::statvfs(folder).ok()?;
+    let bytes = |blocks: u64| i64::try_from(blocks.saturating_mul(stat.f_frsize)).ok();
+    Some((bytes(stat.f_blocks)?, bytes(stat.f_bavail)?))
+}
+
 fn is_low((total, free): (i64, i64)) -> bool {
     !has_free_reserves(1, (total, free))
 }
 
 /// Returns whether the disk has at least this many times the reserve free.
-pub(super) fn has_free_reserves(reserves: u64, (total, free): (i64, i64)) -> bool {
+pub(crate) fn has_free_reserves(reserves: u64, (total, free): (i64, i64)) -> bool {
     let bytes = |bytes: i64| u64::try_from(bytes).unwrap_or(0);
     let space = DiskSpace {
         total: bytes(total),

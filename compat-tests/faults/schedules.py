@@ -112,6 +112,9 @@ def partitions_without_replicas_leave_the_limit_to_others(cluster: Cluster, name
     assert "Cannot find out whether the topic has recurring schedules" in refusal(cluster, "topic", "grow", alone.topic, "2")
     wait_until("the healthy partition delivers", lambda: len(records(cluster, name)) == 200, WAIT_S, 0.5)
     cluster.start_all()
+    # Other cases wait until all partitions have three replicas in sync.
+    for created in (topic, alone):
+        cluster.delete_topic(created.topic)
 
 
 def any_node_changes_a_schedule_by_its_key(cluster: Cluster, name: str) -> None:

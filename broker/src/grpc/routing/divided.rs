@@ -9,7 +9,10 @@ use proto::admin::v1 as pb;
 use tonic::{Status, codegen::http};
 
 use super::{Cluster, call::Call, is_moved, response};
-use crate::grpc::{data::Body, errors::not_leader};
+use crate::grpc::{
+    data::Body,
+    errors::{is_not_leader, not_leader},
+};
 
 /// A request that can be divided by partitions.
 pub(super) trait Divided: Message + Default + Clone + 'static {
@@ -171,7 +174,10 @@ impl Cluster {
                 Ok(response) => done.push((part, response)),
                 Err(status) => {
                     again.extend_from_slice(part.partitions());
-                    failed.get_or_insert(status);
+                    // The parts are repeated only if none of them can have had an effect.
+                    failed = failed
+                        .filter(|first| !is_not_leader(first))
+                        .or(Some(status));
                 }
             }
         }

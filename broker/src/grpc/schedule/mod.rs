@@ -16,7 +16,7 @@ use partition::held::{
     HeldError,
     change_request::{Change, ChangeRequest, Outcome},
     firing_order::Position,
-    read::Held,
+    read::{Held, HeldRecord},
 };
 use proto::admin::v1::{self as pb, schedule_service_server::ScheduleService};
 use scheduler::TimerKey;
@@ -74,7 +74,7 @@ impl Service {
     async fn move_to(
         &self,
         name: &str,
-        change: Change,
+        mut change: Change,
         expected: Option<DueTime>,
         request_id: &str,
     ) -> Result<(), Status> {
@@ -104,6 +104,10 @@ impl Service {
                     "must not be after the record's {DELIVER_BY} ({deadline} ms), when it is dropped"
                 );
                 return Err(invalid("deliver_time", why));
+            }
+            // An occurrence that is due in the past would count as missed.
+            if due.0 < now.0 && held.as_ref().is_some_and(HeldRecord::repeats) {
+                change = Change::Now(DueTime(now.0));
             }
             let created = held.map_or(i64::MIN, |held| held.created.0);
             if (due.0.saturating_add(CLOCK_SKEW_MAX_MS)..=now.0).contains(&created) {

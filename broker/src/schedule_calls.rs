@@ -184,8 +184,8 @@ async fn shares(
         .flat_map(|(topic, _)| leaders(topic))
         .collect();
     let config = broker.config.get();
-    let timeout = (config.cluster.as_ref())
-        .map_or(SHARE_INTERVAL, |cluster| cluster.timeouts.round_trip_max());
+    let timeout =
+        (config.cluster.as_ref()).map_or(SHARE_INTERVAL, |cluster| cluster.timeouts.lease());
     let demands = nodes.into_iter().map(async |node| {
         if node == broker.node_id {
             return (node, own.clone());

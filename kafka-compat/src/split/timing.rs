@@ -11,9 +11,6 @@ use crate::{
     records::RecordRules,
 };
 
-/// The longest time between the timestamp of a batch and its arrival that is taken for retries. Clients give up after two to five minutes.
-const UNDER_WAY_MS_MAX: i64 = 300_000;
-
 /// When a record is due.
 pub(super) enum Timing {
     /// The record is stored at once.
@@ -55,17 +52,11 @@ pub(super) fn of(
     let (earliest, spread_ms) = (due.map_or(now, |due| due.0), spread_ms.unwrap_or(0));
     let latest = earliest.saturating_add(spread_ms);
     rules.arrival.check_delay(latest, rules.max_delay_ms)?;
-    // A delay counts from the arrival. A batch that is sent again arrives later, and must still be recognized as a duplicate.
-    let under_way_ms = now
-        .saturating_sub(batch.base_timestamp)
-        .clamp(0, UNDER_WAY_MS_MAX);
     match deadline {
-        Some(deadline) if deadline < latest - under_way_ms => {
-            Err(HeaderRefused::Malformed(format!(
-                "header {DELIVER_BY} is {} ms before the record can be due; set a later time",
-                latest - deadline
-            )))
-        }
+        Some(deadline) if deadline < latest => Err(HeaderRefused::Malformed(format!(
+            "header {DELIVER_BY} is {} ms before the record can be due; set a later time",
+            latest - deadline
+        ))),
         // The record has arrived too late. It is held, so that the fire loop drops and counts it.
         Some(deadline) if deadline < now => Ok(Timing::Once(DueTime(now))),
         _ => {

@@ -224,10 +224,10 @@ pub(super) async fn change(
             .map(|answer| answer.into_inner().schedules),
         Change::Cancel { dry_run: true } => Ok(find(&mut client, &key, 1).await?),
     };
-    let before = before.map_err(|status| match (change, status.code()) {
-        (Change::Trigger, Code::Unavailable) => grpc::to_error(status)
+    let before = before.map_err(|status| match (change, grpc::is_lost(&status)) {
+        (Change::Trigger, true) => grpc::to_error(status)
             .context("the copy may have been delivered; look at the topic before you try again"),
-        (_, Code::Unavailable) => {
+        (_, true) => {
             grpc::to_error(status).context("the change may have been made; it is safe to try again")
         }
         _ => grpc::to_error(status),
@@ -385,7 +385,7 @@ fn check_found(found: Vec<pb::Schedule>, key: &KeyChoice) -> anyhow::Result<Vec<
         some => format!(" in the partitions {some:?}"),
     };
     let hex = if name.starts_with("0x") {
-        r"; write a key that it shows as 0x61ff as $'\x61\xff'"
+        r"; write a key that it shows as 0x61ff as $'\x61\xff'; a key with the byte 00 needs chronosctl rpc"
     } else {
         ""
     };

@@ -241,6 +241,7 @@ impl Partition {
         let ids: HashSet<_> = settled.iter().map(|entry| entry.key.id).collect();
         replaced.retain(|entry| !ids.contains(&entry.key.id));
         if !accepted.upserts.is_empty() {
+            held.has_upserts = true;
             let zones = &self.config().zones;
             blocking::run_in_place(|| {
                 self.held

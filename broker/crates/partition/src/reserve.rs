@@ -1,5 +1,5 @@
 //! Reserves disk space that records of clients must not use. The broker needs it to fire held records, which appends them again. Cancelling
-//! and copying forward free space, but they also write first. The next occurrences of schedules count as records of clients: they have no end.
+//! and copying forward free space, but they also write first. Schedules have no end, so they must leave the last part of the reserve.
 
 use std::{
     path::{Path, PathBuf},
@@ -13,6 +13,8 @@ use storage::{disk::DiskSpace, units::TimestampMs};
 
 /// How often the free space is read. Within this time, a disk cannot write as much as the reserve.
 const LOOK_AGAIN_MS: i64 = 100;
+/// Schedules wait if less than the reserve divided by this is free. A disk that producers have filled must still deliver.
+const LAST_PART: i64 = 4;
 
 /// Remembers whether the disk has less free space than the reserve.
 #[derive(Debug, Default)]
@@ -20,6 +22,7 @@ pub(crate) struct Reserve {
     /// The data folder. Without it, the disk is never full.
     pub(crate) folder: OnceLock<PathBuf>,
     is_touched: AtomicBool,
+    is_nearly_used: AtomicBool,
     looked_at: AtomicI64,
 }
 
@@ -27,6 +30,11 @@ impl Reserve {
     /// Returns whether the disk has less free space than the reserve.
     pub(crate) fn lacks_space(&self, now: TimestampMs) -> bool {
         self.is_touched(now, || disk_bytes(self.folder.get()?))
+    }
+
+    /// Returns whether only the last part of the reserve is free.
+    pub(crate) fn is_nearly_used(&self, now: TimestampMs) -> bool {
+        self.lacks_space(now) && self.is_nearly_used.load(Ordering::Relaxed)
     }
 
     /// Does the work of [`Self::lacks_space`]. `disk_bytes` returns the size of the disk and its free space.
@@ -39,8 +47,12 @@ impl Reserve {
         // The clock may have been set back.
         if (now.0 - looked_at).abs() >= LOOK_AGAIN_MS {
             self.looked_at.store(now.0, Ordering::Relaxed);
-            let is_touched = disk_bytes().is_some_and(is_low);
-            self.is_touched.store(is_touched, Ordering::Relaxed);
+            let bytes = disk_bytes();
+            let is_nearly_used =
+                bytes.is_some_and(|(total, free)| is_low((total, free.saturating_mul(LAST_PART))));
+            self.is_touched
+                .store(bytes.is_some_and(is_low), Ordering::Relaxed);
+            self.is_nearly_used.store(is_nearly_used, Ordering::Relaxed);
         }
         self.is_touched.load(Ordering::Relaxed)
     }
@@ -82,6 +94,10 @@ mod tests {
         assert!(at(1_150, gib));
         assert!(!at(1_200, gib));
         assert!(at(200, 0), "a clock that was set back");
+        for (ms, mib, expected) in [(2_000, 64, false), (3_000, 63, true)] {
+            assert!(at(ms, mib << 20));
+            assert_eq!(reserve.is_nearly_used(TimestampMs(ms)), expected);
+        }
         assert!(!is_low((24 << 20, 1 << 20)), "a small disk keeps less");
     }
 }

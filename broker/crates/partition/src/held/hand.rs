@@ -4,7 +4,7 @@ use parking_lot::MutexGuard;
 use scheduler::{NextDue, TimerEntry, TimerKey};
 use storage::units::{Offset, TimestampMs};
 
-use super::{HeldRecords, HeldState, error::RecoveryError};
+use super::{HeldRecords, HeldState, error::RecoveryError, recurring::FIRED_AHEAD_MS_MAX};
 
 /// At least this many records that are due in the same millisecond are a burst.
 const BURST_MIN: usize = 64;
@@ -14,7 +14,8 @@ impl HeldRecords {
     pub fn promote_committed(&self, now: TimestampMs) -> Result<Option<NextDue>, RecoveryError> {
         let committed = self.log.offsets().high_watermark;
         let mut state = self.lock();
-        state.promote(committed)?;
+        let early = state.due_before_commit(now);
+        state.promote(early.map_or(committed, |early| early.max(committed)))?;
         if state.closed {
             return Ok(None);
         }
@@ -30,15 +31,6 @@ impl HeldRecords {
         self.lock().uncommitted.next_end()
     }
 
-    /// Returns whether a record is due, and waits for its commit.
-    pub(crate) fn has_uncommitted_due(&self, now: TimestampMs) -> bool {
-        let state = self.lock();
-        state
-            .uncommitted
-            .iter()
-            .any(|entry| entry.key.due.0 <= now.0)
-    }
-
     /// Takes due records out of the timers, in firing order. The fire loop has them in hand until it calls [`Self::empty_hand`].
     pub fn pop_due(&self, now: TimestampMs, max: usize) -> Result<Vec<TimerEntry>, RecoveryError> {
         let mut state = self.lock();
@@ -47,7 +39,10 @@ impl HeldRecords {
         }
         let due = self.or_rebuilt(&mut state, now, |timers| timers.pop_due(now, max))?;
         if let Some(last) = due.last() {
-            state.fired_to = state.fired_to.max(last.key.due);
+            let was_set_back = state.fired_to.0 > now.0 + FIRED_AHEAD_MS_MAX;
+            if was_set_back || state.fired_to < last.key.due {
+                state.fired_to = last.key.due;
+            }
         }
         state.in_hand.clone_from(&due);
         state.add_changed(&due);

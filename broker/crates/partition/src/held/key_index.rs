@@ -466,7 +466,7 @@ mod tests {
         assert!(are_kept());
         put(&KeyIndex::open_in(&data_dir).unwrap(), b"k", 1);
         assert!(are_kept());
-        fs::remove_dir_all(dir.path().join("index")).unwrap();
+        fs::remove_dir_all(data_dir.path().join("index")).unwrap();
         assert!(!are_kept());
         assert!(are_kept());
     }

@@ -16,7 +16,7 @@ use super::{
 };
 
 /// The clock may have been set back. Records that were fired further ahead than this do not delay new schedules.
-const FIRED_AHEAD_MS_MAX: i64 = 60_000;
+pub(super) const FIRED_AHEAD_MS_MAX: i64 = 60_000;
 /// The number of schedule keys that are read from the index at once.
 const KEYS_PER_READ: usize = 10_000;
 

@@ -67,6 +67,8 @@ pub struct HeldState {
     pub(super) is_damaged: bool,
     /// The number of appends with schedule keys so far.
     pub(super) keyed_appends: u64,
+    /// Whether a producer has sent a recurring schedule in this leader epoch.
+    pub(crate) has_upserts: bool,
     /// The newest records of schedule keys that the index could not take. Keys are not looked up until it has them.
     pub(super) unwritten_keys: HashMap<Bytes, NewKey>,
     /// The number of requests that wait for records in hand. The fire loop takes no further ones meanwhile.
@@ -97,6 +99,7 @@ impl HeldState {
             copying: None,
             is_damaged: false,
             keyed_appends: 0,
+            has_upserts: false,
             unwritten_keys: HashMap::new(),
             hand_waiters: 0,
             fired_to: DueTime(0),
@@ -261,6 +264,14 @@ impl HeldState {
             }
         }
         Ok(())
+    }
+
+    /// Returns the log end up to which records go to the timers before their commit, because one of them is due. Otherwise upserts that come
+    /// faster than commits would replace an occurrence for ever. This is safe: a log that loses a HOLD also loses the FIRE behind it, and
+    /// checkpoints wait for the commit. Copies of held records must really be committed, because their originals are deleted then.
+    pub(super) fn due_before_commit(&self, now: TimestampMs) -> Option<Offset> {
+        (self.has_upserts && self.copies.next_end().is_none())
+            .then(|| self.uncommitted.last_due_end(DueTime(now.0)))?
     }
 
     /// Returns whether the timers have a record. `due` is the due time in its HOLD; the record may have been rescheduled.

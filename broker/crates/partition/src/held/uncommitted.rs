@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, HashSet, VecDeque};
 
 use scheduler::TimerEntry;
-use storage::units::{Offset, ScheduleId};
+use storage::units::{DueTime, Offset, ScheduleId};
 
 /// The held records of one append, sorted by id, and the log end that must be committed before they can fire.
 pub(super) type Appended = (Offset, Vec<TimerEntry>);
@@ -21,6 +21,14 @@ impl Uncommitted {
     /// Returns the log end at which the oldest append is committed.
     pub(super) fn next_end(&self) -> Option<Offset> {
         self.0.front().map(|(end, _)| *end)
+    }
+
+    /// Returns the log end of the newest append with a record that is due at `now`.
+    pub(super) fn last_due_end(&self, now: DueTime) -> Option<Offset> {
+        let mut newest_first = self.0.iter().rev();
+        let found =
+            newest_first.find(|(_, entries)| entries.iter().any(|entry| entry.key.due <= now));
+        found.map(|(end, _)| *end)
     }
 
     /// Removes and returns the oldest append if the log is committed up to its end.
@@ -96,7 +104,6 @@ impl Uncommitted {
 #[cfg(test)]
 mod tests {
     use scheduler::{HoldPlace, TimerKey};
-    use storage::units::DueTime;
 
     use super::*;
 
@@ -135,6 +142,8 @@ mod tests {
             uncommitted.find(ScheduleId(12)).map(|e| e.key.due),
             Some(DueTime(7))
         );
+        assert_eq!(uncommitted.last_due_end(DueTime(4)), None);
+        assert_eq!(uncommitted.last_due_end(DueTime(5)), Some(Offset(30)));
         // An entry whose due time differs is not changed.
         let records = [entry(2, 5), entry(11, 5), entry(12, 5), entry(19, 5)];
         assert_eq!(uncommitted.change(&records, |_| None), [entry(12, 5)]);

@@ -3,8 +3,6 @@
 mod duplicates;
 mod limits;
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use kafka_compat::records::{self, RecordRules, Refusal};
 use settings::TopicConfig;
@@ -13,18 +11,13 @@ use storage::{
     log::{AppendError, Guard, Origin},
     units::TimestampMs,
 };
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::Instant;
 
 use crate::{
     AppendedUnit, NotAppended, Once, Partition, Registry,
     held::accept::{self, Accepted},
     message_ids::Crowded,
 };
-
-/// The longest time that an upsert waits for records that are due.
-const FIRE_TIMEOUT: Duration = Duration::from_secs(2);
-/// The time that the fire loop gets to take records after their commit.
-const FIRE_LOOP_TURN: Duration = Duration::from_millis(5);
 
 /// Where and how a producer's batch is appended.
 #[derive(Debug)]
@@ -129,13 +122,6 @@ impl ProducedBatch<'_> {
             }
             checked => checked?,
         };
-        let has_upserts = checked
-            .held
-            .as_ref()
-            .is_some_and(|held| !held.upserts.is_empty());
-        if has_upserts && self.partition.held().has_uncommitted_due(self.now) {
-            let _ = timeout_at(deadline.min(Instant::now() + FIRE_TIMEOUT), self.let_fire()).await;
-        }
         if !checked.ids.found.is_empty() {
             return self.append_without_duplicates(checked, deadline).await;
         }
@@ -147,20 +133,6 @@ impl ProducedBatch<'_> {
     fn is_stored(&self, records: Option<&Bytes>) -> bool {
         let header = records.and_then(|records| BatchHeader::parse(records).ok());
         header.is_some_and(|header| self.partition.log().has(&header))
-    }
-
-    /// Waits until the fire loop could take the records that are due now. It takes only committed ones, so upserts that come faster than commits
-    /// would replace an occurrence for ever.
-    async fn let_fire(&self) {
-        let partition = self.partition;
-        // The second wait is for a FIRE frame that was appended during the first. The fire loop waits for it, too.
-        for _ in 0..2 {
-            // After an error, the append fails as well.
-            let _ = partition
-                .committed(partition.in_epoch(partition.offsets().log_end))
-                .await;
-        }
-        sleep(FIRE_LOOP_TURN).await;
     }
 
     /// Appends what is left of a batch of `count` records, if it fits.

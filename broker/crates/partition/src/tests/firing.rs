@@ -209,3 +209,41 @@ async fn a_deposed_leader_fires_nothing() {
         assert_eq!(log.offsets().log_end, end);
     }
 }
+
+/// Each upsert replaces the held record before its commit. The next leader lacks the second upsert and the occurrence behind it.
+#[tokio::test]
+async fn an_occurrence_fires_once_although_its_upsert_is_not_committed() {
+    for is_truncated in [false, true] {
+        let mut world = leading();
+        let headers = vec![
+            ("chronos-repeat", "@every 1s".to_owned()),
+            ("chronos-schedule-key", "k".to_owned()),
+        ];
+        world.produce(&[(headers.clone(), "old")]).unwrap();
+        replicate(&world, FIRST);
+        world.tick(T0);
+        let committed = world.partition.offsets().log_end;
+        world.produce(&[(headers, "new")]).unwrap();
+        let upserted = world.partition.offsets().log_end;
+        world.tick(T0 + 1_000);
+        assert!(world.partition.offsets().log_end > upserted);
+        assert!(world.delivered_ids().is_empty());
+
+        let log = world.partition.step_down(SECOND).unwrap();
+        if is_truncated {
+            log.truncate(committed, T0).unwrap();
+        }
+        take_over(&mut world, &log, THIRD);
+        for _ in 0..2 {
+            world.tick(T0 + 1_000);
+            replicate(&world, THIRD);
+        }
+        let fired = world.consume().into_iter().filter(|fired| fired.id >= 0);
+        let values: Vec<_> = fired.map(|fired| fired.value).collect();
+        assert_eq!(
+            values,
+            [if is_truncated { "old" } else { "new" }.as_bytes()]
+        );
+        assert_eq!(world.pending(), 1);
+    }
+}

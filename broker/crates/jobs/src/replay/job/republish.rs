@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use kafka_compat::{
     partitioner::partition_for_key,
-    record_headers::{DELIVER_AFTER, DELIVER_AT, DELIVER_BY, DELIVER_SPREAD, PREFIX},
+    record_headers::{DELIVER_AFTER, DELIVER_AT, DELIVER_BY, DELIVER_SPREAD, PREFIX, SCHEDULE_KEY},
 };
 use metadata::{JobDeliver, JobSpec};
 use storage::{
@@ -45,9 +45,9 @@ pub(super) fn rewrite(spec: &JobSpec, set: &[Header], replayed: &mut Replayed) {
     let timestamp = replayed.timestamp;
     let (record, is_pending) = (&mut replayed.record, replayed.is_pending);
     let goes = |name: &[u8]| {
-        // A record that was stored at once has kept these headers. Its copy would be dropped, or spread again.
+        // A record that was stored at once has kept these headers. Its copy would be dropped, be spread again, or end a schedule.
         if !is_pending
-            && [DELIVER_BY, DELIVER_SPREAD]
+            && [DELIVER_BY, DELIVER_SPREAD, SCHEDULE_KEY]
                 .map(str::as_bytes)
                 .contains(&name)
         {
@@ -199,7 +199,14 @@ mod tests {
     #[test]
     fn headers_are_removed_and_added() {
         let names = |spec: &JobSpec| {
-            let headers = ["a", "chronos-message-id", "b", DELIVER_AFTER, "a"];
+            let headers = [
+                "a",
+                "chronos-message-id",
+                "b",
+                DELIVER_AFTER,
+                "a",
+                SCHEDULE_KEY,
+            ];
             let mut replayed = replayed(None, &headers);
             rewrite(spec, &set_headers(spec), &mut replayed);
             let named = replayed.record.headers.iter().map(|(name, value)| {

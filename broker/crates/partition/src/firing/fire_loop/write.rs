@@ -155,7 +155,7 @@ impl FireLoop {
             // Very late records get the time of their delivery as timestamp, which is not smaller.
             oldest: dues.first().map(|first| first.0),
         };
-        let appended = if own.hold_bytes() > 0 && self.handle.reserve().lacks_space(now) {
+        let appended = if own.hold_bytes() > 0 && self.handle.reserve().is_nearly_used(now) {
             Err(AppendError::StorageFull)
         } else {
             partition.append_fire(own, frame.zip(Some(noted)), now)

@@ -118,6 +118,11 @@ docs: packages ## make the reference pages of docs/ anew from what they describe
 	$(call timed,build,cargo build --locked --package broker --package admin)
 	@$(ENV) for program in chronosdb chronosctl; do "$${CARGO_TARGET_DIR:-target}/debug/$$program" docs docs/reference; done
 
+screenshots: build ## a picture of each page of the console with made-up data, light, dark and narrow, in target/screenshots
+	@scripts/packages.sh tests
+	@$(ENV) scripts/clients.sh
+	$(call timed,screenshots,env CHRONOSDB_BIN="$${CARGO_TARGET_DIR:-target}/release/chronosdb" python3 -B compat-tests/faults/console_screenshots.py target/screenshots)
+
 bench: build-dist ## us and Apache Kafka 4.3.1 in turn, three rounds: rates, latencies, CPU, memory and their ratios
 	@scripts/packages.sh tests
 	$(call timed,bench,bench/bench.sh)
@@ -153,4 +158,4 @@ fix: ## format, and let clippy fix what it can
 clean: ## remove what was built here; RocksDB's build outside the checkout stays
 	cargo clean
 
-.PHONY: help packages build build-dist dist run cluster cluster-node secure demo verify test test-cluster test-links test-upgrade torture simulate soak oracle docs forward-soak bench bench-forward bench-held bench-native bench-groups bench-cluster bench-delivery fuzz-smoke fuzz fix clean chaos-single
+.PHONY: help packages build build-dist dist run cluster cluster-node secure demo verify test test-cluster test-links test-upgrade torture simulate soak oracle docs screenshots forward-soak bench bench-forward bench-held bench-native bench-groups bench-cluster bench-delivery fuzz-smoke fuzz fix clean chaos-single

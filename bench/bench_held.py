@@ -16,7 +16,9 @@ import statistics
 import subprocess
 import sys
 import tempfile
+import threading
 import time
+import urllib.request
 
 from bench_brokers import Chronos, Failed, Nats
 from bench_cluster_nodes import ChronosCluster
@@ -166,6 +168,51 @@ def limit(folder):
             say(f"a limit of 1,000/s, {partitions} partitions: {10_000e6 / run['p50_us']:.0f}/s in the first half, {20_000e6 / run['max_us']:.0f}/s in all")
 
 
+def console(folder):
+    """Measures the pages of the console on a large node, and what ten open ones cost producers."""
+    with Chronos(folder, ["flush.policy=os"]) as broker:
+        topics, records = int(5_000 * SCALE), int(10_000_000 * SCALE)
+        with concurrent.futures.ThreadPoolExecutor(8) as clients:
+            if not all(clients.map(lambda number: broker.ctl("topic", "create", f"topic-{number}", "-p", "1"), range(topics))):
+                raise Failed("a topic was not created")
+        broker.bench("produce", "--held-over", "24h", "-p", PARTITIONS, topic="held", records=records, size=100)
+        broker.bench("produce", "-p", PARTITIONS, topic="records", records=records // 10, size=512)
+        broker.ctl("group", "seek", "readers", "-t", "records", "--to", "earliest")
+        pages = ["", "held", "held?topic=held&from=%2B3h&to=%2B9h", "held?span=30d", "schedules", "topics", "topic?topic=records&order=live",
+                 "groups", "group?group=readers", "cluster"]
+
+        http = broker.listener_address("http")
+
+        def load(page):
+            started = time.monotonic()
+            body = urllib.request.urlopen(f"http://{http}/ui/{page}", timeout=60).read()
+            if b'role="alert"' in body:
+                raise Failed(f"/ui/{page} shows an error")
+            return (time.monotonic() - started) * 1e3, len(body) / 1e3
+
+        def keep_open(page, closed):
+            while not closed.wait(2):
+                load(page)
+
+        for page in pages:
+            (first_ms, size), *later = (load(page) for _ in range(6))
+            say(f"/ui/{page}: first {first_ms:.0f} ms, then {statistics.median(ms for ms, _ in later):.0f} ms, {size:.0f} kB")
+        p99 = {0: [], len(pages): []}
+        for turn in range(3):
+            for count, found in p99.items():
+                closed = threading.Event()
+                with concurrent.futures.ThreadPoolExecutor(len(pages)) as browsers:
+                    opened = [browsers.submit(keep_open, page, closed) for page in pages[:count]]
+                    try:
+                        found.append(broker.bench("e2e", "--rate", "1000", "--seconds", "6", topic=f"beside-{count}-{turn}", size=512)["p99_us"] / 1e3)
+                    finally:
+                        closed.set()
+                for browser in opened:
+                    browser.result()
+        for count, found in p99.items():
+            say(f"produce to read with {count} pages open: p99 {' '.join(f'{ms:.1f}' for ms in found)} ms")
+
+
 def mixed(folder):
     """Measures produce and fetch requests while other records are delivered and many are held, and compares them with an idle node. Both
     are measured in turns, because a single pause of the disk decides on a p99. It is also measured with `flush.policy=os`, which does not
@@ -263,7 +310,7 @@ def nats(folder):
 
 def main():
     with tempfile.TemporaryDirectory(prefix="bench-held-", dir=os.environ.get("BENCH_DIR")) as folder:
-        parts = {"lateness": ours, "pending": pending, "cancels": cancels, "schedules": schedules, "limit": limit, "mixed": mixed, "nats": nats}
+        parts = {"lateness": ours, "pending": pending, "cancels": cancels, "schedules": schedules, "limit": limit, "console": console, "mixed": mixed, "nats": nats}
         wanted = sys.argv[1:] or parts
         for name, run in parts.items():
             if name in wanted:

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # lint.sh [clients]: lints the project's Python and shell scripts. With `clients`, lints the Go, Java and JavaScript
-# code of the client suites, with the libraries that clients.sh has prepared. Missing tools are skipped: clients.sh
+# code of the client suites and the script of the console, with the libraries that clients.sh has prepared. Missing tools are skipped: clients.sh
 # prints their names.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
@@ -25,4 +25,7 @@ for project in suites/java streams; do
 done
 if [ -e "$cache/node/.done" ]; then
   (cd compat-tests/suites/node && NODE_PATH=$cache/node/node_modules "$cache/node/node_modules/.bin/eslint" --max-warnings 0 .)
+  script=broker/crates/console/assets/console.js
+  NODE_PATH=$cache/node/node_modules "$cache/node/node_modules/.bin/eslint" --max-warnings 0 --config compat-tests/suites/node/eslint.config.js "$script"
+  "$cache/node/node_modules/.bin/tsc" --allowJs --checkJs --noEmit --strict --noUncheckedIndexedAccess --target es2022 --moduleDetection force --lib es2022,dom,dom.iterable --skipLibCheck "$script"
 fi

@@ -1,5 +1,6 @@
 //! Serves HTTP: `/metrics`; `/healthz`, which always succeeds; `/readyz`, which returns status 503 with the reasons if
 //! the node is not ready; and `/version`. With logins, each page that is not in [`OPEN`] needs the permission to describe the cluster.
+//! The console at `/ui/` has the logins and permissions of the gRPC API instead.
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
@@ -37,14 +38,19 @@ use crate::{
 /// The pages that need no login.
 const OPEN: [&str; 3] = ["/healthz", "/readyz", "/version"];
 /// The answer to requests for other pages.
-const PAGES: &str = "the pages are /metrics, /healthz, /readyz and /version\n";
+const PAGES: &str = "the pages are /ui/, /metrics, /healthz, /readyz and /version\n";
 /// The most overdue records that are counted in a partition.
 const OVERDUE_MAX: u64 = 100_000;
 /// When the node stops, open requests have this long to finish. A client that never completes its request must not delay the stop.
 const STOP_GRACE: Duration = Duration::from_secs(1);
 
 /// Serves HTTP until the node stops.
-pub async fn serve(listener: TcpListener, broker: Arc<Broker>, stopped: CancellationToken) {
+pub async fn serve(
+    listener: TcpListener,
+    broker: Arc<Broker>,
+    console: Router,
+    stopped: CancellationToken,
+) {
     let listener = Acceptor::new(listener, &broker.auth.listeners.http);
     let pages = Router::new()
         .route("/metrics", get(metrics))
@@ -57,7 +63,8 @@ pub async fn serve(listener: TcpListener, broker: Arc<Broker>, stopped: Cancella
         .fallback(|| async { (StatusCode::NOT_FOUND, PAGES) })
         // The guard covers the routes above it.
         .route_layer(from_fn_with_state(Arc::clone(&broker), guard))
-        .with_state(Arc::clone(&broker));
+        .with_state(Arc::clone(&broker))
+        .merge(console);
     let idle_max = || broker.config.get().connections_max_idle;
     serve_pages(listener, pages, idle_max, stopped).await;
 }
@@ -151,8 +158,7 @@ pub fn scrape(broker: &Broker, ends: &VisibleEnds) -> Result<Vec<u8>, prometheus
     let led = online.iter().filter(|_| is_leading);
     let logs = led.map(|partition| facts(partition, now));
     let replicas = broker.registry.logs();
-    let mut groups = broker.groups.census(ends);
-    broker.shares.context.count(&mut groups, ends);
+    let groups = report::census(broker, ends);
     let uptime_ms = i64::try_from(broker.metrics.uptime().as_millis()).unwrap_or(i64::MAX);
     let is_served = |partition: &&Arc<Partition>| partition.log().is_poisoned().is_none();
     let served = online.iter().filter(is_served).count();

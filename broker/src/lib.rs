@@ -18,6 +18,7 @@
 //! | `deleted-topics` thread (in `partition`) | 1 while there are deleted topics | removing their folders | `Registry::reconcile` | with the last folder |
 //! | connection reader and writer (in `kafka-compat`) | per connection | its socket | frames, responses | client disconnects, shutdown |
 //! | gRPC connections (in `grpc::server`, on threads of `node::admin`) | per connection | its socket | calls, responses | client disconnects, shutdown |
+//! | pages and actions of the console (on the same threads) | per request | its calls of the gRPC services | a request | a page with its browser, an action when it is done |
 //! | `coordinators::runtime` | 3: groups, transactions, state of share groups | loading, deadlines | metadata images, writes, a timer | shutdown |
 //! | group shard (mutex in `coordinators`) | per partition of `__consumer_offsets` | its groups | requests, deadlines | topic deleted |
 //! | transaction shard (mutex in `coordinators`) | per partition of `__transaction_state` | its transactional ids | requests, deadlines | topic deleted |
@@ -43,6 +44,7 @@ pub mod api;
 pub mod auth;
 mod broker;
 pub mod cli;
+mod console;
 pub mod diagnostics;
 pub mod grpc;
 pub mod http;

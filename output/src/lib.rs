@@ -1,9 +1,11 @@
 //! How `chronosctl` and `chronosdb` print results: as a table for people, as JSON with one object per line, or as a YAML list. Scripts read
 //! JSON and YAML: their field names stay.
 
+pub mod dead_letter;
 pub mod escape;
 pub mod record;
 pub mod shell;
+pub mod time;
 
 use std::{
     io::{self, IsTerminal, Write},

@@ -17,7 +17,7 @@ use partition::Partition;
 use serde::{Deserialize, Serialize};
 use settings::SettingValues;
 use storage::units::{Offset, TopicId};
-use telemetry::{Usage, VisibleEnds};
+use telemetry::{Census, Rates, Usage, VisibleEnds};
 
 use super::health::{self, KeySample, Problem};
 use crate::{Broker, process::build};
@@ -67,6 +67,8 @@ pub struct NodeReport {
     pub forward_job: Option<String>,
     /// Hashes of the first schedule keys in the partitions that the node leads.
     pub key_samples: Vec<KeySample>,
+    /// The rates of the partitions that the node leads. Earlier releases send none.
+    pub rates: Option<Rates>,
 }
 
 /// The reports of nodes, or why a node has sent none.
@@ -101,6 +103,7 @@ pub fn own(broker: &Broker) -> NodeReport {
     own_settings.insert("time zone data".to_owned(), zones);
     NodeReport {
         key_samples: health::sample_keys(&broker.metadata.image(), &all),
+        rates: Some(all.iter().map(|p| p.metrics.rates()).sum()),
         version: build::VERSION.into(),
         uptime_ms: i64::try_from(broker.metrics.uptime().as_millis()).unwrap_or(i64::MAX),
         resident_bytes: used.resident_bytes,
@@ -192,6 +195,13 @@ pub async fn visible_ends(broker: &Broker) -> VisibleEnds {
         }
     }
     all.into_iter().collect()
+}
+
+/// Counts the groups whose state this node has, and their lag.
+pub fn census(broker: &Broker, ends: &VisibleEnds) -> Census {
+    let mut groups = broker.groups.census(ends);
+    broker.shares.context.count(&mut groups, ends);
+    groups
 }
 
 /// Answers another node that asks for a report, or for the visible ends.

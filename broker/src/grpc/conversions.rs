@@ -31,6 +31,16 @@ pub(super) fn to_i64(number: u64) -> i64 {
     i64::try_from(number).unwrap_or(i64::MAX)
 }
 
+/// Converts rates.
+pub(super) fn rates(rates: telemetry::Rates) -> proto::admin::v1::Rates {
+    proto::admin::v1::Rates {
+        produced_records: rates.produced_records,
+        produced_bytes: rates.produced_bytes,
+        consumed_bytes: rates.consumed_bytes,
+        delivered_records: rates.delivered_records,
+    }
+}
+
 /// Returns the milliseconds of a timestamp that [`timestamp`] has made.
 pub(super) fn ms_of(at: &Timestamp) -> i64 {
     at.seconds * 1_000 + i64::from(at.nanos / 1_000_000)

@@ -55,6 +55,7 @@ const BYTES_MAX: [(usize, &[&str]); 4] = [
             "bootstrap_servers",
             "client_settings",
             "group_id",
+            "group_ids",
             "problem",
             "reason",
             "remove_headers",
@@ -73,6 +74,7 @@ const ENTRIES_MAX: [(usize, &[&str]); 2] = [
         1_000,
         &[
             "client_settings",
+            "group_ids",
             "headers",
             "names",
             "records",

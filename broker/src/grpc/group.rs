@@ -28,6 +28,7 @@ use super::{
     access::{self, caller_of},
     conversions,
     errors::{invalid, not_leader, status},
+    group_lags,
     idempotency::RequestCache,
     kafka::{self, only, text},
     lookup, pages,
@@ -152,7 +153,7 @@ impl Service {
             kafka::check(found.error_code, found.error_message.as_ref())?;
             consumer_group(found)
         } else if group.kind == share_group::KIND {
-            share_group::describe(&self.broker, &group.group).await?
+            share_group::describe(&self.broker, caller, &group.group).await?
         } else {
             let asked = DescribeGroupsRequest::default().with_groups(vec![id]);
             let answer = api::describe_groups::handle(
@@ -488,6 +489,15 @@ impl GroupService for Service {
             groups,
             next_page_token,
         }))
+    }
+
+    async fn list_group_lags(
+        &self,
+        request: Request<pb::ListGroupLagsRequest>,
+    ) -> Result<Response<pb::ListGroupLagsResponse>, Status> {
+        let caller = caller_of(&request);
+        let lags = group_lags::list(&self.broker, &caller, request.into_inner()).await?;
+        Ok(Response::new(lags))
     }
 
     async fn get_group(

@@ -3,10 +3,11 @@
 //! | modules | content |
 //! |---|---|
 //! | [`server`], [`starting`], [`data`], [`encoded`] | connections, also while the node starts; responses that are already encoded, or parts of log files that the kernel sends |
+//! | [`local`] | calls of the console, which need no connection |
 //! | [`access`] | logins, and the permissions that each method needs |
 //! | [`call_memory`], [`reservation`], [`field_limits`] | limits of all calls together, and of each field |
 //! | [`measured`], [`deadline`], [`throttle`] | for all calls: metrics, the client's deadline, and pauses while Kafka clients need the CPU |
-//! | [`topic`], [`group`], [`partition_offsets`], [`kafka`] | topics and groups: they call the handlers of [`crate::api`], so that both APIs have the same rules |
+//! | [`topic`], [`produce`], [`group`], [`group_lags`], [`partition_offsets`], [`kafka`] | topics and groups: they call the handlers of [`crate::api`], so that both APIs have the same rules |
 //! | [`self::delivery`], [`delivery_token`], [`share_group`] | work queues |
 //! | [`schedule`] | held records |
 //! | [`replay`] | replay and replay jobs |
@@ -31,14 +32,17 @@ mod errors;
 mod field_limits;
 mod forward;
 mod group;
+mod group_lags;
 mod idempotency;
 mod kafka;
+mod local;
 mod lookup;
 mod maintenance;
 mod measured;
 mod names;
 mod pages;
 mod partition_offsets;
+mod produce;
 mod replay;
 mod reservation;
 mod routing;
@@ -60,12 +64,15 @@ use proto::admin::v1::{
     replay_service_server::ReplayServiceServer, schedule_service_server::ScheduleServiceServer,
     topic_service_server::TopicServiceServer,
 };
-use tokio::{net::TcpListener, runtime::Handle, sync::mpsc};
+use tokio::{
+    net::TcpListener,
+    runtime::Handle,
+    sync::{SetOnce, mpsc},
+};
 use tokio_util::sync::CancellationToken;
 use tonic::{server::NamedService, service::Routes};
 use tonic_health::server::HealthReporter;
 
-pub use self::starting::report_start;
 use self::{
     blocking_pool::run_blocking,
     encoded::REQUEST_BYTES_MAX,
@@ -73,6 +80,7 @@ use self::{
     routing::Nodes,
     server::{Calls, Connections},
 };
+pub use self::{local::LocalApi, starting::report_start};
 use crate::{Broker, auth::Acceptor};
 
 /// The largest response.
@@ -121,10 +129,11 @@ impl Services {
 }
 
 /// Serves gRPC clients until `stopped` is cancelled. Then the health service reports `NOT_SERVING`. Replay streams pause while the runtime `port`, which
-/// serves Kafka clients, is busy.
+/// serves Kafka clients, is busy. `local` is set when the services exist.
 pub async fn serve(
     listener: TcpListener,
     broker: Arc<Broker>,
+    local: Arc<SetOnce<LocalApi>>,
     port: Handle,
     stopped: CancellationToken,
 ) -> anyhow::Result<()> {
@@ -210,6 +219,12 @@ pub async fn serve(
         },
     };
     let calls = Calls { routes, streams };
+    // Nothing else sets it.
+    let _ = local.set(LocalApi {
+        calls: calls.clone(),
+        nodes: nodes.clone(),
+        broker: b(),
+    });
     tokio::select! {
         () = server::serve(sources, &broker, calls, nodes, measure, drained) => {}
         () = cut => {}

@@ -2,16 +2,22 @@
 
 use delivery::Redriven;
 use proto::admin::v1 as pb;
+use security::acl::{Operation, Resource};
+use settings::share_groups::dead_letter_topic;
 use tonic::Status;
 
 use super::{conversions, errors::invalid, kafka::error_status, lookup};
-use crate::{Broker, api::error_code::Kafka};
+use crate::{Broker, api::error_code::Kafka, auth::Caller};
 
 /// Kafka's name of the type of these groups.
 pub(super) const KIND: &str = "share";
 
 /// Returns the members and the progress of a group. Its start offsets stand for committed offsets.
-pub(super) async fn describe(broker: &Broker, id: &str) -> Result<pb::Group, Status> {
+pub(super) async fn describe(
+    broker: &Broker,
+    caller: &Caller,
+    id: &str,
+) -> Result<pb::Group, Status> {
     let group = broker
         .groups
         .share_describe(id)
@@ -53,7 +59,10 @@ pub(super) async fn describe(broker: &Broker, id: &str) -> Result<pb::Group, Sta
             }),
         })
     });
+    let dead_letter_topic = dead_letter_topic(image.group_configs.get(id))
+        .filter(|_| caller.may(Operation::DescribeConfigs, Resource::group(id)));
     Ok(pb::Group {
+        dead_letter_topic: dead_letter_topic.unwrap_or_default().to_owned(),
         assignor: group.assignor_name.to_string(),
         epoch: group.group_epoch,
         members: members.collect(),

@@ -26,7 +26,7 @@ use super::{
     errors::{invalid, status, topic_not_found},
     idempotency::RequestCache,
     kafka::{self, only, text},
-    lookup, pages, settings,
+    lookup, pages, produce, settings,
 };
 use crate::{
     Broker,
@@ -77,8 +77,15 @@ impl Service {
     }
 
     /// Converts a topic, with the settings that are set for the topic itself.
-    fn listed(&self, topic: &Topic) -> pb::Topic {
-        self.with(topic, |name| topic.configs.contains_key(name))
+    fn listed(&self, topic: &Topic, with_rates: bool) -> pb::Topic {
+        let rates = (0..count(topic)).filter_map(|index| match self.slot(topic, index)? {
+            Slot::Online(partition) => Some(partition.metrics.rates()),
+            _ => None,
+        });
+        pb::Topic {
+            rates: with_rates.then(|| conversions::rates(rates.sum())),
+            ..self.with(topic, |name| topic.configs.contains_key(name))
+        }
     }
 
     fn with(&self, topic: &Topic, is_listed: impl Fn(&str) -> bool) -> pb::Topic {
@@ -333,12 +340,14 @@ impl TopicService for Service {
         let asked = pb::ListTopicsRequest {
             page_size: 0,
             page_token: String::new(),
+            // Nodes of earlier releases drop this field, and must accept the token.
+            with_rates: false,
             ..request.clone()
         };
         let (topics, next_page_token) = pages::page(
             topics,
             |topic| topic.name.clone(),
-            |topic| shown(&caller, self.listed(topic)),
+            |topic| shown(&caller, self.listed(topic, request.with_rates)),
             (request.page_size, &request.page_token),
             &asked.encode_to_vec(),
         )?;
@@ -491,6 +500,17 @@ impl TopicService for Service {
             });
         }
         Ok(Response::new(pb::ListOffsetsForTimesResponse { offsets }))
+    }
+
+    async fn produce_record(
+        &self,
+        request: Request<pb::ProduceRecordRequest>,
+    ) -> Result<Response<pb::ProduceRecordResponse>, Status> {
+        let request = request.into_inner();
+        let topic = self.find(&request.topic)?;
+        Ok(Response::new(
+            produce::respond(&self.broker, &topic, request).await?,
+        ))
     }
 
     async fn truncate_partition(

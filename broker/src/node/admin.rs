@@ -11,7 +11,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use tracing::error;
 
-use crate::{Broker, grpc, process::allocator};
+use crate::{Broker, console, grpc, process::allocator};
 
 /// The threads that serve requests, and the threads that read logs for them.
 const THREADS: usize = 2;
@@ -40,20 +40,22 @@ impl AdminThreads {
         Ok(Self(Some(runtime)))
     }
 
-    /// Serves the admin API until the node stops. Work on the caller's runtime has priority.
+    /// Serves the admin API until the node stops, and returns the routes of the console, too. Work on the caller's runtime has priority.
     pub(super) fn serve(
         &self,
         listener: TcpListener,
         broker: Arc<Broker>,
         stopped: CancellationToken,
-    ) -> Option<JoinHandle<()>> {
-        let port = Handle::current();
+    ) -> Option<(JoinHandle<()>, axum::Router)> {
+        let (port, runtime) = (Handle::current(), self.0.as_ref()?);
+        let local = Arc::default();
+        let console = console::routes(&broker, Arc::clone(&local), runtime.handle().clone());
         let serving = async move {
-            if let Err(error) = grpc::serve(listener, broker, port, stopped).await {
+            if let Err(error) = grpc::serve(listener, broker, local, port, stopped).await {
                 error!(%error, "the gRPC server stopped; restart the node");
             }
         };
-        self.0.as_ref().map(|runtime| runtime.spawn(serving))
+        Some((runtime.spawn(serving), console))
     }
 }
 

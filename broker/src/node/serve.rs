@@ -90,8 +90,12 @@ impl Ports<TcpListener> {
             .reload_regularly(broker.config.reloads(), stopped.clone());
         tasks.spawn("reloading certificates", reload);
         let admin = AdminThreads::start()?;
-        if let Some(serving) = admin.serve(self.grpc, Arc::clone(broker), stopped.clone()) {
+        if let Some((serving, console)) =
+            admin.serve(self.grpc, Arc::clone(broker), stopped.clone())
+        {
             tasks.spawn("serving the gRPC API", serving.map(pass_on_panic));
+            let serve_http = http::serve(self.http, Arc::clone(broker), console, stopped.clone());
+            tasks.spawn("serving metrics and health", serve_http);
         }
         let serve_clients = server::serve(
             self.kafka
@@ -103,8 +107,6 @@ impl Ports<TcpListener> {
             stopped.clone(),
         );
         tasks.spawn("serving Kafka clients", serve_clients);
-        let serve_http = http::serve(self.http, Arc::clone(broker), stopped.clone());
-        tasks.spawn("serving metrics and health", serve_http);
         Ok(admin)
     }
 }

@@ -145,9 +145,19 @@ fn announce(node: &Node, config: &Config) {
         ),
         protocol => format!("  clients connect to {clients} with security.protocol={protocol}"),
     };
+    let console = config.console.as_ref().map(|_| {
+        let has_tls = config.listeners.http.protection.tls.is_some();
+        let scheme = if has_tls { "https" } else { "http" };
+        if http.ip().is_unspecified() {
+            format!("  console:      {scheme}://localhost:{}/ui/\n", http.port())
+        } else {
+            format!("  console:      {scheme}://{http}/ui/\n")
+        }
+    });
+    let console = console.unwrap_or_default();
     let version = env!("CARGO_PKG_VERSION");
     let text = format!(
-        "ready kafka={kafka} http={http} grpc={grpc} version={version}{all}\n{first_steps}\n"
+        "ready kafka={kafka} http={http} grpc={grpc} version={version}{all}\n{console}{first_steps}\n"
     );
     let mut stdout = std::io::stdout().lock();
     if let Err(error) = stdout

@@ -8,4 +8,6 @@ const globals = { Buffer: 'readonly', console: 'readonly', process: 'readonly', 
 module.exports = [
   js.configs.recommended,
   { languageOptions: { sourceType: 'commonjs', globals: { ...globals, module: 'writable', require: 'readonly' } } },
+  // The type checker knows the names that a browser has.
+  { files: ['**/assets/console.js'], languageOptions: { sourceType: 'module' }, rules: { 'no-undef': 'off' } },
 ]

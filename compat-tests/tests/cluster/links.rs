@@ -59,6 +59,16 @@ fn kills_of_a_node_neither_lose_nor_double_a_dead_letter() {
 }
 
 #[test]
+fn the_console_shows_and_changes_a_cluster_in_a_browser() {
+    run_program("console.py", &[]).unwrap();
+}
+
+#[test]
+fn the_console_allows_no_more_than_the_api() {
+    run_program("console_safety.py", &[]).unwrap();
+}
+
+#[test]
 fn schedules_and_limits_hold_when_leaders_change() {
     run_program("schedules.py", &[]).unwrap();
 }

@@ -355,6 +355,13 @@ fn records_of_a_topic(caller: &Caller<'_>) {
     let cut = json!({"topic": "made", "partition": 1, "beforeOffset": "2"});
     caller.ask("TopicService/TruncatePartition", cut);
     assert_eq!(start(caller), "2");
+    let record = json!({"topic": "made", "partition": 0, "value": "eA=="});
+    let produce = || caller.ask("TopicService/ProduceRecord", record.clone())["offset"].clone();
+    let offsets =
+        [produce(), produce()].map(|at| at.as_str().unwrap_or("0").parse::<i64>().unwrap());
+    assert_eq!(offsets[1], offsets[0] + 1);
+    let nowhere = json!({"topic": "made", "partition": 99});
+    caller.refused("TopicService/ProduceRecord", nowhere, "TOPIC_NOT_FOUND");
 }
 
 async fn held(caller: &Caller<'_>) {
@@ -546,6 +553,14 @@ async fn groups(caller: &Caller<'_>) {
     let group = &response["group"];
     assert_eq!(group["summary"]["state"], "Stable", "{response}");
     assert_eq!(group["lag"], "1", "{response}");
+    let lags = caller.ask(
+        "GroupService/ListGroupLags",
+        json!({"groupIds": ["readers"]}),
+    );
+    assert_eq!(
+        lags["lags"],
+        json!([{"groupId": "readers", "topic": "read", "lag": "1"}])
+    );
     assert_eq!(
         group["members"][0]["assignment"][0]["topic"], "read",
         "{response}"

@@ -11,6 +11,7 @@
 mod ahead;
 mod checkpoint;
 mod files;
+mod histogram;
 mod join;
 mod manifest;
 mod memtable;

@@ -86,7 +86,7 @@ impl TimerStore {
             if let Some(span) = store.files.get_mut(&span) {
                 span.len = span.len.max(info.end());
                 let file = Arc::clone(&span.file);
-                store.runs.push(Run { info, file });
+                store.runs.push(Run::new(info, file));
             }
         }
         for span in store.files.values() {

@@ -10,11 +10,16 @@
 //!       | offset of the HOLD i64 | index in the HOLD u32 (bit 31: rescheduled; all ones: removed) | bytes of the record u32
 //! ```
 
-use std::{collections::VecDeque, io, io::IoSlice, sync::Arc};
+use std::{
+    collections::VecDeque,
+    io,
+    io::IoSlice,
+    sync::{Arc, OnceLock},
+};
 
 use storage::{
     disk::{DiskFile, is_of_place},
-    units::{Offset, ScheduleId},
+    units::{DueTime, Offset, ScheduleId},
 };
 
 use super::{HoldPlace, StoreError, span::FileName};
@@ -84,6 +89,17 @@ impl RunInfo {
 pub(super) struct Run {
     pub(super) info: RunInfo,
     pub(super) file: Arc<dyn DiskFile>,
+    /// One for each block, from the first histogram on. All copies of the run share them.
+    pub(super) summaries: Arc<OnceLock<Vec<BlockSummary>>>,
+}
+
+/// The effect of a block on the number of timers. Each entry has one bit of a mask.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct BlockSummary {
+    pub(super) first: DueTime,
+    pub(super) last: DueTime,
+    pub(super) adds: u128,
+    pub(super) replaces: u128,
 }
 
 /// Writes a run at `position` of a file. `entries` must be in firing order. Returns `None` if there are none.
@@ -135,13 +151,18 @@ pub(super) fn write(
         oldest_hold: holds.map(|place| place.hold).min(),
         floor: None,
     };
-    Ok(Some(Run {
-        info,
-        file: Arc::clone(file),
-    }))
+    Ok(Some(Run::new(info, Arc::clone(file))))
 }
 
 impl Run {
+    pub(super) fn new(info: RunInfo, file: Arc<dyn DiskFile>) -> Self {
+        Self {
+            info,
+            file,
+            summaries: Arc::default(),
+        }
+    }
+
     fn read(&self, number: u32) -> Result<[u8; BLOCK_LEN], StoreError> {
         let mut bytes = [0; BLOCK_LEN];
         let position = self.info.position + u64::from(number) * BLOCK_LEN as u64;
@@ -153,7 +174,7 @@ impl Run {
         }
     }
 
-    fn block(&self, number: u32) -> Result<VecDeque<(TimerKey, Known)>, StoreError> {
+    pub(super) fn block(&self, number: u32) -> Result<VecDeque<(TimerKey, Known)>, StoreError> {
         let bytes = self.read(number)?;
         let entries = entries(&bytes).ok_or(StoreError::Damaged)?;
         entries

@@ -1,11 +1,11 @@
 //! `chronosctl dlq list|show`: prints dead letters.
 
 use anyhow::Context;
-use output::{Format, record::Content};
+use output::{Format, dead_letter::DeadLetter, record::Content};
 use rdkafka::{Message, message::BorrowedMessage};
 use serde::Serialize;
 
-use super::{Position, TopicReader, dead_letter::DeadLetter};
+use super::{Position, TopicReader, dead_letter};
 use crate::commands::consume;
 
 #[derive(Serialize)]
@@ -25,7 +25,7 @@ fn row(format: Format, record: &BorrowedMessage<'_>) -> Option<Row> {
     let (partition, offset) = (record.partition(), record.offset());
     let timestamp_ms = record.timestamp().to_millis();
     Some(Row {
-        letter: DeadLetter::of(record)?,
+        letter: dead_letter(record)?,
         position: Position { partition, offset }.to_string(),
         time: timestamp_ms.map(output::local_time),
         timestamp_ms: timestamp_ms.filter(|_| !format.is_for_people()),

@@ -1,7 +1,6 @@
 //! `chronosctl dlq list|show|redrive|purge`: the dead letters of share groups.
 
 mod args;
-mod dead_letter;
 mod list;
 mod pass;
 mod purge;
@@ -11,10 +10,16 @@ mod redrive;
 use std::process::ExitCode;
 
 pub use args::{DlqCommand, Position, RedriveArgs};
-use output::Format;
+use output::{Format, dead_letter::DeadLetter};
+use rdkafka::message::BorrowedMessage;
 use reader::TopicReader;
 
-use crate::target::Target;
+use crate::{record_headers, target::Target};
+
+/// Returns `None` if the record is not a dead letter.
+fn dead_letter(record: &BorrowedMessage<'_>) -> Option<DeadLetter> {
+    DeadLetter::parse(record_headers::of(record)?)
+}
 
 pub(super) async fn run(
     target: &Target,

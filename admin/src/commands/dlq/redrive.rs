@@ -6,14 +6,14 @@ use std::{
 };
 
 use anyhow::ensure;
+use output::dead_letter::DeadLetter;
 use output::{Format, escape};
 use proto::admin::v1::{self as pb, RedriveResult, group_service_client::GroupServiceClient};
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
 use super::{
-    RedriveArgs, TopicReader,
-    dead_letter::DeadLetter,
+    RedriveArgs, TopicReader, dead_letter,
     pass::{Pass, SharePartition, SourceRecord},
 };
 use crate::{
@@ -117,7 +117,7 @@ fn collect(reader: &TopicReader, args: &RedriveArgs, pass: &mut Pass) -> anyhow:
     let named = args.positions.iter().map(|position| reader.get(*position));
     let mut skipped = 0;
     for record in all.chain(named) {
-        match DeadLetter::of(&record?) {
+        match dead_letter(&record?) {
             Some(letter) if !letter.matches(args.group.as_deref()) => {}
             letter => match letter.and_then(source_record) {
                 Some(source) => pass.insert(source),

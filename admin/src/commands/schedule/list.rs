@@ -10,7 +10,7 @@ use super::{
     Client, Filter,
     shown::{base64, relative, short},
 };
-use crate::{grpc, time::millis};
+use crate::{grpc, record_headers::REPEAT, time::millis};
 
 #[derive(Serialize)]
 struct Row {
@@ -28,6 +28,9 @@ struct Row {
     key_base64: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     value_base64: Option<String>,
+    /// Whether the record is an occurrence of a schedule, in JSON and YAML only.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    recurring: Option<bool>,
 }
 
 pub(super) async fn run(
@@ -51,17 +54,21 @@ pub(super) async fn run(
             .await
             .map_err(grpc::to_error)?;
         let page = page.into_inner();
-        rows.extend(page.messages.iter().map(|message| Row {
-            partition: message.partition,
-            schedule_id: message.schedule_id,
-            due: output::local_time(millis(message.deliver_time.as_ref())),
-            due_ms: (!format.is_for_people()).then(|| millis(message.deliver_time.as_ref())),
-            due_in: relative(millis(message.deliver_time.as_ref())),
-            key: message.key.as_deref().map(|key| short(format, key)),
-            value_bytes: message.value_bytes,
-            value: message.value.as_deref().map(|value| short(format, value)),
-            key_base64: base64(format, message.key.as_deref()),
-            value_base64: base64(format, message.value.as_deref()),
+        rows.extend(page.messages.iter().map(|message| {
+            Row {
+                partition: message.partition,
+                schedule_id: message.schedule_id,
+                due: output::local_time(millis(message.deliver_time.as_ref())),
+                due_ms: (!format.is_for_people()).then(|| millis(message.deliver_time.as_ref())),
+                due_in: relative(millis(message.deliver_time.as_ref())),
+                key: message.key.as_deref().map(|key| short(format, key)),
+                value_bytes: message.value_bytes,
+                value: message.value.as_deref().map(|value| short(format, value)),
+                key_base64: base64(format, message.key.as_deref()),
+                value_base64: base64(format, message.value.as_deref()),
+                recurring: (!format.is_for_people())
+                    .then(|| message.headers.iter().any(|header| header.key == REPEAT)),
+            }
         }));
         page_token = page.next_page_token;
         if page_token.is_empty() {

@@ -56,7 +56,6 @@ admin/src/commands/dedup.rs: message_id state partition offset accepted accepted
 admin/src/commands/dedup.rs: topic window window_fill entries bytes copies new expired
 admin/src/commands/dedup.rs: entries bytes files in_memory filter_bytes filter_ready cache_bytes
 admin/src/commands/demo.rs: value offset due_ms arrived_ms lateness_ms
-admin/src/commands/dlq/dead_letter.rs: group source_topic source_partition source_offset tries reason
 admin/src/commands/dlq/list.rs: position time timestamp_ms? ..letter ..content
 admin/src/commands/dlq/redrive.rs: redriven unfinished removed too_many refused skipped
 admin/src/commands/forward/describe.rs: job topics to state records behind lag
@@ -83,7 +82,7 @@ admin/src/commands/schedule/cancel.rs: schedule_id result delivered_offset
 admin/src/commands/schedule/cancel.rs: result records
 admin/src/commands/schedule/cancel.rs: matched cancelled dry_run
 admin/src/commands/schedule/get.rs: name due due_ms due_in created key value headers key_base64? value_base64? headers_base64?
-admin/src/commands/schedule/list.rs: partition schedule_id due due_ms? due_in key value_bytes value key_base64? value_base64?
+admin/src/commands/schedule/list.rs: partition schedule_id due due_ms? due_in key value_bytes value key_base64? value_base64? recurring?
 admin/src/commands/schedule/reschedule.rs: name due due_in
 admin/src/commands/schedule/stats.rs: due_from due_before count
 admin/src/commands/schedule/watch.rs: time pending next_due next_due_in
@@ -107,6 +106,7 @@ admin/src/contexts.rs: bootstrap admin command_config
 broker/src/cli/wal/dump.rs: segment position kind base_offset last_offset bytes records codec leader_epoch producer_id producer_epoch base_sequence max_timestamp entries?
 broker/src/cli/wal/dump.rs: offset due? action? timestamp? key? value? headers? key_base64? value_base64?
 broker/src/cli/wal/verify.rs: partition ok segments frames held_records bytes next_offset damage
+output/src/dead_letter.rs: group source_topic source_partition source_offset tries reason
 output/src/record.rs: key value headers key_base64? value_base64? headers_base64?
 ";
 

@@ -6,9 +6,9 @@ use kafka_compat::record_headers::Alias;
 use recurrence::Zones;
 
 use crate::{
-    AccessConfig, CleanerConfig, ClusterConfig, ConfigEntry, ConfigError, ForwardConfig,
-    GroupConfig, Key, Kind, Layer, Listeners, Loaded, Overrides, Synonym, TransactionConfig,
-    find_key, keys,
+    AccessConfig, CleanerConfig, ClusterConfig, ConfigEntry, ConfigError, ConsoleConfig,
+    ForwardConfig, GroupConfig, Key, Kind, Layer, Listeners, Loaded, Overrides, Synonym,
+    TransactionConfig, find_key, keys,
     shared_names::{DEFAULT_REPLICAS, NUM_PARTITIONS, RETENTION_MS, ROLL_MS, SettingValues},
     source,
 };
@@ -18,6 +18,8 @@ use crate::{
 pub struct Config {
     /// `listeners`, `grpc.listen`, `http.listen`, and their protection.
     pub listeners: Listeners,
+    /// `console.*`; `None` if the console is turned off.
+    pub console: Option<ConsoleConfig>,
     /// ACLs, quotas and the first user.
     pub access: AccessConfig,
     /// `log.cleaner.*`
@@ -99,9 +101,12 @@ impl Config {
     /// Parses the settings and checks whether they contradict each other.
     pub fn new(loaded: Loaded) -> Result<Self, ConfigError> {
         let l = &loaded;
+        let node_id = l.number("node.id")?;
+        let listeners = Listeners::read(l)?;
         Ok(Self {
-            node_id: l.number("node.id")?,
-            listeners: Listeners::read(l)?,
+            node_id,
+            console: ConsoleConfig::read(l, &listeners)?,
+            listeners,
             access: AccessConfig::read(l)?,
             data_dir: l.folder("log.dirs")?,
             num_partitions: l.number("num.partitions")?,

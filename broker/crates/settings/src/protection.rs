@@ -11,6 +11,8 @@ use security::{
 
 use crate::{ConfigError, Loaded, keys::LISTENER_PREFIX, list_items};
 
+const PRINCIPAL_RULES: &str = "ssl.principal.mapping.rules";
+
 /// The TLS and the logins of a listener.
 #[derive(Clone, Debug)]
 pub struct Protection {
@@ -24,6 +26,8 @@ pub struct Protection {
     pub requires_login: bool,
     /// Whether clients send passwords or tokens without TLS.
     pub(super) exposes_secrets: bool,
+    /// `ssl.principal.mapping.rules` as it was written.
+    pub(super) principal_rules: String,
 }
 
 /// The logins of a listener.
@@ -55,6 +59,7 @@ impl Protection {
             requires_login: sasl.is_some() || needs_certificate,
             exposes_secrets: tls.is_none()
                 && mechanisms.any(|(mechanism, _)| !matches!(mechanism, Mechanism::Scram(_))),
+            principal_rules: scope.text(PRINCIPAL_RULES).to_owned(),
             tls,
             sasl,
         })
@@ -173,7 +178,6 @@ impl<'a> Scope<'a> {
         };
         let versions = list_items(self.text("ssl.enabled.protocols"));
         let allows = |version| versions.is_empty() || versions.contains(&version);
-        let rules = "ssl.principal.mapping.rules";
         let [revoked] = self.pem_sources(["ssl.crl.location"]);
         Ok(TlsOptions {
             identity,
@@ -182,9 +186,9 @@ impl<'a> Scope<'a> {
             tls12: allows("TLSv1.2"),
             tls13: allows("TLSv1.3"),
             principal_rules: self
-                .text(rules)
+                .text(PRINCIPAL_RULES)
                 .parse()
-                .map_err(|why: String| self.invalid(rules, &why))?,
+                .map_err(|why: String| self.invalid(PRINCIPAL_RULES, &why))?,
             application_protocol: None,
         })
     }

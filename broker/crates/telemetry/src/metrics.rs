@@ -21,6 +21,7 @@ use crate::{
     group_metrics::GroupMetrics,
     node_metrics::{NodeFacts, NodeMetrics},
     process::Usage,
+    rates::{RateMeter, Rates},
     register::{Described, Register, doubling},
     rpc_metrics::RpcMetrics,
     schedule_metrics::ScheduleMetrics,
@@ -59,14 +60,26 @@ pub struct TopicMetrics {
     fire_failed: IntCounter,
     lateness: Histogram,
     checks: TopicChecks,
+    /// Unlike the counters, this belongs to one partition.
+    recent: Arc<Mutex<RateMeter>>,
 }
 
 impl TopicMetrics {
     /// Counts a produced batch.
     pub fn produced(&self, records: i32, bytes: usize, held: u64) {
-        self.records.inc_by(u64::try_from(records).unwrap_or(0));
+        let records = u64::try_from(records).unwrap_or(0);
+        self.records.inc_by(records);
         self.bytes_in.inc_by(bytes as u64);
         self.accepted.inc_by(held);
+        let mut recent = self.recent.lock();
+        let amounts = recent.current();
+        amounts.produced_records += records;
+        amounts.produced_bytes += bytes as u64;
+    }
+
+    /// Returns the rates of the partition in the last five to ten seconds.
+    pub fn rates(&self) -> Rates {
+        self.recent.lock().rates()
     }
 
     /// Counts the message ids of a batch, of which some were duplicates and some expired.
@@ -87,6 +100,7 @@ impl TopicMetrics {
     /// Counts the bytes of records that were sent to a consumer.
     pub fn fetched(&self, bytes: usize) {
         self.bytes_out.inc_by(bytes as u64);
+        self.recent.lock().current().consumed_bytes += bytes as u64;
     }
 
     /// Counts delivered records, each with the milliseconds between its due time and its delivery.
@@ -99,6 +113,7 @@ impl TopicMetrics {
                 .observe(Duration::from_millis(late).as_secs_f64());
         }
         self.delivered.inc_by(count);
+        self.recent.lock().current().delivered_records += count;
     }
 
     /// Counts cancelled records.
@@ -338,6 +353,7 @@ security: SecurityMetrics::new(&r)?,
             fire_failed: self.schedule.fire_failed.with_label_values(labels),
             lateness: self.schedule.lateness.clone(),
             checks: self.dedup.of_topic(&topic),
+            recent: Arc::new(Mutex::new(RateMeter::new())),
         }
     }
 

@@ -241,6 +241,15 @@ fn hide_replay_job(request: &mut pb::CreateReplayJobRequest) {
     }
 }
 
+fn hide_record(request: &mut pb::ProduceRecordRequest) {
+    request
+        .key
+        .iter_mut()
+        .chain(&mut request.value)
+        .for_each(hide);
+    request.headers.iter_mut().for_each(hide_header);
+}
+
 fn hide_cancels(request: &mut pb::BatchCancelScheduledMessagesRequest) {
     if let Some(filter) = &mut request.filter {
         filter.key.iter_mut().for_each(hide);
@@ -324,7 +333,7 @@ fn of_delivery(call: &Call, method: &str) -> Row {
 
 fn of_groups(call: &Call, method: &str) -> Row {
     match method {
-        "ListGroups" => fixed(Vec::new()),
+        "ListGroups" | "ListGroupLags" => fixed(Vec::new()),
         "GetGroup" => reads(call, |r: &pb::GetGroupRequest| {
             Ok(group(Describe, &r.group_id))
         }),
@@ -496,6 +505,7 @@ fn of_topics(call: &Call, method: &str) -> Row {
         "AddPartitions" => changes(call, |r: &pb::AddPartitionsRequest| {
             Ok(topic(Alter, &r.topic))
         }),
+        "ProduceRecord" => changes_records(call, hide_record, |r| Ok(topic(Write, &r.topic))),
         "TruncatePartition" => changes(call, |r: &pb::TruncatePartitionRequest| {
             Ok(topic(Delete, &r.topic))
         }),

@@ -77,6 +77,7 @@ fn state(report: &NodeReport) -> pb::NodeState {
         log_bytes: report.log_bytes,
         online_partitions: number(report.online_partitions),
         offline_partitions: number(report.offline_partitions),
+        rates: report.rates.map(conversions::rates),
     }
 }
 

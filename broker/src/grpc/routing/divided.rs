@@ -33,6 +33,11 @@ pub(super) trait Divided: Message + Default + Clone + 'static {
         false
     }
 
+    /// Returns whether [`Divided::merge`] must see the response of a single leader, too.
+    fn is_checked(&self) -> bool {
+        false
+    }
+
     /// Returns the request for some of the partitions. `others` has the partitions that are asked for elsewhere.
     fn part(&self, partitions: &[i32], _others: &[i32]) -> Result<Self, Status> {
         let mut part = self.clone();
@@ -116,7 +121,9 @@ impl Cluster {
                 (!topic.is_empty()).then(|| by_leader(&image, topic, request.partitions()));
             let response = match leaders.map(Option::unwrap_or_default) {
                 // Without a leader, this node returns the error.
-                Some(leaders) if leaders.len() < 2 && progress.left.is_none() => {
+                Some(leaders)
+                    if leaders.len() < 2 && progress.left.is_none() && !request.is_checked() =>
+                {
                     let leader = leaders.into_keys().find(|id| *id >= 0);
                     let leader = leader.unwrap_or(self.own_id());
                     self.send(leader, call.request()).await

@@ -1,5 +1,7 @@
 //! Consumer groups. Each is managed by its coordinator.
 
+use std::collections::BTreeMap;
+
 use coordinators::partition_of;
 use futures::future::try_join_all;
 use metadata::{CONSUMER_OFFSETS, Image};
@@ -10,7 +12,7 @@ use tonic::{Status, codegen::http};
 use super::{
     Cluster,
     call::Call,
-    divided::{ByLeader, by_leader, no_leader},
+    divided::{ByLeader, Divided, by_leader, no_leader},
     is_moved, leader_of, response,
 };
 use crate::grpc::{data::Body, pages};
@@ -78,4 +80,42 @@ fn merge(
         groups,
         next_page_token: next.map_or_else(String::new, |next| pages::token(&next, &asked)),
     })
+}
+
+/// All leaders are asked: the partitions of a share group have their state at several.
+impl Divided for pb::ListGroupLagsRequest {
+    type Response = pb::ListGroupLagsResponse;
+
+    fn topic(&self) -> &'static str {
+        ""
+    }
+
+    fn partitions(&self) -> &[i32] {
+        &[]
+    }
+
+    fn set_partitions(&mut self, _: Vec<i32>) {}
+
+    fn merge(
+        &self,
+        parts: Vec<(Self, Self::Response)>,
+        unavailable: i32,
+    ) -> Result<Self::Response, Status> {
+        let incomplete = unavailable > 0 || parts.iter().any(|(_, part)| part.incomplete);
+        let mut sums: BTreeMap<_, i64> = BTreeMap::new();
+        for part in parts.into_iter().flat_map(|(_, part)| part.lags) {
+            let sum = sums.entry((part.group_id, part.topic)).or_default();
+            *sum = sum.saturating_add(part.lag);
+        }
+        let lags = sums.into_iter();
+        let lags = lags.map(|((group_id, topic), lag)| pb::GroupLag {
+            group_id,
+            topic,
+            lag,
+        });
+        Ok(pb::ListGroupLagsResponse {
+            lags: lags.collect(),
+            incomplete,
+        })
+    }
 }

@@ -30,7 +30,6 @@ use std::{
 
 use bytes::Bytes;
 use futures::{future::BoxFuture, stream};
-use hyper::body::Incoming;
 use prost::Message;
 use proto::codec::Codec;
 use tokio::{
@@ -112,11 +111,15 @@ impl Router {
     }
 
     /// Responds to a call that needs a login.
-    async fn guard(
+    async fn guard<B>(
         mut self,
         gate: Gate,
-        request: http::Request<Incoming>,
-    ) -> Result<http::Response<Body>, Status> {
+        request: http::Request<B>,
+    ) -> Result<http::Response<Body>, Status>
+    where
+        B: http_body::Body<Data = Bytes> + Send + 'static,
+        B::Error: Into<StdError>,
+    {
         let (head, body) = request.into_parts();
         let login = gate.log_in(head.uri.path(), &head.headers).await?;
         let request = http::Request::from_parts(head, body);
@@ -151,16 +154,20 @@ impl Router {
     }
 }
 
-impl Service<http::Request<Incoming>> for Router {
+impl<B> Service<http::Request<B>> for Router
+where
+    B: http_body::Body<Data = Bytes> + Send + 'static,
+    B::Error: Into<StdError>,
+{
     type Response = http::Response<Body>;
     type Error = Infallible;
     type Future = BoxFuture<'static, Result<Self::Response, Infallible>>;
 
     fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
-        Service::<http::Request<Incoming>>::poll_ready(&mut self.calls, context)
+        Service::<http::Request<B>>::poll_ready(&mut self.calls, context)
     }
 
-    fn call(&mut self, mut request: http::Request<Incoming>) -> Self::Future {
+    fn call(&mut self, mut request: http::Request<B>) -> Self::Future {
         let path = request.uri().path();
         match &self.origin {
             Origin::Guarded(gate) if Gate::guards(path) => {

@@ -1,5 +1,7 @@
 //! Held records of several leaders.
 
+use std::collections::BTreeMap;
+
 use futures::StreamExt;
 use partition::held::firing_order::Position;
 use prost::Message;
@@ -204,15 +206,34 @@ impl Divided for pb::GetScheduleStatsRequest {
         self.partitions = partitions;
     }
 
+    fn is_checked(&self) -> bool {
+        self.start_time.is_some()
+    }
+
     fn merge(
         &self,
         parts: Vec<(Self, Self::Response)>,
         unavailable: i32,
     ) -> Result<Self::Response, Status> {
+        if let Some(start) = &self.start_time {
+            let start = conversions::timestamp(conversions::to_ms("start_time", start)?);
+            let mut firsts = parts.iter().filter_map(|(_, part)| part.buckets.first());
+            if firsts.any(|first| first.end_time != Some(start)) {
+                return Err(Status::unimplemented(
+                    "a leader runs a release without start_time",
+                ));
+            }
+        }
         let mut parts = parts.into_iter().map(|(_, part)| part);
         let mut sum = parts.next().unwrap_or_default();
         sum.unavailable_partitions += unavailable;
+        let mut topics: BTreeMap<_, _> =
+            sum.topics.drain(..).map(|t| (t.topic, t.counts)).collect();
         for part in parts {
+            for pb::TopicCounts { topic, counts } in part.topics {
+                let sums = topics.entry(topic).or_insert_with(|| vec![0; counts.len()]);
+                schedule::add_counts(sums, &counts);
+            }
             sum.pending += part.pending;
             sum.overdue += part.overdue;
             sum.limited += part.limited;
@@ -226,6 +247,9 @@ impl Divided for pb::GetScheduleStatsRequest {
             sum.lateness_p99 = longer(sum.lateness_p99, part.lateness_p99);
             sum.lateness_p999 = longer(sum.lateness_p999, part.lateness_p999);
         }
+        let topics = topics.into_iter();
+        sum.topics
+            .extend(topics.map(|(topic, counts)| pb::TopicCounts { topic, counts }));
         Ok(sum)
     }
 }

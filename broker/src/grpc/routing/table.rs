@@ -44,6 +44,7 @@ fn route(method: &str) -> Option<Route> {
             r.partition
         )),
         "ListOffsetsForTimes" => by!(divide::<pb::ListOffsetsForTimesRequest>),
+        "ProduceRecord" => by!(produce_record),
         "ListPartitions" => by!(list_partitions),
         "CreateTopic" => by!(create_topic),
         "GetTopic" => by!(get_topic),
@@ -57,6 +58,7 @@ fn route(method: &str) -> Option<Route> {
         "CreateReplayJob" => by!(create_replay_job),
 
         "ListGroups" => by!(list_groups),
+        "ListGroupLags" => by!(divide::<pb::ListGroupLagsRequest>),
         "GetGroup" => by!(relay_to_coordinator, |r: pb::GetGroupRequest| r.group_id),
         "RedriveRecords" => by!(relay_to_leader, |r: pb::RedriveRecordsRequest| (
             r.topic,

@@ -7,8 +7,8 @@ use proto::admin::v1 as pb;
 use tokio::time::timeout;
 use tonic::{Status, codegen::http};
 
-use super::{Cluster, TIMEOUT, call::Call, response};
-use crate::grpc::data::Body;
+use super::{Cluster, TIMEOUT, call::Call, leader_of, response};
+use crate::grpc::{data::Body, produce};
 
 const GET_TOPIC: &str = "/chronos.admin.v1.TopicService/GetTopic";
 
@@ -25,6 +25,17 @@ impl Cluster {
             let _ = timeout(TIMEOUT, known).await;
         }
         response
+    }
+
+    /// Lets the leader of the record's partition respond.
+    pub(super) async fn produce_record(&self, call: &Call) -> http::Response<Body> {
+        let request = call.decode::<pb::ProduceRecordRequest>();
+        self.relay(call, |image| {
+            let request = request.as_ref()?;
+            let count = image.topics.get(&request.topic)?.partitions.len();
+            leader_of(image, &request.topic, produce::partition_of(request, count))
+        })
+        .await
     }
 
     pub(super) async fn get_topic(&self, call: &Call) -> http::Response<Body> {
@@ -91,6 +102,7 @@ impl Cluster {
                     Some(other) => {
                         topic.bytes += other.bytes;
                         topic.held += other.held;
+                        topic.rates = topic.rates.zip(other.rates).map(|(a, b)| a + b);
                         topic.unavailable_partitions += other.unavailable_partitions;
                     }
                     None => topic.unavailable_partitions += led_by(&image, topic, id),

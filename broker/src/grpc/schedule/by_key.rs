@@ -8,12 +8,11 @@ use kafka_compat::{
     partitioner::partition_for_key,
     record_headers::{ChronosHeaders, ID_LEN_MAX},
 };
-use partition::{KeyChange, Partition, held::read::Loader};
-use proto::admin::v1 as pb;
-use storage::{
-    batch::{BatchHeader, build_batch},
-    record::Record,
+use partition::{
+    KeyChange, Partition,
+    held::{HeldError, read::Loader},
 };
+use proto::admin::v1 as pb;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
@@ -24,10 +23,10 @@ use super::{
 };
 use crate::{
     Broker,
-    api::{self, error_code::Kafka},
+    api::error_code::Kafka,
     grpc::{
         errors::{held_status, invalid, not_leader, topic_not_found},
-        kafka, lookup,
+        kafka, lookup, produce,
     },
 };
 
@@ -57,13 +56,8 @@ pub(super) async fn upsert(
             "has no held records: chronos.schedule.enable is false",
         ));
     }
-    let own = request.headers.into_iter().map(|h| (h.key.into(), h.value));
-    let mut record = Record {
-        key: request.key.or(Some(request.schedule_key.clone())),
-        value: request.value,
-        headers: own.collect(),
-        ..Record::default()
-    };
+    let key = request.key.or(Some(request.schedule_key.clone()));
+    let mut record = produce::record(key, request.value, request.headers);
     if ChronosHeaders::of(&record.headers).repeats() {
         return Err(invalid(
             "headers",
@@ -73,10 +67,7 @@ pub(super) async fn upsert(
     record
         .headers
         .extend(headers(request.schedule_key, request.recurrence)?);
-    let mut body = Vec::new();
-    record.encode(&mut body);
-    let batch = build_batch(BatchHeader::plain(1, broker.now().0), &body);
-    let answer = api::produce::one_batch(broker, topic, partition, batch).await;
+    let answer = produce::append(broker, topic, partition, &record).await;
     // The call is repeated on the next leader. A second upsert changes nothing.
     if answer.error_code == Kafka::NotLeaderOrFollower.code() {
         return Err(not_leader(
@@ -116,12 +107,21 @@ pub(super) async fn change(
     let mut partitions = lookup::partitions(broker, &topic, &partitions)?;
     let (fire, now, searched) = (broker.fire.clone(), broker.now(), partitions.clone());
     let found = blocking(move || {
-        let mut found = Vec::new();
+        let (mut found, mut has_one_time) = (Vec::new(), false);
         for partition in searched {
-            if let Some(held) = partition.change_by_key(&key, change, now)? {
-                fire.watch(&partition);
-                found.push(to_message(&partition, &held, None));
+            match partition.change_by_key(&key, change, now) {
+                Ok(None) => {}
+                Ok(Some(held)) => {
+                    fire.watch(&partition);
+                    found.push(to_message(&partition, &held, None));
+                }
+                // Another partition may have a schedule with the same key.
+                Err(HeldError::NotRecurring) => has_one_time = true,
+                Err(error) => return Err(error),
             }
+        }
+        if has_one_time && found.is_empty() {
+            return Err(HeldError::NotRecurring);
         }
         Ok(found)
     });

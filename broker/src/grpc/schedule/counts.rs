@@ -1,8 +1,9 @@
 //! Counts held records: once by delivery time, or at intervals.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures::Stream;
+use partition::{Partition, held::HeldError};
 use proto::admin::v1 as pb;
 use scheduler::TimerKey;
 use storage::units::{DueTime, TimestampMs};
@@ -12,14 +13,16 @@ use tonic::Status;
 use super::blocking;
 use crate::{
     Broker,
+    auth::Caller,
     grpc::{
-        conversions::{timestamp, to_i64},
+        conversions::{optional_wall_ms, timestamp, to_i64},
         errors::invalid,
         lookup,
     },
 };
 
 const BUCKETS_MAX: i32 = 1_000;
+const BUCKETS_BY_TOPIC_MAX: i32 = 100;
 const WATCH_LEAST: Duration = Duration::from_millis(100);
 /// The ends of the default buckets: 1 s, 10 s, 1 min, 10 min, 1 h, 6 h, 1 d, 7 d, 30 d, 365 d.
 const GROWING_MS: [i64; 10] = [
@@ -35,29 +38,65 @@ const GROWING_MS: [i64; 10] = [
     31_536_000_000,
 ];
 
+/// The held records of some partitions.
+#[derive(Default)]
+struct Counted {
+    /// The number of records in each bucket, by topic. Topics without records are left out.
+    topics: BTreeMap<String, Vec<i64>>,
+    overdue: i64,
+    limited: i64,
+}
+
+fn count(
+    partitions: &[Arc<Partition>],
+    edges: &[DueTime],
+    now: TimestampMs,
+) -> Result<Counted, HeldError> {
+    // One more edge tells the due records apart. It splits the bucket at this position.
+    let not_due = DueTime(now.0.saturating_add(1));
+    let split = edges.partition_point(|edge| *edge < not_due);
+    let mut edges = edges.to_vec();
+    edges.insert(split, not_due);
+    let mut counted = Counted::default();
+    for partition in partitions {
+        let counts = partition.held().histogram(&edges)?;
+        if counts.iter().all(|count| *count == 0) {
+            continue;
+        }
+        let due = to_i64(counts.iter().take(split + 1).sum());
+        match partition.max_deliveries() {
+            Some(_) => counted.limited += due,
+            None => counted.overdue += due,
+        }
+        let sums = counted.topics.entry(partition.topic.to_string());
+        let sums = sums.or_insert_with(|| vec![0; edges.len()]);
+        for (position, count) in counts.into_iter().enumerate() {
+            if let Some(sum) = sums.get_mut(position - usize::from(position > split)) {
+                *sum += to_i64(count);
+            }
+        }
+    }
+    Ok(counted)
+}
+
 /// Counts held records by delivery time.
 pub(super) async fn stats(
     broker: &Broker,
+    caller: &Caller,
     request: pb::GetScheduleStatsRequest,
 ) -> Result<pb::GetScheduleStatsResponse, Status> {
     let (partitions, unavailable_partitions) =
         lookup::partitions_or_all(broker, &request.topic, &request.partitions)?;
-    let edges = edges(&request, broker.now())?;
+    let now = broker.now();
+    let edges = edges(&request, now)?;
     let of = edges.clone();
-    let (counts, limited) = blocking(move || {
-        let (mut sums, mut limited) = (vec![0u64; of.len() + 1], 0);
-        for partition in partitions {
-            let counts = partition.held().histogram(&of)?;
-            if partition.max_deliveries().is_some() {
-                limited += counts.first().unwrap_or(&0);
-            }
-            for (sum, count) in sums.iter_mut().zip(counts) {
-                *sum += count;
-            }
-        }
-        Ok((sums, limited))
-    })
-    .await?;
+    let counted = blocking(move || count(&partitions, &of, now)).await?;
+    let mut counts = vec![0; edges.len() + 1];
+    for of_topic in counted.topics.values() {
+        add_counts(&mut counts, of_topic);
+    }
+    let topics = counted.topics.into_iter();
+    let topics = topics.filter(|(topic, _)| request.by_topic && caller.sees_topic(topic));
     let lateness = |share| {
         let late = broker.metrics.lateness(share)?;
         prost_types::Duration::try_from(late).ok()
@@ -70,18 +109,28 @@ pub(super) async fn stats(
         .map(|((start, end), count)| pb::ScheduleBucket {
             start_time: start.map(|at| timestamp(at.0)),
             end_time: end.map(|at| timestamp(at.0)),
-            count: to_i64(*count),
+            count: *count,
         });
     Ok(pb::GetScheduleStatsResponse {
-        pending: to_i64(counts.iter().sum()),
-        overdue: to_i64(counts.first().map_or(0, |due| due - limited)),
-        limited: to_i64(limited),
+        pending: counts.iter().sum(),
+        overdue: counted.overdue,
+        limited: counted.limited,
+        topics: topics
+            .map(|(topic, counts)| pb::TopicCounts { topic, counts })
+            .collect(),
         buckets: buckets.collect(),
         unavailable_partitions,
         lateness_p50: lateness(0.5),
         lateness_p99: lateness(0.99),
         lateness_p999: lateness(0.999),
     })
+}
+
+/// Adds the counts of buckets to their sums.
+pub(in crate::grpc) fn add_counts(sums: &mut [i64], counts: &[i64]) {
+    for (sum, count) in sums.iter_mut().zip(counts) {
+        *sum += count;
+    }
 }
 
 /// Returns a request that names each partition once. It stays in memory as long as its stream runs.
@@ -153,13 +202,15 @@ pub(super) async fn counts_now(
     .await
 }
 
-/// Returns the limits between the buckets of a histogram. The first one is the current time.
+/// Returns the limits between the buckets of a histogram.
 fn edges(request: &pb::GetScheduleStatsRequest, now: TimestampMs) -> Result<Vec<DueTime>, Status> {
-    let first = DueTime(now.0.saturating_add(1));
+    let start = optional_wall_ms("start_time", request.start_time.as_ref())?;
+    let first = DueTime(start.unwrap_or(now.0.saturating_add(1)));
+    let start = start.unwrap_or(now.0);
     let Some(width) = request.bucket_width else {
         let grown = GROWING_MS
             .iter()
-            .map(|ms| DueTime(now.0.saturating_add(*ms)));
+            .map(|ms| DueTime(start.saturating_add(*ms)));
         return Ok(std::iter::once(first).chain(grown).collect());
     };
     let width = Duration::try_from(width)
@@ -167,14 +218,17 @@ fn edges(request: &pb::GetScheduleStatsRequest, now: TimestampMs) -> Result<Vec<
         .and_then(|w| i64::try_from(w.as_millis()).ok());
     let width = width.filter(|ms| *ms > 0);
     let width = width.ok_or_else(|| invalid("bucket_width", "must be at least a millisecond"))?;
+    let most = if request.by_topic {
+        BUCKETS_BY_TOPIC_MAX
+    } else {
+        BUCKETS_MAX
+    };
     let count = match request.buckets {
         0 => 24,
-        1..=BUCKETS_MAX => request.buckets,
-        _ => {
-            return Err(invalid("buckets", format!("must be 1 to {BUCKETS_MAX}")));
-        }
+        count if (1..=most).contains(&count) => count,
+        _ => return Err(invalid("buckets", format!("must be 1 to {most}"))),
     };
     let ends =
-        (1..=i64::from(count)).map(|n| DueTime(now.0.saturating_add(n.saturating_mul(width))));
+        (1..=i64::from(count)).map(|n| DueTime(start.saturating_add(n.saturating_mul(width))));
     Ok(std::iter::once(first).chain(ends).collect())
 }

@@ -27,7 +27,7 @@ use tonic::{Code, Request, Response, Status};
 
 pub(super) use self::{
     by_key::partition_of,
-    counts::{compacted, watch, watch_interval},
+    counts::{add_counts, compacted, watch, watch_interval},
     key_pages::KeyPosition,
 };
 use self::{
@@ -35,6 +35,7 @@ use self::{
     page::{message, page},
 };
 use super::{
+    access::caller_of,
     conversions::{optional_wall_ms, timestamp, to_i64, to_wall_ms},
     errors::{self, held_status, invalid, status},
     lookup,
@@ -323,9 +324,9 @@ impl ScheduleService for Service {
         &self,
         request: Request<pb::GetScheduleStatsRequest>,
     ) -> Result<Response<pb::GetScheduleStatsResponse>, Status> {
-        Ok(Response::new(
-            counts::stats(&self.broker, request.into_inner()).await?,
-        ))
+        let caller = caller_of(&request);
+        let stats = counts::stats(&self.broker, &caller, request.into_inner()).await?;
+        Ok(Response::new(stats))
     }
 
     type WatchScheduleStream =

@@ -18,7 +18,7 @@ const SECRET: &str = "secret";
 const ROWS: &[(&[&str], &str)] = &[
     (
         &[],
-        "GetCluster GetVersion PreviewSchedule ListTopics ListGroups ListReplayJobs",
+        "GetCluster GetVersion PreviewSchedule ListTopics ListGroups ListGroupLags ListReplayJobs",
     ),
     (
         &["describe --cluster"],
@@ -41,7 +41,7 @@ const ROWS: &[(&[&str], &str)] = &[
     ),
     (
         &["write --topic secret"],
-        "CancelScheduledMessages BatchCancelScheduledMessages UpsertSchedule",
+        "CancelScheduledMessages BatchCancelScheduledMessages UpsertSchedule ProduceRecord",
     ),
     (
         &["write --topic secret", "read --topic secret"],

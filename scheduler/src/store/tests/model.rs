@@ -219,6 +219,15 @@ proptest! {
             let pending = world.pending();
             prop_assert_eq!(world.store.scan(key(i64::MIN / 2, 0), DueTime(i64::MAX), usize::MAX).unwrap(), &pending[..]);
             prop_assert_eq!(world.store.len(), pending.len());
+            // Runs are summarized at different moments of their lives.
+            if id % 3 != 0 {
+                let edges: Vec<_> = pending.iter().step_by(7).skip(1).map(|e| e.key.due).collect();
+                let mut counts = vec![0; edges.len() + 1];
+                for entry in &pending {
+                    counts[edges.iter().filter(|edge| **edge <= entry.key.due).count()] += 1;
+                }
+                prop_assert_eq!(world.store.snapshot().histogram(&edges).unwrap(), counts);
+            }
             let keys = world.keys();
             for key in &keys {
                 let place = world.store.get_known(*key, &world.known).unwrap();

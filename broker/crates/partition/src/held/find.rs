@@ -1,7 +1,7 @@
 //! Finds held records by their ids and due times.
 
 use parking_lot::MutexGuard;
-use scheduler::{RunPlaces, StoreError, TimerEntry, TimerKey};
+use scheduler::{RunPlaces, Snapshot, StoreError, TimerEntry, TimerKey};
 use storage::{
     blocking,
     log::AppendError,
@@ -97,6 +97,21 @@ impl HeldRecords {
         to: DueTime,
         each: &mut dyn FnMut(TimerEntry) -> bool,
     ) -> Result<Offset, StoreError> {
+        let read = self.read_snapshot(|timers| timers.for_each(from, to, each));
+        read.map(|((), log_end)| log_end)
+    }
+
+    /// Counts the held records per span of time: those due before `edges[0]`, then those between each edge and the next, then those due from
+    /// the last edge on. Blocks on the disk.
+    pub fn histogram(&self, edges: &[DueTime]) -> Result<Vec<u64>, StoreError> {
+        let read = self.read_snapshot(|timers| timers.histogram(edges));
+        read.map(|(counts, _)| counts)
+    }
+
+    fn read_snapshot<T>(
+        &self,
+        read: impl FnOnce(&Snapshot) -> Result<T, StoreError>,
+    ) -> Result<(T, Offset), StoreError> {
         let (snapshot, log_end) = {
             let mut state = self.lock();
             while !state.in_hand.is_empty() {
@@ -106,11 +121,11 @@ impl HeldRecords {
             let timers = timers.with(state.unreadable.values().copied());
             (timers, self.offsets().log_end)
         };
-        let read = snapshot.for_each(from, to, each);
+        let read = read(&snapshot);
         if let Err(StoreError::Damaged) = read {
             self.lock().is_damaged = true;
         }
-        read.map(|()| log_end)
+        read.map(|found| (found, log_end))
     }
 
     /// Returns the timer of a held record. `hold_due` is the due time of its HOLD, if known. Blocks on the disk.

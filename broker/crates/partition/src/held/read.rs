@@ -94,20 +94,6 @@ impl HeldRecords {
         })?;
         Ok(found)
     }
-
-    /// Counts the held records per span of time: those due before `edges[0]`, then those between each edge and the next, then those due from
-    /// the last edge on. Blocks on the disk.
-    pub fn histogram(&self, edges: &[DueTime]) -> Result<Vec<u64>, HeldError> {
-        let mut counts = vec![0; edges.len() + 1];
-        self.for_each(TimerKey::FIRST, DueTime(i64::MAX), &mut |entry| {
-            let span = edges.partition_point(|edge| *edge <= entry.key.due);
-            if let Some(count) = counts.get_mut(span) {
-                *count += 1;
-            }
-            true
-        })?;
-        Ok(counts)
-    }
 }
 
 /// Reads the held records of a partition, one after another.

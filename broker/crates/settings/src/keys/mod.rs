@@ -2,6 +2,7 @@
 
 mod cleanup;
 mod cluster;
+mod console;
 mod forward;
 mod groups;
 mod key;
@@ -16,10 +17,11 @@ mod transactions;
 pub(crate) use key::dynamic;
 pub use key::{CODECS, Key};
 
-static AREAS: [&[Key]; 12] = [
+static AREAS: [&[Key]; 13] = [
     &node::KEYS,
     &cluster::KEYS,
     &network::KEYS,
+    &console::KEYS,
     &security::KEYS,
     &security::OF_LISTENERS,
     &log::KEYS,

@@ -26,7 +26,7 @@ pub(super) const KEYS: [Key; 15] = [
         "http.listen",
         Kind::Text,
         "127.0.0.1:9644",
-        "Address of the HTTP server for /metrics, /healthz and /readyz.",
+        "Address of the HTTP server for the console, /metrics, /healthz and /readyz.",
     ),
     key(
         "grpc.listen",

@@ -2,34 +2,34 @@
 
 use std::collections::BTreeMap;
 
-use rdkafka::message::BorrowedMessage;
 use serde::Serialize;
 
-use crate::record_headers::{self, Header};
-
 /// The source of a dead letter, and why it was given up.
-#[derive(Serialize)]
-pub(super) struct DeadLetter {
-    pub(super) group: String,
-    pub(super) source_topic: String,
-    pub(super) source_partition: i32,
-    pub(super) source_offset: i64,
-    tries: Option<i32>,
-    reason: Option<String>,
-    /// Apache Kafka writes neither the topic id nor the leader epoch.
+#[derive(Clone, Debug, Serialize)]
+pub struct DeadLetter {
+    /// The share group that gave the record up.
+    pub group: String,
+    /// The topic from which the group got the record.
+    pub source_topic: String,
+    /// The partition of that record.
+    pub source_partition: i32,
+    /// The offset of that record.
+    pub source_offset: i64,
+    /// The number of tries.
+    pub tries: Option<i32>,
+    /// Why the record was given up.
+    pub reason: Option<String>,
+    /// The id of the source topic. Apache Kafka writes neither this nor the leader epoch.
     #[serde(skip)]
-    pub(super) topic_id: Option<String>,
+    pub topic_id: Option<String>,
+    /// The leader epoch of the source record.
     #[serde(skip)]
-    pub(super) leader_epoch: Option<i32>,
+    pub leader_epoch: Option<i32>,
 }
 
 impl DeadLetter {
-    /// Returns `None` if the record is not a dead letter.
-    pub(super) fn of(record: &BorrowedMessage<'_>) -> Option<Self> {
-        Self::parse(record_headers::of(record)?)
-    }
-
-    fn parse<'a>(headers: impl Iterator<Item = Header<'a>>) -> Option<Self> {
+    /// Reads the headers of a record. Returns `None` if the record is not a dead letter.
+    pub fn parse<'a>(headers: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)>) -> Option<Self> {
         let headers: BTreeMap<&[u8], &[u8]> = headers
             .filter_map(|(name, value)| name.strip_prefix(b"__dlq.errors.").zip(value))
             .collect();
@@ -49,7 +49,7 @@ impl DeadLetter {
     }
 
     /// Returns whether the dead letter passes the filter `--group`.
-    pub(super) fn matches(&self, group: Option<&str>) -> bool {
+    pub fn matches(&self, group: Option<&str>) -> bool {
         group.is_none_or(|group| group == self.group)
     }
 }

@@ -1,0 +1,199 @@
+//! Starts replay jobs, and changes the state of replay jobs and forward jobs.
+
+use maud::{Markup, html};
+use proto::{admin::v1 as pb, time::timestamp};
+
+use super::{
+    plan::{Done, Plan},
+    topics::offsets_of,
+};
+use crate::{
+    Error, Link, Result, Visit,
+    command::Command,
+    times::utc,
+    view::{
+        form,
+        numbers::{bytes, counted},
+        parts::topic_link,
+    },
+};
+
+pub(super) fn replay_form(visit: &Visit) -> Markup {
+    html! {
+        div.row { (form::text(visit, "topic", "From topic", "")) (form::text(visit, "into", "Into topic", "")) }
+        div.row { (form::time(visit, "from", "From time (empty: the start)")) (form::time(visit, "to", "Before time (empty: the end)")) }
+        div.row { (form::text(visit, "key", "Only this key", "")) (form::text(visit, "header", "Only this header", "NAME or NAME=VALUE")) }
+        (form::text(visit, "rate", "Records per second", "no limit"))
+    }
+}
+
+pub(super) async fn replay(visit: &Visit) -> Result<Plan> {
+    let Visit { params, times, .. } = visit;
+    let (topic, into, mut client) = (
+        params.required("topic")?,
+        params.required("into")?,
+        visit.api.replay(),
+    );
+    let (from, to, rate) = (
+        times.read(params, "from")?,
+        times.read(params, "to")?,
+        params.number::<i64>("rate")?,
+    );
+    let range = pb::ReplayRange {
+        start_time: from.map(timestamp),
+        end_time: to.map(timestamp),
+        ..Default::default()
+    };
+    visit
+        .api
+        .topics()
+        .get_topic(pb::GetTopicRequest {
+            topic: into.clone(),
+        })
+        .await?;
+    let estimate = pb::EstimateReplayRequest {
+        topic: topic.clone(),
+        range: Some(range.clone()),
+        ..Default::default()
+    };
+    let estimate = client.estimate_replay(estimate).await?.into_inner();
+    let job_id = params
+        .required("job")
+        .unwrap_or_else(|_| format!("replay-{}", times.format(times.now, "%Y%m%d-%H%M%S%.3f")));
+    let summary = html! {
+        p {
+            "This copies up to " strong { (counted(offsets_of(&estimate), "record")) } " (" (bytes(estimate.bytes)) ") from "
+            (topic_link(&topic)) " into " (topic_link(&into)) ", each once."
+        }
+        @if to.is_some() { p { "If the records are not in the order of their timestamps, there can be more." } }
+        p { "The copies keep their timestamps, and lose the headers that begin with " code { "chronos-" } "." }
+    };
+    let command = Command::new("replay start")
+        .argument(&topic)
+        .option("into", &into)
+        .option("job", &job_id);
+    let command = command
+        .options("from", from.map(utc))
+        .options("to", to.map(utc));
+    let command = command
+        .options("key", params.optional("key"))
+        .options("header", params.optional("header"));
+    let command = command.options("records-per-second", rate.map(|rate| rate.to_string()));
+    let request = pb::CreateReplayJobRequest {
+        job_id: job_id.clone(),
+        topic,
+        range: Some(range),
+        filter: visit.replay_filter(),
+        target_topic: into,
+        records_per_second: rate.unwrap_or(0),
+        ..Default::default()
+    };
+    let plan = Plan::new(summary, command, "Start the replay", async move {
+        client.create_replay_job(request).await?;
+        Ok(Done::new("The replay has begun.").on(Link::to("jobs")))
+    });
+    let [from, to] = [from, to].map(|ms| ms.map(utc).unwrap_or_default());
+    Ok(plan.pin("job", job_id).pin("from", from).pin("to", to))
+}
+
+pub(super) async fn change_replay(visit: &Visit) -> Result<Plan> {
+    let (job_id, mut client) = (visit.params.required("job")?, visit.api.replay());
+    let job = client
+        .get_replay_job(pb::GetReplayJobRequest {
+            job_id: job_id.clone(),
+        })
+        .await?
+        .into_inner()
+        .job
+        .unwrap_or_default();
+    let (name, button, state) = match visit.params.word("change").as_str() {
+        "pause" => ("replay pause", "Pause the job", "paused"),
+        "resume" => ("replay resume", "Resume the job", "resumed"),
+        "cancel" => ("replay cancel", "Cancel the job", "cancelled"),
+        "delete" => ("replay delete", "Delete the job", "deleted"),
+        _ => {
+            return Err(Error::invalid(
+                "change: allowed values: pause, resume, cancel, delete",
+            ));
+        }
+    };
+    let left: i64 = job
+        .spans
+        .iter()
+        .map(|span| span.end_offset - span.next_offset)
+        .sum();
+    let summary = html! {
+        p { "The job " strong { (job_id) } " has copied " (counted(job.records, "record")) " into " (topic_link(&job.target_topic)) ". They stay." }
+        p { "It has up to " strong { (counted(left, "record")) } " left." }
+    };
+    let plan = Plan::new(
+        summary,
+        Command::new(name).argument(&job_id),
+        button,
+        async move {
+            match state {
+                "paused" => client
+                    .pause_replay_job(pb::PauseReplayJobRequest { job_id })
+                    .await
+                    .map(drop),
+                "resumed" => client
+                    .resume_replay_job(pb::ResumeReplayJobRequest { job_id })
+                    .await
+                    .map(drop),
+                "cancelled" => client
+                    .cancel_replay_job(pb::CancelReplayJobRequest { job_id })
+                    .await
+                    .map(drop),
+                _ => client
+                    .delete_replay_job(pb::DeleteReplayJobRequest { job_id })
+                    .await
+                    .map(drop),
+            }?;
+            Ok(Done::new(format!("The job is {state}.")))
+        },
+    );
+    Ok(plan.destructive(state == "cancelled"))
+}
+
+pub(super) async fn change_forward(visit: &Visit) -> Result<Plan> {
+    let (job_id, mut client) = (visit.params.required("job")?, visit.api.forward());
+    let job = client
+        .get_forward_job(pb::GetForwardJobRequest {
+            job_id: job_id.clone(),
+        })
+        .await?
+        .into_inner()
+        .job
+        .unwrap_or_default();
+    let pauses = visit.params.word("change") == "pause";
+    let (name, button) = if pauses {
+        ("forward pause", "Pause the job")
+    } else {
+        ("forward resume", "Resume the job")
+    };
+    let summary = html! {
+        p { "The job " strong { (job_id) } " has up to " (counted(job.behind, "record")) " to forward." }
+        p { "During a pause, the node keeps its records up to " code { "forward.retention.ms" } " and " code { "forward.retention.bytes" } "." }
+    };
+    Ok(Plan::new(
+        summary,
+        Command::new(name).argument(&job_id),
+        button,
+        async move {
+            if pauses {
+                client
+                    .pause_forward_job(pb::PauseForwardJobRequest { job_id })
+                    .await?;
+            } else {
+                client
+                    .resume_forward_job(pb::ResumeForwardJobRequest { job_id })
+                    .await?;
+            }
+            Ok(Done::new(if pauses {
+                "The job is paused."
+            } else {
+                "The job is resumed."
+            }))
+        },
+    ))
+}

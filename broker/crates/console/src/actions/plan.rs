@@ -1,0 +1,73 @@
+//! What each action returns: a plan, and after the confirmation a result.
+
+use futures::{FutureExt, future::BoxFuture};
+use maud::Markup;
+
+use crate::{Link, Params, Result};
+
+/// An action that is checked, and has changed nothing yet.
+pub(super) struct Plan {
+    /// What the action touches.
+    pub(super) summary: Markup,
+    /// The `chronosctl` command that does the same.
+    pub(super) command: String,
+    /// The text of the button that confirms.
+    pub(super) button: String,
+    pub(super) is_destructive: bool,
+    /// Parameters that the confirmation gets in addition, so that it does what the review showed.
+    pub(super) pinned: Params,
+    pub(super) run: BoxFuture<'static, Result<Done>>,
+}
+
+impl Plan {
+    pub(super) fn new(
+        summary: Markup,
+        command: impl Into<String>,
+        button: &str,
+        run: impl Future<Output = Result<Done>> + Send + 'static,
+    ) -> Self {
+        Self {
+            summary,
+            command: command.into(),
+            button: button.to_owned(),
+            is_destructive: false,
+            pinned: Params::default(),
+            run: run.boxed(),
+        }
+    }
+
+    pub(super) fn destructive(self, is_destructive: bool) -> Self {
+        Self {
+            is_destructive,
+            ..self
+        }
+    }
+
+    pub(super) fn pin(mut self, name: &str, value: impl AsRef<[u8]>) -> Self {
+        self.pinned.set(name, value);
+        self
+    }
+}
+
+/// The result of an action.
+pub(super) struct Done {
+    pub(super) message: String,
+    /// The page that shows the result; `None` for the page from which the user came.
+    pub(super) page: Option<Link>,
+}
+
+impl Done {
+    pub(super) fn new(message: impl Into<String>) -> Self {
+        Self {
+            message: message.into(),
+            page: None,
+        }
+    }
+
+    pub(super) fn on(self, page: Link) -> Self {
+        Self {
+            page: Some(page),
+            ..self
+        }
+    }
+}

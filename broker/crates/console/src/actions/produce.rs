@@ -1,0 +1,305 @@
+//! Produces a record for now, for later or repeatedly: a new one, or an edited copy.
+
+use bytes::Bytes;
+use maud::{Markup, html};
+use proto::{admin::v1 as pb, time::timestamp};
+
+use super::plan::{Done, Plan};
+use crate::{
+    Error, Link, Params, Result, Visit,
+    command::Command,
+    pages::{held_record, record, schedules},
+    times::utc,
+    view::{
+        form,
+        numbers::{self, counted},
+        parts::topic_link,
+        payload::{hex, name, preview},
+    },
+};
+
+/// The largest value that the form is filled with.
+const EDITED_BYTES_MAX: usize = 256_000;
+/// The longest value that the command has. A longer one is taken from a file.
+const COMMAND_VALUE_MAX: usize = 4_000;
+const FORMS: [(&str, &str); 2] = [("text", "Text"), ("hex", "Hex")];
+const DELIVER_AT: &str = "chronos-deliver-at";
+/// The fields of a schedule, which are also options of `chronosctl produce`, and their headers.
+const SCHEDULE_FIELDS: [(&str, &str); 3] = [
+    ("repeat", "chronos-repeat"),
+    ("zone", "chronos-repeat-zone"),
+    ("schedule-key", "chronos-schedule-key"),
+];
+
+pub(super) fn form(visit: &Visit) -> Markup {
+    html! {
+        @if visit.params.has("left-out") { p.notice.warning { "The copy lacks these headers: " (name(&visit.params.text("left-out"))) } }
+        div.row { (form::text(visit, "topic", "Topic", "")) div.narrow { (form::text(visit, "partition", "Partition", "by key")) } }
+        div.row { (form::text(visit, "key", "Key", "none")) div.narrow { (form::select(visit, "key-as", "Key is", &FORMS)) } }
+        div.row { (form::lines(visit, "value", "Value", 7, "")) div.narrow { (form::select(visit, "value-as", "Value is", &FORMS)) } }
+        (form::lines(visit, "headers", "Headers", 2, "NAME=VALUE, one on each line"))
+        fieldset {
+            legend { "When" }
+            (form::time(visit, "at", "Deliver at (empty: now)"))
+            div.row {
+                (form::text(visit, "repeat", "Repeat (empty: once)", "0 9 * * MON-FRI, or @every 90m"))
+                (form::text(visit, "zone", "Zone of the rule", "UTC"))
+            }
+            (form::text(visit, "schedule-key", "Schedule key (replaces the held record that has it)", "required with a rule"))
+        }
+    }
+}
+
+/// Returns bytes as text, if a field of a form passes them on unchanged. `allowed` has the control characters that the field can have.
+fn editable<'a>(bytes: &'a [u8], allowed: &[char]) -> Option<&'a str> {
+    let text = std::str::from_utf8(bytes).ok();
+    text.filter(|text| !text.contains(|c: char| c.is_control() && !allowed.contains(&c)))
+}
+
+/// Fills the form with the record or the schedule that the parameter `source` names.
+pub(super) async fn fill_from_source(visit: &mut Visit) -> Result<()> {
+    let is_schedule = visit.params.word("source") == "schedule";
+    let (key, value, headers) = if is_schedule {
+        let held = schedules::find(visit)
+            .await?
+            .into_iter()
+            .find_map(|one| one.message)
+            .unwrap_or_default();
+        (held.key, held.value, held.headers)
+    } else if visit.params.has("source") {
+        let record = record::find(visit).await?;
+        (record.key, record.value, record.headers)
+    } else {
+        return Ok(());
+    };
+    let params = &mut visit.params;
+    if value
+        .as_ref()
+        .is_none_or(|value| value.len() > EDITED_BYTES_MAX)
+        || editable(params.bytes("schedule-key"), &[]).is_none()
+    {
+        let most = numbers::bytes(EDITED_BYTES_MAX);
+        return Err(Error::invalid(format!(
+            "the form takes only values of up to {most}, and schedule keys that are text; use chronosctl produce --file"
+        )));
+    }
+    for (field, content, allowed) in [("key", key, &[][..]), ("value", value, &['\n', '\t'])] {
+        let content = content.unwrap_or_default();
+        let text = editable(&content, allowed);
+        params.set(field, text.map_or_else(|| hex(&content), str::to_owned));
+        params.set(
+            &format!("{field}-as"),
+            if text.is_some() { "text" } else { "hex" },
+        );
+    }
+    let (mut lines, mut left_out) = (Vec::new(), Vec::new());
+    for header in headers
+        .iter()
+        .filter(|header| header.key != "chronos-repeat-state")
+    {
+        let value = header
+            .value
+            .as_deref()
+            .and_then(|value| editable(value, &['\t']));
+        // With these headers, a copy would be held, dropped as a duplicate, or taken for a dead letter.
+        let is_of_node = header.key == "chronos-message-id"
+            || !is_schedule
+                && (header.key.starts_with("chronos-") || header.key.starts_with("__dlq."));
+        let is_name = editable(header.key.as_bytes(), &[])
+            .is_some_and(|key| !key.is_empty() && !key.contains('='));
+        match (
+            SCHEDULE_FIELDS.iter().find(|(_, name)| *name == header.key),
+            value.filter(|_| is_name && !is_of_node),
+        ) {
+            (_, None) => left_out.push(header.key.as_str()),
+            (Some((field, _)), Some(value)) => params.set(field, value),
+            (None, Some(value)) => lines.push(format!("{}={value}", header.key)),
+        }
+    }
+    params.set("headers", lines.join("\n"));
+    params.set("left-out", left_out.join(", "));
+    Ok(())
+}
+
+/// Returns the bytes of the field `key` or `value`.
+fn content(params: &Params, field: &str) -> Result<Bytes> {
+    let text = params.text(field);
+    if params.word(&format!("{field}-as")) != "hex" {
+        // Browsers send each line break as CR LF.
+        return Ok(text.replace("\r\n", "\n").into());
+    }
+    let digits: Option<Vec<_>> = text
+        .chars()
+        .filter(|c| !c.is_whitespace())
+        .map(|c| u8::try_from(c.to_digit(16)?).ok())
+        .collect();
+    match digits.as_deref().map(<[u8]>::as_chunks) {
+        Some((pairs, [])) => Ok(pairs.iter().map(|[high, low]| high << 4 | low).collect()),
+        _ => Err(Error::invalid(format!(
+            "{field}: write pairs of hex digits, such as 00 ff 1a"
+        ))),
+    }
+}
+
+fn header(key: &str, value: impl Into<Bytes>) -> pb::Header {
+    pb::Header {
+        key: key.to_owned(),
+        value: Some(value.into()),
+    }
+}
+
+fn typed_headers(params: &Params) -> Result<Vec<pb::Header>> {
+    let parse = |line: &str| match line.split_once('=') {
+        Some((key, value)) if !key.is_empty() => Ok(header(key, value.to_owned())),
+        _ => Err(Error::invalid(format!(
+            "headers: '{line}' is not NAME=VALUE"
+        ))),
+    };
+    params
+        .text("headers")
+        .lines()
+        .filter(|line| !line.trim().is_empty())
+        .map(parse)
+        .collect()
+}
+
+pub(super) async fn plan(visit: &Visit) -> Result<Plan> {
+    let Visit { params, times, .. } = visit;
+    let (at, repeats) = (times.read(params, "at")?, params.has("repeat"));
+    if repeats && !params.has("schedule-key") {
+        return Err(Error::invalid(
+            "a rule needs a schedule key, which names the schedule",
+        ));
+    }
+    // An edited schedule keeps its key, also if it has none.
+    let default_key = params
+        .optional("schedule-key")
+        .filter(|_| params.word("source") != "schedule");
+    let mut request = pb::ProduceRecordRequest {
+        topic: params.required("topic")?,
+        partition: params.number("partition")?,
+        key: Some(content(params, "key")?)
+            .filter(|key| !key.is_empty())
+            .or(default_key),
+        value: Some(content(params, "value")?),
+        headers: typed_headers(params)?,
+        dry_run: true,
+    };
+    let partition = visit
+        .api
+        .topics()
+        .produce_record(request.clone())
+        .await?
+        .into_inner()
+        .partition;
+    let command = command(params, &request, partition, at);
+    let has_header = |name: &str| {
+        request
+            .headers
+            .iter()
+            .any(|header| header.key.starts_with(name))
+    };
+    let has_times = has_header("chronos-repeat") || has_header("chronos-deliver");
+    let has_id = has_header("chronos-message-id");
+    let own = SCHEDULE_FIELDS
+        .iter()
+        .filter_map(|(field, name)| Some(header(name, params.optional(field)?)));
+    request
+        .headers
+        .extend(own.chain(at.map(|at| header(DELIVER_AT, at.to_string()))));
+    let later = at.filter(|at| *at > times.now);
+    let when = match later {
+        _ if has_times => html! { p { "Its headers decide when it is delivered." } },
+        _ if repeats => {
+            html! { p { "Its next deliveries:" } (schedules::next_times(visit, &next_times(visit, at).await?)) }
+        }
+        Some(at) => html! { p { "It is held until " strong { (times.show_relative(at)) } "." } },
+        None => html! { p { "Consumers get it at once, unless a header holds it." } },
+    };
+    let summary = html! {
+        p {
+            "This writes " strong { "1 record" } " to partition " (partition) " of " (topic_link(&request.topic)) ", with "
+            @if let Some(key) = &request.key { "the key " (preview(Some(key))) ", " }
+            "a value of " (numbers::bytes(request.value().len())) " and " (counted(request.headers.len(), "header")) "."
+        }
+        (when)
+        @if let Some(key) = params.optional("schedule-key") {
+            p { "It replaces the held record with the schedule key " (preview(Some(&key))) ", if this partition has one." }
+            @if key.trim_ascii() != key { p.notice.warning { "The schedule key begins or ends with a space, which is part of it." } }
+        }
+    };
+    let (mut client, schedule_key) = (
+        visit.api.topics(),
+        params.optional("schedule-key").filter(|_| repeats),
+    );
+    Ok(Plan::new(summary, command, "Produce", async move {
+        let topic = request.topic.clone();
+        let request = pb::ProduceRecordRequest {
+            partition: Some(partition),
+            dry_run: false,
+            ..request
+        };
+        let offset = client.produce_record(request).await?.into_inner().offset;
+        Ok(match schedule_key {
+            _ if has_id => Done::new("The record is stored, unless its message id was known.")
+                .on(Link::to("topic").with("topic", &topic)),
+            Some(key) => Done::new("The schedule is stored.")
+                .on(schedules::address("schedule", &topic, &key)),
+            None if later.is_some() => Done::new("The record is stored.").on(held_record::address(
+                "held-record",
+                &topic,
+                partition,
+                offset,
+            )),
+            None => Done::new(format!("The record is stored at {partition}:{offset}."))
+                .on(Link::to("topic").with("topic", &topic)),
+        })
+    }))
+}
+
+async fn next_times(visit: &Visit, start: Option<i64>) -> Result<Vec<prost_types::Timestamp>> {
+    let params = &visit.params;
+    let recurrence = pb::Recurrence {
+        rule: params.word("repeat"),
+        zone: params.word("zone"),
+        start_time: start.map(timestamp),
+        ..Default::default()
+    };
+    let request = pb::PreviewScheduleRequest {
+        recurrence: Some(recurrence),
+        limit: schedules::NEXT_TIMES,
+        ..Default::default()
+    };
+    Ok(visit
+        .api
+        .schedule()
+        .preview_schedule(request)
+        .await?
+        .into_inner()
+        .next_times)
+}
+
+fn command(
+    params: &Params,
+    request: &pb::ProduceRecordRequest,
+    partition: i32,
+    at: Option<i64>,
+) -> Command {
+    let command = Command::new("produce")
+        .argument(&request.topic)
+        .option("partition", partition.to_string());
+    // An argument cannot have the byte 0.
+    let value = request.value();
+    let command = command.options("key", &request.key);
+    let command = if value.len() <= COMMAND_VALUE_MAX && !value.contains(&0) {
+        command.option("value", value)
+    } else {
+        command.option("file", "FILE")
+    };
+    let command = command
+        .headers(&request.headers)
+        .options("deliver-at", at.map(utc));
+    SCHEDULE_FIELDS.iter().fold(command, |command, (field, _)| {
+        command.options(field, params.optional(field))
+    })
+}

@@ -1,0 +1,100 @@
+//! Pauses, resumes, triggers and cancels a schedule.
+
+use maud::html;
+use proto::admin::v1 as pb;
+
+use super::plan::{Done, Plan};
+use crate::{
+    Link, Result, Visit,
+    command::Command,
+    pages::schedules,
+    view::{parts::topic_link, payload::preview},
+};
+
+/// Plans the change that the path names.
+pub(super) async fn change(visit: &Visit) -> Result<Plan> {
+    let found = schedules::find(visit).await?;
+    let partitions: Vec<_> = found
+        .iter()
+        .filter_map(|one| Some(one.message.as_ref()?.partition))
+        .collect();
+    let (topic, schedule_key) = (
+        visit.params.required("topic")?,
+        visit.params.optional("schedule-key").unwrap_or_default(),
+    );
+    let (name, verb, effect) = match visit.link.path() {
+        "pause" => (
+            "schedule pause",
+            "Pause",
+            "Nothing is delivered until it is resumed. An upsert keeps the pause.",
+        ),
+        "resume" => (
+            "schedule resume",
+            "Resume",
+            "Occurrences during the pause are left out.",
+        ),
+        "trigger" => (
+            "schedule trigger",
+            "Trigger",
+            "This delivers 1 record now. The times and the count of the schedule stay.",
+        ),
+        _ => (
+            "schedule cancel",
+            "Cancel",
+            "This cancels 1 held record, and the schedule never delivers again.",
+        ),
+    };
+    let command = Command::new(name)
+        .option("topic", &topic)
+        .option("schedule-key", &schedule_key);
+    let command = command.options("partition", partitions.iter().map(i32::to_string));
+    let summary = html! { p { (verb) " the schedule " (preview(Some(&schedule_key))) " of " (topic_link(&topic)) "?" } p { (effect) } };
+    let (mut client, list) = (
+        visit.api.schedule(),
+        Link::to("schedules").with("topic", &topic),
+    );
+    let plan = Plan::new(
+        summary,
+        command,
+        &format!("{verb} the schedule"),
+        async move {
+            macro_rules! call {
+                ($method:ident, $request:ident) => {
+                    client
+                        .$method(pb::$request {
+                            topic,
+                            schedule_key,
+                            partitions,
+                        })
+                        .await?
+                        .into_inner()
+                        .schedules
+                };
+            }
+            let (before, done) = match verb {
+                "Pause" => (
+                    call!(pause_schedule, PauseScheduleRequest),
+                    Done::new("The schedule is paused."),
+                ),
+                "Resume" => (
+                    call!(resume_schedule, ResumeScheduleRequest),
+                    Done::new("The schedule is resumed."),
+                ),
+                "Trigger" => (
+                    call!(trigger_schedule, TriggerScheduleRequest),
+                    Done::new("A copy of the record is due now."),
+                ),
+                _ => (
+                    call!(cancel_schedule, CancelScheduleRequest),
+                    Done::new("The schedule is cancelled.").on(list.clone()),
+                ),
+            };
+            Ok(if before.is_empty() {
+                Done::new("The schedule had ended before.").on(list)
+            } else {
+                done
+            })
+        },
+    );
+    Ok(plan.destructive(verb == "Cancel"))
+}

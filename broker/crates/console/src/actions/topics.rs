@@ -1,0 +1,252 @@
+//! Creates and deletes topics, changes their settings, and moves their partitions.
+
+use maud::{Markup, html};
+use proto::{admin::v1 as pb, time::timestamp};
+
+use super::plan::{Done, Plan};
+use crate::{
+    Error, Link, Result, Visit,
+    command::Command,
+    view::{
+        form,
+        numbers::{bytes, counted},
+        parts::topic_link,
+        payload::name,
+    },
+};
+
+pub(super) fn create_form(visit: &Visit) -> Markup {
+    html! {
+        (form::text(visit, "topic", "Name", ""))
+        div.row { (form::text(visit, "partitions", "Partitions", "default")) (form::text(visit, "replicas", "Replicas", "default")) }
+    }
+}
+
+pub(super) async fn create(visit: &Visit) -> Result<Plan> {
+    let (params, mut client) = (&visit.params, visit.api.topics());
+    let request = pb::CreateTopicRequest {
+        topic: params.required("topic")?,
+        partition_count: params.number("partitions")?,
+        replication_factor: params.number("replicas")?,
+        ..Default::default()
+    };
+    let checked = client
+        .create_topic(pb::CreateTopicRequest {
+            validate_only: true,
+            ..request.clone()
+        })
+        .await?;
+    let pb::Topic {
+        name,
+        partition_count,
+        replication_factor,
+        ..
+    } = checked.into_inner().topic.unwrap_or_default();
+    let shape = format!(
+        "{}, each with {}",
+        counted(partition_count, "partition"),
+        counted(replication_factor, "replica")
+    );
+    let summary = html! { p { "This creates the topic " strong { (name) } " with " (shape) "." } };
+    let command = Command::new("topic create")
+        .argument(&name)
+        .option("partitions", partition_count.to_string());
+    let command = command.option("replication-factor", replication_factor.to_string());
+    Ok(Plan::new(
+        summary,
+        command,
+        "Create the topic",
+        async move {
+            client.create_topic(request).await?;
+            Ok(Done::new("The topic is created.").on(Link::to("topic").with("topic", name)))
+        },
+    ))
+}
+
+/// Returns the number of offsets of an estimate. Its number of records can be too small.
+pub(super) fn offsets_of(estimate: &pb::EstimateReplayResponse) -> i64 {
+    let lengths = estimate
+        .offsets
+        .iter()
+        .map(|range| range.end_offset() - range.start_offset);
+    lengths.map(|length| length.max(0)).sum()
+}
+
+/// Returns the most records that a topic can have before a time; `None` if the user may not read the topic.
+async fn records_before(visit: &Visit, topic: &str, end: Option<i64>) -> Option<i64> {
+    let range = pb::ReplayRange {
+        end_time: end.map(timestamp),
+        ..Default::default()
+    };
+    let request = pb::EstimateReplayRequest {
+        topic: topic.to_owned(),
+        range: Some(range),
+        ..Default::default()
+    };
+    let estimate = visit.api.replay().estimate_replay(request).await.ok()?;
+    Some(offsets_of(estimate.get_ref()))
+}
+
+pub(super) async fn delete(visit: &Visit) -> Result<Plan> {
+    let (name, mut client) = (visit.params.required("topic")?, visit.api.topics());
+    let request = pb::DeleteTopicRequest {
+        topic: name.clone(),
+        topic_id: visit.params.word("topic-id"),
+        ..Default::default()
+    };
+    let checked = client
+        .delete_topic(pb::DeleteTopicRequest {
+            validate_only: true,
+            ..request.clone()
+        })
+        .await?;
+    let topic = checked.into_inner().topic.unwrap_or_default();
+    let records = records_before(visit, &name, None).await;
+    let summary = html! {
+        p {
+            "This deletes the topic " (topic_link(&name)) " with " (bytes(topic.bytes)) ": "
+            @if let Some(records) = records { "up to " strong { (counted(records, "record")) } } @else { "all its records" }
+            ", and " strong { (counted(topic.held, "held record")) } ". That cannot be undone."
+        }
+        @if topic.unavailable_partitions > 0 { p.notice.warning { "These numbers lack " (counted(topic.unavailable_partitions, "offline partition")) "." } }
+    };
+    let plan = Plan::new(
+        summary,
+        Command::new("topic delete").argument(&name),
+        "Delete the topic",
+        async move {
+            client.delete_topic(request).await?;
+            Ok(Done::new(format!("The topic {name} is deleted.")).on(Link::to("topics")))
+        },
+    );
+    Ok(plan.destructive(true).pin("topic-id", topic.topic_id))
+}
+
+pub(super) fn setting_form(visit: &Visit) -> Markup {
+    let params = &visit.params;
+    html! {
+        p { code { (name(&params.word("name"))) } " of " (topic_link(&params.word("topic"))) }
+        (form::text(visit, "value", "Value (empty: the default)", ""))
+    }
+}
+
+pub(super) async fn change_setting(visit: &Visit) -> Result<Plan> {
+    let (params, mut client) = (&visit.params, visit.api.topics());
+    let (topic, setting, value) = (
+        params.required("topic")?,
+        params.required("name")?,
+        params.word("value"),
+    );
+    let mut request = pb::UpdateTopicConfigRequest {
+        topic: topic.clone(),
+        ..Default::default()
+    };
+    let command = Command::new("topic alter").argument(&topic);
+    let command = if value.is_empty() {
+        request.reset.push(setting.clone());
+        command.option("reset", &setting)
+    } else {
+        request.set.insert(setting.clone(), value.clone());
+        command.option("config", format!("{setting}={value}"))
+    };
+    let checked = client
+        .update_topic_config(pb::UpdateTopicConfigRequest {
+            validate_only: true,
+            ..request.clone()
+        })
+        .await?;
+    let settings = checked.into_inner().topic.unwrap_or_default().settings;
+    let before = settings
+        .iter()
+        .find(|known| known.name == setting)
+        .map(pb::Setting::value);
+    let removes =
+        (setting.starts_with("retention.") || setting == "cleanup.policy") && value != "-1";
+    let kept_from = value
+        .parse::<i64>()
+        .ok()
+        .filter(|_| setting == "retention.ms")
+        .map(|ms| visit.times.now.saturating_sub(ms).max(0));
+    let touched = if removes {
+        records_before(visit, &topic, kept_from).await
+    } else {
+        None
+    };
+    let summary = html! {
+        p {
+            "This changes " code { (setting) } " of " (topic_link(&topic))
+            @if let Some(before) = before { " from " code { (name(before)) } }
+            " to " @if value.is_empty() { "its default" } @else { code { (name(&value)) } } "."
+        }
+        @if removes {
+            p.notice.warning {
+                "This setting decides which records are removed for good"
+                @if let Some(touched) = touched { ": up to " (counted(touched, "record")) " now" } "."
+            }
+        }
+    };
+    let plan = Plan::new(summary, command, "Change the setting", async move {
+        client.update_topic_config(request).await?;
+        Ok(Done::new(format!("The setting {setting} is changed.")))
+    });
+    Ok(plan.destructive(removes))
+}
+
+pub(super) fn move_form(visit: &Visit) -> Markup {
+    let params = &visit.params;
+    html! {
+        p { "Partition " (name(&params.word("partition"))) " of " (topic_link(&params.word("topic"))) }
+        (form::text(visit, "nodes", "Nodes (the first one leads)", "1,2,3"))
+    }
+}
+
+pub(super) async fn move_partition(visit: &Visit) -> Result<Plan> {
+    let params = &visit.params;
+    let (topic, partition, nodes) = (
+        params.required("topic")?,
+        params.required_number::<i32>("partition")?,
+        params.required("nodes")?,
+    );
+    let ids: Vec<_> = nodes
+        .split([',', ' '])
+        .filter(|id| !id.is_empty())
+        .collect();
+    let replicas: Result<Vec<i32>, _> = ids.iter().map(|id| id.parse()).collect();
+    let replicas =
+        replicas.map_err(|_| Error::invalid("nodes: write ids of nodes, such as 1,2,3"))?;
+    let found = visit
+        .api
+        .topics()
+        .get_partition(pb::GetPartitionRequest {
+            topic: topic.clone(),
+            partition,
+        })
+        .await?;
+    let before = found.into_inner().partition.unwrap_or_default();
+    let copies = replicas
+        .iter()
+        .filter(|node| !before.replicas.contains(node))
+        .count();
+    let loses_replicas = replicas.len() < before.replicas.len();
+    let summary = html! {
+        p { "This moves partition " (partition) " of " (topic_link(&topic)) " to the nodes " strong { (ids.join(", ")) } "." }
+        @if copies > 0 { p { "It copies " (bytes(before.bytes)) " to " (counted(copies, "node")) "." } }
+        @if loses_replicas { p.notice.warning { "The partition will have " (counted(replicas.len(), "replica")) " instead of " (before.replicas.len()) "." } }
+    };
+    let command = Command::new("cluster move")
+        .argument(format!("{topic}-{partition}"))
+        .option("to", ids.join(","))
+        .flag("no-wait");
+    let mut client = visit.api.cluster();
+    let plan = Plan::new(summary, command, "Move the partition", async move {
+        client
+            .move_partition(pb::MovePartitionRequest {
+                topic,
+                partition,
+                replicas,
+            })
+            .await?;
+        Ok(Done::new("The move has begun."))
+    });
+    Ok(plan.destructive(loses_replicas))
+}

@@ -1,0 +1,349 @@
+//! Reads a page of records from all partitions of a topic, forward or backward in time.
+//!
+//! The API reads ranges of offsets forward. Held records, filters and compaction leave gaps, so the number of records in a range is unknown. Each
+//! partition therefore reads a small range first, and larger ones while it finds too few.
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    ops::Range,
+    time::Duration,
+};
+
+use bytes::Bytes;
+use output::dead_letter::DeadLetter;
+use proto::{admin::v1 as pb, time::millis};
+use tokio::time::{Instant, timeout_at};
+
+use crate::{Api, Error, Result, view::payload::PREVIEW_BYTES, visit::ROWS};
+
+/// After this time, a page has what was found so far.
+pub(crate) const SEARCH_TIMEOUT: Duration = Duration::from_secs(3);
+const GROWTH: i64 = 4;
+/// The widest range. A page that runs out of time loses the work of its last one.
+const WIDTH_MAX: i64 = 1 << 18;
+
+/// A record in a list.
+#[derive(Debug)]
+pub(crate) struct Row {
+    pub(crate) partition: i32,
+    pub(crate) offset: i64,
+    pub(crate) time: i64,
+    /// The first bytes of the key and of the value.
+    pub(crate) key: Option<Bytes>,
+    pub(crate) value: Option<Bytes>,
+    pub(crate) value_len: usize,
+    pub(crate) dead_letter: Option<DeadLetter>,
+}
+
+impl From<pb::ReplayRecord> for Row {
+    fn from(record: pb::ReplayRecord) -> Self {
+        // A slice would keep the whole response in memory. One more byte shows that the rest is cut off.
+        let first = |all: &Bytes| Bytes::copy_from_slice(all.get(..=PREVIEW_BYTES).unwrap_or(all));
+        Self {
+            partition: record.partition,
+            offset: record.offset,
+            time: millis(record.time.as_ref()),
+            key: record.key.as_ref().map(first),
+            value: record.value.as_ref().map(first),
+            value_len: record.value.as_ref().map_or(0, Bytes::len),
+            dead_letter: dead_letter(&record.headers),
+        }
+    }
+}
+
+/// Returns the source and the reason of a dead letter; `None` for another record.
+pub(crate) fn dead_letter(headers: &[pb::Header]) -> Option<DeadLetter> {
+    DeadLetter::parse(
+        headers
+            .iter()
+            .map(|header| (header.key.as_bytes(), header.value.as_deref())),
+    )
+}
+
+/// The state of a search in one partition.
+#[derive(Debug)]
+struct Partition {
+    unread: Range<i64>,
+    /// The number of offsets that are read next.
+    width: i64,
+    /// Records that were read, and are not in the page yet, sorted by offset.
+    found: VecDeque<Row>,
+}
+
+/// A search for one page.
+#[derive(Debug)]
+pub(crate) struct Search {
+    partitions: BTreeMap<i32, Partition>,
+    is_backward: bool,
+    pub(crate) rows: Vec<Row>,
+}
+
+impl Search {
+    /// Begins a search in these offsets of partitions.
+    pub(crate) fn new(offsets: BTreeMap<i32, Range<i64>>, is_backward: bool) -> Self {
+        let filled = offsets.values().filter(|range| !range.is_empty()).count();
+        let width = i64::try_from(ROWS / filled.max(1)).unwrap_or(0) + 2;
+        let partitions = offsets.into_iter();
+        let partitions = partitions.map(|(index, unread)| {
+            (
+                index,
+                Partition {
+                    unread,
+                    width,
+                    found: VecDeque::new(),
+                },
+            )
+        });
+        Self {
+            partitions: partitions.collect(),
+            is_backward,
+            rows: Vec::new(),
+        }
+    }
+
+    /// Fills the page. Returns false if the time was not enough.
+    pub(crate) async fn run(
+        &mut self,
+        api: &Api,
+        topic: &str,
+        filter: Option<pb::ReplayFilter>,
+    ) -> Result<bool> {
+        let deadline = Instant::now() + SEARCH_TIMEOUT;
+        while self.rows.len() < ROWS {
+            let ranges = self.next_ranges();
+            if ranges.is_empty() {
+                if !self.take_row() {
+                    break;
+                }
+                continue;
+            }
+            let read = self.read(api, request(topic, &ranges, filter.clone()));
+            let Ok(found) = timeout_at(deadline, read).await else {
+                while self.rows.len() < ROWS && self.take_row() {}
+                return Ok(false);
+            };
+            self.add(&ranges, found?);
+        }
+        Ok(true)
+    }
+
+    /// Returns the ranges that must be read before the next row is known.
+    fn next_ranges(&self) -> BTreeMap<i32, Range<i64>> {
+        let empty = self
+            .partitions
+            .iter()
+            .filter(|(_, p)| p.found.is_empty() && !p.unread.is_empty());
+        let range = |Partition { unread, width, .. }: &Partition| {
+            if self.is_backward {
+                unread.start.max(unread.end - width)..unread.end
+            } else {
+                unread.start..unread.end.min(unread.start.saturating_add(*width))
+            }
+        };
+        empty
+            .map(|(index, partition)| (*index, range(partition)))
+            .collect()
+    }
+
+    async fn read(
+        &self,
+        api: &Api,
+        request: pb::StreamReplayRequest,
+    ) -> Result<BTreeMap<i32, VecDeque<Row>>> {
+        let mut found = BTreeMap::new();
+        let mut responses = api.replay().stream_replay(request).await?.into_inner();
+        while let Some(response) = responses.message().await? {
+            for record in response.records {
+                self.keep(found.entry(record.partition).or_default(), record.into());
+            }
+        }
+        Ok(found)
+    }
+
+    /// Keeps the records of a partition that can get into the page.
+    fn keep(&self, kept: &mut VecDeque<Row>, row: Row) {
+        if kept.len() == ROWS && self.is_backward {
+            kept.pop_front();
+        }
+        if kept.len() < ROWS {
+            kept.push_back(row);
+        }
+    }
+
+    fn add(&mut self, ranges: &BTreeMap<i32, Range<i64>>, mut found: BTreeMap<i32, VecDeque<Row>>) {
+        for (index, range) in ranges {
+            let Some(partition) = self.partitions.get_mut(index) else {
+                continue;
+            };
+            let rows = found.remove(index).unwrap_or_default();
+            // Records that were not kept count as unread.
+            let is_full = |_: &&Row| rows.len() == ROWS;
+            if self.is_backward {
+                partition.unread.end = rows
+                    .front()
+                    .filter(is_full)
+                    .map_or(range.start, |row| row.offset);
+            } else {
+                partition.unread.start = rows
+                    .back()
+                    .filter(is_full)
+                    .map_or(range.end, |row| row.offset + 1);
+            }
+            partition.width = (partition.width * GROWTH).min(WIDTH_MAX);
+            partition.found = rows;
+        }
+    }
+
+    /// Moves the next record by time into the page. Returns false if there is none.
+    fn take_row(&mut self) -> bool {
+        let all = self
+            .partitions
+            .values_mut()
+            .map(|partition| &mut partition.found);
+        let all = all.filter(|found| !found.is_empty());
+        let row = if self.is_backward {
+            all.max_by_key(|found| found.back().map(|row| row.time))
+                .and_then(VecDeque::pop_back)
+        } else {
+            all.min_by_key(|found| found.front().map(|row| row.time))
+                .and_then(VecDeque::pop_front)
+        };
+        row.map(|row| self.rows.push(row)).is_some()
+    }
+
+    /// Returns the offsets at which the next page continues. Partitions that have nothing left are left out.
+    pub(crate) fn rest(&self) -> Vec<(i32, i64)> {
+        let left = self
+            .partitions
+            .iter()
+            .filter(|(_, p)| !p.found.is_empty() || !p.unread.is_empty());
+        let offset = |Partition { unread, found, .. }: &Partition| {
+            if self.is_backward {
+                found.back().map_or(unread.end, |row| row.offset + 1)
+            } else {
+                found.front().map_or(unread.start, |row| row.offset)
+            }
+        };
+        left.map(|(index, partition)| (*index, offset(partition)))
+            .collect()
+    }
+}
+
+fn request(
+    topic: &str,
+    ranges: &BTreeMap<i32, Range<i64>>,
+    filter: Option<pb::ReplayFilter>,
+) -> pb::StreamReplayRequest {
+    let offsets = ranges.iter().map(|(partition, range)| pb::OffsetRange {
+        partition: *partition,
+        start_offset: range.start,
+        end_offset: Some(range.end),
+    });
+    pb::StreamReplayRequest {
+        topic: topic.to_owned(),
+        partitions: ranges.keys().copied().collect(),
+        range: Some(pb::ReplayRange {
+            offsets: offsets.collect(),
+            ..Default::default()
+        }),
+        filter,
+        ..Default::default()
+    }
+}
+
+/// Returns the first record in these offsets of a partition.
+pub(crate) async fn first_record(
+    api: &Api,
+    topic: &str,
+    partition: i32,
+    offsets: Range<i64>,
+) -> Result<Option<pb::ReplayRecord>> {
+    let request = pb::StreamReplayRequest {
+        limit: 1,
+        ..request(topic, &[(partition, offsets)].into(), None)
+    };
+    let mut responses = api.replay().stream_replay(request).await?.into_inner();
+    while let Some(mut response) = responses.message().await? {
+        if let Some(record) = response.records.pop() {
+            return Ok(Some(record));
+        }
+    }
+    Ok(None)
+}
+
+/// Returns the record at an offset.
+pub(crate) async fn record(
+    api: &Api,
+    topic: &str,
+    partition: i32,
+    offset: i64,
+) -> Result<pb::ReplayRecord> {
+    let found = first_record(api, topic, partition, offset..offset.saturating_add(1)).await?;
+    found.ok_or_else(|| {
+        Error::not_found(format!(
+            "{topic}-{partition} has no record at offset {offset}"
+        ))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// One partition is busy, one has long gaps, and one is empty.
+    #[test]
+    fn the_pages_have_each_record_once_and_in_the_order_of_time() {
+        let busy = (0..300).map(|offset| (0, offset, 5_000 + offset * 2));
+        let sparse = (0..120).map(|n| (1, n * n * 7 / 100 + n, n * 50 + 1));
+        let mut all: Vec<(i32, i64, i64)> = busy.chain(sparse).collect();
+        for is_backward in [false, true] {
+            let mut offsets = BTreeMap::from([(0, 0..300), (1, 0..90_000), (2, 5..5)]);
+            let mut shown = Vec::new();
+            while !offsets.is_empty() {
+                let mut search = Search::new(offsets.clone(), is_backward);
+                loop {
+                    let (ranges, mut found) = (search.next_ranges(), BTreeMap::new());
+                    for &(partition, offset, time) in &all {
+                        if ranges
+                            .get(&partition)
+                            .is_some_and(|range| range.contains(&offset))
+                        {
+                            let time = Some(proto::time::timestamp(time));
+                            let record = pb::ReplayRecord {
+                                partition,
+                                offset,
+                                time,
+                                ..Default::default()
+                            };
+                            search.keep(found.entry(partition).or_default(), record.into());
+                        }
+                    }
+                    search.add(&ranges, found);
+                    if ranges.is_empty() && (!search.take_row() || search.rows.len() == ROWS) {
+                        break;
+                    }
+                }
+                shown.extend(
+                    search
+                        .rows
+                        .iter()
+                        .map(|row| (row.partition, row.offset, row.time)),
+                );
+                let range = |(index, at)| {
+                    (
+                        index,
+                        if is_backward {
+                            0..at
+                        } else {
+                            at..offsets[&index].end
+                        },
+                    )
+                };
+                offsets = search.rest().into_iter().map(range).collect();
+            }
+            all.sort_by_key(|(_, _, time)| if is_backward { -time } else { *time });
+            assert_eq!(shown, all);
+            all.sort_unstable();
+        }
+    }
+}

@@ -1,0 +1,192 @@
+//! The web console at `/ui/`. The node makes each page on request, and the console is only a client of its gRPC API ([`api`]). So it has the
+//! same logins, permissions, audit log and routing between nodes, and it keeps no data (ADR 22).
+//!
+//! ```text
+//! request ──▶ guard ──▶ sessions ──▶ Visit ─┬─▶ pages ───────────────────────────▶ view
+//!                                           └─▶ actions: form ▶ review ▶ outcomes
+//! ```
+//! All text reaches HTML through `maud`, which escapes it. Nothing in this crate writes markup from a string.
+
+mod actions;
+mod api;
+mod assets;
+mod browse;
+mod command;
+mod error;
+mod guard;
+mod link;
+mod login;
+mod options;
+mod outcomes;
+mod pages;
+mod sessions;
+mod times;
+mod unsent;
+mod view;
+mod visit;
+
+use std::time::Duration;
+
+use axum::{
+    body::Body,
+    extract::Request,
+    http::{Method, StatusCode, request::Parts},
+    response::{IntoResponse, Redirect, Response},
+};
+use proto::admin::v1 as pb;
+use tokio::{sync::Semaphore, time::timeout};
+
+use self::{
+    api::Api,
+    error::{Error, Result},
+    link::{Link, Params},
+    outcomes::Outcomes,
+    sessions::Sessions,
+    times::Times,
+    unsent::Unsent,
+    view::layout::{self, Page, Section},
+    visit::Visit,
+};
+pub use self::{
+    api::Channel,
+    options::{Login, Options},
+};
+
+/// The most pages that are made at the same time. Others wait.
+const PAGES_MAX: usize = 16;
+/// How long a browser may take to send a form, and how long a page may take.
+const TIMEOUT: Duration = Duration::from_mins(1);
+/// The largest form. A value of 1 MiB can be four times as long in it.
+const FORM_BYTES_MAX: usize = 5 << 20;
+/// The longest query. Each link of a page can repeat it.
+const QUERY_BYTES_MAX: usize = 32 << 10;
+const LOGIN_BYTES_MAX: usize = 64 << 10;
+
+/// The console of a node.
+#[derive(Debug)]
+pub struct Console {
+    options: Options,
+    sessions: Sessions,
+    outcomes: Outcomes,
+    turns: Semaphore,
+    unsent: Unsent,
+}
+
+impl Console {
+    /// Creates a console. It starts no task.
+    pub fn new(options: Options) -> Self {
+        Self {
+            sessions: Sessions::new(&options),
+            outcomes: Outcomes::new(),
+            turns: Semaphore::new(PAGES_MAX),
+            unsent: Unsent::new(),
+            options,
+        }
+    }
+
+    /// Responds to a request below `/ui`. The calls of `channel` must come from the client of the request.
+    pub async fn respond(&self, request: Request, channel: Channel, now_ms: i64) -> Response {
+        let mut response = if let Err(refusal) = guard::check(&self.options, &request) {
+            (refusal.status, format!("{}\n", refusal.message)).into_response()
+        } else if let Some(asset) = assets::get(request.uri().path()) {
+            asset
+        } else if request.uri().path() == "/ui" {
+            Redirect::temporary("/ui/").into_response()
+        } else if request
+            .uri()
+            .query()
+            .is_some_and(|query| query.len() > QUERY_BYTES_MAX)
+        {
+            (
+                StatusCode::URI_TOO_LONG,
+                format!("the query has more than {QUERY_BYTES_MAX} bytes\n"),
+            )
+                .into_response()
+        } else {
+            let (head, body) = request.into_parts();
+            let visit = self.visit(&head, channel, now_ms);
+            let response = timeout(TIMEOUT, self.route(visit.clone(), &head, body)).await;
+            let response = response.unwrap_or_else(|_| Err(Error::timed_out(TIMEOUT)));
+            let response = response.unwrap_or_else(|error| self.error_page(&visit, &head, &error));
+            self.unsent.count(response).await
+        };
+        guard::protect(response.headers_mut());
+        response
+    }
+
+    fn visit(&self, request: &Parts, channel: Channel, now_ms: i64) -> Visit {
+        let headers = &request.headers;
+        let session = self.sessions.find(headers, now_ms);
+        let credentials = session.as_ref().map(|session| session.credentials.clone());
+        let query = Params::parse(request.uri.query().unwrap_or_default().as_bytes());
+        let path = request.uri.path().strip_prefix("/ui/").unwrap_or_default();
+        Visit {
+            api: Api::new(channel, credentials),
+            link: Link::new(path, query.clone()),
+            params: query,
+            times: Times::new(sessions::cookie(headers, times::ZONE_COOKIE), now_ms),
+            user: session.map(|session| session.user),
+            is_read_only: self.options.is_read_only,
+        }
+    }
+
+    async fn route(&self, mut visit: Visit, request: &Parts, body: Body) -> Result<Response> {
+        let is_post = request.method == Method::POST;
+        match visit.link.path() {
+            "login" if is_post => {
+                let form = read_form(body, LOGIN_BYTES_MAX).await?;
+                return Ok(login::log_in(&self.options, &self.sessions, &visit, &form).await);
+            }
+            "logout" if is_post => return Ok(login::log_out(&self.sessions, &request.headers)),
+            _ => {}
+        }
+        // Each user may make this call. It checks the login before a large form is read.
+        visit
+            .api
+            .cluster()
+            .get_cluster(pb::GetClusterRequest {})
+            .await?;
+        let _turn = self.turns.acquire().await;
+        if is_post {
+            visit.params.merge(read_form(body, FORM_BYTES_MAX).await?);
+        }
+        let page = if let Some(action) = actions::find(visit.link.path()) {
+            match action.respond(&self.outcomes, &mut visit, is_post).await? {
+                actions::Step::Show(page) => *page,
+                actions::Step::Done(response) => return Ok(response),
+            }
+        } else if is_post {
+            return Err(Error::new(
+                StatusCode::METHOD_NOT_ALLOWED,
+                "this page has no form",
+            ));
+        } else if visit.link.path() == "download" {
+            return pages::record::download(&visit).await;
+        } else {
+            let page = pages::render(&visit).await?;
+            page.with_outcome(
+                self.outcomes
+                    .finished(&request.headers, &visit.params.word(outcomes::DONE)),
+            )
+        };
+        Ok(layout::respond(&self.options, &visit, page))
+    }
+
+    fn error_page(&self, visit: &Visit, request: &Parts, error: &Error) -> Response {
+        if error.status == StatusCode::UNAUTHORIZED {
+            self.sessions.end(&request.headers);
+            return login::page(&self.options, visit, &visit.link.to_string(), None);
+        }
+        let title = error.status.canonical_reason().unwrap_or("Error");
+        let body = view::parts::failure(error, visit);
+        let page = Page::new(Section::None, title, body).with_status(error.status);
+        layout::respond(&self.options, visit, page)
+    }
+}
+
+async fn read_form(body: Body, bytes_max: usize) -> Result<Params> {
+    let body = axum::body::to_bytes(body, bytes_max).await;
+    let why = format!("the form is incomplete, or has more than {bytes_max} bytes");
+    let body = body.map_err(|_| Error::new(StatusCode::PAYLOAD_TOO_LARGE, why))?;
+    Ok(Params::parse(&body))
+}

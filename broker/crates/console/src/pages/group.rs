@@ -1,0 +1,210 @@
+//! One group: how far it is behind, its members, and for a share group its retries and dead letters.
+
+use futures::{StreamExt, stream};
+use maud::{Markup, html};
+use output::time::spoken;
+use proto::{admin::v1 as pb, time::millis};
+
+use super::{groups, record, records};
+use crate::{
+    Link, Page, Result, Section, Visit,
+    browse::{self, Row, Search},
+    view::{
+        numbers::{count, counted},
+        parts::{self, card, sentence, table, tile, topic_link},
+        payload::name,
+    },
+    visit::ROWS,
+};
+
+/// The number of partitions whose next record is read at the same time.
+const READS_MAX: usize = 8;
+const LETTERS_MAX: usize = 10;
+const GROUP_HEADER: &str = "__dlq.errors.group";
+
+pub(super) async fn page(visit: &Visit) -> Result<Page> {
+    let id = visit.params.text("group").into_owned();
+    let found = visit
+        .api
+        .groups()
+        .get_group(pb::GetGroupRequest {
+            group_id: id.clone(),
+        })
+        .await?;
+    let group = found.into_inner().group.unwrap_or_default();
+    let summary = group.summary.clone().unwrap_or_default();
+    let is_share = summary.r#type == "share";
+    let first = visit.params.number::<usize>("page")?.unwrap_or(0);
+    let shown: Vec<_> = group
+        .offsets
+        .iter()
+        .skip(first)
+        .take(ROWS)
+        .cloned()
+        .collect();
+    let reads: Vec<_> = shown
+        .iter()
+        .map(|offset| time_behind(visit, offset))
+        .collect();
+    let behind: Vec<_> = stream::iter(reads).buffered(READS_MAX).collect().await;
+    let waiting: i64 = group
+        .offsets
+        .iter()
+        .filter_map(|offset| Some(offset.share.as_ref()?.waiting_records))
+        .sum();
+    let next = Some(first.saturating_add(ROWS)).filter(|next| *next < group.offsets.len());
+    let offsets = html! {
+        @if shown.is_empty() { (parts::empty("The group has no offsets.", &html! { "They appear when a member has read and committed records." })) }
+        @else { (offset_table(visit, &shown, &behind, is_share)) }
+        (parts::pager(visit, &next.map(|next| next.to_string()).unwrap_or_default(), "Next page"))
+    };
+    let letters = if is_share {
+        dead_letters(visit, &id, &group.dead_letter_topic).await
+    } else {
+        html! {}
+    };
+    let body = html! {
+        dl.tiles #figures data-live {
+            (tile("State", groups::state(&summary), format!("{} group, {}", summary.r#type, counted(group.members.len(), "member"))))
+            (tile("Lag", count(group.lag), "offsets"))
+            (tile("Time behind", behind.iter().flatten().max().map_or("–".into(), |ms| spoken(*ms)), "the most in the partitions below"))
+            @if is_share { (tile("Waiting for a retry", count(waiting), "records")) }
+        }
+        (card("offsets", "Partitions", &html! {}, Ok(offsets)))
+        (letters)
+        (card("members", "Members", &html! {}, Ok(members(&group.members))))
+    };
+    let to = |path| Link::to(path).with("group", &id);
+    let buttons = html! {
+        @if !is_share { (parts::action(visit, "", "Reset offsets", to("reset-offsets"))) }
+        (parts::action(visit, "danger", "Delete", to("delete-group")))
+    };
+    Ok(Page::new(Section::Groups, &id, body)
+        .with_parent("Groups", Link::to("groups"))
+        .with_buttons(buttons)
+        .live(true))
+}
+
+/// Returns the age of the record that a group reads next; `None` if there is none, or if the user may not read it.
+async fn time_behind(visit: &Visit, offset: &pb::GroupOffset) -> Option<i64> {
+    let unread = offset.committed_offset..offset.end_offset.filter(|_| offset.lag() > 0)?;
+    let next = browse::first_record(&visit.api, &offset.topic, offset.partition, unread).await;
+    Some(
+        visit
+            .times
+            .now
+            .saturating_sub(millis(next.ok()??.time.as_ref()))
+            .max(0),
+    )
+}
+
+fn offset_table(
+    visit: &Visit,
+    offsets: &[pb::GroupOffset],
+    behind: &[Option<i64>],
+    is_share: bool,
+) -> Markup {
+    let rows = html! {
+        @for (offset, behind) in offsets.iter().zip(behind) { tr {
+            @let next = record::address("topic", &offset.topic, offset.partition, offset.committed_offset);
+            td.wrap { (topic_link(&offset.topic)) }
+            td.number { (offset.partition) }
+            td.number { a href=(next) { (count(offset.committed_offset)) } }
+            td.number { (offset.lag.map_or("–".into(), count)) }
+            td.number { (behind.map_or("–".into(), spoken)) }
+            @if let Some(share) = &offset.share {
+                td.number { (count(share.oldest_failed_tries)) }
+                td.number { (count(share.waiting_records)) }
+                td.nowrap {
+                    @if let Some(next) = &share.next_try_time { (visit.times.show_relative(millis(Some(next)))) } @else { "–" }
+                    @if !share.problem.is_empty() {
+                        p.notice.bad.wrap { (counted(share.unsent_dead_letters, "dead letter")) " cannot be written: " (sentence(&share.problem)) }
+                    }
+                }
+            }
+        } }
+    };
+    let mut columns = vec![
+        "Topic",
+        "#Partition",
+        "#Next offset",
+        "#Lag",
+        "#Time behind",
+    ];
+    if is_share {
+        columns.extend(["#Failed tries", "#Waiting", "Next try"]);
+    }
+    table("Offsets of the group", &columns, &rows)
+}
+
+fn members(members: &[pb::GroupMember]) -> Markup {
+    if members.is_empty() {
+        return parts::empty(
+            "The group has no members.",
+            &html! { "Start a consumer or a worker with this group id." },
+        );
+    }
+    let rows = html! {
+        @for member in members.iter().take(ROWS) { tr {
+            td.cut.half { (name(&member.client_id)) }
+            td.nowrap { (name(&member.client_host)) }
+            td.cut { code { (name(member.instance_id.as_ref().unwrap_or(&member.member_id))) } }
+            td.number { (count(member.assignment.iter().map(|topic| topic.partitions.len()).sum::<usize>())) }
+        } }
+    };
+    html! {
+        (table("Members of the group", &["Client id", "Host", "Member id", "#Partitions"], &rows))
+        @if members.len() > ROWS { p.padded.muted { code { "chronosctl group describe" } " lists " (counted(members.len() - ROWS, "more member")) "." } }
+    }
+}
+
+async fn newest_letters(visit: &Visit, group: &str, topic: &str) -> Result<Vec<Row>> {
+    let header = Some(pb::Header {
+        key: GROUP_HEADER.into(),
+        value: Some(group.to_owned().into()),
+    });
+    let mut search = Search::new(records::offsets(visit, topic, None).await?.0, true);
+    search
+        .run(
+            &visit.api,
+            topic,
+            Some(pb::ReplayFilter {
+                header,
+                ..Default::default()
+            }),
+        )
+        .await?;
+    search.rows.truncate(LETTERS_MAX);
+    Ok(search.rows)
+}
+
+async fn dead_letters(visit: &Visit, group: &str, topic: &str) -> Markup {
+    if topic.is_empty() {
+        let next = html! {
+            code { "chronosctl group setup --dead-letter-topic" } " keeps the records that the group gives up. "
+            "To see that setting, you need DescribeConfigs on the group."
+        };
+        return card(
+            "letters",
+            "Dead letters",
+            &html! {},
+            Ok(parts::empty("The group has no dead-letter topic.", &next)),
+        );
+    }
+    let rows = newest_letters(visit, group, topic).await;
+    let all = Link::to("topic")
+        .with("topic", topic)
+        .with("header", format!("{GROUP_HEADER}={group}"));
+    let buttons = html! {
+        @if let Ok(rows) = &rows { (records::redrive_all(visit, topic, rows)) }
+        a.button.small href=(all) { "Show all" }
+    };
+    let list = rows.map(|rows| match rows.as_slice() {
+        [] => parts::empty(
+            "No dead letter was found.",
+            &html! { "Records that fail all their tries go to " (topic_link(topic)) "." },
+        ),
+        rows => records::record_table(visit, topic, rows),
+    });
+    card("letters", "Newest dead letters", &buttons, list)
+}

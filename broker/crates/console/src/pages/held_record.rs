@@ -1,0 +1,170 @@
+//! One held record, with its countdown and its history.
+
+use maud::{Markup, html};
+use output::time::{When, spoken};
+use proto::{admin::v1 as pb, time::millis};
+use tonic::{Code, Status};
+use tonic_types::StatusExt;
+
+use super::{record, schedules};
+use crate::{
+    Link, Page, Result, Section, Visit,
+    view::{
+        parts::{self, Tone, badge, card, sentence},
+        payload::{self, preview},
+    },
+};
+
+/// The due time of a paused schedule: the start of the year 9000.
+const PAUSED_DUE: i64 = 221_845_392_000_000;
+
+pub(crate) fn link(record: &pb::ScheduledMessage) -> Link {
+    address(
+        "held-record",
+        &record.topic,
+        record.partition,
+        record.schedule_id,
+    )
+}
+
+/// Returns the address of a page or an action for a held record.
+pub(crate) fn address(path: &str, topic: &str, partition: i32, id: i64) -> Link {
+    Link::to(path)
+        .with("topic", topic)
+        .with_number("partition", partition)
+        .with_number("id", id)
+}
+
+/// Returns the last value of a header.
+fn header<'a>(record: &'a pb::ScheduledMessage, name: &str) -> Option<&'a [u8]> {
+    record
+        .headers
+        .iter()
+        .rfind(|header| header.key == name)?
+        .value
+        .as_deref()
+}
+
+pub(crate) fn repeats(record: &pb::ScheduledMessage) -> bool {
+    header(record, "chronos-repeat-state").is_some()
+}
+
+pub(crate) fn is_paused(record: &pb::ScheduledMessage) -> bool {
+    millis(record.deliver_time.as_ref()) == PAUSED_DUE && repeats(record)
+}
+
+fn place(visit: &Visit) -> Result<(String, i32, i64)> {
+    let params = &visit.params;
+    Ok((
+        params.required("topic")?,
+        params.required_number("partition")?,
+        params.required_number("id")?,
+    ))
+}
+
+/// Returns the record that the parameters `topic`, `partition` and `id` name, or why it is not held.
+pub(crate) async fn find(visit: &Visit) -> Result<Result<pb::ScheduledMessage, Status>> {
+    let (topic, partition, id) = place(visit)?;
+    let name = format!("topics/{topic}/partitions/{partition}/scheduledMessages/{id}");
+    let found = visit
+        .api
+        .schedule()
+        .get_scheduled_message(pb::GetScheduledMessageRequest { name })
+        .await;
+    Ok(found.map(|found| found.into_inner().message.unwrap_or_default()))
+}
+
+pub(super) async fn page(visit: &Visit) -> Result<Page> {
+    let (topic, partition, id) = place(visit)?;
+    let to = |path| address(path, &topic, partition, id);
+    let (state, content, buttons) = match find(visit).await? {
+        Ok(held) => {
+            let content = payload::record(
+                held.key.as_deref(),
+                held.value.as_deref(),
+                &held.headers,
+                &to("download"),
+            );
+            let buttons = html! {
+                (parts::action(visit, "", "Deliver now", to("deliver")))
+                (parts::action(visit, "", "Move", to("move")))
+                (parts::action(visit, "danger", "Cancel", to("cancel")))
+            };
+            (history(visit, &held), content, buttons)
+        }
+        Err(status) => (ending(&topic, partition, status)?, html! {}, html! {}),
+    };
+    let body = html! { (card("state", "History", &html! {}, Ok(state))) (content) };
+    let page = Page::new(
+        Section::Held,
+        &format!("Held record {partition}:{id}"),
+        body,
+    );
+    Ok(page
+        .with_parent(&topic, Link::to("held").with("topic", &topic))
+        .with_buttons(buttons)
+        .live(true))
+}
+
+fn history(visit: &Visit, held: &pb::ScheduledMessage) -> Markup {
+    let (times, due) = (&visit.times, millis(held.deliver_time.as_ref()));
+    let time = |name| match std::str::from_utf8(header(held, name)?).ok()?.parse() {
+        Ok(When::At(ms)) => Some(ms),
+        _ => None,
+    };
+    let is_exact = !repeats(held) && header(held, "chronos-deliver-spread").is_none();
+    let moved_from = time("chronos-deliver-at").filter(|first| is_exact && *first != due);
+    let left = due - times.now;
+    html! {
+        div.history {
+            div.countdown {
+                @if is_paused(held) { strong { "Paused" } }
+                @else {
+                    span.muted { "Time until delivery" }
+                    strong role="timer" data-left=(left) { @if left > 0 { (spoken(left)) } @else { "now" } }
+                }
+            }
+            ol {
+                li { strong { "Produced" } (times.show_relative(millis(held.create_time.as_ref()))) }
+                @if let Some(key) = header(held, "chronos-schedule-key").filter(|_| repeats(held)) {
+                    li { strong { "Occurrence of" } a href=(schedules::address("schedule", &held.topic, key)) { (preview(Some(key))) } }
+                }
+                @if let Some(delay) = header(held, "chronos-deliver-after") { li { strong { "Delay asked for" } (preview(Some(delay))) } }
+                @if let Some(first) = moved_from { li { strong { "Moved from" } (times.show(first)) } }
+                @if !is_paused(held) { li.next { strong { "Due" } (times.show(due)) } }
+                @if let Some(deadline) = time("chronos-deliver-by") { li.next { strong { "Dropped if later than" } (times.show(deadline)) } }
+            }
+        }
+    }
+}
+
+/// Says what became of a record that is not held.
+fn ending(topic: &str, partition: i32, status: Status) -> Result<Markup> {
+    let info = status.get_details_error_info();
+    let reason = info.as_ref().map_or("", |info| info.reason.as_str());
+    let offset = info
+        .as_ref()
+        .and_then(|info| info.metadata.get("offset")?.parse::<i64>().ok());
+    let (tone, state, detail) = match (status.code(), reason, offset) {
+        (Code::FailedPrecondition, _, Some(offset)) => {
+            let link = record::address("record", topic, partition, offset);
+            (
+                Tone::Good,
+                "Delivered",
+                html! { "Consumers get it at " a href=(link) { "offset " (offset) } "." },
+            )
+        }
+        (_, "EXPIRED", _) => (
+            Tone::Warning,
+            "Dropped",
+            html! { (sentence(status.message())) },
+        ),
+        (_, "NOT_FOUND", _) => (
+            Tone::Plain,
+            "Not held",
+            html! { "The record was cancelled or replaced, was never held, or is gone from the log." },
+        ),
+        _ => return Err(status.into()),
+    };
+    Ok(html! { p.padded { (badge(tone, state)) " " (detail) } })
+}

@@ -1,0 +1,127 @@
+//! Replay jobs and forward jobs.
+
+use maud::{Markup, html};
+use output::time::spoken;
+use proto::{
+    admin::v1::{self as pb, ReplayJobState as State},
+    time::{duration_ms, millis},
+};
+
+use crate::{
+    Link, Page, Result, Section, Visit,
+    view::{
+        numbers::count,
+        parts::{self, Tone, badge, card, sentence, table, topic_link},
+        payload::name,
+    },
+    visit::PAGE_SIZE,
+};
+
+pub(super) async fn page(visit: &Visit) -> Result<Page> {
+    let (replays, forwards) = futures::join!(replay_jobs(visit), forward_jobs(visit));
+    let body = html! {
+        (card("replays", "Replay jobs", &html! {}, replays))
+        (card("forwards", "Forward jobs", &html! {}, forwards))
+    };
+    let start = parts::action(visit, "primary", "Start a replay", Link::to("replay"));
+    Ok(Page::new(Section::Jobs, "Jobs", body)
+        .with_buttons(start)
+        .live(true))
+}
+
+async fn replay_jobs(visit: &Visit) -> Result<Markup> {
+    let request = pb::ListReplayJobsRequest {
+        page_size: PAGE_SIZE,
+        page_token: visit.params.word("page"),
+    };
+    let page = visit
+        .api
+        .replay()
+        .list_replay_jobs(request)
+        .await?
+        .into_inner();
+    let rows = html! { @for job in &page.jobs { (replay_row(visit, job)) } };
+    Ok(html! {
+        @if page.jobs.is_empty() { (parts::empty("There is no replay job.", &html! { "A replay copies a time range of a topic into another topic, each record once." })) }
+        @else { (table("Table of replay jobs", &["Job", "Topics", "State", "Progress", "#Records", "#Actions"], &rows)) }
+        (parts::pager(visit, &page.next_page_token, "Next page"))
+    })
+}
+
+fn replay_row(visit: &Visit, job: &pb::ReplayJob) -> Markup {
+    let (tone, state, changes): (_, _, &[_]) = match job.state() {
+        State::Running => (Tone::Good, "running", &["Pause", "Cancel"]),
+        State::Paused => (Tone::Warning, "paused", &["Resume", "Cancel"]),
+        State::Completed => (Tone::Plain, "completed", &["Delete"]),
+        State::Cancelled => (Tone::Plain, "cancelled", &["Delete"]),
+        State::Failed | State::Unspecified => (Tone::Bad, "failed", &["Delete"]),
+    };
+    let left = job
+        .remaining
+        .as_ref()
+        .filter(|_| job.state() == State::Running);
+    html! { tr {
+        td.wrap { (job.job_id) div.muted { (visit.times.show(millis(job.create_time.as_ref()))) } }
+        td.wrap { (topic_link(&job.topic)) " → " (topic_link(&job.target_topic)) }
+        td.wrap { (badge(tone, state)) " " (name(&job.failure)) }
+        td.share {
+            progress value=(format!("{:.3}", job.progress)) aria-label="Progress" {}
+            @if let Some(left) = left { div.muted { (spoken(duration_ms(left))) " left" } }
+        }
+        td.number { (count(job.records)) }
+        td.number { @for change in changes { " " (change_link(visit, "replay-job", &job.job_id, change)) } }
+    } }
+}
+
+fn change_link(visit: &Visit, path: &str, job: &str, change: &str) -> Markup {
+    parts::action(
+        visit,
+        "small",
+        change,
+        Link::to(path)
+            .with("job", job)
+            .with("change", change.to_lowercase()),
+    )
+}
+
+async fn forward_jobs(visit: &Visit) -> Result<Markup> {
+    // A cluster has no more jobs than one page.
+    let request = pb::ListForwardJobsRequest::default();
+    let jobs = visit
+        .api
+        .forward()
+        .list_forward_jobs(request)
+        .await?
+        .into_inner()
+        .jobs;
+    if jobs.is_empty() {
+        let next = html! { code { "chronosctl forward start" } " writes delivered records to another Kafka cluster." };
+        return Ok(parts::empty("There is no forward job.", &next));
+    }
+    let rows = html! { @for job in &jobs { (forward_row(visit, job)) } };
+    Ok(table(
+        "Table of forward jobs",
+        &["Job", "Topics", "State", "#Records", "#Behind", "#Actions"],
+        &rows,
+    ))
+}
+
+fn forward_row(visit: &Visit, job: &pb::ForwardJob) -> Markup {
+    let options = job.options.clone().unwrap_or_default();
+    let is_paused = job.state() == pb::ForwardJobState::Paused;
+    let mut problems = [&job.problem]
+        .into_iter()
+        .chain(job.partitions.iter().map(|partition| &partition.problem));
+    html! { tr {
+        td.wrap { (job.job_id) }
+        td.wrap { (name(&options.topics.join(", "))) " → " (name(&options.bootstrap_servers)) }
+        td.wrap {
+            @if is_paused { (badge(Tone::Warning, "paused")) }
+            @else if let Some(problem) = problems.find(|problem| !problem.is_empty()) { (badge(Tone::Bad, "waits")) " " (sentence(problem)) }
+            @else { (badge(Tone::Good, "running")) }
+        }
+        td.number { (count(job.records)) }
+        td.number { (count(job.behind)) @if let Some(lag) = &job.lag { div.muted { (spoken(duration_ms(lag))) } } }
+        td.number { (change_link(visit, "forward-job", &job.job_id, if is_paused { "Resume" } else { "Pause" })) }
+    } }
+}

@@ -1,0 +1,38 @@
+//! The pages that only read. Each asks the API for one page of rows, never for all.
+
+mod cluster;
+mod group;
+mod groups;
+pub(crate) mod held;
+pub(crate) mod held_record;
+mod jobs;
+mod overview;
+pub(crate) mod record;
+mod records;
+pub(crate) mod schedules;
+mod topic;
+mod topics;
+
+use futures::FutureExt;
+
+use crate::{Error, Page, Result, Visit};
+
+/// Makes the page of a visit.
+pub(crate) async fn render(visit: &Visit) -> Result<Page> {
+    let page = match visit.link.path() {
+        "" => overview::page(visit).boxed(),
+        "held" => held::page(visit).boxed(),
+        "held-record" => held_record::page(visit).boxed(),
+        "schedules" => schedules::list(visit).boxed(),
+        "schedule" => schedules::one(visit).boxed(),
+        "topics" => topics::page(visit).boxed(),
+        "topic" => topic::page(visit).boxed(),
+        "record" => record::page(visit).boxed(),
+        "groups" => groups::page(visit).boxed(),
+        "group" => group::page(visit).boxed(),
+        "jobs" => jobs::page(visit).boxed(),
+        "cluster" => cluster::page(visit).boxed(),
+        _ => return Err(Error::not_found("the console has no such page")),
+    };
+    page.await
+}

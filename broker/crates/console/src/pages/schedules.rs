@@ -1,0 +1,216 @@
+//! The recurring schedules of a topic, and one schedule with its next times.
+
+use maud::{Markup, html};
+use output::time::spoken;
+use proto::{
+    admin::v1 as pb,
+    time::{duration_ms, millis},
+};
+
+use super::{held, held_record};
+use crate::{
+    Error, Link, Page, Result, Section, Visit,
+    view::{
+        form,
+        numbers::count,
+        parts::{self, Tone, badge, card, sentence, table, tile},
+        payload::{self, name, preview},
+    },
+    visit::PAGE_SIZE,
+};
+
+/// The number of next times that a page shows.
+pub(crate) const NEXT_TIMES: i32 = 5;
+
+/// Returns the address of a page or an action for a schedule.
+pub(crate) fn address(path: &str, topic: &str, key: &[u8]) -> Link {
+    Link::to(path)
+        .with("topic", topic)
+        .with("schedule-key", key)
+}
+
+/// Returns the held records of the parameters `topic` and `schedule-key`. There are several only if the key was sent to several partitions.
+pub(crate) async fn find(visit: &Visit) -> Result<Vec<pb::Schedule>> {
+    let request = pb::GetScheduleRequest {
+        topic: visit.params.required("topic")?,
+        schedule_key: visit.params.optional("schedule-key").unwrap_or_default(),
+        partitions: visit.params.number("partition")?.into_iter().collect(),
+        limit: NEXT_TIMES,
+    };
+    let found = visit
+        .api
+        .schedule()
+        .get_schedule(request)
+        .await?
+        .into_inner()
+        .schedules;
+    if found.is_empty() {
+        return Err(Error::not_found(
+            "the topic has no schedule with this key; it may have ended",
+        ));
+    }
+    Ok(found)
+}
+
+pub(super) async fn list(visit: &Visit) -> Result<Page> {
+    let topic = visit.params.word("topic");
+    let (title, list) = match list_or_topics(visit, &topic).await {
+        Ok((title, list)) => (title, Ok(list)),
+        Err(why) => ("Schedules".to_owned(), Err(why)),
+    };
+    let fields = html! { (form::text(visit, "topic", "Topic", "")) (form::text(visit, "schedule-key", "Schedule key", "")) };
+    let body =
+        html! { (form::filters(visit, &[], &fields)) (card("schedules", &title, &html! {}, list)) };
+    let new = Link::to("produce")
+        .with("topic", &topic)
+        .with("repeat", "0 9 * * MON-FRI")
+        .with("zone", visit.times.zone_name());
+    Ok(Page::new(Section::Schedules, "Schedules", body)
+        .with_buttons(parts::action(visit, "primary", "New schedule", new))
+        .live(true))
+}
+
+async fn list_or_topics(visit: &Visit, topic: &str) -> Result<(String, Markup)> {
+    let mut filter = pb::ScheduleFilter {
+        topic: topic.to_owned(),
+        recurring: true,
+        ..Default::default()
+    };
+    let next = html! { "Produce a record with the headers " code { "chronos-repeat=@daily" } " and " code { "chronos-schedule-key" } "." };
+    let nothing = parts::empty("There is no schedule.", &next);
+    if topic.is_empty() {
+        match held::counts_by_topic(visit, &filter).await?.as_slice() {
+            [] => return Ok(("Schedules".into(), nothing)),
+            [(only, _)] => filter.topic.clone_from(only),
+            several => {
+                return Ok((
+                    "Choose a topic to list its schedules".into(),
+                    held::topic_table(visit, several),
+                ));
+            }
+        }
+    }
+    let title = format!("Schedules in {}", name(&filter.topic));
+    let page = if visit.params.has("schedule-key") {
+        let mut visit = visit.clone();
+        visit.params.set("topic", &filter.topic);
+        pb::ListSchedulesResponse {
+            schedules: find(&visit).await?,
+            next_page_token: String::new(),
+        }
+    } else {
+        let request = pb::ListSchedulesRequest {
+            filter: Some(filter),
+            page_size: PAGE_SIZE,
+            page_token: visit.params.word("page"),
+        };
+        visit
+            .api
+            .schedule()
+            .list_schedules(request)
+            .await?
+            .into_inner()
+    };
+    let rows = html! {
+        @for schedule in &page.schedules { @if let Some(held) = &schedule.message { tr {
+            @let times = schedule.recurrence.clone().unwrap_or_default();
+            td.cut.half { a href=(address("schedule", &held.topic, &schedule.schedule_key)) { (preview(Some(&schedule.schedule_key))) } }
+            td.cut.half { (preview(Some(times.rule.as_bytes()))) " " span.muted { (name(&times.zone)) } }
+            td { (state(schedule)) }
+            td.nowrap { @if schedule.paused { "–" } @else { (held::due(visit, held)) } }
+            td.number { (count(schedule.delivered)) }
+        } } }
+    };
+    let list = html! {
+        @if page.schedules.is_empty() && page.next_page_token.is_empty() { (nothing) }
+        @else { (table("Table of schedules", &["Schedule key", "Rule", "State", "Next", "#Delivered"], &rows)) }
+        (parts::pager(visit, &page.next_page_token, "Next page"))
+    };
+    Ok((title, list))
+}
+
+fn state(schedule: &pb::Schedule) -> Markup {
+    match schedule.recurrence {
+        None => badge(Tone::Plain, "one-time"),
+        Some(_) if !schedule.problem.is_empty() => badge(Tone::Bad, "failed"),
+        Some(_) if schedule.paused => badge(Tone::Warning, "paused"),
+        Some(_) => badge(Tone::Good, "active"),
+    }
+}
+
+/// Returns a list of delivery times.
+pub(crate) fn next_times(visit: &Visit, times: &[prost_types::Timestamp]) -> Markup {
+    html! { ol.times { @for time in times {
+        @let ms = millis(Some(time));
+        li { span.weekday { (visit.times.format(ms, "%a")) } (visit.times.show_relative(ms)) }
+    } } }
+}
+
+fn tiles(visit: &Visit, schedule: &pb::Schedule) -> Markup {
+    let rule = schedule.recurrence.clone().unwrap_or_default();
+    let until = rule
+        .until_time
+        .map(|until| format!("until {}", visit.times.text(millis(Some(&until)))));
+    let jitter = rule
+        .jitter
+        .map(|jitter| format!("jitter up to {}", spoken(duration_ms(&jitter))));
+    let most = (rule.count > 0).then(|| format!("of {}", count(rule.count)));
+    html! {
+        dl.tiles #figures data-live {
+            (tile("Rule", html! { code { (name(&rule.rule)) } }, name(&rule.zone)))
+            (tile("State", state(schedule), until.unwrap_or_default()))
+            (tile("Delivered", count(schedule.delivered), most.unwrap_or_default()))
+            (tile("Missed occurrences", if rule.missed.is_empty() { "latest" } else { &rule.missed }, jitter.unwrap_or_default()))
+        }
+    }
+}
+
+pub(super) async fn one(visit: &Visit) -> Result<Page> {
+    let found = find(visit).await?;
+    let schedule = found.first().cloned().unwrap_or_default();
+    let held = schedule.message.clone().unwrap_or_default();
+    let to = |path| {
+        address(path, &held.topic, &schedule.schedule_key).with_number("partition", held.partition)
+    };
+    let download = held_record::address("download", &held.topic, held.partition, held.schedule_id);
+    let occurrence = html! { a.button.small href=(held_record::link(&held)) { "Held occurrence" } };
+    let title = if schedule.paused {
+        "Next times after a resume"
+    } else {
+        "Next times"
+    };
+    let body = html! {
+        @if found.len() > 1 {
+            p.notice.warning {
+                "This key is held in several partitions, so each occurrence is delivered several times. Cancel all but one:"
+                @for other in found.iter().filter_map(|other| other.message.as_ref()) {
+                    " " a href=(to("schedule").with_number("partition", other.partition)) { "partition " (other.partition) }
+                }
+            }
+        }
+        @if !schedule.problem.is_empty() { p.notice.bad { (sentence(&schedule.problem)) } }
+        (tiles(visit, &schedule))
+        (card("times", title, &occurrence, Ok(next_times(visit, &schedule.next_times))))
+        (payload::record(held.key.as_deref(), held.value.as_deref(), &held.headers, &download))
+    };
+    let buttons = html! {
+        @if schedule.recurrence.is_some() {
+            (parts::action(visit, "", "Edit", to("produce").with("source", "schedule")))
+            (parts::action(visit, "", "Trigger", to("trigger")))
+            @if schedule.paused { (parts::action(visit, "", "Resume", to("resume"))) } @else { (parts::action(visit, "", "Pause", to("pause"))) }
+        }
+        (parts::action(visit, "danger", "Cancel", to("cancel-schedule")))
+    };
+    let page = Page::new(
+        Section::Schedules,
+        &String::from_utf8_lossy(&schedule.schedule_key),
+        body,
+    );
+    Ok(page
+        .with_parent(
+            &held.topic,
+            Link::to("schedules").with("topic", &held.topic),
+        )
+        .with_buttons(buttons)
+        .live(true))
+}

@@ -1,0 +1,8 @@
+//! Turns values into HTML. Nothing here calls the API.
+
+pub(crate) mod form;
+pub(crate) mod layout;
+pub(crate) mod numbers;
+pub(crate) mod parts;
+pub(crate) mod payload;
+pub(crate) mod timeline;

@@ -1,0 +1,75 @@
+//! Formats numbers for people.
+
+/// Returns a number with separators: `1,234,567`.
+pub(crate) fn count(number: impl TryInto<i64>) -> String {
+    let number = number.try_into().unwrap_or(i64::MAX);
+    let mut text = number.to_string();
+    let digits = number.unsigned_abs().to_string().len();
+    for group in 1..=(digits - 1) / 3 {
+        text.insert(text.len() + 1 - 4 * group, ',');
+    }
+    text
+}
+
+/// Returns a number with its noun: `1 record`, `2 records`.
+pub(crate) fn counted(number: impl TryInto<i64>, noun: &str) -> String {
+    let number = count(number);
+    let plural = if number == "1" { "" } else { "s" };
+    format!("{number} {noun}{plural}")
+}
+
+/// Returns at most three digits, and the unit that fits them.
+fn scaled(mut amount: f64, units: [&str; 5]) -> String {
+    let mut larger = units.into_iter();
+    let mut unit = larger.next().unwrap_or_default();
+    while amount >= 999.5
+        && let Some(next) = larger.next()
+    {
+        (amount, unit) = (amount / 1_000.0, next);
+    }
+    let digits = format!("{amount:.*}", usize::from(amount < 99.95));
+    format!("{}{unit}", digits.trim_end_matches(".0"))
+}
+
+#[expect(clippy::cast_precision_loss, reason = "three digits are shown")]
+pub(crate) fn float(number: impl TryInto<i64>) -> f64 {
+    number.try_into().unwrap_or(i64::MAX) as f64
+}
+
+/// Returns a short number: `1.2k`.
+pub(crate) fn short(number: f64) -> String {
+    scaled(number, ["", "k", "M", "G", "T"])
+}
+
+pub(crate) fn bytes(number: impl TryInto<i64>) -> String {
+    scaled(float(number), [" B", " kB", " MB", " GB", " TB"])
+}
+
+pub(crate) fn per_second(rate: f64) -> String {
+    format!("{}/s", short(rate))
+}
+
+pub(crate) fn bytes_per_second(rate: f64) -> String {
+    scaled(rate.round(), [" B/s", " kB/s", " MB/s", " GB/s", " TB/s"])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn numbers_are_grouped_or_scaled() {
+        assert_eq!(
+            [0, 999, -1_000, 1_234_567].map(count),
+            ["0", "999", "-1,000", "1,234,567"]
+        );
+        assert_eq!(
+            [0, 999, 1_260, 999_600].map(bytes),
+            ["0 B", "999 B", "1.3 kB", "1 MB"]
+        );
+        assert_eq!(
+            [0.04, 0.26, 120.4].map(per_second),
+            ["0/s", "0.3/s", "120/s"]
+        );
+    }
+}

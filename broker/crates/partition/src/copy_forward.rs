@@ -69,8 +69,9 @@ impl Partition {
         &self,
         pinned: &[Pinned],
         now: TimestampMs,
+        scarce: Option<u64>,
     ) -> Result<bool, CopyError> {
-        let Some(below) = self.worth_emptying(pinned, now)? else {
+        let Some(below) = self.worth_emptying(pinned, now, scarce)? else {
             return Ok(false);
         };
         let snapshot = {
@@ -97,20 +98,25 @@ impl Partition {
         Ok(unread == 0)
     }
 
-    /// Returns the end of the segments that are worth emptying.
+    /// Returns the end of the segments that are worth emptying. Copies may take half of the `scarce` space: they free nothing before the last one
+    /// is written, and deliveries need space meanwhile.
     fn worth_emptying(
         &self,
         pinned: &[Pinned],
         now: TimestampMs,
+        scarce: Option<u64>,
     ) -> Result<Option<Offset>, StoreError> {
+        let bytes_max = scarce.map_or(u64::MAX, |free| free / 2);
         let all = pinned.last().map(|segment| segment.end);
         let size = self.held.size();
         if size.records <= copy_forward::MOVED_MAX
+            && size.with_entries() <= bytes_max
             && copy_forward::is_little(size.with_entries(), pinned)
         {
             return Ok(all);
         }
-        if now.0 < self.copy_again_at.load(Ordering::Relaxed) {
+        // Only this search finds segments whose records were all delivered while others of their run of timers are still held.
+        if scarce.is_none() && now.0 < self.copy_again_at.load(Ordering::Relaxed) {
             return Ok(None);
         }
         let snapshot = self.held.lock().timers.snapshot();
@@ -125,6 +131,11 @@ impl Partition {
             }
             true
         })?;
+        let mut bytes = 0;
+        survivors.retain(|segment| {
+            bytes += segment.bytes;
+            bytes <= bytes_max
+        });
         let room = copy_forward::MOVED_MAX.saturating_sub(moved);
         let count = copy_forward::worth_emptying(pinned, &survivors, room);
         if count == 0 {

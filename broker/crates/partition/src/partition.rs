@@ -411,13 +411,17 @@ impl Partition {
     }
 
     /// Removes the records that the topic's retention does not keep, up to those that are needed. If only a few held records keep old segments,
-    /// these records are copied forward first. Blocks on the disk.
-    pub fn retain_or_copy_forward(&self, now: TimestampMs) -> io::Result<Retained> {
+    /// these records are copied forward first. `scarce` is the free space of a disk that is nearly full. Blocks on the disk.
+    pub fn retain_or_copy_forward(
+        &self,
+        now: TimestampMs,
+        scarce: Option<u64>,
+    ) -> io::Result<Retained> {
         let retained = self.retain(now.0)?;
         if retained.pinned.is_empty() {
             return Ok(retained);
         }
-        match self.copy_forward(&retained.pinned, now) {
+        match self.copy_forward(&retained.pinned, now, scarce) {
             Ok(true) => self.retain(now.0),
             Ok(false) => Ok(retained),
             Err(error) => {

@@ -37,6 +37,10 @@ impl HeldRecords {
         if state.closed || state.hand_waiters > 0 {
             return Ok(Vec::new());
         }
+        // Later records must not overtake an occurrence that an upsert has just replaced.
+        if let Some(early) = state.due_before_commit(now) {
+            state.promote(early)?;
+        }
         let due = self.or_rebuilt(&mut state, now, |timers| timers.pop_due(now, max))?;
         if let Some(last) = due.last() {
             let was_set_back = state.fired_to.0 > now.0 + FIRED_AHEAD_MS_MAX;

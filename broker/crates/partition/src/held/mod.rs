@@ -11,8 +11,8 @@
 //! ```
 //! - *Never early*: a FIRE that is appended before its due time, so that the disk can sync it, stays hidden until the clock shows that time
 //!   ([`crate::firing::lead_time`], ADR 12); the fire loop reads the clock in every turn.
-//! - *Never lost*: the producer is acked when the HOLD is committed; timers come only from committed HOLDs and are rebuilt
-//!   from the log at start.
+//! - *Never lost*: the producer is acked when the HOLD is committed; timers come from committed HOLDs (but see `due_before_commit`),
+//!   and are rebuilt from the log at start.
 //! - *Exactly once*: pending = holds − fires − cancels, by log order. A fired record carries its schedule id in the same log,
 //!   so there is no second place that could disagree. A crash between taking a timer and appending its FIRE leaves the HOLD
 //!   unsettled; a crash after leaves it settled.

@@ -63,12 +63,21 @@ impl HeldRecords {
     pub fn backlog(&self, now: TimestampMs, max: u64) -> Result<Backlog, StoreError> {
         let mut state = self.lock();
         let next = state.timers.next_deadline()?;
-        let taken_out = state.in_hand.iter().chain(state.unreadable.values());
+        let upserted = state
+            .uncommitted
+            .iter()
+            .filter(|entry| state.has_upserts && entry.key.due.0 <= now.0);
+        let taken_out = state
+            .in_hand
+            .iter()
+            .chain(state.unreadable.values())
+            .chain(upserted);
+        let dues: Vec<_> = taken_out.map(|entry| entry.key.due).collect();
         let not_committed = state.uncommitted.iter().chain(state.transactional.iter());
         let outside_store = not_committed.count() + state.in_hand.len();
         let mut backlog = Backlog {
-            due: (state.in_hand.len() + state.unreadable.len()) as u64,
-            since: taken_out.map(|entry| entry.key.due).min(),
+            due: dues.len() as u64,
+            since: dues.into_iter().min(),
             timers_in_memory: state.timers.in_memory() + outside_store,
         };
         // The next due time is usually in memory. A scan would open the timer files.

@@ -107,7 +107,7 @@ async fn a_follower_settles_a_record_whose_copy_is_not_committed_yet() {
     world.produce(&[(Vec::new(), large.as_str())]).unwrap();
     world.tick(T0 + HOUR);
     let partition = &world.partition;
-    partition.retain_or_copy_forward(world.now()).unwrap();
+    partition.retain_or_copy_forward(world.now(), None).unwrap();
     assert!(partition.log().first_kept().0 > id.0);
     let cancelled = partition.cancel(&[id], b"", world.now()).await;
     assert_eq!(cancelled.unwrap(), [Outcome::Done]);
@@ -125,7 +125,10 @@ async fn a_checkpoint_does_not_cover_a_record_whose_only_copy_is_not_committed()
     let large = "x".repeat(1_500);
     world.produce(&[(Vec::new(), large.as_str())]).unwrap();
     world.tick(T0 + HOUR);
-    world.partition.retain_or_copy_forward(world.now()).unwrap();
+    world
+        .partition
+        .retain_or_copy_forward(world.now(), None)
+        .unwrap();
     let first_kept = world.partition.log().first_kept();
     assert!(first_kept.0 > id.0);
     let keys = TempDir::new().unwrap();
@@ -206,7 +209,7 @@ proptest! {
                         world.tick(now);
                     }
                     Step::Retain => {
-                        partition.retain_or_copy_forward(world.now()).unwrap();
+                        partition.retain_or_copy_forward(world.now(), None).unwrap();
                     }
                     Step::Checkpoint => {
                         partition.held().checkpoint_timers(1, world.now()).unwrap();

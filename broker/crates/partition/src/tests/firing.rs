@@ -12,7 +12,10 @@ fn with_uncommitted_copy(due: i64) -> (World, ScheduleId, Offset) {
     replicate(&world, FIRST);
     world.tick(T0 + HOUR);
     let copy = world.partition.offsets().log_end;
-    world.partition.retain_or_copy_forward(world.now()).unwrap();
+    world
+        .partition
+        .retain_or_copy_forward(world.now(), None)
+        .unwrap();
     (world, id, copy)
 }
 

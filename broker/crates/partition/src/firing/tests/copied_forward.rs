@@ -37,7 +37,7 @@ pub(super) fn retain(world: &World, now: i64) -> storage::log::Retained {
     world.clock.set(TimestampMs(now));
     world
         .partition
-        .retain_or_copy_forward(TimestampMs(now))
+        .retain_or_copy_forward(TimestampMs(now), None)
         .unwrap()
 }
 
@@ -52,6 +52,24 @@ pub(super) async fn cancel(world: &World, ids: &[i64], now: i64) -> Vec<Outcome>
 
 pub(super) fn open(disk: CrashDisk, now: i64) -> World {
     World::open(disk, now, &SMALL_SEGMENTS).unwrap()
+}
+
+#[tokio::test]
+async fn copies_leave_half_of_a_nearly_full_disk_and_are_tried_again_at_once() {
+    let mut world = world();
+    few_among_many(&world);
+    world.tick(T0 + HOUR);
+    let (partition, now) = (&world.partition, world.now());
+    let (end, bytes) = (
+        partition.offsets().log_end,
+        partition.held().size().with_entries(),
+    );
+    partition.retain_or_copy_forward(now, Some(1)).unwrap();
+    assert_eq!(partition.offsets().log_end, end);
+    let before = segments(&world);
+    let retained = partition.retain_or_copy_forward(now, Some(bytes)).unwrap();
+    assert!(segments(&world) < before && !retained.pinned.is_empty());
+    assert_eq!(world.pending(), 10);
 }
 
 #[tokio::test]
@@ -248,8 +266,11 @@ async fn records_that_fire_while_they_are_copied_fire_once() {
         }
         let partition = Arc::clone(&world.partition);
         let emptier = std::thread::spawn(move || {
-            let passes =
-                (0..4).map(|_| partition.retain_or_copy_forward(TimestampMs(now)).unwrap());
+            let passes = (0..4).map(|_| {
+                partition
+                    .retain_or_copy_forward(TimestampMs(now), None)
+                    .unwrap()
+            });
             passes.map(|retained| retained.segments).sum::<usize>()
         });
         for step in 0..20 {
@@ -315,12 +336,12 @@ async fn a_full_disk_while_copying_changes_nothing() {
         full.clock.set(TimestampMs(T0 + HOUR));
         let retained = full
             .partition
-            .retain_or_copy_forward(TimestampMs(T0 + HOUR));
+            .retain_or_copy_forward(TimestampMs(T0 + HOUR), None);
         refused += usize::from(retained.map_or(true, |r| !r.pinned.is_empty()));
         disk.set_capacity(None);
         let again = full
             .partition
-            .retain_or_copy_forward(TimestampMs(T0 + HOUR));
+            .retain_or_copy_forward(TimestampMs(T0 + HOUR), None);
         if let Ok(retained) = again {
             assert!(retained.pinned.is_empty(), "room {room}: {retained:?}");
         }
@@ -343,7 +364,7 @@ async fn killed_at_any_change_of_the_disk_while_copying() {
         for round in 1..4 {
             let now = TimestampMs(T0 + round * HOUR);
             world.clock.set(now);
-            let _ = world.partition.retain_or_copy_forward(now);
+            let _ = world.partition.retain_or_copy_forward(now, None);
             let large = "z".repeat(1_500);
             for _ in 0..12 {
                 let _ = world.produce(&[(Vec::new(), large.as_str())]);

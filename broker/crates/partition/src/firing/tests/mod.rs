@@ -676,7 +676,7 @@ async fn a_record_that_cannot_be_read_stays_pending() {
     let now = TimestampMs(T0 + HOUR);
     world.tick(now.0);
     for _ in 0..2 {
-        let retained = world.partition.retain_or_copy_forward(now).unwrap();
+        let retained = world.partition.retain_or_copy_forward(now, None).unwrap();
         assert!(!retained.pinned.is_empty());
     }
     assert_eq!(world.disk.bytes(&path), Some(damaged));
@@ -714,7 +714,7 @@ async fn a_record_that_cannot_be_read_stays_pending() {
     let cancelled = world.partition.cancel(&[ScheduleId(id)], b"", now).await;
     assert_eq!(cancelled.unwrap(), [Outcome::Done]);
     assert_eq!(world.pending(), 0);
-    let retained = world.partition.retain_or_copy_forward(now).unwrap();
+    let retained = world.partition.retain_or_copy_forward(now, None).unwrap();
     assert!(retained.pinned.is_empty());
     assert_eq!(world.disk.bytes(&path), None);
 }

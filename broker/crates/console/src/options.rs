@@ -1,4 +1,4 @@
-//! What the node tells its console.
+//! The configuration of the console, which the node passes to it at start-up.
 
 /// How users log in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -21,7 +21,7 @@ pub(crate) const DONE: &str = "done";
 const COOKIE: &str = "chronos-done";
 const OUTCOMES_MAX: usize = 256;
 
-/// What an action has done.
+/// The result of a successful action, which the next page shows as a notice.
 #[derive(Clone, Debug)]
 pub(crate) struct Outcome {
     pub(crate) message: String,

@@ -5,11 +5,11 @@
 //! left out, and the copies are appended, so each copied record is held at that point of the log. When the copies are committed, the timers
 //! get the new places. Until then, and if anything fails, the old places count and keep their segments.
 
-use std::{sync::atomic::Ordering, time::Duration};
+use std::{io, sync::atomic::Ordering, time::Duration};
 
 use scheduler::{HoldPlace, Snapshot, StoreError, TimerKey};
 use storage::{
-    log::{AppendError, Pinned, Unit},
+    log::{AppendError, Pinned, Retained, Unit},
     units::{DueTime, Offset, TimestampMs},
 };
 use thiserror::Error;
@@ -34,7 +34,7 @@ const END: DueTime = DueTime(i64::MAX);
 
 /// Why segments were not emptied. No record is lost: the segments stay.
 #[derive(Debug, Error)]
-pub(super) enum CopyError {
+enum CopyError {
     /// A record could not be read.
     #[error(transparent)]
     Read(#[from] HoldError),
@@ -64,8 +64,30 @@ struct Copied {
 }
 
 impl Partition {
+    /// Removes the records that the topic's retention does not keep, up to those that are needed. If only a few held records keep old segments,
+    /// these records are copied forward first. `scarce` is the free space of a disk that is nearly full. Blocks on the disk.
+    pub fn retain_or_copy_forward(
+        &self,
+        now: TimestampMs,
+        scarce: Option<u64>,
+    ) -> io::Result<Retained> {
+        let retained = self.retain(now.0)?;
+        if retained.pinned.is_empty() {
+            return Ok(retained);
+        }
+        match self.copy_forward(&retained.pinned, now, scarce) {
+            Ok(true) => self.retain(now.0),
+            Ok(false) => Ok(retained),
+            Err(error) => {
+                tracing::warn!(topic = %self.topic, partition = self.key.index, %error,
+                    "held records could not be copied forward; they keep their segments");
+                Ok(retained)
+            }
+        }
+    }
+
     /// Copies held records forward from segments that have few of them. Returns whether the segments can be deleted. Blocks on the disk.
-    pub(super) fn copy_forward(
+    fn copy_forward(
         &self,
         pinned: &[Pinned],
         now: TimestampMs,

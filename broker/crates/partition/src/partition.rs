@@ -410,28 +410,6 @@ impl Partition {
         Ok(retained)
     }
 
-    /// Removes the records that the topic's retention does not keep, up to those that are needed. If only a few held records keep old segments,
-    /// these records are copied forward first. `scarce` is the free space of a disk that is nearly full. Blocks on the disk.
-    pub fn retain_or_copy_forward(
-        &self,
-        now: TimestampMs,
-        scarce: Option<u64>,
-    ) -> io::Result<Retained> {
-        let retained = self.retain(now.0)?;
-        if retained.pinned.is_empty() {
-            return Ok(retained);
-        }
-        match self.copy_forward(&retained.pinned, now, scarce) {
-            Ok(true) => self.retain(now.0),
-            Ok(false) => Ok(retained),
-            Err(error) => {
-                tracing::warn!(topic = %self.topic, partition = self.key.index, %error,
-                    "held records could not be copied forward; they keep their segments");
-                Ok(retained)
-            }
-        }
-    }
-
     /// Returns the number of bytes below the log start offset that the last retention kept for held records.
     pub fn pinned_bytes(&self) -> u64 {
         self.pinned_bytes.load(Ordering::Relaxed)

@@ -1,4 +1,4 @@
-//! What each action returns: a plan, and after the confirmation a result.
+//! The two results of a console action: a [`Plan`] that the user reviews, and [`Done`] after the user has confirmed it.
 
 use futures::{FutureExt, future::BoxFuture};
 use maud::Markup;
@@ -7,7 +7,7 @@ use crate::{Link, Params, Result};
 
 /// An action that is checked, and has changed nothing yet.
 pub(super) struct Plan {
-    /// What the action touches.
+    /// The text of the review page, which names and counts the records, topics or groups that will change.
     pub(super) summary: Markup,
     /// The `chronosctl` command that does the same.
     pub(super) command: String,

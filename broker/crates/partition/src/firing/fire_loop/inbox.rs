@@ -53,7 +53,7 @@ impl FireHandle {
         &self.lease
     }
 
-    /// Returns the reserve of the disk. Schedules wait while it is in use.
+    /// Returns the reserve of the disk. Schedules wait while it is nearly used up.
     pub(crate) fn reserve(&self) -> &Reserve {
         &self.reserve
     }

@@ -36,10 +36,12 @@ def trim(worker: Worker, offset: int) -> None:
         deleted.result(WAIT_S)
 
 
-def in_sync(cluster: Cluster) -> None:
-    """Waits until all replicas are in sync. Some partitions have only two."""
+def in_sync(cluster: Cluster, new_topic: str = "") -> None:
+    """Waits until all replicas are in sync. Some partitions have only two. A node that does not know `new_topic` has outdated metadata."""
     def is_complete() -> bool:
         metadata = cluster.metadata()
+        if new_topic and new_topic not in metadata.topics:
+            return False
         return len(metadata.brokers) == len(cluster.nodes) and all(len(p.isrs) == len(p.replicas) for topic in metadata.topics.values() for p in topic.partitions.values())
     wait_until("all replicas are in sync", is_complete, WAIT_S, 0.1)
 
@@ -51,7 +53,7 @@ def begin(cluster: Cluster, name: str, **config: str) -> Worker:
     worker.heartbeat(0)
     replicas = [node.number for node in cluster.others(cluster.leader(STATE))]
     cluster.admin.create_topics([NewTopic(name, 1, replica_assignment=[replicas], config=config)])[name].result(WAIT_S)
-    in_sync(cluster)
+    in_sync(cluster, name)
     produce(worker, 4)
     return worker.join()
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use metadata::{Broker, Image, Member};
 use replication::registration;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tracing::info;
 
 use super::{
@@ -79,8 +79,9 @@ impl Controller {
         damaged: &BTreeSet<PartitionId>,
         maybe_shorter: &BTreeSet<PartitionId>,
     ) -> ControlResponse {
-        if self.liveness.lock().has_failed(node) {
-            // The other nodes could not copy the partitions that it would lead.
+        let session = self.timeouts.session;
+        if !self.liveness.lock().reaches(node, session, Instant::now()) {
+            // The other nodes could not copy the partitions that it would lead, and it would be fenced again at once.
             return ControlResponse::NotAgreed(format!("the controller cannot call node {node}"));
         }
         let ready = |draft: &mut Draft<'_>, image: &Image| {
@@ -95,7 +96,7 @@ impl Controller {
         let decided = self.decide_from(ready).await;
         if decided.is_ok() {
             // Nodes that report to be ready must survive the loss of this one. If this takes too long, `run` completes it.
-            let _ = timeout(self.timeouts.session, self.change_voters()).await;
+            let _ = timeout(session, self.change_voters()).await;
         }
         decided.into()
     }

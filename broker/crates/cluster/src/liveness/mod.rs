@@ -180,9 +180,10 @@ impl Liveness {
         links.map(|(node, _)| *node).collect()
     }
 
-    /// Returns whether the last heartbeat to a node has failed.
-    pub(super) fn has_failed(&self, node: i32) -> bool {
-        self.links.get(&node).is_some_and(|link| link.has_failed)
+    /// Returns whether a node has answered the last heartbeat, and is not `disconnected`. After a pause, a node first answers an old heartbeat.
+    pub(super) fn reaches(&self, node: i32, time: Duration, now: Instant) -> bool {
+        let has_failed = self.links.get(&node).is_some_and(|link| link.has_failed);
+        !has_failed && !self.disconnected(time, now).contains(&node)
     }
 
     /// Returns whether a node says that it is a controller which cannot change the metadata.

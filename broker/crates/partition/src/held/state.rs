@@ -269,7 +269,7 @@ impl HeldState {
     /// Returns the log end up to which records go to the timers before their commit, because one of them is due. Otherwise upserts that come
     /// faster than commits would replace an occurrence for ever. This is safe: a log that loses a HOLD also loses the FIRE behind it, and
     /// checkpoints wait for the commit. Copies of held records must really be committed, because their originals are deleted then.
-    pub(super) fn due_before_commit(&self, now: TimestampMs) -> Option<Offset> {
+    pub(super) fn due_before_commit(&mut self, now: TimestampMs) -> Option<Offset> {
         (self.has_upserts && self.copies.next_end().is_none())
             .then(|| self.uncommitted.last_due_end(DueTime(now.0)))?
     }

@@ -8,24 +8,34 @@ use storage::units::{DueTime, Offset, ScheduleId};
 /// The held records of one append, sorted by id, and the log end that must be committed before they can fire.
 pub(super) type Appended = (Offset, Vec<TimerEntry>);
 
-/// Uncommitted appends in log order.
 #[derive(Debug, Default)]
-pub(super) struct Uncommitted(VecDeque<Appended>);
+pub(super) struct Uncommitted {
+    /// In log order.
+    appends: VecDeque<Appended>,
+    /// No record is due before this time. It spares most turns of the fire loop a scan of all records.
+    due_from: Option<DueTime>,
+}
 
 impl Uncommitted {
     /// Adds the records of an append, which must be sorted by id. They are committed when the log is committed up to `end`.
     pub(super) fn push(&mut self, end: Offset, entries: Vec<TimerEntry>) {
-        self.0.push_back((end, entries));
+        let dues = entries.iter().map(|entry| entry.key.due);
+        self.due_from = dues.chain(self.due_from).min();
+        self.appends.push_back((end, entries));
     }
 
     /// Returns the log end at which the oldest append is committed.
     pub(super) fn next_end(&self) -> Option<Offset> {
-        self.0.front().map(|(end, _)| *end)
+        self.appends.front().map(|(end, _)| *end)
     }
 
     /// Returns the log end of the newest append with a record that is due at `now`.
-    pub(super) fn last_due_end(&self, now: DueTime) -> Option<Offset> {
-        let mut newest_first = self.0.iter().rev();
+    pub(super) fn last_due_end(&mut self, now: DueTime) -> Option<Offset> {
+        if self.due_from? > now {
+            return None;
+        }
+        self.due_from = self.iter().map(|entry| entry.key.due).min();
+        let mut newest_first = self.appends.iter().rev();
         let found =
             newest_first.find(|(_, entries)| entries.iter().any(|entry| entry.key.due <= now));
         found.map(|(end, _)| *end)
@@ -33,21 +43,21 @@ impl Uncommitted {
 
     /// Removes and returns the oldest append if the log is committed up to its end.
     pub(super) fn take_committed(&mut self, committed: Offset) -> Option<Appended> {
-        self.0.pop_front_if(|(end, _)| *end <= committed)
+        self.appends.pop_front_if(|(end, _)| *end <= committed)
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &TimerEntry> {
-        self.0.iter().flat_map(|(_, entries)| entries)
+        self.appends.iter().flat_map(|(_, entries)| entries)
     }
 
     /// Returns the record with this id.
     pub(super) fn find(&self, id: ScheduleId) -> Option<&TimerEntry> {
         let (append, at) = self.position(id)?;
-        self.0.get(append)?.1.get(at)
+        self.appends.get(append)?.1.get(at)
     }
 
     fn position(&self, id: ScheduleId) -> Option<(usize, usize)> {
-        self.0
+        self.appends
             .iter()
             .enumerate()
             .find_map(|(append, (_, entries))| {
@@ -67,14 +77,14 @@ impl Uncommitted {
         records: &[TimerEntry],
         moved: impl Fn(TimerEntry) -> Option<TimerEntry>,
     ) -> Vec<TimerEntry> {
-        if self.0.is_empty() {
+        if self.appends.is_empty() {
             return records.to_vec();
         }
         let (mut appends, mut taken_out) = (BTreeSet::new(), HashSet::new());
         let mut others = Vec::new();
         for record in records {
             let place = self.position(record.key.id);
-            let slot = place.and_then(|(append, at)| self.0.get_mut(append)?.1.get_mut(at));
+            let slot = place.and_then(|(append, at)| self.appends.get_mut(append)?.1.get_mut(at));
             let (Some((append, _)), Some(slot)) = (place, slot.filter(|it| it.key == record.key))
             else {
                 others.push(*record);
@@ -82,6 +92,7 @@ impl Uncommitted {
             };
             if let Some(entry) = moved(*record) {
                 *slot = entry;
+                self.due_from = self.due_from.min(Some(entry.key.due));
             } else {
                 appends.insert(append);
                 taken_out.insert(record.key.id);
@@ -89,7 +100,7 @@ impl Uncommitted {
         }
         // Each append is searched through only once, even if many of its records are removed.
         for append in appends {
-            if let Some((_, entries)) = self.0.get_mut(append) {
+            if let Some((_, entries)) = self.appends.get_mut(append) {
                 entries.retain(|entry| !taken_out.contains(&entry.key.id));
             }
         }
@@ -97,7 +108,7 @@ impl Uncommitted {
     }
 
     pub(super) fn clear(&mut self) {
-        self.0.clear();
+        self.appends.clear();
     }
 }
 
@@ -144,6 +155,8 @@ mod tests {
         );
         assert_eq!(uncommitted.last_due_end(DueTime(4)), None);
         assert_eq!(uncommitted.last_due_end(DueTime(5)), Some(Offset(30)));
+        uncommitted.change(&[entry(10, 5)], |_| Some(entry(10, 3)));
+        assert_eq!(uncommitted.last_due_end(DueTime(3)), Some(Offset(20)));
         // An entry whose due time differs is not changed.
         let records = [entry(2, 5), entry(11, 5), entry(12, 5), entry(19, 5)];
         assert_eq!(uncommitted.change(&records, |_| None), [entry(12, 5)]);

@@ -47,18 +47,23 @@ fn summarize(run: &Run, older: &[Run]) -> Result<Vec<BlockSummary>, StoreError> 
     let mut older = OlderRuns::new(older.iter().filter(may_share));
     let mut summaries = Vec::with_capacity(run.info.blocks as usize);
     for number in 0..run.info.blocks {
-        let block = run.block(number)?;
-        let (Some((first, _)), Some((last, _))) = (block.front(), block.back()) else {
-            return Err(StoreError::Damaged);
-        };
+        let (mut dues, mut bit) = (None, 1_u128);
         let (mut adds, mut replaces) = (0, 0);
-        for (bit, (key, known)) in block.iter().enumerate() {
-            adds |= u128::from(known.is_some()) << bit;
-            replaces |= u128::from(older.have(*key, None)?) << bit;
-        }
+        run.visit_block(number, |key, known| {
+            dues.get_or_insert((key.due, key.due)).1 = key.due;
+            if known.is_some() {
+                adds |= bit;
+            }
+            if older.id_max.is_some() && older.have(key, None)? {
+                replaces |= bit;
+            }
+            bit <<= 1;
+            Ok(())
+        })?;
+        let (first, last) = dues.ok_or(StoreError::Damaged)?;
         summaries.push(BlockSummary {
-            first: first.due,
-            last: last.due,
+            first,
+            last,
             adds,
             replaces,
         });

@@ -175,12 +175,26 @@ impl Run {
     }
 
     pub(super) fn block(&self, number: u32) -> Result<VecDeque<(TimerKey, Known)>, StoreError> {
+        let mut block = VecDeque::with_capacity(BLOCK_ENTRIES);
+        self.visit_block(number, |key, known| {
+            block.push_back((key, known));
+            Ok(())
+        })?;
+        Ok(block)
+    }
+
+    /// Calls `visit` for each entry of a block.
+    pub(super) fn visit_block(
+        &self,
+        number: u32,
+        mut visit: impl FnMut(TimerKey, Known) -> Result<(), StoreError>,
+    ) -> Result<(), StoreError> {
         let bytes = self.read(number)?;
-        let entries = entries(&bytes).ok_or(StoreError::Damaged)?;
-        entries
-            .map(entry)
-            .collect::<Option<_>>()
-            .ok_or(StoreError::Damaged)
+        for encoded in entries(&bytes).ok_or(StoreError::Damaged)? {
+            let (key, known) = entry(encoded).ok_or(StoreError::Damaged)?;
+            visit(key, known)?;
+        }
+        Ok(())
     }
 
     fn first_key(&self, number: u32) -> Result<TimerKey, StoreError> {

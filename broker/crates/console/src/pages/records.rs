@@ -1,6 +1,9 @@
 //! The records of a topic: newest or oldest first, from a time or an offset, with a key or a header.
 
-use std::{collections::BTreeMap, ops::Range};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+};
 
 use maud::{Markup, html};
 use proto::{admin::v1 as pb, time::timestamp};
@@ -20,6 +23,8 @@ use crate::{
 
 /// A topic with more partitions is read one partition at a time.
 const PARTITIONS_MAX: i32 = 1_000;
+/// In the address of a page, the position of a partition that was offline for an earlier page.
+const LACKING: i64 = i64::MIN;
 
 pub(super) async fn tab(visit: &Visit, topic: &str) -> Markup {
     let params = &visit.params;
@@ -49,12 +54,12 @@ pub(super) async fn tab(visit: &Visit, topic: &str) -> Markup {
     html! { (form::filters(visit, &["topic"], &fields)) (card("records", title, &actions, list)) }
 }
 
-/// Returns the offsets of the partitions that are online, and the number of the others.
+/// Returns the offsets of the partitions that are online, and the other partitions.
 pub(super) async fn offsets(
     visit: &Visit,
     topic: &str,
     only: Option<i32>,
-) -> Result<(BTreeMap<i32, Range<i64>>, usize)> {
+) -> Result<(BTreeMap<i32, Range<i64>>, Vec<i32>)> {
     let (topic, mut topics) = (topic.to_owned(), visit.api.topics());
     let all = if let Some(partition) = only {
         let found = topics
@@ -79,8 +84,8 @@ pub(super) async fn offsets(
     let online: BTreeMap<_, _> = online
         .map(|p| (p.partition, p.log_start_offset..p.end_offset))
         .collect();
-    let offline = all.len() - online.len();
-    Ok((online, offline))
+    let offline = all.iter().filter(|partition| !partition.online);
+    Ok((online, offline.map(|p| p.partition).collect()))
 }
 
 /// Returns the offsets at which a page begins; `None` for the start or the end of each partition.
@@ -129,9 +134,12 @@ async fn beginning(
 
 async fn list(visit: &Visit, topic: &str, is_forward: bool) -> Result<(Vec<Row>, Markup)> {
     let (mut offsets, offline) = offsets(visit, topic, visit.params.number("partition")?).await?;
+    let mut lacking = BTreeSet::from_iter(offline);
     if let Some(beginning) = beginning(visit, topic, offsets.keys().copied().collect()).await? {
+        let earlier = beginning.iter().filter(|(_, at)| **at == LACKING);
+        lacking.extend(earlier.map(|(partition, _)| partition));
         offsets.retain(|partition, range| {
-            let Some(at) = beginning.get(partition) else {
+            let Some(at) = beginning.get(partition).filter(|at| **at != LACKING) else {
                 return false;
             };
             *range = if is_forward {
@@ -163,10 +171,16 @@ async fn list(visit: &Visit, topic: &str, is_forward: bool) -> Result<(Vec<Row>,
         true => "Newer records",
         false => "Older records",
     };
+    let mut rest = search.rest();
+    if !rest.is_empty() {
+        rest.extend(lacking.iter().map(|partition| (*partition, LACKING)));
+    }
     let list = html! {
-        @if offline > 0 { p.notice.warning { "The list lacks " (counted(offline, "offline partition")) "." } }
+        @if !lacking.is_empty() { p.notice.warning {
+            "The list lacks " (counted(lacking.len(), "offline partition")) ". Begin again at the first page when all are online."
+        } }
         @if search.rows.is_empty() { (parts::empty(state, &html! { (advice) })) } @else { (record_table(visit, topic, &search.rows)) }
-        (parts::pager(visit, &positions(search.rest()), next))
+        (parts::pager(visit, &positions(rest), next))
     };
     Ok((search.rows, list))
 }

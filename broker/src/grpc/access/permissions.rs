@@ -242,6 +242,10 @@ fn hide_replay_job(request: &mut pb::CreateReplayJobRequest) {
 }
 
 fn hide_record(request: &mut pb::ProduceRecordRequest) {
+    // Long names of headers would cut `dry_run` out of the line.
+    if request.dry_run {
+        request.headers.clear();
+    }
     request
         .key
         .iter_mut()

@@ -19,7 +19,7 @@ use partition::Partition;
 use security::acl::{Operation, Resource};
 use serde_json::json;
 use storage::units::TimestampMs;
-use telemetry::{ForwardFacts, ForwardJobFacts, LogFacts, NodeFacts, VisibleEnds};
+use telemetry::{Census, ForwardFacts, ForwardJobFacts, LogFacts, NodeFacts, VisibleEnds};
 use tokio::{net::TcpListener, task::JoinSet, time::timeout};
 use tokio_util::sync::CancellationToken;
 use tower::ServiceExt;
@@ -158,7 +158,7 @@ pub fn scrape(broker: &Broker, ends: &VisibleEnds) -> Result<Vec<u8>, prometheus
     let led = online.iter().filter(|_| is_leading);
     let logs = led.map(|partition| facts(partition, now));
     let replicas = broker.registry.logs();
-    let groups = report::census(broker, ends);
+    let groups = report::census(broker, Census::default(), ends);
     let uptime_ms = i64::try_from(broker.metrics.uptime().as_millis()).unwrap_or(i64::MAX);
     let is_served = |partition: &&Arc<Partition>| partition.log().is_poisoned().is_none();
     let served = online.iter().filter(is_served).count();

@@ -162,6 +162,11 @@ fn own_ends(broker: &Broker) -> Ends {
 
 /// Returns the visible ends of all partitions of the cluster, as their leaders report them.
 pub async fn visible_ends(broker: &Broker) -> VisibleEnds {
+    visible_ends_of(broker, |_| true).await
+}
+
+/// Returns the visible ends of the topics whose names are wanted.
+pub async fn visible_ends_of(broker: &Broker, is_wanted: impl Fn(&str) -> bool) -> VisibleEnds {
     let image = broker.metadata.image();
     let has_groups = image.topics.contains_key(CONSUMER_OFFSETS);
     let others = image.live_brokers().map(|(id, _)| id);
@@ -184,7 +189,7 @@ pub async fn visible_ends(broker: &Broker) -> VisibleEnds {
         .map(|(topic, index, end)| ((topic, index), Offset(end)))
         .collect();
     let mut all = Vec::new();
-    for topic in image.topics.values() {
+    for topic in image.topics.values().filter(|topic| is_wanted(&topic.name)) {
         let name: Arc<str> = topic.name.as_str().into();
         for (index, _) in (0..).zip(&topic.partitions) {
             all.push((
@@ -198,10 +203,10 @@ pub async fn visible_ends(broker: &Broker) -> VisibleEnds {
 }
 
 /// Counts the groups whose state this node has, and their lag.
-pub fn census(broker: &Broker, ends: &VisibleEnds) -> Census {
-    let mut groups = broker.groups.census(ends);
-    broker.shares.context.count(&mut groups, ends);
-    groups
+pub fn census(broker: &Broker, mut census: Census, ends: &VisibleEnds) -> Census {
+    broker.groups.count(&mut census, ends);
+    broker.shares.context.count(&mut census, ends);
+    census
 }
 
 /// Answers another node that asks for a report, or for the visible ends.

@@ -4,6 +4,7 @@ use std::{collections::HashSet, sync::Arc};
 
 use proto::admin::v1 as pb;
 use security::acl::{Operation, Resource};
+use telemetry::Census;
 use tonic::Status;
 
 use super::{errors::invalid, run_blocking};
@@ -19,14 +20,12 @@ pub(super) async fn list(
     if groups.is_empty() && topics.is_empty() {
         return Err(invalid("group_ids", "name groups or topics"));
     }
-    let (ends, of) = (report::visible_ends(broker).await, Arc::clone(broker));
-    let census = run_blocking(move || report::census(&of, &ends)).await?;
-    let fits = |wanted: &HashSet<String>, name: &str| wanted.is_empty() || wanted.contains(name);
+    let is_wanted = |topic: &str| topics.is_empty() || topics.contains(topic);
+    let ends = report::visible_ends_of(broker, is_wanted).await;
+    let (of, census) = (Arc::clone(broker), Census::with_lags_of(groups));
+    let census = run_blocking(move || report::census(&of, census, &ends)).await?;
     let lags = census.lags.into_iter().filter(|((group, topic), _)| {
-        fits(&groups, group)
-            && fits(&topics, topic)
-            && caller.sees_topic(topic)
-            && caller.may(Operation::Describe, Resource::group(group))
+        caller.sees_topic(topic) && caller.may(Operation::Describe, Resource::group(group))
     });
     let lags = lags.map(|((group_id, topic), lag)| pb::GroupLag {
         group_id,

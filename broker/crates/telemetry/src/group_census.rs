@@ -4,7 +4,7 @@
 //! (`docs/groups.md`).
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, HashMap, HashSet},
     sync::Arc,
 };
 
@@ -28,9 +28,19 @@ pub struct Census {
     pub left_out: usize,
     /// The number of offsets whose lag was asked for.
     looked_at: usize,
+    /// The groups whose lag is computed; all if it is empty.
+    wanted: HashSet<String>,
 }
 
 impl Census {
+    /// Begins a count that has the lags of these groups only.
+    pub fn with_lags_of(wanted: HashSet<String>) -> Self {
+        Self {
+            wanted,
+            ..Self::default()
+        }
+    }
+
     /// Counts a group.
     pub fn group(&mut self, state: &'static str, members: usize) {
         *self.states.entry(state).or_default() += 1;
@@ -57,15 +67,16 @@ impl Census {
         reached: impl ExactSizeIterator<Item = (i32, i64)>,
         ends: &VisibleEnds,
     ) {
+        let is_wanted = self.wanted.is_empty() || self.wanted.contains(group);
+        let Some(ends) = ends.0.get(topic).filter(|_| is_wanted) else {
+            return;
+        };
         let count = reached.len();
         self.looked_at += count;
         if self.looked_at > LOOKED_AT_MAX {
             self.left_out += count;
             return;
         }
-        let Some(ends) = ends.0.get(topic) else {
-            return;
-        };
         let (mut lag, mut unknown) = (0i64, 0);
         for (partition, offset) in reached {
             match ends.get(&partition) {
@@ -112,6 +123,18 @@ mod tests {
             ends.map(|(partition, end)| (Arc::from(*topic), partition, Offset(end)))
         });
         partitions.collect()
+    }
+
+    #[test]
+    fn other_groups_and_topics_do_not_use_up_the_limit() {
+        let ends = ends(&[("t", &[10])]);
+        let mut census = Census::with_lags_of(["g".to_owned()].into());
+        let many = || std::iter::repeat_n((0, 0), LOOKED_AT_MAX);
+        census.topic("other", "t", many(), &ends);
+        census.topic("g", "other", many(), &ends);
+        census.topic("g", "t", [(0, 4)].into_iter(), &ends);
+        assert_eq!(census.lags, [(("g".into(), "t".into()), 6)].into());
+        assert_eq!(census.left_out, 0);
     }
 
     #[test]

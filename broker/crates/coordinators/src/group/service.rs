@@ -211,13 +211,11 @@ impl Groups {
     }
 
     /// Counts the groups and their lag. Groups that are not loaded yet are left out.
-    pub fn census(&self, ends: &VisibleEnds) -> Census {
-        let mut census = Census::default();
+    pub fn count(&self, census: &mut Census, ends: &VisibleEnds) {
         for shard in 0..self.0.partitions().unwrap_or(0) {
             // An error means that the shard is not loaded yet.
-            let _ = self.0.read(shard, |shard| shard.count(&mut census, ends));
+            let _ = self.0.read(shard, |shard| shard.count(census, ends));
         }
-        census
     }
 
     /// Describes a group and its members.

@@ -97,12 +97,16 @@ class HeldRecords(Load):
         if not number.isdigit() or now_ms() < self.held[int(number)].due_ms:
             self.wrong(f"record {number} is delivered early, at offset {message.offset()}")
 
+    def may_be_unread(self, due_ms: int) -> bool:
+        """Returns whether the consumer was too late for a record that was due at this time."""
+        return self.was_overtaken(due_ms + KEPT_MS)
+
     def misdelivered(self) -> list[str]:
         """Returns the records that were not delivered as often as they should."""
         found = []
         for number, held in enumerate(self.held):
             count = self.delivered[str(number)]
-            if count not in held.deliveries() and (count or not self.was_overtaken(held.due_ms + KEPT_MS)):
+            if count not in held.deliveries() and (count or not self.may_be_unread(held.due_ms)):
                 found.append(f"record {number} with schedule id {held.sent.offset}, due at {held.due_ms}, {count} times")
         return found
 
@@ -135,6 +139,28 @@ class Compacted(HeldRecords):
     """Compaction removes the HOLD and the FIRE of each delivered record."""
 
     name, CONFIG = "compacted", {**COMPACTED, "min.compaction.lag.ms": str(KEPT_MS)}
+
+    def start(self) -> None:
+        # The latest due time of a record that was read.
+        self.read_to_ms = now_ms()
+        # The due times of records that compaction was free to remove before the consumer reached them. The consumer gets no error for those.
+        self.passed: list[range] = []
+        super().start()
+
+    def on_record(self, message: Message) -> None:
+        super().on_record(message)
+        if passed := range(self.read_to_ms, now_ms() - KEPT_MS):
+            self.passed.append(passed)
+        if (number := message.value().decode().split()[0]).isdigit():
+            self.read_to_ms = max(self.read_to_ms, self.held[int(number)].due_ms)
+
+    def may_be_unread(self, due_ms: int) -> bool:
+        return super().may_be_unread(due_ms) or any(due_ms in passed for passed in self.passed)
+
+    def halt(self) -> None:
+        super().halt()
+        if unread := sum(held.deliveries() == {1} and not self.delivered[str(number)] for number, held in enumerate(self.held)):
+            print(f"{self.name}: {unread} records were not read; {len(self.passed)} times, the consumer was more than {KEPT_MS} ms behind")
 
 
 class Timeouts(HeldRecords):

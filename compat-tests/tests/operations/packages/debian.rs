@@ -11,7 +11,8 @@ use crate::packages::{booted::Debian, can_run, package, try_readme};
 const INSTALL: &str = "dpkg --force-confold --install";
 const READ: &str = "chronosctl consume t1 --from-beginning --limit 2 -o json";
 const WAIT_UNTIL_READY: &str =
-    "timeout 60 sh -c 'until chronosctl cluster info; do sleep 0.2; done'";
+    "timeout 60 sh -c 'until chronosctl cluster info 2> /dev/null; do sleep 0.2; done' ||
+    { systemctl status --lines=30 chronosdb; false; }";
 
 /// Boots a Debian. The folder `/packages` has the package and a later version of it.
 async fn boot() -> Option<(Debian, TempDir)> {

@@ -3,7 +3,10 @@
 //! Damaged ranges are kept in memory. Reads of them fail, and reads around them work. Nothing is changed on the disk, so that an operator can
 //! repair the log or restore a copy.
 
-use std::{ops::ControlFlow, sync::Arc};
+use std::{
+    ops::ControlFlow,
+    sync::{Arc, Weak},
+};
 
 use super::{corrupt, header_at, limit, load};
 use crate::{
@@ -34,13 +37,14 @@ impl Log {
     /// keeps the ranges that were known of it.
     pub fn scrub(&self, pace: &mut dyn FnMut(usize) -> ControlFlow<()>) -> Vec<FoundDamage> {
         let committed = self.committed();
-        let segments = Arc::clone(&self.segments.read());
+        // A pass can take hours. Segments that are deleted meanwhile must free their space.
+        let segments: Vec<_> = self.segments.read().iter().map(Arc::downgrade).collect();
         let mut found = Vec::new();
-        for segment in segments.iter() {
-            let Some(limit) = limit(segment, &committed) else {
+        for segment in segments.iter().filter_map(Weak::upgrade) {
+            let Some(limit) = limit(&segment, &committed) else {
                 break;
             };
-            let ControlFlow::Continue(damages) = scrub_segment(segment, limit, pace) else {
+            let ControlFlow::Continue(damages) = scrub_segment(&segment, limit, pace) else {
                 break;
             };
             let mut known = segment.damages.write();

@@ -8,14 +8,15 @@ use storage::{
     frame::{FrameError, HoldEntry},
     log::{HoldReadError, ReadError, SegmentPlace, StoredHold},
     record::Record,
-    units::{Offset, PartitionKey},
+    units::Offset,
 };
 
 use thiserror::Error;
 
 use super::HeldRecords;
 
-type Key = (PartitionKey, Offset);
+/// The instance of [`HeldRecords`], and the offset of the frame. For the next instance of a partition, another frame can have that offset.
+type Key = (u64, Offset);
 
 /// Why a held record cannot be read from its HOLD frame.
 #[derive(Debug, Error)]
@@ -132,7 +133,7 @@ impl HoldCache {
 
     /// Sets `last` to the HOLD frame at this offset, from the cache or from the log.
     fn bring(&mut self, held: &HeldRecords, at: Offset) -> Result<(), HoldError> {
-        let key = (held.key, at);
+        let key = (held.instance, at);
         let known = match self.last.take() {
             Some((last, hold)) if last == key => Some(hold),
             other => {

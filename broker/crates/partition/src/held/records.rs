@@ -1,6 +1,9 @@
 //! The held records of a partition, and the log that they are derived from.
 
-use std::sync::Arc;
+use std::sync::{
+    Arc,
+    atomic::{AtomicU64, Ordering},
+};
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use scheduler::StoreOptions;
@@ -18,6 +21,8 @@ use super::{
 };
 use crate::OffsetAndEpoch;
 
+static OPENED: AtomicU64 = AtomicU64::new(0);
+
 /// The held records of a partition. They are derived from its log alone.
 #[derive(Debug)]
 pub struct HeldRecords {
@@ -25,6 +30,8 @@ pub struct HeldRecords {
     pub key: PartitionKey,
     /// The topic's name.
     pub topic: Arc<str>,
+    /// A number that no other instance has. Each time the node begins to lead, it opens a new one, and the log may have been truncated since.
+    pub(super) instance: u64,
     pub(super) log: Arc<Log>,
     /// The schedule keys of all partitions.
     pub(super) keys: Arc<KeyIndex>,
@@ -54,6 +61,7 @@ impl HeldRecords {
         Ok(Self {
             key,
             topic,
+            instance: OPENED.fetch_add(1, Ordering::Relaxed),
             log,
             keys,
             state: Mutex::new(state),

@@ -117,6 +117,25 @@ async fn a_follower_settles_a_record_whose_copy_is_not_committed_yet() {
     assert_eq!(follower.state.contents(), BTreeMap::new());
 }
 
+/// After a truncation, the log has another frame at an offset, while a reader can still keep the old segment open.
+#[test]
+fn the_cache_has_no_frame_of_an_earlier_leadership() {
+    let mut cache = super::hold_cache::HoldCache::new(1 << 20);
+    let worlds = ["truncated", "acked"].map(|value| (World::new(), value));
+    assert_eq!(worlds[0].0.partition.key, worlds[1].0.partition.key);
+    for (world, value) in &worlds {
+        let headers = vec![("chronos-deliver-at", (T0 + HOUR).to_string())];
+        world.produce(&[(headers, value)]).unwrap();
+        let held = world.partition.held();
+        held.promote_committed(world.now()).unwrap();
+        let due = held
+            .pop_due(storage::units::TimestampMs(T0 + HOUR), 1)
+            .unwrap();
+        let (_, record) = cache.load(held, &due[0]).unwrap();
+        assert_eq!(record.value.unwrap(), value);
+    }
+}
+
 /// A replica that began after the first HOLD was deleted leads after a kill, with the copy above its high watermark.
 #[tokio::test]
 async fn a_checkpoint_does_not_cover_a_record_whose_only_copy_is_not_committed() {

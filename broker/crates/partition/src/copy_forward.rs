@@ -9,6 +9,7 @@ use std::{io, sync::atomic::Ordering, time::Duration};
 
 use scheduler::{HoldPlace, Snapshot, StoreError, TimerKey};
 use storage::{
+    disk::DiskSpace,
     log::{AppendError, Pinned, Retained, Unit},
     units::{DueTime, Offset, TimestampMs},
 };
@@ -22,6 +23,7 @@ use crate::{
         copy_forward::{self, Batch, CopyFrame, Survivors},
         hold_cache::{HoldCache, HoldError},
     },
+    reserve,
 };
 
 /// The bytes of HOLD frames that are kept while their records are read.
@@ -65,17 +67,17 @@ struct Copied {
 
 impl Partition {
     /// Removes the records that the topic's retention does not keep, up to those that are needed. If only a few held records keep old segments,
-    /// these records are copied forward first. `scarce` is the free space of a disk that is nearly full. Blocks on the disk.
+    /// these records are copied forward first. Blocks on the disk.
     pub fn retain_or_copy_forward(
         &self,
         now: TimestampMs,
-        scarce: Option<u64>,
+        disk: Option<DiskSpace>,
     ) -> io::Result<Retained> {
         let retained = self.retain(now.0)?;
         if retained.pinned.is_empty() {
             return Ok(retained);
         }
-        match self.copy_forward(&retained.pinned, now, scarce) {
+        match self.copy_forward(&retained.pinned, now, disk) {
             Ok(true) => self.retain(now.0),
             Ok(false) => Ok(retained),
             Err(error) => {
@@ -91,9 +93,9 @@ impl Partition {
         &self,
         pinned: &[Pinned],
         now: TimestampMs,
-        scarce: Option<u64>,
+        disk: Option<DiskSpace>,
     ) -> Result<bool, CopyError> {
-        let Some(below) = self.worth_emptying(pinned, now, scarce)? else {
+        let Some(below) = self.worth_emptying(pinned, now, disk)? else {
             return Ok(false);
         };
         let snapshot = {
@@ -120,25 +122,31 @@ impl Partition {
         Ok(unread == 0)
     }
 
-    /// Returns the end of the segments that are worth emptying. Copies may take half of the `scarce` space: they free nothing before the last one
-    /// is written, and deliveries need space meanwhile.
+    /// Returns the end of the segments that are worth emptying.
     fn worth_emptying(
         &self,
         pinned: &[Pinned],
         now: TimestampMs,
-        scarce: Option<u64>,
+        disk: Option<DiskSpace>,
     ) -> Result<Option<Offset>, StoreError> {
-        let bytes_max = scarce.map_or(u64::MAX, |free| free / 2);
-        let all = pinned.last().map(|segment| segment.end);
+        // Segments are deleted in order, so copies from behind a record that stays would free nothing.
+        let fixed = self.held.lock().first_fixed_hold();
+        let count = pinned.partition_point(|segment| fixed.is_none_or(|hold| segment.end <= hold));
+        let (is_cut, pinned) = (count < pinned.len(), pinned.split_at(count).0);
+        let Some(all) = pinned.last().map(|segment| segment.end) else {
+            return Ok(None);
+        };
+        let bytes_max = disk.map_or(u64::MAX, reserve::bytes_for_copies);
         let size = self.held.size();
         if size.records <= copy_forward::MOVED_MAX
             && size.with_entries() <= bytes_max
             && copy_forward::is_little(size.with_entries(), pinned)
         {
-            return Ok(all);
+            return Ok(Some(all));
         }
         // Only this search finds segments whose records were all delivered while others of their run of timers are still held.
-        if scarce.is_none() && now.0 < self.copy_again_at.load(Ordering::Relaxed) {
+        let is_scarce = disk.is_some_and(|disk| !disk.keeps(1, 0));
+        if !is_scarce && now.0 < self.copy_again_at.load(Ordering::Relaxed) {
             return Ok(None);
         }
         let snapshot = self.held.lock().timers.snapshot();
@@ -153,14 +161,18 @@ impl Partition {
             }
             true
         })?;
+        let room = copy_forward::MOVED_MAX.saturating_sub(moved);
+        let wanted = copy_forward::worth_emptying(pinned, &survivors, room);
         let mut bytes = 0;
         survivors.retain(|segment| {
             bytes += segment.bytes;
             bytes <= bytes_max
         });
-        let room = copy_forward::MOVED_MAX.saturating_sub(moved);
         let count = copy_forward::worth_emptying(pinned, &survivors, room);
-        if count == 0 {
+        if count == 0 && wanted > 0 {
+            tracing::warn!(topic = %self.topic, partition = self.key.index,
+                "held records keep old segments, and the disk lacks the space to copy them forward; free some space, or cancel them");
+        } else if count == 0 && !is_cut {
             self.copy_again_at
                 .store(now.0.saturating_add(LOOK_AGAIN_MS), Ordering::Relaxed);
         }

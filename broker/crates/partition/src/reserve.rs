@@ -70,18 +70,36 @@ fn is_low((total, free): (i64, i64)) -> bool {
 }
 
 /// Returns whether the disk has at least this many times the reserve free.
-pub(crate) fn has_free_reserves(reserves: u64, (total, free): (i64, i64)) -> bool {
+pub(crate) fn has_free_reserves(reserves: u64, disk_bytes: (i64, i64)) -> bool {
+    space(disk_bytes).keeps(reserves, 0)
+}
+
+/// Converts the result of [`disk_bytes`].
+pub(crate) fn space((total, free): (i64, i64)) -> DiskSpace {
     let bytes = |bytes: i64| u64::try_from(bytes).unwrap_or(0);
-    let space = DiskSpace {
+    DiskSpace {
         total: bytes(total),
         free: bytes(free),
-    };
-    space.keeps(reserves, 0)
+    }
+}
+
+/// Returns how much a partition may copy forward. Copies free nothing before the last one is written, and deliveries need space meanwhile, so they
+/// leave a little more than schedules need. Even below that, a few records must not keep many segments.
+pub(crate) fn bytes_for_copies(disk: DiskSpace) -> u64 {
+    let above_floor = disk.free.saturating_sub(disk.reserve() / 3);
+    above_floor.max(disk.free / 64)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn copies_leave_the_part_of_the_reserve_that_schedules_need() {
+        let mib_for = |free: i64| bytes_for_copies(space((3 << 30, free << 20))) >> 20;
+        assert_eq!([1_000, 96, 40, 32, 0].map(mib_for), [968, 64, 8, 0, 0]);
+        assert_eq!(bytes_for_copies(space((3 << 30, 1 << 20))), 16 << 10);
+    }
 
     #[test]
     fn the_free_space_is_read_every_hundred_milliseconds() {

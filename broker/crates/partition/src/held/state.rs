@@ -292,6 +292,12 @@ impl HeldState {
         uncommitted.into_iter().chain(transactional).min()
     }
 
+    /// Returns the first HOLD frame with a record that cannot be copied forward now.
+    pub(crate) fn first_fixed_hold(&self) -> Option<Offset> {
+        let unreadable = self.unreadable.values().map(|entry| entry.place.hold);
+        unreadable.chain(self.transactional.first_hold()).min()
+    }
+
     /// Returns how much of the log the timers cover.
     pub(super) fn marks(&self, log_end: Offset) -> Marks {
         // A frame with copies takes one offset.

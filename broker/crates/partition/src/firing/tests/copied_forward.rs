@@ -3,7 +3,7 @@
 use std::{cell::RefCell, collections::BTreeSet, path::PathBuf};
 
 use proptest::prelude::*;
-use storage::disk::Disk;
+use storage::disk::{Disk, DiskSpace};
 
 use super::{
     model::{Step, check},
@@ -55,7 +55,7 @@ pub(super) fn open(disk: CrashDisk, now: i64) -> World {
 }
 
 #[tokio::test]
-async fn copies_leave_half_of_a_nearly_full_disk_and_are_tried_again_at_once() {
+async fn copies_take_only_the_space_that_is_free_and_are_tried_again_at_once() {
     let mut world = world();
     few_among_many(&world);
     world.tick(T0 + HOUR);
@@ -64,12 +64,32 @@ async fn copies_leave_half_of_a_nearly_full_disk_and_are_tried_again_at_once() {
         partition.offsets().log_end,
         partition.held().size().with_entries(),
     );
-    partition.retain_or_copy_forward(now, Some(1)).unwrap();
+    // This disk has no reserve.
+    let disk = |free| Some(DiskSpace { total: 0, free });
+    partition.retain_or_copy_forward(now, disk(1)).unwrap();
     assert_eq!(partition.offsets().log_end, end);
     let before = segments(&world);
-    let retained = partition.retain_or_copy_forward(now, Some(bytes)).unwrap();
+    let retained = partition
+        .retain_or_copy_forward(now, disk(bytes / 2))
+        .unwrap();
     assert!(segments(&world) < before && !retained.pinned.is_empty());
     assert_eq!(world.pending(), 10);
+}
+
+#[tokio::test]
+async fn nothing_is_copied_from_behind_a_held_record_of_an_open_transaction() {
+    let mut world = world();
+    let later = transactional::at(T0 + DAY);
+    world.produce_in_transaction(1, 0, &[(later, "v")]).unwrap();
+    few_among_many(&world);
+    world.tick(T0 + HOUR);
+    let end = world.partition.offsets().log_end;
+    retain(&world, T0 + HOUR);
+    assert_eq!(world.partition.offsets().log_end, end);
+    world.end(1, storage::control::MarkerKind::Commit);
+    world.tick(T0 + HOUR);
+    assert!(retain(&world, T0 + HOUR).pinned.is_empty());
+    assert_eq!(world.pending(), 11);
 }
 
 #[tokio::test]

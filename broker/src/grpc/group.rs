@@ -282,6 +282,8 @@ impl Service {
         for (topic, _) in &places {
             access::check(&caller, Operation::Read, Resource::topic(topic))?;
         }
+        // The ends are read first: a record that arrives after the search for the time must not be skipped.
+        let bounds = bounds(&self.broker, self.nodes.as_deref(), &places).await;
         let at_time = match target {
             Target::Time(at) => {
                 self.at_time(&places, conversions::to_ms("time", at)?)
@@ -290,7 +292,6 @@ impl Service {
             _ => BTreeMap::new(),
         };
         let mark = mark(&request);
-        let bounds = bounds(&self.broker, self.nodes.as_deref(), &places).await;
         let mut resets = Vec::with_capacity(places.len());
         for place in places {
             let bounds = bounds.get(&place).ok_or_else(|| {

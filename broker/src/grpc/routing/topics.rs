@@ -177,6 +177,16 @@ impl Cluster {
             (id, answer.unwrap_or_default())
         });
         let answers: Vec<(i32, pb::ListPartitionsResponse)> = join_all(answers).await;
+        // Without the answer of its leader, the offsets of a partition are unknown or outdated.
+        let elsewhere = page
+            .partitions
+            .iter_mut()
+            .filter(|p| p.leader != self.own_id());
+        for partition in elsewhere.filter(|p| p.online) {
+            partition.online = false;
+            partition.offline_reason =
+                format!("node {} does not respond as its leader", partition.leader);
+        }
         for (id, answer) in answers {
             for found in answer.partitions {
                 let mut own = page.partitions.iter_mut();

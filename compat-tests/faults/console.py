@@ -126,6 +126,39 @@ def a_selection_is_delivered_as_it_was_reviewed(cluster: Cluster, browser: Brows
         assert "Delivering" not in page.content(), "another browser sees the outcome"
 
 
+def records_keep_their_order_and_a_review_holds_only_for_its_records(cluster: Cluster, browser: Browser, name: str) -> None:
+    """The records are produced in the reverse order of their due times."""
+    create_topic(cluster.bootstrap, name)
+    client, due = producer(cluster.bootstrap, **CONNECT_AT_ONCE), now_ms() + 3_600_000
+    for number in reversed(range(40)):
+        client.produce(name, str(number), headers={"chronos-deliver-at": str(due + number), "chronos-schedule-key": str(number)})
+    assert not client.flush(WAIT_S)
+    with window(browser, cluster.others(cluster.leader(name))[0].http) as page:
+        page.goto(f"deliver?topic={name}")
+        rows(cluster, "produce", name, "-s", "39", "-v", "39", "--deliver-at", "+30d")
+        click(page, "Deliver 40 records")
+        expect(page.get_by_role("alert")).to_contain_text("not in the review")
+        page.goto(f"deliver?topic={name}")
+        confirm(page)
+        wait_until("all are delivered", lambda: len(records(cluster, name)) == 40, WAIT_S)
+        assert [int(message.value()) for message in records(cluster, name)] == list(range(40))
+
+        page.goto(f"produce?topic={name}&at=%2B400d")
+        click(page, "Review")
+        expect(page.get_by_role("alert")).to_contain_text("schedule.max.delay.ms")
+        review(page, at="2020-01-31 9:00")
+        expect(page.locator(".summary")).to_contain_text("Its time has passed")
+        cluster.delete_topic(name)
+        wait_until("the topic is gone", lambda: not cluster.describes(name), WAIT_S)
+        create_topic(cluster.bootstrap, name, 1, {"chronos.schedule.enable": "false"})
+        send_all(cluster.bootstrap, name, [b"first"], timeout_s=WAIT_S)
+        with page.expect_navigation():
+            page.locator("button[value=confirm]").click()
+        expect(page.get_by_role("alert")).to_contain_text("created again")
+        review(page, at="+1h")
+        expect(page.locator(".summary")).to_contain_text("does not hold records")
+
+
 def a_dead_letter_is_redriven(cluster: Cluster, browser: Browser, name: str) -> None:
     """Only then does the group get the record again."""
     create_topic(cluster.bootstrap, name)
@@ -249,6 +282,14 @@ def records_of_all_leaders_are_browsed_and_followed(cluster: Cluster, browser: B
         page.goto(f"topic?topic={name}&order=live")
         send_all(cluster.bootstrap, name, [b"the newest"], partition=1, timeout_s=WAIT_S)
         expect(page.locator("#records tbody tr").first).to_contain_text("the newest")
+        undecided = producer(cluster.bootstrap, **CONNECT_AT_ONCE, **{"transactional.id": name})
+        undecided.init_transactions(WAIT_S)
+        undecided.begin_transaction()
+        undecided.produce(name, "open", partition=1)
+        assert not undecided.flush(WAIT_S)
+        expect(page.locator("#records")).to_contain_text("ends at an open transaction")
+        undecided.commit_transaction(WAIT_S)
+        expect(page.locator("#records tbody tr").first).to_contain_text("open")
 
 
 def all_pages_are_small_and_accessible(cluster: Cluster, browser: Browser, _: str) -> None:
@@ -278,6 +319,7 @@ CASES = [
     a_record_is_held_moved_and_cancelled,
     a_form_that_is_sent_twice_acts_once,
     a_selection_is_delivered_as_it_was_reviewed,
+    records_keep_their_order_and_a_review_holds_only_for_its_records,
     a_dead_letter_is_redriven,
     markup_stays_text,
     each_action_does_what_its_command_does,

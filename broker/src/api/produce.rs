@@ -44,6 +44,7 @@ use storage::{
 };
 use tokio::time::{Instant, timeout_at};
 
+pub(crate) use self::append::check as check_batch;
 use super::{
     Caller,
     error_code::{self, Kafka},
@@ -163,19 +164,12 @@ pub(crate) async fn one_batch(
     index: i32,
     batch: bytes::Bytes,
 ) -> PartitionProduceResponse {
-    let deadline = Instant::now() + SYNC_TIMEOUT;
-    let request = append::Request {
-        broker,
-        version: i16::MAX,
-        acks: ACKS_ALL,
-        is_upgraded: broker.metadata.image().has_schedule_level(),
-        deadline,
-    };
+    let request = append::Request::of_grpc(broker);
     let data = PartitionProduceData::default()
         .with_index(index)
         .with_records(Some(batch));
     let outcome = append::append(request, topic, data, None).await;
-    outcome.answered(deadline).await
+    outcome.answered(request.deadline).await
 }
 
 fn of_topic(

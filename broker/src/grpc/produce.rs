@@ -3,9 +3,10 @@
 use bytes::Bytes;
 use kafka_compat::{
     partitioner::partition_for_key, protocol::messages::produce_response::PartitionProduceResponse,
+    records::HeldBatch,
 };
 use metadata::Topic;
-use proto::admin::v1 as pb;
+use proto::{admin::v1 as pb, time::timestamp};
 use storage::{
     batch::{BatchHeader, build_batch},
     record::Record,
@@ -17,6 +18,9 @@ use crate::{
     Broker,
     api::{self, error_code::Kafka},
 };
+
+/// The number of times of a schedule that a dry run returns.
+const DRY_RUN_TIMES: usize = 5;
 
 /// Returns the partition of a request, of `count` partitions. All nodes find the same one.
 pub(super) fn partition_of(request: &pb::ProduceRecordRequest, count: usize) -> i32 {
@@ -44,10 +48,22 @@ pub(super) async fn append(
     partition: i32,
     record: &Record,
 ) -> PartitionProduceResponse {
+    api::produce::one_batch(broker, topic, partition, batch(broker, record)).await
+}
+
+fn batch(broker: &Broker, record: &Record) -> Bytes {
     let mut body = Vec::new();
     record.encode(&mut body);
-    let batch = build_batch(BatchHeader::plain(1, broker.now().0), &body);
-    api::produce::one_batch(broker, topic, partition, batch).await
+    build_batch(BatchHeader::plain(1, broker.now().0), &body)
+}
+
+/// Returns the times at which the record of a batch is delivered.
+fn due_times(held: &HeldBatch, now_ms: i64) -> Vec<i64> {
+    if let Some(upsert) = held.upserts.first() {
+        let times = upsert.schedule.due_times(upsert.first, now_ms);
+        return times.take(DRY_RUN_TIMES).collect();
+    }
+    held.holds.iter().map(|(hold, _)| hold.due.0).collect()
 }
 
 /// Responds to `ProduceRecord`.
@@ -57,23 +73,40 @@ pub(super) async fn respond(
     request: pb::ProduceRecordRequest,
 ) -> Result<pb::ProduceRecordResponse, Status> {
     let partition = partition_of(&request, topic.partitions.len());
-    lookup::partition(broker, &topic.name, partition)?;
+    let led = lookup::partition(broker, &topic.name, partition)?;
+    let record = record(request.key, request.value, request.headers);
     if request.dry_run {
+        let checked = api::produce::check_batch(broker, topic, &led, batch(broker, &record));
+        let checked = checked.map_err(|refusal| {
+            let error = Kafka::try_from_code(refusal.code).unwrap_or(Kafka::InvalidRecord);
+            let of_record = refusal.record_errors.first().map(|(_, why)| why);
+            kafka::error_status(error, Some(of_record.unwrap_or(&refusal.message)))
+        })?;
+        let times = checked.held.map(|held| due_times(&held, broker.now().0));
         return Ok(pb::ProduceRecordResponse {
             partition,
             offset: 0,
+            deliver_times: times.into_iter().flatten().map(timestamp).collect(),
         });
     }
-    let record = record(request.key, request.value, request.headers);
     let answer = append(broker, topic, partition, &record).await;
-    // With the reason NOT_LEADER, the call would be repeated on the next leader, which may have the record.
-    if answer.error_code == Kafka::NotLeaderOrFollower.code() {
-        let why = "the leader of the partition has changed; the record may or may not be stored";
-        return Err(unavailable("PARTITION_OFFLINE", why));
+    match Kafka::try_from_code(answer.error_code) {
+        // With the reason NOT_LEADER, the call would be repeated on the next leader, which may have the record.
+        Some(Kafka::NotLeaderOrFollower) => {
+            let why =
+                "the leader of the partition has changed; the record may or may not be stored";
+            return Err(unavailable("PARTITION_OFFLINE", why));
+        }
+        Some(error @ (Kafka::RequestTimedOut | Kafka::NotEnoughReplicasAfterAppend)) => {
+            let why = "too few replicas have confirmed the record; it may or may not be stored";
+            return Err(kafka::error_status(error, Some(why)));
+        }
+        _ => {}
     }
     kafka::check(answer.error_code, answer.error_message.as_ref())?;
     Ok(pb::ProduceRecordResponse {
         partition,
         offset: answer.base_offset,
+        deliver_times: Vec::new(),
     })
 }

@@ -360,6 +360,9 @@ fn records_of_a_topic(caller: &Caller<'_>) {
     let offsets =
         [produce(), produce()].map(|at| at.as_str().unwrap_or("0").parse::<i64>().unwrap());
     assert_eq!(offsets[1], offsets[0] + 1);
+    let header = json!({"key": "chronos-deliver-after", "value": "eA=="});
+    let wrong = json!({"topic": "made", "partition": 0, "headers": [header], "dryRun": true});
+    caller.refused("TopicService/ProduceRecord", wrong, "INVALID_RECORD");
     let nowhere = json!({"topic": "made", "partition": 99});
     caller.refused("TopicService/ProduceRecord", nowhere, "TOPIC_NOT_FOUND");
 }

@@ -1,6 +1,8 @@
 // Adds comfort to pages that work without it: local times, live parts, dragging over the timeline, countdowns and copying.
 
 const REFRESH_MS = 2000;
+/** After this time without a response, the page says that it is outdated. */
+const LATE_MS = 10000;
 /** A shorter move of the pointer is a click. */
 const DRAG_PIXELS = 4;
 
@@ -26,8 +28,10 @@ function isInUse(part) {
 
 /** Replaces the live parts that have changed. */
 async function refresh() {
+  const late = setTimeout(() => document.getElementById("offline")?.removeAttribute("hidden"), LATE_MS);
   const response = await fetch(location.href).catch(() => null);
   const text = await response?.text().catch(() => null);
+  clearTimeout(late);
   document.getElementById("offline")?.toggleAttribute("hidden", Boolean(response?.ok && text));
   // The login has ended, or the subject of the page is gone.
   if (response?.status === 401 || response?.status === 404) location.reload();
@@ -48,13 +52,17 @@ async function refresh() {
 async function stayLive(toggle) {
   const isOn = () => toggle.getAttribute("aria-pressed") === "true";
   toggle.hidden = false;
-  toggle.addEventListener("click", () => toggle.setAttribute("aria-pressed", String(!isOn())));
+  toggle.setAttribute("aria-pressed", sessionStorage.getItem("live") ?? "true");
+  toggle.addEventListener("click", () => {
+    toggle.setAttribute("aria-pressed", String(!isOn()));
+    sessionStorage.setItem("live", String(isOn()));
+  });
   for (let took = 0; ; ) {
     // A page that is slow to make is asked for less often.
     await new Promise((resolve) => setTimeout(resolve, Math.max(REFRESH_MS, 5 * took)));
     const began = performance.now();
     if (isOn() && !document.hidden) await refresh();
-    took = Math.min(performance.now() - began, 6000);
+    took = Math.min(performance.now() - began, 2000);
   }
 }
 

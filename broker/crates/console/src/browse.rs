@@ -109,6 +109,7 @@ impl Search {
         filter: Option<pb::ReplayFilter>,
     ) -> Result<bool> {
         let deadline = Instant::now() + SEARCH_TIMEOUT;
+        let mut has_read = false;
         while self.rows.len() < ROWS {
             let ranges = self.next_ranges();
             if ranges.is_empty() {
@@ -118,11 +119,15 @@ impl Search {
                 continue;
             }
             let read = self.read(api, request(topic, &ranges, filter.clone()));
-            let Ok(found) = timeout_at(deadline, read).await else {
-                while self.rows.len() < ROWS && self.take_row() {}
-                return Ok(false);
+            // Without one complete round, the next page would be the same one.
+            let found = if has_read {
+                timeout_at(deadline, read).await
+            } else {
+                Ok(read.await)
             };
+            let Ok(found) = found else { return Ok(false) };
             self.add(&ranges, found?);
+            has_read = true;
         }
         Ok(true)
     }
@@ -211,12 +216,15 @@ impl Search {
         row.map(|row| self.rows.push(row)).is_some()
     }
 
-    /// Returns the offsets at which the next page continues. Partitions that have nothing left are left out.
+    /// Returns the offsets at which the next page continues; none if no partition has records left.
     pub(crate) fn rest(&self) -> Vec<(i32, i64)> {
+        let has_more = |p: &Partition| !p.found.is_empty() || !p.unread.is_empty();
+        // Forward, a partition that is read to its end can get further records.
+        let keeps_all = !self.is_backward && self.partitions.values().any(has_more);
         let left = self
             .partitions
             .iter()
-            .filter(|(_, p)| !p.found.is_empty() || !p.unread.is_empty());
+            .filter(|(_, p)| keeps_all || has_more(p));
         let offset = |Partition { unread, found, .. }: &Partition| {
             if self.is_backward {
                 found.back().map_or(unread.end, |row| row.offset + 1)

@@ -40,7 +40,7 @@ use self::{
     api::Api,
     error::{Error, Result},
     link::{Link, Params},
-    outcomes::Outcomes,
+    outcomes::{Outcome, Outcomes},
     sessions::Sessions,
     times::Times,
     unsent::Unsent,
@@ -69,6 +69,8 @@ pub struct Console {
     sessions: Sessions,
     outcomes: Outcomes,
     turns: Semaphore,
+    /// Forms wait for a turn of their own first, so that slow senders do not hold up pages.
+    forms: Semaphore,
     unsent: Unsent,
 }
 
@@ -79,6 +81,7 @@ impl Console {
             sessions: Sessions::new(&options),
             outcomes: Outcomes::new(),
             turns: Semaphore::new(PAGES_MAX),
+            forms: Semaphore::new(PAGES_MAX),
             unsent: Unsent::new(),
             options,
         }
@@ -135,6 +138,8 @@ impl Console {
         match visit.link.path() {
             "login" if is_post => {
                 let form = read_form(body, LOGIN_BYTES_MAX).await?;
+                // The browser is about to forget its last session.
+                self.sessions.end(&request.headers);
                 return Ok(login::log_in(&self.options, &self.sessions, &visit, &form).await);
             }
             "logout" if is_post => return Ok(login::log_out(&self.sessions, &request.headers)),
@@ -146,10 +151,14 @@ impl Console {
             .cluster()
             .get_cluster(pb::GetClusterRequest {})
             .await?;
-        let _turn = self.turns.acquire().await;
-        if is_post {
+        let _form = if is_post {
+            let form = self.forms.acquire().await;
             visit.params.merge(read_form(body, FORM_BYTES_MAX).await?);
-        }
+            Some(form)
+        } else {
+            None
+        };
+        let _turn = self.turns.acquire().await;
         let page = if let Some(action) = actions::find(visit.link.path()) {
             match action.respond(&self.outcomes, &mut visit, is_post).await? {
                 actions::Step::Show(page) => *page,
@@ -164,23 +173,35 @@ impl Console {
             return pages::record::download(&visit).await;
         } else {
             let page = pages::render(&visit).await?;
-            page.with_outcome(
-                self.outcomes
-                    .finished(&request.headers, &visit.params.word(outcomes::DONE)),
-            )
+            page.with_outcome(self.outcome(&visit, request))
         };
         Ok(layout::respond(&self.options, &visit, page))
+    }
+
+    fn outcome(&self, visit: &Visit, request: &Parts) -> Option<Outcome> {
+        let done = visit.params.word(outcomes::DONE);
+        self.outcomes.finished(&request.headers, &done)
     }
 
     fn error_page(&self, visit: &Visit, request: &Parts, error: &Error) -> Response {
         if error.status == StatusCode::UNAUTHORIZED {
             self.sessions.end(&request.headers);
-            return login::page(&self.options, visit, &visit.link.to_string(), None);
+            let ended = Error::new(
+                error.status,
+                "your login has ended, so the form was not sent; log in, and go back to it",
+            );
+            let ended = (request.method == Method::POST).then_some(&ended);
+            return login::page(&self.options, visit, &visit.link.to_string(), ended);
         }
         let title = error.status.canonical_reason().unwrap_or("Error");
         let body = view::parts::failure(error, visit);
         let page = Page::new(Section::None, title, body).with_status(error.status);
-        layout::respond(&self.options, visit, page)
+        // A user may be allowed to write a record, and not to see it.
+        layout::respond(
+            &self.options,
+            visit,
+            page.with_outcome(self.outcome(visit, request)),
+        )
     }
 }
 

@@ -46,44 +46,73 @@ fn short(id: Uuid) -> String {
 
 type Running = Shared<BoxFuture<'static, Result<Outcome>>>;
 
-/// The last actions, by their ids.
+/// The name of a review, by which it is confirmed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Token {
+    pub(crate) id: Uuid,
+    /// The number of reviews before this one.
+    number: u64,
+}
+
+/// The last actions, by their tokens.
 #[derive(Debug)]
 pub(crate) struct Outcomes {
     /// The start of each token. Another node, or this one after a restart, cannot know whether an action has run.
     prefix: String,
-    all: Mutex<VecDeque<(Uuid, Running)>>,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    last: VecDeque<(Token, Running)>,
+    reviews: u64,
+    /// Reviews with lower numbers may have been confirmed, and forgotten.
+    known_from: u64,
+}
+
+fn unknown_review() -> Error {
+    Error::invalid(
+        "the review is too old, from another node, or from before a restart; look whether the action has happened, and review it again",
+    )
 }
 
 impl Outcomes {
     pub(crate) fn new() -> Self {
         Self {
             prefix: short(Uuid::new_v4()),
-            all: Mutex::default(),
+            state: Mutex::default(),
         }
     }
 
-    /// Returns the token of a new review.
+    /// Returns the token of a new review, as text.
     pub(crate) fn token(&self) -> String {
-        format!("{}{}", self.prefix, Uuid::new_v4())
+        let mut state = self.state.lock();
+        state.reviews += 1;
+        format!("{}{}.{}", self.prefix, Uuid::new_v4(), state.reviews - 1)
     }
 
-    /// Returns the id of the action that a token confirms.
-    pub(crate) fn id_of(&self, token: &str) -> Result<Uuid> {
-        let id = token
-            .strip_prefix(&self.prefix)
-            .and_then(|id| id.parse().ok());
-        id.ok_or_else(|| Error::invalid("the review is from another node, or from before a restart; look whether the action has happened, and review it again"))
+    /// Reads a token of this node.
+    pub(crate) fn parse(&self, text: &str) -> Result<Token> {
+        let parse = || {
+            let (id, number) = text.strip_prefix(&self.prefix)?.split_once('.')?;
+            let (id, number) = (id.parse().ok()?, number.parse().ok()?);
+            (number < self.state.lock().reviews).then_some(Token { id, number })
+        };
+        parse().ok_or_else(unknown_review)
     }
 
     /// Runs an action unless its token is known. It runs to its end even if the browser goes away.
     pub(crate) fn run_once(
         &self,
-        token: Uuid,
+        token: Token,
         action: BoxFuture<'static, Result<Outcome>>,
-    ) -> Running {
-        let mut all = self.all.lock();
-        if let Some((_, known)) = all.iter().find(|(known, _)| *known == token) {
-            return known.clone();
+    ) -> Result<Running> {
+        let mut state = self.state.lock();
+        if let Some((_, known)) = state.last.iter().find(|(known, _)| *known == token) {
+            return Ok(known.clone());
+        }
+        if token.number < state.known_from {
+            return Err(unknown_review());
         }
         let stopped = |_| {
             Err(Error::new(
@@ -93,21 +122,46 @@ impl Outcomes {
         };
         let running = tokio::spawn(action).map(move |ended| ended.unwrap_or_else(stopped));
         let running = running.boxed().shared();
-        if all.len() >= OUTCOMES_MAX {
-            all.pop_front();
+        if state.last.len() >= OUTCOMES_MAX
+            && let Some((oldest, _)) = state.last.pop_front()
+        {
+            state.known_from = state.known_from.max(oldest.number + 1);
         }
-        all.push_back((token, running.clone()));
-        running
+        state.last.push_back((token, running.clone()));
+        Ok(running)
     }
 
     /// Returns the outcome of the last action of a browser, if it has succeeded. `done` is the parameter of the page.
     pub(crate) fn finished(&self, headers: &HeaderMap, done: &str) -> Option<Outcome> {
-        let token = cookie(headers, COOKIE)?
+        let id = cookie(headers, COOKIE)?
             .parse()
             .ok()
             .filter(|id| short(*id) == done)?;
-        let all = self.all.lock();
-        let (_, running) = all.iter().find(|(known, _)| *known == token)?;
+        let state = self.state.lock();
+        let (_, running) = state.last.iter().find(|(known, _)| known.id == id)?;
         running.peek()?.clone().ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_confirmation_that_is_forgotten_does_not_run_again() {
+        let outcomes = Outcomes::new();
+        let confirm = async |token: &str, result: &'static str| {
+            let action = async move { Err(Error::invalid(result)) };
+            let running = outcomes.run_once(outcomes.parse(token)?, action.boxed());
+            running?.await
+        };
+        let said = async |token: &str, result| confirm(token, result).await.unwrap_err().message;
+        let first = outcomes.token();
+        assert_eq!(said(&first, "ran").await, "ran");
+        assert_eq!(said(&first, "ran again").await, "ran");
+        for _ in 0..OUTCOMES_MAX {
+            assert_eq!(said(&outcomes.token(), "other").await, "other");
+        }
+        assert!(said(&first, "ran again").await.contains("too old"));
     }
 }

@@ -3,7 +3,7 @@
 use jiff::{
     Timestamp, Zoned,
     civil::DateTime,
-    tz::{TimeZone, TimeZoneDatabase},
+    tz::{AmbiguousOffset, TimeZone, TimeZoneDatabase},
 };
 use maud::{Markup, html};
 use output::time::{When, spoken};
@@ -103,25 +103,37 @@ impl Times {
     }
 
     fn parse(&self, text: &str) -> Result<i64, String> {
+        let text = text.replace(char::is_whitespace, " ");
         let refusal = match text.parse::<When>() {
             Ok(when) => return Ok(when.ms_from(self.now)),
+            Err(_) if text == "now" => return Ok(self.now),
             Err(refusal) => refusal.to_string(),
         };
-        // jiff would ignore a zone in brackets, and read a number as a date.
-        let local = text
-            .parse::<DateTime>()
-            .ok()
-            .filter(|_| text.contains('-') && !text.contains('['));
-        let Some(local) = local else {
+        // jiff would ignore a zone in brackets, and read a number as a date. Its parser also needs two digits for the hour.
+        let local = text.parse::<DateTime>().ok();
+        let local = local.filter(|_| text.contains('-') && !text.contains('['));
+        let Some(local) = local.or_else(|| DateTime::strptime("%Y-%m-%d %H:%M", &text).ok()) else {
             return Err(format!(
                 "{refusal}; a local time looks like 2027-01-31 09:00"
             ));
         };
-        let at = self.zone.to_ambiguous_timestamp(local).unambiguous();
-        at.map(Timestamp::as_millisecond).map_err(|_| {
-            let zone = self.zone_name();
-            format!("clocks in {zone} skip or repeat '{text}'; add an offset, such as +01:00")
-        })
+        let at = self.zone.to_ambiguous_timestamp(local);
+        let (AmbiguousOffset::Gap { before, after } | AmbiguousOffset::Fold { before, after }) =
+            at.offset()
+        else {
+            return at
+                .unambiguous()
+                .map(Timestamp::as_millisecond)
+                .map_err(|_| refusal);
+        };
+        let [before, after] = [before, after].map(|offset| {
+            let fixed = Timestamp::UNIX_EPOCH.to_zoned(offset.to_time_zone());
+            format!("{local}{}", fixed.strftime("%:z"))
+        });
+        let zone = self.zone_name();
+        Err(format!(
+            "clocks in {zone} skip or repeat '{text}'; add an offset: {before} or {after}"
+        ))
     }
 }
 
@@ -145,6 +157,8 @@ mod tests {
             "2027-01-15T09:00:00",
             "2027-01-15 08:00Z",
             "+0s",
+            "now",
+            "2027-01-15\u{a0}9:00",
         ] {
             assert_eq!(berlin.parse(now), Ok(NOW), "{now}");
         }
@@ -156,6 +170,8 @@ mod tests {
                     .contains("add an offset")
             );
         }
+        let advice = berlin.parse("2027-10-31 02:30").unwrap_err();
+        assert!(advice.ends_with("2027-10-31T02:30:00+02:00 or 2027-10-31T02:30:00+01:00"));
         for wrong in [
             "09:00",
             "20270115",

@@ -10,7 +10,7 @@ use kafka_compat::{
         protocol::StrBytes,
     },
     record_headers::Arrival,
-    records::{RecordRules, ScheduleRules},
+    records::{Checked, RecordRules, Refusal, ScheduleRules, check_produce},
 };
 use metadata::{PartitionState, Topic};
 use partition::{Partition, ProduceError, ProducedBatch, Slot};
@@ -27,7 +27,7 @@ use super::{
         error_code::{self, Kafka},
         lookup,
     },
-    ACKS_ALL, Outcome,
+    ACKS_ALL, Outcome, SYNC_TIMEOUT,
 };
 use crate::Broker;
 
@@ -41,6 +41,31 @@ pub(super) struct Request<'a> {
     pub(super) is_upgraded: bool,
     /// How long the request may wait until a partition is open, or until it is known whether a record is a duplicate.
     pub(super) deadline: Instant,
+}
+
+impl<'a> Request<'a> {
+    /// Returns the request for a batch of a gRPC client.
+    pub(super) fn of_grpc(broker: &'a Broker) -> Self {
+        Self {
+            broker,
+            version: i16::MAX,
+            acks: ACKS_ALL,
+            is_upgraded: broker.metadata.image().has_schedule_level(),
+            deadline: Instant::now() + SYNC_TIMEOUT,
+        }
+    }
+}
+
+/// Checks the batch of a gRPC client as an append would.
+pub(crate) fn check(
+    broker: &Broker,
+    topic: &Topic,
+    partition: &Partition,
+    batch: bytes::Bytes,
+) -> Result<Checked, Refusal> {
+    let (request, config) = (Request::of_grpc(broker), partition.config());
+    let rules = rules(request, (topic, partition), &config, broker.now());
+    check_produce(Some(batch), &rules)
 }
 
 pub(super) async fn append(

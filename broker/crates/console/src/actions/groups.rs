@@ -220,29 +220,28 @@ pub(super) async fn redrive(visit: &Visit) -> Result<Plan> {
         command,
         &format!("Redrive {all}"),
         async move {
-            let mut results = Vec::new();
+            let (mut results, mut failure) = (Vec::new(), None);
             for ((group_id, topic, topic_id, partition), records) in sources {
-                match client
-                    .redrive_records(pb::RedriveRecordsRequest {
-                        group_id,
-                        topic,
-                        topic_id,
-                        partition,
-                        records,
-                    })
-                    .await
-                    .map_err(Error::from)
-                {
+                let request = pb::RedriveRecordsRequest {
+                    group_id,
+                    topic,
+                    topic_id,
+                    partition,
+                    records,
+                };
+                match client.redrive_records(request).await {
                     Ok(response) => results.extend(response.into_inner().results()),
-                    Err(error) => {
-                        return Err(Error::new(
-                            error.status,
-                            format!("{} Then: {}", redriven(&results), error.message),
-                        ));
-                    }
+                    Err(status) => failure = Some(Error::from(status)),
                 }
             }
-            Ok(Done::new(redriven(&results)))
+            let done = redriven(&results);
+            match failure {
+                None => Ok(Done::new(done)),
+                Some(error) => Err(Error::new(
+                    error.status,
+                    format!("{done} For the others: {}", error.message),
+                )),
+            }
         },
     ))
 }

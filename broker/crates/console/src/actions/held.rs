@@ -1,5 +1,7 @@
 //! Cancels, moves and delivers held records: one by its id, or all that match the filter of the timeline.
 
+use std::collections::BTreeMap;
+
 use futures::{StreamExt, stream};
 use maud::{Markup, html};
 use proto::{
@@ -10,8 +12,9 @@ use tonic::Code;
 
 use super::plan::{Done, Plan};
 use crate::{
-    Api, Error, Result, Visit,
+    Api, Error, Params, Result, Visit,
     command::Command,
+    link::positions,
     pages::{held, held_record},
     times::utc,
     view::{
@@ -25,6 +28,37 @@ use crate::{
 /// The most records that one action moves. Each takes a call, and stays in the node's memory until it is delivered.
 const MOVES_MAX: usize = 10_000;
 const CALLS_AT_ONCE: usize = 64;
+
+/// The schedule ids and names of records, by partition and in due order.
+type Names = BTreeMap<i32, Vec<(i64, String)>>;
+
+/// Returns the highest schedule id of each partition.
+fn newest(names: &Names) -> impl Iterator<Item = (i32, i64)> {
+    let highest = |records: &[(i64, String)]| records.iter().map(|(id, _)| *id).max();
+    names
+        .iter()
+        .filter_map(move |(partition, records)| Some((*partition, highest(records)?)))
+}
+
+/// Refuses a confirmation if the selection has records that its review did not have.
+fn check_reviewed(params: &Params, names: &Names) -> Result<()> {
+    let Some(reviewed) = params.number::<usize>("reviewed")? else {
+        return Ok(());
+    };
+    let known: BTreeMap<_, _> = params.positions("newest")?.into_iter().collect();
+    let has_new = newest(names).any(|(partition, id)| known.get(&partition) < Some(&id));
+    if !has_new && len(names) <= reviewed {
+        return Ok(());
+    }
+    let now = counted(len(names), "record");
+    Err(Error::invalid(format!(
+        "the selection has {now} now, some of which were not in the review; review it again"
+    )))
+}
+
+fn len(names: &Names) -> usize {
+    names.values().map(Vec::len).sum()
+}
 
 fn command_for_one(name: &'static str, record: &pb::ScheduledMessage) -> Command {
     let command = Command::new(name).argument(record.schedule_id.to_string());
@@ -178,28 +212,23 @@ async fn reschedule(visit: &Visit, at: Option<i64>) -> Result<Plan> {
             .iter()
             .fold(command_for_one(name, &record), Command::argument);
         (
-            vec![record.name.clone()],
+            [(
+                record.partition,
+                vec![(record.schedule_id, record.name.clone())],
+            )]
+            .into(),
             describe_one(visit, &record),
             command.to_string(),
         )
     } else {
         let filter = held::filter(visit)?;
         let (names, schedules) = names_of(visit, &filter).await?;
-        if let Some(reviewed) = visit
-            .params
-            .number::<usize>("reviewed")?
-            .filter(|reviewed| *reviewed < names.len())
-        {
-            let (now, before) = (counted(names.len(), "record"), count(reviewed));
-            return Err(Error::invalid(format!(
-                "the selection has {now} now, and had {before} in the review; review it again"
-            )));
-        }
+        check_reviewed(&visit.params, &names)?;
         if schedules > 0 {
             note = html! { p { "It keeps " (counted(schedules, "schedule")) ". Change those on their own pages." } };
         }
         let list = command_for_filter("schedule list", &filter)
-            .option("limit", MOVES_MAX.to_string())
+            .option("limit", (MOVES_MAX + schedules).to_string())
             .option("output", "json");
         let (each, time) = (
             Command::new(name).option("topic", &filter.topic),
@@ -208,36 +237,37 @@ async fn reschedule(visit: &Visit, at: Option<i64>) -> Result<Plan> {
         let command = format!(
             r#"{list} | jq -r 'select(.recurring | not) | "\(.partition) \(.schedule_id)"' | while read -r p id; do {each} --partition "$p" "$id" {time}; done"#
         );
-        let described = describe_filter(visit, &filter, names.len());
+        let described = describe_filter(visit, &filter, len(&names));
         (names, described, command)
     };
     let is_now = at.is_none_or(|at| at <= visit.times.now);
     let summary = html! {
         @if let Some(at) = at { p { "This moves " (described) ", to " strong { (visit.times.show_relative(at)) } "." } }
         @else { p { "This delivers " (described) "." } }
-        @if is_now { p { "Consumers get the records at once, and that cannot be undone." } }
+        @if is_now { p { "The records are due at once, and that cannot be undone." } }
         (note)
     };
-    let reviewed = names.len().to_string();
-    let button = format!("{verb} {}", counted(names.len(), "record"));
+    let (reviewed, newest) = (len(&names).to_string(), positions(newest(&names)));
+    let button = format!("{verb} {}", counted(len(&names), "record"));
     Ok(Plan::new(
         summary,
         command,
         &button,
-        reschedule_each(visit.api.clone(), names, at),
+        reschedule_each(visit.api.clone(), names, at, is_now),
     )
     .destructive(is_now)
-    .pin("reviewed", reviewed))
+    .pin("reviewed", reviewed)
+    .pin("newest", newest))
 }
 
 /// Returns the names of the one-time records that match a filter, and the number of schedules that do.
-async fn names_of(visit: &Visit, filter: &pb::ScheduleFilter) -> Result<(Vec<String>, usize)> {
+async fn names_of(visit: &Visit, filter: &pb::ScheduleFilter) -> Result<(Names, usize)> {
     let mut request = pb::ListScheduledMessagesRequest {
         filter: Some(filter.clone()),
         page_size: 1_000,
         ..Default::default()
     };
-    let (mut names, mut schedules) = (Vec::new(), 0);
+    let (mut names, mut schedules) = (Names::new(), 0);
     loop {
         let page = visit
             .api
@@ -249,10 +279,13 @@ async fn names_of(visit: &Visit, filter: &pb::ScheduleFilter) -> Result<(Vec<Str
             if held_record::repeats(&record) {
                 schedules += 1;
             } else {
-                names.push(record.name);
+                names
+                    .entry(record.partition)
+                    .or_default()
+                    .push((record.schedule_id, record.name));
             }
         }
-        if names.len() > MOVES_MAX {
+        if len(&names) > MOVES_MAX {
             let most = count(MOVES_MAX);
             return Err(Error::invalid(format!(
                 "more than {most} records match; select a shorter time, or add a key or a header"
@@ -265,9 +298,9 @@ async fn names_of(visit: &Visit, filter: &pb::ScheduleFilter) -> Result<(Vec<Str
     }
 }
 
-async fn reschedule_each(api: Api, names: Vec<String>, at: Option<i64>) -> Result<Done> {
-    let all = counted(names.len(), "record");
-    let calls = names.into_iter().map(move |name| {
+async fn reschedule_each(api: Api, names: Names, at: Option<i64>, is_now: bool) -> Result<Done> {
+    let all = counted(len(&names), "record");
+    let call = move |(_, name)| {
         let mut client = api.schedule();
         async move {
             if let Some(at) = at {
@@ -288,8 +321,14 @@ async fn reschedule_each(api: Api, names: Vec<String>, at: Option<i64>) -> Resul
                     .map(drop)
             }
         }
+    };
+    // A record that is due at once is delivered by its call, so the calls of one partition must not overtake each other.
+    let in_partition = if is_now { 1 } else { CALLS_AT_ONCE };
+    let partitions = stream::iter(names.into_values()).map(move |names| {
+        let calls = stream::iter(names).map(call.clone());
+        calls.buffer_unordered(in_partition)
     });
-    let mut results = stream::iter(calls).buffer_unordered(CALLS_AT_ONCE);
+    let mut results = partitions.flatten_unordered(CALLS_AT_ONCE / in_partition);
     let (mut changed, mut failure) = (0, None);
     while let Some(result) = results.next().await {
         let Err(status) = result else {

@@ -65,6 +65,10 @@ pub(super) async fn replay(visit: &Visit) -> Result<Plan> {
             "This copies up to " strong { (counted(offsets_of(&estimate), "record")) } " (" (bytes(estimate.bytes)) ") from "
             (topic_link(&topic)) " into " (topic_link(&into)) ", each once."
         }
+        @if let Some(from) = from { p { "It begins at " (times.show_relative(from)) "." } }
+        @if let Some(to) = to { p { "It ends before " (times.show_relative(to)) "." } }
+        @if visit.replay_filter().is_some() { p { "Of these, it takes only those with the key and the header that you entered." } }
+        @if topic == into { p.notice.warning { "Both topics are the same, so its consumers get the records again." } }
         @if to.is_some() { p { "If the records are not in the order of their timestamps, there can be more." } }
         p { "The copies keep their timestamps, and lose the headers that begin with " code { "chronos-" } "." }
     };
@@ -165,7 +169,11 @@ pub(super) async fn change_forward(visit: &Visit) -> Result<Plan> {
         .into_inner()
         .job
         .unwrap_or_default();
-    let pauses = visit.params.word("change") == "pause";
+    let pauses = match visit.params.word("change").as_str() {
+        "pause" => true,
+        "resume" => false,
+        _ => return Err(Error::invalid("change: allowed values: pause, resume")),
+    };
     let (name, button) = if pauses {
         ("forward pause", "Pause the job")
     } else {

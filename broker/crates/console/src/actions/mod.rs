@@ -17,6 +17,7 @@ use axum::{http::StatusCode, response::Response};
 use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
 use futures::{FutureExt, future::BoxFuture};
 use maud::{Markup, html};
+use proto::admin::v1 as pb;
 
 use self::plan::{Done, Plan};
 use crate::{
@@ -188,12 +189,13 @@ impl Action {
         if visit.params.are_too_many() {
             return Err(Error::invalid("the address has too many parameters"));
         }
-        let plan = (self.plan)(visit).await?;
+        let id = topic_id(visit).await.unwrap_or_default();
+        let plan = (self.plan)(visit).await?.pin("topic-id", id);
         let pack = |params: &Params| BASE64_URL_SAFE_NO_PAD.encode(params.to_string());
         let body = html! {
             form.card.stack.action method="post" action=(visit.link) {
                 div.summary { (plan.summary) }
-                div { p.muted { "The same in a terminal:" } (parts::command(&plan.command)) }
+                div { p.muted { "The same in a terminal, where " code { "CHRONOS_BOOTSTRAP" } " or the current context names this cluster:" } (parts::command(&plan.command)) }
                 input type="hidden" name="values" value=(pack(&visit.params));
                 input type="hidden" name="pinned" value=(pack(&plan.pinned));
                 input type="hidden" name="token" value=(outcomes.token());
@@ -215,21 +217,50 @@ impl Action {
         token: &str,
         pinned: Params,
     ) -> Result<Response> {
-        let id = outcomes.id_of(token)?;
+        let token = outcomes.parse(token)?;
         let (mut visit, plan) = (visit.clone(), self.plan);
         visit.params.merge(pinned);
         let run = async move {
             let Plan { command, run, .. } = plan(&visit).await?;
-            let Done { message, page } = run.await?;
+            let reviewed = visit.params.word("topic-id");
+            if !reviewed.is_empty() && topic_id(&visit).await.is_some_and(|id| id != reviewed) {
+                return Err(Error::invalid(
+                    "the topic was deleted and created again since the review; review the action again",
+                ));
+            }
+            let Done { message, page } = run.await.map_err(with_unknown_result)?;
             Ok(Outcome {
                 message,
                 command,
                 page: page.unwrap_or_else(|| back(&visit)),
             })
         };
-        let outcome = outcomes.run_once(id, run.boxed()).await?;
-        Ok(outcome.redirect(id))
+        let outcome = outcomes.run_once(token, run.boxed())?.await?;
+        Ok(outcome.redirect(token.id))
     }
+}
+
+/// Returns the id of the topic that the parameter `topic` names, if it exists.
+async fn topic_id(visit: &Visit) -> Option<String> {
+    let topic = visit.params.required("topic").ok()?;
+    let found = visit
+        .api
+        .topics()
+        .get_topic(pb::GetTopicRequest { topic })
+        .await;
+    Some(found.ok()?.into_inner().topic?.topic_id)
+}
+
+/// Warns if a call has failed in a way that leaves its effect unknown.
+fn with_unknown_result(error: Error) -> Error {
+    if error.status != StatusCode::SERVICE_UNAVAILABLE {
+        return error;
+    }
+    let why = format!(
+        "the action may have happened, so look before you repeat it. The node says: {}",
+        error.message
+    );
+    Error::new(error.status, why)
 }
 
 /// Returns the page from which the user came.

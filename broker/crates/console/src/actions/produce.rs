@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use maud::{Markup, html};
-use proto::{admin::v1 as pb, time::timestamp};
+use proto::{admin::v1 as pb, time::millis};
 
 use super::plan::{Done, Plan};
 use crate::{
@@ -80,7 +80,7 @@ pub(super) async fn fill_from_source(visit: &mut Visit) -> Result<()> {
     {
         let most = numbers::bytes(EDITED_BYTES_MAX);
         return Err(Error::invalid(format!(
-            "the form takes only values of up to {most}, and schedule keys that are text; use chronosctl produce --file"
+            "the form cannot take this record: it needs a value that is not null and has at most {most}, and a schedule key that is text; use chronosctl produce"
         )));
     }
     for (field, content, allowed) in [("key", key, &[][..]), ("value", value, &['\n', '\t'])] {
@@ -102,7 +102,9 @@ pub(super) async fn fill_from_source(visit: &mut Visit) -> Result<()> {
             .as_deref()
             .and_then(|value| editable(value, &['\t']));
         // With these headers, a copy would be held, dropped as a duplicate, or taken for a dead letter.
-        let is_of_node = header.key == "chronos-message-id"
+        // The delay of a schedule counted from its creation.
+        let is_of_node = ["chronos-message-id", "chronos-deliver-after"]
+            .contains(&header.key.as_str())
             || !is_schedule
                 && (header.key.starts_with("chronos-") || header.key.starts_with("__dlq."));
         let is_name = editable(header.key.as_bytes(), &[])
@@ -157,6 +159,7 @@ fn typed_headers(params: &Params) -> Result<Vec<pb::Header>> {
     };
     params
         .text("headers")
+        .trim_start_matches('\u{feff}')
         .lines()
         .filter(|line| !line.trim().is_empty())
         .map(parse)
@@ -185,21 +188,8 @@ pub(super) async fn plan(visit: &Visit) -> Result<Plan> {
         headers: typed_headers(params)?,
         dry_run: true,
     };
-    let partition = visit
-        .api
-        .topics()
-        .produce_record(request.clone())
-        .await?
-        .into_inner()
-        .partition;
-    let command = command(params, &request, partition, at);
-    let has_header = |name: &str| {
-        request
-            .headers
-            .iter()
-            .any(|header| header.key.starts_with(name))
-    };
-    let has_times = has_header("chronos-repeat") || has_header("chronos-deliver");
+    let typed = request.headers.clone();
+    let has_header = |name: &str| typed.iter().any(|header| header.key == name);
     let has_id = has_header("chronos-message-id");
     let own = SCHEDULE_FIELDS
         .iter()
@@ -207,15 +197,28 @@ pub(super) async fn plan(visit: &Visit) -> Result<Plan> {
     request
         .headers
         .extend(own.chain(at.map(|at| header(DELIVER_AT, at.to_string()))));
-    let later = at.filter(|at| *at > times.now);
-    let when = match later {
-        _ if has_times => html! { p { "Its headers decide when it is delivered." } },
-        _ if repeats => {
-            html! { p { "Its next deliveries:" } (schedules::next_times(visit, &next_times(visit, at).await?)) }
-        }
-        Some(at) => html! { p { "It is held until " strong { (times.show_relative(at)) } "." } },
-        None => html! { p { "Consumers get it at once, unless a header holds it." } },
+    let checked = visit.api.topics().produce_record(request.clone()).await?;
+    let pb::ProduceRecordResponse {
+        partition,
+        deliver_times,
+        ..
+    } = checked.into_inner();
+    let command = command(params, &request, &typed, partition, at);
+    let first = deliver_times.first().map(|first| millis(Some(first)));
+    let (later, is_schedule) = (
+        first.filter(|first| *first > times.now),
+        first.is_some() && (repeats || has_header("chronos-repeat")),
+    );
+    let when = html! {
+        @if is_schedule { p { "Its next deliveries, unless it is paused:" } (schedules::next_times(visit, &deliver_times)) }
+        @else if let Some(later) = later { p { "It is held until " strong { (times.show_relative(later)) } "." } }
+        @else if let Some(past) = at.filter(|at| *at <= times.now) {
+            p.notice.warning { "Its time has passed: " (times.show_relative(past)) ". Consumers get it at once." }
+        } @else if at.is_some() || repeats {
+            p.notice.warning { "The topic does not hold records (" code { "chronos.schedule.enable" } "). Consumers get it at once." }
+        } @else { p { "Consumers get it at once." } }
     };
+    let elsewhere = other_partition_of_key(visit, partition).await;
     let summary = html! {
         p {
             "This writes " strong { "1 record" } " to partition " (partition) " of " (topic_link(&request.topic)) ", with "
@@ -225,63 +228,58 @@ pub(super) async fn plan(visit: &Visit) -> Result<Plan> {
         (when)
         @if let Some(key) = params.optional("schedule-key") {
             p { "It replaces the held record with the schedule key " (preview(Some(&key))) ", if this partition has one." }
+            @if let Some(other) = elsewhere { p.notice.warning {
+                "Partition " (other) " has this schedule key already, and keeps it, so both records are delivered. To replace that one, edit it on its page."
+            } }
             @if key.trim_ascii() != key { p.notice.warning { "The schedule key begins or ends with a space, which is part of it." } }
         }
     };
     let (mut client, schedule_key) = (
         visit.api.topics(),
-        params.optional("schedule-key").filter(|_| repeats),
+        params.optional("schedule-key").filter(|_| is_schedule),
     );
-    Ok(Plan::new(summary, command, "Produce", async move {
-        let topic = request.topic.clone();
-        let request = pb::ProduceRecordRequest {
-            partition: Some(partition),
-            dry_run: false,
-            ..request
-        };
-        let offset = client.produce_record(request).await?.into_inner().offset;
-        Ok(match schedule_key {
-            _ if has_id => Done::new("The record is stored, unless its message id was known.")
-                .on(Link::to("topic").with("topic", &topic)),
-            Some(key) => Done::new("The schedule is stored.")
-                .on(schedules::address("schedule", &topic, &key)),
-            None if later.is_some() => Done::new("The record is stored.").on(held_record::address(
-                "held-record",
-                &topic,
-                partition,
-                offset,
-            )),
-            None => Done::new(format!("The record is stored at {partition}:{offset}."))
-                .on(Link::to("topic").with("topic", &topic)),
-        })
-    }))
+    let plan =
+        Plan::new(summary, command, "Produce", async move {
+            let topic = request.topic.clone();
+            let request = pb::ProduceRecordRequest {
+                partition: Some(partition),
+                dry_run: false,
+                ..request
+            };
+            let offset = client.produce_record(request).await?.into_inner().offset;
+            Ok(match schedule_key {
+                _ if has_id => Done::new("The record is stored, unless its message id was known.")
+                    .on(Link::to("topic").with("topic", &topic)),
+                Some(key) => Done::new("The schedule is stored.")
+                    .on(schedules::address("schedule", &topic, &key)),
+                None if later.is_some() => Done::new("The record is stored.").on(
+                    held_record::address("held-record", &topic, partition, offset),
+                ),
+                None => Done::new(format!("The record is stored at {partition}:{offset}."))
+                    .on(Link::to("topic").with("topic", &topic)),
+            })
+        });
+    let at = at.map(|at| at.to_string()).unwrap_or_default();
+    Ok(plan.pin("partition", partition.to_string()).pin("at", at))
 }
 
-async fn next_times(visit: &Visit, start: Option<i64>) -> Result<Vec<prost_types::Timestamp>> {
-    let params = &visit.params;
-    let recurrence = pb::Recurrence {
-        rule: params.word("repeat"),
-        zone: params.word("zone"),
-        start_time: start.map(timestamp),
+/// Returns another partition that holds the schedule key of the form. A user who may not read the topic learns of none.
+async fn other_partition_of_key(visit: &Visit, partition: i32) -> Option<i32> {
+    let request = pb::GetScheduleRequest {
+        topic: visit.params.word("topic"),
+        schedule_key: visit.params.optional("schedule-key")?,
         ..Default::default()
     };
-    let request = pb::PreviewScheduleRequest {
-        recurrence: Some(recurrence),
-        limit: schedules::NEXT_TIMES,
-        ..Default::default()
-    };
-    Ok(visit
-        .api
-        .schedule()
-        .preview_schedule(request)
-        .await?
-        .into_inner()
-        .next_times)
+    let found = visit.api.schedule().get_schedule(request).await.ok()?;
+    let held = found.into_inner().schedules.into_iter();
+    held.filter_map(|one| Some(one.message?.partition))
+        .find(|other| *other != partition)
 }
 
 fn command(
     params: &Params,
     request: &pb::ProduceRecordRequest,
+    typed_headers: &[pb::Header],
     partition: i32,
     at: Option<i64>,
 ) -> Command {
@@ -297,7 +295,7 @@ fn command(
         command.option("file", "FILE")
     };
     let command = command
-        .headers(&request.headers)
+        .headers(typed_headers)
         .options("deliver-at", at.map(utc));
     SCHEDULE_FIELDS.iter().fold(command, |command, (field, _)| {
         command.options(field, params.optional(field))

@@ -52,6 +52,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Page> {
         .iter()
         .filter_map(|offset| Some(offset.share.as_ref()?.waiting_records))
         .sum();
+    let is_lag_known = group.offsets.iter().all(|offset| offset.lag.is_some());
     let next = Some(first.saturating_add(ROWS)).filter(|next| *next < group.offsets.len());
     let offsets = html! {
         @if shown.is_empty() { (parts::empty("The group has no offsets.", &html! { "They appear when a member has read and committed records." })) }
@@ -66,7 +67,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Page> {
     let body = html! {
         dl.tiles #figures data-live {
             (tile("State", groups::state(&summary), format!("{} group, {}", summary.r#type, counted(group.members.len(), "member"))))
-            (tile("Lag", count(group.lag), "offsets"))
+            (tile("Lag", count(group.lag), if is_lag_known { "offsets" } else { "or more: a partition is offline" }))
             (tile("Time behind", behind.iter().flatten().max().map_or("–".into(), |ms| spoken(*ms)), "the most in the partitions below"))
             @if is_share { (tile("Waiting for a retry", count(waiting), "records")) }
         }
@@ -158,24 +159,25 @@ fn members(members: &[pb::GroupMember]) -> Markup {
     }
 }
 
-async fn newest_letters(visit: &Visit, group: &str, topic: &str) -> Result<Vec<Row>> {
+async fn newest_letters(visit: &Visit, group: &str, topic: &str) -> Result<(Vec<Row>, Markup)> {
     let header = Some(pb::Header {
         key: GROUP_HEADER.into(),
         value: Some(group.to_owned().into()),
     });
-    let mut search = Search::new(records::offsets(visit, topic, None).await?.0, true);
-    search
-        .run(
-            &visit.api,
-            topic,
-            Some(pb::ReplayFilter {
-                header,
-                ..Default::default()
-            }),
-        )
-        .await?;
+    let filter = pb::ReplayFilter {
+        header,
+        ..Default::default()
+    };
+    let readable = records::readable(visit, topic, None).await?;
+    let mut search = Search::new(readable.offsets.clone(), true);
+    let is_complete = search.run(&visit.api, topic, Some(filter)).await?;
     search.rows.truncate(LETTERS_MAX);
-    Ok(search.rows)
+    let is_short = !is_complete && search.rows.len() < LETTERS_MAX;
+    let warnings = html! {
+        (readable.warnings())
+        @if is_short { p.notice.warning { "The search has run out of time. " em { "Show all" } " searches further." } }
+    };
+    Ok((search.rows, warnings))
 }
 
 async fn dead_letters(visit: &Visit, group: &str, topic: &str) -> Markup {
@@ -196,15 +198,13 @@ async fn dead_letters(visit: &Visit, group: &str, topic: &str) -> Markup {
         .with("topic", topic)
         .with("header", format!("{GROUP_HEADER}={group}"));
     let buttons = html! {
-        @if let Ok(rows) = &rows { (records::redrive_all(visit, topic, rows)) }
+        @if let Ok((rows, _)) = &rows { (records::redrive_all(visit, topic, rows)) }
         a.button.small href=(all) { "Show all" }
     };
-    let list = rows.map(|rows| match rows.as_slice() {
-        [] => parts::empty(
-            "No dead letter was found.",
-            &html! { "Records that fail all their tries go to " (topic_link(topic)) "." },
-        ),
-        rows => records::record_table(visit, topic, rows),
+    let next = html! { "Records that fail all their tries go to " (topic_link(topic)) "." };
+    let list = rows.map(|(rows, warnings)| html! {
+        (warnings)
+        @if rows.is_empty() { (parts::empty("No dead letter was found.", &next)) } @else { (records::record_table(visit, topic, &rows)) }
     });
     card("letters", "Newest dead letters", &buttons, list)
 }

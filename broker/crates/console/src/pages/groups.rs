@@ -122,7 +122,7 @@ async fn list(visit: &Visit) -> Result<Markup> {
         let types = Vec::from_iter(params.has("type").then(|| params.word("type")));
         let request = pb::ListGroupsRequest {
             page_size: PAGE_SIZE,
-            page_token: params.word("page"),
+            page_token: params.text("page").into(),
             types,
             ..Default::default()
         };

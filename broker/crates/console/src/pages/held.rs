@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 
+use axum::http::StatusCode;
 use maud::{Markup, html};
 use output::time::span;
 use proto::{
@@ -167,7 +168,11 @@ fn totals(stats: &pb::GetScheduleStatsResponse) -> Markup {
         (
             Tone::Bad,
             stats.unavailable_partitions.into(),
-            "partitions offline",
+            if stats.unavailable_partitions == 1 {
+                "partition offline"
+            } else {
+                "partitions offline"
+            },
         ),
     ];
     html! {
@@ -204,51 +209,68 @@ pub(super) async fn counts_by_topic(
         (None, Some(_)) => 0..1,
         (Some(_), Some(_)) => 1..2,
     };
-    let mut topics: Vec<_> = match visit.api.schedule().get_schedule_stats(request).await {
-        Ok(stats) => {
-            let sum = |counts: &[i64]| {
-                counts
-                    .get(selected.clone())
-                    .unwrap_or_default()
-                    .iter()
-                    .sum()
-            };
-            stats
-                .into_inner()
-                .topics
-                .into_iter()
-                .map(|t| (t.topic, sum(&t.counts)))
-                .collect()
-        }
-        // The list of topics has their totals, too. It needs no permission on the cluster, and works with earlier releases.
-        Err(_) if from.or(to).is_none() => {
-            let request = pb::ListTopicsRequest {
-                page_size: 1_000,
-                prefix: filter.topic.clone(),
-                ..Default::default()
-            };
-            let mut topics = visit
-                .api
-                .topics()
-                .list_topics(request)
-                .await?
-                .into_inner()
-                .topics;
-            topics.retain(|topic| filter.topic.is_empty() || topic.name == filter.topic);
-            topics
-                .into_iter()
-                .map(|topic| (topic.name, topic.held))
-                .collect()
-        }
-        Err(status) => return Err(status.into()),
-    };
+    let (mut topics, offline): (Vec<_>, _) =
+        match visit.api.schedule().get_schedule_stats(request).await {
+            Ok(stats) => {
+                let sum = |counts: &[i64]| {
+                    counts
+                        .get(selected.clone())
+                        .unwrap_or_default()
+                        .iter()
+                        .sum()
+                };
+                let stats = stats.into_inner();
+                let topics = stats.topics.into_iter().map(|t| (t.topic, sum(&t.counts)));
+                (topics.collect(), stats.unavailable_partitions)
+            }
+            // The list of topics has their totals, too. It needs no permission on the cluster, and works with earlier releases.
+            Err(_) if from.or(to).is_none() => totals_by_topic(visit, &filter.topic).await?,
+            Err(status) => return Err(status.into()),
+        };
     topics.retain(|(_, count)| *count > 0);
     // A topic that the user has named stays, so that its list says what is wrong with it.
     if topics.is_empty() && !filter.topic.is_empty() {
         topics.push((filter.topic.clone(), 0));
     }
+    if topics.is_empty() && offline > 0 {
+        let why = format!(
+            "the records of {} are not known; the others have none",
+            counted(offline, "offline partition")
+        );
+        return Err(Error::new(StatusCode::SERVICE_UNAVAILABLE, why));
+    }
     topics.sort_by_key(|(_, count)| Reverse(*count));
     Ok(topics)
+}
+
+/// Returns the number of held records of one topic or of each, and the number of offline partitions.
+async fn totals_by_topic(visit: &Visit, only: &str) -> Result<(Vec<(String, i64)>, i32)> {
+    let mut request = pb::ListTopicsRequest {
+        page_size: if only.is_empty() { 1_000 } else { 1 },
+        prefix: only.to_owned(),
+        ..Default::default()
+    };
+    let (mut totals, mut offline) = (Vec::new(), 0);
+    loop {
+        let page = visit
+            .api
+            .topics()
+            .list_topics(request.clone())
+            .await?
+            .into_inner();
+        for topic in page
+            .topics
+            .into_iter()
+            .filter(|topic| only.is_empty() || topic.name == only)
+        {
+            offline += topic.unavailable_partitions;
+            totals.push((topic.name, topic.held));
+        }
+        if page.next_page_token.is_empty() || !only.is_empty() {
+            return Ok((totals, offline));
+        }
+        request.page_token = page.next_page_token;
+    }
 }
 
 /// Returns a table from which the user chooses a topic.
@@ -277,8 +299,13 @@ async fn list(visit: &Visit, mut filter: pb::ScheduleFilter) -> Result<Markup> {
             *held
         }
         several => {
+            let has_search = filter.key.is_some() || filter.header.is_some();
             return without_actions(
-                "Choose a topic to list and change its records",
+                if has_search {
+                    "Choose a topic to search; these counts ignore the key and the header"
+                } else {
+                    "Choose a topic to list and change its records"
+                },
                 topic_table(visit, several),
             );
         }

@@ -113,7 +113,8 @@ fn history(visit: &Visit, held: &pb::ScheduledMessage) -> Markup {
         _ => None,
     };
     let is_exact = !repeats(held) && header(held, "chronos-deliver-spread").is_none();
-    let moved_from = time("chronos-deliver-at").filter(|first| is_exact && *first != due);
+    // The node rounds a fraction of a millisecond up.
+    let moved_from = time("chronos-deliver-at").filter(|first| is_exact && first.abs_diff(due) > 1);
     let left = due - times.now;
     html! {
         div.history {
@@ -162,7 +163,7 @@ fn ending(topic: &str, partition: i32, status: Status) -> Result<Markup> {
         (_, "NOT_FOUND", _) => (
             Tone::Plain,
             "Not held",
-            html! { "The record was cancelled or replaced, was never held, or is gone from the log." },
+            html! { "The record was cancelled or replaced, was never held, is in an open transaction, or is gone from the log." },
         ),
         _ => return Err(status.into()),
     };

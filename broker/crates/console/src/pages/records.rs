@@ -54,12 +54,29 @@ pub(super) async fn tab(visit: &Visit, topic: &str) -> Markup {
     html! { (form::filters(visit, &["topic"], &fields)) (card("records", title, &actions, list)) }
 }
 
-/// Returns the offsets of the partitions that are online, and the other partitions.
-pub(super) async fn offsets(
-    visit: &Visit,
-    topic: &str,
-    only: Option<i32>,
-) -> Result<(BTreeMap<i32, Range<i64>>, Vec<i32>)> {
+/// The part of a topic that can be read now.
+pub(super) struct Readable {
+    pub(super) offsets: BTreeMap<i32, Range<i64>>,
+    offline: BTreeSet<i32>,
+    /// The number of partitions with records behind an open transaction.
+    undecided: usize,
+}
+
+impl Readable {
+    /// Says which records a list lacks.
+    pub(super) fn warnings(&self) -> Markup {
+        html! {
+            @if !self.offline.is_empty() { p.notice.warning {
+                "The list lacks " (counted(self.offline.len(), "offline partition")) ". Begin again at the first page when all are online."
+            } }
+            @if self.undecided > 0 { p.notice.warning {
+                "In " (counted(self.undecided, "partition")) ", the list ends at an open transaction. Newer records appear when it has ended."
+            } }
+        }
+    }
+}
+
+pub(super) async fn readable(visit: &Visit, topic: &str, only: Option<i32>) -> Result<Readable> {
     let (topic, mut topics) = (topic.to_owned(), visit.api.topics());
     let all = if let Some(partition) = only {
         let found = topics
@@ -80,12 +97,16 @@ pub(super) async fn offsets(
         }
         page.partitions
     };
-    let online = all.iter().filter(|partition| partition.online);
-    let online: BTreeMap<_, _> = online
-        .map(|p| (p.partition, p.log_start_offset..p.end_offset))
-        .collect();
-    let offline = all.iter().filter(|partition| !partition.online);
-    Ok((online, offline.map(|p| p.partition).collect()))
+    let (online, offline): (Vec<_>, Vec<_>) = all.iter().partition(|partition| partition.online);
+    let range = |p: &pb::Partition| p.log_start_offset..p.end_offset.min(p.last_stable_offset);
+    Ok(Readable {
+        offsets: online.iter().map(|p| (p.partition, range(p))).collect(),
+        offline: offline.iter().map(|p| p.partition).collect(),
+        undecided: online
+            .iter()
+            .filter(|p| p.last_stable_offset < p.end_offset)
+            .count(),
+    })
 }
 
 /// Returns the offsets at which a page begins; `None` for the start or the end of each partition.
@@ -133,11 +154,13 @@ async fn beginning(
 }
 
 async fn list(visit: &Visit, topic: &str, is_forward: bool) -> Result<(Vec<Row>, Markup)> {
-    let (mut offsets, offline) = offsets(visit, topic, visit.params.number("partition")?).await?;
-    let mut lacking = BTreeSet::from_iter(offline);
+    let mut readable = readable(visit, topic, visit.params.number("partition")?).await?;
+    let mut offsets = std::mem::take(&mut readable.offsets);
     if let Some(beginning) = beginning(visit, topic, offsets.keys().copied().collect()).await? {
         let earlier = beginning.iter().filter(|(_, at)| **at == LACKING);
-        lacking.extend(earlier.map(|(partition, _)| partition));
+        readable
+            .offline
+            .extend(earlier.map(|(partition, _)| partition));
         offsets.retain(|partition, range| {
             let Some(at) = beginning.get(partition).filter(|at| **at != LACKING) else {
                 return false;
@@ -154,7 +177,7 @@ async fn list(visit: &Visit, topic: &str, is_forward: bool) -> Result<(Vec<Row>,
     let is_complete = search.run(&visit.api, topic, visit.replay_filter()).await?;
     let (state, advice) = match visit.replay_filter() {
         _ if !is_complete => (
-            "No record matches so far.",
+            "No record was found so far.",
             "Search further, or begin at another time.",
         ),
         Some(_) => (
@@ -173,12 +196,15 @@ async fn list(visit: &Visit, topic: &str, is_forward: bool) -> Result<(Vec<Row>,
     };
     let mut rest = search.rest();
     if !rest.is_empty() {
-        rest.extend(lacking.iter().map(|partition| (*partition, LACKING)));
+        rest.extend(
+            readable
+                .offline
+                .iter()
+                .map(|partition| (*partition, LACKING)),
+        );
     }
     let list = html! {
-        @if !lacking.is_empty() { p.notice.warning {
-            "The list lacks " (counted(lacking.len(), "offline partition")) ". Begin again at the first page when all are online."
-        } }
+        (readable.warnings())
         @if search.rows.is_empty() { (parts::empty(state, &html! { (advice) })) } @else { (record_table(visit, topic, &search.rows)) }
         (parts::pager(visit, &positions(rest), next))
     };

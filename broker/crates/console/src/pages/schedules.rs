@@ -102,7 +102,7 @@ async fn list_or_topics(visit: &Visit, topic: &str) -> Result<(String, Markup)> 
         let request = pb::ListSchedulesRequest {
             filter: Some(filter),
             page_size: PAGE_SIZE,
-            page_token: visit.params.word("page"),
+            page_token: visit.params.text("page").into(),
         };
         visit
             .api

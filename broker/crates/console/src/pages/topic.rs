@@ -45,8 +45,8 @@ pub(super) async fn page(visit: &Visit) -> Result<Page> {
         .into_inner()
         .topics
         .first()
-        .and_then(|topic| topic.rates)
-        .unwrap_or_default();
+        .and_then(|topic| topic.rates);
+    let rate = |show: fn(pb::Rates) -> String| rates.map_or("–".into(), show);
     let (tab, none) = (visit.params.word("tab"), html! {});
     let content = match tab.as_str() {
         "partitions" => card(
@@ -73,9 +73,11 @@ pub(super) async fn page(visit: &Visit) -> Result<Page> {
     );
     let body = html! {
         dl.tiles #figures data-live {
-            (tile("Size", bytes(topic.bytes), shape))
-            (tile("Produced", per_second(rates.produced_records), bytes_per_second(rates.produced_bytes)))
-            (tile("Consumed", bytes_per_second(rates.consumed_bytes), "by all consumers"))
+            (tile("Size", bytes(topic.bytes), html! {
+                (shape) @if topic.unavailable_partitions > 0 { " " (badge(Tone::Bad, &format!("without {} offline", topic.unavailable_partitions))) }
+            }))
+            (tile("Produced", rate(|r| per_second(r.produced_records)), rate(|r| bytes_per_second(r.produced_bytes))))
+            (tile("Consumed", rate(|r| bytes_per_second(r.consumed_bytes)), "by all consumers"))
             (tile("Held records", count(topic.held), html! { a href=(to("held")) { "Timeline" } " · " a href=(to("schedules")) { "Schedules" } }))
         }
         (parts::choices("tabs", "Parts of the topic", tabs))

@@ -5,7 +5,7 @@ use maud::{Markup, html};
 use crate::{Visit, times};
 
 fn input(name: &str, label: &str, value: &str, example: &str) -> Markup {
-    html! { label { (label) input name=(name) value=(value) placeholder=(example) autocomplete="off" autocapitalize="off" spellcheck="false"; } }
+    html! { label { (label) input name=(name) value=(value) placeholder=(example) autocapitalize="off" spellcheck="false"; } }
 }
 
 pub(crate) fn text(visit: &Visit, name: &str, label: &str, example: &str) -> Markup {

@@ -157,6 +157,7 @@ mod tests {
         assert_eq!(uncommitted.last_due_end(DueTime(5)), Some(Offset(30)));
         uncommitted.change(&[entry(10, 5)], |_| Some(entry(10, 3)));
         assert_eq!(uncommitted.last_due_end(DueTime(3)), Some(Offset(20)));
+        uncommitted.change(&[entry(10, 3)], |_| Some(entry(10, 5)));
         // An entry whose due time differs is not changed.
         let records = [entry(2, 5), entry(11, 5), entry(12, 5), entry(19, 5)];
         assert_eq!(uncommitted.change(&records, |_| None), [entry(12, 5)]);

@@ -34,6 +34,9 @@ const LOOK_AGAIN_MS: i64 = 3_600_000;
 const COMMITTED_WITHIN: Duration = Duration::from_secs(1);
 const END: DueTime = DueTime(i64::MAX);
 
+/// Reads the space of the disk.
+type ReadSpace<'a> = &'a dyn Fn() -> Option<DiskSpace>;
+
 /// Why segments were not emptied. No record is lost: the segments stay.
 #[derive(Debug, Error)]
 enum CopyError {
@@ -52,6 +55,9 @@ enum CopyError {
     /// The copies are in the log, but may never be committed.
     #[error("the copies are not committed")]
     NotCommitted,
+    /// Others have used the space that the copies needed.
+    #[error("the disk is nearly full")]
+    NoSpace,
     /// Too many records were settled or rescheduled meanwhile, or the timers were built again.
     #[error("too many records changed meanwhile")]
     GivenUp,
@@ -71,13 +77,13 @@ impl Partition {
     pub fn retain_or_copy_forward(
         &self,
         now: TimestampMs,
-        disk: Option<DiskSpace>,
+        disk: Option<ReadSpace<'_>>,
     ) -> io::Result<Retained> {
         let retained = self.retain(now.0)?;
         if retained.pinned.is_empty() {
             return Ok(retained);
         }
-        match self.copy_forward(&retained.pinned, now, disk) {
+        match self.copy_forward(&retained.pinned, now, disk.unwrap_or(&|| None)) {
             Ok(true) => self.retain(now.0),
             Ok(false) => Ok(retained),
             Err(error) => {
@@ -93,8 +99,9 @@ impl Partition {
         &self,
         pinned: &[Pinned],
         now: TimestampMs,
-        disk: Option<DiskSpace>,
+        read_space: ReadSpace<'_>,
     ) -> Result<bool, CopyError> {
+        let disk = read_space();
         let Some(below) = self.worth_emptying(pinned, now, disk)? else {
             return Ok(false);
         };
@@ -106,7 +113,9 @@ impl Partition {
             held.copying = Some(CopyingForward::new(below));
             held.timers.snapshot()
         };
-        let copied = self.copy_all(&snapshot, below, now);
+        let floor = disk.map_or(0, reserve::floor_of_copies);
+        let has_space = || read_space().is_none_or(|disk| disk.free >= floor);
+        let copied = self.copy_all(&snapshot, below, now, has_space);
         let mut held = self.held.lock();
         let copying = held.copying.take();
         let Copied { records, unread } = copied?;
@@ -185,18 +194,25 @@ impl Partition {
         snapshot: &Snapshot,
         below: Offset,
         now: TimestampMs,
+        has_space: impl Fn() -> bool,
     ) -> Result<Copied, CopyError> {
         let mut holds = HoldCache::new(HOLDS_BYTES_MAX);
         let mut copied = Copied::default();
         let mut batch = Batch::default();
         let mut failed = None;
+        let mut copy = |batch| {
+            if !has_space() {
+                return Err(CopyError::NoSpace);
+            }
+            self.copy_batch(batch, &mut holds, now, &mut copied)
+        };
         snapshot.for_each(TimerKey::FIRST, END, &mut |entry| {
             if entry.place.hold >= below {
                 return true;
             }
             if !batch.takes(&entry) {
                 let full = std::mem::take(&mut batch);
-                if let Err(error) = self.copy_batch(full, &mut holds, now, &mut copied) {
+                if let Err(error) = copy(full) {
                     failed = Some(error);
                     return false;
                 }
@@ -207,7 +223,7 @@ impl Partition {
         if let Some(error) = failed {
             return Err(error);
         }
-        self.copy_batch(batch, &mut holds, now, &mut copied)?;
+        copy(batch)?;
         Ok(copied)
     }
 

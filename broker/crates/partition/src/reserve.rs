@@ -84,10 +84,15 @@ pub(crate) fn space((total, free): (i64, i64)) -> DiskSpace {
 }
 
 /// Returns how much a partition may copy forward. Copies free nothing before the last one is written, and deliveries need space meanwhile, so they
-/// leave a little more than schedules need. Even below that, a few records must not keep many segments.
+/// leave a little more than schedules need. Even below that, a few records must not keep the disk full for ever.
 pub(crate) fn bytes_for_copies(disk: DiskSpace) -> u64 {
     let above_floor = disk.free.saturating_sub(disk.reserve() / 3);
-    above_floor.max(disk.free / 64)
+    above_floor.max(disk.free / 8)
+}
+
+/// Returns the free space at which copying must stop, because others have written meanwhile. `disk` is the space when it began.
+pub(crate) fn floor_of_copies(disk: DiskSpace) -> u64 {
+    (disk.reserve() / 4).min(disk.free / 2)
 }
 
 #[cfg(test)]
@@ -97,8 +102,7 @@ mod tests {
     #[test]
     fn copies_leave_the_part_of_the_reserve_that_schedules_need() {
         let mib_for = |free: i64| bytes_for_copies(space((3 << 30, free << 20))) >> 20;
-        assert_eq!([1_000, 96, 40, 32, 0].map(mib_for), [968, 64, 8, 0, 0]);
-        assert_eq!(bytes_for_copies(space((3 << 30, 1 << 20))), 16 << 10);
+        assert_eq!([1_000, 96, 40, 32, 0].map(mib_for), [968, 64, 8, 4, 0]);
     }
 
     #[test]

@@ -74,9 +74,9 @@ impl Registry {
             let now = self.options.clock.wall();
             let (needed, start) = (needed(&partition), partition.offsets().log_start);
             partition.set_needed(needed);
-            let disk = self.disk_bytes().map(crate::reserve::space);
+            let disk = || self.disk_bytes().map(crate::reserve::space);
             // It is interrupted if another node leads the partition by now.
-            if let Err(error) = partition.retain_or_copy_forward(now, disk)
+            if let Err(error) = partition.retain_or_copy_forward(now, Some(&disk))
                 && error.kind() != io::ErrorKind::Interrupted
             {
                 warn!(topic = %partition.topic, partition = partition.key.index, %error, "retention failed");

@@ -1,6 +1,10 @@
 //! Tests of records that were copied forward. Each fires once, whatever happens to its first HOLD frame, to the copy, and in between.
 
-use std::{cell::RefCell, collections::BTreeSet, path::PathBuf};
+use std::{
+    cell::{Cell, RefCell},
+    collections::BTreeSet,
+    path::PathBuf,
+};
 
 use proptest::prelude::*;
 use storage::disk::{Disk, DiskSpace};
@@ -66,11 +70,24 @@ async fn copies_take_only_the_space_that_is_free_and_are_tried_again_at_once() {
     );
     // This disk has no reserve.
     let disk = |free| Some(DiskSpace { total: 0, free });
-    partition.retain_or_copy_forward(now, disk(1)).unwrap();
+    partition
+        .retain_or_copy_forward(now, Some(&|| disk(1)))
+        .unwrap();
+    // A producer fills the disk after the copying has begun.
+    let free = Cell::new(1 << 30);
+    let filled = || {
+        Some(DiskSpace {
+            total: 1 << 30,
+            free: free.take(),
+        })
+    };
+    partition
+        .retain_or_copy_forward(now, Some(&filled))
+        .unwrap();
     assert_eq!(partition.offsets().log_end, end);
     let before = segments(&world);
     let retained = partition
-        .retain_or_copy_forward(now, disk(bytes / 2))
+        .retain_or_copy_forward(now, Some(&|| disk(bytes / 2)))
         .unwrap();
     assert!(segments(&world) < before && !retained.pinned.is_empty());
     assert_eq!(world.pending(), 10);

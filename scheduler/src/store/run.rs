@@ -163,11 +163,10 @@ impl Run {
         }
     }
 
-    fn read(&self, number: u32) -> Result<[u8; BLOCK_LEN], StoreError> {
-        let mut bytes = [0; BLOCK_LEN];
+    fn read(&self, number: u32, bytes: &mut [u8; BLOCK_LEN]) -> Result<(), StoreError> {
         let position = self.info.position + u64::from(number) * BLOCK_LEN as u64;
-        match self.file.read_exact_at(&mut bytes, position) {
-            Ok(()) => Ok(bytes),
+        match self.file.read_exact_at(bytes, position) {
+            Ok(()) => Ok(()),
             // The file was cut off, or a sector is bad. The timers can be built again from the log.
             Err(error) if is_of_place(&error) => Err(StoreError::Damaged),
             Err(error) => Err(error.into()),
@@ -189,7 +188,8 @@ impl Run {
         number: u32,
         mut visit: impl FnMut(TimerKey, Known) -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
-        let bytes = self.read(number)?;
+        let mut bytes = [0; BLOCK_LEN];
+        self.read(number, &mut bytes)?;
         for encoded in entries(&bytes).ok_or(StoreError::Damaged)? {
             let (key, known) = entry(encoded).ok_or(StoreError::Damaged)?;
             visit(key, known)?;
@@ -198,7 +198,8 @@ impl Run {
     }
 
     fn first_key(&self, number: u32) -> Result<TimerKey, StoreError> {
-        let bytes = self.read(number)?;
+        let mut bytes = [0; BLOCK_LEN];
+        self.read(number, &mut bytes)?;
         let first = entries(&bytes).and_then(|mut all| entry(all.next()?));
         first.map(|(key, _)| key).ok_or(StoreError::Damaged)
     }

@@ -149,7 +149,8 @@ class Compacted(HeldRecords):
 
     def on_record(self, message: Message) -> None:
         super().on_record(message)
-        if passed := range(self.read_to_ms, now_ms() - KEPT_MS):
+        # A record that was delivered late has the time of its delivery, and the lag of compaction counts from that.
+        if now_ms() - message.timestamp()[1] > KEPT_MS / 2 and (passed := range(self.read_to_ms, now_ms() - KEPT_MS)):
             self.passed.append(passed)
         if (number := message.value().decode().split()[0]).isdigit():
             self.read_to_ms = max(self.read_to_ms, self.held[int(number)].due_ms)

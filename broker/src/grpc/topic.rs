@@ -147,11 +147,14 @@ impl Service {
         Some(match self.slot(topic, index) {
             Some(Slot::Online(partition)) => {
                 let log = partition.log();
-                let poisoned = log.is_poisoned();
+                let unknown_end = || lookup::check_end(&partition).err();
+                let problem = log
+                    .is_poisoned()
+                    .or_else(|| Some(unknown_end()?.message().to_owned()));
                 let offsets = partition.offsets();
                 pb::Partition {
-                    online: poisoned.is_none(),
-                    offline_reason: poisoned.unwrap_or_default(),
+                    online: problem.is_none(),
+                    offline_reason: problem.unwrap_or_default(),
                     log_start_offset: offsets.log_start.0,
                     end_offset: offsets.visible_end.0,
                     high_watermark: offsets.high_watermark.0,

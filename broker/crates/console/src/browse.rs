@@ -101,15 +101,15 @@ impl Search {
         }
     }
 
-    /// Fills the page. Returns false if the time was not enough.
+    /// Fills the page. Returns false if the time was not enough; the next page can then have records that belong before these.
     pub(crate) async fn run(
         &mut self,
         api: &Api,
         topic: &str,
         filter: Option<pb::ReplayFilter>,
     ) -> Result<bool> {
-        let deadline = Instant::now() + SEARCH_TIMEOUT;
-        let mut has_read = false;
+        // The time counts from the end of the first round: without one, the next page would be the same one.
+        let mut deadline = None;
         while self.rows.len() < ROWS {
             let ranges = self.next_ranges();
             if ranges.is_empty() {
@@ -119,15 +119,16 @@ impl Search {
                 continue;
             }
             let read = self.read(api, request(topic, &ranges, filter.clone()));
-            // Without one complete round, the next page would be the same one.
-            let found = if has_read {
-                timeout_at(deadline, read).await
-            } else {
-                Ok(read.await)
+            let found = match deadline {
+                Some(deadline) => timeout_at(deadline, read).await,
+                None => Ok(read.await),
             };
-            let Ok(found) = found else { return Ok(false) };
+            let Ok(found) = found else {
+                while self.rows.len() < ROWS && self.take_row() {}
+                return Ok(false);
+            };
             self.add(&ranges, found?);
-            has_read = true;
+            deadline.get_or_insert(Instant::now() + SEARCH_TIMEOUT);
         }
         Ok(true)
     }

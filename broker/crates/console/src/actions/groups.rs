@@ -7,6 +7,7 @@ use proto::{
     admin::v1::{self as pb, RedriveResult, reset_group_offsets_request::Target},
     time::timestamp,
 };
+use tonic::Code;
 
 use super::plan::{Done, Plan};
 use crate::{
@@ -231,7 +232,11 @@ pub(super) async fn redrive(visit: &Visit) -> Result<Plan> {
                 };
                 match client.redrive_records(request).await {
                     Ok(response) => results.extend(response.into_inner().results()),
-                    Err(status) => failure = Some(Error::from(status)),
+                    // An unknown result matters most.
+                    Err(status) if failure.is_none() || status.code() == Code::Unavailable => {
+                        failure = Some(Error::from(status));
+                    }
+                    Err(_) => {}
                 }
             }
             let done = redriven(&results);

@@ -1,6 +1,6 @@
 //! Cancels, moves and delivers held records: one by its id, or all that match the filter of the timeline.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use futures::{StreamExt, stream};
 use maud::{Markup, html};
@@ -8,7 +8,9 @@ use proto::{
     admin::v1 as pb,
     time::{millis, timestamp},
 };
-use tonic::Code;
+use tokio::time::sleep;
+use tonic::{Code, Status};
+use tonic_types::StatusExt;
 
 use super::plan::{Done, Plan};
 use crate::{
@@ -29,35 +31,52 @@ use crate::{
 const MOVES_MAX: usize = 10_000;
 const CALLS_AT_ONCE: usize = 64;
 
-/// The schedule ids and names of records, by partition and in due order.
-type Names = BTreeMap<i32, Vec<(i64, String)>>;
+/// A record of a selection.
+struct Selected {
+    id: i64,
+    name: String,
+    due: i64,
+}
+
+impl From<&pb::ScheduledMessage> for Selected {
+    fn from(record: &pb::ScheduledMessage) -> Self {
+        Self {
+            id: record.schedule_id,
+            name: record.name.clone(),
+            due: millis(record.deliver_time.as_ref()),
+        }
+    }
+}
+
+/// Records by partition, in due order.
+type Selection = BTreeMap<i32, Vec<Selected>>;
 
 /// Returns the highest schedule id of each partition.
-fn newest(names: &Names) -> impl Iterator<Item = (i32, i64)> {
-    let highest = |records: &[(i64, String)]| records.iter().map(|(id, _)| *id).max();
-    names
+fn newest(selection: &Selection) -> impl Iterator<Item = (i32, i64)> {
+    let highest = |records: &[Selected]| records.iter().map(|record| record.id).max();
+    selection
         .iter()
         .filter_map(move |(partition, records)| Some((*partition, highest(records)?)))
 }
 
 /// Refuses a confirmation if the selection has records that its review did not have.
-fn check_reviewed(params: &Params, names: &Names) -> Result<()> {
+fn check_reviewed(params: &Params, selection: &Selection) -> Result<()> {
     let Some(reviewed) = params.number::<usize>("reviewed")? else {
         return Ok(());
     };
     let known: BTreeMap<_, _> = params.positions("newest")?.into_iter().collect();
-    let has_new = newest(names).any(|(partition, id)| known.get(&partition) < Some(&id));
-    if !has_new && len(names) <= reviewed {
+    let has_new = newest(selection).any(|(partition, id)| known.get(&partition) < Some(&id));
+    if !has_new && len(selection) <= reviewed {
         return Ok(());
     }
-    let now = counted(len(names), "record");
+    let now = counted(len(selection), "record");
     Err(Error::invalid(format!(
         "the selection has {now} now, some of which were not in the review; review it again"
     )))
 }
 
-fn len(names: &Names) -> usize {
-    names.values().map(Vec::len).sum()
+fn len(selection: &Selection) -> usize {
+    selection.values().map(Vec::len).sum()
 }
 
 fn command_for_one(name: &'static str, record: &pb::ScheduledMessage) -> Command {
@@ -203,7 +222,7 @@ async fn reschedule(visit: &Visit, at: Option<i64>) -> Result<Plan> {
     };
     let time = at.map(utc);
     let mut note = html! {};
-    let (names, described, command) = if visit.params.has("id") {
+    let (selection, described, command) = if visit.params.has("id") {
         let record = held_record::find(visit).await??;
         if held_record::repeats(&record) {
             note = html! { p.notice.warning { "The record is an occurrence of a schedule. It is delivered only once, and later occurrences wait for it." } };
@@ -212,18 +231,14 @@ async fn reschedule(visit: &Visit, at: Option<i64>) -> Result<Plan> {
             .iter()
             .fold(command_for_one(name, &record), Command::argument);
         (
-            [(
-                record.partition,
-                vec![(record.schedule_id, record.name.clone())],
-            )]
-            .into(),
+            [(record.partition, vec![Selected::from(&record)])].into(),
             describe_one(visit, &record),
             command.to_string(),
         )
     } else {
         let filter = held::filter(visit)?;
-        let (names, schedules) = names_of(visit, &filter).await?;
-        check_reviewed(&visit.params, &names)?;
+        let (selection, schedules) = select(visit, &filter).await?;
+        check_reviewed(&visit.params, &selection)?;
         if schedules > 0 {
             note = html! { p { "It keeps " (counted(schedules, "schedule")) ". Change those on their own pages." } };
         }
@@ -237,8 +252,8 @@ async fn reschedule(visit: &Visit, at: Option<i64>) -> Result<Plan> {
         let command = format!(
             r#"{list} | jq -r 'select(.recurring | not) | "\(.partition) \(.schedule_id)"' | while read -r p id; do {each} --partition "$p" "$id" {time}; done"#
         );
-        let described = describe_filter(visit, &filter, len(&names));
-        (names, described, command)
+        let described = describe_filter(visit, &filter, len(&selection));
+        (selection, described, command)
     };
     let is_now = at.is_none_or(|at| at <= visit.times.now);
     let summary = html! {
@@ -247,27 +262,27 @@ async fn reschedule(visit: &Visit, at: Option<i64>) -> Result<Plan> {
         @if is_now { p { "The records are due at once, and that cannot be undone." } }
         (note)
     };
-    let (reviewed, newest) = (len(&names).to_string(), positions(newest(&names)));
-    let button = format!("{verb} {}", counted(len(&names), "record"));
+    let (reviewed, newest) = (len(&selection).to_string(), positions(newest(&selection)));
+    let button = format!("{verb} {}", counted(len(&selection), "record"));
     Ok(Plan::new(
         summary,
         command,
         &button,
-        reschedule_each(visit.api.clone(), names, at, is_now),
+        reschedule_each(visit.api.clone(), selection, at, visit.times.now),
     )
     .destructive(is_now)
     .pin("reviewed", reviewed)
     .pin("newest", newest))
 }
 
-/// Returns the names of the one-time records that match a filter, and the number of schedules that do.
-async fn names_of(visit: &Visit, filter: &pb::ScheduleFilter) -> Result<(Names, usize)> {
+/// Returns the one-time records that match a filter, and the number of schedules that do.
+async fn select(visit: &Visit, filter: &pb::ScheduleFilter) -> Result<(Selection, usize)> {
     let mut request = pb::ListScheduledMessagesRequest {
         filter: Some(filter.clone()),
         page_size: 1_000,
         ..Default::default()
     };
-    let (mut names, mut schedules) = (Names::new(), 0);
+    let (mut selection, mut schedules) = (Selection::new(), 0);
     loop {
         let page = visit
             .api
@@ -279,53 +294,78 @@ async fn names_of(visit: &Visit, filter: &pb::ScheduleFilter) -> Result<(Names, 
             if held_record::repeats(&record) {
                 schedules += 1;
             } else {
-                names
+                selection
                     .entry(record.partition)
                     .or_default()
-                    .push((record.schedule_id, record.name));
+                    .push(Selected::from(&record));
             }
         }
-        if len(&names) > MOVES_MAX {
+        if len(&selection) > MOVES_MAX {
             let most = count(MOVES_MAX);
             return Err(Error::invalid(format!(
                 "more than {most} records match; select a shorter time, or add a key or a header"
             )));
         }
         if page.next_page_token.is_empty() {
-            return Ok((names, schedules));
+            return Ok((selection, schedules));
         }
         request.page_token = page.next_page_token;
     }
 }
 
-async fn reschedule_each(api: Api, names: Names, at: Option<i64>, is_now: bool) -> Result<Done> {
-    let all = counted(len(&names), "record");
-    let call = move |(_, name)| {
-        let mut client = api.schedule();
-        async move {
-            if let Some(at) = at {
-                let request = pb::RescheduleScheduledMessageRequest {
-                    name,
-                    deliver_time: Some(timestamp(at)),
-                    ..Default::default()
-                };
-                client.reschedule_scheduled_message(request).await.map(drop)
-            } else {
-                let request = pb::DeliverScheduledMessageNowRequest {
-                    name,
-                    ..Default::default()
-                };
-                client
-                    .deliver_scheduled_message_now(request)
-                    .await
-                    .map(drop)
-            }
-        }
+/// Moves a record to a time, or delivers it now.
+async fn reschedule_one(
+    api: Api,
+    record: Selected,
+    at: Option<i64>,
+    now: i64,
+) -> Result<(), Status> {
+    let (Selected { name, due, .. }, mut client) = (record, api.schedule());
+    if let Some(at) = at {
+        let request = pb::RescheduleScheduledMessageRequest {
+            name,
+            deliver_time: Some(timestamp(at)),
+            ..Default::default()
+        };
+        return client.reschedule_scheduled_message(request).await.map(drop);
+    }
+    // A record that waits for a limit would lose its place.
+    if due <= now {
+        return Ok(());
+    }
+    let request = pb::DeliverScheduledMessageNowRequest {
+        name,
+        ..Default::default()
     };
+    // Records with the same millisecond are delivered in the order of their ids.
+    sleep(Duration::from_millis(1)).await;
+    let is_delivered = |status: &Status| {
+        status
+            .get_details_error_info()
+            .is_some_and(|info| info.reason == "ALREADY_DELIVERED")
+    };
+    match client.deliver_scheduled_message_now(request).await {
+        Err(status) if !is_delivered(&status) => Err(status),
+        _ => Ok(()),
+    }
+}
+
+async fn reschedule_each(
+    api: Api,
+    selection: Selection,
+    at: Option<i64>,
+    now: i64,
+) -> Result<Done> {
+    let all = counted(len(&selection), "record");
+    let call = move |record| reschedule_one(api.clone(), record, at, now);
     // A record that is due at once is delivered by its call, so the calls of one partition must not overtake each other.
-    let in_partition = if is_now { 1 } else { CALLS_AT_ONCE };
-    let partitions = stream::iter(names.into_values()).map(move |names| {
-        let calls = stream::iter(names).map(call.clone());
+    let in_partition = if at.is_none_or(|at| at <= now) {
+        1
+    } else {
+        CALLS_AT_ONCE
+    };
+    let partitions = stream::iter(selection.into_values()).map(move |selection| {
+        let calls = stream::iter(selection).map(call.clone());
         calls.buffer_unordered(in_partition)
     });
     let mut results = partitions.flatten_unordered(CALLS_AT_ONCE / in_partition);

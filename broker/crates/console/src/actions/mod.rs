@@ -189,8 +189,11 @@ impl Action {
         if visit.params.are_too_many() {
             return Err(Error::invalid("the address has too many parameters"));
         }
-        let id = topic_id(visit).await.unwrap_or_default();
-        let plan = (self.plan)(visit).await?.pin("topic-id", id);
+        let id = topic_id(visit).await;
+        let mut plan = (self.plan)(visit).await?;
+        if let Some(id) = id {
+            plan = plan.pin("topic-id", id);
+        }
         let pack = |params: &Params| BASE64_URL_SAFE_NO_PAD.encode(params.to_string());
         let body = html! {
             form.card.stack.action method="post" action=(visit.link) {

@@ -24,6 +24,13 @@ const EDITED_BYTES_MAX: usize = 256_000;
 const COMMAND_VALUE_MAX: usize = 4_000;
 const FORMS: [(&str, &str); 2] = [("text", "Text"), ("hex", "Hex")];
 const DELIVER_AT: &str = "chronos-deliver-at";
+/// The headers whose effect a dry run does not show.
+const DECIDING_HEADERS: [&str; 4] = [
+    "chronos-cancel",
+    "chronos-deliver-by",
+    "chronos-deliver-spread",
+    "chronos-message-id",
+];
 /// The fields of a schedule, which are also options of `chronosctl produce`, and their headers.
 const SCHEDULE_FIELDS: [(&str, &str); 3] = [
     ("repeat", "chronos-repeat"),
@@ -59,12 +66,15 @@ fn editable<'a>(bytes: &'a [u8], allowed: &[char]) -> Option<&'a str> {
 /// Fills the form with the record or the schedule that the parameter `source` names.
 pub(super) async fn fill_from_source(visit: &mut Visit) -> Result<()> {
     let is_schedule = visit.params.word("source") == "schedule";
+    let mut has_begun = false;
     let (key, value, headers) = if is_schedule {
-        let held = schedules::find(visit)
+        let schedule = schedules::find(visit)
             .await?
             .into_iter()
-            .find_map(|one| one.message)
+            .next()
             .unwrap_or_default();
+        has_begun = schedule.delivered > 0;
+        let held = schedule.message.unwrap_or_default();
         (held.key, held.value, held.headers)
     } else if visit.params.has("source") {
         let record = record::find(visit).await?;
@@ -102,9 +112,9 @@ pub(super) async fn fill_from_source(visit: &mut Visit) -> Result<()> {
             .as_deref()
             .and_then(|value| editable(value, &['\t']));
         // With these headers, a copy would be held, dropped as a duplicate, or taken for a dead letter.
-        // The delay of a schedule counted from its creation.
-        let is_of_node = ["chronos-message-id", "chronos-deliver-after"]
-            .contains(&header.key.as_str())
+        // A schedule that has begun would wait for its first delay again.
+        let is_of_node = header.key == "chronos-message-id"
+            || has_begun && header.key == "chronos-deliver-after"
             || !is_schedule
                 && (header.key.starts_with("chronos-") || header.key.starts_with("__dlq."));
         let is_name = editable(header.key.as_bytes(), &[])
@@ -210,7 +220,8 @@ pub(super) async fn plan(visit: &Visit) -> Result<Plan> {
         first.is_some() && (repeats || has_header("chronos-repeat")),
     );
     let when = html! {
-        @if is_schedule { p { "Its next deliveries, unless it is paused:" } (schedules::next_times(visit, &deliver_times)) }
+        @if is_schedule { p { "Its next deliveries, if its key is new. Otherwise it keeps its count, its pause, and possibly its next time." } (schedules::next_times(visit, &deliver_times)) }
+        @else if DECIDING_HEADERS.into_iter().any(has_header) { p { "Its headers decide whether and when it is delivered." } }
         @else if let Some(later) = later { p { "It is held until " strong { (times.show_relative(later)) } "." } }
         @else if let Some(past) = at.filter(|at| *at <= times.now) {
             p.notice.warning { "Its time has passed: " (times.show_relative(past)) ". Consumers get it at once." }

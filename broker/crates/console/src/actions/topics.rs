@@ -119,7 +119,7 @@ pub(super) async fn delete(visit: &Visit) -> Result<Plan> {
             Ok(Done::new(format!("The topic {name} is deleted.")).on(Link::to("topics")))
         },
     );
-    Ok(plan.destructive(true))
+    Ok(plan.destructive(true).pin("topic-id", topic.topic_id))
 }
 
 pub(super) fn setting_form(visit: &Visit) -> Markup {

@@ -172,10 +172,9 @@ async fn newest_letters(visit: &Visit, group: &str, topic: &str) -> Result<(Vec<
     let mut search = Search::new(readable.offsets.clone(), true);
     let is_complete = search.run(&visit.api, topic, Some(filter)).await?;
     search.rows.truncate(LETTERS_MAX);
-    let is_short = !is_complete && search.rows.len() < LETTERS_MAX;
     let warnings = html! {
         (readable.warnings())
-        @if is_short { p.notice.warning { "The search has run out of time. " em { "Show all" } " searches further." } }
+        @if !is_complete { p.notice.warning { "The search has run out of time. " em { "Show all" } " searches further." } }
     };
     Ok((search.rows, warnings))
 }

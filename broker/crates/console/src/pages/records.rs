@@ -113,8 +113,9 @@ pub(super) async fn readable(visit: &Visit, topic: &str, only: Option<i32>) -> R
 async fn beginning(
     visit: &Visit,
     topic: &str,
-    partitions: Vec<i32>,
+    offsets: &BTreeMap<i32, Range<i64>>,
 ) -> Result<Option<BTreeMap<i32, i64>>> {
+    let partitions: Vec<_> = offsets.keys().copied().collect();
     let params = &visit.params;
     if params.has("page") {
         return Ok(Some(params.positions("page")?.into_iter().collect()));
@@ -143,12 +144,17 @@ async fn beginning(
                 .await?
                 .into_inner()
                 .offsets;
-            Ok(Some(
+            // A partition without such a record begins at its end, because later pages show new ones.
+            let mut all: BTreeMap<_, _> = offsets
+                .iter()
+                .map(|(index, range)| (*index, range.end))
+                .collect();
+            all.extend(
                 found
-                    .into_iter()
-                    .filter_map(|found| Some((found.partition, found.offset?)))
-                    .collect(),
-            ))
+                    .iter()
+                    .filter_map(|found| Some((found.partition, found.offset?))),
+            );
+            Ok(Some(all))
         }
     }
 }
@@ -156,7 +162,7 @@ async fn beginning(
 async fn list(visit: &Visit, topic: &str, is_forward: bool) -> Result<(Vec<Row>, Markup)> {
     let mut readable = readable(visit, topic, visit.params.number("partition")?).await?;
     let mut offsets = std::mem::take(&mut readable.offsets);
-    if let Some(beginning) = beginning(visit, topic, offsets.keys().copied().collect()).await? {
+    if let Some(beginning) = beginning(visit, topic, &offsets).await? {
         let earlier = beginning.iter().filter(|(_, at)| **at == LACKING);
         readable
             .offline
@@ -205,6 +211,7 @@ async fn list(visit: &Visit, topic: &str, is_forward: bool) -> Result<(Vec<Row>,
     }
     let list = html! {
         (readable.warnings())
+        @if !is_complete && !search.rows.is_empty() { p.notice.warning { "The search has run out of time. It may find records that belong before these." } }
         @if search.rows.is_empty() { (parts::empty(state, &html! { (advice) })) } @else { (record_table(visit, topic, &search.rows)) }
         (parts::pager(visit, &positions(rest), next))
     };

@@ -40,6 +40,7 @@ SETTINGS = [
     "group.share.max.record.lock.duration.ms=600000", "group.share.record.lock.duration.ms=600000",
 ]
 SHORT_LOCK_S = 4
+STALE_FETCH_S = 2
 
 
 @dataclass
@@ -104,6 +105,9 @@ class Group:
         self.workers += (WorkerProcess([*COMMANDS[self.client], self.node.kafka, self.name], self.tries, ack) for _ in range(workers))
         # Java's consumer drops the acknowledgements for a partition that it has lost.
         wait_until("each worker has its final partitions", lambda: self.is_assigned(workers, partitions), WAIT_S, 0.1)
+        if partitions > 1:
+            # A fetch for a lost partition can still be waiting, and no request shows that.
+            time.sleep(STALE_FETCH_S)
 
     def is_assigned(self, workers: int, partitions: int) -> bool:
         with contextlib.closing(connect(self.node.kafka)) as connection:
@@ -232,8 +236,8 @@ def passes(node: Broker, client: str, case: Callable[[Group], None]) -> bool:
         print(f"ok {group.name}, {time.monotonic() - began:.1f} s", flush=True)
         return True
     except Exception:
-        tries, workers = [(one.value, one.count) for one in group.tries[-20:]], [(worker.process.poll(), worker.results[-3:]) for worker in group.workers]
-        print(f"FAIL {group.name}: {traceback.format_exc()}last tries: {tries}\nexit codes and last results: {workers}\n{node.log_tail()}", flush=True)
+        tries, workers = [(one.value, one.count) for one in group.tries[-20:]], [(worker.process.poll(), set(worker.results)) for worker in group.workers]
+        print(f"FAIL {group.name}: {traceback.format_exc()}last tries: {tries}\nexit codes and results: {workers}\n{node.log_tail()}", flush=True)
         return False
     finally:
         for worker in group.workers:

@@ -292,6 +292,7 @@ pub(super) fn topic_table(visit: &Visit, topics: &[(String, i64)]) -> Markup {
 async fn list(visit: &Visit, mut filter: pb::ScheduleFilter) -> Result<Markup> {
     let without_actions =
         |title: &str, body: Markup| Ok(card("records", title, &html! {}, Ok(body)));
+    let has_search = filter.key.is_some() || filter.header.is_some();
     let held = match counts_by_topic(visit, &filter).await?.as_slice() {
         [] => return without_actions("Records", nothing(visit, &filter)),
         [(topic, held)] => {
@@ -299,7 +300,6 @@ async fn list(visit: &Visit, mut filter: pb::ScheduleFilter) -> Result<Markup> {
             *held
         }
         several => {
-            let has_search = filter.key.is_some() || filter.header.is_some();
             return without_actions(
                 if has_search {
                     "Choose a topic to search; these counts ignore the key and the header"
@@ -310,7 +310,6 @@ async fn list(visit: &Visit, mut filter: pb::ScheduleFilter) -> Result<Markup> {
             );
         }
     };
-    let has_search = filter.key.is_some() || filter.header.is_some();
     let page = search(visit, &filter, has_search).await?;
     if page.messages.is_empty() && page.next_page_token.is_empty() {
         return without_actions("Records", nothing(visit, &filter));

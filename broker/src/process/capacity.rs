@@ -9,6 +9,8 @@ use rustix::process::{Resource, getrlimit};
 const MEMORY_PER_CONNECTION: usize = 4 << 20;
 /// The fewest connections of a port.
 const CONNECTIONS_MIN: usize = 16;
+/// The bytes of `ulimit -d` for each thread that may block. That limit counts the 2 MiB of a stack, even if they are not used.
+const DATA_PER_THREAD: usize = 16 << 20;
 
 /// The open files and the memory that the process may have.
 #[derive(Clone, Copy, Debug)]
@@ -34,6 +36,11 @@ pub fn files() -> usize {
 /// Returns the most connections to other nodes for replay streams.
 pub fn replay_connections() -> usize {
     (files() / 16).clamp(CONNECTIONS_MIN, 1 << 16)
+}
+
+/// Returns the most threads that may wait for a disk or a lock. Clients that use the same partition or group start one each.
+pub fn blocking_threads() -> usize {
+    (limit(Resource::Data) / DATA_PER_THREAD).clamp(32, 512)
 }
 
 /// Returns the first number in a file of the kernel.

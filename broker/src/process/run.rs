@@ -13,7 +13,7 @@ use tokio::{
     time::Instant,
 };
 
-use super::{allocator, service_manager};
+use super::{allocator, capacity, service_manager};
 use crate::node::Node;
 
 /// How long threads may take to end what they do when the node has stopped.
@@ -36,6 +36,7 @@ pub fn run(config: &LiveConfig) -> anyhow::Result<()> {
     raise_file_limit();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
+        .max_blocking_threads(capacity::blocking_threads())
         .on_thread_park(allocator::return_unused_memory)
         .build()?;
     let ended = runtime.block_on(async {

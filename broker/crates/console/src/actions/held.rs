@@ -255,7 +255,7 @@ async fn reschedule(visit: &Visit, at: Option<i64>) -> Result<Plan> {
         let described = describe_filter(visit, &filter, len(&selection));
         (selection, described, command)
     };
-    let is_now = at.is_none_or(|at| at <= visit.times.now);
+    let is_now = is_at_once(at, visit.times.now);
     let summary = html! {
         @if let Some(at) = at { p { "This moves " (described) ", to " strong { (visit.times.show_relative(at)) } "." } }
         @else { p { "This delivers " (described) "." } }
@@ -313,6 +313,10 @@ async fn select(visit: &Visit, filter: &pb::ScheduleFilter) -> Result<(Selection
     }
 }
 
+fn is_at_once(at: Option<i64>, now: i64) -> bool {
+    at.is_none_or(|at| at <= now)
+}
+
 /// Moves a record to a time, or delivers it now.
 async fn reschedule_one(
     api: Api,
@@ -321,6 +325,14 @@ async fn reschedule_one(
     now: i64,
 ) -> Result<(), Status> {
     let (Selected { name, due, .. }, mut client) = (record, api.schedule());
+    // A record that waits for a limit would lose its place.
+    if at.is_none() && due <= now {
+        return Ok(());
+    }
+    if is_at_once(at, now) {
+        // Records with the same millisecond are delivered in the order of their ids.
+        sleep(Duration::from_millis(1)).await;
+    }
     if let Some(at) = at {
         let request = pb::RescheduleScheduledMessageRequest {
             name,
@@ -329,16 +341,10 @@ async fn reschedule_one(
         };
         return client.reschedule_scheduled_message(request).await.map(drop);
     }
-    // A record that waits for a limit would lose its place.
-    if due <= now {
-        return Ok(());
-    }
     let request = pb::DeliverScheduledMessageNowRequest {
         name,
         ..Default::default()
     };
-    // Records with the same millisecond are delivered in the order of their ids.
-    sleep(Duration::from_millis(1)).await;
     let is_delivered = |status: &Status| {
         status
             .get_details_error_info()
@@ -359,7 +365,7 @@ async fn reschedule_each(
     let all = counted(len(&selection), "record");
     let call = move |record| reschedule_one(api.clone(), record, at, now);
     // A record that is due at once is delivered by its call, so the calls of one partition must not overtake each other.
-    let in_partition = if at.is_none_or(|at| at <= now) {
+    let in_partition = if is_at_once(at, now) {
         1
     } else {
         CALLS_AT_ONCE

@@ -54,7 +54,7 @@ fn summarize(run: &Run, older: &[Run]) -> Result<Vec<BlockSummary>, StoreError> 
             if known.is_some() {
                 adds |= bit;
             }
-            if older.id_max.is_some() && older.have(key, None)? {
+            if older.have(key, None)? {
                 replaces |= bit;
             }
             bit <<= 1;

@@ -14,7 +14,7 @@ use storage::{disk::DiskSpace, units::TimestampMs};
 /// How often the free space is read. Within this time, a disk cannot write as much as the reserve.
 const LOOK_AGAIN_MS: i64 = 100;
 /// Schedules wait if less than the reserve divided by this is free. A disk that producers have filled must still deliver.
-const LAST_PART: i64 = 4;
+const LAST_PART: u64 = 4;
 
 /// Remembers whether the disk has less free space than the reserve.
 #[derive(Debug, Default)]
@@ -29,7 +29,7 @@ pub(crate) struct Reserve {
 impl Reserve {
     /// Returns whether the disk has less free space than the reserve.
     pub(crate) fn lacks_space(&self, now: TimestampMs) -> bool {
-        self.is_touched(now, || disk_bytes(self.folder.get()?))
+        self.is_touched(now, || disk_space(self.folder.get()?))
     }
 
     /// Returns whether only the last part of the reserve is free.
@@ -37,50 +37,25 @@ impl Reserve {
         self.lacks_space(now) && self.is_nearly_used.load(Ordering::Relaxed)
     }
 
-    /// Does the work of [`Self::lacks_space`]. `disk_bytes` returns the size of the disk and its free space.
-    fn is_touched(
-        &self,
-        now: TimestampMs,
-        disk_bytes: impl FnOnce() -> Option<(i64, i64)>,
-    ) -> bool {
+    /// Does the work of [`Self::lacks_space`].
+    fn is_touched(&self, now: TimestampMs, read: impl FnOnce() -> Option<DiskSpace>) -> bool {
         let looked_at = self.looked_at.load(Ordering::Relaxed);
         // The clock may have been set back.
         if (now.0 - looked_at).abs() >= LOOK_AGAIN_MS {
             self.looked_at.store(now.0, Ordering::Relaxed);
-            let bytes = disk_bytes();
-            let is_nearly_used =
-                bytes.is_some_and(|(total, free)| is_low((total, free.saturating_mul(LAST_PART))));
-            self.is_touched
-                .store(bytes.is_some_and(is_low), Ordering::Relaxed);
+            let disk = read();
+            let is_touched = disk.is_some_and(|disk| !disk.keeps(1, 0));
+            let is_nearly_used = disk.is_some_and(|disk| disk.free < disk.reserve() / LAST_PART);
+            self.is_touched.store(is_touched, Ordering::Relaxed);
             self.is_nearly_used.store(is_nearly_used, Ordering::Relaxed);
         }
         self.is_touched.load(Ordering::Relaxed)
     }
 }
 
-/// Returns the size of a folder's file system and its free space, in bytes.
-pub(crate) fn disk_bytes(folder: &Path) -> Option<(i64, i64)> {
-    let stat = rustix::fs::statvfs(folder).ok()?;
-    let bytes = |blocks: u64| i64::try_from(blocks.saturating_mul(stat.f_frsize)).ok();
-    Some((bytes(stat.f_blocks)?, bytes(stat.f_bavail)?))
-}
-
-fn is_low((total, free): (i64, i64)) -> bool {
-    !has_free_reserves(1, (total, free))
-}
-
-/// Returns whether the disk has at least this many times the reserve free.
-pub(crate) fn has_free_reserves(reserves: u64, disk_bytes: (i64, i64)) -> bool {
-    space(disk_bytes).keeps(reserves, 0)
-}
-
-/// Converts the result of [`disk_bytes`].
-pub(crate) fn space((total, free): (i64, i64)) -> DiskSpace {
-    let bytes = |bytes: i64| u64::try_from(bytes).unwrap_or(0);
-    DiskSpace {
-        total: bytes(total),
-        free: bytes(free),
-    }
+/// Returns the size and the free space of a folder's file system.
+pub(crate) fn disk_space(folder: &Path) -> Option<DiskSpace> {
+    rustix::fs::statvfs(folder).ok().map(DiskSpace::from)
 }
 
 /// Returns how much a partition may copy forward. Copies free nothing before the last one is written, and deliveries need space meanwhile, so they
@@ -92,16 +67,20 @@ pub(crate) fn bytes_for_copies(disk: DiskSpace) -> u64 {
 
 /// Returns the free space at which copying must stop, because others have written meanwhile. `disk` is the space when it began.
 pub(crate) fn floor_of_copies(disk: DiskSpace) -> u64 {
-    (disk.reserve() / 4).min(disk.free / 2)
+    (disk.reserve() / LAST_PART).min(disk.free / 2)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    fn space(total: u64, free: u64) -> DiskSpace {
+        DiskSpace { total, free }
+    }
+
     #[test]
     fn copies_leave_the_part_of_the_reserve_that_schedules_need() {
-        let mib_for = |free: i64| bytes_for_copies(space((3 << 30, free << 20))) >> 20;
+        let mib_for = |free: u64| bytes_for_copies(space(3 << 30, free << 20)) >> 20;
         assert_eq!([1_000, 96, 40, 32, 0].map(mib_for), [968, 64, 8, 4, 0]);
     }
 
@@ -109,7 +88,7 @@ mod tests {
     fn the_free_space_is_read_every_hundred_milliseconds() {
         let gib = 1 << 30;
         let reserve = Reserve::default();
-        let at = |ms, free| reserve.is_touched(TimestampMs(ms), || Some((100 * gib, free)));
+        let at = |ms, free| reserve.is_touched(TimestampMs(ms), || Some(space(100 * gib, free)));
         assert!(!at(1_000, gib));
         assert!(!at(1_099, 0), "not looked at again yet");
         assert!(at(1_100, 0));
@@ -120,6 +99,9 @@ mod tests {
             assert!(at(ms, mib << 20));
             assert_eq!(reserve.is_nearly_used(TimestampMs(ms)), expected);
         }
-        assert!(!is_low((24 << 20, 1 << 20)), "a small disk keeps less");
+        assert!(
+            space(24 << 20, 1 << 20).keeps(1, 0),
+            "a small disk keeps less"
+        );
     }
 }

@@ -21,7 +21,7 @@ use scheduler::Clock;
 use settings::{Config, LiveConfig, TopicConfig};
 use storage::{
     data_dir::DataDir,
-    disk::Disk,
+    disk::{Disk, DiskSpace},
     log::{FlushPolicy, Log, Syncer},
     units::{PartitionKey, TimestampMs, TopicId},
 };
@@ -332,9 +332,14 @@ impl Registry {
         self.options.clock.wall()
     }
 
+    fn disk_space(&self) -> Option<DiskSpace> {
+        crate::reserve::disk_space(self.options.data_dir.path())
+    }
+
     /// Returns the size of the file system and its free space, in bytes.
     pub fn disk_bytes(&self) -> Option<(i64, i64)> {
-        crate::reserve::disk_bytes(self.options.data_dir.path())
+        let DiskSpace { total, free } = self.disk_space()?;
+        Some((total.try_into().ok()?, free.try_into().ok()?))
     }
 
     /// Returns whether records of clients must be refused, so that held records can still be delivered and cancelled.

@@ -9,7 +9,6 @@ use storage::{
 use tracing::{error, info, warn};
 
 use super::{Registry, parallel::for_each_parallel};
-use crate::reserve::has_free_reserves;
 use crate::{dedup::flush::flush_all, partition::Partition};
 
 /// Logs free their preallocated blocks when the disk has less than this many times the reserve left.
@@ -74,7 +73,7 @@ impl Registry {
             let now = self.options.clock.wall();
             let (needed, start) = (needed(&partition), partition.offsets().log_start);
             partition.set_needed(needed);
-            let disk = || self.disk_bytes().map(crate::reserve::space);
+            let disk = || self.disk_space();
             // It is interrupted if another node leads the partition by now.
             if let Err(error) = partition.retain_or_copy_forward(now, Some(&disk))
                 && error.kind() != io::ErrorKind::Interrupted
@@ -159,8 +158,8 @@ impl Registry {
 
     /// Frees the preallocated blocks of all logs if the disk has little more than the reserve left. Blocks on the disk.
     pub fn free_preallocated(&self) {
-        let has_enough = |space| has_free_reserves(RESERVES_LOW, space);
-        if self.disk_bytes().is_none_or(has_enough) {
+        let disk = self.disk_space();
+        if disk.is_none_or(|disk| disk.keeps(RESERVES_LOW, 0)) {
             return;
         }
         for (log, topic, partition) in self.logs() {

@@ -81,7 +81,7 @@ impl Log {
         let len = unit.len_bytes() as u64;
         let last = base.plus(count - 1);
         let written = self
-            .roll_if_due(&mut writer, len, last, &config, now_ms)
+            .roll_if_due(&mut writer, len, last, &config, (now_ms, now_ms))
             .and_then(|()| self.write(&mut writer, &mut unit, len, epoch, &config));
         self.log_disk_full(&mut writer, &written);
         let position = written?;

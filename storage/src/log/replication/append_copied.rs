@@ -47,8 +47,9 @@ impl Log {
         let config = *self.config.read();
         let mut slices: Vec<_> = parts.iter().map(|part| IoSlice::new(part)).collect();
         let len = slices.iter().map(|slice| slice.len() as u64).sum();
+        let first_ms = appended_by(times, base, now_ms);
         let written = self
-            .roll_if_due(&mut writer, len, end.plus(-1), &config, now_ms)
+            .roll_if_due(&mut writer, len, end.plus(-1), &config, (first_ms, now_ms))
             .and_then(|()| self.write_at_end(&mut writer, &mut slices, len, &config));
         self.log_disk_full(&mut writer, &written);
         written?;
@@ -69,7 +70,7 @@ impl Log {
         }
         // The leader's compaction may have removed the last batches of an expired producer. Its next sequence must not be compared with earlier ones.
         let expiration_ms = config.producer_id_expiration_ms;
-        if now_ms.saturating_sub(appended_by(times, base, now_ms)) >= expiration_ms {
+        if now_ms.saturating_sub(first_ms) >= expiration_ms {
             writer.state.producers.expire(now_ms, expiration_ms);
         }
         let now = [AppendMark {
@@ -77,6 +78,7 @@ impl Log {
             ms: now_ms,
         }];
         let times = if times.is_empty() { &now } else { times };
+        writer.active_since_ms.get_or_insert(first_ms);
         self.note_append(&mut writer, times, len, now_ms);
         writer.append_times.copied_at(now_ms);
         match committed {

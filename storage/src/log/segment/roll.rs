@@ -28,14 +28,15 @@ const OFFSETS_MAX: i64 = i32::MAX as i64;
 pub(crate) const UNFINISHED: &str = ".unfinished";
 
 impl Log {
-    /// Closes the active segment if units of `len` bytes, up to the offset `last`, belong into the next one.
+    /// Closes the active segment if units of `len` bytes, up to the offset `last`, belong into the next one. The leader has appended them at
+    /// `appended_ms`, so a replica that catches up closes its segments as often, and retention frees as much there.
     pub(crate) fn roll_if_due(
         &self,
         writer: &mut Writer,
         len: u64,
         last: Offset,
         config: &LogConfig,
-        now_ms: i64,
+        (appended_ms, now_ms): (i64, i64),
     ) -> Result<(), AppendError> {
         let size = writer.active.index.read().size;
         if SEGMENT_HEADER_LEN as u64 + len > u64::from(u32::MAX) {
@@ -45,7 +46,7 @@ impl Log {
         let full = size + len > u64::from(config.segment_bytes);
         let old = writer
             .active_since_ms
-            .is_some_and(|since| now_ms - since >= config.segment_ms);
+            .is_some_and(|since| appended_ms - since >= config.segment_ms);
         let is_far = last.0 - writer.active.first_offset.0 > OFFSETS_MAX;
         // The journal takes no tails of such a segment, and bytes behind its end must not be written again with others.
         let is_truncated = writer.active.rewritten > 0;

@@ -125,6 +125,34 @@ fn a_replica_knows_when_its_leader_appended() {
 }
 
 #[test]
+fn a_replica_that_catches_up_closes_old_segments_as_its_leader_did() {
+    let config = LogConfig {
+        segment_ms: 5_000,
+        flush_policy: FlushPolicy::Os,
+        ..small_segments()
+    };
+    let leader = try_open(&empty_disk(), config).unwrap().0;
+    for second in [10, 20, 21, 40] {
+        leader
+            .append(plain(0, &["value"]), EPOCH, second * 1_000)
+            .unwrap();
+    }
+    let replica = following(&empty_disk(), EPOCH, config);
+    follow(&leader, &replica);
+    let starts = |log: &Log| -> Vec<i64> {
+        log.segments
+            .read()
+            .iter()
+            .map(|s| s.first_offset.0)
+            .collect()
+    };
+    assert_eq!(
+        (starts(&leader), starts(&replica)),
+        (vec![0, 1, 3], vec![0, 1, 3])
+    );
+}
+
+#[test]
 fn a_new_replica_does_not_revive_an_expired_producer() {
     let expiration_ms = small_segments().producer_id_expiration_ms;
     for (appended_ms, known) in [(LATER_MS - 2 * expiration_ms, 0), (LATER_MS - 5_000, 1)] {

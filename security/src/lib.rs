@@ -11,6 +11,7 @@ pub mod acl;
 pub mod client_settings;
 mod listener;
 pub mod oauth;
+pub mod properties;
 pub mod quota;
 pub mod sasl;
 pub mod scram;

@@ -7,9 +7,9 @@ use std::{
 
 use anyhow::{Context, bail, ensure};
 use base64::{Engine, prelude::BASE64_STANDARD};
-use security::{scram::Hash, secret::Secret};
+use security::{properties, scram::Hash, secret::Secret};
 
-use super::{File, properties};
+use super::File;
 
 const TOKEN_FILE: &str = "sasl.oauthbearer.token.file";
 const MECHANISMS: &str = "SCRAM-SHA-256, SCRAM-SHA-512, PLAIN or OAUTHBEARER";

@@ -5,7 +5,6 @@
 
 mod certificates;
 mod login;
-mod properties;
 #[cfg(test)]
 mod tests;
 
@@ -17,11 +16,15 @@ use std::{
 
 use anyhow::{Context, anyhow, bail, ensure};
 use rdkafka::ClientConfig;
-use security::{Protocol, tls::ClientTls};
+use security::{
+    Protocol,
+    properties::{self, Properties},
+    tls::ClientTls,
+};
 
+use self::certificates::Certificates;
 pub(crate) use self::certificates::default_to_system_authorities;
 pub use self::login::{Login, read_token};
-use self::{certificates::Certificates, properties::Properties};
 
 const PROTOCOL: &str = "security.protocol";
 const ADMIN_PROTOCOL: &str = "admin.security.protocol";

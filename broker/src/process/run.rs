@@ -29,7 +29,7 @@ const SIGNALS_TOGETHER: Duration = Duration::from_secs(1);
 pub fn run(config: &LiveConfig) -> anyhow::Result<()> {
     let loggers = Loggers::start(config.get().text("log.format").0 == "json");
     config.get().effective().warn_of_earlier();
-    settings::warn_of_unknown_variables();
+    config.get().effective().warn_of_ignored_variables();
     for warning in config.get().effective().cluster_warnings() {
         tracing::warn!("{warning}");
     }

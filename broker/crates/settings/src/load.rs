@@ -10,10 +10,12 @@ use thiserror::Error;
 
 use crate::{
     earlier::earlier_value,
+    file,
     forward::{client_part, client_part_of_env},
     keys::{find_key, keys, listener_key_of_env, split_listener},
     kind::Kind,
-    shared_names::{DEFAULT_REPLICAS, MIN_INSYNC},
+    of_kafka,
+    shared_names::{DEFAULT_REPLICAS, MIN_INSYNC, VARIABLES_ENABLE},
     suggest::{ignored_variable, nearest, replacement},
 };
 
@@ -99,7 +101,7 @@ pub(super) fn hint(suggestion: Option<&str>) -> String {
 /// The sources of the settings that the node starts with, besides the environment.
 #[derive(Clone, Debug, Default)]
 pub struct Sources {
-    /// The path of the settings file (TOML).
+    /// The path of the settings file.
     pub file: Option<PathBuf>,
     /// The arguments of `--set`: KEY=VALUE.
     pub set: Vec<String>,
@@ -154,40 +156,16 @@ pub fn load(
             .collect(),
     );
     if let Some(path) = file {
-        let unreadable = |why: String| ConfigError::File {
-            path: path.to_path_buf(),
-            why,
-        };
-        let text = std::fs::read_to_string(path).map_err(|e| unreadable(e.to_string()))?;
-        let table: toml::Table = text.parse().map_err(|error: toml::de::Error| {
-            // The usual message quotes the line, which can have a password.
-            let before = text.bytes().take(error.span().map_or(0, |span| span.start));
-            let line = before.filter(|byte| *byte == b'\n').count() + 1;
-            unreadable(format!(
-                "TOML parse error at line {line}: {}",
-                error.message()
-            ))
-        })?;
-        for (key, value) in flatten(&table).map_err(unreadable)? {
-            loaded.put(&key, value, Layer::File)?;
-        }
+        loaded.put_file(path)?;
     }
-    for (name, value) in env {
-        // An empty variable means that the setting is not given: compose files have such variables.
-        if value.trim().is_empty() {
-            continue;
-        }
-        if let Some(key) = env_key(name) {
-            loaded.put(&key, value.clone(), Layer::Env)?;
-        } else if let Some(part) = client_part_of_env(name, value.trim()) {
-            loaded.add_client_part(&part, Layer::Env);
-        }
+    let own = loaded.clone().with_variables(env, set)?;
+    if !own.flag(VARIABLES_ENABLE)? {
+        return Ok(own);
     }
-    for text in set {
-        let (key, value) = text
-            .split_once('=')
-            .ok_or_else(|| ConfigError::Set(security::client_settings::name_only(text)))?;
-        loaded.put(key.trim(), value.trim().to_owned(), Layer::Flag)?;
+    let loaded = loaded.with_variables(&[&of_kafka::own_variables(env), env].concat(), set)?;
+    if of_kafka::has_several_voters(env) && loaded.given("cluster.seeds").is_none() {
+        let why = "needed, because the variables of Kafka name several controllers; list HOST:PORT of each node";
+        return Err(loaded.invalid("cluster.seeds", why));
     }
     Ok(loaded)
 }
@@ -201,54 +179,68 @@ pub(super) fn env_key(name: &str) -> Option<String> {
         .or_else(|| listener_key_of_env(rest))
 }
 
-/// Logs a warning for each environment variable that looks like a setting, but is none. The node would run without it.
-pub fn warn_of_unknown_variables() {
-    for name in std::env::vars_os().filter_map(|(name, _)| name.into_string().ok()) {
-        if let Some(hint) = ignored_variable(&name) {
-            tracing::warn!(
-                name,
-                "an environment variable names no setting, and is ignored; {hint}"
-            );
+impl Loaded {
+    /// Takes over the settings of a file. The error lists all of them that are refused.
+    fn put_file(&mut self, path: &Path) -> Result<(), ConfigError> {
+        let in_file = |why: String| ConfigError::File {
+            path: path.to_path_buf(),
+            why,
+        };
+        let settings = file::read(path).map_err(in_file)?;
+        let put =
+            |(key, value): (&String, &String)| self.put(key, value.clone(), Layer::File).err();
+        let mut errors: Vec<ConfigError> = settings.iter().filter_map(put).collect();
+        if errors.is_empty() {
+            return Ok(());
         }
+        let changes = of_kafka::changes(&settings, &errors);
+        Err(changes.map_or_else(|| errors.swap_remove(0), in_file))
     }
-}
 
-/// Returns the settings of a file by name: `a.b = 1`, `"a.b" = 1` and `[a] b = 1` set the same one.
-fn flatten(table: &toml::Table) -> Result<BTreeMap<String, String>, String> {
-    let mut flat = BTreeMap::new();
-    let mut tables = vec![(String::new(), table)];
-    while let Some((prefix, table)) = tables.pop() {
-        for (name, value) in table {
-            let key = format!("{prefix}{name}");
-            if let toml::Value::Table(inner) = value {
-                tables.push((format!("{key}."), inner));
+    /// Returns these settings with those of the environment, and then with the arguments of `--set`.
+    fn with_variables(
+        mut self,
+        env: &[(String, String)],
+        set: &[String],
+    ) -> Result<Self, ConfigError> {
+        for (name, value) in env {
+            // An empty variable means that the setting is not given: compose files have such variables.
+            if value.trim().is_empty() {
                 continue;
             }
-            let text = text_of(value).ok_or_else(|| {
-                format!("{key}: expected text, a number, true, false, or a list of these")
-            })?;
-            if flat.insert(key.clone(), text).is_some() {
-                return Err(format!("{key} is given twice; keep one of them"));
+            if let Some(key) = env_key(name) {
+                self.put(&key, value.clone(), Layer::Env)?;
+            } else if let Some(part) = client_part_of_env(name, value.trim()) {
+                self.add_client_part(&part, Layer::Env);
             }
         }
-    }
-    Ok(flat)
-}
-
-/// Returns a value as text, as it would be written in a variable or after `--set`: lists are separated by commas.
-fn text_of(value: &toml::Value) -> Option<String> {
-    match value {
-        toml::Value::String(text) => Some(text.clone()),
-        toml::Value::Array(items) => {
-            let items: Option<Vec<String>> = items.iter().map(text_of).collect();
-            Some(items?.join(","))
+        for text in set {
+            let (key, value) = text
+                .split_once('=')
+                .ok_or_else(|| ConfigError::Set(security::client_settings::name_only(text)))?;
+            self.put(key.trim(), value.trim().to_owned(), Layer::Flag)?;
         }
-        toml::Value::Table(_) => None,
-        other => Some(other.to_string()),
+        Ok(self)
     }
-}
 
-impl Loaded {
+    /// Logs warnings for the environment variables that look like settings, but are ignored.
+    pub fn warn_of_ignored_variables(&self) {
+        let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+        let names: Vec<String> = names.collect();
+        for name in &names {
+            if let Some(hint) = ignored_variable(name) {
+                tracing::warn!(
+                    name,
+                    "an environment variable names no setting, and is ignored; {hint}"
+                );
+            }
+        }
+        let are_enabled = self.flag(VARIABLES_ENABLE).unwrap_or(false);
+        if let Some(warning) = of_kafka::warning(&names, are_enabled) {
+            tracing::warn!("{warning}");
+        }
+    }
+
     /// Adds a part to the list `forward.client`. Each layer has the parts of the earlier ones, too, so that a secret from the environment
     /// completes the file.
     fn add_client_part(&mut self, part: &str, layer: Layer) {

@@ -1,4 +1,4 @@
-//! The names of the settings that the metadata and the controller use.
+//! The names of settings that several parts of the node use.
 
 use std::collections::BTreeMap;
 
@@ -17,3 +17,14 @@ pub const OF_CONTROLLER: [&str; 2] = [MIN_INSYNC, UNCLEAN_ELECTIONS];
 pub(super) const NUM_PARTITIONS: &str = "num.partitions";
 pub(super) const RETENTION_MS: &str = "log.retention.ms";
 pub(super) const ROLL_MS: &str = "log.roll.ms";
+
+/// The setting of the node that limits all copies.
+pub const COPY_RATE: &str = "cluster.copy.max.bytes.per.second";
+/// The setting of the node that limits what it sends to the replicas that topics list.
+pub const LEADER_RATE: &str = "leader.replication.throttled.rate";
+/// The setting of the node that limits what it receives for the replicas that topics list.
+pub const FOLLOWER_RATE: &str = "follower.replication.throttled.rate";
+/// The setting that pauses all deliveries of held records.
+pub const DELIVERIES_PAUSED: &str = "schedule.deliveries.paused";
+/// The setting that lets `KAFKA_*` variables apply.
+pub(super) const VARIABLES_ENABLE: &str = "kafka.variables.enable";

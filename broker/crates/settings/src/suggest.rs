@@ -6,32 +6,60 @@ use crate::{
 };
 
 /// Names of settings in other programs and earlier releases of Kafka.
-const OTHER_NAMES: [(&str, &str); 10] = [
+const OTHER_NAMES: [(&str, &str); 12] = [
     ("listen", "listeners"),
     ("port", "listeners"),
     ("host", "listeners"),
     ("host.name", "listeners"),
     ("broker.id", "node.id"),
     ("controller.quorum.voters", "cluster.seeds"),
+    ("controller.quorum.bootstrap.servers", "cluster.seeds"),
+    ("log.dir", "log.dirs"),
     ("advertised.host.name", "advertised.listeners"),
     ("advertised.port", "advertised.listeners"),
     ("data.dir", "log.dirs"),
     ("data.dirs", "log.dirs"),
 ];
 
-/// Returns the setting that `name` probably means; `None` if no setting is similar.
-pub(super) fn nearest(name: &str) -> Option<&'static str> {
-    let name = name.to_ascii_lowercase().replace(['_', '-'], ".");
+/// The beginnings of Kafka's names for its controller, threads, buffers, plugins and copies of logs. This broker needs none of them.
+const KAFKA_ONLY: &str = "auto.leader.rebalance. background.threads broker.heartbeat. broker.id. broker.session. cluster.id confluent. \
+    controlled.shutdown. controller. inter.broker. kafka.metrics. leader.imbalance. log.cleaner.threads log.message.format. metadata. metric. \
+    metrics. num.io. num.network. num.recovery. num.replica. process.roles queued.max.requests remote.log. replica.fetch. replica.socket. \
+    reserved.broker. socket.receive. socket.send. zookeeper.";
+
+/// Returns whether a name that is not a setting here is one of Kafka that can be left out.
+pub(super) fn is_kafka_only(name: &str) -> bool {
+    // Internal topics get their replicas automatically.
+    let is_of_internal_topic = [
+        ".topic.replication.factor",
+        ".log.replication.factor",
+        ".min.isr",
+    ]
+    .iter()
+    .any(|end| name.ends_with(end));
+    let mut beginnings = KAFKA_ONLY.split_whitespace();
+    other_name(name).is_none()
+        && (is_of_internal_topic || beginnings.any(|start| name.starts_with(start)))
+}
+
+/// Returns the setting that has this name in another program.
+pub(super) fn other_name(name: &str) -> Option<&'static str> {
     let other = OTHER_NAMES.iter().find(|(other, _)| *other == name);
-    if let Some((_, key)) = other {
-        return Some(key);
+    other.map(|(_, key)| *key)
+}
+
+/// Returns the setting that `name` probably means; `None` if no setting is similar.
+pub fn nearest(name: &str) -> Option<&'static str> {
+    let name = name.to_ascii_lowercase().replace(['_', '-'], ".");
+    if other_name(&name).is_some() || is_kafka_only(&name) {
+        return other_name(&name);
     }
     let distances = keys().map(|key| (strsim::levenshtein(&name, key.name), key.name));
     let (edits, key) = distances.min_by_key(|(edits, _)| *edits)?;
     (edits <= name.len() / 3).then_some(key)
 }
 
-/// Returns a hint if an environment variable is no setting, but was probably meant as one: of security, of the cluster, or of Kafka's images.
+/// Returns a hint if an environment variable is no setting, but was probably meant as one: of security or of the cluster.
 pub(super) fn ignored_variable(name: &str) -> Option<String> {
     const AREAS: [&str; 10] = [
         "SSL_",
@@ -45,19 +73,9 @@ pub(super) fn ignored_variable(name: &str) -> Option<String> {
         "NODE_ID",
         "BROKER_",
     ];
-    if let Some(rest) = name.strip_prefix(ENV_PREFIX) {
-        let is_ignored = AREAS.iter().any(|area| rest.starts_with(area)) && env_key(name).is_none();
-        return is_ignored.then(|| hint(nearest(rest)));
-    }
-    let rest = name
-        .strip_prefix("KAFKA_CFG_")
-        .or_else(|| name.strip_prefix("KAFKA_"))?;
-    let key = match rest {
-        "BROKER_ID" | "CONTROLLER_QUORUM_VOTERS" => nearest(rest)?.to_owned(),
-        _ => env_key(&format!("{ENV_PREFIX}{rest}"))?,
-    };
-    let variable = key.to_ascii_uppercase().replace('.', "_");
-    Some(format!("did you mean {ENV_PREFIX}{variable}?"))
+    let rest = name.strip_prefix(ENV_PREFIX)?;
+    let is_ignored = AREAS.iter().any(|area| rest.starts_with(area)) && env_key(name).is_none();
+    is_ignored.then(|| hint(nearest(rest)))
 }
 
 /// Returns what to do instead of a security setting of Kafka that does not exist here.
@@ -88,16 +106,9 @@ mod tests {
         for (name, meant) in [
             ("CHRONOS_CLUSTER_SEED", Some("cluster.seeds")),
             ("CHRONOS_BROKER_ID", Some("node.id")),
-            ("KAFKA_BROKER_ID", Some("CHRONOS_NODE_ID")),
-            ("KAFKA_CFG_NUM_PARTITIONS", Some("CHRONOS_NUM_PARTITIONS")),
-            (
-                "KAFKA_CONTROLLER_QUORUM_VOTERS",
-                Some("CHRONOS_CLUSTER_SEEDS"),
-            ),
             ("CHRONOS_CLUSTER_SEEDS", None),
             // Kubernetes sets such variables for each service.
             ("CHRONOS_PORT", None),
-            ("KAFKA_PORT", None),
         ] {
             let expected = meant.map(|meant| format!("did you mean {meant}?"));
             assert_eq!(ignored_variable(name), expected, "{name}");
@@ -114,6 +125,7 @@ mod tests {
             ("data-dir", Some("log.dirs")),
             ("retention.ms", Some("log.retention.ms")),
             ("zookeeper.connect", None),
+            ("cluster.id", None),
             ("nope", None),
         ] {
             assert_eq!(nearest(name), meant, "{name}");

@@ -3,7 +3,7 @@
 use super::key::{Key, dynamic, key};
 use crate::kind::{I32, Kind};
 
-pub(super) const KEYS: [Key; 8] = [
+pub(super) const KEYS: [Key; 9] = [
     key(
         "node.id",
         Kind::Int(0, I32),
@@ -16,6 +16,12 @@ pub(super) const KEYS: [Key; 8] = [
         Kind::OneOf(&["text", "json"]),
         "text",
         "Format of the node's log lines.",
+    ),
+    key(
+        crate::shared_names::VARIABLES_ENABLE,
+        Kind::Bool,
+        "false",
+        "Also read settings from the variables of Kafka's images: KAFKA_NODE_ID or KAFKA_CFG_NODE_ID for node.id. Variables with CHRONOS_ win over them.",
     ),
     key(
         "num.partitions",

@@ -1,4 +1,4 @@
-//! Parses a client's properties file, as Java's clients or kcat read it.
+//! Parses a properties file of a client or a broker, as Java or kcat read it.
 //!
 //! Errors name lines by their numbers and never quote them, because any line can have a password.
 
@@ -10,10 +10,10 @@ use anyhow::{Context, bail};
 const WITHOUT_ESCAPES: [&str; 2] = ["sasl.username", "sasl.password"];
 
 /// The settings of a file by name.
-pub(super) type Properties = BTreeMap<String, String>;
+pub type Properties = BTreeMap<String, String>;
 
 /// Parses a file. If a setting is given twice, the last value counts.
-pub(super) fn parse(bytes: &[u8]) -> anyhow::Result<Properties> {
+pub fn parse(bytes: &[u8]) -> anyhow::Result<Properties> {
     let text = decode(bytes).context("this is not text in UTF-8; save the file as UTF-8")?;
     let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
     let mut lines = (1..).zip(text.split(['\n', '\r']).map(str::trim));
@@ -87,7 +87,7 @@ fn unescape(value: &str) -> Option<String> {
 }
 
 /// Returns the options of a value of `sasl.jaas.config`: `MODULE required NAME="VALUE" …;`. Returns `None` if a quote is not closed.
-pub(super) fn jaas_options(text: &str) -> Option<Properties> {
+pub fn jaas_options(text: &str) -> Option<Properties> {
     let (mut options, mut rest) = (Properties::new(), text);
     while let Some((before, after)) = rest.split_once('=') {
         let mut chars = after.trim_start().chars();

@@ -1,6 +1,6 @@
 //! Completes the addresses that users type, and opens connections whose errors name the address.
 
-use std::{io, net::Ipv6Addr, time::Duration};
+use std::{collections::BTreeSet, io, net::Ipv6Addr, time::Duration};
 
 use anyhow::{Context, anyhow, ensure};
 use tokio::{
@@ -78,11 +78,16 @@ pub fn host(address: &str) -> &str {
     host.trim_matches(['[', ']'])
 }
 
-/// Returns the first host of a comma-separated list with another port.
+/// Returns the hosts of a comma-separated list with another port, each once.
 pub fn with_port(list: &str, port: u16) -> String {
-    let first = list.split(',').next().unwrap_or_default();
-    let host = first.rsplit_once(':').map_or(first, |(host, _)| host);
-    format!("{host}:{port}")
+    let mut known = BTreeSet::new();
+    let hosts = list
+        .split(',')
+        .map(|one| one.rsplit_once(':').map_or(one, |(host, _)| host));
+    let addresses = hosts
+        .filter(|host| known.insert(*host))
+        .map(|host| format!("{host}:{port}"));
+    addresses.collect::<Vec<_>>().join(",")
 }
 
 /// Opens a connection to `HOST:PORT`. The error is one sentence that names the address.
@@ -145,7 +150,7 @@ mod tests {
         assert_eq!(list, "a:9092,b:7");
         assert!(complete_list(" , ", KAFKA_PORT).is_err());
         assert!(complete("", KAFKA_PORT).is_err());
-        assert_eq!(with_port("[::1]:7,b:7", 8), "[::1]:8");
+        assert_eq!(with_port("[::1]:7,b:7,b:6", 8), "[::1]:8,b:8");
         assert_eq!([join("::1", 7), join("b", 7)], ["[::1]:7", "b:7"]);
     }
 

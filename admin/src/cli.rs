@@ -45,7 +45,7 @@ pub struct Cli {
         value_name = "HOST:PORT"
     )]
     pub bootstrap: Option<String>,
-    /// Address of the node's gRPC admin API [default: port 9095 on the host of --bootstrap, the address of the context, or 127.0.0.1:9095]
+    /// Address of the node's gRPC admin API; of a comma-separated list, the first that answers is used [default: port 9095 on the host of --bootstrap, the address of the context, or 127.0.0.1:9095]
     #[arg(long, alias = "grpc", global = true, help_heading = GLOBAL, env = "CHRONOS_ADMIN", value_name = "HOST:PORT")]
     pub admin: Option<String>,
     /// Properties file of a Kafka client with the settings for TLS and the login, such as security.protocol, sasl.mechanism, sasl.username, sasl.password and ssl.ca.location; they apply to the admin API and the metrics, too [default: the file of the context]

@@ -4,8 +4,11 @@ use std::{error::Error, time::Duration};
 
 use anyhow::{Context, bail};
 use hyper_util::rt::TokioIo;
-use proto::admin::v1::{GetVersionRequest, maintenance_service_client::MaintenanceServiceClient};
-use tokio::time::timeout;
+use proto::admin::v1::{
+    GetClusterRequest, GetVersionRequest, cluster_service_client::ClusterServiceClient,
+    maintenance_service_client::MaintenanceServiceClient,
+};
+use tokio::{task::JoinSet, time::timeout};
 use tonic::{
     Code, Request, Status,
     metadata::AsciiMetadataValue,
@@ -23,6 +26,8 @@ use crate::{
 const CONNECT: Duration = Duration::from_secs(5);
 /// The longest time to wait for the first response.
 const FIRST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+/// If a node of a list has not answered after this time, the next one is tried, too.
+const NEXT_AFTER: Duration = Duration::from_secs(1);
 const PING_EVERY: Duration = Duration::from_mins(1);
 /// The largest HTTP/2 frame. With the default of 16 KiB, the node would split a response of a stream into up to 64 frames.
 const FRAME_BYTES_MAX: u32 = 2 << 20;
@@ -46,6 +51,36 @@ impl Interceptor for Authorization {
         }
         Ok(request)
     }
+}
+
+/// Returns one address of a comma-separated list: the first whose node has a controller, or else the first that answers. A single one is not tried.
+pub async fn choose(list: &Endpoint) -> anyhow::Result<Endpoint> {
+    if !list.address().contains(',') {
+        return Ok(list.clone());
+    }
+    let (mut untried, mut tries) = (list.address().split(','), JoinSet::new());
+    let (mut without_controller, mut failures) = (None, Vec::new());
+    loop {
+        if let Some(address) = untried.next() {
+            let admin = list.at(address);
+            tries.spawn(async move { has_controller(&admin).await.map(|has| (admin, has)) });
+        }
+        match timeout(NEXT_AFTER, tries.join_next()).await {
+            Ok(Some(tried)) => match tried? {
+                Ok((admin, true)) => return Ok(admin),
+                Ok((admin, false)) => without_controller = without_controller.or(Some(admin)),
+                Err(error) => failures.push(format!("{error:#}")),
+            },
+            Ok(None) => return without_controller.with_context(|| failures.join("; ")),
+            Err(_slow) => {}
+        }
+    }
+}
+
+async fn has_controller(admin: &Endpoint) -> anyhow::Result<bool> {
+    let mut client = ClusterServiceClient::new(connect(admin, Some(FIRST_RESPONSE_TIMEOUT)).await?);
+    let cluster = client.get_cluster(GetClusterRequest {}).await;
+    Ok(cluster.is_ok_and(|cluster| cluster.get_ref().controller >= 0))
 }
 
 /// Connects to the admin API. `patience` is the longest time for a call; `None` is no limit.

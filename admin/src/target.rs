@@ -75,7 +75,7 @@ impl Target {
         self.checked(Side::Kafka).await
     }
 
-    /// Returns the address of the admin API.
+    /// Returns the address of the admin API. Of several, it is the first that answers.
     pub async fn admin(&self) -> anyhow::Result<Endpoint> {
         self.checked(Side::Admin).await
     }
@@ -97,7 +97,10 @@ impl Target {
             address,
             derived_from,
         } = self.find(side, read_contexts)?;
-        let endpoint = Endpoint::new(side.api(), &address, self.config()?);
+        let mut endpoint = Endpoint::new(side.api(), &address, self.config()?);
+        if let Side::Admin = side {
+            endpoint = grpc::choose(&endpoint).await?;
+        }
         if let Some(given) = derived_from {
             let option = side.option();
             let expected = side
@@ -114,7 +117,7 @@ impl Target {
             })?;
             ensure!(
                 found == expected,
-                "{address} and {given} are different nodes: give the right address with {option}"
+                "{endpoint} and {given} are different nodes: give the right address with {option}"
             );
         }
         Ok(endpoint)
@@ -209,11 +212,15 @@ impl Side {
         }
     }
 
-    fn complete(self, address: &str) -> anyhow::Result<String> {
+    const fn port(self) -> u16 {
         match self {
-            Self::Kafka => address::complete_list(address, KAFKA_PORT),
-            Self::Admin => address::complete(address, ADMIN_PORT),
+            Self::Kafka => KAFKA_PORT,
+            Self::Admin => ADMIN_PORT,
         }
+    }
+
+    fn complete(self, address: &str) -> anyhow::Result<String> {
+        address::complete_list(address, self.port())
     }
 
     fn given(self, address: &str) -> anyhow::Result<NodeAddress> {
@@ -254,12 +261,8 @@ impl Side {
             return self.given(LOCAL);
         };
         let other = self.other().complete(other)?;
-        let port = match self {
-            Self::Kafka => KAFKA_PORT,
-            Self::Admin => ADMIN_PORT,
-        };
         Ok(NodeAddress {
-            address: address::with_port(&other, port),
+            address: address::with_port(&other, self.port()),
             derived_from: Some(other),
         })
     }
@@ -269,7 +272,7 @@ impl Side {
         if let Self::Kafka = self {
             return Ok(Cluster::connect(endpoint).await?.id().to_owned());
         }
-        let channel = grpc::connect(endpoint, Some(TIMEOUT)).await?;
+        let channel = grpc::connect(&grpc::choose(endpoint).await?, Some(TIMEOUT)).await?;
         let mut client = ClusterServiceClient::new(channel);
         let answer = client.get_cluster(GetClusterRequest {}).await;
         Ok(answer.map_err(grpc::to_error)?.into_inner().cluster_id)

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 
 use broker::{
     auth::{OpenListeners, bootstrap::Bootstrap, user_file},
-    cli::{Cli, Command, ConfigCommand, Settings, UserCommand, reference, wal},
+    cli::{Cli, Command, ConfigCommand, Settings, UserCommand, recover, reference, wal},
     process::{allocator, run},
 };
 use clap::Parser;
@@ -49,6 +49,10 @@ fn main() -> ExitCode {
             return with_config(&cli.settings, |config| {
                 user_file::add(&config.get(), &name, is_super)
             });
+        }
+        Some(Command::Recover(args)) => {
+            output::outlast_reader();
+            return with_config(&cli.settings, |config| recover::run(&config.get(), args));
         }
         Some(Command::Wal { command, output }) => wal::run(&command, output),
         Some(Command::Completions { shell }) => {

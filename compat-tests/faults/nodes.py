@@ -56,12 +56,12 @@ FULL_SPEED = Speed()
 
 
 class Node(Broker):
-    """A node with the usual ports at its own address."""
+    """A node with the usual ports at its own address. In its settings, `{node}` stands for its id."""
 
     def __init__(self, number: int, data: Path, log: Path, settings: Iterable[str], wrapper: Sequence[str]) -> None:
         seeds = ",".join(f"{NETWORK}.{n}:9093" for n in NODES)
         own = [f"node.id={number}", f"cluster.seeds={seeds}", f"cluster.listen={NETWORK}.{number}:9093"]
-        super().__init__(data, log, [*own, *settings], wrapper)
+        super().__init__(data, log, [*own, *(setting.replace("{node}", str(number)) for setting in settings)], wrapper)
         self.number, self.host, self.is_frozen = number, f"{NETWORK}.{number}", False
         self.kafka, self.http, self.grpc = (f"{self.host}:{port}" for port in (9092, 9644, 9095))
 

@@ -49,7 +49,7 @@ def main() -> None:
         assert p.flush(WAIT_S) == 0 and stopping.process
         stopping.process.send_signal(signal.SIGTERM)
         wait_until("the node begins to stop", lambda: stopping.log_since(0, "stopping"), WAIT_S)
-        controller.ctl("cluster", "move", f"{TOPIC}-0", "--to", f"{stopping.number},{controller.number}")
+        controller.ctl("cluster", "move", f"{TOPIC}-0", "--to", f"{stopping.number},{controller.number}", "--fewer-replicas")
         deadline = time.monotonic() + WAIT_S
         while stopping.running():
             assert time.monotonic() < deadline, "the node does not stop"

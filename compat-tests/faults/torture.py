@@ -38,10 +38,12 @@ SETTINGS = [
     "log.segment.delete.delay.ms=0",
     "dedup.index.interval.ms=2000",
     "auto.create.topics.enable=false",
+    "replica.selector.class=RackAwareReplicaSelector",
+    "broker.rack=rack-{node}",
 ]
 # The start of a round and its checks take less than a minute on an idle machine.
 CHECKS_S = 600
-# A node takes no replicas of a removed one unless 1 GiB stays free. Only what is written takes memory.
+# Only what is written takes memory.
 DISK_BYTES = 2 << 30
 
 

@@ -93,7 +93,7 @@ LISTED = [
     *(Difference("*", "*", f"*.Configs.min.insync.replicas.{field}", ELR, kafka, chronos) for field, kafka, chronos in (
         ("ConfigSource", "3", "5"), ("Synonyms[0].Source", "3", "5"), ("Synonyms[1]", "{*", "<absent>"))),
     *(Difference(f"{api}AlterConfigs", "broker-unknown-key", "*.Responses.4/*", UNKNOWN_TO_BROKER, kafka, chronos)
-      for api in ("", "Incremental") for kafka, chronos in (("0", "42"), ("None", "'Cannot update*"))),
+      for api in ("", "Incremental") for kafka, chronos in (("0", "42"), ("None", "'Unknown broker config*"))),
     Difference("DescribeConfigs", "group", "*.Results.32/*.Configs.streams.*", STREAMS, "*", "<absent>"),
     Difference("DescribeConfigs", "group", "*.Results.32/*.Configs.share.assignment.interval.ms", NOT_ACTED_ON, "*", "<absent>"),
     *(Difference(api, "*", "*.ErrorMessage", WORDS, "None", f"{quote}*") for api, quote in (
@@ -113,15 +113,15 @@ LISTED = [
     Difference("Metadata", "*", "*.ErrorCode", "an automatically created topic is ready at once, without a second request", "3", "0"),
     *(Difference("IncrementalAlterConfigs", f"operation-{kind}", "*.ErrorCode", UNHANDLED, "-1", "42") for kind in ("unknown", "negative")),
     *(Difference("IncrementalAlterConfigs", case, "*.ErrorCode", LATER, "0", "40") for case in (
-        "throttle-list", "values-of-*-throttled-replicas", "values-of-local-retention-*", "values-of-preallocate", "values-of-remote-log-*",
+        "values-of-local-retention-*", "values-of-preallocate", "values-of-remote-log-*",
         "values-of-segment-index-bytes", "values-of-segment-jitter-ms")),
-    *(Difference("CreateTopics", f"config-{what}", "*", LATER) for what in ("bool", "throttled", "local-above-total")),
+    *(Difference("CreateTopics", f"config-{what}", "*", LATER) for what in ("bool", "local-above-total")),
     *(Difference("CreateTopics", f"timeout-{kind}", "*.ErrorCode", "the topic is created, and the response says so", "7", "0") for kind in ("zero", "negative")),
     Difference("CreateTopics", "names-collide-in-one-request", "*", "colliding names are refused within one request, too"),
     *(Difference("DescribeConfigs", "broker-all", f"*.Configs.{name}.*", "addresses and folders differ between the two brokers")
       for name in ("listeners", "advertised.listeners", "log.dirs")),
     *(Difference("DescribeConfigs", "broker-all", f"*.Configs.{name}.Value", "a text without a default is empty", "None", "''")
-      for name in ("broker.rack", "sasl.oauthbearer.*", "ssl.*")),
+      for name in ("broker.rack", "replica.selector.class", "sasl.oauthbearer.*", "ssl.*")),
     Difference("DescribeConfigs", "broker-all", "*.Configs.listener.security.protocol.map.*", "Kafka needs an entry for the listener of its controller"),
     Difference("DescribeConfigs", "broker-all", "*.Configs.sasl.enabled.mechanisms.Value", "there is no Kerberos", "'GSSAPI'"),
     Difference("DescribeConfigs", "broker-all", "*.Configs.ssl.*store.type.Value", "keys and certificates are PEM only", "'JKS'", "'PEM'"),

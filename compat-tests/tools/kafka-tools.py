@@ -287,8 +287,8 @@ def replicas_chain(run, nodes, file):
     return [
         Step("replicas: topic with one replica", f"kafka-topics --create --topic {t} --replica-assignment {one},{two}", "Created topic"),
         Step("replicas: records", f"kafka-verifiable-producer --topic {t} --max-messages 2000 --throughput -1", r'"acked":2000'),
-        Step("reassign to more brokers", f"{reassign} {more} --execute", "Successfully started partition reassignments"),
-        Step("reassign verified", f"{reassign} {more} --verify", *done, within=STEP_S),
+        Step("reassign to more brokers", f"{reassign} {more} --execute --throttle 100000", "throttle limit was set", "Successfully started partition reassignments"),
+        Step("reassign verified", f"{reassign} {more} --verify", *done, "Clearing topic-level throttles", within=STEP_S),
         Step("reassigned described", f"kafka-topics --describe --topic {t}", "ReplicationFactor: 3", rf"Partition: 1\s+Leader: \d\s+Replicas: {two},{three},{one}\s"),
         Step("reassigned under-replicated", f"kafka-topics --describe --topic {t} --under-replicated-partitions", lacks=["Partition:"]),
         Step("reassigned log dirs", f"kafka-log-dirs --describe --topic-list {t}", *(rf'"broker":{node},[^]]*"partition":"{t}-' for node in nodes[:3])),

@@ -70,6 +70,8 @@ pub struct FetchPartitionBody {
     pub diverging_epoch: Option<(i32, i64)>,
     /// The id and the epoch of the leader if the client asked another broker, from v12 on.
     pub current_leader: Option<(i32, i32)>,
+    /// The follower from which the client should read instead, from v11 on.
+    pub preferred_replica: Option<i32>,
     /// The producer id and the first offset of each aborted transaction with records in `chunks`, in the order in which
     /// the transactions ended. `None` is written as null. As in Kafka, the list is set for `read_committed` consumers
     /// that get records, and for unknown partitions.
@@ -88,6 +90,7 @@ impl Default for FetchPartitionBody {
             log_start_offset: -1,
             diverging_epoch: None,
             current_leader: None,
+            preferred_replica: None,
             aborted: None,
             chunks: Vec::new(),
         }
@@ -156,6 +159,11 @@ impl FetchPartitionBody {
         }
     }
 
+    /// Returns whether the client must change its next request, so that the response should not wait or be left out.
+    pub fn needs_action(&self) -> bool {
+        self.error_code != 0 || self.diverging_epoch.is_some() || self.preferred_replica.is_some()
+    }
+
     /// Returns the size of the records in bytes.
     pub fn records_len(&self) -> usize {
         self.chunks.iter().map(Chunk::len).sum()
@@ -194,7 +202,7 @@ impl Writer<'_> {
             self.buffer.put_i32(-1);
         }
         if version >= 11 {
-            self.buffer.put_i32(-1);
+            self.buffer.put_i32(p.preferred_replica.unwrap_or(-1));
         }
         // Never null: librdkafka treats null as a broken response.
         self.length(p.records_len(), 4);

@@ -1,15 +1,20 @@
 //! How `chronosctl` and `chronosdb` print results: as a table for people, as JSON with one object per line, or as a YAML list. Scripts read
 //! JSON and YAML: their field names stay.
 
+pub mod confirm;
 pub mod dead_letter;
 pub mod escape;
 pub mod record;
 pub mod shell;
+pub mod size;
 pub mod time;
 
 use std::{
     io::{self, IsTerminal, Write},
-    sync::LazyLock,
+    sync::{
+        LazyLock,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use clap::ValueEnum;
@@ -23,6 +28,12 @@ const CELL_PADDING: usize = 2;
 
 /// Whether the standard output is a terminal.
 static IS_TERMINAL: LazyLock<bool> = LazyLock::new(|| io::stdout().is_terminal());
+
+/// Whether the program continues when nobody reads its output any more.
+static OUTLASTS_READER: AtomicBool = AtomicBool::new(false);
+
+/// The most items of a list that a message names.
+pub const SHOWN_MAX: usize = 20;
 
 /// An output format.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
@@ -205,10 +216,25 @@ pub fn warn(text: &str) {
     let _ = writeln!(io::stderr().lock(), "{}", escape::lines(text));
 }
 
+/// Joins the first names of a list.
+pub fn first_of(names: &[String]) -> String {
+    let shown = names.iter().take(SHOWN_MAX).map(String::as_str);
+    let more = (names.len() > SHOWN_MAX).then_some("...");
+    shown.chain(more).collect::<Vec<_>>().join(", ")
+}
+
+/// Lets the program finish its work, and return its own exit code, if the reader of its output leaves.
+pub fn outlast_reader() {
+    OUTLASTS_READER.store(true, Ordering::Relaxed);
+}
+
 /// Exits if the output cannot be written. A closed pipe, for example by `head`, is not an error.
 fn written(result: io::Result<()>) {
     let Err(error) = result else { return };
     if error.kind() == io::ErrorKind::BrokenPipe {
+        if OUTLASTS_READER.load(Ordering::Relaxed) {
+            return;
+        }
         std::process::exit(0);
     }
     warn(&format!("cannot write to standard output: {error}"));

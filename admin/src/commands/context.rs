@@ -50,7 +50,7 @@ fn checked(node: &Node) -> anyhow::Result<Node> {
     let bootstrap = node.bootstrap.as_deref();
     let bootstrap = bootstrap.map(|list| address::complete_list(list, KAFKA_PORT));
     let admin = node.admin.as_deref();
-    let admin = admin.map(|admin| address::complete(admin, ADMIN_PORT));
+    let admin = admin.map(|admin| address::complete_list(admin, ADMIN_PORT));
     let path = node.command_config.as_deref();
     path.map(CommandConfig::read).transpose()?;
     Ok(Node {

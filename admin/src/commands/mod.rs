@@ -4,7 +4,6 @@ mod acl;
 mod bench;
 mod cluster;
 mod config;
-mod confirm;
 mod consume;
 mod context;
 mod debug;
@@ -40,6 +39,7 @@ pub use bench::{
     GroupsCommand, GroupsSubject, HeldArgs, JoinArgs, JoinProtocol, Payload,
     ProduceArgs as BenchProduceArgs, ReadyArgs, ReplayArgs as BenchReplayArgs, TxnArgs,
 };
+use output::confirm;
 
 pub use cluster::ClusterCommand;
 pub use config::ConfigCommand;
@@ -69,9 +69,27 @@ use crate::{
     kafka,
 };
 
+/// Returns whether a command may print without an end, and has no result besides its output. It ends when its reader leaves.
+const fn is_only_printing(command: &Command) -> bool {
+    matches!(
+        command,
+        Command::Consume(_)
+            | Command::Top(_)
+            | Command::Rpc(_)
+            | Command::Work(_)
+            | Command::Dlq(DlqCommand::List { .. })
+            | Command::Forward(ForwardCommand::Run(_))
+            | Command::Replay(ReplayCommand::Stream(_))
+            | Command::Schedule(ScheduleCommand::List { .. } | ScheduleCommand::Watch { .. })
+    )
+}
+
 /// Runs a command and returns its exit code. After an error, the exit code is 1.
 pub async fn run(cli: Cli) -> anyhow::Result<ExitCode> {
     let (format, target) = (cli.output, &cli.target);
+    if !is_only_printing(&cli.command) {
+        output::outlast_reader();
+    }
     match cli.command {
         Command::Context(command) => context::run(format, command, &target.given()),
         Command::Top(args) => {

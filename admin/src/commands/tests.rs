@@ -75,12 +75,18 @@ cluster leaders | topic | |
 cluster health | | |
 cluster ping | http | | ADDRESS
 cluster raft | | |
-cluster replicate | topics no-wait | |
+cluster replicate | topics no-wait dry-run | |
 cluster can-stop | node | | 1
 cluster drain | node undo | | 1
-cluster move | partition to no-wait | | t-0 --to 1
-cluster rebalance | no-wait | |
-cluster remove | node no-wait | | 1
+cluster move | partition to fewer-replicas no-wait dry-run | | t-0 --to 1
+cluster moves | | |
+cluster cancel-move | partition all | all+partition | --all
+cluster throttle | rate | |
+cluster pause-deliveries | | |
+cluster resume-deliveries | | |
+cluster recover | args | | -
+cluster rebalance | no-wait dry-run | |
+cluster remove | node no-wait dry-run | | 1
 cluster finish-upgrade | | |
 cluster doctor | | |
 user add | name | | u

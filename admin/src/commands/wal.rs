@@ -1,4 +1,4 @@
-//! `chronosctl wal`: runs `chronosdb wal`, which knows the format of the log files.
+//! `chronosctl wal` and `chronosctl cluster recover`: run commands of `chronosdb`, which knows the format of a data folder.
 
 use std::{
     env,
@@ -10,10 +10,18 @@ use anyhow::Context;
 use output::Format;
 
 pub(super) fn run(format: Format, args: &[String]) -> anyhow::Result<ExitCode> {
+    if format.is_for_people() {
+        of_node(&["wal"], args)
+    } else {
+        of_node(&["wal", "--output=json"], args)
+    }
+}
+
+/// Runs a command of `chronosdb`, and returns its exit code.
+pub(super) fn of_node(command: &[&str], args: &[String]) -> anyhow::Result<ExitCode> {
     let chronosdb = binary()?;
     let status = Command::new(&chronosdb)
-        .arg("wal")
-        .args((!format.is_for_people()).then_some("--output=json"))
+        .args(command)
         .args(args)
         .status()
         .with_context(|| format!("cannot run {}", chronosdb.display()))?;

@@ -20,7 +20,7 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 
-const CLIENT_ID: &str = "chronosctl";
+pub(crate) const CLIENT_ID: &str = "chronosctl";
 
 /// Converts a string to the codec's type.
 pub fn text(text: &str) -> StrBytes {

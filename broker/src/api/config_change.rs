@@ -9,7 +9,10 @@ use metadata::{
     level::{Level, LevelTooLow},
 };
 use security::acl::{Operation, Resource};
-use settings::{Config, Kind, find_key, share_groups::DEAD_LETTER_ENABLE, topic_config};
+use settings::{
+    COPY_RATE, Config, DELIVERIES_PAUSED, FOLLOWER_RATE, Kind, LEADER_RATE, find_key, nearest,
+    share_groups::DEAD_LETTER_ENABLE, topic_config,
+};
 
 use super::{
     Caller, authorized,
@@ -247,6 +250,7 @@ impl Target {
             }
             Self::Broker(name) => {
                 check_broker(changes)?;
+                check_broker_level(changes, &broker.metadata.image())?;
                 // A value that conflicts with other settings would keep the node from applying any setting.
                 let mut changed = broker.metadata.image().broker_configs.clone();
                 changed.insert(name.clone(), self.own_after(broker, changes));
@@ -267,16 +271,36 @@ impl Target {
     }
 }
 
+/// Refuses settings of brokers that nodes of an earlier release would ignore.
+fn check_broker_level(changes: &Changes, image: &Image) -> Result<(), Refused> {
+    let mut names = [COPY_RATE, LEADER_RATE, FOLLOWER_RATE, DELIVERIES_PAUSED].into_iter();
+    let set = names.find(|name| changes.get(*name).is_some_and(Option::is_some));
+    let Some(name) = set.filter(|_| image.has_members()) else {
+        return Ok(());
+    };
+    let allowed = image
+        .level
+        .require(Level::MAINTENANCE, format_args!("{name}"));
+    allowed.map_err(|why| (Kafka::InvalidConfig, why.to_string()))
+}
+
 fn check_broker(changes: &Changes) -> Result<(), Refused> {
     let (mut fixed, mut invalid) = (Vec::new(), None);
     for (name, value) in changes {
         // Any setting may be deleted, even one that does not exist.
         let Some(value) = value else { continue };
-        let key = find_key(name);
-        let Some(key) = key.filter(|key| key.dynamic) else {
+        let Some(key) = find_key(name) else {
+            let hint = nearest(name).map(|key| format!("; did you mean {key}?"));
+            let why = format!(
+                "Unknown broker config name: {name}{}",
+                hint.unwrap_or_default()
+            );
+            return Err((Kafka::InvalidRequest, why));
+        };
+        if !key.dynamic {
             fixed.push(name.as_str());
             continue;
-        };
+        }
         let refused = key.refuse_change(value);
         let in_words =
             |why: String| format!("Invalid value {value} for configuration {name}: {why}");

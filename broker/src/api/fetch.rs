@@ -7,6 +7,7 @@
 //!   compared with the log end offset.
 //! - v12: if the client's last epoch ended earlier here, it gets the diverging epoch (KIP-595). v13 has topic ids instead of names
 //!   (KIP-516). v16 names the leader if this node is not it (KIP-951).
+//! - v11: a client that names its rack can be sent to a follower, see [`super::nearest_replica`].
 
 use std::{sync::Arc, time::Duration};
 
@@ -16,12 +17,12 @@ use kafka_compat::{
     protocol::messages::FetchRequest,
 };
 use metadata::{Image, Topic};
-use partition::Partition;
+use partition::{Partition, Replica};
 use security::acl::{Operation, Resource};
 use storage::{
     blocking,
-    log::{Offsets, ReadError, ReadUpTo},
-    units::{LeaderEpoch, Offset},
+    log::{Log, Offsets, ReadError, ReadUpTo},
+    units::{LeaderEpoch, Offset, PartitionKey},
 };
 use tokio::{
     sync::watch::Receiver,
@@ -33,6 +34,7 @@ use super::{
     error_code::{self, Kafka},
     fetch_session::{FetchPlan, FetchedPartition},
     lookup::{self, NO_EPOCH},
+    nearest_replica,
 };
 use crate::Broker;
 
@@ -70,6 +72,7 @@ pub(super) async fn handle(
                 .check(Operation::ClusterAction, Resource::CLUSTER)
                 .is_err(),
         caller: caller.detached(),
+        rack: Some(request.rack_id.to_string()).filter(|rack| !rack.is_empty()),
         upto: if request.isolation_level == READ_COMMITTED {
             ReadUpTo::Stable
         } else {
@@ -116,7 +119,24 @@ struct Ask {
     /// Whether the client calls itself a replica, and may not.
     is_refused: bool,
     caller: Caller,
+    /// The client's `client.rack`.
+    rack: Option<String>,
     upto: ReadUpTo,
+}
+
+/// The replica of this node from which a client reads.
+enum Source {
+    Leader(Arc<Partition>),
+    Follower(Arc<Replica>),
+}
+
+impl Source {
+    fn log(&self) -> &Log {
+        match self {
+            Self::Leader(partition) => partition.log(),
+            Self::Follower(replica) => &replica.log,
+        }
+    }
 }
 
 /// One pass over the requested partitions.
@@ -131,7 +151,7 @@ struct Round {
     /// The partitions that were read, each with its visible end before the read.
     waits: Vec<(Receiver<Offsets>, Offset)>,
     /// The partitions with records in the response, each with the bytes of its records.
-    sent: Vec<(Arc<Partition>, usize)>,
+    sent: Vec<(Source, usize)>,
 }
 
 impl Round {
@@ -171,11 +191,11 @@ impl Round {
                     continue;
                 }
             };
-            let body = match round.partition(broker, ask, topic, asked, left) {
+            let body = match round.partition((broker, &image), ask, topic, asked, left) {
                 Ok(body) => body,
                 Err(code) => failed(topic, asked, code, ask.version),
             };
-            round.failed |= body.error_code != 0 || body.diverging_epoch.is_some();
+            round.failed |= body.needs_action();
             let bytes = body.records_len();
             round.bytes += bytes;
             left = left.saturating_sub(bytes);
@@ -186,7 +206,7 @@ impl Round {
 
     fn partition(
         &mut self,
-        broker: &Broker,
+        (broker, image): (&Broker, &Image),
         ask: &Ask,
         topic: &Topic,
         asked: &FetchedPartition,
@@ -201,17 +221,51 @@ impl Round {
         }
         // Unlike in other APIs, every negative epoch means that there is none.
         let epoch = asked.leader_epoch.max(NO_EPOCH);
-        let partition = lookup::partition(broker, topic, asked.index, epoch)?;
+        let key = PartitionKey {
+            topic: topic.id,
+            index: asked.index,
+        };
+        // Only the leader can tell where a client's log diverges.
+        let rack = ask.rack.as_deref().filter(|_| asked.last_epoch < 0);
+        let source = match lookup::partition(broker, topic, asked.index, epoch) {
+            Err(code @ Kafka::NotLeaderOrFollower) => {
+                let replica =
+                    rack.and_then(|rack| nearest_replica::follower(broker, image, key, rack));
+                Source::Follower(replica.ok_or(code)?)
+            }
+            led => Source::Leader(led?),
+        };
         // The subscription comes before the read, so that the wait after it notices records that are committed meanwhile.
-        let offsets = partition.log().watch();
-        let seen = offsets.borrow().end(ask.upto);
-        let is_first = self.bytes == 0;
-        let wanted = (left, ask.upto, is_first);
-        let (body, has_more) = read_partition(&partition, topic, asked, wanted, seen)?;
-        self.has_more |= has_more;
+        let offsets = source.log().watch();
+        let before = *offsets.borrow();
+        let seen = before.end(ask.upto);
+        let mut body = FetchPartitionBody {
+            index: asked.index,
+            ..FetchPartitionBody::default()
+        };
+        if let Source::Leader(partition) = &source {
+            body.diverging_epoch =
+                diverging(partition, asked)?.map(|(epoch, end)| (epoch.0, end.0));
+            // Each replica in sync has the log up to the high watermark.
+            let is_copied = (before.log_start.0..=before.high_watermark.0).contains(&asked.offset);
+            let rack = rack.filter(|_| is_copied && has_rack_selector(broker));
+            let state = rack.and_then(|_| image.partition((key.topic, key.index)));
+            body.preferred_replica = state.zip(rack).and_then(|(state, rack)| {
+                nearest_replica::preferred(image, state, rack, ask.caller.listener())
+            });
+        }
+        if !body.needs_action() {
+            let wanted = (left, ask.upto, self.bytes == 0);
+            self.has_more |= read_records(source.log(), topic, asked, wanted, seen, &mut body)?;
+        }
+        // The offsets are read after the records, so that no record lies behind the end in the response.
+        let after = source.log().offsets();
+        body.high_watermark = after.visible_end.0;
+        body.last_stable_offset = after.visible_stable.0;
+        body.log_start_offset = after.log_start.0;
         self.waits.push((offsets, seen));
         if body.records_len() > 0 {
-            self.sent.push((partition, body.records_len()));
+            self.sent.push((source, body.records_len()));
         }
         Ok(body)
     }
@@ -228,8 +282,13 @@ impl Round {
                 ..FetchBody::default()
             };
         }
-        for (partition, bytes) in &self.sent {
-            partition.metrics.fetched(*bytes);
+        for (source, bytes) in &self.sent {
+            match source {
+                Source::Leader(partition) => partition.metrics.fetched(*bytes),
+                Source::Follower(replica) => {
+                    broker.metrics.fetched_from_follower(&replica.topic, *bytes);
+                }
+            }
         }
         let mut answers = self.answers;
         answers.extend(self.unknown);
@@ -303,62 +362,51 @@ pub(super) fn nodes(image: &Image, listener: &str) -> Vec<NodeEndpoint> {
     nodes.collect()
 }
 
-/// Reads a partition from the requested offset on. Also returns whether a later segment has more. `seen` is the end of what the client may
-/// read.
-fn read_partition(
-    partition: &Partition,
+fn has_rack_selector(broker: &Broker) -> bool {
+    let config = broker.config.get();
+    config
+        .cluster
+        .as_ref()
+        .is_some_and(|cluster| cluster.has_rack_selector)
+}
+
+/// Reads a log from the requested offset on into `body`. Returns whether a later segment has more. `seen` is the end of what the client may read.
+fn read_records(
+    log: &Log,
     topic: &Topic,
     asked: &FetchedPartition,
     (left, upto, is_first): (usize, ReadUpTo, bool),
     seen: Offset,
-) -> Result<(FetchPartitionBody, bool), Kafka> {
-    let mut has_more = false;
-    let mut body = FetchPartitionBody {
-        index: asked.index,
-        ..FetchPartitionBody::default()
-    };
-    if let Some((epoch, end)) = diverging(partition, asked)? {
-        body.diverging_epoch = Some((epoch.0, end.0));
+    body: &mut FetchPartitionBody,
+) -> Result<bool, Kafka> {
+    let max_bytes = left.min(usize::try_from(asked.max_bytes).unwrap_or(0));
+    let from = Offset(asked.offset);
+    let read = || log.read(from, max_bytes, upto, is_first);
+    // Finding the first batch reads headers. If they are not in the page cache, the read must not block the runtime's thread.
+    let read = if from >= seen || log.is_cached(from, 1) {
+        read()
     } else {
-        let max_bytes = left.min(usize::try_from(asked.max_bytes).unwrap_or(0));
-        let from = Offset(asked.offset);
-        let log = partition.log();
-        let read = || log.read(from, max_bytes, upto, is_first);
-        // Finding the first batch reads headers. If they are not in the page cache, the read must not block the runtime's thread.
-        let read = if from >= seen || log.is_cached(from, 1) {
-            read()
-        } else {
-            blocking::run_in_place(read)
-        };
-        match read {
-            Ok(read) => {
-                if upto == ReadUpTo::Stable {
-                    let aborted = match read.bytes {
-                        0 => Vec::new(),
-                        _ => log.aborted_transactions(from, read.end),
-                    };
-                    let aborted = aborted.into_iter();
-                    let aborted = aborted.map(|a| (a.producer_id, a.first_offset.0));
-                    body.aborted = Some(aborted.collect());
-                }
-                has_more = read.has_more;
-                body.chunks = read.chunks;
-            }
-            Err(error) => {
-                if !matches!(error, ReadError::OutOfRange { .. }) {
-                    tracing::error!(topic = topic.name, partition = asked.index,
-                                    offset = asked.offset, %error, "a fetch failed");
-                }
-                return Err(error_code::of_read(&error));
-            }
+        blocking::run_in_place(read)
+    };
+    let read = read.map_err(|error| {
+        if !matches!(error, ReadError::OutOfRange { .. }) {
+            tracing::error!(topic = topic.name, partition = asked.index,
+                            offset = asked.offset, %error, "a fetch failed");
         }
+        error_code::of_read(&error)
+    })?;
+    if upto == ReadUpTo::Stable {
+        let aborted = match read.bytes {
+            0 => Vec::new(),
+            _ => log.aborted_transactions(from, read.end),
+        };
+        let aborted = aborted
+            .into_iter()
+            .map(|a| (a.producer_id, a.first_offset.0));
+        body.aborted = Some(aborted.collect());
     }
-    // The offsets are read after the records, so that no record lies behind the end in the response.
-    let offsets = partition.offsets();
-    body.high_watermark = offsets.visible_end.0;
-    body.last_stable_offset = offsets.visible_stable.0;
-    body.log_start_offset = offsets.log_start.0;
-    Ok((body, has_more))
+    body.chunks = read.chunks;
+    Ok(read.has_more)
 }
 
 /// Returns the epoch and offset where the client's log diverges from this one (KIP-595), if the last epoch that the client knows ended

@@ -348,7 +348,7 @@ impl Session {
             return true;
         };
         let has_records = body.records_len() > 0;
-        let must_tell_again = body.error_code != 0 || body.diverging_epoch.is_some();
+        let must_tell_again = body.needs_action();
         let news = has_records
             || must_tell_again
             || cached.high_watermark != body.high_watermark

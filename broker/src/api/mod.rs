@@ -70,6 +70,7 @@ mod list_partition_reassignments;
 mod list_transactions;
 mod lookup;
 mod metadata;
+mod nearest_replica;
 pub(crate) mod offset_commit;
 mod offset_commits;
 mod offset_delete;

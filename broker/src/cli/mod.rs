@@ -1,5 +1,6 @@
 //! The command line of `chronosdb`.
 
+pub mod recover;
 pub mod reference;
 pub mod wal;
 
@@ -8,7 +9,7 @@ use std::path::PathBuf;
 use clap::{Args, Parser, Subcommand};
 use output::Format;
 
-use self::wal::WalCommand;
+use self::{recover::RecoverArgs, wal::WalCommand};
 
 /// A Kafka-compatible broker that can deliver records later.
 #[derive(Debug, Parser)]
@@ -25,7 +26,7 @@ pub struct Cli {
 /// Flags that set settings, or name the file with settings.
 #[derive(Debug, Args)]
 pub struct Settings {
-    /// A TOML file with settings [default: /etc/chronos/chronos.toml, if it exists]
+    /// A file with settings: TOML, or Kafka's format if its name ends with .properties [default: /etc/chronos/chronos.toml, if it exists]
     #[arg(long, global = true, value_name = "FILE")]
     pub config: Option<PathBuf>,
     /// The data folder (log.dirs)
@@ -62,6 +63,8 @@ pub enum Command {
         #[command(subcommand)]
         command: UserCommand,
     },
+    /// Continue a cluster from the disk of this stopped node, after most nodes have lost theirs
+    Recover(RecoverArgs),
     /// Print a shell completion script
     Completions {
         /// The shell

@@ -5,6 +5,7 @@ mod cluster;
 mod few_replicas;
 mod held_twice;
 mod links;
+mod placement;
 
 use std::{fmt, panic::AssertUnwindSafe, sync::Arc};
 
@@ -88,6 +89,12 @@ pub enum Reason {
     UpgradeNotFinished,
     /// A schedule key is held in two partitions.
     HeldTwice,
+    /// Partitions have two replicas in one rack, and none in another.
+    SameRack,
+    /// Two nodes give clients the same address.
+    SameAddress,
+    /// An operator or a recovery has paused all deliveries.
+    DeliveriesPaused,
 }
 
 impl Reason {
@@ -113,6 +120,9 @@ impl Reason {
             Self::SettingsDiffer => "SETTINGS_DIFFER",
             Self::UpgradeNotFinished => "UPGRADE_NOT_FINISHED",
             Self::HeldTwice => "HELD_TWICE",
+            Self::SameRack => "SAME_RACK",
+            Self::SameAddress => "SAME_ADDRESS",
+            Self::DeliveriesPaused => "DELIVERIES_PAUSED",
         }
     }
 
@@ -136,6 +146,9 @@ impl Reason {
             | Self::SettingsDiffer
             | Self::UpgradeNotFinished
             | Self::HeldTwice
+            | Self::SameRack
+            | Self::SameAddress
+            | Self::DeliveriesPaused
             | Self::ClockDiffers => Gravity::Degraded,
         }
     }

@@ -6,7 +6,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use cluster::{LinkReport, ReplicaBehind};
+use cluster::{LinkReport, PartitionId, ReplicaBehind};
 use futures::future::join_all;
 use metadata::{
     CONSUMER_OFFSETS, Image, REPORT_TIMEOUT,
@@ -24,6 +24,8 @@ use crate::{Broker, process::build};
 
 /// The request for the visible ends instead of the report.
 const ENDS: &[u8] = b"ends";
+/// The request for the sizes of the logs.
+const SIZES: &[u8] = b"sizes";
 
 /// The state of a node.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -69,6 +71,8 @@ pub struct NodeReport {
     pub key_samples: Vec<KeySample>,
     /// The rates of the partitions that the node leads. Earlier releases send none.
     pub rates: Option<Rates>,
+    /// Whether the node delivers no held records.
+    pub deliveries_paused: bool,
 }
 
 /// The reports of nodes, or why a node has sent none.
@@ -116,6 +120,7 @@ pub fn own(broker: &Broker) -> NodeReport {
         offline_partitions: broker.registry.offline().len(),
         clock_is_off: member.is_some_and(|member| member.clock_is_off()),
         knows_access: true,
+        deliveries_paused: broker.config.get().deliveries_paused,
         links: member
             .map(|member| member.link_report())
             .unwrap_or_default(),
@@ -150,14 +155,52 @@ async fn of_node(broker: &Arc<Broker>, id: i32) -> Result<NodeReport, NoReport> 
     })
 }
 
-/// The visible ends of the partitions that a node leads.
-type Ends = Vec<(TopicId, i32, i64)>;
+/// A number for each partition that a node leads.
+type Numbers = Vec<(TopicId, i32, i64)>;
 
-fn own_ends(broker: &Broker) -> Ends {
+/// Answers the request [`ENDS`] or [`SIZES`].
+fn own_numbers(broker: &Broker, request: &[u8]) -> Numbers {
+    let number = |partition: &Partition| match request {
+        ENDS => partition.offsets().visible_end.0,
+        _ => i64::try_from(partition.log().size_bytes()).unwrap_or(i64::MAX),
+    };
     let online = broker.registry.online().into_iter();
     online
-        .map(|p| (p.key.topic, p.key.index, p.offsets().visible_end.0))
+        .map(|p| (p.key.topic, p.key.index, number(&p)))
         .collect()
+}
+
+/// Returns the numbers of this node, and of the other live ones if it `asks_others`.
+async fn numbers(
+    broker: &Broker,
+    request: &'static [u8],
+    asks_others: bool,
+) -> HashMap<PartitionId, i64> {
+    let image = broker.metadata.image();
+    let others = image.live_brokers().map(|(id, _)| id);
+    let others = others.filter(|id| asks_others && image.has_members() && *id != broker.node_id);
+    let calls = others.map(|id| {
+        let request = Bytes::from_static(request).into();
+        broker
+            .metadata
+            .call_broker(id, Kind::Report, request, REPORT_TIMEOUT)
+    });
+    let answers = join_all(calls.collect::<Vec<_>>())
+        .await
+        .into_iter()
+        .flatten();
+    // An earlier release answers with its report.
+    let numbers =
+        answers.flat_map(|answer| serde_json::from_slice::<Numbers>(&answer).unwrap_or_default());
+    let numbers = numbers.chain(own_numbers(broker, request));
+    numbers
+        .map(|(topic, index, number)| ((topic, index), number))
+        .collect()
+}
+
+/// Returns the bytes of all partitions of the cluster, as their leaders report them.
+pub async fn log_sizes(broker: &Broker) -> HashMap<PartitionId, i64> {
+    numbers(broker, SIZES, true).await
 }
 
 /// Returns the visible ends of all partitions of the cluster, as their leaders report them.
@@ -168,26 +211,7 @@ pub async fn visible_ends(broker: &Broker) -> VisibleEnds {
 /// Returns the visible ends of the topics whose names are wanted.
 pub async fn visible_ends_of(broker: &Broker, is_wanted: impl Fn(&str) -> bool) -> VisibleEnds {
     let image = broker.metadata.image();
-    let has_groups = image.topics.contains_key(CONSUMER_OFFSETS);
-    let others = image.live_brokers().map(|(id, _)| id);
-    let others = others.filter(|id| has_groups && image.has_members() && *id != broker.node_id);
-    let calls = others.map(|id| {
-        let request = Bytes::from_static(ENDS).into();
-        broker
-            .metadata
-            .call_broker(id, Kind::Report, request, REPORT_TIMEOUT)
-    });
-    let answers = join_all(calls.collect::<Vec<_>>())
-        .await
-        .into_iter()
-        .flatten();
-    // An earlier release answers with its report.
-    let ends =
-        answers.flat_map(|answer| serde_json::from_slice::<Ends>(&answer).unwrap_or_default());
-    let ends = ends.chain(own_ends(broker));
-    let ends: HashMap<_, _> = ends
-        .map(|(topic, index, end)| ((topic, index), Offset(end)))
-        .collect();
+    let ends = numbers(broker, ENDS, image.topics.contains_key(CONSUMER_OFFSETS)).await;
     let mut all = Vec::new();
     for topic in image.topics.values().filter(|topic| is_wanted(&topic.name)) {
         let name: Arc<str> = topic.name.as_str().into();
@@ -195,7 +219,7 @@ pub async fn visible_ends_of(broker: &Broker, is_wanted: impl Fn(&str) -> bool) 
             all.push((
                 Arc::clone(&name),
                 index,
-                ends.get(&(topic.id, index)).copied(),
+                ends.get(&(topic.id, index)).copied().map(Offset),
             ));
         }
     }
@@ -209,10 +233,10 @@ pub fn census(broker: &Broker, mut census: Census, ends: &VisibleEnds) -> Census
     census
 }
 
-/// Answers another node that asks for a report, or for the visible ends.
+/// Answers another node that asks for a report, or for numbers of its partitions.
 pub async fn answer(broker: Arc<Broker>, request: &[u8]) -> Result<Payload, String> {
-    if request == ENDS {
-        return json(&own_ends(&broker));
+    if matches!(request, ENDS | SIZES) {
+        return json(&own_numbers(&broker, request));
     }
     let own = tokio::task::spawn_blocking(move || own(&broker));
     json(&own.await.map_err(|error| error.to_string())?)

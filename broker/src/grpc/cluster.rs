@@ -1,8 +1,10 @@
-//! `ClusterService`: reads the metadata image and the reports of all nodes. [`operations`] moves replicas and leaders.
+//! `ClusterService`: reads the metadata image and the reports of all nodes. [`operations`] moves replicas and leaders as [`plans`] decides.
 
 mod nodes;
 mod operations;
+mod plans;
 mod reassignments;
+mod settings;
 mod upgrade;
 
 use std::sync::Arc;
@@ -12,7 +14,7 @@ use tonic::{Code, Request, Response, Status};
 
 use super::{
     conversions,
-    errors::{status, topic_not_found},
+    errors::{invalid, status, topic_not_found},
     pages,
 };
 use crate::{
@@ -48,16 +50,19 @@ impl ClusterService for Service {
         _: Request<pb::GetClusterRequest>,
     ) -> Result<Response<pb::GetClusterResponse>, Status> {
         let image = self.broker.metadata.image();
+        let config = self.broker.config.get();
         let number = |n: usize| i32::try_from(n).unwrap_or(i32::MAX);
         let partitions = image.topics.values().map(|topic| topic.partitions.len());
         Ok(Response::new(pb::GetClusterResponse {
             cluster_id: image.cluster_id.clone(),
-            controller: self.broker.controller(&image),
+            controller: nodes::controller(&self.broker, &image),
             node_count: number(image.brokers.len()),
             topic_count: number(image.topics.len()),
             partition_count: number(partitions.sum()),
             metadata_version: conversions::to_i64(image.version),
             level: upgrade::to_proto(image.level),
+            copy_bytes_per_second: config.copy_rates.all.map_or(0, conversions::to_i64),
+            deliveries_paused: config.deliveries_paused,
         }))
     }
 
@@ -157,7 +162,11 @@ impl ClusterService for Service {
     ) -> Result<Response<pb::GetRaftStatusResponse>, Status> {
         let quorum = self.broker.metadata.quorum();
         Ok(Response::new(pb::GetRaftStatusResponse {
-            leader: quorum.leader,
+            leader: if health::has_metadata_leader(&self.broker) {
+                quorum.leader
+            } else {
+                -1
+            },
             term: quorum.term,
             log_end: quorum.log_end,
             applied: quorum.applied,
@@ -169,8 +178,7 @@ impl ClusterService for Service {
         &self,
         request: Request<pb::ReplicateTopicsRequest>,
     ) -> Result<Response<pb::ReplicateTopicsResponse>, Status> {
-        let topics = request.into_inner().topics;
-        let reassignments = operations::replicate(&self.broker, &topics).await?;
+        let reassignments = operations::replicate(&self.broker, request.into_inner()).await?;
         Ok(Response::new(pb::ReplicateTopicsResponse { reassignments }))
     }
 
@@ -196,6 +204,36 @@ impl ClusterService for Service {
     ) -> Result<Response<pb::ListReassignmentsResponse>, Status> {
         let response = reassignments::list(&self.broker).await;
         Ok(Response::new(response))
+    }
+
+    async fn plan_moves(
+        &self,
+        request: Request<pb::PlanMovesRequest>,
+    ) -> Result<Response<pb::PlanMovesResponse>, Status> {
+        let operation = request.into_inner().operation;
+        let operation = operation.ok_or_else(|| invalid("operation", "name one"))?;
+        operations::member(&self.broker).await?;
+        Ok(Response::new(
+            plans::plan(&self.broker, &operation).await?.to_proto(),
+        ))
+    }
+
+    async fn cancel_reassignments(
+        &self,
+        request: Request<pb::CancelReassignmentsRequest>,
+    ) -> Result<Response<pb::CancelReassignmentsResponse>, Status> {
+        let reassignments = operations::cancel(&self.broker, request.get_ref()).await?;
+        Ok(Response::new(pb::CancelReassignmentsResponse {
+            reassignments,
+        }))
+    }
+
+    async fn update_cluster(
+        &self,
+        request: Request<pb::UpdateClusterRequest>,
+    ) -> Result<Response<pb::UpdateClusterResponse>, Status> {
+        settings::update(&self.broker, request.into_inner()).await?;
+        Ok(Response::new(pb::UpdateClusterResponse {}))
     }
 
     async fn check_stop(

@@ -1,10 +1,51 @@
 //! Converts responses of Kafka handlers. The services of topics and groups call these handlers, so that both APIs have the same rules.
 
-use kafka_compat::protocol::protocol::StrBytes;
+use kafka_compat::protocol::{
+    messages::{
+        IncrementalAlterConfigsRequest,
+        incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
+    },
+    protocol::StrBytes,
+};
 use tonic::{Code, Status};
 
 use super::errors::{status, unavailable};
-use crate::api::error_code::Kafka;
+use crate::{
+    Broker,
+    api::{self, error_code::Kafka},
+    auth::Caller,
+};
+
+/// The types of resources with settings, and the operations on a setting.
+pub(super) const TOPIC: i8 = 2;
+pub(super) const BROKER: i8 = 4;
+const SET: i8 = 0;
+const RESET: i8 = 1;
+
+/// Changes the settings of a resource. `None` restores the default.
+pub(super) async fn alter_settings(
+    broker: &Broker,
+    (resource_type, name): (i8, &str),
+    changes: Vec<(&str, Option<&str>)>,
+    validate_only: bool,
+) -> Result<(), Status> {
+    let changes = changes.into_iter().map(|(name, value)| {
+        AlterableConfig::default()
+            .with_name(text(name))
+            .with_config_operation(if value.is_some() { SET } else { RESET })
+            .with_value(value.map(text))
+    });
+    let resource = AlterConfigsResource::default()
+        .with_resource_type(resource_type)
+        .with_resource_name(text(name))
+        .with_configs(changes.collect());
+    let request = IncrementalAlterConfigsRequest::default()
+        .with_resources(vec![resource])
+        .with_validate_only(validate_only);
+    let answer = api::incremental_alter_configs::handle(broker, &Caller::node(), request).await;
+    let changed = only(answer.responses)?;
+    check(changed.error_code, changed.error_message.as_ref())
+}
 
 /// Converts a text to the type that Kafka messages have.
 pub(super) fn text(text: &str) -> StrBytes {

@@ -4,12 +4,11 @@ use std::sync::Arc;
 
 use kafka_compat::protocol::messages::{
     CreatePartitionsRequest, CreateTopicsRequest, DeleteRecordsRequest, DeleteTopicsRequest,
-    IncrementalAlterConfigsRequest, ListOffsetsRequest, TopicName,
+    ListOffsetsRequest, TopicName,
     create_partitions_request::CreatePartitionsTopic,
     create_topics_request::{CreatableTopic, CreatableTopicConfig},
     delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic},
     delete_topics_request::DeleteTopicState,
-    incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
     list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
 };
 use metadata::Topic;
@@ -40,10 +39,6 @@ const DELETE_TOPICS: i16 = 6;
 const LIST_OFFSETS: i16 = 10;
 /// How long a deletion of records may wait for other replicas, in milliseconds.
 const DELETION_MAX_MS: i32 = 30_000;
-/// Kafka's numbers of a resource type, and of operations on settings.
-const TOPIC: i8 = 2;
-const SET: i8 = 0;
-const RESET: i8 = 1;
 
 /// The service.
 #[derive(Clone, Debug)]
@@ -366,26 +361,19 @@ impl TopicService for Service {
     ) -> Result<Response<pb::UpdateTopicConfigResponse>, Status> {
         let caller = caller_of(&request);
         let request = request.into_inner();
-        let change = |name: &String, operation: i8, value: Option<&String>| {
-            AlterableConfig::default()
-                .with_name(text(name))
-                .with_config_operation(operation)
-                .with_value(value.map(|value| text(value)))
-        };
-        let set = request.set.iter();
-        let set = set.map(|(name, value)| change(name, SET, Some(value)));
-        let reset = request.reset.iter().map(|name| change(name, RESET, None));
-        let resource = AlterConfigsResource::default()
-            .with_resource_type(TOPIC)
-            .with_resource_name(text(&request.topic))
-            .with_configs(set.chain(reset).collect());
-        let asked = IncrementalAlterConfigsRequest::default()
-            .with_resources(vec![resource])
-            .with_validate_only(request.validate_only);
-        let answer =
-            api::incremental_alter_configs::handle(&self.broker, &Caller::node(), asked).await;
-        let changed = only(answer.responses)?;
-        kafka::check(changed.error_code, changed.error_message.as_ref())?;
+        let set = request
+            .set
+            .iter()
+            .map(|(name, value)| (name.as_str(), Some(value.as_str())));
+        let changes = set.chain(request.reset.iter().map(|name| (name.as_str(), None)));
+        let resource = (kafka::TOPIC, request.topic.as_str());
+        kafka::alter_settings(
+            &self.broker,
+            resource,
+            changes.collect(),
+            request.validate_only,
+        )
+        .await?;
         let topic = Some(self.to_proto(&*self.find(&request.topic)?));
         Ok(Response::new(pb::UpdateTopicConfigResponse {
             topic: topic.map(|topic| shown(&caller, topic)),

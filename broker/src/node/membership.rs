@@ -22,10 +22,19 @@ use crate::{
     grpc, http, schedule_calls,
 };
 
-/// Refuses to start an empty single node in the data folder of a node of a cluster, whose `node.id` and `cluster.seeds` were forgotten.
+/// Refuses to start an empty node in the data folder of Apache Kafka, or in that of a node of a cluster whose `node.id` and `cluster.seeds` were forgotten.
 pub(super) fn check_node_id(config: &Config) -> anyhow::Result<()> {
     let own = config.node_id.to_string();
-    if config.cluster.is_some() || config.data_dir.join(&own).exists() {
+    if config.data_dir.join(&own).exists() {
+        return Ok(());
+    }
+    if config.data_dir.join("meta.properties").exists() {
+        bail!(
+            "log.dirs: {} has the data of Apache Kafka, which ChronosDB cannot read; name another folder",
+            config.data_dir.display()
+        );
+    }
+    if config.cluster.is_some() {
         return Ok(());
     }
     let Ok(folders) = std::fs::read_dir(&config.data_dir) else {
@@ -55,6 +64,17 @@ pub(super) fn check_seeds(config: &Config, data_dir: &DataDir) -> anyhow::Result
     Ok(())
 }
 
+/// Returns how this node connects to the others.
+pub(crate) fn transport(
+    config: &Config,
+    cluster: &ClusterConfig,
+    listeners: &OpenListeners,
+) -> anyhow::Result<Transport> {
+    let requires_tls = config.listeners.requires_cluster_tls;
+    Transport::new(listeners.cluster.clone(), requires_tls, cluster.timeouts)
+        .map_err(anyhow::Error::msg)
+}
+
 /// Begins to listen for the other nodes. The ports at `kafka_at` are bound, but do not listen yet.
 pub(super) async fn listen(
     config: &Config,
@@ -77,12 +97,7 @@ pub(super) async fn listen(
         }
         Port::bind(address, "cluster.listen", config.listen_backlog)?.listen()
     };
-    let transport = Transport::new(
-        listeners.cluster.clone(),
-        config.listeners.requires_cluster_tls,
-        cluster.timeouts,
-    )
-    .map_err(anyhow::Error::msg)?;
+    let transport = transport(config, cluster, listeners)?;
     let member = ClusterMember::listen(
         config.node_id,
         cluster.clone(),

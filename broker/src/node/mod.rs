@@ -43,6 +43,7 @@ use tokio::{task::JoinHandle, time::Instant};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::{error, info};
 
+pub(crate) use self::membership::transport;
 use self::{admin::AdminThreads, open::Opened, tasks::Tasks};
 use crate::{
     Broker,

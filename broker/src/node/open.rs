@@ -106,6 +106,7 @@ pub(super) async fn open(
                 Arc::clone(&registry),
                 Arc::clone(member.peers()),
                 cluster,
+                live,
             );
             member.replicate(&replicas);
             replicas

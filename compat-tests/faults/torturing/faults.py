@@ -239,7 +239,28 @@ def move(world: World, rng: random.Random) -> None:
     with world.planned(f"{' '.join(moved)} move to {staying}, and then to {[new, *staying]}"):
         for nodes in (staying, [new, *staying]):
             for partition in moved:
-                world.ctl("cluster", "move", partition, "--to", ",".join(map(str, nodes)))
+                world.ctl("cluster", "move", partition, "--to", ",".join(map(str, nodes)), "--fewer-replicas")
+
+
+@fault
+def throttled_move(world: World, rng: random.Random) -> None:
+    """Begins a slow copy, kills a node, and then cancels the move or lets it end."""
+    world.settle()
+    topics = world.cluster.metadata().topics
+    topic = rng.choice([name for name in sorted(topics) if not name.startswith(("__", "passing"))])
+    *staying, new = topics[topic].partitions[0].replicas
+    move_to = ["cluster", "move", f"{topic}-0", "--fewer-replicas", "--to"]
+    world.began_empty.add(new)
+    with world.planned(f"{topic}-0 moves to {staying}, and slowly back to node {new}"):
+        world.ctl("cluster", "throttle", rng.choice(["1kB", "20kB", "500kB"]))
+        world.ctl(*move_to, ",".join(map(str, staying)))
+        world.ctl(*move_to, ",".join(map(str, [new, *staying])), "--no-wait")
+    kill(world, rng)
+    with world.unplanned("the throttle ends"):
+        if rng.random() < 0.5:
+            world.ctl("cluster", "cancel-move", f"{topic}-0")
+        world.ctl("cluster", "throttle", "off")
+        world.ctl(*move_to, ",".join(map(str, [new, *staying])))
 
 
 @fault
@@ -251,7 +272,7 @@ def shrink(world: World, rng: random.Random) -> None:
             before = world.cluster.metadata().topics[topic].partitions[0]
             other = rng.choice([number for number in before.replicas if number != before.leader])
             for nodes in ([other, before.leader], before.replicas):
-                world.ctl("cluster", "move", f"{topic}-0", "--to", ",".join(map(str, nodes)))
+                world.ctl("cluster", "move", f"{topic}-0", "--to", ",".join(map(str, nodes)), "--fewer-replicas")
 
 
 @fault

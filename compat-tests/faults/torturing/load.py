@@ -101,8 +101,9 @@ class Load(Part):
             self.wrong(f"{left} records are not answered")
 
     def follow(self, topic: str, until: threading.Event, on_record: Callable[[Message], None], partitions: int = 1) -> None:
-        """Reads each record once, as soon as it is delivered."""
-        c = consumer(self.bootstrap, **{"enable.partition.eof": False, "socket.timeout.ms": 5000, "fetch.wait.max.ms": 200})
+        """Reads each record once, as soon as it is delivered, from the node in the consumer's rack if that has a replica."""
+        rack = f"rack-{1 + sum(topic.encode()) % 3}"
+        c = consumer(self.bootstrap, **{"client.rack": rack, "enable.partition.eof": False, "socket.timeout.ms": 5000, "fetch.wait.max.ms": 200})
         c.assign([TopicPartition(topic, index, 0) for index in range(partitions)])
         positions = [0] * partitions
         while not until.is_set():

@@ -230,7 +230,9 @@ ACTING: dict[str, tuple[Any, Any, Any, Any]] = {
     "file.delete.delay.ms": (5, 0, I64, 60000),
     "flush.messages": (5, 1, I64, I64),
     "flush.ms": (5, 0, I64, I64),
+    "follower.replication.throttled.replicas": ("0:1", None, None, ""),
     "index.interval.bytes": (5, 0, I32, 4096),
+    "leader.replication.throttled.replicas": ("0:1", None, None, ""),
     "max.compaction.lag.ms": (5, 1, I64, I64),
     "max.message.bytes": (5, 0, I32, 1048588),
     "message.timestamp.after.max.ms": (5, 0, I64, 3600000),
@@ -246,8 +248,6 @@ ACTING: dict[str, tuple[Any, Any, Any, Any]] = {
 }
 # Nothing acts on these yet: ChronosDB takes the default alone.
 LATER: dict[str, tuple[Any, Any, Any, Any]] = {
-    "follower.replication.throttled.replicas": ("0:1", None, None, ""),
-    "leader.replication.throttled.replicas": ("0:1", None, None, ""),
     "local.retention.bytes": (5, -2, I64, -2),
     "local.retention.ms": (5, -2, I64, -2),
     "preallocate": ("true", None, None, "false"),

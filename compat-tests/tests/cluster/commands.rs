@@ -117,7 +117,18 @@ async fn an_operator_replicates_topics_and_stops_nodes() {
         assert_eq!(leads[index], 0, "{leads:?}");
         ctl::text(first, &["cluster", "drain", node, "--undo"]).unwrap();
     }
-    ctl::text(first, &["cluster", "move", "old-0", "--to", "3,2"]).unwrap();
+    ctl::text(
+        first,
+        &[
+            "cluster",
+            "move",
+            "old-0",
+            "--to",
+            "3,2",
+            "--fewer-replicas",
+        ],
+    )
+    .unwrap();
     let place = ctl::rows(first, &["cluster", "leaders", "-t", TOPIC]).unwrap();
     assert_eq!(place[0]["replicas"].to_string(), "[3,2]");
     assert_eq!(place[0]["leader"], 3);

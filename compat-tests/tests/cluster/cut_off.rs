@@ -168,7 +168,14 @@ async fn a_transaction_that_times_out_without_a_majority_is_aborted_afterwards()
     let own = (index + 1).to_string();
     ctl::text(
         node,
-        &["cluster", "move", "__transaction_state-0", "--to", &own],
+        &[
+            "cluster",
+            "move",
+            "__transaction_state-0",
+            "--to",
+            &own,
+            "--fewer-replicas",
+        ],
     )
     .unwrap();
     producer.begin_transaction().unwrap();

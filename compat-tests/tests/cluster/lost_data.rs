@@ -48,9 +48,9 @@ async fn without_the_last_replica_in_sync() -> Nodes {
         "produce t -v early",
         COMMIT,
         &format!("topic alter {OFFSETS} -c min.insync.replicas=1"),
-        &format!("cluster move {OFFSETS}-0 --to 2,3"),
-        "cluster move t-0 --to 2,3",
-        "cluster move one-0 --to 2",
+        &format!("cluster move {OFFSETS}-0 --to 2,3 --fewer-replicas"),
+        "cluster move t-0 --to 2,3 --fewer-replicas",
+        "cluster move one-0 --to 2 --fewer-replicas",
     ];
     cluster.run(&commands).await.unwrap();
     cluster.in_sync().await.unwrap();
@@ -120,8 +120,8 @@ async fn a_replica_whose_folder_is_lost_does_not_lead_with_an_empty_log() {
     let commands = [
         "topic create t -p 1 -r 2 -c min.insync.replicas=2",
         "topic create one -p 1 -r 1",
-        "cluster move t-0 --to 2,3",
-        "cluster move one-0 --to 2",
+        "cluster move t-0 --to 2,3 --fewer-replicas",
+        "cluster move one-0 --to 2 --fewer-replicas",
         "produce t -v early",
     ];
     cluster.run(&commands).await.unwrap();
@@ -157,7 +157,7 @@ async fn a_replica_whose_folder_is_emptied_does_not_lead_with_an_empty_log() {
     let mut cluster = start();
     let commands = [
         "topic create t -p 1 -r 2 -c min.insync.replicas=2",
-        "cluster move t-0 --to 2,3",
+        "cluster move t-0 --to 2,3 --fewer-replicas",
         "produce t -v early",
     ];
     cluster.run(&commands).await.unwrap();

@@ -34,8 +34,8 @@ async fn a_replica_that_missed_removed_records_leads_only_if_no_other_can() {
     let mut cluster = Nodes::start(&["log.retention.check.interval.ms=200"]).unwrap();
     let commands = [
         "topic create t -p 2 -r 2 -c min.insync.replicas=1 -c retention.ms=1000",
-        "cluster move t-0 --to 2,1",
-        "cluster move t-1 --to 2,3",
+        "cluster move t-0 --to 2,1 --fewer-replicas",
+        "cluster move t-1 --to 2,3 --fewer-replicas",
         "cluster drain 1",
         "produce t -p 0 -v first --message-id m1",
     ];
@@ -50,11 +50,14 @@ async fn a_replica_that_missed_removed_records_leads_only_if_no_other_can() {
         .await
         .unwrap();
 
-    cluster.run(&["cluster move t-0 --to 3,2"]).await.unwrap();
+    cluster
+        .run(&["cluster move t-0 --to 3,2 --fewer-replicas"])
+        .await
+        .unwrap();
     leads(&cluster, 2, "taken").await;
     let notes = [
         (
-            "cluster move t-0 --to 3,2",
+            "cluster move t-0 --to 3,2 --fewer-replicas",
             "node 3 does not lead t-0: it lacks message ids",
         ),
         ("cluster drain 3 --undo", "t-0 (it lacks message ids)"),
@@ -69,7 +72,10 @@ async fn a_replica_that_missed_removed_records_leads_only_if_no_other_can() {
         assert!(text.contains(note), "{text}");
     }
     // A move also gives other partitions to their first replicas.
-    let other = ["topic create other -p 1", "cluster move other-0 --to 2,3"];
+    let other = [
+        "topic create other -p 1",
+        "cluster move other-0 --to 2,3 --fewer-replicas",
+    ];
     cluster.run(&other).await.unwrap();
     let partition = ctl::rows(&cluster.brokers[0], &["cluster", "leaders", "-t", "t"]);
     assert_eq!(partition.unwrap()[0]["leader"], 2);

@@ -219,7 +219,18 @@ async fn the_files_of_all_nodes_allow_an_unclean_election() {
     let mut cluster = Nodes::start(&["unclean.leader.election.enable=true"]).unwrap();
     let first = &cluster.brokers[0];
     ctl::text(first, &["topic", "create", TOPIC, "-r", "2"]).unwrap();
-    ctl::text(first, &["cluster", "move", "orders-0", "--to", "2,3"]).unwrap();
+    ctl::text(
+        first,
+        &[
+            "cluster",
+            "move",
+            "orders-0",
+            "--to",
+            "2,3",
+            "--fewer-replicas",
+        ],
+    )
+    .unwrap();
     expect_problem(first, "TWO_REPLICAS", TOPIC).await;
     cluster.brokers[2].stop().unwrap();
     produce(&cluster.brokers[0].kafka, 1).await;

@@ -641,11 +641,21 @@ fn operations(caller: &Caller<'_>) {
     let node = json!({"nodeId": 1});
     let check = caller.ask("ClusterService/CheckStop", node.clone());
     assert_eq!(check["obstacles"].as_array().unwrap().len(), 1, "{check}");
+    for is_paused in [true, false] {
+        caller.ask(
+            "ClusterService/UpdateCluster",
+            json!({"deliveriesPaused": is_paused}),
+        );
+        let cluster = caller.ask("ClusterService/GetCluster", json!({}));
+        assert_eq!(cluster["deliveriesPaused"] == true, is_paused, "{cluster}");
+    }
     let to = json!({"topic": "t", "replicas": [1]});
     for (method, request) in [
         ("ReplicateTopics", json!({})),
         ("MovePartition", to),
         ("Rebalance", json!({})),
+        ("PlanMoves", json!({"rebalance": {}})),
+        ("CancelReassignments", json!({})),
         ("DrainNode", node.clone()),
         ("RemoveNode", node),
         ("FinishUpgrade", json!({})),

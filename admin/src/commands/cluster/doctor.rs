@@ -2,6 +2,10 @@
 
 use std::{collections::BTreeMap, net::IpAddr, process::ExitCode};
 
+use kafka_protocol::{
+    error::ResponseError as Kafka,
+    messages::{DescribeConfigsRequest, describe_configs_request::DescribeConfigsResource},
+};
 use output::Format;
 use proto::admin::v1::{self as pb, cluster_service_client::ClusterServiceClient};
 use serde::Serialize;
@@ -13,8 +17,10 @@ use crate::{
     endpoint::Endpoint,
     grpc,
     target::Target,
-    wire::Cluster,
+    wire::{self, Cluster, Connection},
 };
+
+const ADMIN_API: &str = "admin API";
 
 #[derive(Serialize)]
 struct StepRow {
@@ -81,6 +87,10 @@ pub(super) async fn run(target: &Target, format: Format) -> anyhow::Result<ExitC
     }
     advertised(&cluster, &bootstrap, &mut steps).await;
     apis(target, &bootstrap, &cluster, &mut steps).await;
+    if let Some(api) = steps.iter().find(|step| step.ok && step.step == ADMIN_API) {
+        // A user who may not list the nodes still gets the other steps.
+        let _ = lost_nodes(&bootstrap.with_api(Api::Grpc, &api.address), &mut steps).await;
+    }
     let is_well = steps.iter().all(|step| step.ok || !step.needed);
     if format.is_for_people() {
         for step in &steps {
@@ -111,7 +121,13 @@ async fn advertised(cluster: &Cluster, bootstrap: &Endpoint, steps: &mut Vec<Ste
             step.failed("no client can connect to it".into(), SETTING)
         } else {
             match Cluster::connect(&bootstrap.at(&address)).await {
-                Ok(found) if found.id() == cluster.id() => step,
+                Ok(found) if found.id() == cluster.id() => {
+                    if is_other_node(&bootstrap.at(&address), node).await {
+                        step.failed("another node of the cluster responds".into(), SETTING)
+                    } else {
+                        step
+                    }
+                }
                 Ok(found) => {
                     let why = format!("it belongs to another cluster, {}", found.id());
                     step.failed(why, SETTING)
@@ -128,6 +144,53 @@ async fn advertised(cluster: &Cluster, bootstrap: &Endpoint, steps: &mut Vec<Ste
     }
 }
 
+/// Returns whether the broker at an address says that it does not have this id. It describes only its own settings; a user who may not read them learns nothing.
+async fn is_other_node(address: &Endpoint, node: i32) -> bool {
+    const BROKER: i8 = 4;
+    let resource = DescribeConfigsResource::default()
+        .with_resource_type(BROKER)
+        .with_resource_name(wire::text(&node.to_string()))
+        .with_configuration_keys(Some(vec![wire::text("node.id")]));
+    let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
+    let answer = async {
+        Connection::open(address, wire::CLIENT_ID)
+            .await?
+            .ask(&request)
+            .await
+    };
+    let results = answer
+        .await
+        .map(|answer| answer.results)
+        .unwrap_or_default();
+    results
+        .iter()
+        .any(|result| result.error_code == Kafka::InvalidRequest.code())
+}
+
+/// Adds the nodes that do not serve clients, which Kafka's metadata leaves out.
+async fn lost_nodes(admin: &Endpoint, steps: &mut Vec<StepRow>) -> anyhow::Result<()> {
+    let mut client = ClusterServiceClient::new(grpc::connect(admin, Some(TIMEOUT)).await?);
+    for node in client
+        .list_nodes(pb::ListNodesRequest {})
+        .await?
+        .into_inner()
+        .nodes
+    {
+        if node.status() != pb::NodeStatus::Alive {
+            let step = StepRow::new(
+                "state",
+                Some(node.node_id),
+                &address::join(&node.host, node.port),
+            );
+            steps.push(step.failed(
+                "the node does not serve clients".into(),
+                "chronosctl cluster health",
+            ));
+        }
+    }
+    Ok(())
+}
+
 /// Returns whether all addresses are of this machine.
 fn is_local(bootstrap: &str) -> bool {
     bootstrap.split(',').all(|address| {
@@ -142,14 +205,20 @@ async fn apis(target: &Target, bootstrap: &Endpoint, cluster: &Cluster, steps: &
     const SETTING: &str = "grpc.listen";
     let mut addresses = Vec::new();
     if let Some(admin) = target.given().admin {
-        addresses.push((None, admin));
+        addresses.extend(
+            admin
+                .split(',')
+                .map(str::trim)
+                .filter(|one| !one.is_empty())
+                .map(|one| (None, one.to_owned())),
+        );
     }
     for node in cluster.brokers() {
         let advertised = cluster.address_of(node).unwrap_or_default();
         addresses.push((Some(node), address::with_port(&advertised, ADMIN_PORT)));
     }
     for (node, address) in addresses {
-        let mut step = StepRow::new("admin API", node, &address);
+        let mut step = StepRow::new(ADMIN_API, node, &address);
         step.needed = node.is_none();
         steps.push(
             match ask_api(&bootstrap.with_api(Api::Grpc, &address)).await {

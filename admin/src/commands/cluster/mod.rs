@@ -4,9 +4,12 @@ mod client;
 mod doctor;
 mod health;
 mod leaders;
+mod moves;
 mod nodes;
 mod ping;
+mod progress;
 mod replicas;
+mod settings;
 mod stop;
 mod upgrade;
 
@@ -17,7 +20,7 @@ use output::Format;
 use proto::admin::v1::{self as pb, cluster_service_client::ClusterServiceClient};
 use serde::Serialize;
 
-use self::client::TIMEOUT;
+use self::{client::TIMEOUT, replicas::MoveOptions};
 
 pub(super) use self::leaders::led_without_ids;
 use crate::{grpc, target::Target, wire::TopicPartition};
@@ -58,9 +61,9 @@ pub enum ClusterCommand {
     Replicate {
         /// The topics [default: all that have fewer replicas than they can have]
         topics: Vec<String>,
-        /// Only begin
-        #[arg(long)]
-        no_wait: bool,
+        /// Whether to move and to wait.
+        #[command(flatten)]
+        options: MoveOptions,
     },
     /// Say whether everything works while a node is stopped; the exit code is 1 if not
     CanStop {
@@ -81,25 +84,56 @@ pub enum ClusterCommand {
         #[arg(value_name = "TOPIC-PARTITION", value_parser = replicas::partition)]
         partition: TopicPartition,
         /// The ids of the nodes; the first one leads
-        #[arg(long, value_name = "NODES", value_delimiter = ',', required = true)]
+        #[arg(long, value_name = "NODES", value_delimiter = ',', required = true, value_parser = replicas::node)]
         to: Vec<i32>,
-        /// Only begin
+        /// Allow fewer nodes than have a replica now; the other replicas are deleted
         #[arg(long)]
-        no_wait: bool,
+        fewer_replicas: bool,
+        /// Whether to move and to wait.
+        #[command(flatten)]
+        options: MoveOptions,
     },
-    /// Spread leaders and replicas evenly over the nodes
+    /// List the moves under way
+    Moves,
+    /// Let a partition return to the replicas that it had before its move
+    CancelMove {
+        /// The partition, such as orders-3
+        #[arg(value_name = "TOPIC-PARTITION", value_parser = replicas::partition, required_unless_present = "all")]
+        partition: Option<TopicPartition>,
+        /// Cancel all moves
+        #[arg(long, conflicts_with = "partition")]
+        all: bool,
+    },
+    /// Limit the rate at which replicas copy that are not in sync: after a move, an absence or the loss of a disk
+    Throttle {
+        /// Bytes per second to and from each node, such as 50MB, or off [default: show the limit]
+        #[arg(value_parser = settings::rate)]
+        rate: Option<i64>,
+    },
+    /// Deliver no held record of any topic, until resume-deliveries
+    PauseDeliveries,
+    /// Deliver held records again, after pause-deliveries or a recovery
+    ResumeDeliveries,
+    /// Continue from the disk of one stopped node, after most nodes have lost theirs (runs the chronosdb binary)
+    #[command(disable_help_flag = true)]
+    Recover {
+        /// The arguments; see `chronosdb recover --help`
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        args: Vec<String>,
+    },
+    /// Spread replicas over racks, and leaders and replicas evenly over the nodes
     Rebalance {
-        /// Only begin
-        #[arg(long)]
-        no_wait: bool,
+        /// Whether to move and to wait.
+        #[command(flatten)]
+        options: MoveOptions,
     },
     /// Move the replicas of a node to other nodes; once it is stopped, remove it from the cluster
     Remove {
         /// The node's id
         node: i32,
-        /// Only begin
-        #[arg(long)]
-        no_wait: bool,
+        /// Whether to move and to wait.
+        #[command(flatten)]
+        options: MoveOptions,
     },
     /// Raise the cluster's level after all nodes were upgraded; then no node can go back to the earlier release
     FinishUpgrade,
@@ -136,6 +170,7 @@ pub(super) async fn run(
     match &command {
         ClusterCommand::Doctor => return doctor::run(target, format).await,
         ClusterCommand::Ping { http } => return ping::run(http).await,
+        ClusterCommand::Recover { args } => return super::wal::of_node(&["recover"], args),
         _ => {}
     }
     let channel = grpc::connect(&target.admin().await?, Some(TIMEOUT)).await?;
@@ -172,8 +207,8 @@ pub(super) async fn run(
             };
             output::rows(format, &[row])?;
         }
-        ClusterCommand::Replicate { topics, no_wait } => {
-            replicas::replicate(client, format, topics, !no_wait).await?;
+        ClusterCommand::Replicate { topics, options } => {
+            replicas::replicate(client, format, topics, options).await?;
         }
         ClusterCommand::CanStop { node } => return stop::check(client, format, node).await,
         ClusterCommand::Drain { node, undo } => {
@@ -182,16 +217,27 @@ pub(super) async fn run(
         ClusterCommand::Move {
             partition,
             to,
-            no_wait,
-        } => replicas::move_partition(client, format, partition, to, !no_wait).await?,
-        ClusterCommand::Rebalance { no_wait } => {
-            replicas::rebalance(client, format, !no_wait).await?;
+            fewer_replicas,
+            options,
+        } => {
+            replicas::move_partition(client, format, (partition, to), fewer_replicas, options)
+                .await?;
         }
-        ClusterCommand::Remove { node, no_wait } => {
-            replicas::remove(client, format, node, !no_wait).await?;
+        ClusterCommand::Moves => moves::list(client, format).await?,
+        ClusterCommand::CancelMove { partition, .. } => {
+            moves::cancel(client, format, partition).await?;
+        }
+        ClusterCommand::Throttle { rate } => settings::throttle(client, format, rate).await?,
+        ClusterCommand::PauseDeliveries => settings::pause(client, format, true).await?,
+        ClusterCommand::ResumeDeliveries => settings::pause(client, format, false).await?,
+        ClusterCommand::Rebalance { options } => {
+            replicas::rebalance(client, format, options).await?;
+        }
+        ClusterCommand::Remove { node, options } => {
+            replicas::remove(client, format, node, options).await?;
         }
         ClusterCommand::FinishUpgrade => upgrade::finish(client, format).await?,
-        ClusterCommand::Doctor | ClusterCommand::Ping { .. } => {}
+        ClusterCommand::Doctor | ClusterCommand::Ping { .. } | ClusterCommand::Recover { .. } => {}
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -1,28 +1,39 @@
 //! `chronosctl cluster replicate|move|rebalance|remove`: begins copies, and shows their progress.
 
-use std::{
-    collections::BTreeSet,
-    io::{IsTerminal, stdout},
-    time::Duration,
-};
-
-use anyhow::{Context, ensure};
-use output::Format;
-use proto::admin::v1 as pb;
+use anyhow::ensure;
+use clap::Args;
+use output::{Format, confirm};
+use proto::admin::v1::{self as pb, plan_moves_request::Operation};
 use serde::Serialize;
-use tokio::time::Instant;
 
-use super::{client::Client, leaders};
+use super::{
+    client::Client,
+    leaders,
+    moves::{self, announce, dry_run, ids},
+    progress::follow,
+};
 use crate::{grpc, wire::TopicPartition};
-
-/// The interval at which the progress is read.
-const POLL: Duration = Duration::from_millis(500);
-
-/// How long the command stays when all replicas wait for something, such as a lost node.
-const WAITING_MAX: Duration = Duration::from_secs(10);
 
 /// The number of replicas that `replicate` gives a topic if there are enough nodes.
 const REPLICAS: usize = 3;
+
+/// The options of all commands that move replicas.
+#[derive(Clone, Copy, Debug, Args)]
+pub struct MoveOptions {
+    /// Only begin
+    #[arg(long)]
+    no_wait: bool,
+    /// Only show what would move
+    #[arg(long)]
+    dry_run: bool,
+}
+
+/// Reads the id of a node, also with the blanks of a list that a table has shown.
+pub(super) fn node(text: &str) -> Result<i32, &'static str> {
+    text.trim()
+        .parse()
+        .map_err(|_| "write the ids of nodes: 1,2,3")
+}
 
 /// Reads a partition as users write it: `orders-3`.
 pub(super) fn partition(text: &str) -> Result<TopicPartition, String> {
@@ -34,13 +45,6 @@ pub(super) fn partition(text: &str) -> Result<TopicPartition, String> {
         topic: topic.to_owned(),
         partition,
     })
-}
-
-fn place(moved: &pb::Reassignment) -> TopicPartition {
-    TopicPartition {
-        topic: moved.topic.clone(),
-        partition: moved.partition,
-    }
 }
 
 #[derive(Serialize)]
@@ -63,9 +67,14 @@ pub(super) async fn replicate(
     client: &mut Client,
     format: Format,
     topics: Vec<String>,
-    wait: bool,
+    options: MoveOptions,
 ) -> anyhow::Result<()> {
-    let request = pb::ReplicateTopicsRequest { topics };
+    let (request, wait) = (pb::ReplicateTopicsRequest { topics }, !options.no_wait);
+    let operation = Operation::ReplicateTopics(request.clone());
+    if options.dry_run {
+        return dry_run(client, format, operation).await;
+    }
+    announce(format, moves::plan(client, operation).await?.as_ref())?;
     let response = client.replicate_topics(request).await;
     let begun = response.map_err(grpc::to_error)?.into_inner().reassignments;
     if begun.is_empty() {
@@ -82,22 +91,35 @@ pub(super) async fn replicate(
 pub(super) async fn move_partition(
     client: &mut Client,
     format: Format,
-    partition: TopicPartition,
-    to: Vec<i32>,
-    wait: bool,
+    (partition, to): (TopicPartition, Vec<i32>),
+    allows_fewer: bool,
+    options: MoveOptions,
 ) -> anyhow::Result<()> {
     let request = pb::MovePartitionRequest {
         topic: partition.topic.clone(),
         partition: partition.partition,
         replicas: to.clone(),
     };
+    let (operation, wait) = (Operation::MovePartition(request.clone()), !options.no_wait);
+    if options.dry_run {
+        return dry_run(client, format, operation).await;
+    }
+    let plan = moves::plan(client, operation).await?;
+    let before = match plan.as_ref().and_then(|plan| plan.reassignments.first()) {
+        Some(planned) => planned.previous_replicas.clone(),
+        None => find(client, &request).await.unwrap_or_default().replicas,
+    };
+    if to.len() < before.len() && !allows_fewer {
+        confirm_fewer(&partition, &before, &to)?;
+    }
+    announce(format, plan.as_ref())?;
     let response = client.move_partition(request.clone()).await;
     response.map_err(grpc::to_error)?;
     let begun = vec![pb::Reassignment {
         topic: partition.topic,
         partition: partition.partition,
         replicas: to,
-        copies: Vec::new(),
+        ..pb::Reassignment::default()
     }];
     follow(client, format, &begun, wait).await?;
     if wait {
@@ -119,13 +141,36 @@ pub(super) async fn move_partition(
     report(format, begun, wait)
 }
 
+/// Asks whether a partition may lose replicas.
+fn confirm_fewer(partition: &TopicPartition, before: &[i32], to: &[i32]) -> anyhow::Result<()> {
+    let change = format!(
+        "{partition} has replicas on {}, and would have them only on {}",
+        ids(before),
+        ids(to)
+    );
+    ensure!(
+        confirm::is_possible(),
+        "{change}; to change the leader, name all its nodes with the leader first, or add --fewer-replicas"
+    );
+    confirm::or_stop(&format!("{change}. Delete the others?"))
+}
+
+async fn find(
+    client: &mut Client,
+    moved: &pb::MovePartitionRequest,
+) -> Option<pb::PartitionLeader> {
+    let mut partitions = leaders::for_note(client, &moved.topic).await.into_iter();
+    partitions.find(|p| p.partition == moved.partition)
+}
+
 /// Returns a partition, if it has the replicas of a move.
 async fn after_move(
     client: &mut Client,
     moved: &pb::MovePartitionRequest,
 ) -> Option<pb::PartitionLeader> {
-    let mut partitions = leaders::for_note(client, &moved.topic).await.into_iter();
-    partitions.find(|p| p.partition == moved.partition && p.replicas == moved.replicas)
+    find(client, moved)
+        .await
+        .filter(|p| p.replicas == moved.replicas)
 }
 
 /// Returns a note if the leader of a moved partition lacks message ids, or is not the first replica.
@@ -145,13 +190,36 @@ fn note_on_leader(partition: &pb::PartitionLeader) -> Option<String> {
 pub(super) async fn rebalance(
     client: &mut Client,
     format: Format,
-    wait: bool,
+    options: MoveOptions,
 ) -> anyhow::Result<()> {
+    let (operation, wait) = (
+        Operation::Rebalance(pb::RebalanceRequest {}),
+        !options.no_wait,
+    );
+    if options.dry_run {
+        return dry_run(client, format, operation).await;
+    }
+    announce(format, moves::plan(client, operation).await?.as_ref())?;
     let response = client.rebalance(pb::RebalanceRequest {}).await;
     let response = response.map_err(grpc::to_error)?.into_inner();
     let (begun, leaders) = (response.reassignments, response.leader_changes);
+    if !response.excluded_nodes.is_empty() {
+        let nodes = ids(&response.excluded_nodes);
+        output::note(
+            format,
+            &format!("these nodes are left out, because they are lost or drained: {nodes}"),
+        );
+    }
     if begun.is_empty() && leaders == 0 {
-        output::note(format, "leaders and replicas are even already");
+        let is_even = response.excluded_nodes.is_empty() && response.full_nodes.is_empty();
+        output::note(
+            format,
+            if is_even {
+                "leaders and replicas are even already"
+            } else {
+                "nothing moves"
+            },
+        );
     } else {
         let text = format!(
             "{leaders} partitions have another leader; {} move",
@@ -165,7 +233,8 @@ pub(super) async fn rebalance(
         let again = client.rebalance(pb::RebalanceRequest {}).await;
         again.map_err(grpc::to_error)?;
     }
-    report(format, begun, wait)
+    report(format, begun, wait)?;
+    moves::check_space(&response.full_nodes)
 }
 
 /// Moves the replicas of a node to others, and removes it if it is stopped.
@@ -173,9 +242,14 @@ pub(super) async fn remove(
     client: &mut Client,
     format: Format,
     node: i32,
-    wait: bool,
+    options: MoveOptions,
 ) -> anyhow::Result<()> {
-    let request = pb::RemoveNodeRequest { node_id: node };
+    let (request, wait) = (pb::RemoveNodeRequest { node_id: node }, !options.no_wait);
+    let operation = Operation::RemoveNode(request);
+    if options.dry_run {
+        return dry_run(client, format, operation).await;
+    }
+    announce(format, moves::plan(client, operation).await?.as_ref())?;
     let response = client.remove_node(request).await;
     let mut response = response.map_err(grpc::to_error)?.into_inner();
     if wait && !response.reassignments.is_empty() {
@@ -202,90 +276,11 @@ pub(super) async fn remove(
     Ok(())
 }
 
-/// Waits until no replica of these partitions is copied any more, and shows the progress.
-async fn follow(
-    client: &mut Client,
-    format: Format,
-    begun: &[pb::Reassignment],
-    wait: bool,
-) -> anyhow::Result<()> {
-    if !wait || begun.is_empty() {
-        return Ok(());
-    }
-    let places: BTreeSet<TopicPartition> = begun.iter().map(place).collect();
-    let replaces_line = format.is_for_people() && stdout().is_terminal();
-    let mut last = String::new();
-    let mut copied_at = Instant::now();
-    loop {
-        let response = client
-            .list_reassignments(pb::ListReassignmentsRequest {})
-            .await;
-        let response = response
-            .map_err(grpc::to_error)
-            .context("the copies continue; run the command again to see their progress")?;
-        let pb::ListReassignmentsResponse {
-            reassignments,
-            total,
-        } = response.into_inner();
-        let lists_all = usize::try_from(total).is_ok_and(|total| total <= reassignments.len());
-        let moving = reassignments.into_iter();
-        let left: Vec<_> = moving.filter(|m| places.contains(&place(m))).collect();
-        let text = progress(places.len(), &left);
-        if replaces_line {
-            output::bytes(format!("\r\x1b[K{}", output::escape::line(&text)).as_bytes());
-        } else if text != last {
-            output::note(format, &text);
-        }
-        last = text;
-        if left.is_empty() && lists_all {
-            if replaces_line {
-                output::bytes(b"\n");
-            }
-            return Ok(());
-        }
-        let waits = |moved: &pb::Reassignment| {
-            let mut copies = moved.copies.iter();
-            !moved.copies.is_empty() && copies.all(|copy| !copy.waits_for.is_empty())
-        };
-        if !left.iter().all(waits) {
-            copied_at = Instant::now();
-        }
-        ensure!(
-            copied_at.elapsed() < WAITING_MAX,
-            "{}; the copies are made as soon as that changes",
-            last.trim_end()
-        );
-        tokio::time::sleep(POLL).await;
-    }
-}
-
-/// Returns how many partitions are done, and what the first one of the others waits for.
-fn progress(all: usize, left: &[pb::Reassignment]) -> String {
-    let done = format!(
-        "{} of {all} partitions are in sync",
-        all - left.len().min(all)
-    );
-    let next = left.iter().find_map(|moved| {
-        let copy = moved.copies.first()?;
-        let place = format!(
-            "{}-{} on node {}",
-            moved.topic, moved.partition, copy.node_id
-        );
-        Some(match copy.records_behind {
-            _ if !copy.waits_for.is_empty() => format!("; {place} waits: {}", copy.waits_for),
-            Some(records) => format!("; {place} lacks {records} records"),
-            None => format!("; {place} begins"),
-        })
-    });
-    done + &next.unwrap_or_default()
-}
-
 /// Prints the partitions that were moved, for programs.
 fn report(format: Format, begun: Vec<pb::Reassignment>, in_sync: bool) -> anyhow::Result<()> {
     if format.is_for_people() {
         if !in_sync && !begun.is_empty() {
-            let count = begun.len();
-            output::text(&format!("{count} partitions get other replicas"));
+            output::text("the copies continue; chronosctl cluster moves shows them");
         }
         return Ok(());
     }
@@ -309,31 +304,5 @@ mod tests {
         for wrong in ["orders", "orders-", "-1", "orders-x"] {
             assert!(partition(wrong).is_err(), "{wrong}");
         }
-    }
-
-    #[test]
-    fn the_progress_names_what_a_replica_lacks_or_waits_for() {
-        let moved = |copy| pb::Reassignment {
-            topic: "t".into(),
-            copies: vec![copy],
-            ..pb::Reassignment::default()
-        };
-        let copy = pb::ReplicaCopy {
-            node_id: 2,
-            records_behind: Some(7),
-            waits_for: String::new(),
-        };
-        let lacks = progress(3, &[moved(copy.clone())]);
-        assert_eq!(
-            lacks,
-            "2 of 3 partitions are in sync; t-0 on node 2 lacks 7 records"
-        );
-        let waits = pb::ReplicaCopy {
-            waits_for: "node 2 is lost".into(),
-            ..copy
-        };
-        let waits = progress(3, &[moved(waits)]);
-        assert!(waits.ends_with("waits: node 2 is lost"), "{waits}");
-        assert_eq!(progress(3, &[]), "3 of 3 partitions are in sync");
     }
 }

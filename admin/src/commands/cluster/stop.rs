@@ -2,15 +2,12 @@
 
 use std::process::ExitCode;
 
-use output::Format;
+use output::{Format, SHOWN_MAX, first_of};
 use proto::admin::v1 as pb;
 use serde::Serialize;
 
 use super::{client::Client, leaders};
 use crate::grpc;
-
-/// The most reasons or partitions that are printed for people.
-const SHOWN_MAX: usize = 20;
 
 #[derive(Serialize)]
 struct StopRow {
@@ -40,13 +37,6 @@ fn code(is_well: bool) -> ExitCode {
     }
 }
 
-/// Joins the first names of a list.
-fn first_of(names: &[String]) -> String {
-    let shown = names.iter().take(SHOWN_MAX).map(String::as_str);
-    let more = (names.len() > SHOWN_MAX).then_some("...");
-    shown.chain(more).collect::<Vec<_>>().join(", ")
-}
-
 /// Prints the partitions that accept duplicates while this node does not lead them.
 async fn warn_of_lacking_ids(client: &mut Client, node: i32) {
     let mut partitions = leaders::for_note(client, "").await;
@@ -67,6 +57,15 @@ async fn warn_of_lacking_ids(client: &mut Client, node: i32) {
 
 /// Says which of its partitions a node does not lead after `drain --undo`.
 async fn after_undo(client: &mut Client, node: i32) -> String {
+    let found = client
+        .get_node(pb::GetNodeRequest {
+            node_id: Some(node),
+        })
+        .await;
+    let found = found.ok().and_then(|response| response.into_inner().node);
+    if found.is_some_and(|node| node.status() != pb::NodeStatus::Alive) {
+        return format!("node {node} is not drained any more, but leads nothing until it is alive");
+    }
     let partitions = leaders::for_note(client, "").await;
     let own = partitions
         .iter()

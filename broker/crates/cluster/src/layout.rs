@@ -4,12 +4,12 @@
 
 use std::{
     cmp::Reverse,
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap},
 };
 
 use storage::units::TopicId;
 
-use crate::controller::decisions::PartitionId;
+use crate::{controller::decisions::PartitionId, space::Space};
 pub use metadata::REPLICAS;
 use metadata::{Image, PartitionState, Topic};
 
@@ -80,20 +80,38 @@ pub fn without_node(image: &Image, node: i32) -> Result<Moves, String> {
     Ok(moves)
 }
 
-/// Returns the moves after which each node has about as many replicas, and leads about as many partitions, as each other.
-pub fn balance(image: &Image) -> Moves {
-    let mut layout = Layout::new(image);
+/// Returns the partitions that are not being moved, with their replicas.
+fn at_rest(image: &Image) -> Moves {
     let mut partitions = Moves::new();
     for topic in image.topics.values() {
         for (index, partition) in (0i32..).zip(&topic.partitions) {
-            // Partitions that are being moved stay as they are.
             if partition.reassignment.is_none() {
                 partitions.push(((topic.id, index), partition.replicas.clone()));
             }
         }
     }
+    partitions
+}
+
+/// Returns the partitions that have two replicas in one rack, and none in another rack that could take one.
+pub fn in_too_few_racks(image: &Image) -> Vec<PartitionId> {
+    if image.brokers.values().all(|broker| broker.rack.is_none()) {
+        return Vec::new();
+    }
+    let (layout, mut partitions) = (Layout::new(image), at_rest(image));
+    partitions.retain(|(_, replicas)| layout.to_other_racks(replicas).is_some());
+    partitions.into_iter().map(|(id, _)| id).collect()
+}
+
+/// Returns the moves after which partitions are in as many racks as they can be, and each node has about as many replicas, and leads about as many
+/// partitions, as each other. Leaves out moves for which there is no `space`.
+pub fn balance(image: &Image, space: &mut Space) -> Moves {
+    let (mut layout, mut partitions) = (Layout::new(image), at_rest(image));
     let before = partitions.clone();
-    while layout.move_one_replica(&mut partitions) {}
+    for partition in &mut partitions {
+        while layout.move_to_other_rack(partition, space) {}
+    }
+    while layout.move_one_replica(&mut partitions, space) {}
     while layout.move_one_leader(&mut partitions) {}
     let changed = partitions.into_iter().zip(before);
     let changed = changed.filter(|(after, before)| after != before);
@@ -102,8 +120,10 @@ pub fn balance(image: &Image) -> Moves {
 
 /// How many replicas the nodes have.
 struct Layout<'a> {
-    /// The nodes that can take replicas, with their racks.
-    nodes: BTreeMap<i32, Option<&'a str>>,
+    /// The nodes that can take replicas.
+    nodes: BTreeSet<i32>,
+    /// The racks of all nodes that have one.
+    racks: BTreeMap<i32, &'a str>,
     replicas: HashMap<i32, usize>,
     replicas_of_topic: HashMap<(TopicId, i32), usize>,
     /// The number of partitions whose first replica is on the node.
@@ -113,9 +133,13 @@ struct Layout<'a> {
 
 impl<'a> Layout<'a> {
     fn new(image: &'a Image) -> Self {
-        let nodes = image.open_brokers();
+        let racks = image
+            .brokers
+            .iter()
+            .filter_map(|(id, b)| Some((*id, b.rack.as_deref()?)));
         let mut layout = Self {
-            nodes: nodes.map(|(id, b)| (id, b.rack.as_deref())).collect(),
+            nodes: image.open_brokers().map(|(id, _)| id).collect(),
+            racks: racks.collect(),
             replicas: HashMap::new(),
             replicas_of_topic: HashMap::new(),
             leaders: HashMap::new(),
@@ -163,7 +187,7 @@ impl<'a> Layout<'a> {
 
     /// Returns whether another replica is in the rack of `node`.
     fn shares_rack(&self, node: i32, others: &[i32]) -> bool {
-        let rack = |node: &i32| self.nodes.get(node).copied().flatten();
+        let rack = |node: &i32| self.racks.get(node).copied();
         let own = rack(&node);
         own.is_some()
             && others
@@ -173,7 +197,7 @@ impl<'a> Layout<'a> {
 
     /// Returns the node that should get the next replica of a partition.
     fn best_for(&self, topic: TopicId, replicas: &[i32]) -> Option<i32> {
-        let free = self.nodes.keys().filter(|node| !replicas.contains(node));
+        let free = self.nodes.iter().filter(|node| !replicas.contains(node));
         let cost = |node: &&i32| {
             let of_topic = self.replicas_of_topic.get(&(topic, **node));
             let all = self.replicas.get(*node);
@@ -191,11 +215,7 @@ impl<'a> Layout<'a> {
         let cost = |(_, node): &(usize, &i32)| {
             let of_topic = self.leaders_of_topic.get(&(topic, **node));
             let all = self.leaders.get(*node);
-            (
-                !self.nodes.contains_key(*node),
-                of_topic.copied(),
-                all.copied(),
-            )
+            (!self.nodes.contains(*node), of_topic.copied(), all.copied())
         };
         let best = replicas.iter().enumerate().min_by_key(cost);
         if let Some((place, node)) = best.map(|(place, node)| (place, *node)) {
@@ -208,8 +228,8 @@ impl<'a> Layout<'a> {
     fn uneven(&self, counts: &HashMap<i32, usize>) -> Vec<(i32, i32)> {
         let count = |node: &i32| counts.get(node).copied().unwrap_or(0);
         let mut pairs = Vec::new();
-        for more in self.nodes.keys() {
-            for fewer in self.nodes.keys() {
+        for more in &self.nodes {
+            for fewer in &self.nodes {
                 let difference = count(more).saturating_sub(count(fewer));
                 if difference > 1 {
                     pairs.push((Reverse(difference), *more, *fewer));
@@ -223,38 +243,95 @@ impl<'a> Layout<'a> {
             .collect()
     }
 
+    /// Puts a node in the place of another one.
+    fn replace(
+        &mut self,
+        (id, replicas): &mut (PartitionId, Vec<i32>),
+        (old, new): (i32, i32),
+        space: &mut Space,
+    ) {
+        if replicas.first() == Some(&old) {
+            self.count_leader(id.0, old, -1);
+            self.count_leader(id.0, new, 1);
+        }
+        for node in replicas.iter_mut().filter(|node| **node == old) {
+            *node = new;
+        }
+        self.remove(id.0, old);
+        self.add(id.0, new);
+        space.take(*id, new);
+    }
+
+    /// Returns the replica that should leave a rack with several, and the nodes in racks without one, those with the fewest replicas first.
+    fn to_other_racks(&self, replicas: &[i32]) -> Option<(i32, Vec<i32>)> {
+        let count = |node: &i32| self.replicas.get(node).copied().unwrap_or(0);
+        let sharing = replicas
+            .iter()
+            .filter(|node| self.shares_rack(**node, replicas));
+        let old = *sharing.max_by_key(|node| count(node))?;
+        let is_elsewhere = |node: &i32| {
+            self.racks.contains_key(node)
+                && !replicas.contains(node)
+                && !self.shares_rack(*node, replicas)
+        };
+        let mut others: Vec<i32> = self.nodes.iter().copied().filter(is_elsewhere).collect();
+        others.sort_by_key(count);
+        (!others.is_empty()).then_some((old, others))
+    }
+
+    /// Moves one replica of a partition to a rack that has none. Returns false if there is no such move.
+    fn move_to_other_rack(
+        &mut self,
+        partition: &mut (PartitionId, Vec<i32>),
+        space: &mut Space,
+    ) -> bool {
+        let Some((old, others)) = self.to_other_racks(&partition.1) else {
+            return false;
+        };
+        let Some(new) = others.iter().find(|node| space.fits(partition.0, **node)) else {
+            space.full_nodes.extend(others);
+            return false;
+        };
+        self.replace(partition, (old, *new), space);
+        true
+    }
+
     /// Moves one replica to a node that has fewer. Returns false if that would make nothing more even.
-    fn move_one_replica(&mut self, partitions: &mut Moves) -> bool {
+    fn move_one_replica(&mut self, partitions: &mut Moves, space: &mut Space) -> bool {
+        let mut full_nodes = Vec::new();
         for (more, fewer) in self.uneven(&self.replicas) {
             let can_move = |(_, replicas): &&mut (PartitionId, Vec<i32>)| {
-                let others = || replicas.iter().copied().filter(|node| *node != more);
-                replicas.contains(&more)
-                    && !replicas.contains(&fewer)
-                    && !self.shares_rack(fewer, &others().collect::<Vec<_>>())
+                let keeps_racks = || {
+                    let others: Vec<i32> = replicas
+                        .iter()
+                        .copied()
+                        .filter(|node| *node != more)
+                        .collect();
+                    !self.shares_rack(fewer, &others) || self.shares_rack(more, &others)
+                };
+                replicas.contains(&more) && !replicas.contains(&fewer) && keeps_racks()
             };
             // Each topic keeps its partitions on many nodes. To move a leader costs clients a moment.
-            let gain = |((topic, _), replicas): &&mut (PartitionId, Vec<i32>)| {
-                let of_topic = |node| self.replicas_of_topic.get(&(*topic, node)).copied();
+            let gain = |(id, replicas): &&mut (PartitionId, Vec<i32>)| {
+                let of_topic = |node| self.replicas_of_topic.get(&(id.0, node)).copied();
                 let of_topic = |node| of_topic(node).unwrap_or(0);
                 let difference = of_topic(more).saturating_sub(of_topic(fewer));
-                (difference, replicas.first() != Some(&more))
+                (
+                    space.fits(*id, fewer),
+                    difference,
+                    replicas.first() != Some(&more),
+                )
             };
-            let best = partitions.iter_mut().filter(can_move).max_by_key(gain);
-            let Some(((topic, _), replicas)) = best else {
-                continue;
-            };
-            let topic = *topic;
-            if replicas.first() == Some(&more) {
-                self.count_leader(topic, more, -1);
-                self.count_leader(topic, fewer, 1);
+            match partitions.iter_mut().filter(can_move).max_by_key(gain) {
+                Some(best) if space.fits(best.0, fewer) => {
+                    self.replace(best, (more, fewer), space);
+                    return true;
+                }
+                Some(_) => full_nodes.push(fewer),
+                None => {}
             }
-            for node in replicas.iter_mut().filter(|node| **node == more) {
-                *node = fewer;
-            }
-            self.remove(topic, more);
-            self.add(topic, fewer);
-            return true;
         }
+        space.full_nodes.extend(full_nodes);
         false
     }
 
@@ -277,122 +354,4 @@ impl<'a> Layout<'a> {
 }
 
 #[cfg(test)]
-mod tests {
-    use metadata::{Broker, ClusterChange, Command, Member};
-
-    use super::*;
-
-    fn broker(rack: Option<&str>) -> Broker {
-        Broker {
-            listeners: BTreeMap::new(),
-            host: "h".into(),
-            port: 9092,
-            rack: rack.map(Into::into),
-            member: Some(Member {
-                address: String::new(),
-                raft_id: 1,
-                start: 1,
-                broker_epoch: 1,
-                fenced: false,
-                drained: false,
-            }),
-        }
-    }
-
-    /// Returns nodes from 1 on in these racks, and a topic with these replicas.
-    fn image(racks: &[Option<&str>], assignments: Vec<Vec<i32>>) -> Image {
-        let mut image = Image::default();
-        let brokers = (1..).zip(racks.iter().map(|rack| broker(*rack)));
-        image.apply(Command::ChangeCluster(ClusterChange {
-            brokers: brokers.collect(),
-            ..ClusterChange::default()
-        }));
-        image.apply(Command::CreateTopic {
-            name: "t".into(),
-            topic_id: TopicId::from_u128(1),
-            assignments,
-            configs: BTreeMap::new(),
-        });
-        image
-    }
-
-    fn counts(replicas: impl Iterator<Item = i32>) -> BTreeMap<i32, usize> {
-        let mut counts = BTreeMap::new();
-        for node in replicas {
-            *counts.entry(node).or_default() += 1;
-        }
-        counts
-    }
-
-    #[test]
-    fn a_topic_of_one_node_gets_three_replicas_and_leaders_everywhere() {
-        let image = image(&[None; 3], vec![vec![1]; 6]);
-        let moves = replicate(&image, image.topics.values().map(|t| &**t));
-        assert_eq!(moves.len(), 6);
-        assert!(moves.iter().all(|(_, replicas)| replicas.len() == 3));
-        let leaders = counts(moves.iter().map(|(_, replicas)| replicas[0]));
-        assert_eq!(leaders, BTreeMap::from([(1, 2), (2, 2), (3, 2)]));
-    }
-
-    #[test]
-    fn new_replicas_are_in_other_racks() {
-        let racks = [Some("a"), Some("a"), Some("b"), Some("c")];
-        let image = image(&racks, vec![vec![1], vec![1, 2], vec![1, 3, 4]]);
-        let moves = replicate(&image, image.topics.values().map(|t| &**t));
-        let sorted = moves.iter().map(|(_, replicas)| {
-            let mut replicas = replicas.clone();
-            replicas.sort_unstable();
-            replicas
-        });
-        let sorted: Vec<_> = sorted.collect();
-        assert_eq!(sorted[0], [1, 3, 4]);
-        assert!(sorted[1] == [1, 2, 3] || sorted[1] == [1, 2, 4]);
-        assert_eq!(sorted.len(), 2);
-    }
-
-    #[test]
-    fn a_node_is_replaced_where_it_has_replicas_or_the_reason_is_named() {
-        let four = image(&[None; 4], vec![vec![1, 2, 3], vec![2, 3, 4]]);
-        let moves = without_node(&four, 1).unwrap();
-        assert_eq!(moves, [((TopicId::from_u128(1), 0), vec![4, 2, 3])]);
-        let three = image(&[None; 3], vec![vec![1, 2, 3]]);
-        let why = without_node(&three, 1).unwrap_err();
-        assert!(why.contains("t-0 has 3 replicas"), "{why}");
-    }
-
-    #[test]
-    fn a_new_node_gets_its_share_with_few_moves() {
-        let placed = [[1, 2, 3], [2, 3, 1], [3, 1, 2]].map(|r| r.to_vec());
-        let image = image(
-            &[None; 4],
-            [placed.clone(), placed.clone(), placed.clone(), placed].concat(),
-        );
-        let moves = balance(&image);
-        let after = |index: usize| {
-            let moved = moves
-                .iter()
-                .find(|((_, at), _)| *at == i32::try_from(index).unwrap());
-            moved.map_or_else(
-                || image.topics["t"].partitions[index].replicas.clone(),
-                |(_, replicas)| replicas.clone(),
-            )
-        };
-        let all: Vec<Vec<i32>> = (0..12).map(after).collect();
-        let replicas = counts(all.iter().flatten().copied());
-        assert!(replicas.values().all(|count| *count == 9), "{replicas:?}");
-        let leaders = counts(all.iter().map(|replicas| replicas[0]));
-        assert!(leaders.values().all(|count| *count == 3), "{leaders:?}");
-        let copies = all.iter().flatten().filter(|node| **node == 4).count();
-        assert_eq!(copies, 9, "no replica moves between the old nodes");
-        assert!(balance(&image).len() <= 12);
-    }
-
-    #[test]
-    fn an_even_cluster_stays_as_it_is() {
-        let image = image(
-            &[None; 3],
-            vec![vec![1, 2, 3], vec![2, 3, 1], vec![3, 1, 2]],
-        );
-        assert_eq!(balance(&image), []);
-    }
-}
+mod tests;

@@ -9,7 +9,7 @@
 //! The [`controller`] is the node that leads the metadata log. It applies the rules of the crate `replication` to the metadata.
 //! [`liveness`] decides from the answers to heartbeats whether this node may serve clients. [`replicas`] copies the logs.
 //! [`placement`] decides which nodes get the replicas of new partitions.
-//! For operators, [`layout`] plans how replicas move, [`stop_check`] finds what the stop of a node would interrupt, and [`operator`] asks the controller.
+//! For operators, [`layout`] plans how replicas move within the [`space`] of disks, [`stop_check`] finds what the stop of a node would interrupt, and [`operator`] asks the controller.
 
 mod client_address;
 mod client_requests;
@@ -26,6 +26,7 @@ mod operator;
 pub mod placement;
 mod readiness;
 pub mod replicas;
+pub mod space;
 pub mod stop_check;
 mod tasks;
 
@@ -35,9 +36,10 @@ pub use clock::ClusterClock;
 pub use controller::decisions::PartitionId;
 pub use join::address::validate;
 pub use join::member_file::is_member;
+pub use join::recovery::{Recovery, Remains};
 pub use join::unjoined_nodes::UnjoinedNode;
 pub use join::waiting::WaitReason;
 pub use liveness::link_report::LinkReport;
 pub use liveness::{Excluded, NotServing};
 pub use member::ClusterMember;
-pub use operator::ReplicaBehind;
+pub use replicas::ReplicaBehind;

@@ -1,11 +1,12 @@
 //! Asks the controller for what an operator wants. Any node takes such requests.
 
 use metadata::{Image, Metadata, peers::Levels};
-use serde::{Deserialize, Serialize};
 use settings::SettingValues;
-use storage::units::TopicId;
 
-use crate::{control::ControlRequest, controller::decisions::PartitionId, member::ClusterMember};
+use crate::{
+    control::ControlRequest, controller::decisions::PartitionId, member::ClusterMember,
+    replicas::ReplicaBehind,
+};
 
 impl ClusterMember {
     /// Returns whether the clock of this node is too far from those of the others.
@@ -16,14 +17,7 @@ impl ClusterMember {
     /// Returns the replicas of other nodes that lack records of partitions that this node leads.
     pub fn replicas_behind(&self) -> Vec<ReplicaBehind> {
         let behind = self.replicas().map(|replicas| replicas.behind());
-        let behind = behind.unwrap_or_default().into_iter();
-        let behind = behind.map(|(key, node, records)| ReplicaBehind {
-            topic: key.topic,
-            partition: key.index,
-            node,
-            records,
-        });
-        behind.collect()
+        behind.unwrap_or_default()
     }
 
     /// Waits until this node has all changes that the controller has made.
@@ -94,17 +88,4 @@ fn led_by_others(image: &Image) -> Vec<(PartitionId, i32, i32)> {
         }
     }
     found
-}
-
-/// A replica that lacks records of its leader.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ReplicaBehind {
-    /// The topic.
-    pub topic: TopicId,
-    /// The partition.
-    pub partition: i32,
-    /// The node of the replica.
-    pub node: i32,
-    /// How many records the replica lacks.
-    pub records: i64,
 }

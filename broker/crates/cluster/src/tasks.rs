@@ -37,11 +37,11 @@ impl ClusterMember {
         waits_for: WaitReason,
         stopped: CancellationToken,
     ) -> anyhow::Result<Arc<Self>> {
-        let secret = config.read_secret()?;
+        let secrets = config.read_secrets()?;
         let own = address::find(&config, &waits_for).await?;
         config.check_secret(own.listen)?;
         let listener = bind(own.listen)?;
-        let identity = Identity::new(node_id, secret.expose(), transport);
+        let identity = Identity::with_secrets(node_id, secrets, transport);
         let member = Arc::new(Self::new(
             node_id,
             config,

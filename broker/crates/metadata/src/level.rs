@@ -36,6 +36,8 @@ impl Level {
     pub const SHARE_GROUPS: Self = Self(2);
     /// Recurring schedules, deadlines and limits of deliveries: their headers, settings, frame and call.
     pub const SCHEDULES: Self = Self(2);
+    /// Throttles of copies, reads from followers, and the pause of all deliveries.
+    pub const MAINTENANCE: Self = Self(2);
     /// The level of this release.
     pub const LATEST: Self = Self::SHARED_SETTINGS;
 

@@ -49,7 +49,7 @@ pub use outcome::Outcome;
 pub use partition_state::{PartitionState, REPLICAS};
 pub use producer_ids::ProducerIds;
 pub use quorum::{Quorum, QuorumReplica};
-pub use raft::types::RaftNode;
+pub use raft::{stopped::StoppedMetadata, types::RaftNode};
 pub use replay_job::{JobCommand, JobDeliver, JobProgress, JobSpan, JobSpec, JobState, ReplayJob};
 pub use report::REPORT_TIMEOUT;
 pub use shared_settings::SharedSettings;

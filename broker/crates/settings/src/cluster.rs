@@ -18,6 +18,10 @@ pub struct ClusterConfig {
     pub advertised: Option<String>,
     /// `cluster.secret`, which can name a file or a variable.
     secret: Secret,
+    /// `cluster.accepted.secret`, in the same form.
+    accepted_secret: Secret,
+    /// Whether `replica.selector.class` sends consumers to a replica in their rack.
+    pub has_rack_selector: bool,
     /// `cluster.clock.skew.max.ms`
     pub clock_skew_max: Duration,
     /// `replica.lag.time.max.ms`
@@ -29,6 +33,7 @@ pub struct ClusterConfig {
 impl ClusterConfig {
     /// Returns `None` if the node runs alone.
     pub(super) fn read(l: &Loaded) -> Result<Option<Self>, ConfigError> {
+        let has_rack_selector = has_rack_selector(l)?;
         if l.given("cluster.seeds").is_none() {
             return Ok(None);
         }
@@ -51,6 +56,8 @@ impl ClusterConfig {
             listen,
             advertised: advertised(l)?,
             secret: Secret::new(l.text("cluster.secret")),
+            accepted_secret: Secret::new(l.text("cluster.accepted.secret")),
+            has_rack_selector,
             clock_skew_max: l.millis("cluster.clock.skew.max.ms")?,
             replica_lag_time_max: l.millis("replica.lag.time.max.ms")?,
             timeouts: ClusterTimeouts::read(l)?,
@@ -103,18 +110,35 @@ impl ClusterConfig {
         })
     }
 
-    /// Returns the secret, from the file or variable that the setting may name. Blocks on the disk.
-    pub fn read_secret(&self) -> anyhow::Result<Secret> {
-        let given = self.secret.expose();
-        let secret = security::secret::read(given, |name| std::env::var(name).ok());
-        let secret = secret.map_err(|why| anyhow!("cluster.secret: {why}"))?;
-        // Settings are trimmed, too, so a node with the file matches a node with the text.
-        let secret = secret.expose().trim();
-        ensure!(
-            given.is_empty() || !secret.is_empty(),
-            "cluster.secret: {given} is empty; give it the same text on all nodes"
-        );
-        Ok(Secret::new(secret))
+    /// Returns `cluster.secret`, and `cluster.accepted.secret` if it is set. Blocks on the disk.
+    pub fn read_secrets(&self) -> anyhow::Result<(Secret, Option<Secret>)> {
+        let own = read_secret("cluster.secret", &self.secret)?;
+        let accepted = read_secret("cluster.accepted.secret", &self.accepted_secret)?;
+        Ok((own, Some(accepted).filter(|s| !s.expose().is_empty())))
+    }
+}
+
+/// Returns a secret, from the file or variable that its setting may name.
+fn read_secret(key: &str, given: &Secret) -> anyhow::Result<Secret> {
+    let given = given.expose();
+    let secret = security::secret::read(given, |name| std::env::var(name).ok());
+    let secret = secret.map_err(|why| anyhow!("{key}: {why}"))?;
+    // Settings are trimmed, too, so a node with the file matches a node with the text.
+    let secret = secret.expose().trim();
+    ensure!(
+        given.is_empty() || !secret.is_empty(),
+        "{key}: {given} is empty; give it the same text on all nodes"
+    );
+    Ok(Secret::new(secret))
+}
+
+fn has_rack_selector(l: &Loaded) -> Result<bool, ConfigError> {
+    const KEY: &str = "replica.selector.class";
+    const CLASS: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
+    match l.text(KEY) {
+        "" => Ok(false),
+        CLASS | "RackAwareReplicaSelector" => Ok(true),
+        _ => Err(l.invalid(KEY, &format!("expected {CLASS}, or nothing"))),
     }
 }
 
@@ -259,15 +283,15 @@ mod tests {
         let path = folder.path().join("secret");
         let setting = format!("cluster.secret=file:{}", path.display());
         let config = read(&["cluster.seeds=a:1", &setting]).unwrap();
-        let why = config.read_secret().unwrap_err().to_string();
+        let why = config.read_secrets().unwrap_err().to_string();
         assert!(why.starts_with("cluster.secret: cannot read"), "{why}");
         for text in ["a b", "a b\n", "\u{feff}a b \r\n\r\n"] {
             std::fs::write(&path, text).unwrap();
-            assert_eq!(config.read_secret().unwrap().expose(), "a b");
+            assert_eq!(config.read_secrets().unwrap().0.expose(), "a b");
         }
         for text in ["", "\u{feff} \r\n"] {
             std::fs::write(&path, text).unwrap();
-            let why = config.read_secret().unwrap_err().to_string();
+            let why = config.read_secrets().unwrap_err().to_string();
             assert!(why.contains("is empty"), "{why}");
         }
     }

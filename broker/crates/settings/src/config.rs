@@ -7,10 +7,11 @@ use recurrence::Zones;
 
 use crate::{
     AccessConfig, CleanerConfig, ClusterConfig, ConfigEntry, ConfigError, ConsoleConfig,
-    ForwardConfig, GroupConfig, Key, Kind, Layer, Listeners, Loaded, Overrides, Synonym,
-    TransactionConfig, find_key, keys,
+    DELIVERIES_PAUSED, ForwardConfig, GroupConfig, Key, Kind, Layer, Listeners, Loaded, Overrides,
+    Synonym, TransactionConfig, find_key, keys,
     shared_names::{DEFAULT_REPLICAS, NUM_PARTITIONS, RETENTION_MS, ROLL_MS, SettingValues},
     source,
+    throttles::CopyRates,
 };
 
 /// The settings of the node, parsed and checked. The comment of each field names the setting.
@@ -28,6 +29,10 @@ pub struct Config {
     pub cluster: Option<ClusterConfig>,
     /// `broker.rack`
     pub rack: Option<String>,
+    /// The limits of copies to and from this node.
+    pub copy_rates: CopyRates,
+    /// [`DELIVERIES_PAUSED`]
+    pub deliveries_paused: bool,
     /// `forward.*`
     pub forward: ForwardConfig,
     /// `group.*`, `offset.*`, `offsets.*`
@@ -145,6 +150,8 @@ impl Config {
             forward: ForwardConfig::read(l)?,
             cluster: ClusterConfig::read(l)?,
             rack: Some(l.text("broker.rack").to_owned()).filter(|rack| !rack.is_empty()),
+            copy_rates: CopyRates::read(l)?,
+            deliveries_paused: l.flag(DELIVERIES_PAUSED)?,
             loaded,
             agreed: SettingValues::new(),
         })

@@ -40,6 +40,7 @@ mod shared_names;
 mod suggest;
 #[cfg(test)]
 mod tests;
+pub mod throttles;
 pub mod topic_config;
 mod transactions;
 mod values;
@@ -66,7 +67,9 @@ pub use load::{Change, ConfigError, Layer, Loaded, Sources, load};
 pub use overrides::Overrides;
 pub use protection::{Protection, SaslConfig};
 pub use shared_names::{
-    DEFAULT_REPLICAS, MIN_INSYNC, OF_CONTROLLER, SettingValues, UNCLEAN_ELECTIONS,
+    COPY_RATE, DEFAULT_REPLICAS, DELIVERIES_PAUSED, FOLLOWER_RATE, LEADER_RATE, MIN_INSYNC,
+    OF_CONTROLLER, SettingValues, UNCLEAN_ELECTIONS,
 };
+pub use suggest::nearest;
 pub use topic_config::TopicConfig;
 pub use transactions::TransactionConfig;

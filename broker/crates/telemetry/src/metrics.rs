@@ -357,6 +357,13 @@ security: SecurityMetrics::new(&r)?,
         }
     }
 
+    /// Counts the bytes that a consumer has read from a follower.
+    pub fn fetched_from_follower(&self, topic: &str, bytes: usize) {
+        let topic = self.label(topic);
+        let sent = self.topic_bytes.with_label_values(&[topic.as_str(), "out"]);
+        sent.inc_by(bytes as u64);
+    }
+
     /// Returns the lateness that this share of all delivered records did not exceed; `None` if no record was delivered, or if the lateness is above
     /// the last bucket.
     pub fn lateness(&self, share: f64) -> Option<Duration> {

@@ -33,6 +33,7 @@ pub(super) fn run(args: &VerifyArgs, format: Format) -> anyhow::Result<ExitCode>
         .iter()
         .map(|folder| verify(folder))
         .collect();
+    output::outlast_reader();
     output::rows(format, &verdicts)?;
     Ok(if verdicts.iter().all(|v| v.ok) {
         ExitCode::SUCCESS

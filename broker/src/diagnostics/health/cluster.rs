@@ -11,7 +11,8 @@ use replication::partition::Nodes;
 use storage::units::TopicId;
 
 use super::{
-    PROBLEMS_MAX, Problem, Reason, agreement, few_replicas, held_twice, problem, problems_of_links,
+    PROBLEMS_MAX, Problem, Reason, agreement, few_replicas, held_twice, placement, problem,
+    problems_of_links,
 };
 use crate::diagnostics::report::{NoReport, Reports};
 
@@ -78,6 +79,15 @@ pub fn problems_of_cluster(
     count_replicas(&mut found);
     found.extend(agreement::problems(image, &reports));
     found.extend(held_twice::problems(image, &reports));
+    found.extend(placement::problems(image));
+    if reports
+        .values()
+        .flatten()
+        .any(|report| report.deliveries_paused)
+    {
+        let why = "held records are not delivered; run chronosctl cluster resume-deliveries";
+        found.push(problem(Reason::DeliveriesPaused, "", why));
+    }
     found.extend(of_single_nodes(reports, &found));
     found.sort_by_key(|problem| Reverse(problem.reason.gravity()));
     found.truncate(PROBLEMS_MAX);
@@ -285,6 +295,7 @@ mod tests {
                 partition: 0,
                 node: 2,
                 records: 7,
+                bytes: 0,
             }],
             clock_is_off: true,
             ..NodeReport::default()

@@ -270,13 +270,17 @@ fn of_cluster(call: &Call, method: &str) -> Row {
         // Every user gets the id and the nodes of the cluster from Kafka's DescribeCluster, too.
         "GetCluster" => fixed(Vec::new()),
         "ListNodes" | "GetNode" | "GetHealth" | "GetRaftStatus" | "ListReassignments"
-        | "CheckStop" => fixed(cluster(Describe)),
+        | "PlanMoves" | "CheckStop" => fixed(cluster(Describe)),
         "ListPartitionLeaders" => reads(call, |r: &pb::ListPartitionLeadersRequest| {
             Ok(describe(&r.topic))
         }),
         "ReplicateTopics" => alters_cluster::<pb::ReplicateTopicsRequest>(call),
         "MovePartition" => alters_cluster::<pb::MovePartitionRequest>(call),
         "Rebalance" => alters_cluster::<pb::RebalanceRequest>(call),
+        "CancelReassignments" => alters_cluster::<pb::CancelReassignmentsRequest>(call),
+        "UpdateCluster" => changes(call, |_: &pb::UpdateClusterRequest| {
+            Ok(cluster(AlterConfigs))
+        }),
         "DrainNode" => alters_cluster::<pb::DrainNodeRequest>(call),
         "RemoveNode" => alters_cluster::<pb::RemoveNodeRequest>(call),
         "FinishUpgrade" => alters_cluster::<pb::FinishUpgradeRequest>(call),

@@ -8,7 +8,10 @@ use proto::admin::v1 as pb;
 use super::conversions;
 use crate::{
     Broker,
-    diagnostics::report::{self, NoReport, NodeReport},
+    diagnostics::{
+        health,
+        report::{self, NoReport, NodeReport},
+    },
 };
 
 /// The partitions of a node.
@@ -19,11 +22,20 @@ struct Counts {
     out_of_sync: usize,
 }
 
+/// Returns the controller; -1 if there is none that this node reaches.
+pub(super) fn controller(broker: &Broker, image: &Image) -> i32 {
+    if health::has_metadata_leader(broker) {
+        broker.controller(image)
+    } else {
+        -1
+    }
+}
+
 /// Returns all nodes, sorted by id, or only one.
 pub(super) async fn describe(broker: &Arc<Broker>, only: Option<i32>) -> Vec<pb::Node> {
     let image = broker.metadata.image();
     let reports = report::of_nodes(broker, &image, only).await;
-    let controller = broker.controller(&image);
+    let controller = controller(broker, &image);
     let counts = count(&image);
     let nodes = reports.into_iter().filter_map(|(id, report)| {
         let node = image.brokers.get(&id)?;

@@ -7,21 +7,24 @@ use cluster::{
     layout::{self, Moves},
     stop_check,
 };
-use metadata::{Command, Image, Topic};
-use proto::admin::v1 as pb;
+use metadata::{Command, Image};
+use proto::admin::v1::{self as pb, plan_moves_request::Operation};
 use settings::MIN_INSYNC;
 use tokio::time::{Instant, sleep, timeout_at};
 use tonic::{Code, Status};
 
-use super::reassignments::under_way;
+use super::{
+    plans::{self, Plan, check_node, plan, too_few_nodes},
+    reassignments::under_way,
+};
 use crate::{
     Broker,
     api::min_insync,
     diagnostics::{
         health,
-        report::{self, NodeReport},
+        report::{self, Reports},
     },
-    grpc::errors::{invalid, status, topic_not_found, unavailable},
+    grpc::errors::{status, unavailable},
 };
 
 /// How long to wait for another controller.
@@ -30,8 +33,6 @@ const ELECTION_MAX: Duration = Duration::from_secs(3);
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 /// How long other nodes may take to lead the partitions of a drained one.
 const DRAIN_MAX: Duration = Duration::from_secs(3);
-/// Free bytes that stay free when replicas move to a disk.
-const FREE_BYTES_MIN: i64 = 1 << 30;
 
 /// Returns this node as a member of the cluster, with current metadata.
 pub(super) async fn member(broker: &Broker) -> Result<&Arc<ClusterMember>, Status> {
@@ -44,7 +45,15 @@ pub(super) async fn member(broker: &Broker) -> Result<&Arc<ClusterMember>, Statu
     loop {
         match member.catch_up().await {
             Ok(()) => return Ok(member),
-            Err(why) if Instant::now() >= until => return Err(not_agreed(why)),
+            Err(why) if Instant::now() >= until => {
+                let advice = "no node leads the metadata; most of the voters must be running";
+                let why = if why.starts_with(advice) {
+                    why
+                } else {
+                    format!("{advice} ({why})")
+                };
+                return Err(not_agreed(why));
+            }
             Err(_) => sleep(RETRY_AFTER).await,
         }
     }
@@ -52,25 +61,6 @@ pub(super) async fn member(broker: &Broker) -> Result<&Arc<ClusterMember>, Statu
 
 pub(super) fn not_agreed(why: String) -> Status {
     unavailable("NOT_AGREED", why)
-}
-
-/// Fails unless the cluster has this node.
-fn check_node(image: &Image, node: i32) -> Result<(), Status> {
-    if image.brokers.contains_key(&node) {
-        return Ok(());
-    }
-    let ids: Vec<String> = image.brokers.keys().map(ToString::to_string).collect();
-    let why = format!(
-        "there is no node {node}; the cluster has {}",
-        ids.join(", ")
-    );
-    Err(status(Code::NotFound, "NODE_NOT_FOUND", why))
-}
-
-fn find_topic<'a>(image: &'a Image, name: &str) -> Result<&'a Topic, Status> {
-    let why = || format!("there is no topic '{name}'");
-    let topic = image.topics.get(name).map(|topic| &**topic);
-    topic.ok_or_else(|| topic_not_found(why()))
 }
 
 /// Begins to move partitions. Returns those of them whose replicas are not all in sync yet.
@@ -86,28 +76,21 @@ async fn begin(
         begun.map_err(not_agreed)?;
     }
     let image = broker.metadata.image();
-    Ok(under_way(&image, &[], |id| ids.contains(&id)))
+    Ok(under_way(&image, &Reports::new(), |id| ids.contains(&id)))
 }
 
-/// Gives topics three replicas, or all topics if `names` is empty.
+/// Gives topics three replicas.
 pub(super) async fn replicate(
-    broker: &Broker,
-    names: &[String],
+    broker: &Arc<Broker>,
+    request: pb::ReplicateTopicsRequest,
 ) -> Result<Vec<pb::Reassignment>, Status> {
     let member = member(broker).await?;
-    let image = broker.metadata.image();
-    let topics: Vec<&Topic> = if names.is_empty() {
-        image.topics.values().map(|topic| &**topic).collect()
-    } else {
-        let topics = names.iter().map(|name| find_topic(&image, name));
-        topics.collect::<Result<_, _>>()?
-    };
-    let wanted = layout::replicas_max(&image);
-    if wanted < 2 {
-        let why = "only one node can have replicas; start another node first";
-        return Err(status(Code::FailedPrecondition, "TOO_FEW_NODES", why));
-    }
-    let moves = layout::replicate(&image, topics.iter().copied());
+    let Plan { image, moves, .. } =
+        plan(broker, &Operation::ReplicateTopics(request.clone())).await?;
+    let (topics, wanted) = (
+        plans::topics(&image, &request.topics)?,
+        layout::replicas_max(&image),
+    );
     for topic in &topics {
         let grows = moves.iter().any(|((id, _), _)| *id == topic.id);
         let value = min_insync(broker, wanted).filter(|_| grows && !topic.internal);
@@ -124,58 +107,64 @@ pub(super) async fn replicate(
     begin(broker, member, moves).await?;
     let chosen: BTreeSet<_> = topics.iter().map(|topic| topic.id).collect();
     let image = broker.metadata.image();
-    Ok(under_way(&image, &[], |(topic, _)| chosen.contains(&topic)))
+    Ok(under_way(&image, &Reports::new(), |(topic, _)| {
+        chosen.contains(&topic)
+    }))
 }
 
 pub(super) async fn move_partition(
-    broker: &Broker,
+    broker: &Arc<Broker>,
     request: pb::MovePartitionRequest,
 ) -> Result<(), Status> {
     let member = member(broker).await?;
-    let image = broker.metadata.image();
-    let topic = find_topic(&image, &request.topic)?;
-    let index = usize::try_from(request.partition).ok();
-    let partition = index.and_then(|index| topic.partitions.get(index));
-    if partition.is_none() {
-        let (name, count) = (&topic.name, topic.partitions.len());
-        let why = format!(
-            "topic {name} has no partition {}: it has {count}, numbered from 0",
-            request.partition
-        );
-        return Err(topic_not_found(why));
-    }
-    let to = request.replicas;
-    if to.is_empty() {
-        return Err(invalid("replicas", "name at least one node"));
-    }
-    let mut seen = BTreeSet::new();
-    for node in &to {
-        check_node(&image, *node)?;
-        if !seen.insert(node) {
-            return Err(invalid("replicas", format!("node {node} is named twice")));
-        }
-        let is_new = partition.is_some_and(|partition| !partition.replicas.contains(node));
-        if is_new && !image.is_live(*node) {
-            let why = format!("node {node} is lost; start it first");
-            return Err(invalid("replicas", why));
-        }
-    }
-    begin(broker, member, vec![((topic.id, request.partition), to)]).await?;
+    let planned = plan(broker, &Operation::MovePartition(request)).await?;
+    begin(broker, member, planned.moves).await?;
     let led = member.lead_by_first_replicas(&broker.metadata).await;
     led.map_err(not_agreed)?;
     Ok(())
 }
 
-pub(super) async fn rebalance(broker: &Broker) -> Result<pb::RebalanceResponse, Status> {
+pub(super) async fn rebalance(broker: &Arc<Broker>) -> Result<pb::RebalanceResponse, Status> {
     let member = member(broker).await?;
-    let image = broker.metadata.image();
-    let planned = crate::grpc::run_blocking(move || layout::balance(&image));
-    let reassignments = begin(broker, member, planned.await?).await?;
+    let Plan {
+        image,
+        space,
+        moves,
+    } = plan(broker, &Operation::Rebalance(pb::RebalanceRequest {})).await?;
+    let reassignments = begin(broker, member, moves).await?;
     let leader_changes = member.lead_by_first_replicas(&broker.metadata).await;
+    let is_excluded = |id: &i32| image.open_brokers().all(|(open, _)| open != *id);
     Ok(pb::RebalanceResponse {
         reassignments,
         leader_changes: i32::try_from(leader_changes.map_err(not_agreed)?).unwrap_or(i32::MAX),
+        full_nodes: space.full_nodes.into_iter().collect(),
+        excluded_nodes: image.brokers.keys().copied().filter(is_excluded).collect(),
     })
+}
+
+/// Cancels the move of a partition, or all moves. Returns those that were under way.
+pub(super) async fn cancel(
+    broker: &Broker,
+    request: &pb::CancelReassignmentsRequest,
+) -> Result<Vec<pb::Reassignment>, Status> {
+    let member = member(broker).await?;
+    let image = broker.metadata.image();
+    let only = match request.topic.as_str() {
+        "" => None,
+        name => Some((
+            plans::find_partition(&image, name, request.partition)?.id,
+            request.partition,
+        )),
+    };
+    let moving = under_way(&image, &Reports::new(), |id| {
+        only.is_none_or(|only| only == id)
+    });
+    let ids = moving
+        .iter()
+        .filter_map(|moved| Some((image.topics.get(&moved.topic)?.id, moved.partition)));
+    let cancelled = member.reassign(ids.map(|id| (id, None)).collect()).await;
+    cancelled.map_err(not_agreed)?;
+    Ok(moving)
 }
 
 pub(super) async fn check_stop(
@@ -213,8 +202,7 @@ pub(super) async fn drain(broker: &Broker, node: i32, undo: bool) -> Result<Vec<
     let image = broker.metadata.image();
     check_node(&image, node)?;
     if !undo && !image.live_brokers().any(|(id, _)| id != node) {
-        let why = "no other node is alive; start one first";
-        return Err(status(Code::FailedPrecondition, "TOO_FEW_NODES", why));
+        return Err(too_few_nodes("no other node is alive; start one first"));
     }
     let drained = member.set_drained(node, !undo).await;
     drained.map_err(not_agreed)?;
@@ -251,18 +239,19 @@ pub(super) async fn remove(
 ) -> Result<pb::RemoveNodeResponse, Status> {
     let member = member(broker).await?;
     let image = broker.metadata.image();
-    check_node(&image, node)?;
-    if image.brokers.len() < 2 {
-        let why = format!("node {node} is the only one");
-        return Err(status(Code::FailedPrecondition, "TOO_FEW_NODES", why));
-    }
+    plans::check_removable(&image, node)?;
     let state = image.brokers.get(&node);
     let was_drained = state.is_some_and(|b| b.member.as_ref().is_some_and(|m| m.drained));
     // New partitions are placed on other nodes from here on, also those of another node that is removed at the same time.
     let drained = member.set_drained(node, true).await;
     drained.map_err(not_agreed)?;
-    let moves = match plan_removal(broker, node).await {
-        Ok(moves) => moves,
+    let moves = match plan(
+        broker,
+        &Operation::RemoveNode(pb::RemoveNodeRequest { node_id: node }),
+    )
+    .await
+    {
+        Ok(planned) => planned.moves,
         Err(refusal) => {
             if !was_drained {
                 let undone = member.set_drained(node, false).await;
@@ -273,13 +262,12 @@ pub(super) async fn remove(
     };
     begin(broker, member, moves).await?;
     let image = broker.metadata.image();
-    let has_replica = |id: PartitionId| {
-        let topic = image.topic_by_id(id.0);
-        let index = usize::try_from(id.1).ok();
-        let partition = topic.and_then(|topic| topic.partitions.get(index?));
-        partition.is_some_and(|partition| partition.replicas.contains(&node))
+    let has_replica = |id| {
+        image
+            .partition(id)
+            .is_some_and(|p| p.replicas.contains(&node))
     };
-    let reassignments = under_way(&image, &[], has_replica);
+    let reassignments = under_way(&image, &Reports::new(), has_replica);
     let is_live = image.is_live(node);
     let removed = reassignments.is_empty() && !is_live;
     if removed {
@@ -290,74 +278,4 @@ pub(super) async fn remove(
         reassignments,
         removed,
     })
-}
-
-/// Plans where the replicas of a node go. Fails if they have no place.
-async fn plan_removal(broker: &Arc<Broker>, node: i32) -> Result<Moves, Status> {
-    let image = broker.metadata.image();
-    if let Some((name, value)) = image.setting_changed_without(node) {
-        let why = format!(
-            "without node {node}, {name} would become '{value}' for all topics that do not set it; first give the other nodes the value that chronosctl cluster health names, or node {node} theirs"
-        );
-        return Err(status(Code::FailedPrecondition, "SETTINGS_DIFFER", why));
-    }
-    let moves = layout::without_node(&image, node)
-        .map_err(|why| status(Code::FailedPrecondition, "TOO_FEW_NODES", why))?;
-    if let Some(partition) = first_without_leader(&image, &moves) {
-        let why = format!(
-            "{partition} has no leader, so it cannot be copied; start the node that has it, or delete the topic"
-        );
-        return Err(status(Code::FailedPrecondition, "PARTITION_OFFLINE", why));
-    }
-    check_space(broker, &image, node, &moves).await?;
-    Ok(moves)
-}
-
-fn first_without_leader(image: &Image, moves: &Moves) -> Option<String> {
-    moves.iter().find_map(|((topic, index), _)| {
-        let topic = image.topic_by_id(*topic)?;
-        let partition = topic.partitions.get(usize::try_from(*index).ok()?)?;
-        (partition.leader < 0).then(|| format!("{}-{index}", topic.name))
-    })
-}
-
-/// Fails if the replicas of a node do not fit on the disks of the others. All replicas count as equally large.
-async fn check_space(
-    broker: &Arc<Broker>,
-    image: &Image,
-    node: i32,
-    moves: &Moves,
-) -> Result<(), Status> {
-    let reports = report::of_nodes(broker, image, None).await;
-    let Some(Ok(leaving)) = reports.get(&node) else {
-        return Ok(());
-    };
-    let replicas = i64::try_from(moves.len().max(1)).unwrap_or(i64::MAX);
-    for (other, report) in &reports {
-        let Ok(NodeReport {
-            disk_bytes: 1..,
-            disk_free_bytes,
-            ..
-        }) = report
-        else {
-            continue;
-        };
-        let is_new = |(id, to): &&(PartitionId, Vec<i32>)| {
-            let topic = image.topic_by_id(id.0);
-            let index = usize::try_from(id.1).ok();
-            let partition = topic.and_then(|topic| topic.partitions.get(index?));
-            to.contains(other) && partition.is_some_and(|p| !p.replicas.contains(other))
-        };
-        let added = i64::try_from(moves.iter().filter(is_new).count()).unwrap_or(i64::MAX);
-        let needed = leaving.log_bytes / replicas * added;
-        if added > 0 && needed > disk_free_bytes - FREE_BYTES_MIN {
-            let why = format!(
-                "node {other} would need about {} MiB more, and {} MiB are free; add a node, or free space",
-                needed >> 20,
-                disk_free_bytes >> 20
-            );
-            return Err(status(Code::FailedPrecondition, "DISK_FULL", why));
-        }
-    }
-    Ok(())
 }

@@ -1,12 +1,16 @@
 //! Describes the partitions whose replicas change.
 
-use std::sync::Arc;
+use std::{collections::HashMap, sync::Arc};
 
 use cluster::{PartitionId, ReplicaBehind};
-use metadata::{Image, PartitionState, Topic};
+use metadata::{Image, PartitionState};
 use proto::admin::v1 as pb;
+use storage::disk::DiskSpace;
 
-use crate::{Broker, diagnostics::report};
+use crate::{
+    Broker,
+    diagnostics::report::{self, NodeReport, Reports},
+};
 
 /// The most partitions of a response.
 const LISTED_MAX: usize = 1_000;
@@ -15,9 +19,7 @@ const LISTED_MAX: usize = 1_000;
 pub(super) async fn list(broker: &Arc<Broker>) -> pb::ListReassignmentsResponse {
     let image = broker.metadata.image();
     let reports = report::of_nodes(broker, &image, None).await;
-    let reports = reports.into_values().flatten();
-    let behind: Vec<ReplicaBehind> = reports.flat_map(|report| report.behind).collect();
-    let mut reassignments = under_way(&image, &behind, |_| true);
+    let mut reassignments = under_way(&image, &reports, |_| true);
     let total = i32::try_from(reassignments.len()).unwrap_or(i32::MAX);
     reassignments.truncate(LISTED_MAX);
     pb::ListReassignmentsResponse {
@@ -29,54 +31,69 @@ pub(super) async fn list(broker: &Arc<Broker>) -> pb::ListReassignmentsResponse 
 /// Returns those of the `wanted` partitions whose replicas change.
 pub(super) fn under_way(
     image: &Image,
-    behind: &[ReplicaBehind],
+    reports: &Reports,
     wanted: impl Fn(PartitionId) -> bool,
 ) -> Vec<pb::Reassignment> {
+    let behind = reports.values().flatten().flat_map(|report| &report.behind);
+    let behind: HashMap<_, &ReplicaBehind> = behind
+        .map(|b| ((b.topic, b.partition, b.node), b))
+        .collect();
     let mut found = Vec::new();
     for topic in image.topics.values() {
         for (index, partition) in (0i32..).zip(&topic.partitions) {
-            let Some((_, to)) = &partition.reassignment else {
+            let Some((from, to)) = partition
+                .reassignment
+                .as_ref()
+                .filter(|_| wanted((topic.id, index)))
+            else {
                 continue;
             };
-            if wanted((topic.id, index)) {
-                found.push(pb::Reassignment {
-                    topic: topic.name.clone(),
-                    partition: index,
-                    replicas: to.clone(),
-                    copies: copies(image, behind, topic, (index, partition), to),
-                });
-            }
+            let in_sync = image.live_isr(partition);
+            let missing = to.iter().copied().filter(|node| !in_sync.contains(node));
+            let lacks = |node: i32| behind.get(&(topic.id, index, node));
+            let copy = |node: i32| pb::ReplicaCopy {
+                node_id: node,
+                records_behind: lacks(node).map(|replica| replica.records),
+                waits_for: waits_for(image, reports, partition, node),
+            };
+            found.push(pb::Reassignment {
+                topic: topic.name.clone(),
+                partition: index,
+                replicas: to.clone(),
+                previous_replicas: from.clone(),
+                bytes_to_copy: missing
+                    .clone()
+                    .filter_map(lacks)
+                    .map(|replica| replica.bytes)
+                    .sum(),
+                copies: missing.map(copy).collect(),
+            });
         }
     }
     found
 }
 
-fn copies(
-    image: &Image,
-    behind: &[ReplicaBehind],
-    topic: &Topic,
-    (index, partition): (i32, &PartitionState),
-    to: &[i32],
-) -> Vec<pb::ReplicaCopy> {
-    let in_sync = image.live_isr(partition);
-    let is_live = |node: i32| image.is_live(node);
-    let missing = to.iter().filter(|node| !in_sync.contains(node));
-    let copy = |node: &i32| {
-        let is_this = |replica: &&ReplicaBehind| {
-            (replica.topic, replica.partition, replica.node) == (topic.id, index, *node)
-        };
-        let waits_for = if !is_live(*node) {
-            format!("node {node} is lost")
-        } else if partition.leader < 0 {
-            "the partition has no leader".to_owned()
-        } else {
-            String::new()
-        };
-        pb::ReplicaCopy {
-            node_id: *node,
-            records_behind: behind.iter().find(is_this).map(|replica| replica.records),
-            waits_for,
-        }
+/// Returns why the replica of a node cannot copy; empty if it can.
+fn waits_for(image: &Image, reports: &Reports, partition: &PartitionState, node: i32) -> String {
+    let is_full = |report: &NodeReport| {
+        let (total, free) = (
+            report.disk_bytes.unsigned_abs(),
+            report.disk_free_bytes.unsigned_abs(),
+        );
+        !DiskSpace { total, free }.keeps(1, 0)
     };
-    missing.map(copy).collect()
+    if !image.is_live(node) {
+        format!("node {node} is lost")
+    } else if partition.leader < 0 {
+        "the partition has no leader".to_owned()
+    } else if reports
+        .get(&node)
+        .is_some_and(|report| report.as_ref().is_ok_and(is_full))
+    {
+        format!("the disk of node {node} is full")
+    } else if partition.offline.contains(&node) {
+        format!("the log on node {node} has failed")
+    } else {
+        String::new()
+    }
 }

@@ -22,15 +22,18 @@ const ROWS: &[(&[&str], &str)] = &[
     ),
     (
         &["describe --cluster"],
-        "ListNodes GetNode GetHealth GetRaftStatus ListReassignments CheckStop GetForwardJob ListForwardJobs",
+        "ListNodes GetNode GetHealth GetRaftStatus ListReassignments PlanMoves CheckStop GetForwardJob ListForwardJobs",
     ),
     (
         &["alter --cluster"],
-        "ReplicateTopics MovePartition Rebalance DrainNode RemoveNode FinishUpgrade CreateForwardJob PauseForwardJob ResumeForwardJob DeleteForwardJob CreateSupportBundle",
+        "ReplicateTopics MovePartition Rebalance CancelReassignments DrainNode RemoveNode FinishUpgrade CreateForwardJob PauseForwardJob ResumeForwardJob DeleteForwardJob CreateSupportBundle",
     ),
     (&["cluster-action --cluster"], "ReportForwardProgress"),
     (&["describe-configs --cluster"], "GetConfig ListLogLevels"),
-    (&["alter-configs --cluster"], "ReloadConfig SetLogLevel"),
+    (
+        &["alter-configs --cluster"],
+        "ReloadConfig SetLogLevel UpdateCluster",
+    ),
     (
         &["describe --topic secret"],
         "GetTopic ListPartitions GetPartition ListOffsetsForTimes ListPartitionLeaders GetDedupStats GetScheduleStats WatchSchedule",

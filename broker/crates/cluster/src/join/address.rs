@@ -93,7 +93,7 @@ pub(crate) async fn find(
 
 /// Checks `cluster.secret` as a start does. The settings may be those of another machine, so they need not have an address of this one. Blocks.
 pub fn validate(config: &ClusterConfig) -> anyhow::Result<()> {
-    config.read_secret()?;
+    config.read_secrets()?;
     let names = candidates(config).iter().map(|name| Resolved {
         name,
         addresses: resolve_blocking(name),

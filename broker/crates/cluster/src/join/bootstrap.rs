@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use metadata::{
     Image,
-    peers::{CallError, ClusterName, DIFFERENT_DATA_MESSAGE},
+    peers::{CallError, ClusterName, DIFFERENT_DATA_MESSAGE, outdated_node},
 };
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -152,8 +152,10 @@ pub(super) fn next_step(own: &Status, seeds: &[SeedAnswer]) -> Step {
     if own.cluster.is_some() {
         return with_data(own, seeds);
     }
-    let members: Vec<_> = others()
-        .filter_map(|(at, other)| Some((at, other.cluster.as_ref()?)))
+    let with_cluster = || others().filter_map(|(at, other)| Some((at, other.cluster.as_ref()?)));
+    let is_outdated = |name: &ClusterName| with_cluster().any(|(_, other)| other.replaces(name));
+    let members: Vec<_> = with_cluster()
+        .filter(|(_, name)| !is_outdated(name))
         .collect();
     let Some((first, cluster)) = members.first() else {
         return among_empty_nodes(own, seeds);
@@ -258,12 +260,21 @@ pub(super) fn why_member_waits(own: &Status, seeds: &[SeedAnswer]) -> Option<Str
     if let Some((at, _)) = other_nodes(own, seeds).find(|(_, other)| is_original(other)) {
         return Some(same_id(at, own.node_id));
     }
+    let outdated = |refusal: &CallError| match refusal {
+        CallError::Refused { why, .. } => outdated_node(why),
+        _ => None,
+    };
+    // Nodes that a recovery has left behind must not continue with each other.
+    if let Some(refusal) = refusals(seeds).find(|r| outdated(r) == Some(own.node_id)) {
+        return Some(refusal.to_string());
+    }
     if other_nodes(own, seeds).next().is_some() {
         return None;
     }
     // One foreign node among the seeds must not stop the others. If most of them refuse this node, it is the foreign one.
-    let first = refusals(seeds).next()?;
-    (refusals(seeds).count() * 2 > seeds.len()).then(|| first.to_string())
+    let counted = || refusals(seeds).filter(|refusal| outdated(refusal).is_none());
+    let first = counted().next()?;
+    (counted().count() * 2 > seeds.len()).then(|| first.to_string())
 }
 
 #[cfg(test)]

@@ -146,10 +146,7 @@ mod tests {
     fn a_power_loss_is_remembered_until_the_node_is_ready() {
         let dir = tempfile::tempdir().unwrap();
         assert!(MemberFile::open(dir.path()).unwrap().is_none());
-        let cluster = ClusterName {
-            id: "c".into(),
-            generation: 0,
-        };
+        let cluster = ClusterName::new("c", 0);
         let mut file = MemberFile::create(dir.path(), cluster, 7, false).unwrap();
         let first = file.begin_start().unwrap();
         let registered = RegisteredStart {

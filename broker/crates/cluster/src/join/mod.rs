@@ -8,6 +8,7 @@ pub(crate) mod member_file;
 pub(crate) mod moved_nodes;
 mod names;
 mod new_cluster;
+pub(crate) mod recovery;
 pub(crate) mod refused_starts;
 mod registration;
 mod seeds;
@@ -83,10 +84,7 @@ async fn own_data(dir: &Path, node_id: i32) -> anyhow::Result<Option<ClusterName
         return Ok(None);
     }
     let image = Metadata::read_alone(dir, node_id).await?;
-    Ok(has_data(&image).then(|| ClusterName {
-        id: image.cluster_id.clone(),
-        generation: 0,
-    }))
+    Ok(has_data(&image).then(|| ClusterName::new(&image.cluster_id, 0)))
 }
 
 /// Opens the metadata. Waits until the node belongs to a cluster.
@@ -190,10 +188,8 @@ async fn found(member: &ClusterMember, dir: &Path) -> anyhow::Result<(Metadata, 
     let raft_id = u64::from(member.node_id.unsigned_abs());
     let metadata = Metadata::found(dir, options(member, raft_id)).await?;
     let now = UNIX_EPOCH.elapsed().unwrap_or_default();
-    let cluster = ClusterName {
-        id: metadata.image().cluster_id.clone(),
-        generation: u32::try_from(now.as_secs()).unwrap_or(u32::MAX),
-    };
+    let generation = u32::try_from(now.as_secs()).unwrap_or(u32::MAX);
+    let cluster = ClusterName::new(&metadata.image().cluster_id, generation);
     let file = MemberFile::create(dir, cluster.clone(), raft_id, false)?;
     info!(cluster = cluster.id, "formed the cluster");
     member.set_member(cluster, &metadata);

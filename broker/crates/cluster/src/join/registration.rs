@@ -193,10 +193,7 @@ mod tests {
     #[test]
     fn a_copy_is_found_before_the_node_votes() {
         let dir = tempfile::tempdir().unwrap();
-        let cluster = ClusterName {
-            id: "c".into(),
-            generation: 0,
-        };
+        let cluster = ClusterName::new("c", 0);
         let mut file = MemberFile::create(dir.path(), cluster, 7, false).unwrap();
         let mut register = |broker_epoch| {
             let start = file.begin_start().unwrap();

@@ -3,7 +3,7 @@
 use std::{cmp::Reverse, collections::BTreeSet};
 
 use futures::future::join_all;
-use metadata::peers::{CallError, Kind, Purpose};
+use metadata::peers::{CallError, Kind, Peers, Purpose};
 
 use super::{
     bootstrap::{SeedAnswer, Status},
@@ -17,10 +17,19 @@ pub(super) async fn ask(
     address: &str,
     refusal: &str,
 ) -> Result<Status, CallError> {
-    let peer = member.peers.get(address, Purpose::Control);
+    ask_at(&member.peers, address, refusal).await
+}
+
+/// Does the work of [`ask`], also for a node that does not run.
+pub(super) async fn ask_at(
+    peers: &Peers,
+    address: &str,
+    refusal: &str,
+) -> Result<Status, CallError> {
+    let peer = peers.get(address, Purpose::Control);
     let refusal = refusal.as_bytes().to_vec();
     let answer = peer
-        .call(Kind::Status, refusal, member.config.timeouts.session)
+        .call(Kind::Status, refusal, peers.timeouts().session)
         .await?;
     serde_json::from_slice(&answer).map_err(|error| CallError::Failed(error.to_string()))
 }

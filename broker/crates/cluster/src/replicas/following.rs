@@ -27,6 +27,7 @@ use super::{
         AckCall, DESCRIPTION_VERSION, FETCH_WAIT, FetchCall, FetchResult, KnownOffsets, epochs_of,
         offsets_of,
     },
+    throttle::{Rates, Throttle},
 };
 
 /// How long a fetch waits for its response.
@@ -39,6 +40,9 @@ const REPORTED_AFTER: Duration = Duration::from_secs(10);
 const REPORT_EVERY: Duration = Duration::from_mins(5);
 /// The interval at which segments are removed that the leader does not have any more.
 const REMOVE_EVERY: Duration = Duration::from_secs(5);
+
+/// The interval at which a throttled replica asks its leader whether the pause still holds.
+const ASK_AGAIN_EVERY: Duration = Duration::from_secs(1);
 
 /// Copies the log of one partition, in one leader epoch.
 #[derive(Debug)]
@@ -55,6 +59,11 @@ pub(super) struct ReplicaFetcher {
     pub(super) compacted_to: Option<i64>,
     /// When the removal of old segments was last requested.
     pub(super) removed_at: Option<Instant>,
+    pub(super) throttle: Arc<Throttle>,
+    /// Whether the log ends below the leader's high watermark. Only then is it throttled, so no producer waits for a throttle.
+    pub(super) lacks_committed: bool,
+    /// The end of a long pause. Until then, fetches ask for no units.
+    pub(super) paused_until: Option<Instant>,
 }
 
 impl ReplicaFetcher {
@@ -97,7 +106,14 @@ impl ReplicaFetcher {
         let request = self
             .follower
             .fetch(&offsets_of(self.log()), &epochs_of(self.log()));
+        let rates = if self.lacks_committed {
+            self.throttle
+                .rates(&self.metadata.image(), self.replica.key)
+        } else {
+            Rates::default()
+        };
         let call = FetchCall {
+            bytes_max: self.paused_until.map(|_| 0).or(rates.response_bytes()),
             topic,
             partition: index,
             request,
@@ -121,14 +137,32 @@ impl ReplicaFetcher {
                 }
             }
         };
-        let (FetchResult { result, log }, units) =
+        let (FetchResult { result, log, pause }, units) =
             split_head(response?).map_err(anyhow::Error::msg)?;
         let response = result.map_err(|refusal| anyhow!("the leader refuses: {refusal:?}"))?;
         let leader = LogDescription {
             first_kept: Offset(response.first_kept),
             ..log
         };
-        self.take_in(&response, &leader, units)
+        let own_pause = self.throttle.take(rates, units.len());
+        let pause = own_pause.max(pause.unwrap_or_default());
+        let resume_at = (!pause.is_zero()).then(|| Instant::now() + pause);
+        self.take_in(&response, &leader, units)?;
+        self.lacks_committed = self.log().offsets().log_end.0 < response.high_watermark;
+        self.pause(resume_at.filter(|_| self.lacks_committed)).await;
+        Ok(())
+    }
+
+    /// Waits for a throttle, or for a part of that time. Later responses can only shorten a pause: a limit has risen then.
+    async fn pause(&mut self, resume_at: Option<Instant>) {
+        let earlier = self.paused_until.take();
+        let Some(at) = resume_at else { return };
+        let (at, ask_at) = (
+            earlier.map_or(at, |earlier| earlier.min(at)),
+            Instant::now() + ASK_AGAIN_EVERY,
+        );
+        self.paused_until = (at > ask_at).then_some(at);
+        tokio::time::sleep_until(at.min(ask_at)).await;
     }
 
     /// Tells the leader what was synced since the last fetch.

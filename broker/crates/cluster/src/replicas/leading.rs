@@ -62,6 +62,15 @@ struct State {
 /// The response to a fetch, the description of the log, and the units.
 pub(super) type Fetched = Result<(FetchResponse, LogDescription, Bytes), FetchRefusal>;
 
+/// How a fetch is answered.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct FetchOptions {
+    /// The most bytes of a throttled response.
+    pub(super) bytes_max: Option<usize>,
+    /// Whether a new high watermark is sent at once, because consumers may read from the replica.
+    pub(super) reports_commits: bool,
+}
+
 impl LedPartition {
     /// Begins to lead. `started` is the time from which all partitions count.
     pub(super) fn new(
@@ -166,20 +175,23 @@ impl LedPartition {
         request: &FetchRequest,
         outcome: FetchOutcome,
         known: KnownOffsets,
+        options: FetchOptions,
     ) -> Fetched {
         let log = self.partition.log();
         let from = Offset(request.offset);
         let without_units = |outcome| self.respond(request, outcome, from, Bytes::new());
-        if outcome != FetchOutcome::Append {
+        if outcome != FetchOutcome::Append || options.bytes_max == Some(0) {
             return Ok(without_units(outcome));
         }
-        self.wait_for_news(request, known).await;
+        self.wait_for_news(request, known, options.reports_commits)
+            .await;
         if !self.is_current() {
             return Err(FetchRefusal::FencedLeaderEpoch);
         }
+        let bytes_max = options.bytes_max.unwrap_or(FETCH_BYTES).min(FETCH_BYTES);
         let read = || {
             let compacted_to = log.compacted_to();
-            let read = log.read_for_replica(from, FETCH_BYTES, true)?;
+            let read = log.read_for_replica(from, bytes_max, true)?;
             let response = self.respond(request, outcome, read.end, read.to_bytes()?);
             // The description must be that of the segment that was read.
             let is_replaced = response.1.compacted_to != compacted_to;
@@ -241,7 +253,12 @@ impl LedPartition {
         has_deleted
     }
 
-    async fn wait_for_news(&self, request: &FetchRequest, known: KnownOffsets) {
+    async fn wait_for_news(
+        &self,
+        request: &FetchRequest,
+        known: KnownOffsets,
+        reports_commits: bool,
+    ) {
         let log = self.partition.log();
         let mut ends = log.watch_end();
         let mut starts = log.watch();
@@ -260,12 +277,13 @@ impl LedPartition {
             } else {
                 HIGH_WATERMARK_WAIT
             };
-            let is_deleted = |offsets: &storage::log::Offsets| {
+            let has_moved = |offsets: &storage::log::Offsets| {
                 log_start.is_some_and(|start| offsets.log_start.0 > start)
+                    || reports_commits && offsets.high_watermark.0 > known.high_watermark
             };
             let has_news = tokio::select! {
                 _ = ends.wait_for(|end| end.0 > request.offset) => true,
-                _ = starts.wait_for(is_deleted) => true,
+                _ = starts.wait_for(has_moved) => true,
                 () = self.partition.confirmations().requested_after(request.confirmed) => true,
                 () = sleep(wait) => false,
             };
@@ -331,6 +349,14 @@ impl LedPartition {
             (records > 0).then_some((node, records))
         });
         behind.collect()
+    }
+
+    /// Returns about how many bytes the last `records` of the log have.
+    pub(super) fn bytes_of(&self, records: i64) -> i64 {
+        let log = self.partition.log();
+        let all = (log.offsets().log_end.0 - log.first_kept().0).max(1);
+        let bytes = i128::from(log.size_bytes()) * i128::from(records.min(all)) / i128::from(all);
+        bytes.try_into().unwrap_or(i64::MAX)
     }
 
     fn leader_log(&self) -> LeaderLog {

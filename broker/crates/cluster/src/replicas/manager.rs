@@ -19,7 +19,7 @@ use replication::{
     isr_change::IsrProposal,
     partition::{Nodes, PartitionState as Rules},
 };
-use settings::{ClusterConfig, ClusterTimeouts};
+use settings::{ClusterConfig, ClusterTimeouts, LiveConfig};
 use storage::{
     log::LogDescription,
     units::{Offset, PartitionKey},
@@ -33,8 +33,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     following::ReplicaFetcher,
-    leading::LedPartition,
-    messages::{AckCall, FetchCall, FetchResult, LeaderEpochOf},
+    leading::{FetchOptions, LedPartition},
+    messages::{AckCall, FetchCall, FetchResult, LeaderEpochOf, ReplicaBehind},
+    throttle::{Rates, Side, Throttle},
 };
 
 /// The interval at which the leader searches for replicas that have fallen behind.
@@ -56,6 +57,11 @@ pub struct ReplicaManager {
     registry: Arc<Registry>,
     peers: Arc<Peers>,
     lag_max: Duration,
+    has_rack_selector: bool,
+    /// The limits of what this node sends as a leader.
+    sent: Throttle,
+    /// The limits of what this node receives as a follower.
+    received: Arc<Throttle>,
     pub(super) timeouts: ClusterTimeouts,
     started: Instant,
     led: RwLock<foldhash::HashMap<PartitionKey, Arc<LedPartition>>>,
@@ -78,6 +84,7 @@ impl ReplicaManager {
         registry: Arc<Registry>,
         peers: Arc<Peers>,
         config: &ClusterConfig,
+        live: &LiveConfig,
     ) -> Arc<Self> {
         Arc::new(Self {
             node: registry.node_id(),
@@ -85,6 +92,9 @@ impl ReplicaManager {
             registry,
             peers,
             lag_max: config.replica_lag_time_max,
+            has_rack_selector: config.has_rack_selector,
+            sent: Throttle::new(Side::Leader, live.clone()),
+            received: Arc::new(Throttle::new(Side::Follower, live.clone())),
             timeouts: config.timeouts,
             started: Instant::now(),
             led: RwLock::default(),
@@ -157,6 +167,9 @@ impl ReplicaManager {
                 high_watermark: -1,
                 compacted_to: None,
                 removed_at: None,
+                throttle: Arc::clone(&self.received),
+                lacks_committed: true,
+                paused_until: None,
             };
             // The new task can be aborted before it runs.
             if let Some(before) = &before {
@@ -275,6 +288,7 @@ impl ReplicaManager {
             partition: index,
             request,
             known,
+            bytes_max,
         } = serde_json::from_slice(payload).map_err(|error| error.to_string())?;
         let key = PartitionKey { topic, index };
         let led = self
@@ -283,12 +297,22 @@ impl ReplicaManager {
         let image = self.metadata.image();
         let rules = rules_of(&image, key).ok_or("the partition does not exist")?;
         let nodes = image.nodes();
+        let is_in_sync = rules.isr.contains(&request.node);
+        let rates = if is_in_sync {
+            Rates::default()
+        } else {
+            self.sent.rates(&image, key)
+        };
+        let options = FetchOptions {
+            bytes_max: bytes_max.into_iter().chain(rates.response_bytes()).min(),
+            reports_commits: self.has_rack_selector && is_in_sync,
+        };
         let fetched = match led.validate(&request, known, &rules, &nodes) {
             Ok(outcome) => {
-                if !rules.isr.contains(&request.node) && led.wants_isr_change(&nodes) {
+                if !is_in_sync && led.wants_isr_change(&nodes) {
                     self.isr_may_change.notify_one();
                 }
-                led.fetch(&request, outcome, known).await
+                led.fetch(&request, outcome, known, options).await
             }
             Err(refusal) => Err(refusal),
         };
@@ -298,7 +322,8 @@ impl ReplicaManager {
         };
         // The ids that this node lacks are not in its log, and other replicas may have them.
         log.message_ids |= rules.lacking_ids.contains_key(&self.node);
-        with_head(&FetchResult { result, log }, units)
+        let pause = Some(self.sent.take(rates, units.len())).filter(|pause| !pause.is_zero());
+        with_head(&FetchResult { result, log, pause }, units)
     }
 
     /// Waits until all replicas in sync have deleted the records below `start`. Returns false if another node leads the partition.
@@ -352,8 +377,8 @@ impl ReplicaManager {
         }
     }
 
-    /// Returns the replicas of other nodes that are not in sync and lack records of partitions that this node leads, each with their number.
-    pub fn behind(&self) -> Vec<(PartitionKey, i32, i64)> {
+    /// Returns the replicas of other nodes that are not in sync and lack records of partitions that this node leads.
+    pub fn behind(&self) -> Vec<ReplicaBehind> {
         let image = self.metadata.image();
         let led: Vec<Arc<LedPartition>> = self.led.read().values().map(Arc::clone).collect();
         let mut found = Vec::new();
@@ -365,7 +390,13 @@ impl ReplicaManager {
             };
             let behind = led.behind(&rules).into_iter();
             let lacking = behind.filter(|(node, _)| !rules.isr.contains(node));
-            found.extend(lacking.map(|(node, records)| (key, node, records)));
+            found.extend(lacking.map(|(node, records)| ReplicaBehind {
+                topic: key.topic,
+                partition: key.index,
+                node,
+                records,
+                bytes: led.bytes_of(records),
+            }));
         }
         found
     }

@@ -27,6 +27,9 @@ pub(super) struct FetchCall {
     pub(super) request: FetchRequest,
     #[serde(flatten)]
     pub(super) known: KnownOffsets,
+    /// The most bytes of units, if the replica is throttled; 0 during its pause.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) bytes_max: Option<usize>,
 }
 
 /// The offsets of a replica that the leader responds to at once when its own are higher.
@@ -48,6 +51,9 @@ pub(super) struct FetchResult {
     pub(super) result: Result<FetchResponse, FetchRefusal>,
     #[serde(flatten)]
     pub(super) log: LogDescription,
+    /// How long the replica should pause, if the leader throttles it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) pause: Option<Duration>,
 }
 
 /// A leader epoch of a partition.
@@ -59,6 +65,22 @@ pub struct LeaderEpochOf {
     pub partition: i32,
     /// The leader epoch.
     pub epoch: i32,
+}
+
+/// A replica that lacks records of its leader.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplicaBehind {
+    /// The topic.
+    pub topic: TopicId,
+    /// The partition.
+    pub partition: i32,
+    /// The node of the replica.
+    pub node: i32,
+    /// How many records the replica lacks.
+    pub records: i64,
+    /// About how many bytes these records have. Earlier releases send none.
+    #[serde(default)]
+    pub bytes: i64,
 }
 
 /// Tells the leader what was synced while the next fetch waits.

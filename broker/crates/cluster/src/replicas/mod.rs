@@ -8,7 +8,7 @@
 //! ```
 //! The crate `replication` has the rules. [`ReplicaManager`] begins and ends the roles of this node when the metadata changes: [`leading`] knows how far the other
 //! replicas of a partition are, and limits what its log commits; [`following`] copies the leader's log. [`draining`] finishes the appends of a
-//! leader before a planned change.
+//! leader before a planned change. [`throttle`] limits the rate of replicas that are not in sync.
 
 mod draining;
 mod following;
@@ -16,6 +16,7 @@ mod lacking_ids;
 mod leading;
 mod manager;
 mod messages;
+mod throttle;
 
 pub use manager::ReplicaManager;
-pub use messages::LeaderEpochOf;
+pub use messages::{LeaderEpochOf, ReplicaBehind};

@@ -233,10 +233,13 @@ pub(super) async fn move_partition(visit: &Visit) -> Result<Plan> {
         @if copies > 0 { p { "It copies " (bytes(before.bytes)) " to " (counted(copies, "node")) "." } }
         @if loses_replicas { p.notice.warning { "The partition will have " (counted(replicas.len(), "replica")) " instead of " (before.replicas.len()) "." } }
     };
-    let command = Command::new("cluster move")
+    let mut command = Command::new("cluster move")
         .argument(format!("{topic}-{partition}"))
         .option("to", ids.join(","))
         .flag("no-wait");
+    if loses_replicas {
+        command = command.flag("fewer-replicas");
+    }
     let mut client = visit.api.cluster();
     let plan = Plan::new(summary, command, "Move the partition", async move {
         client

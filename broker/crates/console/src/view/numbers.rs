@@ -1,5 +1,8 @@
 //! Formats numbers for people.
 
+use output::size::scaled;
+pub(crate) use output::size::{bytes, float};
+
 /// Returns a number with separators: `1,234,567`.
 pub(crate) fn count(number: impl TryInto<i64>) -> String {
     let number = number.try_into().unwrap_or(i64::MAX);
@@ -18,31 +21,9 @@ pub(crate) fn counted(number: impl TryInto<i64>, noun: &str) -> String {
     format!("{number} {noun}{plural}")
 }
 
-/// Returns at most three digits, and the unit that fits them.
-fn scaled(mut amount: f64, units: [&str; 5]) -> String {
-    let mut larger = units.into_iter();
-    let mut unit = larger.next().unwrap_or_default();
-    while amount >= 999.5
-        && let Some(next) = larger.next()
-    {
-        (amount, unit) = (amount / 1_000.0, next);
-    }
-    let digits = format!("{amount:.*}", usize::from(amount < 99.95));
-    format!("{}{unit}", digits.trim_end_matches(".0"))
-}
-
-#[expect(clippy::cast_precision_loss, reason = "three digits are shown")]
-pub(crate) fn float(number: impl TryInto<i64>) -> f64 {
-    number.try_into().unwrap_or(i64::MAX) as f64
-}
-
 /// Returns a short number: `1.2k`.
 pub(crate) fn short(number: f64) -> String {
     scaled(number, ["", "k", "M", "G", "T"])
-}
-
-pub(crate) fn bytes(number: impl TryInto<i64>) -> String {
-    scaled(float(number), [" B", " kB", " MB", " GB", " TB"])
 }
 
 pub(crate) fn per_second(rate: f64) -> String {

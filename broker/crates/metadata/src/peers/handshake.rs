@@ -38,6 +38,27 @@ pub struct ClusterName {
     /// Tells clusters apart that were formed from copies of the same single node: the time when the cluster was formed, in seconds. It is 0 for a node that has run
     /// alone, and for a cluster that an earlier release has formed.
     pub generation: u32,
+    /// How often the cluster was recovered from one node. Each recovery also raises the generation.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recoveries: Option<u32>,
+}
+
+impl ClusterName {
+    /// Returns the name of a cluster that was never recovered.
+    pub fn new(id: &str, generation: u32) -> Self {
+        Self {
+            id: id.to_owned(),
+            generation,
+            recoveries: None,
+        }
+    }
+
+    /// Returns whether this cluster is a later recovery of the other one.
+    pub fn replaces(&self, other: &Self) -> bool {
+        self.id == other.id
+            && self.generation != other.generation
+            && self.recoveries > other.recoveries
+    }
 }
 
 /// The identity of this node for other nodes.
@@ -52,18 +73,30 @@ pub struct Identity {
     /// The level of this node's release.
     pub(super) release: Level,
     secret: Secret,
+    /// A second secret that other nodes may prove.
+    accepted_secret: Option<Secret>,
     cluster: RwLock<Option<ClusterName>>,
 }
 
 impl Identity {
     /// Returns the identity of a node that belongs to no cluster yet.
     pub fn new(node_id: i32, secret: &str, transport: Transport) -> Arc<Self> {
+        Self::with_secrets(node_id, (Secret::new(secret), None), transport)
+    }
+
+    /// Returns such an identity that proves the first secret, and accepts proofs of both.
+    pub fn with_secrets(
+        node_id: i32,
+        (secret, accepted_secret): (Secret, Option<Secret>),
+        transport: Transport,
+    ) -> Arc<Self> {
         Arc::new(Self {
             node_id,
             transport,
             levels: Levels::default(),
             release: Level::LATEST,
-            secret: Secret::new(secret),
+            secret,
+            accepted_secret,
             cluster: RwLock::default(),
         })
     }
@@ -90,18 +123,12 @@ impl Identity {
         }
     }
 
-    fn proof(&self, role: &str, caller: &[u8], listener: &[u8], binding: Binding) -> Vec<u8> {
-        let key = hmac::Key::new(hmac::HMAC_SHA256, self.secret.expose().as_bytes());
-        let mut mac = hmac::Context::with_key(&key);
-        let binding = binding.as_ref().map(<[u8; 32]>::as_slice);
-        for part in [role.as_bytes(), caller, listener]
-            .into_iter()
-            .chain(binding)
-        {
-            mac.update(&(part.len() as u64).to_be_bytes());
-            mac.update(part);
-        }
-        mac.sign().as_ref().to_vec()
+    /// Returns whether a proof was made with one of the secrets. The time does not depend on where proofs differ.
+    fn accepts(&self, given: &[u8], role: &str, greetings: [&[u8]; 2], binding: Binding) -> bool {
+        let mut secrets = [&self.secret].into_iter().chain(&self.accepted_secret);
+        secrets.any(|secret| {
+            verify_slices_are_equal(given, &proof(secret, role, greetings, binding)).is_ok()
+        })
     }
 
     /// Returns why this node does not speak with the other one.
@@ -137,6 +164,12 @@ impl Identity {
                 other.node_id, theirs.id, self.node_id, own.id
             ));
         }
+        if own.replaces(theirs) {
+            return Some(format!("node {} {OUTDATED_MESSAGE}", other.node_id));
+        }
+        if theirs.replaces(&own) {
+            return Some(format!("node {} {OUTDATED_MESSAGE}", self.node_id));
+        }
         (own.generation != theirs.generation).then(|| {
             format!(
                 "nodes {} and {} {DIFFERENT_DATA_MESSAGE}",
@@ -146,11 +179,39 @@ impl Identity {
     }
 }
 
+/// Returns the proof of a secret. The greeting of the caller is the first.
+fn proof(secret: &Secret, role: &str, greetings: [&[u8]; 2], binding: Binding) -> Vec<u8> {
+    let key = hmac::Key::new(hmac::HMAC_SHA256, secret.expose().as_bytes());
+    let mut mac = hmac::Context::with_key(&key);
+    let binding = binding.as_ref().map(<[u8; 32]>::as_slice);
+    for part in [role.as_bytes()]
+        .into_iter()
+        .chain(greetings)
+        .chain(binding)
+    {
+        mac.update(&(part.len() as u64).to_be_bytes());
+        mac.update(part);
+    }
+    mac.sign().as_ref().to_vec()
+}
+
+/// Returns the node that a refusal names as having data from before a recovery.
+pub fn outdated_node(refusal: &str) -> Option<i32> {
+    let node = refusal
+        .strip_suffix(OUTDATED_MESSAGE)?
+        .strip_prefix("node ")?;
+    node.trim().parse().ok()
+}
+
 /// A secret that only the two ends of a TLS connection have; `None` without TLS.
 pub(super) type Binding = Option<[u8; 32]>;
 
 /// The end of the message about two nodes whose clusters were formed from copies of one single node.
 pub const DIFFERENT_DATA_MESSAGE: &str = "have different copies of the same data; start the node that has a backup from before the cluster with an empty data folder";
+
+/// The end of the message about a node that a recovery has left behind. Nodes compare it, so it does not change.
+const OUTDATED_MESSAGE: &str =
+    "has data from before the cluster was recovered; start it with an empty data folder";
 
 const WRONG_SECRET: &str = "the nodes have different values of cluster.secret";
 
@@ -248,18 +309,18 @@ pub(super) async fn call(
     let own = serde_json::to_vec(&identity.hello(purpose)).map_err(std::io::Error::other)?;
     send(writer, DONE, own.clone()).await?;
     let theirs = receive(reader).await?;
-    let proof = receive(reader).await?;
+    let given = receive(reader).await?;
     let hello: Hello = serde_json::from_slice(&theirs).map_err(|_| no_node())?;
     if let Some(why) = identity.refuse(&hello, binding) {
         return Err(HandshakeError::Refused(why));
     }
-    if !is_equal(&proof, &identity.proof("listener", &own, &theirs, binding)) {
+    if !identity.accepts(&given, "listener", [&own, &theirs], binding) {
         return Err(HandshakeError::Refused(WRONG_SECRET.into()));
     }
     send(
         writer,
         DONE,
-        identity.proof("caller", &own, &theirs, binding),
+        proof(&identity.secret, "caller", [&own, &theirs], binding),
     )
     .await?;
     receive(reader).await?;
@@ -285,20 +346,15 @@ pub(super) async fn answer(
     send(
         writer,
         DONE,
-        identity.proof("listener", &theirs, &own, binding),
+        proof(&identity.secret, "listener", [&theirs, &own], binding),
     )
     .await?;
-    let proof = receive(reader).await?;
-    if !is_equal(&proof, &identity.proof("caller", &theirs, &own, binding)) {
+    let given = receive(reader).await?;
+    if !identity.accepts(&given, "caller", [&theirs, &own], binding) {
         send(writer, FAILED, WRONG_SECRET.into()).await?;
         return Err(HandshakeError::Refused(WRONG_SECRET.into()));
     }
     identity.levels.note_release(hello.node_id, hello.level);
     send(writer, DONE, Vec::new()).await?;
     Ok(hello)
-}
-
-/// Compares two proofs in a time that does not depend on where they differ.
-fn is_equal(a: &[u8], b: &[u8]) -> bool {
-    verify_slices_are_equal(a, b).is_ok()
 }

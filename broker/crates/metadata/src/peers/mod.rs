@@ -19,7 +19,7 @@ mod moved;
 mod peer;
 mod transport;
 
-pub use handshake::{ClusterName, DIFFERENT_DATA_MESSAGE, Identity};
+pub use handshake::{ClusterName, DIFFERENT_DATA_MESSAGE, Identity, outdated_node};
 pub use levels::Levels;
 pub use listener::{Caller, Handler, serve};
 pub use message::{Kind, Payload, json, split_head, with_head};

@@ -38,8 +38,7 @@ impl Handler for Echo {
 }
 
 fn cluster(id: &str, generation: u32) -> ClusterName {
-    let id = id.to_owned();
-    ClusterName { id, generation }
+    ClusterName::new(id, generation)
 }
 
 async fn start(identity: &Arc<Identity>) -> (SocketAddr, DropGuard) {
@@ -158,6 +157,33 @@ async fn an_earlier_release_is_refused_in_both_directions_once_the_level_is_rais
 }
 
 #[tokio::test]
+async fn nodes_connect_in_each_step_of_a_change_of_the_secret() {
+    let steps = [
+        ("old", None),
+        ("old", Some("new")),
+        ("new", Some("old")),
+        ("new", None),
+    ];
+    let identity = |node, (own, accepted): (&str, Option<&str>)| {
+        let secret = security::secret::Secret::new;
+        Identity::with_secrets(
+            node,
+            (secret(own), accepted.map(secret)),
+            Transport::default(),
+        )
+    };
+    for (of_listener, listening) in steps.into_iter().enumerate() {
+        let (address, _stop) = start(&identity(1, listening)).await;
+        for (of_caller, calling) in steps.into_iter().enumerate() {
+            let peer = peer(&identity(2, calling), address);
+            let called = peer.call(Kind::Status, vec![], TIMEOUT).await;
+            let is_next_step = of_listener.abs_diff(of_caller) <= 1;
+            assert_eq!(called.is_ok(), is_next_step, "{listening:?} {calling:?}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn nodes_refuse_each_other_with_the_reason() {
     let listening = Identity::new(1, "secret", Transport::default());
     listening.set_cluster(cluster("a", 1));
@@ -169,6 +195,14 @@ async fn nodes_refuse_each_other_with_the_reason() {
             "secret",
             Some(cluster("a", 0)),
             "different copies of the same data",
+        ),
+        (
+            "secret",
+            Some(ClusterName {
+                recoveries: Some(1),
+                ..cluster("a", 2)
+            }),
+            "node 1 has data from before the cluster was recovered",
         ),
     ] {
         let calling = Identity::new(2, secret, Transport::default());

@@ -4,4 +4,5 @@ pub(crate) mod log_store;
 pub(crate) mod log_writer;
 pub(crate) mod network;
 pub(crate) mod state_machine;
+pub(crate) mod stopped;
 pub(crate) mod types;

@@ -23,7 +23,7 @@ use super::{
 };
 use crate::{error::MetadataError, image::Image, outcome::Outcome};
 
-const SNAPSHOT: &[u8] = b"s";
+pub(super) const SNAPSHOT: &[u8] = b"s";
 const VERSION: u32 = 1;
 /// The version of a snapshot with users, ACLs or quotas. A release without them refuses it; otherwise it would drop them.
 const VERSION_WITH_ACCESS: u32 = 2;
@@ -35,10 +35,25 @@ const VERSION_WITH_LEVEL: u32 = 3;
 pub(super) struct StoredSnapshot {
     version: u32,
     pub(super) meta: SnapshotMeta,
-    image: Image,
+    pub(super) image: Image,
 }
 
 impl StoredSnapshot {
+    pub(super) fn new(meta: SnapshotMeta, image: Image) -> Self {
+        let version = if !image.level.is_first() {
+            VERSION_WITH_LEVEL
+        } else if image.access.is_unused() {
+            VERSION
+        } else {
+            VERSION_WITH_ACCESS
+        };
+        Self {
+            version,
+            meta,
+            image,
+        }
+    }
+
     pub(super) fn read(kv: &Kv) -> Result<Option<Self>, MetadataError> {
         let Some(json) = kv.get(SNAPSHOT)? else {
             return Ok(None);
@@ -68,17 +83,7 @@ struct SnapshotStore {
 impl SnapshotStore {
     /// Replaces the stored snapshot, unless that is newer: the log may be purged up to its last entry.
     async fn write(&self, meta: SnapshotMeta, image: Image) -> io::Result<()> {
-        let stored = StoredSnapshot {
-            version: if !image.level.is_first() {
-                VERSION_WITH_LEVEL
-            } else if image.access.is_unused() {
-                VERSION
-            } else {
-                VERSION_WITH_ACCESS
-            },
-            meta,
-            image,
-        };
+        let stored = StoredSnapshot::new(meta, image);
         let Self { kv, covered } = self.clone();
         blocking(move || {
             let mut covered = covered.lock();

@@ -1,9 +1,12 @@
 //! The settings of a cluster of several nodes.
 
-use super::key::{Key, key};
-use crate::kind::{I64, Kind};
+use super::key::{Key, dynamic, key};
+use crate::{
+    kind::{I64, Kind},
+    shared_names::{COPY_RATE, FOLLOWER_RATE, LEADER_RATE},
+};
 
-pub(super) const KEYS: [Key; 10] = [
+pub(super) const KEYS: [Key; 15] = [
     key(
         "cluster.seeds",
         Kind::Text,
@@ -27,6 +30,12 @@ pub(super) const KEYS: [Key; 10] = [
         Kind::Secret,
         "",
         "Secret that all nodes of the cluster know, or file:PATH or env:NAME to read it from there. Needed if cluster.listen or cluster.advertised is not a loopback address.",
+    ),
+    key(
+        "cluster.accepted.secret",
+        Kind::Secret,
+        "",
+        "A second secret that this node accepts from other nodes while cluster.secret is being changed. It can be file:PATH or env:NAME, too.",
     ),
     key(
         "cluster.clock.skew.max.ms",
@@ -63,5 +72,29 @@ pub(super) const KEYS: [Key; 10] = [
         Kind::Text,
         "",
         "Rack of this node. The replicas of a partition are placed in different racks.",
+    ),
+    key(
+        "replica.selector.class",
+        Kind::Text,
+        "",
+        "With org.apache.kafka.common.replica.RackAwareReplicaSelector, consumers read from a replica whose broker.rack is their client.rack.",
+    ),
+    dynamic(
+        COPY_RATE,
+        Kind::LongOrUnset(1_000, I64),
+        "",
+        "Most bytes per second that a node sends to replicas that are not in sync, and the most that it receives for its own. chronosctl cluster throttle sets it for all nodes.",
+    ),
+    dynamic(
+        LEADER_RATE,
+        Kind::Long(0, I64),
+        "9223372036854775807",
+        "Most bytes per second that this node sends to replicas that are not in sync, for the partitions in leader.replication.throttled.replicas of their topic.",
+    ),
+    dynamic(
+        FOLLOWER_RATE,
+        Kind::Long(0, I64),
+        "9223372036854775807",
+        "Most bytes per second that this node receives for replicas that are not in sync, and are in follower.replication.throttled.replicas of their topic.",
     ),
 ];

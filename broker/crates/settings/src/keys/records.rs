@@ -1,9 +1,9 @@
 //! The settings of held records and message ids.
 
-use super::key::{Key, key};
+use super::key::{Key, dynamic, key};
 use crate::kind::{I32, I64, Kind};
 
-pub(super) const KEYS: [Key; 5] = [
+pub(super) const KEYS: [Key; 6] = [
     key(
         "dedup.index.interval.ms",
         Kind::Int(1, I32),
@@ -15,6 +15,12 @@ pub(super) const KEYS: [Key; 5] = [
         Kind::Long(0, I64),
         "604800000",
         "How long a message id is remembered, in milliseconds (7 days). A record whose chronos-message-id is remembered is a duplicate and is not appended. 0 turns this off.",
+    ),
+    dynamic(
+        crate::DELIVERIES_PAUSED,
+        Kind::Bool,
+        "false",
+        "Deliver no held record of any topic. The records stay held. chronosctl cluster pause-deliveries and a recovery set it for all nodes.",
     ),
     key(
         "schedule.max.delay.ms",

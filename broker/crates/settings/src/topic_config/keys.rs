@@ -149,11 +149,11 @@ pub(super) const TOPIC_KEYS: [Key; 41] = [
         Broker("flush.policy"),
         "When an append is committed. With ack: when it is synced to disk. With interval and os: at once; interval also syncs each log every flush.interval.ms.",
     ),
-    later(
-        "follower.replication.throttled.replicas",
+    acts(
+        crate::throttles::FOLLOWER_REPLICAS,
         Kind::ListOf(&[]),
         Value(""),
-        "Replicas whose replication is throttled on the follower.",
+        "Replicas that copy at their node's follower.replication.throttled.rate while they are not in sync: PARTITION:NODE, separated by commas, or *.",
     ),
     acts(
         "index.interval.bytes",
@@ -161,11 +161,11 @@ pub(super) const TOPIC_KEYS: [Key; 41] = [
         Broker("log.index.interval.bytes"),
         "Number of log bytes between two index entries.",
     ),
-    later(
-        "leader.replication.throttled.replicas",
+    acts(
+        crate::throttles::LEADER_REPLICAS,
         Kind::ListOf(&[]),
         Value(""),
-        "Replicas whose replication is throttled on the leader.",
+        "Replicas that, as leaders, serve replicas that are not in sync at their node's leader.replication.throttled.rate: PARTITION:NODE, separated by commas, or *.",
     ),
     later(
         "local.retention.bytes",

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 pub use resolve::TopicConfig;
 
 use self::keys::{Fallback, Key, TOPIC_KEYS};
-use crate::{Config, ConfigEntry, Kind, Synonym, earlier_value, find_key, source};
+use crate::{Config, ConfigEntry, Kind, Synonym, earlier_value, find_key, source, throttles};
 
 /// The setting that limits the deliveries of held records.
 pub const MAX_DELIVERIES: &str = "chronos.schedule.max.deliveries.per.second";
@@ -49,7 +49,9 @@ fn validate_one(name: &str, value: &str) -> Result<(), String> {
     // Kafka ignores blanks, too.
     let value = value.trim();
     let key = find(name).ok_or_else(|| format!("Unknown topic config name: {name}"))?;
-    if let Some(why) = key.kind.refuse(value) {
+    let is_replicas = [throttles::LEADER_REPLICAS, throttles::FOLLOWER_REPLICAS].contains(&name);
+    let of_replicas = throttles::refuse_list(value).filter(|_| is_replicas);
+    if let Some(why) = key.kind.refuse(value).or(of_replicas.map(Into::into)) {
         return Err(format!(
             "Invalid value {value} for configuration {name}: {why}"
         ));
@@ -251,7 +253,7 @@ mod tests {
     fn each_setting_of_the_broker_that_changes_while_it_runs_reaches_its_topics() {
         let compacted: &[&str] = &["log.cleanup.policy=compact"];
         // A new value, and what lets the setting act.
-        let rows: [(&str, &str, &[&str]); 26] = [
+        let rows: [(&str, &str, &[&str]); 27] = [
             ("compression.gzip.level", "5", &["compression.type=gzip"]),
             ("compression.lz4.level", "5", &["compression.type=lz4"]),
             ("compression.type", "zstd", &[]),
@@ -278,6 +280,7 @@ mod tests {
             ("message.max.bytes", "5", &[]),
             ("min.insync.replicas", "2", &[]),
             ("producer.id.expiration.ms", "5", &[]),
+            ("schedule.deliveries.paused", "true", &[]),
         ];
         let none = BTreeMap::new();
         for (key, value, beside) in rows {
@@ -294,6 +297,9 @@ mod tests {
             others.collect::<Vec<_>>(),
             [
                 "unclean.leader.election.enable",
+                "cluster.copy.max.bytes.per.second",
+                "leader.replication.throttled.rate",
+                "follower.replication.throttled.rate",
                 "max.connections",
                 "max.connections.per.ip",
                 "max.connections.per.ip.overrides",

@@ -76,7 +76,11 @@ impl TopicConfig {
             },
             max_pending_records: at_least_0("chronos.schedule.max.pending.records"),
             max_pending_bytes: at_least_0("chronos.schedule.max.pending.bytes"),
-            max_deliveries: u32::try_from(number(super::MAX_DELIVERIES)).ok(),
+            max_deliveries: if broker.deliveries_paused {
+                Some(0)
+            } else {
+                u32::try_from(number(super::MAX_DELIVERIES)).ok()
+            },
             checks_partition: is_true(&text(super::PARTITION_CHECK)),
             zones: broker.zones.clone(),
             max_message_bytes: usize::try_from(number("max.message.bytes")).unwrap_or(0),

@@ -2,10 +2,7 @@ use super::*;
 
 /// Returns the status of a node at the address `n<node_id>:1`, which does not report what it has seen.
 pub(crate) fn status(node_id: i32, cluster: Option<&str>) -> Status {
-    let name = |id: &str| ClusterName {
-        id: id.to_owned(),
-        generation: 0,
-    };
+    let name = |id: &str| ClusterName::new(id, 0);
     Status {
         node_id,
         process: u64::try_from(node_id).unwrap(),

@@ -5,12 +5,12 @@ use std::io::{self, BufRead, IsTerminal, Write};
 use anyhow::ensure;
 
 /// Returns whether a person can answer: scripts have no terminal as standard input.
-pub(super) fn is_possible() -> bool {
+pub fn is_possible() -> bool {
     io::stdin().is_terminal()
 }
 
 /// Asks a question, and fails unless the answer is yes.
-pub(super) fn or_stop(question: &str) -> anyhow::Result<()> {
+pub fn or_stop(question: &str) -> anyhow::Result<()> {
     let is_sure = ask(question, io::stdin().lock(), io::stderr().lock())?;
     ensure!(is_sure, "nothing was changed");
     Ok(())

@@ -1,0 +1,224 @@
+//! Makes a stopped node the only voter of its cluster, after most voters have lost their disks (ADR 23).
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use anyhow::{Context, bail, ensure};
+use futures::future::join_all;
+use metadata::{
+    Command, Image, PartitionState, RaftNode, StoppedMetadata,
+    peers::{CallError, Identity, Peers, Transport, outdated_node},
+};
+use settings::{ClusterConfig, DELIVERIES_PAUSED};
+
+use super::{
+    awaited_nodes::AwaitedNodes, member_file::MemberFile, names::addresses_of, other_members,
+    seeds::ask_at,
+};
+
+/// Leader epochs rise by this much. Clients ignore an epoch below one that they know, and the node may have missed elections.
+const EPOCH_STEP: i32 = 1_000;
+/// So many producer ids are skipped. The lost nodes may have given out blocks that this node does not know.
+const PRODUCER_ID_STEP: i64 = 1 << 32;
+
+/// What a node has of the partitions of its cluster.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Remains {
+    /// The number of partitions whose replica was in sync, as far as the node knows.
+    pub in_sync: usize,
+    /// The partitions whose replica was not in sync.
+    pub behind: Vec<String>,
+    /// The partitions of which the node has no replica.
+    pub absent: Vec<String>,
+}
+
+/// A recovery that has not changed anything yet.
+#[derive(Debug)]
+pub struct Recovery {
+    node: i32,
+    dir: PathBuf,
+    file: MemberFile,
+    metadata: StoppedMetadata,
+}
+
+impl Recovery {
+    /// Reads the locked folder of a node. Returns `None` if the node needs no other one to start.
+    pub fn read(dir: &Path, node: i32) -> anyhow::Result<Option<Self>> {
+        let Some(file) = MemberFile::open(dir)? else {
+            return Ok(None);
+        };
+        ensure!(
+            file.content.last_registered.is_some(),
+            "node {node} has never completed a start in its cluster, so it has no data; use another node"
+        );
+        let metadata = StoppedMetadata::read(dir)?;
+        if metadata.voters == BTreeSet::from([file.content.raft_id]) {
+            return Ok(None);
+        }
+        Ok(Some(Self {
+            node,
+            dir: dir.to_owned(),
+            file,
+            metadata,
+        }))
+    }
+
+    /// Returns the other nodes of the cluster.
+    pub fn other_nodes(&self) -> Vec<i32> {
+        let all = self.metadata.image.brokers.keys().copied();
+        all.filter(|id| *id != self.node).collect()
+    }
+
+    /// Returns what this node has.
+    pub fn remains(&self) -> Remains {
+        remains(&self.metadata.image, self.node)
+    }
+
+    /// Fails if a node with data responds at a seed, or at the last address of a member.
+    pub async fn check_alone(
+        &self,
+        config: &ClusterConfig,
+        transport: Transport,
+    ) -> anyhow::Result<()> {
+        let (own, node) = (&self.file.content.cluster, self.node);
+        let identity = Identity::with_secrets(node, config.read_secrets()?, transport);
+        identity.set_cluster(own.clone());
+        let peers = Peers::new(identity);
+        let members = other_members(&self.metadata.image, node).into_values();
+        let seeds = join_all(config.seeds.iter().map(|seed| addresses_of(seed))).await;
+        let addresses = members
+            .map(|(address, _)| address)
+            .chain(seeds.into_iter().flatten());
+        let addresses: BTreeSet<String> = addresses.collect();
+        let answers = join_all(addresses.iter().map(|address| ask_at(&peers, address, ""))).await;
+        for (address, answer) in addresses.iter().zip(answers) {
+            match answer {
+                Ok(other) if other.cluster.is_some() => bail!(
+                    "node {} responds at {address}, and has data; start all nodes that have their disks. If they are too few, stop them, and recover one",
+                    other.node_id
+                ),
+                // An earlier recovery has left that node behind.
+                Err(CallError::Refused { why, .. })
+                    if outdated_node(&why).is_some_and(|id| id != node) => {}
+                Err(error @ (CallError::Refused { .. } | CallError::Failed(_))) => {
+                    bail!("a node responds at {address}, and may have data ({error})")
+                }
+                Ok(_) | Err(_) => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Changes the folder. If that is interrupted, it can be done again.
+    pub fn apply(mut self) -> anyhow::Result<()> {
+        let image = recovered(self.metadata.image.clone(), self.node);
+        let member = image
+            .brokers
+            .get(&self.node)
+            .and_then(|b| b.member.as_ref());
+        let own = RaftNode {
+            broker: Some(self.node),
+            address: member
+                .context("the metadata does not have this node; use another node")?
+                .address
+                .clone(),
+        };
+        // The other nodes must be refused before this one can elect itself.
+        let cluster = &mut self.file.content.cluster;
+        cluster.generation = cluster.generation.wrapping_add(1);
+        cluster.recoveries = Some(cluster.recoveries.unwrap_or(0) + 1);
+        self.file.write()?;
+        AwaitedNodes::default().store(&self.dir, None)?;
+        Ok(self
+            .metadata
+            .replace(image, self.file.content.raft_id, own)?)
+    }
+}
+
+fn remains(image: &Image, node: i32) -> Remains {
+    let mut remains = Remains::default();
+    for topic in image.topics.values() {
+        for (index, partition) in topic.partitions.iter().enumerate() {
+            if partition.isr.contains(&node) {
+                remains.in_sync += 1;
+            } else if partition.replicas.contains(&node) {
+                remains.behind.push(format!("{}-{index}", topic.name));
+            } else {
+                remains.absent.push(format!("{}-{index}", topic.name));
+            }
+        }
+    }
+    remains
+}
+
+/// Returns the metadata in which only `node` has records. The other nodes keep their replicas, and copy them when they join again.
+fn recovered(mut image: Image, node: i32) -> Image {
+    for member in image.brokers.values_mut().filter_map(|b| b.member.as_mut()) {
+        member.fenced = true;
+    }
+    for topic in image.topics.values_mut() {
+        for partition in &mut Arc::make_mut(topic).partitions {
+            keep_only(partition, node);
+        }
+    }
+    image.next_producer_id += PRODUCER_ID_STEP;
+    // A value for one node would win over that for all.
+    for own in image.broker_configs.values_mut() {
+        own.remove(DELIVERIES_PAUSED);
+    }
+    image.apply(Command::AlterBrokerConfig {
+        broker: String::new(),
+        changes: BTreeMap::from([(DELIVERIES_PAUSED.into(), Some("true".into()))]),
+    });
+    image
+}
+
+fn keep_only(partition: &mut PartitionState, node: i32) {
+    partition.leader = -1;
+    partition.leader_epoch = partition.leader_epoch.saturating_add(EPOCH_STEP);
+    partition.partition_epoch += 1;
+    partition.isr = partition
+        .replicas
+        .iter()
+        .copied()
+        .filter(|id| *id == node)
+        .collect();
+    partition.offline.clear();
+    partition.lacking_ids.retain(|id, _| *id == node);
+}
+
+#[cfg(test)]
+mod tests {
+    use storage::units::TopicId;
+
+    use super::*;
+    use crate::join::admission;
+
+    #[test]
+    fn the_survivor_has_the_only_records_and_empty_nodes_may_join() {
+        let mut image = Image::of_three_nodes(&[]);
+        image.apply(Command::CreateTopic {
+            name: "t".into(),
+            topic_id: TopicId::from_u128(1),
+            assignments: vec![vec![2, 3, 1], vec![2, 3, 1], vec![2]],
+            configs: BTreeMap::new(),
+        });
+        Arc::make_mut(image.topics.get_mut("t").unwrap()).partitions[1].isr = vec![2, 3];
+        let expected = Remains {
+            in_sync: 1,
+            behind: vec!["t-1".into()],
+            absent: vec!["t-2".into()],
+        };
+        assert_eq!(remains(&image, 1), expected);
+        let image = recovered(image, 1);
+        let partitions = &image.topics["t"].partitions;
+        let in_sync: Vec<_> = partitions.iter().map(|p| p.isr.clone()).collect();
+        assert_eq!(in_sync, [vec![1], vec![1], vec![]]);
+        assert_eq!(partitions[0].replicas, [2, 3, 1]);
+        assert_eq!(admission::check(&image, 2), Ok(()));
+        assert_eq!(image.broker_configs[""][DELIVERIES_PAUSED], "true");
+    }
+}

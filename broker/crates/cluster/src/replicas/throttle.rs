@@ -1,0 +1,135 @@
+//! Limits the rate at which replicas copy that are not in sync.
+//!
+//! The leader and the follower each count the bytes of a response against their limits, and the follower pauses for the longer of the two times. So
+//! no call waits for a limit, and a replica that has reached the high watermark can ignore the pause and join the ISR.
+
+use std::time::Duration;
+
+use metadata::Image;
+use parking_lot::Mutex;
+use settings::{
+    LiveConfig,
+    throttles::{self, FOLLOWER_REPLICAS, LEADER_REPLICAS},
+};
+use storage::units::PartitionKey;
+use tokio::time::Instant;
+
+/// A response has the bytes of this part of a second, so that many partitions together make no large burst.
+const RESPONSES_PER_SECOND: u64 = 100;
+/// Smaller responses would cost more than they carry.
+const RESPONSE_BYTES_MIN: u64 = 16 << 10;
+/// Unused time is kept for this long. It makes up for round trips and syncs.
+const CREDIT_MAX: Duration = Duration::from_millis(500);
+
+/// The part of a node in a copy.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Side {
+    Leader,
+    Follower,
+}
+
+/// The limits of a partition in bytes per second: that of all copies, and that of the replicas that topics list.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Rates([Option<u64>; 2]);
+
+impl Rates {
+    /// Returns the most bytes of a response, if there is a limit.
+    pub(super) fn response_bytes(self) -> Option<usize> {
+        let rate = self.0.into_iter().flatten().min()?;
+        (rate / RESPONSES_PER_SECOND)
+            .max(RESPONSE_BYTES_MIN)
+            .try_into()
+            .ok()
+    }
+}
+
+/// The bytes that were counted against one limit.
+#[derive(Clone, Copy, Debug)]
+struct Pace {
+    rate: u64,
+    /// When the bytes so far are within the limit.
+    free_at: Instant,
+}
+
+/// Counts `bytes` against a limit. Returns the time until they are within it. Another rate begins without the bytes of the last one.
+fn take(pace: &mut Option<Pace>, rate: u64, bytes: usize, now: Instant) -> Duration {
+    let oldest = now.checked_sub(CREDIT_MAX).unwrap_or(now);
+    let from = pace
+        .filter(|pace| pace.rate == rate)
+        .map_or(now, |pace| pace.free_at.max(oldest));
+    let nanos = (bytes as u64).saturating_mul(1_000_000_000) / rate.max(1);
+    let free_at = from + Duration::from_nanos(nanos);
+    *pace = Some(Pace { rate, free_at });
+    free_at.saturating_duration_since(now)
+}
+
+/// The limits of one side of this node, which all its partitions share.
+#[derive(Debug)]
+pub(super) struct Throttle {
+    side: Side,
+    config: LiveConfig,
+    paces: Mutex<[Option<Pace>; 2]>,
+}
+
+impl Throttle {
+    pub(super) fn new(side: Side, config: LiveConfig) -> Self {
+        Self {
+            side,
+            config,
+            paces: Mutex::default(),
+        }
+    }
+
+    /// Returns the limits of a partition.
+    pub(super) fn rates(&self, image: &Image, key: PartitionKey) -> Rates {
+        let config = self.config.get();
+        let (rate, setting) = match self.side {
+            Side::Leader => (config.copy_rates.leader, LEADER_REPLICAS),
+            Side::Follower => (config.copy_rates.follower, FOLLOWER_REPLICAS),
+        };
+        let is_listed = |_: &u64| {
+            let list = image
+                .topic_by_id(key.topic)
+                .and_then(|topic| topic.configs.get(setting));
+            list.is_some_and(|list| throttles::lists(list, key.index, config.node_id))
+        };
+        Rates([config.copy_rates.all, rate.filter(is_listed)])
+    }
+
+    /// Counts the bytes of a response. Returns how long the follower must pause.
+    pub(super) fn take(&self, rates: Rates, bytes: usize) -> Duration {
+        if rates.0 == [None; 2] {
+            return Duration::ZERO;
+        }
+        let (mut paces, now) = (self.paces.lock(), Instant::now());
+        let pauses = paces.iter_mut().zip(rates.0);
+        let pauses = pauses.filter_map(|(pace, rate)| Some(take(pace, rate?, bytes, now)));
+        pauses.max().unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MS: Duration = Duration::from_millis(1);
+
+    #[test]
+    fn round_trips_do_not_lower_the_rate() {
+        let (began, mut pace) = (Instant::now(), None);
+        let mut now = began;
+        for _ in 0..100 {
+            now += take(&mut pace, 1_000_000, 10_000, now) + 4 * MS;
+        }
+        assert_eq!(now - began, 1_004 * MS);
+    }
+
+    #[test]
+    fn partitions_share_a_limit_until_it_changes_and_idle_time_is_not_saved_up() {
+        let (now, mut pace) = (Instant::now(), None);
+        let mut pause = |rate, after_ms: u32| take(&mut pace, rate, 1_000, now + after_ms * MS);
+        assert_eq!([pause(1_000, 0), pause(1_000, 0)], [1_000 * MS, 2_000 * MS]);
+        assert_eq!(pause(1_000, 60_000), 500 * MS);
+        assert_eq!(pause(10_000, 60_000), 100 * MS);
+    }
+}

@@ -1,0 +1,82 @@
+//! Lets consumers read from a replica in their rack (KIP-392).
+//!
+//! A follower commits only what its leader has committed, and a leader commits a FIRE frame when it is due. So a follower shows no record
+//! earlier than the leader.
+
+use std::sync::Arc;
+
+use metadata::{Image, PartitionState, level::Level};
+use partition::{Replica, Slot};
+use storage::units::PartitionKey;
+
+use crate::Broker;
+
+/// Returns whether a replica has all committed records, as far as the metadata says.
+fn is_in_sync(image: &Image, partition: &PartitionState, node: i32) -> bool {
+    partition.isr.contains(&node) && !partition.offline.contains(&node) && image.is_live(node)
+}
+
+/// Returns the follower to which the leader sends a consumer of this rack and listener; `None` if the leader is as near.
+pub(super) fn preferred(
+    image: &Image,
+    partition: &PartitionState,
+    rack: &str,
+    listener: &str,
+) -> Option<i32> {
+    let in_rack = |node: i32| {
+        image
+            .brokers
+            .get(&node)
+            .filter(|broker| broker.rack.as_deref() == Some(rack))
+    };
+    // Followers of earlier releases would send the consumer back.
+    if image.level < Level::MAINTENANCE || in_rack(partition.leader).is_some() {
+        return None;
+    }
+    let can_serve = |node: &i32| {
+        in_rack(*node).is_some_and(|broker| broker.address(listener).is_some())
+            && is_in_sync(image, partition, *node)
+            && image.drained_nodes().all(|drained| drained != *node)
+    };
+    partition.replicas.iter().copied().find(can_serve)
+}
+
+/// Returns the replica of this node, if it follows the current leader, is in sync, and is in the consumer's rack.
+pub(super) fn follower(
+    broker: &Broker,
+    image: &Image,
+    key: PartitionKey,
+    rack: &str,
+) -> Option<Arc<Replica>> {
+    let (node, partition) = (broker.node_id, image.partition((key.topic, key.index))?);
+    let Some(Slot::Following(replica)) = broker.registry.get(key) else {
+        return None;
+    };
+    let may_serve = image.brokers.get(&node)?.rack.as_deref() == Some(rack)
+        && replica.epoch.0 == partition.leader_epoch
+        && is_in_sync(image, partition, node)
+        && broker.registry.lease().is_valid();
+    may_serve.then_some(replica)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_consumer_is_sent_to_a_live_follower_in_sync_in_its_rack() {
+        let mut image = Image::of_three_nodes(&[3]);
+        for (id, broker) in &mut image.brokers {
+            broker.rack = Some(format!("r{id}"));
+        }
+        let mut partition = PartitionState::new(vec![1, 2, 3]);
+        assert_eq!(preferred(&image, &partition, "r2", "PLAINTEXT"), None);
+        image.level = Level::MAINTENANCE;
+        let chosen =
+            ["r1", "r2", "r3", "r4"].map(|rack| preferred(&image, &partition, rack, "PLAINTEXT"));
+        assert_eq!(chosen, [None, Some(2), None, None]);
+        assert_eq!(preferred(&image, &partition, "r2", "SSL"), None);
+        partition.isr = vec![1, 3];
+        assert_eq!(preferred(&image, &partition, "r2", "PLAINTEXT"), None);
+    }
+}

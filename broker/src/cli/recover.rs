@@ -1,0 +1,111 @@
+//! `chronosdb recover`: continues a cluster from the disk of one node.
+
+use std::os::unix::fs::MetadataExt;
+
+use anyhow::{Context, bail, ensure};
+use clap::Args;
+use cluster::{Recovery, Remains};
+use output::{confirm, first_of};
+use settings::Config;
+use storage::data_dir::DataDir;
+
+use crate::{auth::OpenListeners, node::transport};
+
+/// The options of `recover`.
+#[derive(Clone, Copy, Debug, Args)]
+pub struct RecoverArgs {
+    /// Recover; without it, only say what may be lost
+    #[arg(long)]
+    pub force: bool,
+    /// Do not ask
+    #[arg(short, long, requires = "force")]
+    pub yes: bool,
+}
+
+/// Says what may be lost, asks, and changes the folder of the stopped node.
+pub fn run(config: &Config, args: RecoverArgs) -> anyhow::Result<()> {
+    let (node, give) = (
+        config.node_id,
+        "give the settings with which the node starts",
+    );
+    let folder = config.data_dir.join(node.to_string());
+    let found = folder.metadata();
+    let found =
+        found.with_context(|| format!("there is no data folder {}; {give}", folder.display()))?;
+    ensure!(
+        found.uid() == rustix::process::geteuid().as_raw(),
+        "{} belongs to another user, who could not open the new files; run this as the user of the node",
+        folder.display()
+    );
+    let locked = DataDir::open(&config.data_dir, node).context("the node must be stopped")?;
+    let Some(recovery) = Recovery::read(locked.path(), node)? else {
+        output::text(&format!(
+            "node {node} needs no other node to start, so there is nothing to recover"
+        ));
+        return Ok(());
+    };
+    let cluster = config.cluster.as_ref();
+    let cluster = cluster.with_context(|| format!("cluster.seeds is not set; {give}"))?;
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?;
+    let check_alone = || {
+        let transport = transport(config, cluster, &OpenListeners::open(config)?)?;
+        runtime.block_on(recovery.check_alone(cluster, transport))
+    };
+    check_alone()?;
+    let others: Vec<String> = recovery.other_nodes().iter().map(i32::to_string).collect();
+    let others = others.join(", ");
+    output::text(&describe(node, &others, &recovery.remains()));
+    if !args.force {
+        output::text("nothing was changed; add --force to recover");
+        return Ok(());
+    }
+    if !args.yes {
+        if !confirm::is_possible() {
+            bail!("nothing was changed, because nobody can be asked; add --yes to recover");
+        }
+        confirm::or_stop(&format!("Are the disks of nodes {others} lost for good?"))?;
+        // A node may have returned while the question was open.
+        check_alone()?;
+    }
+    recovery.apply()?;
+    output::text(&format!(
+        "node {node} is recovered. Next:\n\
+         1. Start it.\n\
+         2. Start nodes {others} with empty data folders. Clients wait until a second replica is in sync.\n\
+         3. Check the held records, and run chronosctl cluster resume-deliveries."
+    ));
+    Ok(())
+}
+
+fn describe(node: i32, others: &str, remains: &Remains) -> String {
+    let Remains {
+        in_sync,
+        behind,
+        absent,
+    } = remains;
+    let mut lines = vec![
+        format!(
+            "a recovery keeps what node {node} has, and refuses the data of nodes {others} from then on:"
+        ),
+        format!(
+            "- partitions that were in sync: {in_sync}. They lack what the others acked after node {node} had stopped or was cut off"
+        ),
+    ];
+    if !behind.is_empty() {
+        lines.push(format!(
+            "- partitions that were not in sync: {}. They lack their newest records, and may deliver held records again: {}",
+            behind.len(),
+            first_of(behind)
+        ));
+    }
+    if !absent.is_empty() {
+        lines.push(format!(
+            "- partitions without a replica here: {}. They begin empty: {}",
+            absent.len(),
+            first_of(absent)
+        ));
+    }
+    lines.join("\n")
+}

@@ -1,0 +1,248 @@
+//! Plans the moves of an operator's request, and checks that they are possible. Nothing is changed here.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use cluster::{
+    layout::{self, Moves},
+    space::{Space, new_replicas},
+};
+use futures::future::join_all;
+use metadata::{Image, Topic};
+use proto::admin::v1::{self as pb, plan_moves_request::Operation};
+use tonic::{Code, Status};
+
+use crate::{
+    Broker,
+    diagnostics::report::{self, Reports},
+    grpc::errors::{invalid, status, topic_not_found},
+};
+
+/// Free bytes that stay free when replicas move to a disk.
+const FREE_BYTES_MIN: i64 = 1 << 30;
+/// Of a small disk, its size divided by this stays free.
+const FREE_PART_MIN: i64 = 10;
+
+/// Moves, and the metadata and the disks for which they were planned.
+pub(super) struct Plan {
+    pub(super) image: Arc<Image>,
+    pub(super) space: Space,
+    pub(super) moves: Moves,
+}
+
+/// Plans an operation with the current metadata.
+pub(super) async fn plan(broker: &Arc<Broker>, operation: &Operation) -> Result<Plan, Status> {
+    let image = broker.metadata.image();
+    let moves = match operation {
+        Operation::ReplicateTopics(request) => replicate(&image, &request.topics)?,
+        Operation::MovePartition(request) => move_partition(&image, request)?,
+        Operation::RemoveNode(request) => remove(&image, request.node_id)?,
+        Operation::Rebalance(_) => {
+            let mut space = space(broker).await;
+            let image = broker.metadata.image();
+            let balance = move || Plan {
+                moves: layout::balance(&image, &mut space),
+                image,
+                space,
+            };
+            return crate::grpc::run_blocking(balance).await;
+        }
+    };
+    let copies = moves
+        .iter()
+        .any(|(id, to)| new_replicas(&image, *id, to).next().is_some());
+    let space = if copies {
+        space(broker).await
+    } else {
+        Space::default()
+    };
+    if let Some((node, needed, free)) = space.first_lack(&image, &moves) {
+        let (needed, free) = (output::size::bytes(needed), output::size::bytes(free));
+        let why = format!(
+            "node {node} would need {needed} more, and has {free} for new replicas; add a node, or free space"
+        );
+        return Err(status(Code::FailedPrecondition, "DISK_FULL", why));
+    }
+    Ok(Plan {
+        image,
+        space,
+        moves,
+    })
+}
+
+impl Plan {
+    pub(super) fn to_proto(&self) -> pb::PlanMovesResponse {
+        let planned = self.moves.iter().filter_map(|(id, to)| {
+            let partition = self.image.partition(*id)?;
+            let before = partition
+                .reassignment
+                .as_ref()
+                .map_or(&partition.replicas, |(from, _)| from);
+            Some(pb::Reassignment {
+                topic: self.image.topic_by_id(id.0)?.name.clone(),
+                partition: id.1,
+                replicas: to.clone(),
+                copies: Vec::new(),
+                previous_replicas: before.clone(),
+                bytes_to_copy: new_replicas(&self.image, *id, to)
+                    .map(|_| self.space.size(*id))
+                    .sum(),
+            })
+        });
+        pb::PlanMovesResponse {
+            reassignments: planned.collect(),
+            full_nodes: self.space.full_nodes.iter().copied().collect(),
+        }
+    }
+}
+
+/// Asks the nodes for the sizes of their partitions, and for the space that the copies under way leave.
+async fn space(broker: &Arc<Broker>) -> Space {
+    let image = broker.metadata.image();
+    // A lost node would delay the plan.
+    let reports = image
+        .live_brokers()
+        .map(|(id, _)| report::of_nodes(broker, &image, Some(id)));
+    let (reports, sizes) = tokio::join!(
+        join_all(reports.collect::<Vec<_>>()),
+        report::log_sizes(broker)
+    );
+    let reports: Reports = reports.into_iter().flatten().collect();
+    let mut space = Space {
+        sizes,
+        ..Space::default()
+    };
+    for (node, report) in &reports {
+        if let Some(report) = report.as_ref().ok().filter(|report| report.disk_bytes > 0) {
+            let kept = FREE_BYTES_MIN.min(report.disk_bytes / FREE_PART_MIN);
+            let behind = reports.values().flatten().flat_map(|report| &report.behind);
+            let arriving: i64 = behind
+                .filter(|replica| replica.node == *node)
+                .map(|replica| replica.bytes)
+                .sum();
+            space
+                .free
+                .insert(*node, (report.disk_free_bytes - kept - arriving).max(0));
+        }
+    }
+    space
+}
+
+pub(super) fn too_few_nodes(why: impl Into<String>) -> Status {
+    status(Code::FailedPrecondition, "TOO_FEW_NODES", why.into())
+}
+
+/// Returns the topics with these names, or all topics if there is no name.
+pub(super) fn topics<'a>(image: &'a Image, names: &[String]) -> Result<Vec<&'a Topic>, Status> {
+    if names.is_empty() {
+        return Ok(image.topics.values().map(|topic| &**topic).collect());
+    }
+    names.iter().map(|name| find_topic(image, name)).collect()
+}
+
+fn replicate(image: &Image, names: &[String]) -> Result<Moves, Status> {
+    let topics = topics(image, names)?;
+    if layout::replicas_max(image) < 2 {
+        let advice = match image.drained_nodes().next() {
+            Some(node) => format!("end the drain of node {node} first"),
+            None => "start another node first".to_owned(),
+        };
+        return Err(too_few_nodes(format!(
+            "fewer than two nodes can take replicas; {advice}"
+        )));
+    }
+    Ok(layout::replicate(image, topics.into_iter()))
+}
+
+/// Returns a topic, if it has this partition.
+pub(super) fn find_partition<'a>(
+    image: &'a Image,
+    name: &str,
+    index: i32,
+) -> Result<&'a Topic, Status> {
+    let topic = find_topic(image, name)?;
+    if image.partition((topic.id, index)).is_none() {
+        let count = topic.partitions.len();
+        let why = format!("topic {name} has no partition {index}: it has {count}, numbered from 0");
+        return Err(topic_not_found(why));
+    }
+    Ok(topic)
+}
+
+fn move_partition(image: &Image, request: &pb::MovePartitionRequest) -> Result<Moves, Status> {
+    let id = (
+        find_partition(image, &request.topic, request.partition)?.id,
+        request.partition,
+    );
+    let to = &request.replicas;
+    if to.is_empty() {
+        return Err(invalid("replicas", "name at least one node"));
+    }
+    let mut seen = BTreeSet::new();
+    for node in to {
+        check_node(image, *node)?;
+        if !seen.insert(node) {
+            return Err(invalid("replicas", format!("node {node} is named twice")));
+        }
+    }
+    if let Some(node) = new_replicas(image, id, to).find(|node| !image.is_live(*node)) {
+        return Err(invalid(
+            "replicas",
+            format!("node {node} is lost; start it first"),
+        ));
+    }
+    Ok(vec![(id, to.clone())])
+}
+
+/// Fails unless the cluster has this node, and another one.
+pub(super) fn check_removable(image: &Image, node: i32) -> Result<(), Status> {
+    check_node(image, node)?;
+    if image.brokers.len() < 2 {
+        return Err(too_few_nodes(format!("node {node} is the only one")));
+    }
+    Ok(())
+}
+
+/// Plans where the replicas of a node go. Fails if they have no place.
+fn remove(image: &Image, node: i32) -> Result<Moves, Status> {
+    check_removable(image, node)?;
+    if let Some((name, value)) = image.setting_changed_without(node) {
+        let why = format!(
+            "without node {node}, {name} would become '{value}' for all topics that do not set it; first give the other nodes the value that chronosctl cluster health names, or node {node} theirs"
+        );
+        return Err(status(Code::FailedPrecondition, "SETTINGS_DIFFER", why));
+    }
+    let moves = layout::without_node(image, node).map_err(too_few_nodes)?;
+    if let Some(partition) = first_without_leader(image, &moves) {
+        let why = format!(
+            "{partition} has no leader, so it cannot be copied; start the node that has it, or delete the topic"
+        );
+        return Err(status(Code::FailedPrecondition, "PARTITION_OFFLINE", why));
+    }
+    Ok(moves)
+}
+
+fn first_without_leader(image: &Image, moves: &Moves) -> Option<String> {
+    let (id, _) = moves
+        .iter()
+        .find(|(id, _)| image.partition(*id).is_some_and(|p| p.leader < 0))?;
+    Some(format!("{}-{}", image.topic_by_id(id.0)?.name, id.1))
+}
+
+/// Fails unless the cluster has this node.
+pub(super) fn check_node(image: &Image, node: i32) -> Result<(), Status> {
+    if image.brokers.contains_key(&node) {
+        return Ok(());
+    }
+    let ids: Vec<String> = image.brokers.keys().map(ToString::to_string).collect();
+    let why = format!(
+        "there is no node {node}; the cluster has {}",
+        ids.join(", ")
+    );
+    Err(status(Code::NotFound, "NODE_NOT_FOUND", why))
+}
+
+fn find_topic<'a>(image: &'a Image, name: &str) -> Result<&'a Topic, Status> {
+    let why = || format!("there is no topic '{name}'");
+    let topic = image.topics.get(name).map(|topic| &**topic);
+    topic.ok_or_else(|| topic_not_found(why()))
+}

@@ -9,7 +9,7 @@ fn run(case: &str) -> anyhow::Result<()> {
     run_program("links_and_disks.py", &[case, "--block", "5"])
 }
 
-fn run_program(name: &str, args: &[&str]) -> anyhow::Result<()> {
+pub(super) fn run_program(name: &str, args: &[&str]) -> anyhow::Result<()> {
     let program = format!("{}/faults/{name}", env!("CARGO_MANIFEST_DIR"));
     let mut command = Command::new(tool::python()?);
     command.args(["-B", &program]).args(args);

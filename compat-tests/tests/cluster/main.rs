@@ -10,6 +10,7 @@ mod forming;
 mod forwarding;
 mod links;
 mod lost_data;
+mod maintenance;
 mod message_ids;
 mod numbers;
 mod replay_jobs;

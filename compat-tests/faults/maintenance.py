@@ -1,0 +1,403 @@
+#!/usr/bin/env python3
+"""Runs the procedures of docs/cluster.md on real nodes, also in wrong ways, and prints each command with its output."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import re
+import shutil
+import subprocess
+import tempfile
+import threading
+import time
+from collections import Counter
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from itertools import count
+from pathlib import Path
+
+from common import NewTopic, TopicPartition, binary, consumer, now_ms, producer, read_all, wait_until
+from full_disk import SmallDisk
+from node_command import node_command
+from nodes import CTL_S, Cluster, Node
+
+WAIT_S = 60
+MB = 1_000_000
+SELECTOR = "replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector"
+CHRONOSCTL = str(Path(binary()).with_name("chronosctl"))
+CASES: dict[str, Callable[[Path, argparse.Namespace], None]] = {}
+
+
+def case(function: Callable[[Path, argparse.Namespace], None]) -> Callable[[Path, argparse.Namespace], None]:
+    """Adds a function to the cases."""
+    CASES[function.__name__] = function
+    return function
+
+
+def expect(shown: str, done: subprocess.CompletedProcess[str], patterns: tuple[str, ...], code: int) -> str:
+    """Prints a command and its output, and checks both that and the exit code."""
+    said = done.stdout + done.stderr
+    print(f"$ {shown}\n{said}" + (f"[exit {done.returncode}]\n" if done.returncode else ""), end="", flush=True)
+    assert done.returncode == code and all(re.search(pattern, said) for pattern in patterns), f"expected exit {code} and {patterns}"
+    return said
+
+
+def ctl(node: Node, command: str, *patterns: str, code: int = 0) -> str:
+    """Runs `chronosctl cluster COMMAND`."""
+    return expect(f"chronosctl cluster {command}", node.ctl("cluster", *command.split()), patterns, code)
+
+
+def reasons(node: Node) -> set[str]:
+    """Returns the reasons of `health`. The disk of the machine can be nearly full."""
+    return {problem["reason"] for health in node.rows("cluster", "health") for problem in health["problems"]} - {"DISK_LOW"}
+
+
+def becomes_healthy(cluster: Cluster, *but: str) -> None:
+    """Waits until all nodes are alive, and `health` has only these reasons."""
+    node = cluster.nodes[0]
+
+    def is_healthy() -> bool:
+        return [row["state"] for row in node.rows("cluster", "nodes")] == ["alive"] * len(cluster.nodes) and reasons(node) == set(but)
+
+    wait_until(f"the only problems are {but}", is_healthy, WAIT_S, 0.2)
+
+
+def create(cluster: Cluster, topic: str, replicas: list[list[int]], megabytes: int = 0) -> None:
+    """Creates a topic, and fills it."""
+    cluster.admin.create_topics([NewTopic(topic, len(replicas), replica_assignment=replicas)])[topic].result(WAIT_S)
+    p, value, errors = producer(cluster.bootstrap, **{"batch.size": 100_000}), os.urandom(MB // 100), []
+    for number in range(100 * megabytes):
+        p.produce(topic, value, partition=number % len(replicas), on_delivery=lambda error, _: error and errors.append(error))
+        if number % 2_000 == 0:
+            p.flush(WAIT_S)
+    assert p.flush(WAIT_S) == 0 and not errors, errors
+
+
+def add(cluster: Cluster, *settings: str) -> Node:
+    """Starts one more node."""
+    node = cluster.new_node(len(cluster.nodes) + 1)
+    node.settings += settings
+    cluster.nodes.append(node)
+    node.start()
+    wait_until("the node is alive", lambda: node.number in cluster.metadata().brokers, WAIT_S)
+    return node
+
+
+def in_racks(scratch: Path, racks: str, *settings: str) -> Cluster:
+    """Returns a cluster whose nodes have one letter each as their rack."""
+    cluster = Cluster(scratch, settings)
+    for node, rack in zip(cluster.nodes, racks, strict=True):
+        node.settings.append(f"broker.rack={rack}")
+    return cluster
+
+
+def values(cluster: Cluster, topic: str, partitions: int = 1) -> Counter[bytes]:
+    """Counts the values of a topic."""
+    return Counter(message.value() for message in read_all(cluster.bootstrap, topic, range(partitions), WAIT_S).values())
+
+
+@contextmanager
+def producing(cluster: Cluster, topic: str, headers: dict[str, str] | None = None, flush_s: float = WAIT_S) -> Iterator[list[bytes]]:
+    """Produces numbers with acks=all, 20 at a time. Yields those that are acked."""
+    acked: list[bytes] = []
+    done, p = threading.Event(), producer(cluster.bootstrap)
+
+    def produce() -> None:
+        for number in count():
+            p.produce(topic, str(number), headers=headers, on_delivery=lambda error, message: error or acked.append(message.value()))
+            while len(p) >= 20 and not done.is_set():
+                p.poll(0.05)
+            if done.is_set():
+                break
+        p.flush(flush_s)
+        p.purge()
+
+    thread = threading.Thread(target=produce)
+    thread.start()
+    try:
+        wait_until("records are acked", lambda: len(acked) > 200, WAIT_S)
+        yield acked
+    finally:
+        done.set()
+        thread.join()
+
+
+@case
+def moves(scratch: Path, _: argparse.Namespace) -> None:
+    """Grows to five nodes and shrinks again: plans, throttles, cancels and completes moves."""
+    with in_racks(scratch, "aab") as cluster:
+        cluster.formed()
+        first = cluster.nodes[0]
+        create(cluster, "orders", [[1, 2, 3], [2, 3, 1], [3, 1, 2], [1, 2, 3]], 8)
+        ctl(first, "remove 3 --dry-run", "start another node first", code=1)
+        ctl(first, "move orders-0 --to 2", "replicas on 1,2,3, and would have them only on 2", code=1)
+        expect("chronosctl cluster move orders-0 --to '2, 1, 3'", first.ctl("cluster", "move", "orders-0", "--to", "2, 1, 3"), ("from 1,2,3 to 2,1,3",), 0)
+        add(cluster, "broker.rack=c")
+        becomes_healthy(cluster, "SAME_RACK")
+        ctl(first, "health", "SAME_RACK", code=1)
+        ctl(first, "rebalance --dry-run", r"orders-3: from 1,2,3 to .*4.*, 2 MB to copy", "4 partitions, 8 MB")
+        ctl(first, "moves", "no replica is moving")
+        ctl(first, "throttle 50Mbit", "write bytes per second", code=2)
+        ctl(first, "throttle 5", "at least 1000", code=1)
+        ctl(first, "throttle 1kB", "at most 1 kB/s")
+        command = [CHRONOSCTL, "--admin", first.grpc, "cluster", "move", "orders-0", "--to", "2,4,3"]
+        with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as waiting:
+            wait_until("the move is listed", lambda: any(row["bytes_to_copy"] for row in first.rows("cluster", "moves")), WAIT_S, 0.2)
+            ctl(first, "moves", "orders-0: from 2,1,3 to 2,4,3, .*B to copy")
+            ctl(first, "cancel-move orders-9", "has no partition 9", code=1)
+            ctl(first, "cancel-move orders-0", "orders-0 returns to 2,1,3")
+            said = waiting.communicate(timeout=CTL_S)[0]
+        expect("(the waiting move)", subprocess.CompletedProcess(command, waiting.returncode, said, ""), ("was cancelled or replaced",), 1)
+        ctl(first, "cancel-move --all", "no move to cancel")
+        ctl(first, "rebalance --no-wait", "4 move")
+        ctl(first, "throttle off", "as fast as they can")
+        wait_until("the moves end", lambda: not first.rows("cluster", "moves"), WAIT_S, 0.2)
+        becomes_healthy(cluster)
+        fifth = add(cluster, "broker.rack=b")
+        ctl(first, "rebalance", "partitions are in sync")
+        ctl(first, "rebalance", "even already")
+        wait_until("five nodes vote", lambda: len(first.rows("cluster", "raft")[0]["voters"]) == 5, WAIT_S)
+        ctl(first, "remove 5", "stop it, then run this command again")
+        assert fifth.stop(WAIT_S) == 0
+        wait_until("node 5 is removed", lambda: any(row["removed"] for row in first.rows("cluster", "remove", "5")), WAIT_S, 0.5)
+        ctl(first, "remove 5", "there is no node 5", code=1)
+        assert values(cluster, "orders", 4).total() == 800
+
+
+@case
+def outage(scratch: Path, _: argparse.Namespace) -> None:
+    """Runs commands while one node is lost, and then two."""
+    with Cluster(scratch) as cluster:
+        cluster.formed()
+        one, two, three = cluster.nodes
+        create(cluster, "orders", [[1, 2, 3]])
+        one.kill()
+        wait_until("node 1 is lost", lambda: 1 not in cluster.metadata().brokers and reasons(two) == {"NODE_LOST"}, WAIT_S, 0.2)
+        for option, addresses in ("--bootstrap", cluster.bootstrap), ("--admin", ",".join(node.grpc for node in cluster.nodes)):
+            done = subprocess.run([CHRONOSCTL, option, addresses, "cluster", "nodes"], capture_output=True, text=True, timeout=CTL_S, check=False)
+            expect(f"chronosctl {option} {addresses} cluster nodes", done, (r"1 +lost",), 0)
+        closed, output = os.pipe()
+        os.close(closed)
+        for verdict in ["can-stop", "3"], ["health"], ["doctor"]:
+            done = subprocess.run([CHRONOSCTL, "--admin", two.grpc, "cluster", *verdict], stdout=output, timeout=CTL_S, check=False)
+            assert done.returncode == 1, f"{verdict} has lost its verdict in a closed pipe"
+        ctl(two, "doctor", "FAILED +state of node 1", code=1)
+        ctl(two, "drain 1 --undo", "leads nothing until it is alive")
+        ctl(two, "rebalance", "lost or drained: 1")
+        two.kill()
+        wait_until("there is no controller", lambda: three.rows("cluster", "raft")[0]["leader"] == -1, WAIT_S, 0.2)
+        assert not any(row["controller"] for row in three.rows("cluster", "nodes"))
+        for command in "can-stop 3", "remove 1", "cancel-move --all":
+            ctl(three, command, "most of the voters must be running|nodes that vote", code=1)
+
+
+@case
+def swapped_addresses(scratch: Path, _: argparse.Namespace) -> None:
+    """Lets two nodes advertise each other's address."""
+    cluster = Cluster(scratch)
+    one, two, three = cluster.nodes
+    two.settings.append(f"advertised.listeners={three.kafka}")
+    three.settings.append(f"advertised.listeners={two.kafka}")
+    with cluster:
+        becomes_healthy(cluster)
+        ctl(one, "doctor", "FAILED +advertised address of node 2 .*another node of the cluster responds", code=1)
+
+
+@case
+def small_disk(scratch: Path, _: argparse.Namespace) -> None:
+    """Adds a node whose disk is too small for its share."""
+    with Cluster(scratch) as cluster, SmallDisk(scratch / "data-4", 40 * MB) as disk:
+        cluster.formed()
+        create(cluster, "large", [[1, 2, 3]] * 4, 60)
+        first, _fourth = cluster.nodes[0], add(cluster)
+        ctl(first, "rebalance", "no space for them: 4", code=1)
+        stays = next(row for row in first.rows("cluster", "leaders", "-t", "large") if 4 not in row["replicas"])
+        ctl(first, f"move large-{stays['partition']} --to 4,2,3", "node 4 would need 15 MB more", code=1)
+        assert disk.used() < 37 * MB and not first.rows("cluster", "moves")
+
+
+@case
+def throttle(scratch: Path, options: argparse.Namespace) -> None:
+    """Moves a topic, and refills an empty disk, beside a producer. Only the lower bound of the time is checked."""
+    size, rate = options.megabytes, options.rate
+    with Cluster(scratch) as cluster:
+        cluster.formed()
+        create(cluster, "large", [[1, 2, 3], [2, 3, 1], [3, 1, 2], [1, 3, 2]], size)
+        create(cluster, "orders", [[1, 2, 3]])
+        first, fourth = cluster.nodes[0], add(cluster)
+        ctl(first, f"throttle {rate}MB")
+
+        def begin_moves() -> None:
+            for partition, to in enumerate(["1,2,4", "2,3,4", "3,1,4", "1,3,4"]):
+                ctl(first, f"move large-{partition} --to {to} --no-wait")
+
+        def lose_disk() -> None:
+            fourth.kill()
+            shutil.rmtree(fourth.data)
+            fourth.start()
+
+        def is_copied() -> bool:
+            return all(4 in partition.isrs for partition in cluster.metadata().topics["large"].partitions.values())
+
+        with producing(cluster, "orders") as acked:
+            before = len(acked)
+            time.sleep(size / rate / 4)
+            usual = (len(acked) - before) / (size / rate / 4)
+            for name, begin in ("move", begin_moves), ("refill", lose_disk):
+                began, before = time.monotonic(), len(acked)
+                begin()
+                wait_until("the copy has begun", lambda: not is_copied(), WAIT_S)
+                wait_until("the copy ends", is_copied, WAIT_S + 2 * size / rate, 0.1)
+                took = time.monotonic() - began
+                print(f"{name}: {size} MB at {size / took:.1f} MB/s; the producer kept {(len(acked) - before) / took / usual:.0%} of {usual:.0f}/s")
+                assert size / took < 1.1 * rate
+        assert values(cluster, "orders") == Counter(acked)
+
+
+@case
+def nearest_replica(scratch: Path, _: argparse.Namespace) -> None:
+    """Reads from the follower in the consumer's rack, and from the leader while that follower is lost."""
+    with in_racks(scratch, "abc", SELECTOR) as cluster:
+        cluster.formed()
+        becomes_healthy(cluster)
+        create(cluster, "orders", [[1, 2, 3]])
+        c = consumer(cluster.bootstrap, **{"client.rack": "b", "enable.partition.eof": False, "isolation.level": "read_committed"})
+        c.assign([TopicPartition("orders", 0, 0)])
+        p, in_transaction = producer(cluster.bootstrap), producer(cluster.bootstrap, **{"transactional.id": "t"})
+
+        def next_value() -> bytes:
+            messages = wait_until("a record arrives", lambda: [m for m in c.consume(1, 0.005) if not m.error()], WAIT_S, 0)
+            return messages[0].value()
+
+        def served_by() -> list[int]:
+            return [node.number for node in cluster.nodes if node.metric('chronos_topic_bytes_total{direction="out",topic="orders"}')]
+
+        in_transaction.init_transactions(WAIT_S)
+        for value, end in ("aborted", in_transaction.abort_transaction), ("committed", in_transaction.commit_transaction):
+            in_transaction.begin_transaction()
+            in_transaction.produce("orders", value)
+            assert in_transaction.flush(WAIT_S) == 0
+            end(WAIT_S)
+        assert next_value() == b"committed"
+        first_due = now_ms() + 1_000
+        dues, late = [first_due + 37 * number for number in range(40)], []
+        for due in dues:
+            p.produce("orders", str(due), headers={"chronos-deliver-at": str(due)})
+        assert p.flush(WAIT_S) == 0
+        for due in dues:
+            assert int(next_value()) == due <= now_ms()
+            late.append(now_ms() - due)
+        print(f"held records arrived {min(late)} to {max(late)} ms after their time, from nodes {served_by()}")
+        assert served_by() == [2]
+        cluster.node(2).kill()
+        p.produce("orders", "after the loss")
+        assert p.flush(WAIT_S) == 0 and next_value() == b"after the loss"
+
+
+@case
+def new_secret(scratch: Path, _: argparse.Namespace) -> None:
+    """Changes the secret in three rounds of restarts, beside a producer."""
+    with Cluster(scratch, ["cluster.secret=old"]) as cluster:
+        cluster.formed()
+        create(cluster, "orders", [[1, 2, 3]])
+        with producing(cluster, "orders") as acked:
+            for own, accepted in ("old", "new"), ("new", "old"), ("new", ""):
+                for node in cluster.nodes:
+                    wait_until("the node can stop", lambda: node.ctl("cluster", "can-stop", str(node.number)).returncode == 0, WAIT_S, 0.2)
+                    assert node.stop(WAIT_S) == 0
+                    node.settings += [f"cluster.secret={own}", f"cluster.accepted.secret={accepted}"]
+                    node.start()
+                    becomes_healthy(cluster)
+        assert values(cluster, "orders") == Counter(acked)
+        stranger = cluster.new_node(4).launch()
+        cluster.nodes.append(stranger)
+        wait_until("the old secret is refused", lambda: stranger.log_since(0, "different values of cluster.secret"), WAIT_S)
+
+
+def recover(node: Node, options: str, *patterns: str, code: int = 0) -> None:
+    """Runs `chronosdb recover` with the settings of a node."""
+    command = [*node_command(node.data, node.kafka, node.settings), "recover", *options.split()]
+    done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=CTL_S, check=False)
+    expect(f"chronosdb recover {options}", done, patterns, code)
+
+
+@case
+def recovery(scratch: Path, _: argparse.Namespace) -> None:
+    """Loses two of three disks under load, and continues from the third, which led nothing."""
+    with Cluster(scratch) as cluster:
+        cluster.formed()
+        one, two, survivor = cluster.nodes
+        for topic, replicas in ("plain", [1, 2, 3]), ("held", [2, 1, 3]), ("alone", [1]):
+            create(cluster, topic, [replicas])
+        becomes_healthy(cluster, "ONE_REPLICA")
+        group = consumer(cluster.bootstrap, **{"group.id": "g"})
+        group.commit(offsets=[TopicPartition("plain", 0, 7)], asynchronous=False)
+        recover(survivor, "--force --yes", "the node must be stopped", code=1)
+        assert survivor.stop(WAIT_S) == 0
+        recover(survivor, "--force --yes", "node 1 responds", code=1)
+        survivor.start()
+        becomes_healthy(cluster, "ONE_REPLICA")
+        with producing(cluster, "plain", flush_s=0) as plain, producing(cluster, "held", {"chronos-deliver-after": "2s"}, 0) as held:
+            wait_until("held records are delivered", lambda: group.get_watermark_offsets(TopicPartition("held", 0), WAIT_S)[1], WAIT_S)
+            for node in one, two:
+                node.kill()
+        for node in one, two:
+            node.data.rename(scratch / f"lost-{node.number}")
+        survivor.kill()
+        recover(survivor, "", "without a replica here: 1. .*alone-0", "nothing was changed")
+        recover(survivor, "--force", "add --yes", code=1)
+        recover(survivor, "--force --yes", "node 3 is recovered")
+        recover(survivor, "--force --yes", "nothing to recover")
+        survivor.start()
+        # The lost disks turn up again, and their nodes would be a majority.
+        for node in one, two:
+            (scratch / f"lost-{node.number}").rename(node.data)
+        marks = [len(node.launch().log()) for node in (one, two)]
+        for node, mark in zip((one, two), marks, strict=True):
+            wait_until("the old node is refused", lambda: node.log_since(mark, f"node {node.number} has data from before the cluster was recovered"), WAIT_S)
+        assert not one.is_ready() and not two.is_ready()
+        survivor.kill()
+        survivor.start()
+        for node in one, two:
+            node.kill()
+            shutil.rmtree(node.data)
+            node.start()
+        becomes_healthy(cluster, "DELIVERIES_PAUSED", "ONE_REPLICA")
+        ctl(one, "health", "DELIVERIES_PAUSED", code=1)
+        paused = values(cluster, "held")
+        assert set(held) - set(paused), "no record is held any more"
+        ctl(one, "resume-deliveries", "delivered when they are due")
+        # The new nodes must be able to continue alone.
+        wait_until("three nodes vote", lambda: len(one.rows("cluster", "raft")[0]["voters"]) == 3, WAIT_S)
+        survivor.kill()
+        for topic, acked in ("plain", plain), ("held", held):
+            cluster.new_leader(topic, 0, survivor)
+            wait_until(f"{topic} has each acked record", lambda: set(acked) <= set(values(cluster, topic)), WAIT_S, 0.5)
+            assert max(values(cluster, topic).values()) == 1
+        assert group.committed([TopicPartition("plain", 0)], WAIT_S)[0].offset == 7
+        with producing(cluster, "alone"):
+            print(f"{len(plain)} records and {len(held)} held ones are there once; {len(paused)} were delivered before the pause")
+        assert not cluster.panics()
+
+
+def main() -> None:
+    """Runs cases."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("cases", nargs="*", default=list(CASES), help=" ".join(CASES))
+    parser.add_argument("--megabytes", type=int, default=40, help="the size of the throttled move")
+    parser.add_argument("--rate", type=int, default=5, help="its limit, in MB/s")
+    options = parser.parse_args()
+    for name in options.cases:
+        with tempfile.TemporaryDirectory(prefix="maintenance-") as scratch:
+            try:
+                CASES[name](Path(scratch), options)
+            except Exception:
+                for log in sorted(Path(scratch).glob("node-*.log")):
+                    print(f"== {log.name}", *[line for line in log.read_text().splitlines() if "openraft" not in line][-15:], sep="\n")
+                raise
+        print(f"{name}: ok", flush=True)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,47 @@
+//! Runs the procedures of the page on clusters.
+
+use super::links::run_program;
+
+fn run(case: &str) -> anyhow::Result<()> {
+    run_program("maintenance.py", &[case])
+}
+
+#[test]
+fn a_cluster_grows_to_five_nodes_by_moves_that_can_be_planned_and_cancelled() {
+    run("moves").unwrap();
+}
+
+#[test]
+fn commands_work_during_an_outage_and_keep_their_verdict() {
+    run("outage").unwrap();
+}
+
+#[test]
+fn the_doctor_finds_swapped_addresses() {
+    run("swapped_addresses").unwrap();
+}
+
+#[test]
+fn moves_do_not_fill_a_small_disk() {
+    run("small_disk").unwrap();
+}
+
+#[test]
+fn a_move_and_a_refill_stay_below_the_throttle() {
+    run("throttle").unwrap();
+}
+
+#[test]
+fn a_consumer_reads_from_the_follower_in_its_rack() {
+    run("nearest_replica").unwrap();
+}
+
+#[test]
+fn the_secret_changes_without_an_outage() {
+    run("new_secret").unwrap();
+}
+
+#[test]
+fn a_cluster_continues_from_one_disk() {
+    run("recovery").unwrap();
+}

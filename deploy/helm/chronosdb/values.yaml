@@ -1,0 +1,71 @@
+# docs/kubernetes.md says how to install, scale and upgrade a cluster.
+
+image:
+  # Required. Push the image of `make dist` to a registry of yours.
+  repository: ""
+  # The default is the appVersion of the chart.
+  tag: ""
+  pullPolicy: IfNotPresent
+imagePullSecrets: []
+
+# The number of nodes. Before you lower it, move the replicas away with `chronosctl cluster remove`.
+replicas: 3
+
+# The protocol of the Kafka, gRPC and HTTP ports. Choose it at the installation.
+#   SASL_SSL        TLS, logins and ACLs
+#   SASL_PLAINTEXT  logins and ACLs; records and the passwords of gRPC and HTTP are not encrypted
+#   PLAINTEXT       no logins: every pod that reaches the cluster may do everything
+protocol: SASL_SSL
+
+# Names of existing Secrets. For each empty name, the chart generates a Secret once.
+existingSecrets:
+  # Keys: `secret`, and during a rotation `accepted-secret`.
+  cluster: ""
+  # The first user. Keys: `username`, `password`, and `client.properties` for chronosctl in the pods.
+  admin: ""
+  # Keys: `tls.key`, `tls.crt` and `ca.crt`.
+  tls: ""
+
+# Settings of the nodes, for example `num.partitions: 6`. They win over those of the chart. $(POD_NAME) and $(CHRONOS_NODE_ID) are replaced.
+settings: {}
+
+# The volume of each node. Kubernetes does not let an upgrade change these values.
+storage:
+  size: 50Gi
+  # The default is the default class of the Kubernetes cluster.
+  className: ""
+
+resources:
+  requests:
+    cpu: "1"
+    memory: 2Gi
+
+# `required` gives each node a machine of its own. With `preferred`, nodes can share a machine, and are lost together.
+antiAffinity: required
+nodeSelector: {}
+tolerations: []
+topologySpreadConstraints: []
+priorityClassName: ""
+
+# With `OnDelete`, a pod changes only when you delete it, so you can check `chronosctl cluster can-stop` before.
+updateStrategy: RollingUpdate
+# A ready node can still be copying the records that it missed. A rolling update gives it this time.
+minReadySeconds: 30
+
+podAnnotations: {}
+# Use these for secret settings and for files, such as the login of a forward job.
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
+
+# Both objects need the Prometheus Operator.
+serviceMonitor:
+  enabled: false
+  labels: {}
+  # Required with logins: a Secret with `username` and `password` of a user that may describe the cluster.
+  userSecret: ""
+prometheusRule:
+  enabled: false
+  labels: {}
+
+clusterDomain: cluster.local

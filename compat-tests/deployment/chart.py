@@ -1,0 +1,312 @@
+#!/usr/bin/env python3
+"""Tests the Helm chart and deploy/compose-cluster.yml. `make test-chart` runs it.
+
+    chart.py [CASE...]
+
+The image is made from CHRONOSDB_BIN and the chronosctl beside it. The test needs root, and runs in namespaces of its own, without a network.
+"""
+
+import json
+import os
+import re
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable
+from pathlib import Path
+
+from commands import REPOSITORY, check, eventually, fails_with, run, server
+from control_plane import Object, control_plane, create_namespace, define_monitoring_kind
+from pods import Kubelet, podman, secret
+
+CHART = REPOSITORY / "deploy/helm/chronosdb"
+TOOLS = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "chronosdb/chart"
+BINARIES = Path(os.environ.get("CHRONOSDB_BIN", REPOSITORY / "target/release/chronosdb")).resolve().parent
+IMAGE = "--set=image.repository=localhost/chronosdb"
+PODS = ["chronosdb-0", "chronosdb-1", "chronosdb-2"]
+ALL_OPTIONS: Object = {
+    "image": {"tag": "1.2.3", "pullPolicy": "Always"},
+    "imagePullSecrets": [{"name": "registry"}],
+    "replicas": 5,
+    "existingSecrets": {"cluster": "a", "admin": "b", "tls": "c"},
+    "settings": {"log.retention.ms": 604800000, "auto.create.topics.enable": False, "super.users": "User:a;User:b"},
+    "storage": {"size": "1Ti", "className": "fast"},
+    "resources": {"limits": {"memory": "8Gi"}},
+    "antiAffinity": "preferred",
+    "nodeSelector": {"disk": "ssd"},
+    "tolerations": [{"key": "brokers", "operator": "Exists"}],
+    "topologySpreadConstraints": [{
+        "maxSkew": 1, "topologyKey": "topology.kubernetes.io/zone", "whenUnsatisfiable": "DoNotSchedule",
+        "labelSelector": {"matchLabels": {"app.kubernetes.io/name": "chronosdb"}},
+    }],
+    "priorityClassName": "high",
+    "updateStrategy": "OnDelete",
+    "podAnnotations": {"team": "orders"},
+    "extraEnv": [{"name": "CHRONOS_LOG_FORMAT", "value": "json"}],
+    "extraVolumes": [{"name": "acls", "configMap": {"name": "acls"}}],
+    "extraVolumeMounts": [{"name": "acls", "mountPath": "/acls"}],
+    "serviceMonitor": {"enabled": True, "labels": {"release": "prometheus"}, "userSecret": "monitoring"},
+    "prometheusRule": {"enabled": True, "labels": {"release": "prometheus"}},
+    "clusterDomain": "example.internal",
+}
+
+
+def passed(text: str) -> None:
+    print(f"  ok: {text}", flush=True)
+
+
+def helm(namespace: str, command: str, values: Object, release: str = "chronosdb") -> str:
+    """Runs `helm install`, `upgrade` or `template` with the chart."""
+    return run("helm", "-n", namespace, command, release, CHART, IMAGE, "--values=-", stdin=json.dumps(values))
+
+
+def chronosctl(container: str, *arguments: str, stdin: str = "") -> str:
+    """Runs chronosctl in a container, as `kubectl exec` would."""
+    return run("podman", "exec", "--interactive", container, "chronosctl", *arguments, stdin=stdin)
+
+
+def check_nodes(container: str, ids: list[int]) -> None:
+    """Waits until exactly these nodes are alive."""
+
+    def attempt() -> None:
+        nodes = chronosctl(container, "cluster", "nodes")
+        check(re.findall(r"^ *(\d+) +(\w+)", nodes, re.MULTILINE) == [(str(node), "alive") for node in ids], nodes)
+
+    eventually(attempt)
+
+
+def check_records(container: str, *values: str) -> None:
+    """Waits until the topic has exactly these records."""
+
+    def attempt() -> None:
+        records = chronosctl(container, "consume", "orders", "-o", "json")
+        check([json.loads(line)["value"] for line in records.splitlines()] == list(values), records)
+
+    eventually(attempt)
+
+
+def check_cluster(containers: list[str], ids: list[int], restart: Callable[[], None]) -> None:
+    """Checks that the containers form a cluster, which keeps a record and a held record while all of them are replaced."""
+    first, second, third = containers
+    check_nodes(first, ids)
+    chronosctl(first, "topic", "create", "orders", "--replication-factor=3")
+    chronosctl(first, "produce", "orders", "--value=now")
+    chronosctl(second, "produce", "orders", "--value=tomorrow", "--deliver-after=24h")
+    chronosctl(second, "produce", "orders", "--value=soon", "--deliver-after=2s")
+    check_records(third, "now", "soon")
+    passed("three nodes form a cluster, and deliver a record and a held record")
+    restart()
+    check_nodes(third, ids)
+    check_records(first, "now", "soon")
+    # The schedule id is the offset that the second record got.
+    eventually(lambda: chronosctl(second, "schedule", "fire", "--topic=orders", "1"))
+    check_records(third, "now", "soon", "tomorrow")
+    passed("the records and a held record survive the replacement of all containers")
+
+
+def check_pods(kubelet: Kubelet) -> None:
+    """Starts the three pods, and checks their cluster with a restart at new addresses."""
+
+    def restart() -> None:
+        kubelet.delete(*PODS)
+        kubelet.start(*PODS)
+
+    kubelet.start(*PODS)
+    check_cluster(PODS, [0, 1, 2], restart)
+
+
+def check_login_is_required(*properties: str) -> None:
+    """Checks that a node refuses a wrong password."""
+    login = ["sasl.mechanism=SCRAM-SHA-512", "sasl.username=admin", "sasl.password=wrong"]
+    with fails_with("invalid credentials"):
+        chronosctl(PODS[0], "--command-config=/dev/stdin", "topic", "list", stdin="\n".join([*properties, *login]))
+    passed("a wrong password is refused")
+
+
+def manifests(_: Path) -> None:
+    """The API server accepts what the chart renders, and the chart refuses wrong values."""
+    run("helm", "lint", "--strict", CHART, IMAGE)
+    passed("helm lint")
+    create_namespace("dry")
+    for kind in ("ServiceMonitor", "PrometheusRule"):
+        define_monitoring_kind(kind)
+
+    def dry_run(values: Object, release: str) -> dict[str, Object]:
+        apply = ["kubectl", "apply", "--dry-run=server", "--validate=strict", "--warnings-as-errors", "-o", "json", "-f", "-"]
+        return {item["kind"]: item for item in json.loads(run(*apply, stdin=helm("dry", "template", values, release)))["items"]}
+
+    dry_run({}, "chronosdb")
+    dry_run({"protocol": "SASL_PLAINTEXT"}, "a" * 53)
+    dry_run(ALL_OPTIONS | {"protocol": "PLAINTEXT"}, "open")
+    objects = dry_run(ALL_OPTIONS, "orders")
+    check("Secret" not in objects, "a Secret is generated although all exist")
+    [container] = objects["StatefulSet"]["spec"]["template"]["spec"]["containers"]
+    check("--set=log.retention.ms=604800000" in container["args"], container["args"])
+    passed("a strict dry run on the API server with four sets of values")
+    alerts = [rule["alert"] for group in objects["PrometheusRule"]["spec"]["groups"] for rule in group["rules"]]
+    check(alerts == re.findall(r"- alert: (\w+)", (REPOSITORY / "deploy/alerts.yml").read_text()), alerts)
+    passed(f"the PrometheusRule has the {len(alerts)} alerts of deploy/alerts.yml")
+
+    wrong: dict[str, Object] = {
+        "/replicas": {"replicas": 2},
+        "/protocol": {"protocol": "SSL"},
+        "'replicaCount' not allowed": {"replicaCount": 3},
+        "serviceMonitor.userSecret is missing": {"serviceMonitor": {"enabled": True}},
+    }
+    for error, values in wrong.items():
+        with fails_with(error):
+            helm("dry", "template", values)
+    with fails_with("image.repository is missing"):
+        run("helm", "template", CHART)
+    passed("wrong and missing values are refused")
+
+
+def defaults(folder: Path) -> None:
+    """The default values: TLS and logins with generated Secrets."""
+    namespace = "defaults"
+    create_namespace(namespace)
+    helm(namespace, "install", {})
+
+    def secrets() -> list[dict[str, str]]:
+        return [secret(namespace, f"chronosdb-{kind}") for kind in ("cluster", "admin", "tls")]
+
+    generated = secrets()
+    kubelet = Kubelet(folder, namespace)
+    check_pods(kubelet)
+    check_login_is_required("security.protocol=SASL_SSL", "ssl.ca.location=/etc/chronos/secrets/ca.crt")
+
+    chronosctl(PODS[0], "user", "add", "monitoring", stdin="monitoring-password\n")
+    service = f"chronosdb.{namespace}.svc.cluster.local:9644"
+    authority = kubelet.folder / f"{PODS[0]}-secrets/ca.crt"
+    scrape = ["curl", "-sSf", "--noproxy", "*", "--cacert", str(authority), "--resolve", f"{service}:{kubelet.addresses[PODS[0]]}", f"https://{service}/metrics"]
+    with fails_with("error: 401"):
+        run(*scrape)
+    scrape += ["--user", "monitoring:monitoring-password"]
+    with fails_with("error: 403"):
+        run(*scrape)
+    chronosctl(PODS[0], "acl", "add", "--user", "monitoring", "--operation", "describe", "--cluster")
+    eventually(lambda: run(*scrape))
+    passed("metrics need a login and an ACL, and the certificate has the name of the client service")
+
+    added = "chronosdb-3"
+    helm(namespace, "upgrade", {"replicas": 4})
+    kubelet.start(added)
+    check_nodes(added, [0, 1, 2, 3])
+    chronosctl(PODS[0], "cluster", "rebalance")
+    chronosctl(PODS[0], "cluster", "remove", "3")
+    helm(namespace, "upgrade", {"replicas": 3})
+    run("podman", "stop", added)
+    eventually(lambda: chronosctl(PODS[0], "cluster", "remove", "3"))
+    check_nodes(PODS[0], [0, 1, 2])
+    run("podman", "rm", added)
+    passed("a fourth node joins, and is removed")
+
+    helm(namespace, "upgrade", {"updateStrategy": "OnDelete", "settings": {"max.connections": 2000000}})
+    for node, pod in enumerate(PODS):
+        eventually(lambda: chronosctl(pod, "cluster", "can-stop", str(node)))
+        kubelet.delete(pod)
+        kubelet.start(pod)
+        check("2000000" in chronosctl(pod, "config", "get", "--changed", "-o", "wide"), f"{pod} lacks the new setting")
+    check_records(PODS[0], "now", "soon", "tomorrow")
+    passed("an upgrade changes a setting, one pod after the other")
+    with fails_with("an upgrade cannot change it"):
+        helm(namespace, "upgrade", {"protocol": "PLAINTEXT"})
+    passed("an upgrade to another protocol is refused")
+
+    kubelet.delete(*PODS)
+    run("helm", "-n", namespace, "rollback", "chronosdb", "1")
+    run("helm", "-n", namespace, "uninstall", "chronosdb")
+    helm(namespace, "install", {})
+    check(secrets() == generated, "a generated Secret has changed")
+    run("kubectl", "-n", namespace, "delete", "secret", "chronosdb-cluster")
+    with fails_with("the Secret chronosdb-cluster is missing"):
+        helm(namespace, "upgrade", {})
+    passed("upgrades, a rollback and a new installation keep the Secrets; a lost one is not generated again")
+
+
+def existing_secrets(folder: Path) -> None:
+    """Logins without TLS, with Secrets of the user."""
+    namespace = "existing"
+    create_namespace(namespace)
+    create = ["kubectl", "-n", namespace, "create", "secret", "generic"]
+    run(*create, "nodes", "--from-literal=secret=new-secret", "--from-literal=accepted-secret=old-secret")
+    properties = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-512\nsasl.username=root\nsasl.password=first-password\n"
+    run(*create, "first-user", "--from-literal=username=root", "--from-literal=password=first-password", f"--from-literal=client.properties={properties}")
+    helm(namespace, "install", {"protocol": "SASL_PLAINTEXT", "existingSecrets": {"cluster": "nodes", "admin": "first-user"}})
+    kubelet = Kubelet(folder, namespace)
+    check_pods(kubelet)
+    check_login_is_required("security.protocol=SASL_PLAINTEXT")
+    check("CHRONOS_CLUSTER_ACCEPTED_SECRET=old-secret" in run("podman", "inspect", "--format={{.Config.Env}}", PODS[0]), "the accepted secret is not passed")
+    passed("the accepted secret reaches the container")
+    kubelet.delete(*PODS)
+
+
+def plaintext(folder: Path) -> None:
+    """No TLS and no logins."""
+    create_namespace("plaintext")
+    helm("plaintext", "install", {"protocol": "PLAINTEXT"})
+    kubelet = Kubelet(folder, "plaintext")
+    check_pods(kubelet)
+    kubelet.delete(*PODS)
+
+
+def compose(folder: Path) -> None:
+    """deploy/compose-cluster.yml, with Docker Compose on the API of podman."""
+    socket = f"unix://{folder}/podman.sock"
+    command = ["env", f"DOCKER_HOST={socket}", f"DOCKER_CONFIG={folder}/docker", "docker-compose", "--file", str(REPOSITORY / "deploy/compose-cluster.yml")]
+
+    def restart() -> None:
+        run(*command, "down")
+        run(*command, "up", "--detach")
+
+    with server(folder / "podman.log", "podman", "system", "service", "--time=0", socket):
+        eventually(lambda: run(*command, "ps"))
+        run(*command, "up", "--detach")
+        check_cluster([f"chronosdb-cluster-node-{node}-1" for node in (1, 2, 3)], [1, 2, 3], restart)
+        run(BINARIES / "chronosctl", "cluster", "doctor")
+        check("tomorrow" in run(BINARIES / "chronosctl", "consume", "orders"), "a client outside of the containers lacks a record")
+        passed("a client outside of the containers reaches each node")
+        run(*command, "down", "--volumes")
+
+
+CASES = {case.__name__: case for case in (manifests, defaults, existing_secrets, plaintext, compose)}
+
+
+def run_cases(folder: Path, names: list[str]) -> None:
+    """Runs the cases. This process has its own network, mounts and process ids."""
+    run("ip", "link", "set", "lo", "up")
+    # Podman keeps locks and network namespaces in these folders.
+    for path in ("/run", "/dev/shm"):
+        run("mount", "-t", "tmpfs", "tmpfs", path)
+    [image] = folder.glob("*-image-*.tar")
+    with control_plane(folder / "kubernetes"), podman(folder / "podman", image, TOOLS):
+        for name in names:
+            print(f"{name}: {CASES[name].__doc__}", flush=True)
+            started = time.monotonic()
+            CASES[name](folder)
+            print(f"  {time.monotonic() - started:.0f} s", flush=True)
+    print(f"{len(names)} cases passed")
+
+
+def main(names: list[str]) -> None:
+    """Makes the image, and starts this script again in new namespaces. The kernel ends all of their processes and mounts with it."""
+    if folder := os.environ.get("CHRONOS_CHART_FOLDER"):
+        run_cases(Path(folder), names or list(CASES))
+        return
+    if not set(names) <= set(CASES):
+        sys.exit(f"allowed cases: {', '.join(CASES)}")
+    if os.geteuid() != 0:
+        sys.exit("the test runs containers, so it needs root")
+    with tempfile.TemporaryDirectory(prefix="chart-") as folder:
+        run("env", f"BINARIES={BINARIES}", f"DIST={folder}", REPOSITORY / "scripts/dist.sh", "image")
+        # The settings of the user's own clusters must not reach the tools.
+        variables = {name: value for name, value in os.environ.items() if not name.startswith(("CHRONOS_", "HELM_", "DOCKER_", "COMPOSE_", "CONTAINER_"))}
+        variables |= {"CHRONOS_CHART_FOLDER": folder, "XDG_CONFIG_HOME": folder, "PATH": f"{TOOLS}/bin:{os.environ['PATH']}:/usr/sbin"}
+        # The shell is the first process of the namespace, and reaps those that podman leaves.
+        unshare = ["unshare", "--net", "--pid", "--fork", "--mount-proc", "--kill-child", "bash", "-c", '"$@"; exit $?', "-"]
+        sys.exit(subprocess.run([*unshare, sys.executable, "-B", __file__, *names], env=variables).returncode)
+
+
+if __name__ == "__main__":
+    main(sys.argv[1:])

@@ -1,0 +1,66 @@
+"""Runs programs and waits for conditions."""
+
+import subprocess
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import TypeVar
+
+REPOSITORY = Path(__file__).resolve().parents[2]
+TIMEOUT_S = 180
+T = TypeVar("T")
+
+
+class Failure(Exception):
+    """A command or a check has failed."""
+
+
+def check(condition: object, message: object) -> None:
+    """Fails with the message unless the condition is true."""
+    if not condition:
+        raise Failure(message)
+
+
+def run(*command: str | Path, stdin: str = "") -> str:
+    """Runs a command, which must succeed, and returns its standard output."""
+    done = subprocess.run(command, input=stdin, capture_output=True, text=True, timeout=2 * TIMEOUT_S)
+    check(done.returncode == 0, f"{' '.join(map(str, command))}: exit code {done.returncode}\n{done.stdout}{done.stderr}")
+    return done.stdout
+
+
+def eventually(attempt: Callable[[], T]) -> T:
+    """Repeats the attempt until it does not fail, and returns its result."""
+    deadline = time.monotonic() + TIMEOUT_S
+    while True:
+        try:
+            return attempt()
+        except (Failure, OSError):
+            if time.monotonic() > deadline:
+                raise
+            time.sleep(1)
+
+
+@contextmanager
+def fails_with(text: str) -> Iterator[None]:
+    """Checks that the block fails with an error that has this text."""
+    try:
+        yield
+    except Failure as failure:
+        check(text in str(failure), f"expected an error with {text!r}, got: {failure}")
+    else:
+        raise Failure(f"expected an error with {text!r}, got none")
+
+
+@contextmanager
+def server(log: Path, *command: str | Path) -> Iterator[None]:
+    """Runs a program until the block ends."""
+    with log.open("w") as output:
+        process = subprocess.Popen(command, stdout=output, stderr=output)
+    try:
+        yield
+    finally:
+        if process.poll() is not None:
+            print(f"{command[0]} has ended early:\n{log.read_text()[-2000:]}")
+        process.kill()
+        process.wait()

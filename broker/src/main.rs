@@ -35,7 +35,7 @@ fn main() -> ExitCode {
                         OpenListeners::open(&config)?;
                         Bootstrap::read(&config.access)?;
                         config.cluster.iter().try_for_each(cluster::validate)?;
-                        for warning in config.effective().cluster_warnings() {
+                        for warning in config.effective().warnings() {
                             say_error(&format!("warning: {warning}"));
                         }
                     }

@@ -29,8 +29,8 @@ const SIGNALS_TOGETHER: Duration = Duration::from_secs(1);
 pub fn run(config: &LiveConfig) -> anyhow::Result<()> {
     let loggers = Loggers::start(config.get().text("log.format").0 == "json");
     config.get().effective().warn_of_earlier();
-    config.get().effective().warn_of_ignored_variables();
-    for warning in config.get().effective().cluster_warnings() {
+    settings::warn_of_unknown_variables();
+    for warning in config.get().effective().warnings() {
         tracing::warn!("{warning}");
     }
     raise_file_limit();

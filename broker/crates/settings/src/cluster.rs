@@ -160,7 +160,7 @@ fn advertised(l: &Loaded) -> Result<Option<String>, ConfigError> {
 
 impl Loaded {
     /// Returns the probable mistakes in the settings of the cluster. The node starts with them.
-    pub fn cluster_warnings(&self) -> Vec<String> {
+    pub(super) fn cluster_warnings(&self) -> Vec<String> {
         if self.given("cluster.seeds").is_none() {
             let keys = ["cluster.listen", "cluster.advertised", "cluster.secret"].into_iter();
             return keys

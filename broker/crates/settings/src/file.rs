@@ -6,7 +6,8 @@ use std::{collections::BTreeMap, path::Path};
 pub(super) fn read(path: &Path) -> Result<BTreeMap<String, String>, String> {
     if path.extension().is_some_and(|end| end == "properties") {
         let bytes = std::fs::read(path).map_err(|error| error.to_string())?;
-        return security::properties::parse(&bytes).map_err(|error| error.to_string());
+        let settings = security::properties::parse(&bytes).map_err(|error| error.to_string())?;
+        return check_properties(&settings).map(|()| settings);
     }
     let text = std::fs::read_to_string(path).map_err(|error| error.to_string())?;
     let table: toml::Table = text.parse().map_err(|error: toml::de::Error| {
@@ -19,6 +20,27 @@ pub(super) fn read(path: &Path) -> Result<BTreeMap<String, String>, String> {
         format!("TOML parse error at line {line}: {}{advice}", error.message())
     })?;
     flatten(&table)
+}
+
+/// Refuses a line of a private key that has become a name, and placeholders of Kafka's config providers, which would become secrets.
+fn check_properties(settings: &BTreeMap<String, String>) -> Result<(), String> {
+    for (name, value) in settings {
+        if !name.contains('.') && name.contains(char::is_uppercase) {
+            return Err(
+                "a line is no setting; a value continues in the next line only after a backslash"
+                    .into(),
+            );
+        }
+        if value
+            .split_once("${")
+            .is_some_and(|(_, rest)| rest.contains(':') && rest.contains('}'))
+        {
+            return Err(format!(
+                "{name} has a placeholder of a config provider, which is not replaced here; remove the line, and set its variable with CHRONOS_"
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Returns the settings of a file by name: `a.b = 1`, `"a.b" = 1` and `[a] b = 1` set the same one.

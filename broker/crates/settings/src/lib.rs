@@ -63,7 +63,7 @@ pub use kind::{Kind, list_items};
 pub use limited::node_setting_of;
 pub use listeners::{ListenerConfig, Listeners, PLAINTEXT};
 pub use live::LiveConfig;
-pub use load::{Change, ConfigError, Layer, Loaded, Sources, load};
+pub use load::{Change, ConfigError, Layer, Loaded, Sources, load, warn_of_unknown_variables};
 pub use overrides::Overrides;
 pub use protection::{Protection, SaslConfig};
 pub use shared_names::{

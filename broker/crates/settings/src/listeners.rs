@@ -183,7 +183,7 @@ fn advertise(l: &Loaded, listeners: &mut [ListenerConfig]) -> Result<(), ConfigE
             .find(|listener| name.as_ref().is_none_or(|name| *name == listener.name));
         let listener = listener.ok_or_else(|| {
             invalid(&format!(
-                "{} is not one of listeners",
+                "{} is not one of listeners; add it there",
                 name.unwrap_or_default()
             ))
         })?;

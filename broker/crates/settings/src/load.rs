@@ -163,9 +163,13 @@ pub fn load(
         return Ok(own);
     }
     let loaded = loaded.with_variables(&[&of_kafka::own_variables(env), env].concat(), set)?;
-    if of_kafka::has_several_voters(env) && loaded.given("cluster.seeds").is_none() {
-        let why = "needed, because the variables of Kafka name several controllers; list HOST:PORT of each node";
-        return Err(loaded.invalid("cluster.seeds", why));
+    if let Some(name) = of_kafka::of_cluster(env)
+        && loaded.given("cluster.seeds").is_none()
+    {
+        let why = format!(
+            "needed, because {name} is that of a cluster; list HOST:PORT of each node, or remove that variable"
+        );
+        return Err(loaded.invalid("cluster.seeds", &why));
     }
     Ok(loaded)
 }
@@ -177,6 +181,24 @@ pub(super) fn env_key(name: &str) -> Option<String> {
     let key = keys().find(|key| key.name.replace('.', "_").eq_ignore_ascii_case(rest));
     key.map(|key| key.name.to_owned())
         .or_else(|| listener_key_of_env(rest))
+}
+
+fn variable_names() -> Vec<String> {
+    std::env::vars_os()
+        .filter_map(|(name, _)| name.into_string().ok())
+        .collect()
+}
+
+/// Logs a warning for each environment variable that looks like a setting, but is none. The node would run without it.
+pub fn warn_of_unknown_variables() {
+    for name in &variable_names() {
+        if let Some(hint) = ignored_variable(name) {
+            tracing::warn!(
+                name,
+                "an environment variable names no setting, and is ignored; {hint}"
+            );
+        }
+    }
 }
 
 impl Loaded {
@@ -223,22 +245,12 @@ impl Loaded {
         Ok(self)
     }
 
-    /// Logs warnings for the environment variables that look like settings, but are ignored.
-    pub fn warn_of_ignored_variables(&self) {
-        let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
-        let names: Vec<String> = names.collect();
-        for name in &names {
-            if let Some(hint) = ignored_variable(name) {
-                tracing::warn!(
-                    name,
-                    "an environment variable names no setting, and is ignored; {hint}"
-                );
-            }
-        }
+    /// Returns the probable mistakes in the settings. The node starts with them.
+    pub fn warnings(&self) -> Vec<String> {
         let are_enabled = self.flag(VARIABLES_ENABLE).unwrap_or(false);
-        if let Some(warning) = of_kafka::warning(&names, are_enabled) {
-            tracing::warn!("{warning}");
-        }
+        let mut warnings = self.cluster_warnings();
+        warnings.extend(of_kafka::warning(&variable_names(), are_enabled));
+        warnings
     }
 
     /// Adds a part to the list `forward.client`. Each layer has the parts of the earlier ones, too, so that a secret from the environment

@@ -28,6 +28,11 @@ pub(super) fn changes(file: &BTreeMap<String, String>, errors: &[ConfigError]) -
             ConfigError::Unknown { key, .. } if other_name(key) == Some("cluster.seeds") => {
                 lines.push(format!("replace {key} by cluster.seeds, with HOST:PORT of each node; for a single node, remove it"));
             }
+            ConfigError::Unknown { key, .. }
+                if let Some(name) = other_name(key).filter(|name| name.ends_with("listeners")) =>
+            {
+                lines.push(format!("make {key} a part of {name}=PLAINTEXT://HOST:PORT"));
+            }
             ConfigError::Unknown { key, .. } if let Some(name) = other_name(key) => {
                 lines.push(format!("rename {key} to {name}"));
             }
@@ -71,9 +76,11 @@ fn own_variable(name: &str) -> Option<String> {
     let rest = match without_prefix(name)? {
         "BROKER_ID" => "NODE_ID",
         "LOG_DIR" => "LOG_DIRS",
+        "TLS_CLIENT_AUTH" => "SSL_CLIENT_AUTH",
         rest => rest,
     };
-    let own = format!("{ENV_PREFIX}{rest}");
+    // The images write an underscore in the name of a listener twice.
+    let own = format!("{ENV_PREFIX}{}", rest.replace("__", "_"));
     env_key(&own).map(|_| own)
 }
 
@@ -99,15 +106,19 @@ pub(super) fn own_variables(env: &[(String, String)]) -> Vec<(String, String)> {
     own.collect()
 }
 
-/// Returns whether the variables are those of a Kafka cluster with several controllers.
-pub(super) fn has_several_voters(env: &[(String, String)]) -> bool {
-    let lists = [
-        "CONTROLLER_QUORUM_VOTERS",
-        "CONTROLLER_QUORUM_BOOTSTRAP_SERVERS",
-    ];
-    lists
-        .iter()
-        .any(|rest| list_items(variable(env, rest)).len() > 1)
+/// Returns a variable by which a node of Kafka needs other nodes.
+pub(super) fn of_cluster(env: &[(String, String)]) -> Option<&str> {
+    let needs_others = |(name, value): &&(String, String)| match without_prefix(name) {
+        Some("CONTROLLER_QUORUM_VOTERS" | "CONTROLLER_QUORUM_BOOTSTRAP_SERVERS") => {
+            list_items(value).len() > 1
+        }
+        Some("PROCESS_ROLES") => list_items(value).len() == 1,
+        Some("OFFSETS_TOPIC_REPLICATION_FACTOR") => {
+            value.trim().parse().is_ok_and(|replicas: u32| replicas > 1)
+        }
+        _ => false,
+    };
+    env.iter().find(needs_others).map(|(name, _)| name.as_str())
 }
 
 /// Returns one warning about all variables of Kafka's images that are ignored, and that were meant as settings.
@@ -129,7 +140,7 @@ pub(super) fn warning(names: &[String], are_enabled: bool) -> Option<String> {
         .filter(is_ignored)
         .collect();
     let advice = if are_enabled {
-        "ChronosDB has no such settings"
+        "they name no setting of ChronosDB"
     } else {
         "set CHRONOS_KAFKA_VARIABLES_ENABLE=true to use them"
     };
@@ -169,6 +180,15 @@ mod tests {
     }
 
     #[test]
+    fn a_placeholder_is_not_taken_as_a_secret_and_a_key_is_not_shown() {
+        let refusal = |text| of_file("server.properties", text).unwrap_err();
+        assert!(
+            refusal("cluster.secret=${env:SECRET}").contains("cluster.secret has a placeholder")
+        );
+        assert!(!refusal("ssl.keystore.key=MIIB\nSekret12==\n").contains("Sekret"));
+    }
+
+    #[test]
     fn one_message_lists_all_changes_of_a_file() {
         let text = "process.roles=broker,controller\nbroker.id=1\ncluster.id=x\ncontroller.quorum.voters=1@a:9093\nnum.partitons=2\n\
                     listeners=PLAINTEXT://kafka1:9092,CONTROLLER://:9093\ncontroller.listener.names=CONTROLLER\nnum.io.threads=8\n\
@@ -190,7 +210,7 @@ mod tests {
 
     #[test]
     fn variables_of_kafka_apply_only_on_request_and_lose_against_ours() {
-        let variables = "KAFKA_BROKER_ID=7 KAFKA_CFG_NUM_PARTITIONS=4 KAFKA_PORT=tcp://10.0.0.1:9092 KAFKA_PROCESS_ROLES=broker \
+        let variables = "KAFKA_BROKER_ID=7 KAFKA_CFG_NUM_PARTITIONS=4 KAFKA_PORT=tcp://10.0.0.1:9092 KAFKA_PROCESS_ROLES=broker,controller \
                          KAFKA_LISTENERS=PLAINTEXT://localhost:1,CONTROLLER://:2 KAFKA_CONTROLLER_LISTENER_NAMES=CONTROLLER";
         assert_eq!(of_env(variables).unwrap().node_id, 1);
         let enabled =
@@ -198,6 +218,7 @@ mod tests {
         let config = of_env(&enabled).unwrap();
         assert_eq!((config.node_id, config.num_partitions), (7, 5));
         assert_eq!(config.listeners.kafka.len(), 1);
+        assert!(of_env(&format!("{enabled} KAFKA_CFG_PROCESS_ROLES=broker")).is_err());
         let of_cluster = format!("{enabled} KAFKA_CONTROLLER_QUORUM_VOTERS=7@a:2,8@b:2");
         assert!(
             of_env(&of_cluster)

@@ -69,12 +69,15 @@ pub fn run(config: &Config, args: RecoverArgs) -> anyhow::Result<()> {
         // A node may have returned while the question was open.
         check_alone()?;
     }
+    let address = recovery.address()?;
     recovery.apply()?;
     output::text(&format!(
         "node {node} is recovered. Next:\n\
          1. Start it.\n\
-         2. Start nodes {others} with empty data folders. Clients wait until a second replica is in sync.\n\
-         3. Check the held records, and run chronosctl cluster resume-deliveries."
+         2. Start nodes {others} with this release and empty data folders. Their cluster.seeds must lead to {address}, or they form a new cluster.\n\
+         3. Wait until chronosctl cluster health shows no replica that is not in sync. Until then, clients wait, and records seem to be missing.\n\
+         4. If records were lost, check groups (group seek), open transactions (txn find-hanging) and held records (schedule list).\n\
+         5. Run chronosctl cluster resume-deliveries."
     ));
     Ok(())
 }
@@ -90,7 +93,7 @@ fn describe(node: i32, others: &str, remains: &Remains) -> String {
             "a recovery keeps what node {node} has, and refuses the data of nodes {others} from then on:"
         ),
         format!(
-            "- partitions that were in sync: {in_sync}. They lack what the others acked after node {node} had stopped or was cut off"
+            "- partitions that were in sync: {in_sync}. If node {node} had stopped or was cut off before the others, they lack the later records, and may deliver held records again"
         ),
     ];
     if !behind.is_empty() {

@@ -58,6 +58,7 @@ impl ClusterMember {
 
     /// Forms or joins a cluster, and opens the metadata. Waits as long as that takes.
     pub async fn open_metadata(&self, dir: &Path) -> anyhow::Result<Metadata> {
+        join::outdated::watch(dir, self.peers.identity())?;
         let (metadata, file) = join::open(self, dir).await?;
         *self.file.lock() = Some(file);
         Ok(metadata)

@@ -8,6 +8,7 @@ pub(crate) mod member_file;
 pub(crate) mod moved_nodes;
 mod names;
 mod new_cluster;
+pub(crate) mod outdated;
 pub(crate) mod recovery;
 pub(crate) mod refused_starts;
 mod registration;

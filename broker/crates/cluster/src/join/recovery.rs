@@ -72,6 +72,16 @@ impl Recovery {
         all.filter(|id| *id != self.node).collect()
     }
 
+    /// Returns the address at which the other nodes call this one.
+    pub fn address(&self) -> anyhow::Result<String> {
+        let own = self.metadata.image.brokers.get(&self.node);
+        let member = own.and_then(|broker| broker.member.as_ref());
+        Ok(member
+            .context("the metadata does not have this node; use another node")?
+            .address
+            .clone())
+    }
+
     /// Returns what this node has.
     pub fn remains(&self) -> Remains {
         remains(&self.metadata.image, self.node)
@@ -115,22 +125,19 @@ impl Recovery {
     /// Changes the folder. If that is interrupted, it can be done again.
     pub fn apply(mut self) -> anyhow::Result<()> {
         let image = recovered(self.metadata.image.clone(), self.node);
-        let member = image
-            .brokers
-            .get(&self.node)
-            .and_then(|b| b.member.as_ref());
         let own = RaftNode {
             broker: Some(self.node),
-            address: member
-                .context("the metadata does not have this node; use another node")?
-                .address
-                .clone(),
+            address: self.address()?,
         };
         // The other nodes must be refused before this one can elect itself.
         let cluster = &mut self.file.content.cluster;
-        cluster.generation = cluster.generation.wrapping_add(1);
+        // Two nodes that are both recovered must refuse each other, too.
+        cluster.generation = cluster
+            .generation
+            .wrapping_add(rand::random_range(1..=u32::MAX));
         cluster.recoveries = Some(cluster.recoveries.unwrap_or(0) + 1);
         self.file.write()?;
+        super::outdated::clear(&self.dir)?;
         AwaitedNodes::default().store(&self.dir, None)?;
         Ok(self
             .metadata

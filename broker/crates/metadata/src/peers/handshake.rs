@@ -15,7 +15,10 @@ use aws_lc_rs::{constant_time::verify_slices_are_equal, hmac};
 use parking_lot::RwLock;
 use security::secret::Secret;
 use serde::{Deserialize, Serialize};
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    sync::Notify,
+};
 
 use super::{
     levels::Levels,
@@ -38,7 +41,7 @@ pub struct ClusterName {
     /// Tells clusters apart that were formed from copies of the same single node: the time when the cluster was formed, in seconds. It is 0 for a node that has run
     /// alone, and for a cluster that an earlier release has formed.
     pub generation: u32,
-    /// How often the cluster was recovered from one node. Each recovery also raises the generation.
+    /// How often the cluster was recovered from one node. Each recovery also draws a random generation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recoveries: Option<u32>,
 }
@@ -70,6 +73,8 @@ pub struct Identity {
     pub transport: Transport,
     /// The levels of the cluster and of the other nodes.
     pub levels: Levels,
+    /// Notified when a node of a later recovery of the cluster has proved the secret.
+    pub found_outdated: Notify,
     /// The level of this node's release.
     pub(super) release: Level,
     secret: Secret,
@@ -94,6 +99,7 @@ impl Identity {
             node_id,
             transport,
             levels: Levels::default(),
+            found_outdated: Notify::new(),
             release: Level::LATEST,
             secret,
             accepted_secret,
@@ -155,6 +161,18 @@ impl Identity {
         self.refuse_cluster(other).or_else(too_early)
     }
 
+    /// Returns the refusal if a recovery has left one of the nodes behind. The other node has proved the secret.
+    fn refuse_outdated(&self, other: &Hello) -> Option<String> {
+        let (own, theirs) = (self.cluster()?, other.cluster.as_ref()?);
+        let node = if theirs.replaces(&own) {
+            self.found_outdated.notify_one();
+            self.node_id
+        } else {
+            own.replaces(theirs).then_some(other.node_id)?
+        };
+        Some(format!("node {node} {OUTDATED_MESSAGE}"))
+    }
+
     /// Returns why the other node belongs to another cluster.
     fn refuse_cluster(&self, other: &Hello) -> Option<String> {
         let (own, theirs) = (self.cluster()?, other.cluster.as_ref()?);
@@ -164,13 +182,9 @@ impl Identity {
                 other.node_id, theirs.id, self.node_id, own.id
             ));
         }
-        if own.replaces(theirs) {
-            return Some(format!("node {} {OUTDATED_MESSAGE}", other.node_id));
-        }
-        if theirs.replaces(&own) {
-            return Some(format!("node {} {OUTDATED_MESSAGE}", self.node_id));
-        }
-        (own.generation != theirs.generation).then(|| {
+        // A recovery is checked after the proofs, because it ends the outdated node.
+        let is_recovery = own.replaces(theirs) || theirs.replaces(&own);
+        (own.generation != theirs.generation && !is_recovery).then(|| {
             format!(
                 "nodes {} and {} {DIFFERENT_DATA_MESSAGE}",
                 self.node_id, other.node_id
@@ -207,10 +221,10 @@ pub fn outdated_node(refusal: &str) -> Option<i32> {
 pub(super) type Binding = Option<[u8; 32]>;
 
 /// The end of the message about two nodes whose clusters were formed from copies of one single node.
-pub const DIFFERENT_DATA_MESSAGE: &str = "have different copies of the same data; start the node that has a backup from before the cluster with an empty data folder";
+pub const DIFFERENT_DATA_MESSAGE: &str = "have different copies of the same data; start the node that has a backup from before the cluster, or that was recovered second, with an empty data folder";
 
 /// The end of the message about a node that a recovery has left behind. Nodes compare it, so it does not change.
-const OUTDATED_MESSAGE: &str =
+pub const OUTDATED_MESSAGE: &str =
     "has data from before the cluster was recovered; start it with an empty data folder";
 
 const WRONG_SECRET: &str = "the nodes have different values of cluster.secret";
@@ -323,7 +337,11 @@ pub(super) async fn call(
         proof(&identity.secret, "caller", [&own, &theirs], binding),
     )
     .await?;
-    receive(reader).await?;
+    let accepted = receive(reader).await;
+    if let Some(why) = identity.refuse_outdated(&hello) {
+        return Err(HandshakeError::Refused(why));
+    }
+    accepted?;
     identity.levels.note_release(hello.node_id, hello.level);
     Ok(hello.level)
 }
@@ -353,6 +371,10 @@ pub(super) async fn answer(
     if !identity.accepts(&given, "caller", [&theirs, &own], binding) {
         send(writer, FAILED, WRONG_SECRET.into()).await?;
         return Err(HandshakeError::Refused(WRONG_SECRET.into()));
+    }
+    if let Some(why) = identity.refuse_outdated(&hello) {
+        send(writer, FAILED, why.clone().into_bytes()).await?;
+        return Err(HandshakeError::Refused(why));
     }
     identity.levels.note_release(hello.node_id, hello.level);
     send(writer, DONE, Vec::new()).await?;

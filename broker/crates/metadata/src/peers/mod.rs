@@ -19,7 +19,9 @@ mod moved;
 mod peer;
 mod transport;
 
-pub use handshake::{ClusterName, DIFFERENT_DATA_MESSAGE, Identity, outdated_node};
+pub use handshake::{
+    ClusterName, DIFFERENT_DATA_MESSAGE, Identity, OUTDATED_MESSAGE, outdated_node,
+};
 pub use levels::Levels;
 pub use listener::{Caller, Handler, serve};
 pub use message::{Kind, Payload, json, split_head, with_head};

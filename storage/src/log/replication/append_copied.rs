@@ -78,7 +78,8 @@ impl Log {
             ms: now_ms,
         }];
         let times = if times.is_empty() { &now } else { times };
-        writer.active_since_ms.get_or_insert(first_ms);
+        // After a start, the time is that of the segment's file, which can be later than these units.
+        writer.active_since_ms = writer.active_since_ms.into_iter().chain([first_ms]).min();
         self.note_append(&mut writer, times, len, now_ms);
         writer.append_times.copied_at(now_ms);
         match committed {

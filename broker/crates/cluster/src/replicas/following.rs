@@ -64,6 +64,8 @@ pub(super) struct ReplicaFetcher {
     pub(super) lacks_committed: bool,
     /// The end of a long pause. Until then, fetches ask for no units.
     pub(super) paused_until: Option<Instant>,
+    /// The bytes that the leader has announced and not sent yet; `None` until it has announced or sent any.
+    pub(super) prepaid: Option<usize>,
 }
 
 impl ReplicaFetcher {
@@ -113,7 +115,12 @@ impl ReplicaFetcher {
             Rates::default()
         };
         let call = FetchCall {
-            bytes_max: self.paused_until.map(|_| 0).or(rates.response_bytes()),
+            bytes_max: self
+                .paused_until
+                .map(|_| 0)
+                .or(self.throttle.response_bytes(rates)),
+            prepaid: self.prepaid.filter(|bytes| *bytes > 0),
+            is_first: self.prepaid.is_none(),
             topic,
             partition: index,
             request,
@@ -137,14 +144,26 @@ impl ReplicaFetcher {
                 }
             }
         };
-        let (FetchResult { result, log, pause }, units) =
-            split_head(response?).map_err(anyhow::Error::msg)?;
+        let (
+            FetchResult {
+                result,
+                log,
+                pause,
+                announced,
+            },
+            units,
+        ) = split_head(response?).map_err(anyhow::Error::msg)?;
         let response = result.map_err(|refusal| anyhow!("the leader refuses: {refusal:?}"))?;
         let leader = LogDescription {
             first_kept: Offset(response.first_kept),
             ..log
         };
-        let own_pause = self.throttle.take(rates, units.len());
+        let prepaid = self.prepaid.unwrap_or(0);
+        let counted = announced.unwrap_or(units.len()).saturating_sub(prepaid);
+        if announced.is_some() || !units.is_empty() {
+            self.prepaid = announced.or(Some(prepaid.saturating_sub(units.len())));
+        }
+        let own_pause = self.throttle.take(rates, counted);
         let pause = own_pause.max(pause.unwrap_or_default());
         let resume_at = (!pause.is_zero()).then(|| Instant::now() + pause);
         self.take_in(&response, &leader, units)?;

@@ -170,6 +170,7 @@ impl ReplicaManager {
                 throttle: Arc::clone(&self.received),
                 lacks_committed: true,
                 paused_until: None,
+                prepaid: None,
             };
             // The new task can be aborted before it runs.
             if let Some(before) = &before {
@@ -289,6 +290,8 @@ impl ReplicaManager {
             request,
             known,
             bytes_max,
+            prepaid,
+            is_first,
         } = serde_json::from_slice(payload).map_err(|error| error.to_string())?;
         let key = PartitionKey { topic, index };
         let led = self
@@ -304,7 +307,10 @@ impl ReplicaManager {
             self.sent.rates(&image, key)
         };
         let options = FetchOptions {
-            bytes_max: bytes_max.into_iter().chain(rates.response_bytes()).min(),
+            bytes_max: bytes_max
+                .into_iter()
+                .chain(self.sent.response_bytes(rates))
+                .min(),
             reports_commits: self.has_rack_selector && is_in_sync,
         };
         let fetched = match led.validate(&request, known, &rules, &nodes) {
@@ -322,8 +328,22 @@ impl ReplicaManager {
         };
         // The ids that this node lacks are not in its log, and other replicas may have them.
         log.message_ids |= rules.lacking_ids.contains_key(&self.node);
-        let pause = Some(self.sent.take(rates, units.len())).filter(|pause| !pause.is_zero());
-        with_head(&FetchResult { result, log, pause }, units)
+        let pause = self
+            .sent
+            .take(rates, units.len().saturating_sub(prepaid.unwrap_or(0)));
+        let pause = (!pause.is_zero()).then_some(pause);
+        let announces = is_first && !is_in_sync && options.bytes_max.is_some() && !units.is_empty();
+        let announced = announces.then_some(units.len());
+        let units = if announces { Bytes::new() } else { units };
+        with_head(
+            &FetchResult {
+                result,
+                log,
+                pause,
+                announced,
+            },
+            units,
+        )
     }
 
     /// Waits until all replicas in sync have deleted the records below `start`. Returns false if another node leads the partition.

@@ -30,6 +30,12 @@ pub(super) struct FetchCall {
     /// The most bytes of units, if the replica is throttled; 0 during its pause.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) bytes_max: Option<usize>,
+    /// The bytes that the throttles have counted for the replica, and that it has not got yet.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) prepaid: Option<usize>,
+    /// Whether the replica has no units of this leader yet. A throttled one then gets only their size.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_first: bool,
 }
 
 /// The offsets of a replica that the leader responds to at once when its own are higher.
@@ -54,6 +60,9 @@ pub(super) struct FetchResult {
     /// How long the replica should pause, if the leader throttles it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) pause: Option<Duration>,
+    /// The size of the units that the replica gets after its pause.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) announced: Option<usize>,
 }
 
 /// A leader epoch of a partition.

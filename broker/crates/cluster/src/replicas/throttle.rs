@@ -1,7 +1,8 @@
 //! Limits the rate at which replicas copy that are not in sync.
 //!
 //! The leader and the follower each count the bytes of a response against their limits, and the follower pauses for the longer of the two times. So
-//! no call waits for a limit, and a replica that has reached the high watermark can ignore the pause and join the ISR.
+//! no call waits for a limit, and a replica that has reached the high watermark can ignore the pause and join the ISR. The first
+//! response is counted before it is sent: otherwise many new replicas would each get a batch at once.
 
 use std::time::Duration;
 
@@ -9,15 +10,15 @@ use metadata::Image;
 use parking_lot::Mutex;
 use settings::{
     LiveConfig,
-    throttles::{self, FOLLOWER_REPLICAS, LEADER_REPLICAS},
+    throttles::{self, CopyRates, FOLLOWER_REPLICAS, LEADER_REPLICAS},
 };
 use storage::units::PartitionKey;
 use tokio::time::Instant;
 
-/// A response has the bytes of this part of a second, so that many partitions together make no large burst.
-const RESPONSES_PER_SECOND: u64 = 100;
+/// A response has the bytes of this time, so that many partitions together make no large burst.
+const RESPONSE_TIME: Duration = Duration::from_millis(10);
 /// Smaller responses would cost more than they carry.
-const RESPONSE_BYTES_MIN: u64 = 16 << 10;
+const RESPONSE_BYTES_MIN: usize = 16 << 10;
 /// Unused time is kept for this long. It makes up for round trips and syncs.
 const CREDIT_MAX: Duration = Duration::from_millis(500);
 
@@ -31,17 +32,6 @@ pub(super) enum Side {
 /// The limits of a partition in bytes per second: that of all copies, and that of the replicas that topics list.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Rates([Option<u64>; 2]);
-
-impl Rates {
-    /// Returns the most bytes of a response, if there is a limit.
-    pub(super) fn response_bytes(self) -> Option<usize> {
-        let rate = self.0.into_iter().flatten().min()?;
-        (rate / RESPONSES_PER_SECOND)
-            .max(RESPONSE_BYTES_MIN)
-            .try_into()
-            .ok()
-    }
-}
 
 /// The bytes that were counted against one limit.
 #[derive(Clone, Copy, Debug)]
@@ -63,6 +53,17 @@ fn take(pace: &mut Option<Pace>, rate: u64, bytes: usize, now: Instant) -> Durat
     free_at.saturating_duration_since(now)
 }
 
+/// Returns the size of the next response. It grows with the unused time, so that a long round trip does not lower the rate.
+fn response_bytes(pace: Option<Pace>, rate: u64, now: Instant) -> usize {
+    let unused = pace.map_or(Duration::ZERO, |pace| {
+        now.saturating_duration_since(pace.free_at)
+    });
+    let bytes = u128::from(rate) * unused.clamp(RESPONSE_TIME, CREDIT_MAX).as_millis() / 1_000;
+    usize::try_from(bytes)
+        .unwrap_or(usize::MAX)
+        .max(RESPONSE_BYTES_MIN)
+}
+
 /// The limits of one side of this node, which all its partitions share.
 #[derive(Debug)]
 pub(super) struct Throttle {
@@ -80,9 +81,18 @@ impl Throttle {
         }
     }
 
-    /// Returns the limits of a partition.
+    /// Returns the limits of a partition. It has none while its producers wait for another replica in sync.
     pub(super) fn rates(&self, image: &Image, key: PartitionKey) -> Rates {
         let config = self.config.get();
+        let can_commit = || {
+            let found = image
+                .topic_by_id(key.topic)
+                .zip(image.partition((key.topic, key.index)));
+            found.is_some_and(|(topic, state)| image.rules(topic, state).can_commit(&image.nodes()))
+        };
+        if config.copy_rates == CopyRates::default() || !can_commit() {
+            return Rates::default();
+        }
         let (rate, setting) = match self.side {
             Side::Leader => (config.copy_rates.leader, LEADER_REPLICAS),
             Side::Follower => (config.copy_rates.follower, FOLLOWER_REPLICAS),
@@ -94,6 +104,16 @@ impl Throttle {
             list.is_some_and(|list| throttles::lists(list, key.index, config.node_id))
         };
         Rates([config.copy_rates.all, rate.filter(is_listed)])
+    }
+
+    /// Returns the most bytes of a response, if there is a limit.
+    pub(super) fn response_bytes(&self, rates: Rates) -> Option<usize> {
+        rates.0.iter().flatten().next()?;
+        let (paces, now) = (*self.paces.lock(), Instant::now());
+        let sizes = paces.into_iter().zip(rates.0);
+        sizes
+            .filter_map(|(pace, rate)| Some(response_bytes(pace, rate?, now)))
+            .min()
     }
 
     /// Counts the bytes of a response. Returns how long the follower must pause.
@@ -116,12 +136,20 @@ mod tests {
 
     #[test]
     fn round_trips_do_not_lower_the_rate() {
-        let (began, mut pace) = (Instant::now(), None);
-        let mut now = began;
-        for _ in 0..100 {
-            now += take(&mut pace, 1_000_000, 10_000, now) + 4 * MS;
+        for round_trip_ms in [0, 4, 60, 200] {
+            let (began, mut pace, mut copied) = (Instant::now(), None, 0);
+            let mut now = began;
+            while now - began < 60_000 * MS {
+                let bytes = response_bytes(pace, 2_000_000, now);
+                now += round_trip_ms * MS;
+                now += take(&mut pace, 2_000_000, bytes, now);
+                copied += bytes;
+            }
+            assert!(
+                (118_000_000..122_000_000).contains(&copied),
+                "{round_trip_ms} ms: {copied}"
+            );
         }
-        assert_eq!(now - began, 1_004 * MS);
     }
 
     #[test]

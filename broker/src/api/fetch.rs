@@ -243,16 +243,18 @@ impl Round {
             index: asked.index,
             ..FetchPartitionBody::default()
         };
+        let state = rack.and_then(|_| image.partition((key.topic, key.index)));
         if let Source::Leader(partition) = &source {
             body.diverging_epoch =
                 diverging(partition, asked)?.map(|(epoch, end)| (epoch.0, end.0));
             // Each replica in sync has the log up to the high watermark.
             let is_copied = (before.log_start.0..=before.high_watermark.0).contains(&asked.offset);
             let rack = rack.filter(|_| is_copied && has_rack_selector(broker));
-            let state = rack.and_then(|_| image.partition((key.topic, key.index)));
             body.preferred_replica = state.zip(rack).and_then(|(state, rack)| {
                 nearest_replica::preferred(image, state, rack, ask.caller.listener())
             });
+        } else if let Some(state) = state {
+            body.preferred_replica = nearest_replica::back_to_leader(image, state, broker.node_id);
         }
         if !body.needs_action() {
             let wanted = (left, ask.upto, self.bytes == 0);

@@ -11,9 +11,10 @@ use storage::units::PartitionKey;
 
 use crate::Broker;
 
-/// Returns whether a replica has all committed records, as far as the metadata says.
-fn is_in_sync(image: &Image, partition: &PartitionState, node: i32) -> bool {
-    partition.isr.contains(&node) && !partition.offline.contains(&node) && image.is_live(node)
+/// Returns whether a follower has all committed records, as far as the metadata says, and is not drained.
+fn may_serve(image: &Image, partition: &PartitionState, node: i32) -> bool {
+    let is_open = image.open_brokers().any(|(id, _)| id == node);
+    is_open && partition.isr.contains(&node) && !partition.offline.contains(&node)
 }
 
 /// Returns the follower to which the leader sends a consumer of this rack and listener; `None` if the leader is as near.
@@ -35,13 +36,17 @@ pub(super) fn preferred(
     }
     let can_serve = |node: &i32| {
         in_rack(*node).is_some_and(|broker| broker.address(listener).is_some())
-            && is_in_sync(image, partition, *node)
-            && image.drained_nodes().all(|drained| drained != *node)
+            && may_serve(image, partition, *node)
     };
     partition.replicas.iter().copied().find(can_serve)
 }
 
-/// Returns the replica of this node, if it follows the current leader, is in sync, and is in the consumer's rack.
+/// Returns the leader, if this follower must send its consumers back. After an error without a new leader epoch, franz-go would stay here.
+pub(super) fn back_to_leader(image: &Image, partition: &PartitionState, node: i32) -> Option<i32> {
+    (!may_serve(image, partition, node)).then_some(partition.leader)
+}
+
+/// Returns the replica of this node, if it follows the current leader, and is in the consumer's rack.
 pub(super) fn follower(
     broker: &Broker,
     image: &Image,
@@ -52,11 +57,9 @@ pub(super) fn follower(
     let Some(Slot::Following(replica)) = broker.registry.get(key) else {
         return None;
     };
-    let may_serve = image.brokers.get(&node)?.rack.as_deref() == Some(rack)
-        && replica.epoch.0 == partition.leader_epoch
-        && is_in_sync(image, partition, node)
-        && broker.registry.lease().is_valid();
-    may_serve.then_some(replica)
+    let is_near = image.brokers.get(&node)?.rack.as_deref() == Some(rack);
+    let follows = partition.leader >= 0 && replica.epoch.0 == partition.leader_epoch;
+    (is_near && follows && broker.registry.lease().is_valid()).then_some(replica)
 }
 
 #[cfg(test)]
@@ -76,7 +79,9 @@ mod tests {
             ["r1", "r2", "r3", "r4"].map(|rack| preferred(&image, &partition, rack, "PLAINTEXT"));
         assert_eq!(chosen, [None, Some(2), None, None]);
         assert_eq!(preferred(&image, &partition, "r2", "SSL"), None);
+        assert_eq!(back_to_leader(&image, &partition, 2), None);
         partition.isr = vec![1, 3];
+        assert_eq!(back_to_leader(&image, &partition, 2), Some(1));
         assert_eq!(preferred(&image, &partition, "r2", "PLAINTEXT"), None);
     }
 }

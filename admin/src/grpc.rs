@@ -188,6 +188,11 @@ pub fn to_error(status: Status) -> anyhow::Error {
             let message = message.trim_end_matches("; is the node running?");
             anyhow::anyhow!("lost the connection to the node ({message}); is the node running?")
         }
+        None if status.code() == Code::Unimplemented && message.is_empty() => {
+            anyhow::anyhow!(
+                "the release of the node does not have this call (Unimplemented); upgrade it"
+            )
+        }
         None if message.is_empty() => anyhow::anyhow!("the node answered {:?}", status.code()),
         None => anyhow::anyhow!("{message} ({:?})", status.code()),
     }

@@ -151,7 +151,8 @@ def moves(scratch: Path, _: argparse.Namespace) -> None:
         expect("(the waiting move)", subprocess.CompletedProcess(command, waiting.returncode, said, ""), ("was cancelled or replaced",), 1)
         ctl(first, "cancel-move --all", "no move to cancel")
         ctl(first, "rebalance --no-wait", "4 move")
-        ctl(first, "throttle off", "as fast as they can")
+        ctl(first, "rebalance --no-wait", "4 move")
+        ctl(first, "throttle off", "only throttles of")
         wait_until("the moves end", lambda: not first.rows("cluster", "moves"), WAIT_S, 0.2)
         becomes_healthy(cluster)
         fifth = add(cluster, "broker.rack=b")
@@ -189,7 +190,7 @@ def outage(scratch: Path, _: argparse.Namespace) -> None:
         wait_until("there is no controller", lambda: three.rows("cluster", "raft")[0]["leader"] == -1, WAIT_S, 0.2)
         assert not any(row["controller"] for row in three.rows("cluster", "nodes"))
         for command in "can-stop 3", "remove 1", "cancel-move --all":
-            ctl(three, command, "most of the voters must be running|nodes that vote", code=1)
+            ctl(three, command, "most of the voters must be running", code=1)
 
 
 @case
@@ -253,6 +254,25 @@ def throttle(scratch: Path, options: argparse.Namespace) -> None:
                 print(f"{name}: {size} MB at {size / took:.1f} MB/s; the producer kept {(len(acked) - before) / took / usual:.0%} of {usual:.0f}/s")
                 assert size / took < 1.1 * rate
         assert values(cluster, "orders") == Counter(acked)
+
+
+@case
+def throttle_in_an_outage(scratch: Path, _: argparse.Namespace) -> None:
+    """Lets a throttled replica return, and loses another one. Producers must not wait for the throttle."""
+    with Cluster(scratch) as cluster:
+        cluster.formed()
+        one, two, three = cluster.nodes
+        three.kill()
+        wait_until("node 3 is lost", lambda: 3 not in cluster.metadata().brokers, WAIT_S)
+        create(cluster, "orders", [[1, 2, 3]] * 20, 20)
+        ctl(one, "throttle 1kB")
+        three.start()
+        wait_until("the leader knows what node 3 lacks", lambda: "NOT_IN_SYNC" in reasons(one), WAIT_S)
+        time.sleep(1)
+        assert sum(path.stat().st_size for path in three.data.glob("3/partitions/orders-*/segments/*.log")) < MB / 2
+        two.kill()
+        with producing(cluster, "orders"):
+            pass
 
 
 @case
@@ -322,6 +342,31 @@ def recover(node: Node, options: str, *patterns: str, code: int = 0) -> None:
     expect(f"chronosdb recover {options}", done, patterns, code)
 
 
+def ends_as_outdated(*nodes: Node) -> None:
+    """Waits until nodes have ended because of a recovery."""
+    for node in nodes:
+        wait_until("the old node ends", lambda: not node.running(), WAIT_S)
+        assert f"node {node.number} has data from before the cluster was recovered" in node.log_tail(5)
+        node.kill()
+
+
+@case
+def mistaken_recovery(scratch: Path, _: argparse.Namespace) -> None:
+    """Recovers a node while the others only hang. They must not continue as a second cluster."""
+    with Cluster(scratch) as cluster:
+        cluster.formed()
+        one, two, survivor = cluster.nodes
+        survivor.kill()
+        one.freeze()
+        two.freeze()
+        recover(survivor, "--force --yes", "node 3 is recovered")
+        survivor.start()
+        one.thaw()
+        two.thaw()
+        ends_as_outdated(one, two)
+        assert survivor.is_ready()
+
+
 @case
 def recovery(scratch: Path, _: argparse.Namespace) -> None:
     """Loses two of three disks under load, and continues from the third, which led nothing."""
@@ -353,11 +398,9 @@ def recovery(scratch: Path, _: argparse.Namespace) -> None:
         # The lost disks turn up again, and their nodes would be a majority.
         for node in one, two:
             (scratch / f"lost-{node.number}").rename(node.data)
-        marks = [len(node.launch().log()) for node in (one, two)]
-        for node, mark in zip((one, two), marks, strict=True):
-            wait_until("the old node is refused", lambda: node.log_since(mark, f"node {node.number} has data from before the cluster was recovered"), WAIT_S)
-        assert not one.is_ready() and not two.is_ready()
+        ends_as_outdated(one.launch(), two.launch())
         survivor.kill()
+        ends_as_outdated(one.launch(), two.launch())
         survivor.start()
         for node in one, two:
             node.kill()

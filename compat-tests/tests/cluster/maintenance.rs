@@ -32,6 +32,16 @@ fn a_move_and_a_refill_stay_below_the_throttle() {
 }
 
 #[test]
+fn producers_do_not_wait_for_a_throttle() {
+    run("throttle_in_an_outage").unwrap();
+}
+
+#[test]
+fn running_nodes_end_when_they_meet_a_recovery() {
+    run("mistaken_recovery").unwrap();
+}
+
+#[test]
 fn a_consumer_reads_from_the_follower_in_its_rack() {
     run("nearest_replica").unwrap();
 }

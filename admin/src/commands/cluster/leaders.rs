@@ -39,7 +39,10 @@ pub(super) async fn show(
     output::rows(format, &rows.collect::<Vec<_>>())
 }
 
-async fn list(client: &mut Client, topic: String) -> anyhow::Result<Vec<pb::PartitionLeader>> {
+pub(super) async fn list(
+    client: &mut Client,
+    topic: String,
+) -> anyhow::Result<Vec<pb::PartitionLeader>> {
     let mut request = pb::ListPartitionLeadersRequest {
         topic,
         page_size: PAGE,

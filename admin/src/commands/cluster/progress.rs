@@ -159,7 +159,12 @@ async fn check_result(client: &mut Client, begun: &[pb::Reassignment]) -> anyhow
     } else {
         ""
     };
-    for partition in leaders::for_note(client, topic).await {
+    let partitions = match leaders::list(client, topic.to_owned()).await {
+        Err(error) if error.to_string().ends_with("TOPIC_NOT_FOUND)") => return Err(error),
+        // A user who may move replicas need not be allowed to list them.
+        listed => listed.unwrap_or_default(),
+    };
+    for partition in partitions {
         let to = wanted.get(&(partition.topic.as_str(), partition.partition));
         ensure!(
             to.is_none_or(|to| to.iter().all(|node| partition.replicas.contains(node))),

@@ -57,7 +57,7 @@ pub(super) async fn throttle(
             "replicas that are not in sync copy at most {}/s to and from each node",
             size::bytes(rate)
         ),
-        None => "replicas that are not in sync copy as fast as they can".to_owned(),
+        None => "only throttles of kafka-reassign-partitions limit copies".to_owned(),
     };
     output::row(format, &row, &text)?;
     ensure!(

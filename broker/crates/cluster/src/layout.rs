@@ -80,12 +80,14 @@ pub fn without_node(image: &Image, node: i32) -> Result<Moves, String> {
     Ok(moves)
 }
 
-/// Returns the partitions that are not being moved, with their replicas.
+/// Returns the partitions that are not being moved, with their replicas. Leaves out those with a lost replica, whose move would not end.
 fn at_rest(image: &Image) -> Moves {
     let mut partitions = Moves::new();
     for topic in image.topics.values() {
         for (index, partition) in (0i32..).zip(&topic.partitions) {
-            if partition.reassignment.is_none() {
+            if partition.reassignment.is_none()
+                && partition.replicas.iter().all(|node| image.is_live(*node))
+            {
                 partitions.push(((topic.id, index), partition.replicas.clone()));
             }
         }

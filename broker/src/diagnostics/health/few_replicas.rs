@@ -1,7 +1,7 @@
 //! Finds topics that have fewer replicas than the cluster could give them.
 
-use cluster::layout::{REPLICAS, replicas_max};
-use metadata::{Image, Topic};
+use cluster::layout::{REPLICAS, planned_replicas, replicas_max};
+use metadata::{Image, PartitionState, Topic};
 use settings::{DEFAULT_REPLICAS, MIN_INSYNC};
 
 use super::{Problem, Reason, problem};
@@ -24,6 +24,13 @@ pub(super) fn problem_of(image: &Image, reports: &Reports, topic: &Topic) -> Opt
     let is_chosen = || {
         topic.configs.contains_key(MIN_INSYNC) || reports.values().flatten().any(defaults_to_two)
     };
+    let awaits_copy = |p: &PartitionState| {
+        p.isr.len() == 1 && p.replica_count() == 1 && planned_replicas(p).len() > 1
+    };
+    if topic.partitions.iter().any(awaits_copy) {
+        let why = "it is on one node only until a copy is in sync; see chronosctl cluster moves";
+        return Some(problem(Reason::OneReplica, name, why));
+    }
     match at_rest.map(|partition| partition.replicas.len()).min()? {
         1 if image.live_brokers().nth(1).is_some() => {
             let why = format!("it is on one node only; run chronosctl cluster replicate {name}");

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use cluster::{
-    ClusterMember, PartitionId,
+    ClusterMember,
     layout::{self, Moves},
     stop_check,
 };
@@ -27,6 +27,7 @@ use crate::{
     grpc::errors::{status, unavailable},
 };
 
+const NO_MAJORITY: &str = "no node leads the metadata; most of the voters must be running";
 /// How long to wait for another controller.
 const ELECTION_MAX: Duration = Duration::from_secs(3);
 /// The pause before another attempt.
@@ -43,19 +44,19 @@ pub(super) async fn member(broker: &Broker) -> Result<&Arc<ClusterMember>, Statu
     let member = broker.member.as_ref().ok_or_else(alone)?;
     let until = Instant::now() + ELECTION_MAX;
     loop {
-        match member.catch_up().await {
-            Ok(()) => return Ok(member),
-            Err(why) if Instant::now() >= until => {
-                let advice = "no node leads the metadata; most of the voters must be running";
-                let why = if why.starts_with(advice) {
-                    why
-                } else {
-                    format!("{advice} ({why})")
-                };
-                return Err(not_agreed(why));
+        // A controller without a majority would answer itself, or never.
+        let mut why = String::new();
+        if !broker.metadata.is_leader() || member.has_controller() {
+            match member.catch_up().await {
+                Ok(()) => return Ok(member),
+                Err(cause) if cause != NO_MAJORITY => why = format!(" ({cause})"),
+                Err(_) => {}
             }
-            Err(_) => sleep(RETRY_AFTER).await,
         }
+        if Instant::now() >= until {
+            return Err(not_agreed(format!("{NO_MAJORITY}{why}")));
+        }
+        sleep(RETRY_AFTER).await;
     }
 }
 
@@ -63,20 +64,13 @@ pub(super) fn not_agreed(why: String) -> Status {
     unavailable("NOT_AGREED", why)
 }
 
-/// Begins to move partitions. Returns those of them whose replicas are not all in sync yet.
-async fn begin(
-    broker: &Broker,
-    member: &ClusterMember,
-    moves: Moves,
-) -> Result<Vec<pb::Reassignment>, Status> {
-    let ids: BTreeSet<PartitionId> = moves.iter().map(|(id, _)| *id).collect();
-    if !moves.is_empty() {
-        let moves = moves.into_iter().map(|(id, to)| (id, Some(to)));
-        let begun = member.reassign(moves.collect()).await;
-        begun.map_err(not_agreed)?;
+/// Begins to move partitions.
+async fn begin(member: &ClusterMember, moves: Moves) -> Result<(), Status> {
+    if moves.is_empty() {
+        return Ok(());
     }
-    let image = broker.metadata.image();
-    Ok(under_way(&image, &Reports::new(), |id| ids.contains(&id)))
+    let moves = moves.into_iter().map(|(id, to)| (id, Some(to)));
+    member.reassign(moves.collect()).await.map_err(not_agreed)
 }
 
 /// Gives topics three replicas.
@@ -104,7 +98,7 @@ pub(super) async fn replicate(
             changed.map_err(|error| not_agreed(error.to_string()))?;
         }
     }
-    begin(broker, member, moves).await?;
+    begin(member, moves).await?;
     let chosen: BTreeSet<_> = topics.iter().map(|topic| topic.id).collect();
     let image = broker.metadata.image();
     Ok(under_way(&image, &Reports::new(), |(topic, _)| {
@@ -118,7 +112,7 @@ pub(super) async fn move_partition(
 ) -> Result<(), Status> {
     let member = member(broker).await?;
     let planned = plan(broker, &Operation::MovePartition(request)).await?;
-    begin(broker, member, planned.moves).await?;
+    begin(member, planned.moves).await?;
     let led = member.lead_by_first_replicas(&broker.metadata).await;
     led.map_err(not_agreed)?;
     Ok(())
@@ -131,7 +125,9 @@ pub(super) async fn rebalance(broker: &Arc<Broker>) -> Result<pb::RebalanceRespo
         space,
         moves,
     } = plan(broker, &Operation::Rebalance(pb::RebalanceRequest {})).await?;
-    let reassignments = begin(broker, member, moves).await?;
+    begin(member, moves).await?;
+    // A command that is run again waits for the moves of its first run.
+    let reassignments = under_way(&broker.metadata.image(), &Reports::new(), |_| true);
     let leader_changes = member.lead_by_first_replicas(&broker.metadata).await;
     let is_excluded = |id: &i32| image.open_brokers().all(|(open, _)| open != *id);
     Ok(pb::RebalanceResponse {
@@ -260,7 +256,7 @@ pub(super) async fn remove(
             return Err(refusal);
         }
     };
-    begin(broker, member, moves).await?;
+    begin(member, moves).await?;
     let image = broker.metadata.image();
     let has_replica = |id| {
         image

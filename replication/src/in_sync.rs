@@ -8,6 +8,9 @@ use crate::mutant::Mutant;
 use crate::partition::{Nodes, PartitionState};
 use crate::{BrokerEpoch, Millis, NodeId, Offset};
 
+/// A replica is about to join the ISR if it lags by at most this part of `replica.lag.time.max.ms`.
+const JOINING_LAG_PART: Millis = 4;
+
 /// The progress of another replica, from its fetches in the leader's epoch.
 #[derive(Clone, Debug, Default)]
 struct Progress {
@@ -52,6 +55,9 @@ pub struct InSyncReplicas {
     partition: PartitionState,
     /// The ISR and all members that were proposed in this partition epoch. A late copy of a proposal may still be accepted.
     counted: Vec<NodeId>,
+    /// The replicas that are about to join. Commits wait for them, as in Kafka: under steady load, one that is slower than the members would
+    /// never reach the high watermark.
+    joining: Vec<NodeId>,
     proposed: Option<IsrProposal>,
     progress: BTreeMap<NodeId, Progress>,
 }
@@ -87,6 +93,7 @@ impl InSyncReplicas {
             lag_ms_max,
             partition: partition.clone(),
             counted: partition.isr.clone(),
+            joining: Vec::new(),
             proposed: None,
             progress: followers.map(|n| (*n, caught_up.clone())).collect(),
         }
@@ -97,6 +104,7 @@ impl InSyncReplicas {
         if partition.partition_epoch > self.partition.partition_epoch {
             self.partition = partition.clone();
             self.counted.clone_from(&partition.isr);
+            self.joining.clear();
             self.proposed = None;
         } else if partition.partition_epoch == self.partition.partition_epoch {
             // The setting can change without the partition.
@@ -106,16 +114,17 @@ impl InSyncReplicas {
 
     /// Notes a fetch from a log that agrees with the leader's.
     pub fn fetched(&mut self, fetch: &FetchRequest, log_end: Offset, now: Millis) {
+        let is_counted = self.counted.contains(&fetch.node);
         let progress = self.progress.entry(fetch.node).or_default();
         if fetch.broker_epoch > progress.broker_epoch {
-            let caught_up_at = progress.caught_up_at;
+            let caught_up_at = progress.caught_up_at.filter(|_| is_counted);
             *progress = Progress {
                 broker_epoch: fetch.broker_epoch,
                 caught_up_at,
                 ..Progress::default()
             };
         }
-        if !self.counted.contains(&fetch.node) {
+        if !is_counted {
             // The replica may have started anew.
             progress.acked_end = progress.acked_end.min(fetch.offset);
         }
@@ -161,8 +170,9 @@ impl InSyncReplicas {
     pub fn commit_limit(&self) -> Offset {
         let is_large_enough = self.partition.isr.len() >= self.partition.min_isr();
         let acked_ends = self.followers().map(|p| p.map_or(0, |p| p.acked_end));
+        let of_joining = self.joining.iter().map(|node| self.acked_end(*node));
         if is_large_enough {
-            acked_ends.min().unwrap_or(Offset::MAX)
+            acked_ends.chain(of_joining).min().unwrap_or(Offset::MAX)
         } else {
             0
         }
@@ -217,15 +227,17 @@ impl InSyncReplicas {
         self.proposed.as_ref()
     }
 
-    /// Returns whether [`Self::propose`] would propose another ISR.
+    /// Returns whether [`Self::propose`] would propose another ISR, or change [`Self::commit_limit`].
     pub fn wants_change(&self, nodes: &Nodes, log: LeaderLog, now: Millis) -> bool {
-        self.proposed.is_none() && self.next_isr(nodes, log, now) != self.partition.isr
+        (self.proposed.is_none() && self.next_isr(nodes, log, now) != self.partition.isr)
+            || self.next_joining(nodes, log, now) != self.joining
     }
 
     /// Proposes another ISR if replicas have caught up or fallen behind, and no proposal is under way.
     ///
     /// A new member counts from here on: the log must get the new [`Self::commit_limit`] before it commits anything more, and before the proposal is sent.
     pub fn propose(&mut self, nodes: &Nodes, log: LeaderLog, now: Millis) -> Option<&IsrProposal> {
+        self.joining = self.next_joining(nodes, log, now);
         if self.proposed.is_some() {
             return None;
         }
@@ -275,7 +287,8 @@ impl InSyncReplicas {
     fn next_isr(&self, nodes: &Nodes, log: LeaderLog, now: Millis) -> Vec<NodeId> {
         let mut isr = self.partition.isr.clone();
         for node in &self.partition.replicas {
-            if !isr.contains(node) && self.can_join(*node, nodes, log) {
+            let has_committed = self.acked_end(*node) >= log.high_watermark;
+            if !isr.contains(node) && has_committed && self.is_eligible(*node, nodes, log) {
                 isr.push(*node);
             }
         }
@@ -289,13 +302,24 @@ impl InSyncReplicas {
         isr
     }
 
+    fn next_joining(&self, nodes: &Nodes, log: LeaderLog, now: Millis) -> Vec<NodeId> {
+        let is_joining = |node: &NodeId| {
+            let caught_up_at = self.progress.get(node).and_then(|p| p.caught_up_at);
+            !self.partition.isr.contains(node)
+                && caught_up_at.is_some_and(|at| now - at <= self.lag_ms_max / JOINING_LAG_PART)
+                && self.is_eligible(*node, nodes, log)
+        };
+        let replicas = self.partition.replicas.iter().copied();
+        replicas.filter(is_joining).collect()
+    }
+
     fn acked_end(&self, node: NodeId) -> Offset {
         self.progress.get(&node).map_or(0, |p| p.acked_end)
     }
 
-    /// Returns whether a replica has every committed record, those of earlier leaders included, which this leader may not know to be committed. It
-    /// must have none of the deleted records, since it may lead next.
-    fn can_join(&self, node: NodeId, nodes: &Nodes, log: LeaderLog) -> bool {
+    /// Returns whether a replica can join once it has reached the high watermark. It must have the records of earlier leaders, which this leader
+    /// may not know to be committed, and none of the deleted records, since it may lead next.
+    fn is_eligible(&self, node: NodeId, nodes: &Nodes, log: LeaderLog) -> bool {
         let Some(progress) = self.progress.get(&node) else {
             return false;
         };
@@ -304,9 +328,8 @@ impl InSyncReplicas {
             || log
                 .epoch_start
                 .is_some_and(|start| progress.acked_end >= start);
-        let has_committed = progress.acked_end >= log.high_watermark && has_epoch_start;
         let has_deleted = progress.log_start.offset >= log.log_start || progress.log_start.is_own;
-        self.partition.is_available(nodes, node) && is_this_start && has_committed && has_deleted
+        self.partition.is_available(nodes, node) && is_this_start && has_epoch_start && has_deleted
     }
 
     fn is_behind(&self, node: NodeId, nodes: &Nodes, log: LeaderLog, now: Millis) -> bool {

@@ -32,6 +32,11 @@ fn a_move_and_a_refill_stay_below_the_throttle() {
 }
 
 #[test]
+fn a_move_ends_while_a_producer_writes() {
+    run("move_beside_a_producer").unwrap();
+}
+
+#[test]
 fn producers_do_not_wait_for_a_throttle() {
     run("throttle_in_an_outage").unwrap();
 }

@@ -76,6 +76,26 @@ fn a_refused_member_counts_until_no_copy_of_the_proposal_can_be_accepted() {
     assert_eq!(replicas.commit_limit(), 100);
 }
 
+#[test]
+fn commits_wait_for_a_replica_that_is_about_to_join_but_not_for_long() {
+    let (mut replicas, nodes) = (leader(&[1], 1), nodes(3, &[]));
+    replicas.fetched(&fetch_of(2, 50), 90, 0);
+    assert!(!replicas.wants_change(&nodes, LOG, 0));
+    // The replica has all that the leader had at its last fetch, but more is committed by now.
+    replicas.fetched(&fetch_of(2, 90), 100, 20);
+    assert!(replicas.wants_change(&nodes, LOG, 20));
+    assert_eq!(replicas.propose(&nodes, LOG, 20), None);
+    assert_eq!(replicas.commit_limit(), 90);
+
+    let (mut with_silent, late) = (replicas.clone(), LAG_MS_MAX / JOINING_LAG_PART + 1);
+    assert!(with_silent.wants_change(&nodes, LOG, late));
+    assert_eq!(with_silent.propose(&nodes, LOG, late), None);
+    assert_eq!(with_silent.commit_limit(), Offset::MAX);
+
+    replicas.fetched(&fetch_of(2, 100), 110, 40);
+    assert_eq!(members(replicas.propose(&nodes, LOG, 40)), [1, 2]);
+}
+
 /// KAFKA-7128: acked to 110, B knows high watermark 100, A dies, B leads, C joins at 100, B dies: ten acked records are gone.
 #[test]
 fn a_replica_joins_only_at_the_log_end_of_the_takeover() {

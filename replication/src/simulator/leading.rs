@@ -277,11 +277,13 @@ impl<L: SimulatedLog> Node<L> {
         leading
             .replicas
             .await_confirmation(leading.confirm, env.now);
+        // Only `commit` raises the limit, since it tells the checker.
+        let limit = leading.commit_limit(env.now);
         let is_new = leading
             .replicas
             .propose(&image.nodes, leader_log, env.now)
             .is_some();
-        log.limit_commit(offsets.epoch, leading.commit_limit(env.now));
+        log.limit_commit(offsets.epoch, leading.commit_limit(env.now).min(limit));
         if let Some(proposal) = leading.replicas.proposed()
             && (is_new || env.now - leading.proposed_at >= PROPOSAL_RETRY_MS)
         {

@@ -99,13 +99,7 @@ impl Log {
         upto: ReadUpTo,
         min_one: bool,
     ) -> Result<ReadResult, ReadError> {
-        let offsets = self.offsets();
-        if from < offsets.log_start || from > offsets.log_end {
-            return Err(ReadError::OutOfRange {
-                log_start: offsets.log_start,
-                log_end: offsets.log_end,
-            });
-        }
+        self.check_in_range(from)?;
         let committed = match upto {
             ReadUpTo::Stable => self.stable(),
             ReadUpTo::Visible | ReadUpTo::All => self.committed(),
@@ -117,7 +111,10 @@ impl Log {
         if nothing_new {
             return Ok(ReadResult::default());
         }
-        for segment in self.segments_from(from).iter() {
+        let segments = self.segments_from(from);
+        // Retention may have removed segments since the first check. The read would skip their records without an error.
+        self.check_in_range(from)?;
+        for segment in segments.iter() {
             let Some(limit) = limit(segment, &committed) else {
                 break;
             };
@@ -128,6 +125,17 @@ impl Log {
             }
         }
         Ok(ReadResult::default())
+    }
+
+    fn check_in_range(&self, offset: Offset) -> Result<(), ReadError> {
+        let offsets = self.offsets();
+        if offset < offsets.log_start || offset > offsets.log_end {
+            return Err(ReadError::OutOfRange {
+                log_start: offsets.log_start,
+                log_end: offsets.log_end,
+            });
+        }
+        Ok(())
     }
 
     /// Whether the page cache has the bytes that a read would return. Checks only the first and the last one, because the kernel reads ahead what

@@ -21,6 +21,7 @@ from common import NewTopic, TopicPartition, binary, consumer, now_ms, producer,
 from full_disk import SmallDisk
 from node_command import node_command
 from nodes import CTL_S, Cluster, Node
+from probes import ask
 
 WAIT_S = 60
 MB = 1_000_000
@@ -276,6 +277,18 @@ def throttle_in_an_outage(scratch: Path, _: argparse.Namespace) -> None:
 
 
 @case
+def move_beside_a_producer(scratch: Path, _: argparse.Namespace) -> None:
+    """Adds replicas that are always a round trip behind a leader that commits alone."""
+    with Cluster(scratch, cuttable=True) as cluster:
+        cluster.formed()
+        cluster.links.delay(150)
+        create(cluster, "orders", [[1]])
+        with producing(cluster, "orders") as acked:
+            ctl(cluster.nodes[0], "move orders-0 --to 1,2,3")
+        assert values(cluster, "orders") == Counter(acked)
+
+
+@case
 def nearest_replica(scratch: Path, _: argparse.Namespace) -> None:
     """Reads from the follower in the consumer's rack, and from the leader while that follower is lost."""
     with in_racks(scratch, "abc", SELECTOR) as cluster:
@@ -310,6 +323,9 @@ def nearest_replica(scratch: Path, _: argparse.Namespace) -> None:
             late.append(now_ms() - due)
         print(f"held records arrived {min(late)} to {max(late)} ms after their time, from nodes {served_by()}")
         assert served_by() == [2]
+        wanted = [{"Topic": "orders", "Partitions": [{"Partition": 0, "FetchOffset": 0, "PartitionMaxBytes": MB}]}]
+        response = ask(cluster.node(3), "Fetch", 11, {"ReplicaId": -1, "MaxBytes": MB, "RackId": "b", "Topics": wanted})
+        assert response and response["Responses"][0]["Partitions"][0]["Records"], f"a follower in another rack serves, too: {response}"
         cluster.node(2).kill()
         p.produce("orders", "after the loss")
         assert p.flush(WAIT_S) == 0 and next_value() == b"after the loss"

@@ -229,8 +229,7 @@ impl Round {
         let rack = ask.rack.as_deref().filter(|_| asked.last_epoch < 0);
         let source = match lookup::partition(broker, topic, asked.index, epoch) {
             Err(code @ Kafka::NotLeaderOrFollower) => {
-                let replica =
-                    rack.and_then(|rack| nearest_replica::follower(broker, image, key, rack));
+                let replica = rack.and_then(|_| nearest_replica::follower(broker, image, key));
                 Source::Follower(replica.ok_or(code)?)
             }
             led => Source::Leader(led?),

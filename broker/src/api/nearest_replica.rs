@@ -46,20 +46,15 @@ pub(super) fn back_to_leader(image: &Image, partition: &PartitionState, node: i3
     (!may_serve(image, partition, node)).then_some(partition.leader)
 }
 
-/// Returns the replica of this node, if it follows the current leader, and is in the consumer's rack.
-pub(super) fn follower(
-    broker: &Broker,
-    image: &Image,
-    key: PartitionKey,
-    rack: &str,
-) -> Option<Arc<Replica>> {
-    let (node, partition) = (broker.node_id, image.partition((key.topic, key.index))?);
+/// Returns the replica of this node, if it follows the current leader. As in Kafka, its rack does not matter: if the replica in its rack
+/// becomes the leader, librdkafka can return to the last leader, and does not leave it after an error.
+pub(super) fn follower(broker: &Broker, image: &Image, key: PartitionKey) -> Option<Arc<Replica>> {
+    let partition = image.partition((key.topic, key.index))?;
     let Some(Slot::Following(replica)) = broker.registry.get(key) else {
         return None;
     };
-    let is_near = image.brokers.get(&node)?.rack.as_deref() == Some(rack);
     let follows = partition.leader >= 0 && replica.epoch.0 == partition.leader_epoch;
-    (is_near && follows && broker.registry.lease().is_valid()).then_some(replica)
+    (follows && broker.registry.lease().is_valid()).then_some(replica)
 }
 
 #[cfg(test)]

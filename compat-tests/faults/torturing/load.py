@@ -58,7 +58,7 @@ class Load(Part):
         self.world = world
         # The settings of its topics.
         self.topics: dict[str, dict[str, str]] = {}
-        # The wall times at which retention has overtaken the consumer of `follow`.
+        # The wall times at which retention has overtaken the consumer of `follow`, and at which that consumer has read again.
         self.overtaken: list[float] = []
 
     def create(self, topic: str, config: dict[str, str], partitions: int = 1) -> None:
@@ -105,16 +105,21 @@ class Load(Part):
         rack = f"rack-{1 + sum(topic.encode()) % 3}"
         c = consumer(self.bootstrap, **{"client.rack": rack, "enable.partition.eof": False, "socket.timeout.ms": 5000, "fetch.wait.max.ms": 200})
         c.assign([TopicPartition(topic, index, 0) for index in range(partitions)])
-        positions = [0] * partitions
+        positions, is_overtaken = [0] * partitions, False
         while not until.is_set():
             for message in c.consume(500, 0.1):
                 if (error := message.error()) is None:
+                    # Without a leader it can take long to find the log start. What expires meanwhile causes no second error.
+                    if is_overtaken:
+                        self.overtaken.append(time.time())
+                        is_overtaken = False
                     if message.offset() >= positions[message.partition()]:
                         positions[message.partition()] = message.offset() + 1
                         on_record(message)
                 elif error.code() in OFFSET_ERRORS:
                     self.overtaken.append(time.time())
                     self.counts["overtaken"] += 1
+                    is_overtaken = True
                     c.assign([TopicPartition(topic, index, OFFSET_BEGINNING) for index in range(partitions)])
         c.close()
 

@@ -126,7 +126,7 @@ class HeldRecords(Load):
         self.has_read_all.set()
         super().halt()
         if wrong := self.misdelivered():
-            self.wrong(f"{len(wrong)} records are not delivered as they should: {wrong[:3]}")
+            self.wrong(f"{len(wrong)} records are not delivered as they should: {wrong[:3]}; the consumer was overtaken at {self.overtaken}")
 
 
 class Expiring(HeldRecords):

@@ -70,6 +70,12 @@ impl Target {
         }
     }
 
+    /// Returns whether the command line names a node or a context.
+    pub fn is_typed(&self) -> bool {
+        let Named { node, context } = &self.typed;
+        node.bootstrap.is_some() || node.admin.is_some() || context.is_some()
+    }
+
     /// Returns the addresses of the Kafka listeners, comma-separated.
     pub async fn bootstrap(&self) -> anyhow::Result<Endpoint> {
         self.checked(Side::Kafka).await

@@ -222,6 +222,13 @@ impl InSyncReplicas {
         followers.map(|n| self.progress.get(n))
     }
 
+    /// Returns whether nothing is committed until another replica joins, because too few members keep up.
+    pub fn needs_member(&self, nodes: &Nodes, log: LeaderLog, now: Millis) -> bool {
+        let members = self.partition.isr.iter();
+        let keeping_up = members.filter(|n| !self.is_behind(**n, nodes, log, now));
+        keeping_up.count() < self.partition.min_isr()
+    }
+
     /// Returns the proposal that is not answered yet. It is sent again until newer metadata arrives.
     pub fn proposed(&self) -> Option<&IsrProposal> {
         self.proposed.as_ref()

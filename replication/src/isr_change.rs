@@ -96,12 +96,11 @@ pub fn reassign(partition: &mut PartitionState, to: &[NodeId]) {
 }
 
 /// Returns to the replicas before the reassignment: at once, or as soon as enough of them are in sync again.
-pub fn cancel_reassignment(partition: &mut PartitionState) {
+pub fn cancel_reassignment(partition: &mut PartitionState, nodes: &Nodes) {
     let Some(Reassignment { from, .. }) = partition.reassignment.clone() else {
         return;
     };
-    let in_sync = from.iter().filter(|n| partition.isr.contains(n)).count();
-    if in_sync >= partition.min_isr() {
+    if in_sync_of(partition, nodes, &from) >= partition.min_isr() {
         partition.reassignment = None;
         move_to(partition, from);
     } else {
@@ -111,18 +110,25 @@ pub fn cancel_reassignment(partition: &mut PartitionState) {
 
 /// Drops the old replicas once all new ones are in sync; after a cancellation, once enough of the earlier ones are. Returns whether it did; the caller then
 /// elects a leader.
-pub fn complete_reassignment(partition: &mut PartitionState) -> bool {
-    let (isr, min_isr) = (&partition.isr, partition.min_isr());
-    let is_done = |r: &mut Reassignment| {
-        let in_sync = r.to.iter().filter(|n| isr.contains(n)).count();
+pub fn complete_reassignment(partition: &mut PartitionState, nodes: &Nodes) -> bool {
+    let is_done = partition.reassignment.as_ref().is_some_and(|r| {
+        let in_sync = in_sync_of(partition, nodes, &r.to);
         // A cancelled reassignment returns to replicas that the partition had, of which one may be dead for good.
-        in_sync == r.to.len() || r.to == r.from && in_sync >= min_isr
-    };
-    match partition.reassignment.take_if(is_done) {
+        in_sync == r.to.len() || r.to == r.from && in_sync >= partition.min_isr()
+    });
+    match partition.reassignment.take_if(|_| is_done) {
         Some(reassignment) => move_to(partition, reassignment.to),
         None => return false,
     }
     true
+}
+
+/// Returns how many of the `kept` replicas are in sync. The ISR can have dead members, whose disks may be gone: they do not replace a live one.
+fn in_sync_of(partition: &PartitionState, nodes: &Nodes, kept: &[NodeId]) -> usize {
+    let live = partition.live_isr(nodes);
+    let drops_live = live.iter().any(|n| !kept.contains(n));
+    let members = if drops_live { &live } else { &partition.isr };
+    kept.iter().filter(|n| members.contains(n)).count()
 }
 
 /// Changes the replicas. If one leaves, the leader epoch rises: were the replica added again with an empty log, its earlier fetches must not count.
@@ -206,9 +212,9 @@ mod tests {
         let mut partition = PartitionState::new(&[1, 2], 2);
         reassign(&mut partition, &[2, 3]);
         assert_eq!(partition.replicas, [1, 2, 3]);
-        assert!(!complete_reassignment(&mut partition));
+        assert!(!complete_reassignment(&mut partition, &nodes(4, &[])));
         partition.isr.push(3);
-        assert!(complete_reassignment(&mut partition));
+        assert!(complete_reassignment(&mut partition, &nodes(4, &[])));
         assert_eq!(partition.leader_epoch, 1, "1 may return with an empty log");
         assert_eq!(
             (partition.replicas, partition.isr),
@@ -217,12 +223,28 @@ mod tests {
     }
 
     #[test]
+    fn a_dead_member_of_the_isr_does_not_replace_a_live_one() {
+        let (mut partition, without_2) = (PartitionState::new(&[1, 2], 2), nodes(3, &[2]));
+        reassign(&mut partition, &[2]);
+        assert!(!complete_reassignment(&mut partition, &without_2));
+        assert!(complete_reassignment(&mut partition, &nodes(3, &[])));
+
+        reassign(&mut partition, &[2, 3]);
+        cancel_reassignment(&mut partition, &without_2);
+        assert_eq!(partition.replicas, [2], "3 has no records");
+        reassign(&mut partition, &[1, 3]);
+        partition.isr.push(3);
+        cancel_reassignment(&mut partition, &without_2);
+        assert!(!complete_reassignment(&mut partition, &without_2));
+    }
+
+    #[test]
     fn a_partition_that_gets_more_replicas_takes_writes_meanwhile() {
         let mut partition = PartitionState::new(&[1], 2);
         reassign(&mut partition, &[1, 2, 3]);
         assert!(partition.can_commit(&nodes(3, &[])));
         partition.isr = vec![1, 2, 3];
-        complete_reassignment(&mut partition);
+        complete_reassignment(&mut partition, &nodes(4, &[]));
         assert!(!partition.can_commit(&nodes(3, &[2, 3])));
     }
 
@@ -231,10 +253,10 @@ mod tests {
         let mut partition = PartitionState::new(&[1, 2], 2);
         reassign(&mut partition, &[3, 4]);
         partition.isr = vec![1, 3];
-        cancel_reassignment(&mut partition);
+        cancel_reassignment(&mut partition, &nodes(4, &[]));
         assert_eq!(partition.isr, [1, 3], "2 is not in sync, so 3 stays");
         partition.isr = vec![1, 2, 3];
-        assert!(complete_reassignment(&mut partition));
+        assert!(complete_reassignment(&mut partition, &nodes(4, &[])));
         assert_eq!(
             (partition.replicas, partition.isr),
             (vec![1, 2], vec![1, 2])
@@ -248,7 +270,7 @@ mod tests {
         partition.offline = vec![1];
         partition.isr = vec![2, 3];
         reassign(&mut partition, &[2, 3]);
-        assert!(complete_reassignment(&mut partition));
+        assert!(complete_reassignment(&mut partition, &nodes(4, &[])));
         reassign(&mut partition, &[1, 2, 3]);
         assert!(partition.is_available(&nodes(3, &[]), 1));
     }
@@ -258,10 +280,10 @@ mod tests {
         let mut partition = PartitionState::new(&[1, 2, 3], 2);
         reassign(&mut partition, &[4]);
         partition.isr = vec![1, 4];
-        cancel_reassignment(&mut partition);
-        assert!(!complete_reassignment(&mut partition));
+        cancel_reassignment(&mut partition, &nodes(4, &[]));
+        assert!(!complete_reassignment(&mut partition, &nodes(4, &[])));
         partition.isr = vec![1, 4, 2];
-        assert!(complete_reassignment(&mut partition));
+        assert!(complete_reassignment(&mut partition, &nodes(4, &[])));
         assert_eq!(
             (partition.replicas, partition.isr),
             (vec![1, 2, 3], vec![1, 2])

@@ -69,12 +69,11 @@ pub fn run(config: &Config, args: RecoverArgs) -> anyhow::Result<()> {
         // A node may have returned while the question was open.
         check_alone()?;
     }
-    let address = recovery.address()?;
     recovery.apply()?;
     output::text(&format!(
         "node {node} is recovered. Next:\n\
          1. Start it.\n\
-         2. Start nodes {others} with this release and empty data folders. Their cluster.seeds must lead to {address}, or they form a new cluster.\n\
+         2. Start all of the nodes {others} with this release and empty data folders. Their cluster.seeds must include node {node}, or they form a new cluster.\n\
          3. Wait until chronosctl cluster health shows no replica that is not in sync. Until then, clients wait, and records seem to be missing.\n\
          4. If records were lost, check groups (group seek), open transactions (txn find-hanging) and held records (schedule list).\n\
          5. Run chronosctl cluster resume-deliveries."

@@ -96,6 +96,18 @@ fn commits_wait_for_a_replica_that_is_about_to_join_but_not_for_long() {
     assert_eq!(members(replicas.propose(&nodes, LOG, 40)), [1, 2]);
 }
 
+#[test]
+fn another_member_is_needed_if_one_lags_and_cannot_leave() {
+    let needs_member = |isr: &[NodeId], now| {
+        let mut replicas = leader(isr, 2);
+        replicas.fetched(&fetch_of(3, LOG.log_end), LOG.log_end, now);
+        replicas.needs_member(&nodes(3, &[]), LOG, now)
+    };
+    assert!(!needs_member(&[1, 2], LAG_MS_MAX));
+    assert!(needs_member(&[1, 2], LAG_MS_MAX + 1));
+    assert!(!needs_member(&[1, 2, 3], LAG_MS_MAX + 1));
+}
+
 /// KAFKA-7128: acked to 110, B knows high watermark 100, A dies, B leads, C joins at 100, B dies: ten acked records are gone.
 #[test]
 fn a_replica_joins_only_at_the_log_end_of_the_takeover() {

@@ -168,11 +168,9 @@ impl<L: SimulatedLog> World<L> {
                 self.controller
                     .change(&mut self.env, |image, _| change(&mut image.partition));
             }
-            Action::CancelReassignment => {
-                let change = isr_change::cancel_reassignment;
-                self.controller
-                    .change(&mut self.env, |image, _| change(&mut image.partition));
-            }
+            Action::CancelReassignment => self.controller.change(&mut self.env, |image, _| {
+                isr_change::cancel_reassignment(&mut image.partition, &image.nodes);
+            }),
             Action::SetMinIsr(min_isr) => self.controller.change(&mut self.env, |image, _| {
                 image.partition.min_insync_replicas = *min_isr;
                 image.partition.partition_epoch += 1;

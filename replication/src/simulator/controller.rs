@@ -60,7 +60,7 @@ impl Controller {
         let Image {
             nodes, partition, ..
         } = &mut image;
-        if isr_change::complete_reassignment(partition) {
+        if isr_change::complete_reassignment(partition, nodes) {
             env.stats.count("reassignments");
         }
         election::elect(partition, nodes, &self.last_choice);

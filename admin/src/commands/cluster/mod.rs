@@ -169,7 +169,7 @@ pub(super) async fn run(
 ) -> anyhow::Result<ExitCode> {
     match &command {
         ClusterCommand::Doctor => return doctor::run(target, format).await,
-        ClusterCommand::Ping { http } => return ping::run(http).await,
+        ClusterCommand::Ping { http } => return ping::run(target, http).await,
         ClusterCommand::Recover { args } => return super::wal::of_node(&["recover"], args),
         _ => {}
     }

@@ -107,6 +107,13 @@ pub(super) async fn dry_run(
     if plan.reassignments.is_empty() {
         output::note(format, "no replica would move");
     }
+    let shrinks = |moved: &pb::Reassignment| moved.replicas.len() < moved.previous_replicas.len();
+    if plan.reassignments.iter().any(shrinks) {
+        output::note(
+            format,
+            "this lowers the number of replicas, which needs --fewer-replicas",
+        );
+    }
     output::note(format, "nothing was changed, because this is a dry run");
     check_space(&plan.full_nodes)
 }

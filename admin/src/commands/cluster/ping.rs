@@ -9,13 +9,21 @@ use tokio::{
     time::timeout,
 };
 
-use crate::address::{self, HTTP_PORT};
+use crate::{
+    address::{self, HTTP_PORT},
+    target::Target,
+};
 
 const TIMEOUT: Duration = Duration::from_secs(4);
 const OK: &[u8; 12] = b"HTTP/1.1 200";
 
-pub(super) async fn run(http: &str) -> anyhow::Result<ExitCode> {
+pub(super) async fn run(target: &Target, http: &str) -> anyhow::Result<ExitCode> {
     let http = address::complete(http, HTTP_PORT)?;
+    if target.is_typed() {
+        output::warn(&format!(
+            "ping asks only {http}; for another node, write its HTTP address: chronosctl cluster ping HOST:PORT"
+        ));
+    }
     let answered = timeout(TIMEOUT, Box::pin(ping(&http))).await;
     answered.map_err(|_| address::no_answer(&http, TIMEOUT))??;
     output::text(&format!("{http} responds"));

@@ -247,7 +247,12 @@ pub(super) async fn remove(
     let (request, wait) = (pb::RemoveNodeRequest { node_id: node }, !options.no_wait);
     let operation = Operation::RemoveNode(request);
     if options.dry_run {
-        return dry_run(client, format, operation).await;
+        dry_run(client, format, operation).await?;
+        let note = format!(
+            "if node {node} is stopped, this also removes it for good: its data folder is refused from then on"
+        );
+        output::note(format, &note);
+        return Ok(());
     }
     announce(format, moves::plan(client, operation).await?.as_ref())?;
     let response = client.remove_node(request).await;

@@ -11,6 +11,7 @@ use metadata::{Image, Topic};
 use proto::admin::v1::{self as pb, plan_moves_request::Operation};
 use tonic::{Code, Status};
 
+use super::reassignments::waits_for;
 use crate::{
     Broker,
     diagnostics::report::{self, Reports},
@@ -77,11 +78,18 @@ impl Plan {
                 .reassignment
                 .as_ref()
                 .map_or(&partition.replicas, |(from, _)| from);
+            let in_sync = self.image.live_isr(partition);
+            let missing = to.iter().filter(|node| !in_sync.contains(node));
+            let copies = missing.map(|node| pb::ReplicaCopy {
+                node_id: *node,
+                records_behind: None,
+                waits_for: waits_for(&self.image, &Reports::new(), partition, *node),
+            });
             Some(pb::Reassignment {
                 topic: self.image.topic_by_id(id.0)?.name.clone(),
                 partition: id.1,
                 replicas: to.clone(),
-                copies: Vec::new(),
+                copies: copies.collect(),
                 previous_replicas: before.clone(),
                 bytes_to_copy: new_replicas(&self.image, *id, to)
                     .map(|_| self.space.size(*id))

@@ -74,7 +74,12 @@ pub(super) fn under_way(
 }
 
 /// Returns why the replica of a node cannot copy; empty if it can.
-fn waits_for(image: &Image, reports: &Reports, partition: &PartitionState, node: i32) -> String {
+pub(super) fn waits_for(
+    image: &Image,
+    reports: &Reports,
+    partition: &PartitionState,
+    node: i32,
+) -> String {
     let is_full = |report: &NodeReport| {
         let (total, free) = (
             report.disk_bytes.unsigned_abs(),

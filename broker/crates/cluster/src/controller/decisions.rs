@@ -142,7 +142,7 @@ impl<'a> Draft<'a> {
         let mut result = Err(IsrRefusal::NotController);
         self.one(id, |partition, nodes, last_choice| {
             result = isr_change::change_isr(partition, nodes, proposal);
-            if isr_change::complete_reassignment(partition) {
+            if isr_change::complete_reassignment(partition, nodes) {
                 election::elect(partition, nodes, last_choice);
             }
         });
@@ -154,9 +154,9 @@ impl<'a> Draft<'a> {
         self.one(id, |partition, nodes, last_choice| {
             match to {
                 Some(to) => isr_change::reassign(partition, to),
-                None => isr_change::cancel_reassignment(partition),
+                None => isr_change::cancel_reassignment(partition, nodes),
             }
-            isr_change::complete_reassignment(partition);
+            isr_change::complete_reassignment(partition, nodes);
             election::elect(partition, nodes, last_choice);
         });
     }
@@ -270,7 +270,7 @@ impl<'a> Draft<'a> {
         let before = drafted.unwrap_or(stored);
         let mut partition = self.image.rules(topic, before);
         rule(&mut partition, &self.nodes, self.last_choice);
-        isr_change::complete_reassignment(&mut partition);
+        isr_change::complete_reassignment(&mut partition, &self.nodes);
         election::elect(&mut partition, &self.nodes, self.last_choice);
         if partition.partition_epoch != before.partition_epoch {
             let change = PartitionChange {

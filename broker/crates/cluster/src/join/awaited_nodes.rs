@@ -53,7 +53,7 @@ impl AwaitedNodes {
 }
 
 /// Removes a file durably, if it exists.
-pub(super) fn remove(path: &Path) -> io::Result<()> {
+fn remove(path: &Path) -> io::Result<()> {
     match (std::fs::remove_file(path), path.parent()) {
         (Ok(()), Some(dir)) => std::fs::File::open(dir)?.sync_all(),
         (Err(error), _) if error.kind() != io::ErrorKind::NotFound => Err(error),

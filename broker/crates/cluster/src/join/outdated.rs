@@ -1,7 +1,6 @@
 //! Keeps a node out for good once it has met a later recovery of its cluster. Otherwise such nodes would continue with each other.
 
 use std::{
-    io,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -32,7 +31,13 @@ pub(crate) fn watch(dir: &Path, identity: &Arc<Identity>) -> anyhow::Result<()> 
     Ok(())
 }
 
-/// Removes the mark, because this node is the one that is recovered now.
-pub(super) fn clear(dir: &Path) -> io::Result<()> {
-    super::awaited_nodes::remove(&path(dir))
+/// Refuses to recover from a marked folder: its cluster has continued without it.
+pub(super) fn check_unmarked(dir: &Path) -> anyhow::Result<()> {
+    let path = path(dir);
+    ensure!(
+        !path.exists(),
+        "the cluster was recovered from another node, and has continued without this one; if that data is lost, too, remove {}, and run this again",
+        path.display()
+    );
+    Ok(())
 }

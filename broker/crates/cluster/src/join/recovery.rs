@@ -54,6 +54,7 @@ impl Recovery {
             file.content.last_registered.is_some(),
             "node {node} has never completed a start in its cluster, so it has no data; use another node"
         );
+        super::outdated::check_unmarked(dir)?;
         let metadata = StoppedMetadata::read(dir)?;
         if metadata.voters == BTreeSet::from([file.content.raft_id]) {
             return Ok(None);
@@ -73,7 +74,7 @@ impl Recovery {
     }
 
     /// Returns the address at which the other nodes call this one.
-    pub fn address(&self) -> anyhow::Result<String> {
+    fn address(&self) -> anyhow::Result<String> {
         let own = self.metadata.image.brokers.get(&self.node);
         let member = own.and_then(|broker| broker.member.as_ref());
         Ok(member
@@ -137,7 +138,6 @@ impl Recovery {
             .wrapping_add(rand::random_range(1..=u32::MAX));
         cluster.recoveries = Some(cluster.recoveries.unwrap_or(0) + 1);
         self.file.write()?;
-        super::outdated::clear(&self.dir)?;
         AwaitedNodes::default().store(&self.dir, None)?;
         Ok(self
             .metadata

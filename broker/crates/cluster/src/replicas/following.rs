@@ -60,8 +60,8 @@ pub(super) struct ReplicaFetcher {
     /// When the removal of old segments was last requested.
     pub(super) removed_at: Option<Instant>,
     pub(super) throttle: Arc<Throttle>,
-    /// Whether the log ends below the leader's high watermark. Only then is it throttled, so no producer waits for a throttle.
-    pub(super) lacks_committed: bool,
+    /// Whether the log ends below the leader's high watermark, and the leader can commit without it. So no producer waits for a throttle.
+    pub(super) can_be_throttled: bool,
     /// The end of a long pause. Until then, fetches ask for no units.
     pub(super) paused_until: Option<Instant>,
     /// The bytes that the leader has announced and not sent yet; `None` until it has announced or sent any.
@@ -108,7 +108,7 @@ impl ReplicaFetcher {
         let request = self
             .follower
             .fetch(&offsets_of(self.log()), &epochs_of(self.log()));
-        let rates = if self.lacks_committed {
+        let rates = if self.can_be_throttled {
             self.throttle
                 .rates(&self.metadata.image(), self.replica.key)
         } else {
@@ -150,6 +150,7 @@ impl ReplicaFetcher {
                 log,
                 pause,
                 announced,
+                is_urgent,
             },
             units,
         ) = split_head(response?).map_err(anyhow::Error::msg)?;
@@ -167,8 +168,10 @@ impl ReplicaFetcher {
         let pause = own_pause.max(pause.unwrap_or_default());
         let resume_at = (!pause.is_zero()).then(|| Instant::now() + pause);
         self.take_in(&response, &leader, units)?;
-        self.lacks_committed = self.log().offsets().log_end.0 < response.high_watermark;
-        self.pause(resume_at.filter(|_| self.lacks_committed)).await;
+        self.can_be_throttled =
+            !is_urgent && self.log().offsets().log_end.0 < response.high_watermark;
+        self.pause(resume_at.filter(|_| self.can_be_throttled))
+            .await;
         Ok(())
     }
 

@@ -333,6 +333,12 @@ impl LedPartition {
         replicas.proposed().is_some() || replicas.wants_change(nodes, log, now)
     }
 
+    /// Returns whether producers wait until another replica is in sync.
+    pub(super) fn needs_member(&self, nodes: &Nodes) -> bool {
+        let replicas = &self.state().replicas;
+        replicas.needs_member(nodes, self.leader_log(), millis(self.started))
+    }
+
     /// Sorts replicas so that those with the most records come first.
     pub(super) fn sort_by_progress(&self, replicas: &mut [i32]) {
         let state = self.state();

@@ -168,7 +168,7 @@ impl ReplicaManager {
                 compacted_to: None,
                 removed_at: None,
                 throttle: Arc::clone(&self.received),
-                lacks_committed: true,
+                can_be_throttled: true,
                 paused_until: None,
                 prepaid: None,
             };
@@ -301,7 +301,8 @@ impl ReplicaManager {
         let rules = rules_of(&image, key).ok_or("the partition does not exist")?;
         let nodes = image.nodes();
         let is_in_sync = rules.isr.contains(&request.node);
-        let rates = if is_in_sync {
+        let is_urgent = !is_in_sync && led.needs_member(&nodes);
+        let rates = if is_in_sync || is_urgent {
             Rates::default()
         } else {
             self.sent.rates(&image, key)
@@ -341,6 +342,7 @@ impl ReplicaManager {
                 log,
                 pause,
                 announced,
+                is_urgent,
             },
             units,
         )

@@ -63,6 +63,9 @@ pub(super) struct FetchResult {
     /// The size of the units that the replica gets after its pause.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) announced: Option<usize>,
+    /// Whether producers wait for the replica to get in sync, so that no throttle applies.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_urgent: bool,
 }
 
 /// A leader epoch of a partition.

@@ -81,16 +81,10 @@ impl Throttle {
         }
     }
 
-    /// Returns the limits of a partition. It has none while its producers wait for another replica in sync.
+    /// Returns the limits of a partition.
     pub(super) fn rates(&self, image: &Image, key: PartitionKey) -> Rates {
         let config = self.config.get();
-        let can_commit = || {
-            let found = image
-                .topic_by_id(key.topic)
-                .zip(image.partition((key.topic, key.index)));
-            found.is_some_and(|(topic, state)| image.rules(topic, state).can_commit(&image.nodes()))
-        };
-        if config.copy_rates == CopyRates::default() || !can_commit() {
+        if config.copy_rates == CopyRates::default() {
             return Rates::default();
         }
         let (rate, setting) = match self.side {

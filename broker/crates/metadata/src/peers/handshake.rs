@@ -34,7 +34,7 @@ const VERSION: u32 = 1;
 const HANDSHAKE_BYTES_MAX: usize = 4096;
 
 /// The name of a cluster.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Eq, Serialize, Deserialize)]
 pub struct ClusterName {
     /// The id of the cluster.
     pub id: String,
@@ -44,6 +44,13 @@ pub struct ClusterName {
     /// How often the cluster was recovered from one node. Each recovery also draws a random generation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recoveries: Option<u32>,
+}
+
+/// The number of recoveries does not count, because releases of level 1 drop it.
+impl PartialEq for ClusterName {
+    fn eq(&self, other: &Self) -> bool {
+        (&self.id, self.generation) == (&other.id, other.generation)
+    }
 }
 
 impl ClusterName {
@@ -129,10 +136,16 @@ impl Identity {
         }
     }
 
-    /// Returns whether a proof was made with one of the secrets. The time does not depend on where proofs differ.
-    fn accepts(&self, given: &[u8], role: &str, greetings: [&[u8]; 2], binding: Binding) -> bool {
+    /// Returns the secret with which a proof was made, if it is one of this node. The time does not depend on where proofs differ.
+    fn secret_of(
+        &self,
+        given: &[u8],
+        role: &str,
+        greetings: [&[u8]; 2],
+        binding: Binding,
+    ) -> Option<&Secret> {
         let mut secrets = [&self.secret].into_iter().chain(&self.accepted_secret);
-        secrets.any(|secret| {
+        secrets.find(|secret| {
             verify_slices_are_equal(given, &proof(secret, role, greetings, binding)).is_ok()
         })
     }
@@ -328,15 +341,19 @@ pub(super) async fn call(
     if let Some(why) = identity.refuse(&hello, binding) {
         return Err(HandshakeError::Refused(why));
     }
-    if !identity.accepts(&given, "listener", [&own, &theirs], binding) {
+    let Some(proved) = identity.secret_of(&given, "listener", [&own, &theirs], binding) else {
         return Err(HandshakeError::Refused(WRONG_SECRET.into()));
-    }
-    send(
-        writer,
-        DONE,
-        proof(&identity.secret, "caller", [&own, &theirs], binding),
-    )
-    .await?;
+    };
+    // A node that a recovery has left behind must learn that, even if it does not know the new secret.
+    let clusters = identity.cluster().zip(hello.cluster.as_ref());
+    let is_outdated = clusters.is_some_and(|(own, theirs)| own.replaces(theirs));
+    let secret = if is_outdated {
+        proved
+    } else {
+        &identity.secret
+    };
+    let own_proof = proof(secret, "caller", [&own, &theirs], binding);
+    send(writer, DONE, own_proof).await?;
     let accepted = receive(reader).await;
     if let Some(why) = identity.refuse_outdated(&hello) {
         return Err(HandshakeError::Refused(why));
@@ -368,7 +385,10 @@ pub(super) async fn answer(
     )
     .await?;
     let given = receive(reader).await?;
-    if !identity.accepts(&given, "caller", [&theirs, &own], binding) {
+    if identity
+        .secret_of(&given, "caller", [&theirs, &own], binding)
+        .is_none()
+    {
         send(writer, FAILED, WRONG_SECRET.into()).await?;
         return Err(HandshakeError::Refused(WRONG_SECRET.into()));
     }

@@ -1,7 +1,10 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use security::tls::{self, ClientTls, PemSource, ServerTls, Stream, TlsOptions};
+use security::{
+    secret::Secret,
+    tls::{self, ClientTls, PemSource, ServerTls, Stream, TlsOptions},
+};
 use settings::ClusterTimeouts;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -165,7 +168,7 @@ async fn nodes_connect_in_each_step_of_a_change_of_the_secret() {
         ("new", None),
     ];
     let identity = |node, (own, accepted): (&str, Option<&str>)| {
-        let secret = security::secret::Secret::new;
+        let secret = Secret::new;
         Identity::with_secrets(
             node,
             (secret(own), accepted.map(secret)),
@@ -214,6 +217,23 @@ async fn nodes_refuse_each_other_with_the_reason() {
         assert!(matches!(refused, CallError::Refused { .. }), "{refused:?}");
         assert!(refused.to_string().contains(expected), "{refused}");
     }
+}
+
+#[tokio::test]
+async fn a_recovered_node_with_a_new_secret_ends_an_outdated_one() {
+    let outdated = Identity::new(1, "old", Transport::default());
+    outdated.set_cluster(cluster("a", 1));
+    let (address, _stop) = start(&outdated).await;
+    let secrets = (Secret::new("new"), Some(Secret::new("old")));
+    let recovered = Identity::with_secrets(2, secrets, Transport::default());
+    recovered.set_cluster(ClusterName {
+        recoveries: Some(1),
+        ..cluster("a", 2)
+    });
+    let peer = peer(&recovered, address);
+    peer.call(Kind::Status, vec![], TIMEOUT).await.unwrap_err();
+    let notified = tokio::time::timeout(TIMEOUT, outdated.found_outdated.notified());
+    notified.await.unwrap();
 }
 
 #[tokio::test]

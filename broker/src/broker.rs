@@ -19,6 +19,7 @@ use crate::{
     api::{FetchSessions, in_flight::InFlight},
     auth::{Auth, Caller},
     diagnostics::health::FailedTasks,
+    for_tests::ForTests,
 };
 
 /// How long a request waits for the latest metadata. A controller on a slow link needs a few round trips.
@@ -67,6 +68,8 @@ pub struct Broker {
     pub producer_ids: Arc<ProducerIds>,
     /// The wall clock.
     pub clock: Arc<dyn Clock>,
+    /// The parts of a node that runs with `--for-tests`.
+    pub for_tests: Option<Arc<ForTests>>,
     /// The forward jobs.
     pub forward_jobs: ForwardJobs,
     /// The replay jobs.

@@ -1,16 +1,19 @@
 //! Serves HTTP: `/metrics`; `/healthz`, which always succeeds; `/readyz`, which returns status 503 with the reasons if
-//! the node is not ready; and `/version`. With logins, each page that is not in [`OPEN`] needs the permission to describe the cluster.
+//! the node is not ready; `/version`; and `/clock`, which tests can move. With logins, each page that is not in [`OPEN`] needs the permission to describe the cluster.
 //! The console at `/ui/` has the logins and permissions of the gRPC API instead.
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use axum::{
     Extension, Json, Router,
-    extract::{Request, State},
-    http::{HeaderMap, StatusCode, header::WWW_AUTHENTICATE},
+    extract::{Path, Request, State},
+    http::{
+        HeaderMap, StatusCode,
+        header::{ORIGIN, WWW_AUTHENTICATE},
+    },
     middleware::{Next, from_fn_with_state},
     response::{IntoResponse, Response},
-    routing::get,
+    routing::{get, post},
 };
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::TokioIo;
@@ -32,13 +35,14 @@ use crate::{
         header_login,
     },
     diagnostics::{health, report},
+    for_tests::clock::{self, ClockError, Reading},
     process::build,
 };
 
 /// The pages that need no login.
 const OPEN: [&str; 3] = ["/healthz", "/readyz", "/version"];
 /// The answer to requests for other pages.
-const PAGES: &str = "the pages are /ui/, /metrics, /healthz, /readyz and /version\n";
+const PAGES: &str = "the pages are /ui/, /metrics, /healthz, /readyz, /version and /clock\n";
 /// The most overdue records that are counted in a partition.
 const OVERDUE_MAX: u64 = 100_000;
 /// When the node stops, open requests have this long to finish. A client that never completes its request must not delay the stop.
@@ -60,6 +64,8 @@ pub async fn serve(
             "/version",
             get(|| async { Json(json!({ "version": build::VERSION, "commit": build::COMMIT })) }),
         )
+        .route("/clock", get(read_clock))
+        .route("/clock/advance/{span}", post(advance_clock))
         .fallback(|| async { (StatusCode::NOT_FOUND, PAGES) })
         // The guard covers the routes above it.
         .route_layer(from_fn_with_state(Arc::clone(&broker), guard))
@@ -246,6 +252,46 @@ async fn guard(
         }
     }
     next.run(Request::from_parts(head, body)).await
+}
+
+fn clock_as_json(Reading { now, ahead_ms }: Reading) -> Response {
+    Json(json!({ "now_ms": now.0, "ahead_ms": ahead_ms })).into_response()
+}
+
+async fn read_clock(State(broker): State<Arc<Broker>>) -> Response {
+    clock_as_json(clock::read(&broker))
+}
+
+async fn advance_clock(
+    State(broker): State<Arc<Broker>>,
+    Extension(connection): Extension<Connection>,
+    Path(span): Path<String>,
+    headers: HeaderMap,
+) -> Response {
+    let refuse = |status, why: &dyn std::fmt::Display| (status, format!("{why}\n")).into_response();
+    // Any page in a browser can send a form to a port on loopback.
+    if headers.contains_key(ORIGIN) {
+        return refuse(StatusCode::FORBIDDEN, &"web pages cannot move the clock");
+    }
+    let caller = log_in(&broker, &connection, &headers, "/clock/advance").await;
+    if !caller.is_ok_and(|caller| caller.check(Operation::Alter, Resource::CLUSTER).is_ok()) {
+        return refuse(
+            StatusCode::FORBIDDEN,
+            &"this needs the permission Alter on the cluster",
+        );
+    }
+    let span = match output::time::span(&span) {
+        Ok(span) => span,
+        Err(why) => return refuse(StatusCode::BAD_REQUEST, &why),
+    };
+    match clock::advance(&broker, span).await {
+        Ok(reading) => clock_as_json(reading),
+        Err(why @ ClockError::NotForTests) => refuse(StatusCode::CONFLICT, &why),
+        Err(why @ (ClockError::TooFar | ClockError::TooManyOccurrences(_))) => {
+            refuse(StatusCode::BAD_REQUEST, &why)
+        }
+        Err(why) => refuse(StatusCode::INTERNAL_SERVER_ERROR, &why),
+    }
 }
 
 async fn metrics(State(broker): State<Arc<Broker>>) -> impl IntoResponse {

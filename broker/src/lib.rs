@@ -34,6 +34,7 @@
 //! | `forward::in_settings` | 1 | the job that the settings define | a timer, reloads | shutdown |
 //! | `background::message_ids` | 1 | writing message ids to their index | number of ids in memory, a timer | shutdown |
 //! | `auth::listeners` | 1 | reading certificates and token keys again | a timer, reloads | shutdown |
+//! | `retention::run` | 1 | removing expired records | a timer | shutdown |
 //! | `node::checkpoints` | 1 | checkpoints of logs | a timer | shutdown |
 //! | `node::sync_busy_logs` | 1 | syncing logs for which no client waits | a timer | shutdown |
 
@@ -46,10 +47,12 @@ mod broker;
 pub mod cli;
 mod console;
 pub mod diagnostics;
+pub mod for_tests;
 pub mod grpc;
 pub mod http;
 pub mod node;
 pub mod process;
+mod retention;
 mod schedule_calls;
 
 pub use self::broker::Broker;

@@ -7,6 +7,7 @@ use std::process::ExitCode;
 use broker::{
     auth::{OpenListeners, bootstrap::Bootstrap, user_file},
     cli::{Cli, Command, ConfigCommand, Settings, UserCommand, recover, reference, wal},
+    for_tests,
     process::{allocator, run},
 };
 use clap::Parser;
@@ -91,10 +92,11 @@ fn read_config(settings: &Settings) -> Result<LiveConfig, ConfigError> {
     let file = settings
         .config
         .clone()
-        .or_else(|| default.exists().then(|| default.to_path_buf()));
+        .or_else(|| (!settings.for_tests && default.exists()).then(|| default.to_path_buf()));
     let sources = Sources {
         file,
         set: settings.overrides(),
+        test_folder: settings.for_tests.then(for_tests::folder::temporary_path),
     };
     Ok(LiveConfig::of(Config::new(sources.read()?)?, sources))
 }

@@ -37,6 +37,27 @@ impl Clock for SystemClock {
     }
 }
 
+/// The clock of the machine, moved ahead.
+#[derive(Debug, Default)]
+pub struct ShiftedClock(AtomicI64);
+
+impl ShiftedClock {
+    /// Lets the clock be so many milliseconds ahead, unless it is further already.
+    pub fn shift_to(&self, ahead_ms: i64) {
+        self.0.fetch_max(ahead_ms, Ordering::SeqCst);
+    }
+}
+
+impl Clock for ShiftedClock {
+    fn wall(&self) -> TimestampMs {
+        TimestampMs(SystemClock.wall().0 - self.behind_machine_ms())
+    }
+
+    fn behind_machine_ms(&self) -> i64 {
+        -self.0.load(Ordering::SeqCst)
+    }
+}
+
 /// A clock for tests. Its time changes only with [`ManualClock::set`].
 #[derive(Debug, Default)]
 pub struct ManualClock(AtomicI64);

@@ -2,6 +2,7 @@
 
 mod acl;
 mod bench;
+mod clock;
 mod cluster;
 mod config;
 mod consume;
@@ -41,6 +42,7 @@ pub use bench::{
 };
 use output::confirm;
 
+pub use clock::ClockCommand;
 pub use cluster::ClusterCommand;
 pub use config::ConfigCommand;
 pub use consume::ConsumeArgs;
@@ -112,6 +114,7 @@ pub async fn run(cli: Cli) -> anyhow::Result<ExitCode> {
         Command::User(command) => user::run(&target.bootstrap().await?, format, command).await,
         Command::Acl(command) => acl::run(&target.bootstrap().await?, format, command).await,
         Command::Quota(command) => quota::run(&target.bootstrap().await?, format, command).await,
+        Command::Clock(command) => clock::run(&target.admin().await?, format, command).await,
         Command::Config(command) => config::run(&target.admin().await?, format, command).await,
         Command::Debug(command) => debug::run(&target.admin().await?, format, command).await,
         Command::Rpc(args) => rpc::run(&target.admin().await?, format, args).await,

@@ -44,6 +44,9 @@ pub struct Settings {
     /// Any setting; can be repeated
     #[arg(long, global = true, value_name = "KEY=VALUE")]
     pub set: Vec<String>,
+    /// Run for tests: a temporary folder, free ports, no syncs, and a clock that can be moved; prints its addresses as JSON, and ends with its parent
+    #[arg(long, global = true)]
+    pub for_tests: bool,
 }
 
 /// A command of `chronosdb`.

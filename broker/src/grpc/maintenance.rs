@@ -1,4 +1,4 @@
-//! `MaintenanceService`: settings, levels of log lines, the support bundle, the version.
+//! `MaintenanceService`: settings, levels of log lines, the support bundle, the version, the clock.
 
 use std::{collections::HashMap, pin::Pin, sync::Arc, time::Duration};
 
@@ -15,6 +15,7 @@ use super::{
 use crate::{
     Broker,
     diagnostics::support_bundle::{self, CHUNK_BYTES},
+    for_tests::clock::{self, ClockError, Reading},
     process::build,
 };
 
@@ -51,6 +52,22 @@ fn stays(expire_after: prost_types::Duration) -> Result<Duration, Status> {
     let stays = Duration::try_from(expire_after).ok();
     let fits = stays.filter(|stays| !stays.is_zero() && *stays <= STAYS_MAX);
     fits.ok_or_else(|| invalid("expire_after", "must be more than 0 and at most 24 hours"))
+}
+
+fn to_clock(Reading { now, ahead_ms }: Reading) -> pb::Clock {
+    pb::Clock {
+        time: Some(conversions::timestamp(now.0)),
+        ahead: Some(conversions::duration(ahead_ms)),
+    }
+}
+
+fn clock_status(error: &ClockError) -> Status {
+    let why = error.to_string();
+    match error {
+        ClockError::NotForTests => status(Code::FailedPrecondition, "NOT_FOR_TESTS", why),
+        ClockError::TooFar | ClockError::TooManyOccurrences(_) => invalid("span", why),
+        ClockError::Undelivered | ClockError::Failed(_) => status(Code::Internal, "STORAGE", why),
+    }
 }
 
 #[tonic::async_trait]
@@ -174,6 +191,26 @@ impl MaintenanceService for Service {
             Ok(pb::CreateSupportBundleResponse { chunk })
         });
         Ok(Response::new(Box::pin(chunks)))
+    }
+
+    async fn get_clock(
+        &self,
+        _: Request<pb::GetClockRequest>,
+    ) -> Result<Response<pb::GetClockResponse>, Status> {
+        let clock = Some(to_clock(clock::read(&self.broker)));
+        Ok(Response::new(pb::GetClockResponse { clock }))
+    }
+
+    async fn advance_clock(
+        &self,
+        request: Request<pb::AdvanceClockRequest>,
+    ) -> Result<Response<pb::AdvanceClockResponse>, Status> {
+        let span = request.into_inner().span;
+        let span = span.and_then(|span| Duration::try_from(span).ok());
+        let span = span.ok_or_else(|| invalid("span", "is needed, and must not be negative"))?;
+        let advanced = clock::advance(&self.broker, span).await;
+        let clock = Some(to_clock(advanced.map_err(|error| clock_status(&error))?));
+        Ok(Response::new(pb::AdvanceClockResponse { clock }))
     }
 
     async fn get_version(

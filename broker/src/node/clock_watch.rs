@@ -1,9 +1,9 @@
 //! Logs steps of the machine's clock, because held records are delivered by wall time.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use rustix::time::{ClockId, clock_gettime};
-use scheduler::Clock;
+use scheduler::{Clock, SystemClock};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
@@ -14,11 +14,11 @@ const STEP_MS: i64 = 500;
 const READ_MS_MAX: i64 = 50;
 
 /// Runs until the node stops.
-pub(super) async fn run(clock: Arc<dyn Clock>, stopped: CancellationToken) {
+pub(super) async fn run(stopped: CancellationToken) {
     let mut difference = ClockDifference::default();
     loop {
         let before = since_boot_ms();
-        let wall = clock.wall().0;
+        let wall = SystemClock.wall().0;
         let after = since_boot_ms();
         if after - before <= READ_MS_MAX
             && let Some(step_ms) = difference.step(wall, after)

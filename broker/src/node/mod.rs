@@ -22,7 +22,7 @@ use coordinators::{
     group::Groups,
     transaction::{self, Transactions},
 };
-use delivery::{DeliveryContext, Sessions};
+use delivery::Sessions;
 use jobs::{
     forward::{ForwardJobs, NodeAddresses},
     replay::job::{self, ReplayJobs},
@@ -35,7 +35,7 @@ use partition::{
     firing::fire_loop::FireHandle,
     registry::prepare,
 };
-use scheduler::Clock;
+use scheduler::{Clock, SystemClock};
 use settings::LiveConfig;
 use storage::{data_dir::DataDir, log::Syncer};
 use telemetry::{Loggers, Metrics};
@@ -49,7 +49,9 @@ use crate::{
     Broker,
     api::{FetchSessions, in_flight::InFlight},
     auth::{Auth, OpenListeners, bootstrap::Bootstrap},
+    for_tests::ForTests,
     process::{allocator, capacity::Capacity},
+    retention,
 };
 
 /// The number of changed timers after which a partition writes a checkpoint of its timers. A start has to apply at most
@@ -61,12 +63,6 @@ const BUSY_LOG_INTERVAL: Duration = Duration::from_secs(1);
 /// The same interval while there are such logs. A disk needs a tenth of a second to write what one log receives in this
 /// time.
 const BUSY_LOG_INTERVAL_SHORT: Duration = Duration::from_millis(250);
-
-/// The interval at which removed files are deleted whose delay is over.
-const DELETION_INTERVAL: Duration = Duration::from_secs(1);
-
-/// How long a node that stops waits for the acknowledgements of share groups.
-const WORKERS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A running node.
 #[derive(Debug)]
@@ -97,6 +93,7 @@ impl Node {
         live: LiveConfig,
         loggers: Loggers,
         waits_for: WaitReason,
+        for_tests: Option<Arc<ForTests>>,
     ) -> anyhow::Result<Self> {
         let config = live.get();
         // A mistake in one of these files changes nothing.
@@ -112,12 +109,13 @@ impl Node {
         let stopped = CancellationToken::new();
         // A start that fails stops its tasks, too.
         let shutdown = stopped.clone().drop_guard();
+        let clock = clock(for_tests.as_deref());
         let (ports, opened, member) =
-            serve::open_with_ports(&live, &listeners, &data_dir, waits_for, &stopped).await?;
+            serve::open_with_ports(&live, &listeners, (&data_dir, &clock), waits_for, &stopped)
+                .await?;
         let at = ports.addresses()?;
         let Opened {
             metrics,
-            clock,
             metadata,
             syncer,
             fire,
@@ -131,7 +129,7 @@ impl Node {
         let mut tasks = Tasks::default();
         let delivery_clock = membership::delivery_clock(member.as_ref(), &clock);
         start_delivery(&mut tasks, &fire, &delivery_clock, &stopped)?;
-        let groups = groups(&metadata, &registry, &clock, &live, &metrics);
+        let groups = groups(&metadata, &registry, &live, &metrics);
         tasks.spawn("managing groups", groups.clone().run(stopped.clone()));
         let context = transaction::TransactionContext {
             metadata: metadata.clone(),
@@ -165,6 +163,7 @@ impl Node {
             transactions,
             producer_ids: context.producer_ids,
             clock,
+            for_tests,
             replay_jobs,
             forward_jobs,
             dedup,
@@ -177,9 +176,7 @@ impl Node {
         bootstrap.apply(&broker, data_dir.path()).await?;
         let admin = ports.serve(&broker, &mut tasks, &stopped)?;
         let addresses = NodeAddresses::new(&config, &at.kafka, at.grpc, &data_dir);
-        let run_workers = broker.forward_jobs.clone().run(addresses, stopped.clone());
-        tasks.spawn("running forward jobs", run_workers);
-        maintain(&mut tasks, &broker, &stopped);
+        maintain(&mut tasks, &broker, addresses, &stopped);
         let partitions = Arc::clone(&registry);
         let follow = follow::run(partitions, metadata.clone(), live, replicas.clone());
         let reconcile = tokio::spawn(tasks.failed().watch("opening partitions", follow));
@@ -208,12 +205,11 @@ impl Node {
         }
     }
 
-    /// Stops the node: first the listeners, then the logs are closed.
-    pub async fn stop(mut self) {
+    /// Stops the node: first the listeners, then the logs are closed. Before that, it waits `for_workers` of share groups to acknowledge their records.
+    pub async fn stop(mut self, for_workers: Duration) {
         info!("stopping");
         let _paused =
-            partition::wait_for_workers(self.registry.online(), Instant::now() + WORKERS_TIMEOUT)
-                .await;
+            partition::wait_for_workers(self.registry.online(), Instant::now() + for_workers).await;
         if let Some(member) = &self.member {
             member.hand_over().await;
         }
@@ -240,6 +236,14 @@ impl Node {
     }
 }
 
+/// Returns the clock of the records. Groups and transactions always have the machine's, so that their clients outlast a step of a test.
+fn clock(for_tests: Option<&ForTests>) -> Arc<dyn Clock> {
+    match for_tests {
+        Some(for_tests) => Arc::<scheduler::ShiftedClock>::clone(&for_tests.clock),
+        None => Arc::new(SystemClock),
+    }
+}
+
 /// Starts to manage transactions and replay jobs.
 fn start_jobs(
     context: &transaction::TransactionContext,
@@ -247,7 +251,7 @@ fn start_jobs(
     tasks: &mut Tasks,
     stopped: &CancellationToken,
 ) -> (Transactions, ReplayJobs) {
-    let transactions = transactions(context.clone(), clock);
+    let transactions = transactions(context.clone());
     let run_transactions = transactions.clone().run(stopped.clone());
     tasks.spawn("managing transactions", run_transactions);
     let replay_jobs = replay_jobs(context, clock, stopped);
@@ -260,7 +264,6 @@ fn start_jobs(
 fn groups(
     metadata: &Metadata,
     registry: &Arc<Registry>,
-    clock: &Arc<dyn Clock>,
     live: &LiveConfig,
     metrics: &Metrics,
 ) -> Groups {
@@ -268,18 +271,18 @@ fn groups(
         topic: CONSUMER_OFFSETS,
         metadata: metadata.clone(),
         registry: Arc::clone(registry),
-        clock: Arc::clone(clock),
+        clock: Arc::new(SystemClock),
     };
     Groups::new(options, live.clone(), metrics.groups().clone())
 }
 
 /// Creates the coordinator of transactions. It loads them later.
-fn transactions(context: transaction::TransactionContext, clock: &Arc<dyn Clock>) -> Transactions {
+fn transactions(context: transaction::TransactionContext) -> Transactions {
     let options = CoordinatorOptions {
         topic: TRANSACTION_STATE,
         metadata: context.metadata.clone(),
         registry: Arc::clone(&context.registry),
-        clock: Arc::clone(clock),
+        clock: Arc::new(SystemClock),
     };
     Transactions::new(options, context)
 }
@@ -317,9 +320,16 @@ fn start_delivery(
     tasks.spawn_thread(NAME, "show", show_loop.run())
 }
 
-/// Starts the tasks that maintain logs and watch the clock.
-fn maintain(tasks: &mut Tasks, broker: &Broker, stopped: &CancellationToken) {
-    let watch_clock = clock_watch::run(Arc::clone(&broker.clock), stopped.clone());
+/// Starts the tasks that run forward jobs, maintain logs and watch the clock.
+fn maintain(
+    tasks: &mut Tasks,
+    broker: &Arc<Broker>,
+    own: NodeAddresses,
+    stopped: &CancellationToken,
+) {
+    let run_workers = broker.forward_jobs.clone().run(own, stopped.clone());
+    tasks.spawn("running forward jobs", run_workers);
+    let watch_clock = clock_watch::run(stopped.clone());
     tasks.spawn("watching the clock", watch_clock);
     let (registry, stopped) = (|| Arc::clone(&broker.registry), || stopped.clone());
     let (live, metrics) = (&broker.config, Arc::clone(&broker.metrics));
@@ -338,14 +348,10 @@ fn maintain(tasks: &mut Tasks, broker: &Broker, stopped: &CancellationToken) {
     tasks.spawn("searching logs for damage", scrub);
     let replan = zones::run(registry(), broker.fire.clone(), stopped());
     tasks.spawn("applying time zones", replan);
-    let retention = retention(
-        registry(),
-        live.clone(),
-        broker.forward_jobs.clone(),
-        Arc::clone(&broker.shares.context),
-        stopped(),
+    tasks.spawn(
+        "applying retention",
+        retention::run(Arc::clone(broker), stopped()),
     );
-    tasks.spawn("applying retention", retention);
 }
 
 /// Writes checkpoints of all logs every `log.flush.offset.checkpoint.interval.ms`, and more often of logs with many
@@ -391,43 +397,5 @@ async fn sync_busy_logs(registry: Arc<Registry>, stopped: CancellationToken) {
             Ok(true) => BUSY_LOG_INTERVAL_SHORT,
             Ok(false) | Err(_) => BUSY_LOG_INTERVAL,
         };
-    }
-}
-
-/// Applies retention every `log.retention.check.interval.ms`, and deletes removed files when their delay is over.
-async fn retention(
-    registry: Arc<Registry>,
-    config: LiveConfig,
-    forward_jobs: ForwardJobs,
-    shares: Arc<DeliveryContext>,
-    stopped: CancellationToken,
-) {
-    let mut looked = Instant::now();
-    loop {
-        let every = config.get().retention_check_interval;
-        tokio::select! {
-            biased;
-            () = stopped.cancelled() => return,
-            () = tokio::time::sleep(every.min(DELETION_INTERVAL)) => {}
-        }
-        let mut by_shares = None;
-        if looked.elapsed() >= every {
-            looked = Instant::now();
-            by_shares = stopped.run_until_cancelled(shares.needed()).await;
-        }
-        let (registry, forward_jobs) = (Arc::clone(&registry), forward_jobs.clone());
-        let task = move || {
-            registry.free_preallocated();
-            if let Some(by_shares) = by_shares {
-                let by_jobs = forward_jobs.needed();
-                registry.retain(&|partition| [by_jobs(partition), by_shares(partition)]);
-            } else {
-                registry.reap();
-            }
-            allocator::return_unused_memory();
-        };
-        if let Err(error) = tokio::task::spawn_blocking(task).await {
-            error!(%error, "cannot remove expired records; the next check tries again");
-        }
     }
 }

@@ -9,7 +9,7 @@ use partition::{
     Registry, RegistryOptions, firing::fire_loop::FireHandle, held::key_index::KeyIndex,
     message_ids::MessageIdIndex,
 };
-use scheduler::{Clock, SystemClock};
+use scheduler::Clock;
 use settings::LiveConfig;
 use storage::{
     data_dir::DataDir,
@@ -35,7 +35,6 @@ const FIRE_LOOPS_MAX: usize = 4;
 /// The open parts of a node.
 pub(super) struct Opened {
     pub(super) metrics: Arc<Metrics>,
-    pub(super) clock: Arc<dyn Clock>,
     pub(super) metadata: Metadata,
     pub(super) syncer: Syncer,
     pub(super) fire: FireHandle,
@@ -48,14 +47,13 @@ pub(super) struct Opened {
 /// Opens all parts. The metadata decides which partitions there are.
 pub(super) async fn open(
     live: &LiveConfig,
-    data_dir: &Arc<DataDir>,
+    (data_dir, clock): (&Arc<DataDir>, &Arc<dyn Clock>),
     kafka_at: &[SocketAddr],
     member: Option<&Arc<ClusterMember>>,
 ) -> anyhow::Result<Opened> {
     let config = live.get();
     let clients = ClientAddress::of(&config, kafka_at);
     let metrics = Arc::new(Metrics::new()?);
-    let clock: Arc<dyn Clock> = Arc::new(SystemClock);
     let metadata = if let Some(member) = member {
         // The metadata has the level only after a leader is elected.
         member.levels().raise_cluster(Level(data_dir.format()));
@@ -82,7 +80,7 @@ pub(super) async fn open(
          folder `timers` of each partition",
     )?;
     let ids = index.join("message-ids");
-    let dedup = MessageIdIndex::open(&ids, Arc::clone(&clock), Arc::clone(&metrics))?;
+    let dedup = MessageIdIndex::open(&ids, Arc::clone(clock), Arc::clone(&metrics))?;
     let dedup = Arc::new(dedup);
     let registry = Arc::new(Registry::new(RegistryOptions {
         data_dir: Arc::clone(data_dir),
@@ -90,7 +88,7 @@ pub(super) async fn open(
         is_member: member.is_some(),
         disk: Arc::new(RealDisk),
         syncer: syncer.clone(),
-        clock: Arc::clone(&clock),
+        clock: Arc::clone(clock),
         config: live.clone(),
         fire: fire.clone(),
         metrics: Arc::clone(&metrics),
@@ -114,7 +112,6 @@ pub(super) async fn open(
     super::follow::reconcile(&registry, &metadata, replicas.as_ref()).await?;
     Ok(Opened {
         metrics,
-        clock,
         metadata,
         syncer,
         fire,

@@ -7,6 +7,7 @@ use futures::FutureExt;
 use kafka_compat::server;
 use partition::Registry;
 use replication::takeover::FIRE_AHEAD_MS_MAX;
+use scheduler::Clock;
 use settings::LiveConfig;
 use storage::data_dir::DataDir;
 use tokio::{net::TcpListener, task::JoinError};
@@ -26,7 +27,7 @@ use crate::{Broker, api::KafkaService, auth::OpenListeners, http, process::capac
 pub(super) async fn open_with_ports(
     live: &LiveConfig,
     listeners: &OpenListeners,
-    data_dir: &Arc<DataDir>,
+    (data_dir, clock): (&Arc<DataDir>, &Arc<dyn Clock>),
     waits_for: WaitReason,
     stopped: &CancellationToken,
 ) -> anyhow::Result<(Ports<TcpListener>, Opened, Option<Arc<ClusterMember>>)> {
@@ -43,14 +44,14 @@ pub(super) async fn open_with_ports(
     let (http, grpc) = (http.listen()?, grpc.listen()?);
     let Some(settings) = &config.cluster else {
         let kafka = listen(kafka)?;
-        let opened = open::open(live, data_dir, &kafka_at, None).await?;
+        let opened = open::open(live, (data_dir, clock), &kafka_at, None).await?;
         tokio::time::sleep(time_until_fired_are_due(&opened.registry)).await;
         return Ok((Ports { kafka, http, grpc }, opened, None));
     };
     let report = membership::report_start(&waits_for, listeners, &http, &grpc)?;
     let member =
         membership::listen(&config, settings, listeners, &kafka_at, waits_for, stopped).await?;
-    let opened = open::open(live, data_dir, &kafka_at, Some(&member)).await?;
+    let opened = open::open(live, (data_dir, clock), &kafka_at, Some(&member)).await?;
     drop(report);
     Ok((
         Ports {

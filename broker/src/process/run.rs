@@ -1,6 +1,6 @@
 //! Runs a node until a signal stops it.
 
-use std::{io::Write, time::Duration};
+use std::{io::Write, sync::Arc, time::Duration};
 
 use anyhow::Context;
 use cluster::WaitReason;
@@ -14,10 +14,13 @@ use tokio::{
 };
 
 use super::{allocator, capacity, service_manager};
-use crate::node::Node;
+use crate::{for_tests::ForTests, node::Node};
 
 /// How long threads may take to end what they do when the node has stopped.
 const SHUTDOWN_MAX: Duration = Duration::from_secs(10);
+
+/// How long a node that stops waits for the acknowledgements of share groups.
+const WORKERS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The exit code after a second signal.
 const EXIT_INTERRUPTED: i32 = 130;
@@ -27,7 +30,15 @@ const SIGNALS_TOGETHER: Duration = Duration::from_secs(1);
 
 /// Starts the node, and returns when it has stopped.
 pub fn run(config: &LiveConfig) -> anyhow::Result<()> {
-    let loggers = Loggers::start(config.get().text("log.format").0 == "json");
+    let for_tests = ForTests::prepare(config)?;
+    let ended = run_node(config, for_tests.as_ref());
+    ended.and(for_tests.map_or(Ok(()), |for_tests| for_tests.clean_up()))
+}
+
+fn run_node(config: &LiveConfig, for_tests: Option<&Arc<ForTests>>) -> anyhow::Result<()> {
+    let is_json = config.get().text("log.format").0 == "json";
+    let loggers = Loggers::start(is_json, for_tests.is_some());
+    let for_workers = for_tests.map_or(WORKERS_TIMEOUT, |_| Duration::ZERO);
     config.get().effective().warn_of_earlier();
     settings::warn_of_unknown_variables();
     for warning in config.get().effective().warnings() {
@@ -49,7 +60,7 @@ pub fn run(config: &LiveConfig) -> anyhow::Result<()> {
         let waits_for = WaitReason::default();
         tokio::spawn(service_manager::report_status(waits_for.subscribe()));
         let node = tokio::select! {
-            node = Node::start(config.clone(), loggers, waits_for) => node?,
+            node = Node::start(config.clone(), loggers, waits_for, for_tests.cloned()) => node?,
             () = first(&mut terminate, &mut interrupt), if config.get().cluster.is_some() => {
                 tracing::info!("stopped while starting; the next start continues");
                 return Ok(());
@@ -59,16 +70,24 @@ pub fn run(config: &LiveConfig) -> anyhow::Result<()> {
             biased;
             () = node.wait_for_cluster() => {}
             () = first(&mut terminate, &mut interrupt) => {
-                node.stop().await;
+                node.stop(for_workers).await;
                 return Ok(());
             }
         }
-        announce(&node, &config.get());
+        match for_tests {
+            Some(for_tests) => announce_as_json(&node, for_tests),
+            None => announce(&node, &config.get()),
+        }
+        let parent_ended = async || match for_tests {
+            Some(for_tests) => for_tests.parent_ended().await,
+            None => std::future::pending().await,
+        };
         service_manager::notify(service_manager::READY);
         loop {
             tokio::select! {
                 _ = terminate.recv() => break,
                 _ = interrupt.recv() => break,
+                () = parent_ended() => break,
                 _ = hangup.recv() => {
                     let config = config.clone();
                     let reload = tokio::task::spawn_blocking(move || config.reload(false));
@@ -86,7 +105,7 @@ pub fn run(config: &LiveConfig) -> anyhow::Result<()> {
             }
         };
         tokio::select! {
-            () = node.stop() => {}
+            () = node.stop(for_workers) => {}
             () = again => {
                 tracing::warn!("a second signal ends the process at once; the next start recovers the logs");
                 std::process::exit(EXIT_INTERRUPTED);
@@ -119,8 +138,18 @@ fn raise_file_limit() {
     }
 }
 
-/// Prints the addresses of the node with one write. A script may close the standard output after the first line; the
-/// node must not stop because of that.
+/// Prints the addresses of a node for tests.
+fn announce_as_json(node: &Node, for_tests: &ForTests) {
+    let addresses = serde_json::json!({
+        "kafka": node.kafka.first(),
+        "grpc": node.grpc,
+        "http": node.http,
+        "data_dir": for_tests.path().to_string_lossy(),
+    });
+    print(&format!("{addresses}\n"));
+}
+
+/// Prints the addresses of the node, and first steps.
 fn announce(node: &Node, config: &Config) {
     let (http, grpc) = (node.http, node.grpc);
     let listeners: Vec<_> = config.listeners.kafka.iter().zip(&node.kafka).collect();
@@ -160,6 +189,11 @@ fn announce(node: &Node, config: &Config) {
     let text = format!(
         "ready kafka={kafka} http={http} grpc={grpc} version={version}{all}\n{console}{first_steps}\n"
     );
+    print(&text);
+}
+
+/// Prints a text with one write. A script may close the standard output after the first line; the node must not stop because of that.
+fn print(text: &str) {
     let mut stdout = std::io::stdout().lock();
     if let Err(error) = stdout
         .write_all(text.as_bytes())

@@ -1,21 +1,9 @@
 //! Lets a firewall drop the calls of the other nodes to one node, and changes leaders over slow links. `make test-links` runs all cases of slow and blocked links.
-#![expect(clippy::print_stdout, reason = "the times are what the run is for")]
 
-use std::process::Command;
-
-use compat_tests::{cluster, tool};
+use compat_tests::tool::run_program;
 
 fn run(case: &str) -> anyhow::Result<()> {
     run_program("links_and_disks.py", &[case, "--block", "5"])
-}
-
-pub(super) fn run_program(name: &str, args: &[&str]) -> anyhow::Result<()> {
-    let program = format!("{}/faults/{name}", env!("CARGO_MANIFEST_DIR"));
-    let mut command = Command::new(tool::python()?);
-    command.args(["-B", &program]).args(args);
-    command.env("CHRONOSDB_BIN", cluster::binary()?);
-    println!("{}", tool::run(&mut command)?);
-    Ok(())
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Runs the procedures of the page on clusters.
 
-use super::links::run_program;
+use compat_tests::tool::run_program;
 
 fn run(case: &str) -> anyhow::Result<()> {
     run_program("maintenance.py", &[case])

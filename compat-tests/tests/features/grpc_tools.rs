@@ -668,6 +668,10 @@ fn operations(caller: &Caller<'_>) {
 fn maintenance(caller: &Caller<'_>) {
     let version = caller.ask("MaintenanceService/GetVersion", json!({}));
     assert_eq!(version["version"], env!("CARGO_PKG_VERSION"), "{version}");
+    let clock = caller.ask("MaintenanceService/GetClock", json!({}));
+    assert_eq!(clock["clock"]["ahead"], "0s", "{clock}");
+    let day = json!({"span": "86400s"});
+    caller.refused("MaintenanceService/AdvanceClock", day, "NOT_FOR_TESTS");
     let one = json!({"names": ["num.partitions"]});
     let config = caller.ask("MaintenanceService/GetConfig", one);
     assert_eq!(config["settings"][0]["value"], "1", "{config}");

@@ -2,6 +2,7 @@
 
 mod dead_letters;
 mod dedup;
+mod for_tests;
 mod forward;
 mod forward_held;
 mod forward_jobs;

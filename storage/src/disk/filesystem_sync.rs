@@ -81,7 +81,7 @@ impl FilesystemSync for FileSystem {
     }
 
     fn sync(&self) -> io::Result<()> {
-        super::syncs::counted(|| rustix::fs::syncfs(&self.folder))?;
+        super::syncs::counted(|| Ok(rustix::fs::syncfs(&self.folder)?))?;
         if self.has_journal {
             return Ok(());
         }

@@ -1,12 +1,29 @@
-//! Counts the syncs of this process, so that a node can notice that its disk hangs.
+//! Counts the syncs of this process, so that a node can notice that its disk hangs. A node for tests skips them.
 
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::{
+    io,
+    sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+};
 
 static BEGUN: AtomicU64 = AtomicU64::new(0);
 static ENDED: AtomicU64 = AtomicU64::new(0);
+static ARE_SKIPPED: AtomicBool = AtomicBool::new(false);
+
+/// Lets all further syncs do nothing. The data then survives the process, but not the machine.
+pub fn skip_all() {
+    ARE_SKIPPED.store(true, Relaxed);
+}
+
+/// Returns whether syncs do nothing.
+pub(crate) fn are_skipped() -> bool {
+    ARE_SKIPPED.load(Relaxed)
+}
 
 /// Runs a sync, and counts it.
-pub(super) fn counted<T>(sync: impl FnOnce() -> T) -> T {
+pub(super) fn counted(sync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+    if are_skipped() {
+        return Ok(());
+    }
     BEGUN.fetch_add(1, Relaxed);
     let result = sync();
     ENDED.fetch_add(1, Relaxed);

@@ -204,7 +204,7 @@ impl Kv {
     /// Applies all writes, or none. They are durable when this returns.
     pub fn write(&self, writes: Writes) -> Result<(), KvError> {
         let mut options = WriteOptions::default();
-        options.set_sync(true);
+        options.set_sync(!crate::disk::syncs::are_skipped());
         self.db
             .write_opt(writes.0, &options)
             .map_err(|e| self.store(e))

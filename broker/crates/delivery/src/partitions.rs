@@ -57,6 +57,13 @@ impl SharePartitions {
         }
     }
 
+    /// Offers the records whose next tries are due, because the clock was moved.
+    pub fn offer_due(&self) {
+        for share in self.by_group.lock().values().flat_map(HashMap::values) {
+            share.changed.notify_one();
+        }
+    }
+
     /// Returns a share partition of the current leader epoch.
     pub(crate) fn get(&self, group: &str, key: PartitionKey) -> Option<Arc<SharePartition>> {
         let share = self.by_group.lock().get(group)?.get(&key).cloned();

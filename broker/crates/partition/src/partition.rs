@@ -213,6 +213,11 @@ impl Partition {
         self.config.read().max_deliveries
     }
 
+    /// Returns whether the partition delivers no held records.
+    pub fn is_paused(&self) -> bool {
+        self.max_deliveries() == Some(0)
+    }
+
     /// Returns the current offsets of the log.
     pub fn offsets(&self) -> Offsets {
         self.log.offsets()

@@ -22,6 +22,7 @@ pub mod consumer_groups;
 mod earlier;
 mod entry;
 mod file;
+mod for_tests;
 mod forward;
 mod forward_options;
 mod groups;

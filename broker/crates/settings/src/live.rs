@@ -241,6 +241,7 @@ mod tests {
         let sources = Sources {
             file: Some(file.to_path_buf()),
             set: vec!["node.id=3".into()],
+            test_folder: None,
         };
         LiveConfig::of(Config::new(sources.read().unwrap()).unwrap(), sources)
     }

@@ -10,7 +10,7 @@ use thiserror::Error;
 
 use crate::{
     earlier::earlier_value,
-    file,
+    file, for_tests,
     forward::{client_part, client_part_of_env},
     keys::{find_key, keys, listener_key_of_env, split_listener},
     kind::Kind,
@@ -105,6 +105,8 @@ pub struct Sources {
     pub file: Option<PathBuf>,
     /// The arguments of `--set`: KEY=VALUE.
     pub set: Vec<String>,
+    /// With `--for-tests`, the data folder that is used unless a setting names another one.
+    pub test_folder: Option<PathBuf>,
 }
 
 impl Sources {
@@ -116,7 +118,11 @@ impl Sources {
             Some((name.into_string().ok()?, value))
         });
         let env: Vec<(String, String)> = env.collect();
-        load(self.file.as_deref(), &env, &self.set)
+        let loaded = load(self.file.as_deref(), &env, &self.set)?;
+        match &self.test_folder {
+            Some(folder) => for_tests::complete(loaded, folder),
+            None => Ok(loaded),
+        }
     }
 }
 
@@ -265,6 +271,14 @@ impl Loaded {
             .join(",");
         layers.retain(|(_, there)| *there != layer);
         layers.push((value, layer));
+    }
+
+    /// Sets a value as a flag would, if no source has given one.
+    pub(super) fn put_unless_given(&mut self, name: &str, value: &str) -> Result<(), ConfigError> {
+        if self.0.get(name).is_some_and(|layers| layers.len() > 1) {
+            return Ok(());
+        }
+        self.put(name, value.to_owned(), Layer::Flag)
     }
 
     fn put(&mut self, name: &str, value: String, layer: Layer) -> Result<(), ConfigError> {

@@ -64,8 +64,12 @@ impl Loggers {
     pub const ROOT: &str = "root";
 
     /// Starts to write log lines, with the levels in `RUST_LOG`. Levels there for other parts than [`LOGGERS`] count until a level is changed.
-    pub fn start(json: bool) -> Self {
-        let variable = std::env::var(EnvFilter::DEFAULT_ENV).unwrap_or_default();
+    /// Without that variable, a node that `is_quiet` writes only warnings and errors.
+    pub fn start(json: bool, is_quiet: bool) -> Self {
+        let variable = std::env::var(EnvFilter::DEFAULT_ENV).ok();
+        let variable = variable
+            .or(is_quiet.then(|| "warn".into()))
+            .unwrap_or_default();
         let levels = parse_levels(&variable);
         let filter = first_filter(&variable, &levels);
         let (filter, handle) = reload::Layer::new(filter);

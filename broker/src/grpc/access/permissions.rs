@@ -362,7 +362,8 @@ fn of_groups(call: &Call, method: &str) -> Row {
 
 fn of_maintenance(call: &Call, method: &str) -> Row {
     match method {
-        "GetVersion" => fixed(Vec::new()),
+        "GetVersion" | "GetClock" => fixed(Vec::new()),
+        "AdvanceClock" => changes(call, |_: &pb::AdvanceClockRequest| Ok(cluster(Alter))),
         "GetConfig" | "ListLogLevels" => fixed(cluster(DescribeConfigs)),
         "ReloadConfig" => changes(call, |_: &pb::ReloadConfigRequest| {
             Ok(cluster(AlterConfigs))

@@ -109,6 +109,8 @@ fn route(method: &str) -> Option<Route> {
         | "ListLogLevels"
         | "SetLogLevel"
         | "CreateSupportBundle"
+        | "GetClock"
+        | "AdvanceClock"
         | "GetVersion" => by!(respond_here),
         _ => return of_held_records(method),
     };

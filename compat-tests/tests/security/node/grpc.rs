@@ -18,7 +18,7 @@ const SECRET: &str = "secret";
 const ROWS: &[(&[&str], &str)] = &[
     (
         &[],
-        "GetCluster GetVersion PreviewSchedule ListTopics ListGroups ListGroupLags ListReplayJobs",
+        "GetCluster GetVersion GetClock PreviewSchedule ListTopics ListGroups ListGroupLags ListReplayJobs",
     ),
     (
         &["describe --cluster"],
@@ -26,7 +26,7 @@ const ROWS: &[(&[&str], &str)] = &[
     ),
     (
         &["alter --cluster"],
-        "ReplicateTopics MovePartition Rebalance CancelReassignments DrainNode RemoveNode FinishUpgrade CreateForwardJob PauseForwardJob ResumeForwardJob DeleteForwardJob CreateSupportBundle",
+        "ReplicateTopics MovePartition Rebalance CancelReassignments DrainNode RemoveNode FinishUpgrade CreateForwardJob PauseForwardJob ResumeForwardJob DeleteForwardJob CreateSupportBundle AdvanceClock",
     ),
     (&["cluster-action --cluster"], "ReportForwardProgress"),
     (&["describe-configs --cluster"], "GetConfig ListLogLevels"),

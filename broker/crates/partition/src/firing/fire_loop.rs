@@ -16,6 +16,7 @@ use std::{
 use futures::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use scheduler::{Clock, NextDue, TimingWheel};
 use storage::units::{LeaderEpoch, PartitionKey, TimestampMs};
+use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 use tracing::error;
 
@@ -115,6 +116,8 @@ pub struct FireLoop {
     queue: FairQueue,
     /// The size of a record in the last frame. It tells how many records fit in the next one.
     record_bytes: usize,
+    /// Callers of [`FireHandle::next_when_idle`].
+    idle_waiters: Vec<oneshot::Sender<i64>>,
 }
 
 impl std::fmt::Debug for FireLoop {
@@ -144,6 +147,7 @@ impl FireLoop {
             holds,
             queue: FairQueue::default(),
             record_bytes: 0,
+            idle_waiters: Vec::new(),
         }
     }
 
@@ -182,6 +186,10 @@ impl FireLoop {
             self.on_event(event);
         }
         let inbox = self.handle.inboxes.get(self.number);
+        // They are taken first, so that the response covers each change from before the call.
+        if let Some(inbox) = inbox {
+            self.idle_waiters.append(&mut inbox.idle_waiters.lock());
+        }
         let (changed, late) = inbox.map(Inbox::take).unwrap_or_default();
         for frame in late {
             // The next records of the partition wait for this frame.
@@ -195,6 +203,20 @@ impl FireLoop {
         }
         self.fire_due();
         self.show.lead_time().learn();
+        self.respond_if_idle();
+    }
+
+    fn respond_if_idle(&mut self) {
+        let waits = [&self.awaited, &self.firing, &self.retrying];
+        if self.idle_waiters.is_empty() || waits.iter().any(|keys| !keys.is_empty()) {
+            return;
+        }
+        let delivering = self.tracked.values().filter(|t| !t.partition.is_paused());
+        let next = delivering.map(|t| t.fire_at.max(t.next.due.0)).min();
+        for waiter in self.idle_waiters.drain(..) {
+            // The caller may have given up.
+            let _ = waiter.send(next.unwrap_or(i64::MAX));
+        }
     }
 
     fn await_commit(&mut self, frame: FiredFrame, by_disk: bool) {

@@ -99,6 +99,8 @@ pub struct Registry {
     pub(super) slots: RwLock<foldhash::HashMap<PartitionKey, Slot>>,
     /// The topics and settings of the last image.
     pub(super) followed: Mutex<Followed>,
+    /// Is locked during a retention pass.
+    pub(super) retaining: Mutex<()>,
     /// Whether the last reconcile could not remove the folders of a deleted topic.
     pub(super) removal_failed: AtomicBool,
     /// The partitions whose folder is missing, and whose ISR this node must leave.
@@ -143,6 +145,7 @@ impl Registry {
             options,
             slots: RwLock::default(),
             followed: Mutex::default(),
+            retaining: Mutex::default(),
             removal_failed: AtomicBool::new(false),
             damaged: watch::Sender::default(),
             lost_folders: Mutex::default(),

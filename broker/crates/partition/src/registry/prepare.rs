@@ -257,7 +257,7 @@ impl Registry {
         let rules = RetentionRules {
             retention_ms: None,
             retention_bytes: None,
-            needed: [None; 2],
+            needed: [None; 3],
             ..replica.config.retention
         };
         replica

@@ -398,7 +398,7 @@ impl Registry {
         let metrics = o.metrics.topic(&topic.name);
         let partition = Partition::new(held, ids, *epoch, Arc::clone(config), metrics);
         // The first retention pass finds out which records are needed.
-        partition.set_needed([Some(NeededRecords::ALL); 2]);
+        partition.set_needed([Some(NeededRecords::ALL); 3]);
         let partition = Arc::new(partition);
         // A node that is killed again and again must not read more of the logs each time.
         let now = o.clock.wall();

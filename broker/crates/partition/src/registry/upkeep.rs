@@ -69,6 +69,7 @@ impl Registry {
 
     /// Applies the retention rules to every log. `needed` returns the records of a partition that somebody has not read yet.
     pub fn retain(&self, needed: &dyn Fn(&Partition) -> Needs) {
+        let _one = self.retaining.lock();
         for partition in self.online() {
             let now = self.options.clock.wall();
             let (needed, start) = (needed(&partition), partition.offsets().log_start);

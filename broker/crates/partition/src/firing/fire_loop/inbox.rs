@@ -7,8 +7,8 @@ use std::{
 
 use parking_lot::Mutex;
 use scheduler::Clock;
-use storage::units::PartitionKey;
-use tokio::sync::Notify;
+use storage::units::{PartitionKey, TimestampMs};
+use tokio::sync::{Notify, oneshot};
 
 use super::{EpochKey, FireLoop, epoch_key};
 use crate::{
@@ -33,7 +33,9 @@ pub(super) struct Inbox {
     partitions: Mutex<HashMap<EpochKey, Arc<Partition>>>,
     /// FIRE frames that were not durable when their records were due. Only frames that were fired ahead can be among them.
     late: Mutex<Vec<FiredFrame>>,
-    /// Notified when a partition or a frame was added.
+    /// Callers of [`FireHandle::next_when_idle`].
+    pub(super) idle_waiters: Mutex<Vec<oneshot::Sender<i64>>>,
+    /// Notified when something was added.
     pub(super) changed: Notify,
 }
 
@@ -70,6 +72,26 @@ impl FireHandle {
             inbox.partitions.lock().insert(key, Arc::clone(partition));
             inbox.changed.notify_one();
         }
+    }
+
+    /// Lets the loops read the clock again, which was moved.
+    pub fn wake(&self) {
+        for inbox in &*self.inboxes {
+            inbox.changed.notify_one();
+        }
+    }
+
+    /// Waits until no loop waits for a commit or a retry. Returns the next time at which a record can be delivered; `None` if the loops have ended.
+    pub async fn next_when_idle(&self) -> Option<TimestampMs> {
+        let ask = |inbox: &Inbox| {
+            let (sender, receiver) = oneshot::channel();
+            inbox.idle_waiters.lock().push(sender);
+            receiver
+        };
+        let responses: Vec<_> = self.inboxes.iter().map(ask).collect();
+        self.wake();
+        let times = futures::future::try_join_all(responses).await.ok()?;
+        times.into_iter().min().map(TimestampMs)
     }
 
     /// Passes a frame back to its fire loop, which waits until it is durable. Its records are due already.

@@ -1,0 +1,65 @@
+//! `chronosctl clock show|advance`: shows the clock of a node, and moves that of a node for tests.
+
+use std::{process::ExitCode, time::Duration};
+
+use anyhow::Context;
+use clap::Subcommand;
+use output::{Format, time};
+use proto::admin::v1::{self as pb, maintenance_service_client::MaintenanceServiceClient};
+use serde::Serialize;
+
+use crate::{endpoint::Endpoint, grpc};
+
+/// A command about the clock.
+#[derive(Clone, Copy, Debug, Subcommand)]
+pub enum ClockCommand {
+    /// Show the time of the node, and how far it is ahead of its machine
+    Show,
+    /// Move the clock of a node that runs with --for-tests, and wait until all that has become due is readable
+    Advance {
+        /// A span of time, such as 3d or 1h30m
+        #[arg(value_parser = span, allow_hyphen_values = true)]
+        span: Duration,
+    },
+}
+
+#[derive(Serialize)]
+struct Row {
+    now_ms: i64,
+    ahead_ms: i64,
+}
+
+fn span(text: &str) -> Result<Duration, String> {
+    time::span(text).map_err(|error| error.to_string())
+}
+
+/// Runs a command.
+pub(super) async fn run(
+    admin: &Endpoint,
+    format: Format,
+    command: ClockCommand,
+) -> anyhow::Result<ExitCode> {
+    let mut client = MaintenanceServiceClient::new(grpc::connect(admin, None).await?);
+    let clock = match command {
+        ClockCommand::Show => {
+            let response = client.get_clock(pb::GetClockRequest {}).await;
+            response.map_err(grpc::to_error)?.into_inner().clock
+        }
+        ClockCommand::Advance { span } => {
+            let span = Some(span.try_into().context("the span is too long")?);
+            let response = client.advance_clock(pb::AdvanceClockRequest { span }).await;
+            response.map_err(grpc::to_error)?.into_inner().clock
+        }
+    };
+    let pb::Clock { time: now, ahead } = clock.unwrap_or_default();
+    let row = Row {
+        now_ms: proto::time::millis(now.as_ref()),
+        ahead_ms: ahead.as_ref().map_or(0, proto::time::duration_ms),
+    };
+    let text = match (output::local_time(row.now_ms), row.ahead_ms) {
+        (now, 0) => now,
+        (now, ahead_ms) => format!("{now}, {} ahead", time::spoken(ahead_ms)),
+    };
+    output::row(format, &row, &text)?;
+    Ok(ExitCode::SUCCESS)
+}

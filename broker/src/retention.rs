@@ -1,0 +1,59 @@
+//! Applies retention to all partitions of the node.
+
+use std::{sync::Arc, time::Duration};
+
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+use tracing::error;
+
+use crate::{Broker, for_tests::clock::recently_appended, process::allocator};
+
+/// The interval at which removed files are deleted whose delay is over.
+const DELETION_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Applies retention every `log.retention.check.interval.ms`, and deletes removed files when their delay is over.
+pub(crate) async fn run(broker: Arc<Broker>, stopped: CancellationToken) {
+    let mut looked = Instant::now();
+    loop {
+        let every = broker.config.get().retention_check_interval;
+        tokio::select! {
+            biased;
+            () = stopped.cancelled() => return,
+            () = tokio::time::sleep(every.min(DELETION_INTERVAL)) => {}
+        }
+        if looked.elapsed() >= every {
+            looked = Instant::now();
+            apply(&broker).await;
+        } else {
+            on_disk(&broker, |broker| broker.registry.reap()).await;
+        }
+    }
+}
+
+/// Removes the records that are expired, and that nobody needs.
+pub(crate) async fn apply(broker: &Arc<Broker>) {
+    let shares = &broker.shares.context;
+    let Some(by_shares) = shares.stopped.run_until_cancelled(shares.needed()).await else {
+        return;
+    };
+    let retain = move |broker: &Broker| {
+        let by_jobs = broker.forward_jobs.needed();
+        broker.registry.retain(&|partition| {
+            let recent = recently_appended(broker, partition);
+            [by_jobs(partition), by_shares(partition), recent]
+        });
+    };
+    on_disk(broker, retain).await;
+}
+
+async fn on_disk(broker: &Arc<Broker>, work: impl FnOnce(&Broker) + Send + 'static) {
+    let broker = Arc::clone(broker);
+    let task = move || {
+        broker.registry.free_preallocated();
+        work(&broker);
+        allocator::return_unused_memory();
+    };
+    if let Err(error) = tokio::task::spawn_blocking(task).await {
+        error!(%error, "cannot remove expired records; the next check tries again");
+    }
+}

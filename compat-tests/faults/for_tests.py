@@ -1,0 +1,269 @@
+#!/usr/bin/env python3
+"""Checks a node that runs with --for-tests: its folder, its end, and its clock.
+
+    for_tests.py [CASE...]
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+import urllib.error
+import urllib.request
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from common import Broker, TopicPartition, binary, consumer, create_topic, header, now_ms, producer, read_all, send_all, wait_until
+from confluent_kafka import AcknowledgeType, Message, ShareConsumer
+
+WAIT_S = 60
+HOUR_MS = 3_600_000
+DAY_MS = 24 * HOUR_MS
+CHRONOSCTL = str(Path(binary()).with_name("chronosctl"))
+CASES: dict[str, Callable[[Path], None]] = {}
+
+
+def case(function: Callable[[Path], None]) -> Callable[[Path], None]:
+    """Adds a function to the cases."""
+    CASES[function.__name__] = function
+    return function
+
+
+def post(url: str, **headers: str) -> tuple[int, str]:
+    """Returns the status and the text of a response."""
+    try:
+        with urllib.request.urlopen(urllib.request.Request(url, method="POST", headers=headers), timeout=2 * WAIT_S) as response:
+            return response.status, response.read().decode()
+    except urllib.error.HTTPError as error:
+        return error.code, error.read().decode()
+
+
+@dataclass
+class Node:
+    """A process, and the addresses that it has printed."""
+
+    process: subprocess.Popen[str]
+    kafka: str
+    grpc: str
+    http: str
+    data_dir: str
+
+    def ctl(self, *args: str) -> subprocess.CompletedProcess[str]:
+        """Runs chronosctl."""
+        command = [CHRONOSCTL, "--bootstrap", self.kafka, "--admin", self.grpc, *args]
+        return subprocess.run(command, capture_output=True, text=True, timeout=WAIT_S, check=False)
+
+    def advance(self, span: str) -> None:
+        """Moves the clock."""
+        began = time.monotonic()
+        status, text = post(f"http://{self.http}/clock/advance/{span}")
+        assert status == 200, text
+        print(f"a step of {span} took {1000 * (time.monotonic() - began):.1f} ms")
+
+    def ahead_ms(self) -> int:
+        """Returns how far the clock is ahead."""
+        with urllib.request.urlopen(f"http://{self.http}/clock", timeout=WAIT_S) as response:
+            return int(json.load(response)["ahead_ms"])
+
+    def send(self, topic: str, value: str, partition: int = 0, **headers: str) -> int:
+        """Produces a record with `chronos-` headers. Returns its offset."""
+        named = {f"chronos-{name.replace('_', '-')}": text for name, text in headers.items()}
+        [offset] = send_all(self.kafka, topic, [value], partition, headers=named)
+        assert isinstance(offset, int), offset
+        return offset
+
+    def read(self, topic: str, partitions: int = 1) -> list[Message]:
+        """Returns what a topic has now."""
+        return [message for _, message in sorted(read_all(self.kafka, topic, range(partitions)).items())]
+
+    def values(self, topic: str) -> list[str]:
+        """Returns the values that a topic has now."""
+        return [message.value().decode() for message in self.read(topic)]
+
+    def log_start(self, topic: str) -> int:
+        """Returns the first offset of a topic."""
+        c = consumer(self.kafka)
+        start, _ = c.get_watermark_offsets(TopicPartition(topic, 0), WAIT_S)
+        c.close()
+        return int(start)
+
+
+@contextmanager
+def started(scratch: Path, *args: str, wrapper: tuple[str, ...] = ()) -> Iterator[Node]:
+    """Runs a node whose temporary folder is in `scratch`."""
+    command = [*wrapper, binary(), "--for-tests", *args]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True, env={**os.environ, "TMPDIR": str(scratch)}) as process:
+        try:
+            assert process.stdout
+            yield Node(process, **json.loads(process.stdout.readline()))
+        finally:
+            process.terminate()
+
+
+def refuses(*args: Any, saying: str) -> None:
+    """Expects that a node does not start."""
+    done = subprocess.run([binary(), *map(str, args)], capture_output=True, text=True, timeout=WAIT_S, check=False)
+    assert done.returncode and saying in done.stderr, done
+
+
+@case
+def ends(scratch: Path) -> None:
+    """Leaves nothing after a signal, after the end of its parent, and after `kill -9` and the next start."""
+    with started(scratch) as node:
+        assert [str(folder) for folder in scratch.iterdir()] == [node.data_dir]
+    assert node.process.returncode == 0 and not list(scratch.iterdir())
+    with started(scratch, wrapper=("sh", "-c", '"$@"; exit', "sh")) as node:
+        node.process.kill()
+        wait_until("the folder is removed", lambda: not list(scratch.iterdir()), WAIT_S)
+    with started(scratch) as running, started(scratch) as killed:
+        killed.process.send_signal(signal.SIGKILL)
+        killed.process.wait()
+        with started(scratch) as node:
+            assert {str(folder) for folder in scratch.iterdir()} == {running.data_dir, node.data_dir}
+
+
+@case
+def folders(scratch: Path) -> None:
+    """Keeps the data of tests and real data apart. A named folder keeps its records and its clock."""
+    real = Broker(scratch / "real", scratch / "log").start()
+    try:
+        status, text = post(f"http://{real.http}/clock/advance/1h")
+        assert status == 409 and "--for-tests" in text, text
+    finally:
+        real.kill()
+    before = sorted(real.data.rglob("*"))
+    refuses("--for-tests", "--data-dir", real.data, saying="may have real data")
+    assert sorted(real.data.rglob("*")) == before
+    refuses("--for-tests", "--set", "cluster.seeds=127.0.0.1:1", saying="a node of a cluster cannot run with --for-tests")
+    named = str(scratch / "named")
+    with started(scratch, "--data-dir", named) as node:
+        create_topic(node.kafka, "t")
+        node.send("t", "first", deliver_after="1d")
+        node.send("t", "second", deliver_after="3d")
+        node.advance("2d")
+        refuses("--for-tests", "--data-dir", named, saying="is in use")
+        node.process.kill()
+    refuses("--data-dir", named, saying="has the data of tests")
+    with started(scratch, "--data-dir", named) as node:
+        assert (node.ahead_ms(), node.values("t")) == (2 * DAY_MS, ["first"])
+        node.advance("1d")
+        assert node.values("t") == ["first", "second"]
+
+
+@case
+def deliveries(scratch: Path) -> None:
+    """Delivers held records and each occurrence at their times, within their limits, and none early."""
+    with started(scratch) as node:
+        for topic, config in ("held", {}), ("synced", {"flush.policy": "ack"}):
+            create_topic(node.kafka, topic, config=config)
+            for value, after in ("third", "10d"), ("first", "1h"), ("later", "31d"):
+                node.send(topic, value, deliver_after=after)
+            node.send(topic, "second", deliver_after="3d", deliver_by=str(now_ms() + 3 * DAY_MS + 10_000))
+        for partition in range(4):
+            create_topic(node.kafka, f"hourly-{partition}")
+            node.send(f"hourly-{partition}", "tick", repeat="0 * * * *", schedule_key="tick")
+        for topic, rate in ("limited", "1"), ("paused", "0"):
+            create_topic(node.kafka, topic, config={"chronos.schedule.max.deliveries.per.second": rate})
+            send_all(node.kafka, topic, ["one of many"] * 100, headers={"chronos-deliver-after": "1d"})
+        assert node.ctl("clock", "advance", "30d").stdout.endswith(", 30d ahead\n")
+        assert node.values("held") == node.values("synced") == ["first", "second", "third"]
+        assert all(str(message.timestamp()[1]) == header(message, "chronos-due-at") for message in node.read("held"))
+        for partition in range(4):
+            planned = [int(header(message, "chronos-occurrence-at")) for message in node.read(f"hourly-{partition}")]
+            assert len(planned) >= 719 and planned == list(range(planned[0], planned[-1] + 1, HOUR_MS))
+            assert 0 <= now_ms() + 30 * DAY_MS - planned[-1] < HOUR_MS + 1000 * WAIT_S
+        limited = [message.timestamp()[1] for message in node.read("limited")]
+        assert len(limited) == 100 and limited[-1] - limited[0] >= 98_000 and not node.values("paused")
+        # The clock keeps running, and a delay counts from its time.
+        node.send("held", "soon", deliver_after="300ms")
+        wait_until("the record is delivered", lambda: node.values("held")[3:] == ["soon"], WAIT_S)
+
+
+@case
+def expiry(scratch: Path) -> None:
+    """Lets records and message ids expire by the moved clock, although clients have the machine's."""
+    with started(scratch) as node:
+        create_topic(node.kafka, "short", config={"retention.ms": str(DAY_MS), "message.timestamp.before.max.ms": str(HOUR_MS)})
+        create_topic(node.kafka, "ids", config={"chronos.dedup.window.ms": str(DAY_MS)})
+        for number in range(3):
+            node.send("short", "record")
+            first = node.send("ids", str(number), message_id="same")
+            node.advance("23h")
+            assert (node.log_start("short"), node.send("ids", "duplicate", message_id="same")) == (number, first)
+            node.advance("2h")
+            assert node.log_start("short") == number + 1
+        assert node.values("ids") == ["0", "1", "2"]
+
+
+@case
+def clients(scratch: Path) -> None:
+    """Keeps the members of a group, their offsets and an open transaction over a year, and brings the next try of a share group."""
+    with started(scratch) as node:
+        create_topic(node.kafka, "t")
+        assigned: list[Any] = []
+        c = consumer(node.kafka, **{"group.id": "g", "auto.offset.reset": "earliest", "enable.partition.eof": False, "heartbeat.interval.ms": 100})
+        c.subscribe(["t"], on_assign=lambda _, partitions: assigned.append(partitions))
+        p, in_transaction = producer(node.kafka), producer(node.kafka, **{"transactional.id": "id"})
+        in_transaction.init_transactions(WAIT_S)
+        for _ in range(2):
+            in_transaction.begin_transaction()
+            in_transaction.produce("t", "in a transaction")
+            p.produce("t", "idempotent")
+            assert in_transaction.flush(WAIT_S) == p.flush(WAIT_S) == 0
+            node.advance("365d")
+            in_transaction.produce("t", "held", headers={"chronos-deliver-after": "3d"})
+            in_transaction.commit_transaction(WAIT_S)
+            node.advance("3d")
+            assert node.values("t")[-1] == "held"
+            assert sorted(message.value() for message in c.consume(3, WAIT_S)) == [b"held", b"idempotent", b"in a transaction"]
+            c.commit(asynchronous=False)
+        assert len(assigned) == 1
+        c.close()
+
+        create_topic(node.kafka, "jobs")
+        assert not node.ctl("group", "setup", "workers", "--from", "earliest", "--backoff", "1d").returncode
+        node.send("jobs", "job")
+        with ShareConsumer({"bootstrap.servers": node.kafka, "group.id": "workers", "share.acknowledgement.mode": "explicit", "log_level": 3}) as worker:
+            worker.subscribe(["jobs"])
+            for number in 1, 2:
+                [record] = wait_until("a record arrives", lambda: list(worker.poll(0.1)), WAIT_S)
+                assert record.delivery_count() == number
+                worker.acknowledge(record, AcknowledgeType.RELEASE)
+                worker.commit_sync()
+                node.advance("12h")
+                assert not list(worker.poll(0.5))
+                node.advance("1d")
+
+
+@case
+def bad_steps(scratch: Path) -> None:
+    """Refuses a step with its cause, and leaves the clock where it is."""
+    with started(scratch) as node:
+        create_topic(node.kafka, "ticks")
+        node.send("ticks", "tick", repeat="* * * * * *", schedule_key="tick")
+        causes = {"-1h": "is negative", "soon": "not a time span", "3": "has no unit", "36500d": "more than 100000 occurrences", "400000d": "at most 1000 years"}
+        for span, cause in causes.items():
+            status, text = post(f"http://{node.http}/clock/advance/{span}")
+            assert status == 400 and cause in text, text
+            done = node.ctl("clock", "advance", span)
+            assert done.returncode and cause in done.stderr, done
+        assert post(f"http://{node.http}/clock/advance/1h", Origin="http://page.example")[0] == 403
+        assert node.ahead_ms() == 0
+        assert not node.ctl("schedule", "pause", "-t", "ticks", "--schedule-key", "tick").returncode
+        node.advance("36500d")
+        assert json.loads(node.ctl("clock", "show", "-o", "json").stdout)["ahead_ms"] == 36500 * DAY_MS
+
+
+if __name__ == "__main__":
+    for name in sys.argv[1:] or CASES:
+        with tempfile.TemporaryDirectory(prefix="for-tests-") as folder:
+            CASES[name](Path(folder))
+        print(f"{name}: ok", flush=True)

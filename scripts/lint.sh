@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # lint.sh [clients]: lints the project's Python and shell scripts. With `clients`, lints the Go, Java and JavaScript
-# code of the client suites and the script of the console, with the libraries that clients.sh has prepared. Missing tools are skipped: clients.sh
-# prints their names.
+# code of the client suites and the script of the console, and checks the types of the pytest plugin, with the libraries that clients.sh has
+# prepared. Missing tools are skipped: clients.sh prints their names.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 cache="${XDG_CACHE_HOME:-$HOME/.cache}/chronosdb/clients"
@@ -14,6 +14,7 @@ if [ "${1:-}" != clients ]; then
   exit
 fi
 
+if [ -e "$cache/python/.done" ]; then "$cache/python/bin/mypy" --strict --no-error-summary --cache-dir=/dev/null pytest-chronosdb; fi
 if [ -e "$cache/go/.done" ]; then go -C compat-tests/suites/go vet ./...; go -C bench/workers vet ./...; fi
 classes=$(mktemp -d); trap 'rm -rf "$classes"' EXIT
 for project in suites/java streams; do

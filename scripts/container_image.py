@@ -34,7 +34,7 @@ CONFIG = {
         "CHRONOS_GRPC_LISTEN=0.0.0.0:9095",
         "CHRONOS_HTTP_LISTEN=0.0.0.0:9644",
     ],
-    "Entrypoint": ["/usr/bin/chronosdb"],
+    "Entrypoint": ["/usr/bin/entrypoint"],
     "ExposedPorts": {"9092/tcp": {}, "9095/tcp": {}, "9644/tcp": {}},
     "Volumes": {f"/{DATA}": {}},
     "Healthcheck": {

@@ -99,15 +99,20 @@ image() {
   cp -r "$tree/share/doc/chronosdb" "$root/usr/share/doc"
   echo 'chronos:x:10001:10001::/var/lib/chronosdb:/usr/sbin/nologin' > "$root/etc/passwd"
   echo 'chronos:x:10001:' > "$root/etc/group"
-  # The programs need only libc and libgcc.
-  ldd "$tree"/bin/* | grep -o '/[^ ]*\.so[^ ]*' | sort -u | while read -r library; do
+  # Testcontainers starts a container with `sh -c`, waits with `sleep`, and runs a script for /bin/bash.
+  install /bin/bash /bin/sleep deploy/image/entrypoint "$root/usr/bin"
+  install -D deploy/image/kafka-run "$root/etc/kafka/docker/run"
+  ln -s bash "$root/usr/bin/sh"
+  ln -s usr/bin "$root/bin"
+  # The programs need only libc and libgcc. Bash also needs libtinfo.
+  ldd "$tree"/bin/* /bin/bash /bin/sleep | grep -o '/[^ ]*\.so[^ ]*' | sort -u | while read -r library; do
     install -D "$(realpath "$library")" "$root$library"
   done
   # Token issuers and the targets of forward jobs have certificates of public authorities. Those that this machine has added stay out.
   mkdir -p "$root/etc/ssl/certs"
   awk 1 /usr/share/ca-certificates/mozilla/*.crt > "$root/etc/ssl/certs/ca-certificates.crt"
   # Their licenses must be in the image, too. Debian has them here.
-  for library in libc6 libgcc-s1 ca-certificates; do
+  for library in libc6 libgcc-s1 ca-certificates bash libtinfo6 coreutils; do
     install -D -m 644 "/usr/share/doc/$library/copyright" -t "$root/usr/share/doc/$library" || true
   done
   scripts/container_image.py "$root" "$version" "$dist/chronosdb-$version-image-$machine.tar"

@@ -1,6 +1,9 @@
-//! Runs the program on each page of the client guide (`docs/clients`), and compares its output with the page.
+//! Runs the program on each page of the client guide (`docs/clients`), and compares its output with the page. Runs the tests of
+//! `docs/testing.md`, too.
 #![expect(clippy::print_stdout, reason = "a test says what it skips")]
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+
+mod reminder;
 
 use std::{
     fs,
@@ -18,9 +21,22 @@ fn docs() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/clients")
 }
 
-/// Returns all code blocks of a page in one language, joined into one text.
+/// The heading of the section with a second program, which is a test.
+const IN_TESTS: &str = "\n## In tests\n";
+
+/// Returns the path of a program under test.
+fn built(name: &str) -> PathBuf {
+    binary().unwrap().with_file_name(name)
+}
+
+/// Returns the code blocks of a page's first program.
 fn blocks(page: &str, language: &str) -> String {
     let text = fs::read_to_string(docs().join(page)).unwrap();
+    blocks_in(text.split(IN_TESTS).next().unwrap(), language)
+}
+
+/// Returns all code blocks of a text in one language, joined into one text.
+fn blocks_in(text: &str, language: &str) -> String {
     let opens = format!("```{language}");
     let mut program = String::new();
     let mut inside = false;
@@ -35,8 +51,15 @@ fn blocks(page: &str, language: &str) -> String {
             _ => {}
         }
     }
-    assert!(!program.is_empty(), "{page} has no {language}");
+    assert!(!program.is_empty(), "there is no {language} in {text}");
     program
+}
+
+/// Returns Rust code without its layout. The formatter may break lines in other places than a page.
+fn without_layout(code: &str) -> String {
+    let words: String = code.split_whitespace().collect();
+    let words = words.replace(",)", ")").replace(",]", "]");
+    words.replace(",}", "}")
 }
 
 /// Returns the folder with the libraries of a client. If it is missing, the test fails in CI and is skipped elsewhere.
@@ -175,10 +198,10 @@ async fn rust() {
     let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/client_guide.rs");
     let example = fs::read_to_string(example).unwrap();
     let (_, program) = example.split_once("\n\n").unwrap();
-    let words = |text: &str| text.split_whitespace().collect::<String>();
-    // The formatter may break lines in other places than the page.
-    let same = |text: &str| words(text).replace(",)", ")");
-    assert_eq!(same(program), same(&blocks("rust.md", "rust")));
+    assert_eq!(
+        without_layout(program),
+        without_layout(&blocks("rust.md", "rust"))
+    );
     prints_what_the_guide_says(|_| {
         let me = std::env::current_exe().unwrap();
         let built = me.ancestors().nth(2).unwrap().join("examples/client_guide");
@@ -221,4 +244,47 @@ async fn c() {
         Command::new(program)
     })
     .await;
+}
+
+#[test]
+fn the_rust_page_has_the_test_that_is_run() {
+    let page = fs::read_to_string(docs().join("rust.md")).unwrap();
+    let on_page = blocks_in(page.split_once(IN_TESTS).unwrap().1, "rust");
+    let (_, test) = include_str!("client_guide/reminder.rs")
+        .split_once("\n\n")
+        .unwrap();
+    let test = test.replace("super::built(\"chronosdb\")", "\"chronosdb\"");
+    let test = test.replace("super::built(\"chronosctl\")", "\"chronosctl\"");
+    assert_eq!(without_layout(&test), without_layout(&on_page));
+}
+
+/// Runs a script of `compat-tests/for_tests`, if these libraries of clients are installed.
+fn run_script(name: &str, needed: &[&str]) {
+    let Some(python) = libraries(tool::python()) else {
+        return;
+    };
+    if needed
+        .iter()
+        .any(|path| libraries(tool::clients(path)).is_none())
+    {
+        return;
+    }
+    let script = format!("{}/for_tests/{name}", env!("CARGO_MANIFEST_DIR"));
+    let mut command = Command::new(python);
+    command.args(["-B", &script]);
+    command.env("CHRONOSDB_BIN", binary().unwrap());
+    println!("{}", tool::run(&mut command).unwrap());
+}
+
+#[test]
+fn the_tests_of_the_manual_get_their_reminder() {
+    run_script(
+        "examples.py",
+        &["java/deps", "go/suite", "node/node_modules"],
+    );
+}
+
+#[test]
+fn the_pytest_plugin_works_and_leaves_nothing_behind() {
+    run_script("plugin.py", &[]);
 }

@@ -94,6 +94,11 @@ test-chart: build ## CASES=...: the Helm chart on a Kubernetes API server, its p
 	@scripts/packages.sh chart
 	$(call timed,test-chart,env CHRONOSDB_BIN="$${CHRONOSDB_BIN:-$${CARGO_TARGET_DIR:-target}/release/chronosdb}" python3 -B compat-tests/deployment/chart.py $(CASES))
 
+test-containers: build ## CASES=...: the image with Testcontainers for Java, Python and Go, in podman, and the time until the first record; needs root and micromamba
+	@scripts/packages.sh tests
+	@scripts/packages.sh chart
+	$(call timed,test-containers,env CHRONOSDB_BIN="$${CHRONOSDB_BIN:-$${CARGO_TARGET_DIR:-target}/release/chronosdb}" python3 -B compat-tests/for_tests/in_containers.py $(CASES))
+
 torture: build ## SEED=N MINUTES=10: all features at once on three to five nodes under random faults; then each replica leads: anomalies = 0
 	@scripts/packages.sh tests
 	@$(ENV) scripts/clients.sh
@@ -162,4 +167,4 @@ fix: ## format, and let clippy fix what it can
 clean: ## remove what was built here; RocksDB's build outside the checkout stays
 	cargo clean
 
-.PHONY: help packages build build-dist dist run cluster cluster-node secure demo verify test test-cluster test-links test-upgrade test-chart torture simulate soak oracle docs screenshots forward-soak bench bench-forward bench-held bench-native bench-groups bench-cluster bench-delivery fuzz-smoke fuzz fix clean chaos-single
+.PHONY: help packages build build-dist dist run cluster cluster-node secure demo verify test test-cluster test-links test-upgrade test-chart test-containers torture simulate soak oracle docs screenshots forward-soak bench bench-forward bench-held bench-native bench-groups bench-cluster bench-delivery fuzz-smoke fuzz fix clean chaos-single

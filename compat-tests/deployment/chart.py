@@ -9,14 +9,13 @@ The image is made from CHRONOSDB_BIN and the chronosctl beside it. The test need
 import json
 import os
 import re
-import subprocess
 import sys
 import tempfile
 import time
 from collections.abc import Callable
 from pathlib import Path
 
-from commands import REPOSITORY, check, eventually, fails_with, run, server
+from commands import REPOSITORY, check, eventually, fails_with, prepare_namespaces, run, run_in_namespaces, server
 from control_plane import Object, control_plane, create_namespace, define_monitoring_kind
 from pods import Kubelet, podman, secret
 
@@ -275,10 +274,7 @@ CASES = {case.__name__: case for case in (manifests, defaults, existing_secrets,
 
 def run_cases(folder: Path, names: list[str]) -> None:
     """Runs the cases. This process has its own network, mounts and process ids."""
-    run("ip", "link", "set", "lo", "up")
-    # Podman keeps locks and network namespaces in these folders.
-    for path in ("/run", "/dev/shm"):
-        run("mount", "-t", "tmpfs", "tmpfs", path)
+    prepare_namespaces()
     [image] = folder.glob("*-image-*.tar")
     with control_plane(folder / "kubernetes"), podman(folder / "podman", image, TOOLS):
         for name in names:
@@ -303,9 +299,7 @@ def main(names: list[str]) -> None:
         # The settings of the user's own clusters must not reach the tools.
         variables = {name: value for name, value in os.environ.items() if not name.startswith(("CHRONOS_", "HELM_", "DOCKER_", "COMPOSE_", "CONTAINER_"))}
         variables |= {"CHRONOS_CHART_FOLDER": folder, "XDG_CONFIG_HOME": folder, "PATH": f"{TOOLS}/bin:{os.environ['PATH']}:/usr/sbin"}
-        # The shell is the first process of the namespace, and reaps those that podman leaves.
-        unshare = ["unshare", "--net", "--pid", "--fork", "--mount-proc", "--kill-child", "bash", "-c", '"$@"; exit $?', "-"]
-        sys.exit(subprocess.run([*unshare, sys.executable, "-B", __file__, *names], env=variables).returncode)
+        sys.exit(run_in_namespaces([sys.executable, "-B", __file__, *names], variables))
 
 
 if __name__ == "__main__":

@@ -29,6 +29,21 @@ def run(*command: str | Path, stdin: str = "") -> str:
     return done.stdout
 
 
+def run_in_namespaces(command: list[str], variables: dict[str, str]) -> int:
+    """Runs a command with its own network, mounts and process ids, and returns its exit code. The command must call `prepare_namespaces`."""
+    # The shell is the first process of the namespace, and reaps those that podman leaves.
+    unshare = ["unshare", "--net", "--pid", "--fork", "--mount-proc", "--kill-child", "bash", "-c", '"$@"; exit $?', "-"]
+    return subprocess.run([*unshare, *command], env=variables).returncode
+
+
+def prepare_namespaces() -> None:
+    """Prepares the new namespaces of this process for podman."""
+    run("ip", "link", "set", "lo", "up")
+    # Podman keeps locks and network namespaces in these folders.
+    for path in ("/run", "/dev/shm"):
+        run("mount", "-t", "tmpfs", "tmpfs", path)
+
+
 def eventually(attempt: Callable[[], T]) -> T:
     """Repeats the attempt until it does not fail, and returns its result."""
     deadline = time.monotonic() + TIMEOUT_S

@@ -8,6 +8,10 @@
 //! password does not go to another cluster.
 
 use std::{
+    io::{
+        self,
+        ErrorKind::{ConnectionReset, UnexpectedEof},
+    },
     path::PathBuf,
     sync::{Arc, OnceLock},
 };
@@ -112,7 +116,13 @@ impl Target {
             let expected = side
                 .other()
                 .cluster_id(&endpoint.with_api(side.other().api(), &given))
-                .await?;
+                .await;
+            let expected = expected.map_err(|error| match (side, error.root_cause().downcast_ref::<io::Error>()) {
+                (Side::Admin, Some(cause)) if matches!(cause.kind(), UnexpectedEof | ConnectionReset) => error.context(
+                    "a node that reaches no majority closes the connections of Kafka clients; ask it with --admin HOST",
+                ),
+                _ => error,
+            })?;
             let found = side.cluster_id(&endpoint).await;
             let found = found.map_err(|error| {
                 // The default is right if only its protocol differs.

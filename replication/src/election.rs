@@ -164,7 +164,10 @@ pub fn elect_unclean(
 ) -> Option<CandidateLog> {
     let has_log =
         |n: &NodeId| partition.is_available(nodes, *n) && logs.iter().any(|log| log.node == *n);
-    let may_improve = !partition.isr.is_empty() || !partition.replicas.iter().all(has_log);
+    // A recovery has given up all logs of a partition in this epoch.
+    let is_given_up = partition.unclean_epoch == Some(partition.leader_epoch);
+    let may_improve =
+        !partition.isr.is_empty() || !(is_given_up || partition.replicas.iter().all(has_log));
     if !partition.live_isr(nodes).is_empty() || may_improve && !allowed {
         return None;
     }
@@ -277,6 +280,26 @@ mod tests {
         let chosen = elect(&[1], true).unwrap();
         assert_eq!((chosen.node, partition.leader), (4, Some(4)));
         assert_eq!(partition.unclean_epoch, Some(partition.leader_epoch));
+    }
+
+    #[test]
+    fn a_partition_that_a_recovery_has_given_up_waits_for_no_replica() {
+        let mut partition = PartitionState::new(&[1, 2], 2);
+        (partition.isr, partition.leader) = (vec![], None);
+        partition.unclean_epoch = Some(partition.leader_epoch);
+        let empty = CandidateLog {
+            node: 2,
+            last_epoch: -1,
+            log_end: 0,
+        };
+        let chosen = elect_unclean(&mut partition, &nodes(2, &[1]), &[empty], false);
+        assert_eq!(chosen, Some(empty));
+        // A later loss waits for all replicas again.
+        remove_damaged(&mut partition, &nodes(2, &[1]), 2, &[]);
+        assert_eq!(
+            elect_unclean(&mut partition, &nodes(2, &[1]), &[empty], false),
+            None
+        );
     }
 
     #[test]

@@ -113,8 +113,9 @@ pub fn cancel_reassignment(partition: &mut PartitionState, nodes: &Nodes) {
 pub fn complete_reassignment(partition: &mut PartitionState, nodes: &Nodes) -> bool {
     let is_done = partition.reassignment.as_ref().is_some_and(|r| {
         let in_sync = in_sync_of(partition, nodes, &r.to);
-        // A cancelled reassignment returns to replicas that the partition had, of which one may be dead for good.
-        in_sync == r.to.len() || r.to == r.from && in_sync >= partition.min_isr()
+        // A cancellation or a new order keeps the replicas that the partition had, of which one may be dead for good.
+        let keeps_all = r.to.len() == r.from.len() && r.to.iter().all(|n| r.from.contains(n));
+        in_sync == r.to.len() || keeps_all && in_sync >= partition.min_isr()
     });
     match partition.reassignment.take_if(|_| is_done) {
         Some(reassignment) => move_to(partition, reassignment.to),
@@ -236,6 +237,14 @@ mod tests {
         partition.isr.push(3);
         cancel_reassignment(&mut partition, &without_2);
         assert!(!complete_reassignment(&mut partition, &without_2));
+    }
+
+    #[test]
+    fn a_new_order_does_not_wait_for_a_dead_replica() {
+        let mut partition = PartitionState::new(&[1, 2, 3], 2);
+        partition.isr = vec![1, 2];
+        reassign(&mut partition, &[2, 1, 3]);
+        assert!(complete_reassignment(&mut partition, &nodes(3, &[3])));
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! CreatePartitions (key 37): versions 0 to 3. Partitions are only added, and never to internal topics.
 
-use cluster::placement::NewPartitions;
+use cluster::{layout::planned_replicas, placement::NewPartitions};
 use kafka_compat::protocol::{
     messages::{
         CreatePartitionsRequest, CreatePartitionsResponse,
@@ -180,7 +180,10 @@ fn check(
         topic: topic.id,
         first: existing,
         count: usize::try_from(added).unwrap_or(0),
-        replication_factor: topic.partitions.first().map_or(1, |p| p.replicas.len()),
+        replication_factor: topic
+            .partitions
+            .first()
+            .map_or(1, |p| planned_replicas(p).len()),
     };
     Ok((topic.id, existing, place(broker, new)))
 }

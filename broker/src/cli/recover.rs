@@ -69,11 +69,11 @@ pub fn run(config: &Config, args: RecoverArgs) -> anyhow::Result<()> {
         // A node may have returned while the question was open.
         check_alone()?;
     }
-    recovery.apply()?;
+    recovery.apply(&locked, config)?;
     output::text(&format!(
         "node {node} is recovered. Next:\n\
          1. Start it.\n\
-         2. Start all of the nodes {others} with this release and empty data folders. Their cluster.seeds must include node {node}, or they form a new cluster.\n\
+         2. Start nodes {others} with this release and empty data folders. Their cluster.seeds must include node {node}, or they form a new cluster.\n\
          3. Wait until chronosctl cluster health shows no replica that is not in sync. Until then, clients wait, and records seem to be missing.\n\
          4. If records were lost, check groups (group seek), open transactions (txn find-hanging) and held records (schedule list).\n\
          5. Run chronosctl cluster resume-deliveries."
@@ -109,5 +109,8 @@ fn describe(node: i32, others: &str, remains: &Remains) -> String {
             first_of(absent)
         ));
     }
+    lines.push(format!(
+        "- topics, users, ACLs and settings: as node {node} has last known them"
+    ));
     lines.join("\n")
 }

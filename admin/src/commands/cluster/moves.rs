@@ -175,7 +175,7 @@ pub(super) async fn cancel(
     for moved in &cancelled {
         let nodes = ids(&moved.previous_replicas);
         output::text(&format!(
-            "{}-{} returns to {nodes}",
+            "{}-{} returns to {nodes}, as soon as enough of them are in sync",
             moved.topic, moved.partition
         ));
     }

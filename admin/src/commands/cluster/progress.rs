@@ -63,7 +63,11 @@ pub(super) async fn follow(
             check_result(client, begun).await?;
         }
         let bytes = left.iter().map(|moved| moved.bytes_to_copy).sum();
-        let text = progress(places.len(), &left, &estimate.update(bytes, Instant::now()));
+        let text = if lists_all {
+            progress(places.len(), &left, &estimate.update(bytes, Instant::now()))
+        } else {
+            format!("{total} partitions of the cluster are moving")
+        };
         if replaces_line {
             output::bytes(format!("\r\x1b[K{}", output::escape::line(&text)).as_bytes());
         } else if text != last {
@@ -80,7 +84,7 @@ pub(super) async fn follow(
             let mut copies = moved.copies.iter();
             !moved.copies.is_empty() && copies.all(|copy| !copy.waits_for.is_empty())
         };
-        if !left.iter().all(waits) {
+        if left.is_empty() || !left.iter().all(waits) {
             copied_at = Instant::now();
         }
         ensure!(
@@ -148,7 +152,7 @@ impl Estimate {
     }
 }
 
-/// Fails if a partition lacks a replica of its move, because somebody has cancelled or replaced the move.
+/// Fails if a partition has other replicas than those of its move, because somebody has cancelled or replaced the move.
 async fn check_result(client: &mut Client, begun: &[pb::Reassignment]) -> anyhow::Result<()> {
     let wanted: HashMap<_, _> = begun
         .iter()
@@ -167,7 +171,7 @@ async fn check_result(client: &mut Client, begun: &[pb::Reassignment]) -> anyhow
     for partition in partitions {
         let to = wanted.get(&(partition.topic.as_str(), partition.partition));
         ensure!(
-            to.is_none_or(|to| to.iter().all(|node| partition.replicas.contains(node))),
+            to.is_none_or(|to| BTreeSet::from_iter(*to) == BTreeSet::from_iter(&partition.replicas)),
             "the move of {} was cancelled or replaced; its replicas are {}",
             leaders::name(&partition),
             ids(&partition.replicas)

@@ -60,7 +60,7 @@ impl Listeners {
             .ok_or_else(|| l.invalid("listeners", "name at least one listener"))?;
         let grpc = admin_listener(l, GRPC, "h2", model)?;
         let http = admin_listener(l, HTTP, "http/1.1", model)?;
-        if !l.flag("insecure.listen.anywhere")? {
+        if !l.flag(crate::shared_names::LISTEN_ANYWHERE)? {
             let ports = kafka
                 .iter()
                 .map(|listener| ("listeners", listener))

@@ -9,13 +9,14 @@ use std::{
 use thiserror::Error;
 
 use crate::{
+    Config,
     earlier::earlier_value,
     file, for_tests,
     forward::{client_part, client_part_of_env},
     keys::{find_key, keys, listener_key_of_env, split_listener},
     kind::Kind,
     of_kafka,
-    shared_names::{DEFAULT_REPLICAS, MIN_INSYNC, VARIABLES_ENABLE},
+    shared_names::{DEFAULT_REPLICAS, LISTEN_ANYWHERE, MIN_INSYNC, VARIABLES_ENABLE},
     suggest::{ignored_variable, nearest, replacement},
 };
 
@@ -162,7 +163,7 @@ pub fn load(
             .collect(),
     );
     if let Some(path) = file {
-        loaded.put_file(path)?;
+        loaded.put_file(path, env, set)?;
     }
     let own = loaded.clone().with_variables(env, set)?;
     if !own.flag(VARIABLES_ENABLE)? {
@@ -209,7 +210,12 @@ pub fn warn_of_unknown_variables() {
 
 impl Loaded {
     /// Takes over the settings of a file. The error lists all of them that are refused.
-    fn put_file(&mut self, path: &Path) -> Result<(), ConfigError> {
+    fn put_file(
+        &mut self,
+        path: &Path,
+        env: &[(String, String)],
+        set: &[String],
+    ) -> Result<(), ConfigError> {
         let in_file = |why: String| ConfigError::File {
             path: path.to_path_buf(),
             why,
@@ -221,8 +227,44 @@ impl Loaded {
         if errors.is_empty() {
             return Ok(());
         }
-        let changes = of_kafka::changes(&settings, &errors);
+        let changed = of_kafka::after_changes(&settings).into_iter();
+        let put = |(key, value)| self.put(key, value, Layer::File).err();
+        let mut later: Vec<ConfigError> = changed.filter_map(put).collect();
+        if let Ok(all) = self.clone().with_variables(env, set) {
+            later.extend(all.errors_of_file());
+        }
+        let changes = of_kafka::changes(&settings, &errors, &later);
         Err(changes.map_or_else(|| errors.swap_remove(0), in_file))
+    }
+
+    /// Returns the values of the file that a node would refuse, one after the other.
+    fn errors_of_file(mut self) -> Vec<ConfigError> {
+        let mut errors = Vec::new();
+        while let Err(error) = Config::new(self.clone())
+            && let ConfigError::Invalid {
+                key,
+                layer: Layer::File,
+                why,
+                ..
+            } = &error
+        {
+            // Other settings depend on the listeners, so these cannot be left out.
+            if why.contains(LISTEN_ANYWHERE)
+                && self.text(LISTEN_ANYWHERE) != "true"
+                && self
+                    .put(LISTEN_ANYWHERE, "true".into(), Layer::Flag)
+                    .is_ok()
+            {
+                errors.push(error);
+            } else if let Some(layers) = self.0.get_mut(key).filter(|_| !key.ends_with("listeners"))
+            {
+                layers.retain(|(_, layer)| *layer != Layer::File);
+                errors.push(error);
+            } else {
+                break;
+            }
+        }
+        errors
     }
 
     /// Returns these settings with those of the environment, and then with the arguments of `--set`.

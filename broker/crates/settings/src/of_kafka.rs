@@ -19,8 +19,28 @@ fn is_of_controller(item: &str, controller_listeners: &str) -> bool {
     name.is_some_and(|name| names.iter().any(|other| name.eq_ignore_ascii_case(other)))
 }
 
-/// Returns all changes that a file needs as one text, or `None` if its only error says enough.
-pub(super) fn changes(file: &BTreeMap<String, String>, errors: &[ConfigError]) -> Option<String> {
+/// Returns the settings that a file has under other names, and its listeners without those of Kafka's controller.
+pub(super) fn after_changes(file: &BTreeMap<String, String>) -> Vec<(&str, String)> {
+    let of_controller = file.get(CONTROLLER_LISTENERS).map_or("", String::as_str);
+    let changed = file.iter().filter_map(|(key, value)| {
+        if matches!(key.as_str(), "listeners" | "advertised.listeners") {
+            let mut items = list_items(value);
+            items.retain(|item| !is_of_controller(item, of_controller));
+            return Some((key.as_str(), items.join(",")));
+        }
+        let name =
+            other_name(key).filter(|name| *name != "cluster.seeds" && !name.ends_with("listeners"));
+        Some((name?, value.clone()))
+    });
+    changed.collect()
+}
+
+/// Returns all changes that a file needs as one text, or `None` if its only error says enough. The `later` errors show once the others are fixed.
+pub(super) fn changes(
+    file: &BTreeMap<String, String>,
+    errors: &[ConfigError],
+    later: &[ConfigError],
+) -> Option<String> {
     let (mut lines, mut removed) = (Vec::new(), Vec::new());
     for error in errors {
         match error {
@@ -36,7 +56,7 @@ pub(super) fn changes(file: &BTreeMap<String, String>, errors: &[ConfigError]) -
             ConfigError::Unknown { key, .. } if let Some(name) = other_name(key) => {
                 lines.push(format!("rename {key} to {name}"));
             }
-            _ if errors.len() == 1 => return None,
+            _ if errors.len() + later.len() == 1 => return None,
             error => lines.push(error.to_string()),
         }
     }
@@ -52,6 +72,7 @@ pub(super) fn changes(file: &BTreeMap<String, String>, errors: &[ConfigError]) -
             }
         }
     }
+    lines.extend(later.iter().map(ToString::to_string));
     if !removed.is_empty() {
         lines.push(format!(
             "remove the settings that only Kafka needs: {}",
@@ -206,6 +227,21 @@ mod tests {
             assert!(why.contains(line), "{line}: {why}");
         }
         assert!(!why.contains("hunter2"), "{why}");
+    }
+
+    #[test]
+    fn the_message_has_what_would_be_refused_after_the_changes() {
+        let text = "broker.id=-1\nlisteners=PLAINTEXT://:9092,CONTROLLER://:9093\ncontroller.listener.names=CONTROLLER\nlog.dirs=/a,/b\n\
+                    authorizer.class.name=kafka.security.authorizer.AclAuthorizer\n";
+        let why = of_file("server.properties", text).unwrap_err();
+        for line in [
+            "- node.id=-1",
+            "set insecure.listen.anywhere=true",
+            "- log.dirs=",
+            "- authorizer.class.name=",
+        ] {
+            assert!(why.contains(line), "{line}: {why}");
+        }
     }
 
     #[test]

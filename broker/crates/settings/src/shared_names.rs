@@ -28,3 +28,5 @@ pub const FOLLOWER_RATE: &str = "follower.replication.throttled.rate";
 pub const DELIVERIES_PAUSED: &str = "schedule.deliveries.paused";
 /// The setting that lets `KAFKA_*` variables apply.
 pub(super) const VARIABLES_ENABLE: &str = "kafka.variables.enable";
+/// The setting that allows listeners without logins beyond loopback.
+pub(crate) const LISTEN_ANYWHERE: &str = "insecure.listen.anywhere";

@@ -10,9 +10,11 @@ use anyhow::{Context, bail, ensure};
 use futures::future::join_all;
 use metadata::{
     Command, Image, PartitionState, RaftNode, StoppedMetadata,
+    level::Level,
     peers::{CallError, Identity, Peers, Transport, outdated_node},
 };
-use settings::{ClusterConfig, DELIVERIES_PAUSED};
+use settings::{ClusterConfig, Config, DELIVERIES_PAUSED};
+use storage::data_dir::DataDir;
 
 use super::{
     awaited_nodes::AwaitedNodes, member_file::MemberFile, names::addresses_of, other_members,
@@ -124,8 +126,12 @@ impl Recovery {
     }
 
     /// Changes the folder. If that is interrupted, it can be done again.
-    pub fn apply(mut self) -> anyhow::Result<()> {
-        let image = recovered(self.metadata.image.clone(), self.node);
+    pub fn apply(mut self, folder: &DataDir, config: &Config) -> anyhow::Result<()> {
+        let mut image = recovered(self.metadata.image.clone(), self.node);
+        // Earlier releases would deliver at once, and let the old nodes continue.
+        let (level, settings) = (Level::LATEST, config.shared_values());
+        image.apply(Command::RaiseLevel { level, settings });
+        folder.raise_format(level.0)?;
         let own = RaftNode {
             broker: Some(self.node),
             address: self.address()?,
@@ -193,6 +199,10 @@ fn keep_only(partition: &mut PartitionState, node: i32) {
         .copied()
         .filter(|id| *id == node)
         .collect();
+    // The first replica that returns leads such a partition, since none has records.
+    if partition.isr.is_empty() {
+        partition.unclean_epoch = Some(partition.leader_epoch);
+    }
     partition.offline.clear();
     partition.lacking_ids.retain(|id, _| *id == node);
 }

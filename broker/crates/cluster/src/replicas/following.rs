@@ -167,12 +167,13 @@ impl ReplicaFetcher {
         let own_pause = self.throttle.take(rates, counted);
         let pause = own_pause.max(pause.unwrap_or_default());
         let resume_at = (!pause.is_zero()).then(|| Instant::now() + pause);
-        self.take_in(&response, &leader, units)?;
+        // The throttles have counted the units, also if a full disk refuses them.
+        let taken = self.take_in(&response, &leader, units);
         self.can_be_throttled =
             !is_urgent && self.log().offsets().log_end.0 < response.high_watermark;
         self.pause(resume_at.filter(|_| self.can_be_throttled))
             .await;
-        Ok(())
+        taken
     }
 
     /// Waits for a throttle, or for a part of that time. Later responses can only shorten a pause: a limit has risen then.

@@ -39,6 +39,8 @@ struct Pace {
     rate: u64,
     /// When the bytes so far are within the limit.
     free_at: Instant,
+    /// The size of the largest recent response. A batch is sent whole, so replicas with small ones need larger responses to get their share.
+    largest: usize,
 }
 
 /// Counts `bytes` against a limit. Returns the time until they are within it. Another rate begins without the bytes of the last one.
@@ -49,7 +51,13 @@ fn take(pace: &mut Option<Pace>, rate: u64, bytes: usize, now: Instant) -> Durat
         .map_or(now, |pace| pace.free_at.max(oldest));
     let nanos = (bytes as u64).saturating_mul(1_000_000_000) / rate.max(1);
     let free_at = from + Duration::from_nanos(nanos);
-    *pace = Some(Pace { rate, free_at });
+    let earlier = pace.map_or(0, |pace| pace.largest);
+    let largest = bytes.max(earlier - bytes.min(earlier) / 4);
+    *pace = Some(Pace {
+        rate,
+        free_at,
+        largest,
+    });
     free_at.saturating_duration_since(now)
 }
 
@@ -61,6 +69,7 @@ fn response_bytes(pace: Option<Pace>, rate: u64, now: Instant) -> usize {
     let bytes = u128::from(rate) * unused.clamp(RESPONSE_TIME, CREDIT_MAX).as_millis() / 1_000;
     usize::try_from(bytes)
         .unwrap_or(usize::MAX)
+        .max(pace.map_or(0, |pace| pace.largest / 2))
         .max(RESPONSE_BYTES_MIN)
 }
 
@@ -144,6 +153,22 @@ mod tests {
                 "{round_trip_ms} ms: {copied}"
             );
         }
+    }
+
+    #[test]
+    fn responses_are_large_only_beside_large_batches() {
+        let (now, mut pace) = (Instant::now(), None);
+        take(&mut pace, 1_000_000, 900_000, now);
+        let mut next = || {
+            let bytes = response_bytes(pace, 1_000_000, now);
+            take(&mut pace, 1_000_000, bytes, now);
+            bytes
+        };
+        assert_eq!(next(), 450_000);
+        assert_eq!(
+            std::iter::repeat_with(next).nth(50),
+            Some(RESPONSE_BYTES_MIN)
+        );
     }
 
     #[test]

@@ -34,7 +34,7 @@ const VERSION: u32 = 1;
 const HANDSHAKE_BYTES_MAX: usize = 4096;
 
 /// The name of a cluster.
-#[derive(Clone, Debug, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterName {
     /// The id of the cluster.
     pub id: String,
@@ -44,13 +44,6 @@ pub struct ClusterName {
     /// How often the cluster was recovered from one node. Each recovery also draws a random generation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recoveries: Option<u32>,
-}
-
-/// The number of recoveries does not count, because releases of level 1 drop it.
-impl PartialEq for ClusterName {
-    fn eq(&self, other: &Self) -> bool {
-        (&self.id, self.generation) == (&other.id, other.generation)
-    }
 }
 
 impl ClusterName {

@@ -237,30 +237,30 @@ impl Loaded {
         Err(changes.map_or_else(|| errors.swap_remove(0), in_file))
     }
 
-    /// Returns the values of the file that a node would refuse, one after the other.
+    /// Returns what a node would refuse, one after the other. After each error, it continues as if that was fixed.
     fn errors_of_file(mut self) -> Vec<ConfigError> {
         let mut errors = Vec::new();
         while let Err(error) = Config::new(self.clone())
-            && let ConfigError::Invalid {
-                key,
-                layer: Layer::File,
-                why,
-                ..
-            } = &error
+            && let ConfigError::Invalid { key, why, .. } = &error
         {
-            // Other settings depend on the listeners, so these cannot be left out.
-            if why.contains(LISTEN_ANYWHERE)
-                && self.text(LISTEN_ANYWHERE) != "true"
-                && self
-                    .put(LISTEN_ANYWHERE, "true".into(), Layer::Flag)
-                    .is_ok()
-            {
-                errors.push(error);
-            } else if let Some(layers) = self.0.get_mut(key).filter(|_| !key.ends_with("listeners"))
-            {
-                layers.retain(|(_, layer)| *layer != Layer::File);
-                errors.push(error);
+            let (key, value) = if why.contains(LISTEN_ANYWHERE) {
+                (LISTEN_ANYWHERE, "true".to_owned())
+            } else if key == "advertised.listeners" {
+                let listeners = self.text("listeners").replace("//0.0.0.0:", "//:");
+                (key.as_str(), listeners.replace("//:", "//localhost:"))
+            } else if key == "listeners" {
+                // Too many other settings depend on them.
+                break;
             } else {
+                (
+                    key.as_str(),
+                    find_key(key).map_or("", |key| key.default).to_owned(),
+                )
+            };
+            let is_stuck = self.text(key) == value;
+            self.0.insert(key.to_owned(), vec![(value, Layer::File)]);
+            errors.push(error);
+            if is_stuck {
                 break;
             }
         }

@@ -32,6 +32,7 @@ admin/src/commands/bench/report.rs: elapsed_seconds records_total value_bytes_to
 admin/src/commands/bench/report.rs: client_cpu_seconds broker_cpu_seconds broker_cpu_user_seconds broker_cpu_system_seconds cpu_seconds_per_gb cpu_seconds_per_million_records rss_start_bytes rss_peak_bytes rss_end_bytes
 admin/src/commands/bench/report.rs: measure value
 admin/src/commands/bench/txn.rs: bench ..args ..cost transaction commit waits
+admin/src/commands/clock.rs: now_ms ahead_ms
 admin/src/commands/cluster/doctor.rs: step node address ok needed problem setting
 admin/src/commands/cluster/health.rs: reason subject node message
 admin/src/commands/cluster/health.rs: status problems

@@ -38,6 +38,7 @@ mod protection;
 pub mod share_groups;
 mod shared;
 mod shared_names;
+mod sources;
 mod suggest;
 #[cfg(test)]
 mod tests;
@@ -64,13 +65,14 @@ pub use kind::{Kind, list_items};
 pub use limited::node_setting_of;
 pub use listeners::{ListenerConfig, Listeners, PLAINTEXT};
 pub use live::LiveConfig;
-pub use load::{Change, ConfigError, Layer, Loaded, Sources, load, warn_of_unknown_variables};
+pub use load::{Change, ConfigError, Layer, Loaded, warn_of_unknown_variables};
 pub use overrides::Overrides;
 pub use protection::{Protection, SaslConfig};
 pub use shared_names::{
     COPY_RATE, DEFAULT_REPLICAS, DELIVERIES_PAUSED, FOLLOWER_RATE, LEADER_RATE, MIN_INSYNC,
     OF_CONTROLLER, SettingValues, UNCLEAN_ELECTIONS,
 };
+pub use sources::{Sources, load};
 pub use suggest::nearest;
 pub use topic_config::TopicConfig;
 pub use transactions::TransactionConfig;

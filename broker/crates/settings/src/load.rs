@@ -1,22 +1,20 @@
-//! Reads the settings from their sources, and keeps the value of each source.
+//! The settings as they were given: the value of each source.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
-    path::{Path, PathBuf},
+    path::PathBuf,
 };
 
 use thiserror::Error;
 
 use crate::{
-    Config,
     earlier::earlier_value,
-    file, for_tests,
     forward::{client_part, client_part_of_env},
     keys::{find_key, keys, listener_key_of_env, split_listener},
     kind::Kind,
     of_kafka,
-    shared_names::{DEFAULT_REPLICAS, LISTEN_ANYWHERE, MIN_INSYNC, VARIABLES_ENABLE},
+    shared_names::{DEFAULT_REPLICAS, MIN_INSYNC, VARIABLES_ENABLE},
     suggest::{ignored_variable, nearest, replacement},
 };
 
@@ -99,34 +97,6 @@ pub(super) fn hint(suggestion: Option<&str>) -> String {
     )
 }
 
-/// The sources of the settings that the node starts with, besides the environment.
-#[derive(Clone, Debug, Default)]
-pub struct Sources {
-    /// The path of the settings file.
-    pub file: Option<PathBuf>,
-    /// The arguments of `--set`: KEY=VALUE.
-    pub set: Vec<String>,
-    /// With `--for-tests`, the data folder that is used unless a setting names another one.
-    pub test_folder: Option<PathBuf>,
-}
-
-impl Sources {
-    /// Reads the settings from these sources and from the environment.
-    pub fn read(&self) -> Result<Loaded, ConfigError> {
-        let env = std::env::vars_os().filter_map(|(name, value)| {
-            // Invalid UTF-8 is kept in a readable form for the error message.
-            let value = value.to_string_lossy().into_owned();
-            Some((name.into_string().ok()?, value))
-        });
-        let env: Vec<(String, String)> = env.collect();
-        let loaded = load(self.file.as_deref(), &env, &self.set)?;
-        match &self.test_folder {
-            Some(folder) => for_tests::complete(loaded, folder),
-            None => Ok(loaded),
-        }
-    }
-}
-
 /// A setting whose value differs after a reload.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
@@ -145,41 +115,6 @@ pub struct Change {
 /// The values of all settings, by source. The last value is in force; the first is that of [`Layer::Default`], except for settings of one listener.
 #[derive(Clone)]
 pub struct Loaded(BTreeMap<String, Vec<(String, Layer)>>);
-
-/// Reads the settings. `env` is the environment, `set` has the arguments of `--set`.
-pub fn load(
-    file: Option<&Path>,
-    env: &[(String, String)],
-    set: &[String],
-) -> Result<Loaded, ConfigError> {
-    let mut loaded = Loaded(
-        keys()
-            .map(|k| {
-                (
-                    k.name.to_owned(),
-                    vec![(k.default.to_owned(), Layer::Default)],
-                )
-            })
-            .collect(),
-    );
-    if let Some(path) = file {
-        loaded.put_file(path, env, set)?;
-    }
-    let own = loaded.clone().with_variables(env, set)?;
-    if !own.flag(VARIABLES_ENABLE)? {
-        return Ok(own);
-    }
-    let loaded = loaded.with_variables(&[&of_kafka::own_variables(env), env].concat(), set)?;
-    if let Some(name) = of_kafka::of_cluster(env)
-        && loaded.given("cluster.seeds").is_none()
-    {
-        let why = format!(
-            "needed, because {name} is that of a cluster; list HOST:PORT of each node, or remove that variable"
-        );
-        return Err(loaded.invalid("cluster.seeds", &why));
-    }
-    Ok(loaded)
-}
 
 /// Returns the setting that an environment variable is for, such as `node.id` for `CHRONOS_NODE_ID`. Variables with the prefix that name no
 /// setting belong to other programs.
@@ -209,66 +144,26 @@ pub fn warn_of_unknown_variables() {
 }
 
 impl Loaded {
-    /// Takes over the settings of a file. The error lists all of them that are refused.
-    fn put_file(
-        &mut self,
-        path: &Path,
-        env: &[(String, String)],
-        set: &[String],
-    ) -> Result<(), ConfigError> {
-        let in_file = |why: String| ConfigError::File {
-            path: path.to_path_buf(),
-            why,
-        };
-        let settings = file::read(path).map_err(in_file)?;
-        let put =
-            |(key, value): (&String, &String)| self.put(key, value.clone(), Layer::File).err();
-        let mut errors: Vec<ConfigError> = settings.iter().filter_map(put).collect();
-        if errors.is_empty() {
-            return Ok(());
-        }
-        let changed = of_kafka::after_changes(&settings).into_iter();
-        let put = |(key, value)| self.put(key, value, Layer::File).err();
-        let mut later: Vec<ConfigError> = changed.filter_map(put).collect();
-        if let Ok(all) = self.clone().with_variables(env, set) {
-            later.extend(all.errors_of_file());
-        }
-        let changes = of_kafka::changes(&settings, &errors, &later);
-        Err(changes.map_or_else(|| errors.swap_remove(0), in_file))
+    pub(super) fn defaults() -> Self {
+        Self(
+            keys()
+                .map(|k| {
+                    (
+                        k.name.to_owned(),
+                        vec![(k.default.to_owned(), Layer::Default)],
+                    )
+                })
+                .collect(),
+        )
     }
 
-    /// Returns what a node would refuse, one after the other. After each error, it continues as if that was fixed.
-    fn errors_of_file(mut self) -> Vec<ConfigError> {
-        let mut errors = Vec::new();
-        while let Err(error) = Config::new(self.clone())
-            && let ConfigError::Invalid { key, why, .. } = &error
-        {
-            let (key, value) = if why.contains(LISTEN_ANYWHERE) {
-                (LISTEN_ANYWHERE, "true".to_owned())
-            } else if key == "advertised.listeners" {
-                let listeners = self.text("listeners").replace("//0.0.0.0:", "//:");
-                (key.as_str(), listeners.replace("//:", "//localhost:"))
-            } else if key == "listeners" {
-                // Too many other settings depend on them.
-                break;
-            } else {
-                (
-                    key.as_str(),
-                    find_key(key).map_or("", |key| key.default).to_owned(),
-                )
-            };
-            let is_stuck = self.text(key) == value;
-            self.0.insert(key.to_owned(), vec![(value, Layer::File)]);
-            errors.push(error);
-            if is_stuck {
-                break;
-            }
-        }
-        errors
+    /// Replaces all values of a setting, without a check.
+    pub(super) fn replace(&mut self, key: &str, value: String) {
+        self.0.insert(key.to_owned(), vec![(value, Layer::File)]);
     }
 
     /// Returns these settings with those of the environment, and then with the arguments of `--set`.
-    fn with_variables(
+    pub(super) fn with_variables(
         mut self,
         env: &[(String, String)],
         set: &[String],
@@ -323,7 +218,12 @@ impl Loaded {
         self.put(name, value.to_owned(), Layer::Flag)
     }
 
-    fn put(&mut self, name: &str, value: String, layer: Layer) -> Result<(), ConfigError> {
+    pub(super) fn put(
+        &mut self,
+        name: &str,
+        value: String,
+        layer: Layer,
+    ) -> Result<(), ConfigError> {
         if let Some(part) = client_part(name, &value) {
             self.add_client_part(&part, layer);
             return Ok(());

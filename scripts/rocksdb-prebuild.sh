@@ -19,6 +19,8 @@ flags="-std=c++20 -ffunction-sections -fdata-sections -fPIC -m64 -w -DNDEBUG=1 -
  -DHAVE_UINT128_EXTENSION -DOS_LINUX -DROCKSDB_PLATFORM_POSIX -DROCKSDB_LIB_IO_POSIX -DROCKSDB_SCHED_GETCPU_PRESENT
  -DROCKSDB_AUXV_GETAUXVAL_PRESENT -DROCKSDB_FALLOCATE_PRESENT -DROCKSDB_RANGESYNC_PRESENT -include cstdint -msse4.2 -mpclmul"
 flags=${flags//$'\n'/}
+# The -m flags are those of x86. Other processors get RocksDB's portable code.
+[[ $(g++ -dumpmachine) == x86_64-* ]] || flags=$(sed -E 's/ -m[^ ]+//g' <<< "$flags")
 # The node calls nothing in these files, and the linker drops the functions that refer to them. If it misses a symbol, shorten this list.
 unused='^(tools/|test_util/transaction|table/sst_file_dumper|db/(experimental|repair)'
 unused+='|utilities/(agg_merge|backup|blob_db|cache_dump|cassandra|checkpoint|copy_engine|env_mirror|fault_injection|option_change|secondary_index'

@@ -1,6 +1,7 @@
 //! The archive: unpacked in an empty folder, it runs without an installation.
 
 use std::{
+    env::consts::ARCH,
     io::{BufRead, BufReader},
     path::{Path, PathBuf},
     process::{Command, Stdio},
@@ -19,7 +20,7 @@ struct Unpacked {
 
 fn unpack() -> Unpacked {
     let folder = TempDir::new().unwrap();
-    let archive = package("linux-x86_64.tar.gz");
+    let archive = package(&format!("linux-{ARCH}.tar.gz"));
     let mut tar = Command::new("tar");
     tar.arg("-xzf").arg(archive).current_dir(folder.path());
     tool::run(&mut tar).unwrap();

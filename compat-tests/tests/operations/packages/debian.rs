@@ -1,6 +1,6 @@
 //! The Debian package on a booted Debian: installation, upgrade, removal, and mistakes.
 
-use std::process::Command;
+use std::{env::consts::ARCH, process::Command};
 
 use compat_tests::tool;
 use tempfile::TempDir;
@@ -27,7 +27,7 @@ async fn boot() -> Option<(Debian, TempDir)> {
     tool::run(repack.arg(package(".deb")).arg(folder.path())).unwrap();
     let mut unpack = Command::new("tar");
     unpack.args(["--strip-components=1", "--one-top-level=archive", "-xzf"]);
-    unpack.arg(package("linux-x86_64.tar.gz"));
+    unpack.arg(package(&format!("linux-{ARCH}.tar.gz")));
     tool::run(unpack.current_dir(folder.path())).unwrap();
     match Debian::boot(folder.path()).await {
         Ok(debian) => Some((debian, folder)),

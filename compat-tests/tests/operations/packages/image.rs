@@ -1,6 +1,6 @@
 //! The container image in podman.
 
-use std::{fs, path::Path, process::Command, time::Duration};
+use std::{env::consts::ARCH, fs, path::Path, process::Command, time::Duration};
 
 use compat_tests::tool;
 use tempfile::TempDir;
@@ -30,7 +30,7 @@ impl Podman {
         podman.run(&[
             "load",
             "--input",
-            &package("image-x86_64.tar").to_string_lossy(),
+            &package(&format!("image-{ARCH}.tar")).to_string_lossy(),
         ]);
         let (_, version) =
             podman.try_run(&["run", "--rm", "--network=none", "chronosdb", "--version"]);

@@ -9,7 +9,7 @@ use axum::{
     extract::{Path, Request, State},
     http::{
         HeaderMap, StatusCode,
-        header::{ORIGIN, WWW_AUTHENTICATE},
+        header::{ALLOW, ORIGIN, WWW_AUTHENTICATE},
     },
     middleware::{Next, from_fn_with_state},
     response::{IntoResponse, Response},
@@ -42,7 +42,8 @@ use crate::{
 /// The pages that need no login.
 const OPEN: [&str; 3] = ["/healthz", "/readyz", "/version"];
 /// The answer to requests for other pages.
-const PAGES: &str = "the pages are /ui/, /metrics, /healthz, /readyz, /version and /clock\n";
+const PAGES: &str =
+    "the pages are /ui/, /metrics, /healthz, /readyz, /version, /clock and /clock/advance/SPAN\n";
 /// The most overdue records that are counted in a partition.
 const OVERDUE_MAX: u64 = 100_000;
 /// When the node stops, open requests have this long to finish. A client that never completes its request must not delay the stop.
@@ -65,7 +66,7 @@ pub async fn serve(
             get(|| async { Json(json!({ "version": build::VERSION, "commit": build::COMMIT })) }),
         )
         .route("/clock", get(read_clock))
-        .route("/clock/advance/{span}", post(advance_clock))
+        .route("/clock/advance/{span}", post(advance_clock).get(|| async { (StatusCode::METHOD_NOT_ALLOWED, [(ALLOW, "POST")], "use POST to move the clock\n") }))
         .fallback(|| async { (StatusCode::NOT_FOUND, PAGES) })
         // The guard covers the routes above it.
         .route_layer(from_fn_with_state(Arc::clone(&broker), guard))
@@ -185,10 +186,10 @@ pub fn scrape(broker: &Broker, ends: &VisibleEnds) -> Result<Vec<u8>, prometheus
         retention_ms: broker.config.get().forward.retention_ms,
     };
     for (listener, tls) in broker.auth.listeners.with_tls() {
-        broker
-            .metrics
-            .security()
-            .certificate(listener, tls.expires_at() - now.0 / 1_000);
+        broker.metrics.security().certificate(
+            listener,
+            tls.expires_at() - (now.0 - broker.clock.moved_ms()) / 1_000,
+        );
     }
     if let Some(member) = &broker.member {
         for is_encrypted in [false, true] {

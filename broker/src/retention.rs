@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use storage::log::NeededRecords;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::error;
@@ -38,9 +39,14 @@ pub(crate) async fn apply(broker: &Arc<Broker>) {
     };
     let retain = move |broker: &Broker| {
         let by_jobs = broker.forward_jobs.needed();
+        let longer = |needed: NeededRecords| NeededRecords {
+            retention_ms: (needed.retention_ms)
+                .map(|ms| ms.saturating_add(broker.clock.moved_ms())),
+            ..needed
+        };
         broker.registry.retain(&|partition| {
             let recent = recently_appended(broker, partition);
-            [by_jobs(partition), by_shares(partition), recent]
+            [by_jobs(partition), by_shares(partition), recent].map(|needed| needed.map(longer))
         });
     };
     on_disk(broker, retain).await;

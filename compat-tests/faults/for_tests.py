@@ -16,6 +16,7 @@ import time
 import urllib.error
 import urllib.request
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -156,6 +157,30 @@ def folders(scratch: Path) -> None:
         assert (node.ahead_ms(), node.values("t")) == (2 * DAY_MS, ["first"])
         node.advance("1d")
         assert node.values("t") == ["first", "second"]
+    with started(scratch) as killed:
+        killed.process.kill()
+    refuses("--for-tests", "--data-dir", killed.data_dir, saying="rename it")
+    kept = Path(killed.data_dir).rename(f"{killed.data_dir}.kept")
+    with started(scratch):
+        assert kept.exists()
+
+
+@case
+def killed_in_a_step(scratch: Path) -> None:
+    """Continues where the clock was, so that no occurrence is missed and no deadline passes."""
+    with started(scratch, "--data-dir", str(scratch / "named")) as node, ThreadPoolExecutor() as pool:
+        for topic in "ticks", "t":
+            create_topic(node.kafka, topic)
+        node.send("ticks", "tick", repeat="* * * * *", schedule_key="tick")
+        node.send("t", "in time", deliver_after="2d", deliver_by=str(now_ms() + 2 * DAY_MS + HOUR_MS))
+        pool.submit(node.advance, "3d")
+        wait_until("the step has begun", node.ahead_ms, WAIT_S)
+        node.process.kill()
+    with started(scratch, "--data-dir", str(scratch / "named")) as node:
+        node.advance(f"{3 * DAY_MS - node.ahead_ms()}ms")
+        planned = [int(header(message, "chronos-occurrence-at")) for message in node.read("ticks")]
+        assert len(planned) >= 3 * 24 * 60 and planned == list(range(planned[0], planned[-1] + 1, 60_000))
+        assert node.values("t") == ["in time"]
 
 
 @case
@@ -228,7 +253,7 @@ def clients(scratch: Path) -> None:
         assert len(assigned) == 1
         c.close()
 
-        create_topic(node.kafka, "jobs")
+        create_topic(node.kafka, "jobs", config={"retention.ms": str(HOUR_MS)})
         assert not node.ctl("group", "setup", "workers", "--from", "earliest", "--backoff", "1d").returncode
         node.send("jobs", "job")
         with ShareConsumer({"bootstrap.servers": node.kafka, "group.id": "workers", "share.acknowledgement.mode": "explicit", "log_level": 3}) as worker:

@@ -41,7 +41,7 @@ class Clock:
 
     def advance(self, span: str | timedelta) -> datetime:
         """Moves the clock ahead by a span such as "3d". Returns the new time when all due records are readable."""
-        text = f"{span // _MILLISECOND}ms" if isinstance(span, timedelta) else span
+        text = f"{span // _MILLISECOND}ms" if isinstance(span, timedelta) else str(span)
         return self._request("POST", f"/clock/advance/{quote(text, safe='')}")
 
     def _request(self, method: str, path: str) -> datetime:
@@ -101,7 +101,7 @@ def start_node(settings: Settings | None = None) -> Iterator[Node]:
                 selector.register(process.stdout, selectors.EVENT_READ)
                 line = process.stdout.readline() if selector.select(_TIMEOUT_S) else b""
             if not line:
-                raise ChronosDBError(f"{command[0]} did not start:\n{_read(log.fileno())}")
+                raise ChronosDBError(f"{command[0]} did not start: {_read(log.fileno())}")
             ready = json.loads(line)
             yield Node(ready["kafka"], ready["grpc"], ready["http"], Path(ready["data_dir"]), log.fileno())
         finally:
@@ -110,6 +110,7 @@ def start_node(settings: Settings | None = None) -> Iterator[Node]:
                 process.wait(_TIMEOUT_S)
             except subprocess.TimeoutExpired:
                 process.kill()
+                raise ChronosDBError(f"{command[0]} did not stop within {_TIMEOUT_S} s, and was killed") from None
         if process.wait() != 0:
             raise ChronosDBError(f"{command[0]} has ended with status {process.returncode}:\n{_read(log.fileno())}")
 

@@ -18,6 +18,11 @@ pub trait Clock: Send + Sync + Debug + 'static {
     fn behind_machine_ms(&self) -> i64 {
         0
     }
+
+    /// Returns how far a test has moved this clock ahead. The timestamps of clients look older by that much.
+    fn moved_ms(&self) -> i64 {
+        0
+    }
 }
 
 /// The clock of the machine.
@@ -50,11 +55,15 @@ impl ShiftedClock {
 
 impl Clock for ShiftedClock {
     fn wall(&self) -> TimestampMs {
-        TimestampMs(SystemClock.wall().0 - self.behind_machine_ms())
+        TimestampMs(SystemClock.wall().0 + self.moved_ms())
     }
 
     fn behind_machine_ms(&self) -> i64 {
-        -self.0.load(Ordering::SeqCst)
+        -self.moved_ms()
+    }
+
+    fn moved_ms(&self) -> i64 {
+        self.0.load(Ordering::SeqCst)
     }
 }
 

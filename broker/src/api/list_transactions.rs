@@ -51,7 +51,7 @@ fn list(
     let (known, unknown): (Vec<_>, Vec<_>) = filters.into_iter().partition(|name| is_known(name));
     let known: HashSet<&str> = known.into_iter().map(StrBytes::as_str).collect();
     let ids: HashSet<i64> = request.producer_id_filters.iter().map(|id| id.0).collect();
-    let now = broker.clock.wall().0;
+    let now = broker.now().0 - broker.clock.moved_ms();
     let is_wanted = |listed: &Listed| {
         let open_ms = now.saturating_sub(listed.started_ms);
         (request.state_filters.is_empty() || known.contains(listed.state.name()))

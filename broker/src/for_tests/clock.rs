@@ -42,7 +42,7 @@ pub(crate) enum ClockError {
     )]
     TooManyOccurrences(Arc<str>),
     #[error(
-        "the clock has stopped on its way, because due records cannot be delivered; the log of the node has the cause"
+        "the clock has stopped on its way, because the node stops or cannot deliver due records; its log has the cause"
     )]
     Undelivered,
     #[error("cannot move the clock: {0}")]
@@ -57,7 +57,7 @@ fn failed(error: impl std::fmt::Display) -> ClockError {
 pub(crate) fn read(broker: &Broker) -> Reading {
     Reading {
         now: broker.now(),
-        ahead_ms: -broker.clock.behind_machine_ms(),
+        ahead_ms: broker.clock.moved_ms(),
     }
 }
 
@@ -76,7 +76,6 @@ pub(crate) async fn advance(broker: &Arc<Broker>, span: Duration) -> Result<Read
         let (partitions, now) = (broker.registry.online(), before.now.0);
         let check = move || check_occurrences(&partitions, now, now + span_ms);
         spawn_blocking(check).await.map_err(failed)??;
-        for_tests.folder.store_clock(ahead_ms).map_err(failed)?;
         deliver_until(&broker, &for_tests, ahead_ms).await?;
         broker.shares.offer_due();
         retention::apply(&broker).await;
@@ -117,7 +116,10 @@ async fn deliver_until(
         let next = timeout(DELIVERY_TIMEOUT, broker.fire.next_when_idle()).await;
         let next = next.ok().flatten().ok_or(ClockError::Undelivered)?;
         let next_ahead_ms = next.0.saturating_sub(SystemClock.wall().0);
-        for_tests.clock.shift_to(next_ahead_ms.min(ahead_ms));
+        let stop_ms = next_ahead_ms.clamp(for_tests.clock.moved_ms(), ahead_ms);
+        // A restart continues from this stop, so that it misses no due time.
+        for_tests.folder.store_clock(stop_ms).map_err(failed)?;
+        for_tests.clock.shift_to(stop_ms);
         if next_ahead_ms > ahead_ms {
             break;
         }

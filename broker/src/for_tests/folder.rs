@@ -3,12 +3,11 @@
 use std::{
     fs::{self, DirBuilder, File},
     io,
-    os::unix::fs::DirBuilderExt,
+    os::unix::fs::{DirBuilderExt, FileExt},
     path::{Path, PathBuf},
 };
 
 use anyhow::{Context, bail, ensure};
-use storage::{checkpoint, disk::RealDisk};
 
 const MARK: &str = "for-tests";
 /// The start of the name of each temporary folder.
@@ -19,10 +18,16 @@ pub fn temporary_path() -> PathBuf {
     std::env::temp_dir().join(format!("{PREFIX}{}", uuid::Uuid::new_v4().simple()))
 }
 
+fn has_temporary_name(path: &Path) -> bool {
+    let name = path.file_name().and_then(|name| name.to_str());
+    let id = name.and_then(|name| name.strip_prefix(PREFIX));
+    id.is_some_and(|id| uuid::Uuid::try_parse(id).is_ok())
+}
+
 /// Fails if a node for tests has used the folder.
-pub(super) fn check_ordinary(path: &Path) -> anyhow::Result<()> {
+pub(crate) fn check_ordinary(path: &Path) -> anyhow::Result<()> {
     ensure!(
-        !path.join(MARK).exists(),
+        !path.join(MARK).is_file(),
         "log.dirs: {} has the data of tests, whose clock may have been moved; add --for-tests, or name another folder",
         path.display()
     );
@@ -34,6 +39,7 @@ pub(super) fn check_ordinary(path: &Path) -> anyhow::Result<()> {
 pub(super) struct TestFolder {
     path: PathBuf,
     is_temporary: bool,
+    mark: File,
     _lock: File,
 }
 
@@ -44,6 +50,8 @@ impl TestFolder {
         let unusable = || format!("cannot use {shown} for the data");
         if is_temporary {
             remove_abandoned();
+        } else if has_temporary_name(path) {
+            bail!("log.dirs: other nodes remove {shown} because of its name; rename it");
         }
         let mut builder = DirBuilder::new();
         let created = builder.recursive(true).mode(0o700).create(path);
@@ -54,25 +62,25 @@ impl TestFolder {
             lock.try_lock().is_ok(),
             "data folder {shown} is in use by another process"
         );
+        if !mark.is_file() {
+            let mut entries = fs::read_dir(path).with_context(unusable)?.flatten();
+            if entries.any(|entry| entry.file_name() != "lost+found") {
+                bail!(
+                    "log.dirs: {shown} is not empty, and may have real data; with --for-tests, name an empty folder or none"
+                );
+            }
+            fs::write(&mark, "0").with_context(unusable)?;
+        }
+        let text = fs::read_to_string(&mark).with_context(unusable)?;
+        let why = || format!("{} is damaged; delete the folder", mark.display());
+        let ahead_ms = text.trim().parse().with_context(why)?;
         let folder = Self {
             path: std::path::absolute(path)?,
             is_temporary,
+            mark: (File::options().write(true).open(&mark)).with_context(unusable)?,
             _lock: lock,
         };
-        if mark.exists() {
-            let text = fs::read_to_string(&mark).with_context(unusable)?;
-            let ahead_ms = text.trim().parse();
-            let why = || format!("{} is damaged; delete the folder", mark.display());
-            return Ok((folder, ahead_ms.with_context(why)?));
-        }
-        let mut entries = fs::read_dir(path).with_context(unusable)?.flatten();
-        if entries.any(|entry| entry.file_name() != "lost+found") {
-            bail!(
-                "log.dirs: {shown} is not empty, and may have real data; with --for-tests, name an empty folder or none"
-            );
-        }
-        fs::write(&mark, "0").with_context(unusable)?;
-        Ok((folder, 0))
+        Ok((folder, ahead_ms))
     }
 
     pub(super) fn path(&self) -> &Path {
@@ -81,8 +89,8 @@ impl TestFolder {
 
     /// Stores by how many milliseconds the clock is ahead, for the next start.
     pub(super) fn store_clock(&self, ahead_ms: i64) -> io::Result<()> {
-        let text = ahead_ms.to_string();
-        checkpoint::replace(&RealDisk, &self.path.join(MARK), text.as_bytes())
+        self.mark
+            .write_all_at(format!("{ahead_ms:20}").as_bytes(), 0)
     }
 
     pub(super) fn remove_if_temporary(&self) -> anyhow::Result<()> {
@@ -99,8 +107,8 @@ fn remove_abandoned() {
     let entries = std::env::temp_dir().read_dir().into_iter().flatten();
     for entry in entries.flatten() {
         let path = entry.path();
-        if entry.file_name().to_string_lossy().starts_with(PREFIX)
-            && path.join(MARK).exists()
+        if has_temporary_name(&path)
+            && path.join(MARK).is_file()
             && let Ok(folder) = File::open(&path)
             && folder.try_lock().is_ok()
         {

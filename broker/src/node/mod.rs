@@ -49,7 +49,7 @@ use crate::{
     Broker,
     api::{FetchSessions, in_flight::InFlight},
     auth::{Auth, OpenListeners, bootstrap::Bootstrap},
-    for_tests::ForTests,
+    for_tests::{self, ForTests},
     process::{allocator, capacity::Capacity},
     retention,
 };
@@ -104,6 +104,10 @@ impl Node {
         // The folder is locked first: a second node with the same folder must not take the ports.
         membership::check_node_id(&config)?;
         let data_dir = Arc::new(DataDir::open(&config.data_dir, config.node_id)?);
+        if for_tests.is_none() {
+            // A node for tests may have taken the empty folder since the first check.
+            for_tests::folder::check_ordinary(&config.data_dir)?;
+        }
         let log_dir = std::path::absolute(&config.data_dir)?;
         info!(folder = %log_dir.display(), node = config.node_id, "data folder");
         let stopped = CancellationToken::new();

@@ -13,6 +13,11 @@ fn the_data_of_tests_and_real_data_stay_apart() {
 }
 
 #[test]
+fn a_restart_during_a_step_misses_nothing() {
+    run_program("for_tests.py", &["killed_in_a_step"]).unwrap();
+}
+
+#[test]
 fn a_step_delivers_each_record_and_occurrence_at_its_time() {
     run_program("for_tests.py", &["deliveries"]).unwrap();
 }

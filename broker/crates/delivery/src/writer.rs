@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kafka_compat::protocol::error::ResponseError as Kafka;
-use storage::blocking;
+use storage::{blocking, units::TimestampMs};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::{
@@ -105,7 +105,8 @@ impl Writer<'_> {
             progress.truncate(end.unwrap_or(log.visible_end.0).max(log.log_start.0));
             progress
         } else {
-            let now = self.share.context.store.registry.now();
+            let registry = &self.share.context.store.registry;
+            let now = TimestampMs(registry.now().0 - registry.moved_ms());
             Progress::at(blocking::run_in_place(|| {
                 reader.first_offset(config.offset_reset, now)
             })?)

@@ -68,7 +68,7 @@ impl Loggers {
     pub fn start(json: bool, is_quiet: bool) -> Self {
         let variable = std::env::var(EnvFilter::DEFAULT_ENV).ok();
         let variable = variable
-            .or(is_quiet.then(|| "warn".into()))
+            .or(is_quiet.then(|| "warn,openraft=error".into()))
             .unwrap_or_default();
         let levels = parse_levels(&variable);
         let filter = first_filter(&variable, &levels);

@@ -259,10 +259,12 @@ fn rules(
         }),
         message_ids: partition.id_hash(),
         aliases: Arc::clone(&settings.schedule_header_aliases),
-        // Clients have the machine's clock, also when a test has moved that of the node.
-        timestamp_before_max_ms: (config.timestamp_before_max_ms)
-            .saturating_sub(request.broker.clock.behind_machine_ms()),
-        ..config.record_rules(&partition.topic, index, now.0, max_delay_ms)
+        ..config.record_rules(
+            &partition.topic,
+            index,
+            (now.0, request.broker.clock.moved_ms()),
+            max_delay_ms,
+        )
     }
 }
 

@@ -139,7 +139,7 @@ impl DeliveryContext {
             keys_of: None,
             ..partition
                 .config()
-                .record_rules(&partition.topic, partition.key.index, now.0, 0)
+                .record_rules(&partition.topic, partition.key.index, (now.0, 0), 0)
         };
         // Only the size can break these rules.
         let checked = records::check_produce(Some(batch), &rules).map_err(|_| Failure::TooLarge)?;

@@ -192,7 +192,7 @@ impl Compactable {
     fn all(registry: &Registry) -> Vec<Self> {
         let led = registry.online().into_iter().filter_map(|partition| {
             let config = partition.config();
-            let rules = rules(partition.log(), &partition.topic, &config)?;
+            let rules = rules(partition.log(), &partition.topic, &config, registry)?;
             Some(Self {
                 key: partition.key,
                 topic: Arc::clone(&partition.topic),
@@ -206,7 +206,7 @@ impl Compactable {
                 key: replica.key,
                 topic: Arc::clone(&replica.topic),
                 log: Arc::clone(&replica.log),
-                rules: rules(&replica.log, &replica.topic, &replica.config)?,
+                rules: rules(&replica.log, &replica.topic, &replica.config, registry)?,
                 role: Role::Follower(replica),
             })
         });
@@ -216,13 +216,22 @@ impl Compactable {
 
 /// Returns the rules for a log; `None` if its topic is not compacted. If the log has replicas, a new leader reads from it which message ids were seen, so these
 /// records must stay as long as the ids count.
-fn rules(log: &Log, topic: &str, config: &TopicConfig) -> Option<CompactionRules> {
+fn rules(
+    log: &Log,
+    topic: &str,
+    config: &TopicConfig,
+    registry: &Registry,
+) -> Option<CompactionRules> {
     let needs_ids = has_replicas(log) && log.may_have_message_ids() && !is_internal(topic);
     let min_closed_ms = if needs_ids { config.dedup_window_ms } else { 0 };
-    Some(CompactionRules {
+    let mut rules = CompactionRules {
         min_closed_ms,
         ..config.compaction?
-    })
+    };
+    if rules.min_lag_ms > 0 {
+        rules.min_lag_ms = rules.min_lag_ms.saturating_add(registry.moved_ms());
+    }
+    Some(rules)
 }
 
 /// Gives the compaction of one log access to the rest of the node.

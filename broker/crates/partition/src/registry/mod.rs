@@ -335,6 +335,11 @@ impl Registry {
         self.options.clock.wall()
     }
 
+    /// Returns how far a test has moved the node's clock ahead of that of clients.
+    pub fn moved_ms(&self) -> i64 {
+        self.options.clock.moved_ms()
+    }
+
     fn disk_space(&self) -> Option<DiskSpace> {
         crate::reserve::disk_space(self.options.data_dir.path())
     }

@@ -116,11 +116,12 @@ impl TopicConfig {
     }
 
     /// Returns the rules for batches of partition `index` of `topic`, without header aliases, message ids and schedules: callers that need them add them.
+    /// `moved_ms` is how far a test has moved the clock ahead of that of clients.
     pub fn record_rules(
         &self,
         topic: &str,
         index: i32,
-        now_ms: i64,
+        (now_ms, moved_ms): (i64, i64),
         max_delay_ms: i64,
     ) -> RecordRules {
         RecordRules {
@@ -135,7 +136,7 @@ impl TopicConfig {
             is_upgraded: true,
             schedules: None,
             log_append_time: self.log_append_time,
-            timestamp_before_max_ms: self.timestamp_before_max_ms,
+            timestamp_before_max_ms: self.timestamp_before_max_ms.saturating_add(moved_ms),
             timestamp_after_max_ms: self.timestamp_after_max_ms,
             keys_of: self.compaction.map(|_| format!("{topic}-{index}")),
             codec: self.codec,

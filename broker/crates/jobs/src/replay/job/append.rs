@@ -168,7 +168,12 @@ fn append_batch(
     let max_delay_ms = context.config.get().schedule_max_delay_ms;
     let rules = RecordRules {
         message_ids: partition.id_hash(),
-        ..config.record_rules(&partition.topic, partition.key.index, now.0, max_delay_ms)
+        ..config.record_rules(
+            &partition.topic,
+            partition.key.index,
+            (now.0, context.clock.moved_ms()),
+            max_delay_ms,
+        )
     };
     let refused = |refusal: Refusal| {
         let first = refusal.record_errors.first();

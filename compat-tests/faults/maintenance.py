@@ -17,7 +17,7 @@ from contextlib import contextmanager
 from itertools import count
 from pathlib import Path
 
-from common import NewTopic, TopicPartition, binary, consumer, now_ms, producer, read_all, wait_until
+from common import NewTopic, TopicPartition, binary, consumer, now_ms, producer, read_all, send_all, wait_until
 from full_disk import SmallDisk
 from node_command import node_command
 from nodes import CTL_S, Cluster, Node
@@ -187,6 +187,7 @@ def outage(scratch: Path, _: argparse.Namespace) -> None:
         ctl(two, "doctor", "FAILED +state of node 1", code=1)
         ctl(two, "drain 1 --undo", "leads nothing until it is alive")
         ctl(two, "rebalance", "lost or drained: 1")
+        ctl(two, "move orders-0 --to 1 --fewer-replicas", "node 1 is lost, so orders-0 may need its other replicas", code=1)
         two.kill()
         wait_until("there is no controller", lambda: three.rows("cluster", "raft")[0]["leader"] == -1, WAIT_S, 0.2)
         assert not any(row["controller"] for row in three.rows("cluster", "nodes"))
@@ -381,6 +382,29 @@ def mistaken_recovery(scratch: Path, _: argparse.Namespace) -> None:
         two.thaw()
         ends_as_outdated(one, two)
         assert survivor.is_ready()
+
+
+@case
+def damaged_survivor(scratch: Path, _: argparse.Namespace) -> None:
+    """Recovers a node whose log lacks its last byte. An unclean election must prefer it to the empty nodes."""
+    with Cluster(scratch) as cluster:
+        cluster.formed()
+        one, two, survivor = cluster.nodes
+        create(cluster, "cut", [[3, 1, 2]])
+        for value in "kept", "torn":
+            assert all(isinstance(offset, int) for offset in send_all(cluster.bootstrap, "cut", [value]))
+        for node in one, two:
+            node.kill()
+            shutil.rmtree(node.data)
+        assert survivor.stop(WAIT_S) == 0
+        [segment] = survivor.data.glob("3/partitions/cut-0/segments/*.log")
+        os.truncate(segment, segment.stat().st_size - 1)
+        recover(survivor, "--force --yes", "missing or too short: 1. .*cut-0")
+        for node in survivor, one, two:
+            node.start()
+        one.ctl("topic", "alter", "cut", "-c", "unclean.leader.election.enable=true")
+        becomes_healthy(cluster, "DELIVERIES_PAUSED")
+        assert list(values(cluster, "cut")) == [b"kept"]
 
 
 @case

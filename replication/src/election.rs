@@ -155,7 +155,8 @@ pub struct CandidateLog {
 /// Elects a replica that may lack committed records: the one with the highest last epoch, among those the longest log. It becomes the only member of the ISR.
 ///
 /// Does nothing while a member of the ISR is alive, nor while one may come back, unless unclean elections are `allowed`. Once the ISR is empty and every replica is
-/// alive, no better log can appear, so that a partition never waits for an operator after a power loss of all its nodes. Returns the log that was chosen; what is above its end may be lost.
+/// alive, no better log can appear, so that a partition never waits for an operator after a power loss of all its nodes. After a recovery, it always waits for the log of the survivor.
+/// Returns the log that was chosen; what is above its end may be lost.
 pub fn elect_unclean(
     partition: &mut PartitionState,
     nodes: &Nodes,
@@ -168,7 +169,10 @@ pub fn elect_unclean(
     let is_given_up = partition.unclean_epoch == Some(partition.leader_epoch);
     let may_improve =
         !partition.isr.is_empty() || !(is_given_up || partition.replicas.iter().all(has_log));
-    if !partition.live_isr(nodes).is_empty() || may_improve && !allowed {
+    let lacks_survivor = partition
+        .survivor
+        .is_some_and(|survivor| !has_log(&survivor));
+    if !partition.live_isr(nodes).is_empty() || may_improve && !allowed || lacks_survivor {
         return None;
     }
     let can_lead = |log: &&CandidateLog| {
@@ -178,7 +182,7 @@ pub fn elect_unclean(
         .iter()
         .filter(can_lead)
         .max_by_key(|log| (log.last_epoch, log.log_end))?;
-    partition.isr = vec![best.node];
+    partition.set_isr(vec![best.node]);
     lead(partition, Some(best.node));
     partition.unclean_epoch = Some(partition.leader_epoch);
     Some(best)
@@ -280,6 +284,32 @@ mod tests {
         let chosen = elect(&[1], true).unwrap();
         assert_eq!((chosen.node, partition.leader), (4, Some(4)));
         assert_eq!(partition.unclean_epoch, Some(partition.leader_epoch));
+    }
+
+    #[test]
+    fn an_empty_node_does_not_win_while_the_survivor_of_a_recovery_is_away() {
+        let mut partition = PartitionState::new(&[1, 2, 3], 2);
+        (partition.isr, partition.leader, partition.survivor) = (vec![], None, Some(1));
+        let logs = [(1, 0, 15), (2, -1, 0)].map(|(node, last_epoch, log_end)| CandidateLog {
+            node,
+            last_epoch,
+            log_end,
+        });
+        assert_eq!(
+            elect_unclean(&mut partition, &nodes(3, &[1]), &logs, true),
+            None
+        );
+        assert_eq!(
+            elect_unclean(&mut partition, &nodes(3, &[]), &logs[1..], true),
+            None
+        );
+        assert_eq!(
+            elect_unclean(&mut partition, &nodes(3, &[]), &logs, true),
+            Some(logs[0])
+        );
+        assert_eq!(partition.survivor, Some(1));
+        partition.set_isr(vec![1, 2]);
+        assert_eq!(partition.survivor, None);
     }
 
     #[test]

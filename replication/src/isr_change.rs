@@ -40,7 +40,7 @@ pub fn change_isr(
     proposal: &IsrProposal,
 ) -> Result<(), IsrRefusal> {
     check(partition, nodes, proposal)?;
-    partition.isr = proposal.isr.iter().map(|(node, _)| *node).collect();
+    partition.set_isr(proposal.isr.iter().map(|(node, _)| *node).collect());
     partition.partition_epoch += 1;
     Ok(())
 }
@@ -124,11 +124,16 @@ pub fn complete_reassignment(partition: &mut PartitionState, nodes: &Nodes) -> b
     true
 }
 
-/// Returns how many of the `kept` replicas are in sync. The ISR can have dead members, whose disks may be gone: they do not replace a live one.
+/// Returns how many of the `kept` replicas are in sync. The ISR can have dead members, whose disks may be gone: they replace no other
+/// member, and count only beside a live one.
 fn in_sync_of(partition: &PartitionState, nodes: &Nodes, kept: &[NodeId]) -> usize {
     let live = partition.live_isr(nodes);
-    let drops_live = live.iter().any(|n| !kept.contains(n));
-    let members = if drops_live { &live } else { &partition.isr };
+    let drops_member = partition.isr.iter().any(|n| !kept.contains(n));
+    let members = if drops_member || live.is_empty() {
+        &live
+    } else {
+        &partition.isr
+    };
     kept.iter().filter(|n| members.contains(n)).count()
 }
 
@@ -228,11 +233,16 @@ mod tests {
         let (mut partition, without_2) = (PartitionState::new(&[1, 2], 2), nodes(3, &[2]));
         reassign(&mut partition, &[2]);
         assert!(!complete_reassignment(&mut partition, &without_2));
+        assert!(
+            !complete_reassignment(&mut partition, &nodes(3, &[1, 2])),
+            "1 only restarts"
+        );
         assert!(complete_reassignment(&mut partition, &nodes(3, &[])));
 
         reassign(&mut partition, &[2, 3]);
         cancel_reassignment(&mut partition, &without_2);
-        assert_eq!(partition.replicas, [2], "3 has no records");
+        assert_eq!(partition.replicas, [2, 3], "3 may have the last records");
+        assert!(complete_reassignment(&mut partition, &nodes(3, &[])));
         reassign(&mut partition, &[1, 3]);
         partition.isr.push(3);
         cancel_reassignment(&mut partition, &without_2);

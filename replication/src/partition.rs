@@ -55,6 +55,8 @@ pub struct PartitionState {
     pub reassignment: Option<Reassignment>,
     /// The epoch of the last unclean election. Logs of earlier epochs may have lost committed records.
     pub unclean_epoch: Option<LeaderEpoch>,
+    /// The node from which the cluster was recovered, until another replica is in sync. The others have begun empty.
+    pub survivor: Option<NodeId>,
 }
 
 impl PartitionState {
@@ -71,6 +73,7 @@ impl PartitionState {
             min_insync_replicas,
             reassignment: None,
             unclean_epoch: None,
+            survivor: None,
         }
     }
 
@@ -99,6 +102,12 @@ impl PartitionState {
     /// Returns whether what is appended can be committed soon. If not, acks=all is refused at once, and nothing is fired: it could not become visible.
     pub fn can_commit(&self, nodes: &Nodes) -> bool {
         self.live_isr(nodes).len() >= self.min_isr()
+    }
+
+    /// Replaces the ISR.
+    pub fn set_isr(&mut self, isr: Vec<NodeId>) {
+        self.survivor.take_if(|survivor| isr != [*survivor]);
+        self.isr = isr;
     }
 
     /// Removes `node` from the ISR, if the ISR stays large enough. Returns whether it did.

@@ -56,7 +56,7 @@ pub fn run(config: &Config, args: RecoverArgs) -> anyhow::Result<()> {
     check_alone()?;
     let others: Vec<String> = recovery.other_nodes().iter().map(i32::to_string).collect();
     let others = others.join(", ");
-    output::text(&describe(node, &others, &recovery.remains()));
+    output::text(&describe(node, &others, &recovery.remains(&locked)));
     if !args.force {
         output::text("nothing was changed; add --force to recover");
         return Ok(());
@@ -85,6 +85,7 @@ fn describe(node: i32, others: &str, remains: &Remains) -> String {
     let Remains {
         in_sync,
         behind,
+        damaged,
         absent,
     } = remains;
     let mut lines = vec![
@@ -100,6 +101,13 @@ fn describe(node: i32, others: &str, remains: &Remains) -> String {
             "- partitions that were not in sync: {}. They lack their newest records, and may deliver held records again: {}",
             behind.len(),
             first_of(behind)
+        ));
+    }
+    if !damaged.is_empty() {
+        lines.push(format!(
+            "- partitions whose files are missing or too short: {}. They stay offline until their topic allows unclean elections: {}",
+            damaged.len(),
+            first_of(damaged)
         ));
     }
     if !absent.is_empty() {

@@ -60,3 +60,8 @@ fn the_secret_changes_without_an_outage() {
 fn a_cluster_continues_from_one_disk() {
     run("recovery").unwrap();
 }
+
+#[test]
+fn a_damaged_survivor_wins_against_empty_nodes() {
+    run("damaged_survivor").unwrap();
+}

@@ -31,6 +31,9 @@ pub struct PartitionState {
     /// The epoch of the last unclean election. Logs of earlier epochs may have lost committed records.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unclean_epoch: Option<i32>,
+    /// The node from which the cluster was recovered, until another replica is in sync.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub survivor: Option<i32>,
 }
 
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde calls it so")]
@@ -74,6 +77,7 @@ impl PartitionState {
             min_insync_replicas,
             reassignment: reassignment.map(|(from, to)| Reassignment { from, to }),
             unclean_epoch: self.unclean_epoch,
+            survivor: self.survivor,
         }
     }
 }
@@ -90,6 +94,7 @@ impl From<Rules> for PartitionState {
             lacking_ids: rules.lacking_ids,
             reassignment: rules.reassignment.map(|moved| (moved.from, moved.to)),
             unclean_epoch: rules.unclean_epoch,
+            survivor: rules.survivor,
         }
     }
 }
@@ -113,6 +118,7 @@ mod tests {
             lacking_ids: BTreeMap::from([(3, 5_000)]),
             reassignment: Some((vec![1, 2], vec![2, 3])),
             unclean_epoch: Some(4),
+            survivor: Some(2),
         };
         assert_eq!(PartitionState::from(state.rules(2)), state);
         let without_leader = PartitionState {

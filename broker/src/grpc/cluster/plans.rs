@@ -11,7 +11,7 @@ use metadata::{Image, Topic};
 use proto::admin::v1::{self as pb, plan_moves_request::Operation};
 use tonic::{Code, Status};
 
-use super::reassignments::waits_for;
+use super::reassignments::{is_damaged, waits_for};
 use crate::{
     Broker,
     diagnostics::report::{self, Reports},
@@ -35,7 +35,11 @@ pub(super) async fn plan(broker: &Arc<Broker>, operation: &Operation) -> Result<
     let image = broker.metadata.image();
     let moves = match operation {
         Operation::ReplicateTopics(request) => replicate(&image, &request.topics)?,
-        Operation::MovePartition(request) => move_partition(&image, request)?,
+        Operation::MovePartition(request) => {
+            let moves = move_partition(&image, request)?;
+            check_kept_replicas(broker, &image, request).await?;
+            moves
+        }
         Operation::RemoveNode(request) => remove(&image, request.node_id)?,
         Operation::Rebalance(_) => {
             let mut space = space(broker).await;
@@ -201,6 +205,45 @@ fn move_partition(image: &Image, request: &pb::MovePartitionRequest) -> Result<M
     Ok(vec![(id, to.clone())])
 }
 
+/// Fails if a partition gets fewer replicas, and one that stays may not have all records.
+async fn check_kept_replicas(
+    broker: &Arc<Broker>,
+    image: &Image,
+    request: &pb::MovePartitionRequest,
+) -> Result<(), Status> {
+    let (topic, index) = (&request.topic, request.partition);
+    let partition = image.partition((find_topic(image, topic)?.id, index));
+    let Some(partition) = partition.filter(|p| request.replicas.len() < p.replica_count()) else {
+        return Ok(());
+    };
+    for node in request
+        .replicas
+        .iter()
+        .copied()
+        .filter(|n| partition.replicas.contains(n))
+    {
+        let fault = if !image.is_live(node) {
+            "is lost"
+        } else if partition.offline.contains(&node)
+            || is_damaged(
+                &report::of_nodes(broker, image, Some(node)).await,
+                node,
+                topic,
+                index,
+            )
+        {
+            "has a damaged log"
+        } else {
+            continue;
+        };
+        let why = format!(
+            "node {node} {fault}, so {topic}-{index} may need its other replicas; keep another node"
+        );
+        return Err(invalid("replicas", why));
+    }
+    Ok(())
+}
+
 /// Fails unless the cluster has this node, and another one.
 pub(super) fn check_removable(image: &Image, node: i32) -> Result<(), Status> {
     check_node(image, node)?;
@@ -222,7 +265,7 @@ fn remove(image: &Image, node: i32) -> Result<Moves, Status> {
     let moves = layout::without_node(image, node).map_err(too_few_nodes)?;
     if let Some(partition) = first_without_leader(image, &moves) {
         let why = format!(
-            "{partition} has no leader, so it cannot be copied; start the node that has it, or delete the topic"
+            "{partition} has no leader, so it cannot be copied; start the node that has it, or delete the topic; after a recovery, move it to other nodes"
         );
         return Err(status(Code::FailedPrecondition, "PARTITION_OFFLINE", why));
     }

@@ -9,7 +9,10 @@ use storage::disk::DiskSpace;
 
 use crate::{
     Broker,
-    diagnostics::report::{self, NodeReport, Reports},
+    diagnostics::{
+        health::Reason,
+        report::{self, NodeReport, Reports},
+    },
 };
 
 /// The most partitions of a response.
@@ -54,7 +57,14 @@ pub(super) fn under_way(
             let copy = |node: i32| pb::ReplicaCopy {
                 node_id: node,
                 records_behind: lacks(node).map(|replica| replica.records),
-                waits_for: waits_for(image, reports, partition, node),
+                waits_for: if is_damaged(reports, partition.leader, &topic.name, index) {
+                    format!(
+                        "the log on node {} is damaged; drain that node",
+                        partition.leader
+                    )
+                } else {
+                    waits_for(image, reports, partition, node)
+                },
             };
             found.push(pb::Reassignment {
                 topic: topic.name.clone(),
@@ -71,6 +81,15 @@ pub(super) fn under_way(
         }
     }
     found
+}
+
+/// Returns whether a node has found wrong checksums in its log of a partition.
+pub(super) fn is_damaged(reports: &Reports, node: i32, topic: &str, index: i32) -> bool {
+    let report = reports.get(&node).into_iter().flatten();
+    let mut problems = report.flat_map(|report| &report.problems);
+    problems.any(|problem| {
+        problem.reason == Reason::Damaged && problem.subject == format!("{topic}-{index}")
+    })
 }
 
 /// Returns why the replica of a node cannot copy; empty if it can.

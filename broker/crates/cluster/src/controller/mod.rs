@@ -201,16 +201,7 @@ impl Controller {
     /// Elects leaders for partitions whose replicas in sync are all lost, if that is allowed or no better log can return.
     async fn elect_unclean(&self) -> ControlResponse {
         let elect = |draft: &mut Draft<'_>, image: &Image| {
-            let mut leaderless = self.candidates.lock().leaderless(image);
-            // A controller that is not live is still opening its logs. After a recovery, they are the only ones with records.
-            let own = self.metadata.quorum().leader;
-            if !image.is_live(own) {
-                leaderless.retain(|(id, _)| {
-                    image
-                        .partition(*id)
-                        .is_none_or(|p| !p.replicas.contains(&own))
-                });
-            }
+            let leaderless = self.candidates.lock().leaderless(image);
             let elected = leaderless
                 .into_iter()
                 .filter_map(|(id, logs)| Some((id, draft.elect_unclean(id, &logs)?)));

@@ -13,8 +13,8 @@ use metadata::{
     level::Level,
     peers::{CallError, Identity, Peers, Transport, outdated_node},
 };
-use settings::{ClusterConfig, Config, DELIVERIES_PAUSED};
-use storage::data_dir::DataDir;
+use settings::{ClusterConfig, Config, DELIVERIES_PAUSED, MIN_INSYNC};
+use storage::{data_dir::DataDir, disk::RealDisk, log};
 
 use super::{
     awaited_nodes::AwaitedNodes, member_file::MemberFile, names::addresses_of, other_members,
@@ -23,8 +23,6 @@ use super::{
 
 /// Leader epochs rise by this much. Clients ignore an epoch below one that they know, and the node may have missed elections.
 const EPOCH_STEP: i32 = 1_000;
-/// So many producer ids are skipped. The lost nodes may have given out blocks that this node does not know.
-const PRODUCER_ID_STEP: i64 = 1 << 32;
 
 /// What a node has of the partitions of its cluster.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -33,6 +31,8 @@ pub struct Remains {
     pub in_sync: usize,
     /// The partitions whose replica was not in sync.
     pub behind: Vec<String>,
+    /// The partitions whose replica was in sync, but whose files are missing or too short.
+    pub damaged: Vec<String>,
     /// The partitions of which the node has no replica.
     pub absent: Vec<String>,
 }
@@ -86,8 +86,12 @@ impl Recovery {
     }
 
     /// Returns what this node has.
-    pub fn remains(&self) -> Remains {
-        remains(&self.metadata.image, self.node)
+    pub fn remains(&self, folder: &DataDir) -> Remains {
+        let is_whole = |topic: &str, index| {
+            let left = log::remains(&RealDisk, &folder.partition_dir(topic, index));
+            left.is_ok_and(|left| left == log::Remains::All)
+        };
+        remains(&self.metadata.image, self.node, is_whole)
     }
 
     /// Fails if a node with data responds at a seed, or at the last address of a member.
@@ -129,7 +133,9 @@ impl Recovery {
     pub fn apply(mut self, folder: &DataDir, config: &Config) -> anyhow::Result<()> {
         let mut image = recovered(self.metadata.image.clone(), self.node);
         // Earlier releases would deliver at once, and let the old nodes continue.
-        let (level, settings) = (Level::LATEST, config.shared_values());
+        let (level, mut settings) = (Level::LATEST, config.shared_values());
+        // The command may lack settings of the node, such as a long retention. So each node uses its own until all have declared them.
+        settings.retain(|name, _| name == MIN_INSYNC);
         image.apply(Command::RaiseLevel { level, settings });
         folder.raise_format(level.0)?;
         let own = RaftNode {
@@ -151,11 +157,13 @@ impl Recovery {
     }
 }
 
-fn remains(image: &Image, node: i32) -> Remains {
+fn remains(image: &Image, node: i32, is_whole: impl Fn(&str, i32) -> bool) -> Remains {
     let mut remains = Remains::default();
     for topic in image.topics.values() {
-        for (index, partition) in topic.partitions.iter().enumerate() {
-            if partition.isr.contains(&node) {
+        for (index, partition) in (0..).zip(&topic.partitions) {
+            if partition.isr.contains(&node) && !is_whole(&topic.name, index) {
+                remains.damaged.push(format!("{}-{index}", topic.name));
+            } else if partition.isr.contains(&node) {
                 remains.in_sync += 1;
             } else if partition.replicas.contains(&node) {
                 remains.behind.push(format!("{}-{index}", topic.name));
@@ -177,7 +185,7 @@ fn recovered(mut image: Image, node: i32) -> Image {
             keep_only(partition, node);
         }
     }
-    image.next_producer_id += PRODUCER_ID_STEP;
+    image.skip_producer_ids();
     // A value for one node would win over that for all.
     for own in image.broker_configs.values_mut() {
         own.remove(DELIVERIES_PAUSED);
@@ -199,6 +207,7 @@ fn keep_only(partition: &mut PartitionState, node: i32) {
         .copied()
         .filter(|id| *id == node)
         .collect();
+    partition.survivor = partition.isr.first().copied();
     // The first replica that returns leads such a partition, since none has records.
     if partition.isr.is_empty() {
         partition.unclean_epoch = Some(partition.leader_epoch);
@@ -220,20 +229,26 @@ mod tests {
         image.apply(Command::CreateTopic {
             name: "t".into(),
             topic_id: TopicId::from_u128(1),
-            assignments: vec![vec![2, 3, 1], vec![2, 3, 1], vec![2]],
+            assignments: vec![vec![2, 3, 1], vec![2, 3, 1], vec![2], vec![1]],
             configs: BTreeMap::new(),
         });
         Arc::make_mut(image.topics.get_mut("t").unwrap()).partitions[1].isr = vec![2, 3];
         let expected = Remains {
             in_sync: 1,
             behind: vec!["t-1".into()],
+            damaged: vec!["t-3".into()],
             absent: vec!["t-2".into()],
         };
-        assert_eq!(remains(&image, 1), expected);
+        assert_eq!(remains(&image, 1, |_, index| index != 3), expected);
         let image = recovered(image, 1);
         let partitions = &image.topics["t"].partitions;
         let in_sync: Vec<_> = partitions.iter().map(|p| p.isr.clone()).collect();
-        assert_eq!(in_sync, [vec![1], vec![1], vec![]]);
+        assert_eq!(in_sync, [vec![1], vec![1], vec![], vec![1]]);
+        assert_eq!(
+            (partitions[1].survivor, partitions[2].survivor),
+            (Some(1), None)
+        );
+        assert!((1..=image.next_producer_id).contains(&image.first_producer_id_since_recovery()));
         assert_eq!(partitions[0].replicas, [2, 3, 1]);
         assert_eq!(admission::check(&image, 2), Ok(()));
         assert_eq!(image.broker_configs[""][DELIVERIES_PAUSED], "true");

@@ -137,11 +137,18 @@ impl Transactions {
             return Err(Kafka::InvalidTransactionTimeout);
         }
         let shard = self.shard(id)?;
+        let first_id_since_recovery = self
+            .0
+            .context
+            .metadata
+            .image()
+            .first_producer_id_since_recovery();
         let init = |s: &mut TransactionShard, fresh_id, now| {
             let request = InitRequest {
                 timeout_ms,
                 expected,
                 fresh_id,
+                first_id_since_recovery,
             };
             s.init(id, request, now)
         };

@@ -140,6 +140,8 @@ pub(super) struct InitRequest {
     pub(super) expected: Option<Producer>,
     /// A producer id that is not in use.
     pub(super) fresh_id: Option<i64>,
+    /// Lower ids are from before a recovery. Partitions may know later epochs of them than the coordinator.
+    pub(super) first_id_since_recovery: i64,
 }
 
 /// Handles an InitProducerId request. `known` is the state of the transactional id, if it exists.
@@ -218,7 +220,10 @@ impl Transaction {
             updated_ms: now_ms,
             ..self.clone()
         };
-        if is_exhausted(self.epoch) && expected.is_none_or(|epoch| epoch == self.epoch) {
+        let is_outdated = expected.is_none() && self.producer_id < request.first_id_since_recovery;
+        if is_outdated
+            || is_exhausted(self.epoch) && expected.is_none_or(|epoch| epoch == self.epoch)
+        {
             let Some(producer_id) = request.fresh_id else {
                 return Ok(Init::NeedsId);
             };
@@ -342,6 +347,7 @@ pub(super) mod tests {
             timeout_ms: 1_000,
             expected: None,
             fresh_id: Some(7),
+            first_id_since_recovery: 0,
         };
         match init(None, request, 5).unwrap() {
             Init::Ready(t) => t,
@@ -358,11 +364,30 @@ pub(super) mod tests {
     }
 
     #[test]
+    fn a_new_producer_gets_a_new_id_after_a_recovery() {
+        let request = InitRequest {
+            timeout_ms: 1_000,
+            expected: None,
+            fresh_id: Some(99),
+            first_id_since_recovery: 50,
+        };
+        let mut known = at(State::CompleteCommit, 4);
+        for epoch in [0, 1] {
+            let Ok(Init::Ready(next)) = init(Some(&known), request, 9) else {
+                panic!("not ready")
+            };
+            assert_eq!(next.producer(), Producer { id: 99, epoch });
+            known = next;
+        }
+    }
+
+    #[test]
     fn a_repeated_request_is_accepted_and_a_fenced_producer_refused() {
         let request = |expected: Option<(i64, i16)>| InitRequest {
             timeout_ms: 1_000,
             expected: expected.map(|(id, epoch)| Producer { id, epoch }),
             fresh_id: Some(99),
+            first_id_since_recovery: 0,
         };
         let ready = |t: &Transaction, expected| match init(Some(t), request(expected), 9) {
             Ok(Init::Ready(t)) => format!("{} {} {}", t.producer_id, t.epoch, t.last_epoch),

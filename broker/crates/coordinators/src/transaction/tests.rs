@@ -59,6 +59,7 @@ impl World {
             timeout_ms: TIMEOUT_MS,
             expected: None,
             fresh_id: Some(7),
+            first_id_since_recovery: 0,
         };
         let decided = self.shard.init(ID, request, self.now);
         let Ok(MayNeedId::Done(producer)) = self.perform(decided) else {

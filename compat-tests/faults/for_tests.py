@@ -109,9 +109,9 @@ def started(scratch: Path, *args: str, wrapper: tuple[str, ...] = ()) -> Iterato
             process.terminate()
 
 
-def refuses(*args: Any, saying: str) -> None:
+def refuses(*args: Any, saying: str, **variables: str) -> None:
     """Expects that a node does not start."""
-    done = subprocess.run([binary(), *map(str, args)], capture_output=True, text=True, timeout=WAIT_S, check=False)
+    done = subprocess.run([binary(), *map(str, args)], env=os.environ | variables, capture_output=True, text=True, timeout=WAIT_S, check=False)
     assert done.returncode and saying in done.stderr, done
 
 
@@ -144,6 +144,7 @@ def folders(scratch: Path) -> None:
     refuses("--for-tests", "--data-dir", real.data, saying="may have real data")
     assert sorted(real.data.rglob("*")) == before
     refuses("--for-tests", "--set", "cluster.seeds=127.0.0.1:1", saying="a node of a cluster cannot run with --for-tests")
+    refuses("--for-tests", saying="set TMPDIR to another folder", TMPDIR=str(scratch / "a,b"))
     named = str(scratch / "named")
     with started(scratch, "--data-dir", named) as node:
         create_topic(node.kafka, "t")

@@ -69,11 +69,12 @@ impl TestFolder {
                     "log.dirs: {shown} is not empty, and may have real data; with --for-tests, name an empty folder or none"
                 );
             }
-            fs::write(&mark, "0").with_context(unusable)?;
+            File::create(&mark).with_context(unusable)?;
         }
         let text = fs::read_to_string(&mark).with_context(unusable)?;
         let why = || format!("{} is damaged; delete the folder", mark.display());
-        let ahead_ms = text.trim().parse().with_context(why)?;
+        // The mark is empty until the first step.
+        let ahead_ms = format!("0{}", text.trim()).parse().with_context(why)?;
         let folder = Self {
             path: std::path::absolute(path)?,
             is_temporary,

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::{ConfigError, Loaded};
+use crate::{ConfigError, Layer, Loaded};
 
 /// The values of the settings that no source gives.
 const DEFAULTS: [(&str, &str); 11] = [
@@ -27,15 +27,14 @@ pub(super) fn complete(mut loaded: Loaded, folder: &Path) -> Result<Loaded, Conf
         let why = "a node of a cluster cannot run with --for-tests, because the nodes share their time; remove one of the two";
         return Err(loaded.invalid("cluster.seeds", why));
     }
-    let usable = folder.to_str().filter(|path| !path.contains(','));
-    let folder = match usable {
-        None if loaded.given("log.dirs").is_none() => {
-            let why = "the path of a data folder must be UTF-8 without a comma; set TMPDIR to another folder";
-            let (path, why) = (folder.to_path_buf(), why.to_owned());
-            return Err(ConfigError::File { path, why });
-        }
-        usable => usable.unwrap_or_default(),
-    };
+    let path = folder.to_str().filter(|path| !path.contains(','));
+    if path.is_none() && loaded.get("log.dirs").1 == Layer::Default {
+        let why =
+            "the path of a data folder must be UTF-8 without a comma; set TMPDIR to another folder";
+        let (path, why) = (folder.to_path_buf(), why.to_owned());
+        return Err(ConfigError::File { path, why });
+    }
+    let folder = path.unwrap_or_default();
     for (key, value) in DEFAULTS.into_iter().chain([("log.dirs", folder)]) {
         loaded.put_unless_given(key, value)?;
     }

@@ -69,7 +69,7 @@ pub fn run(config: &Config, args: RecoverArgs) -> anyhow::Result<()> {
         // A node may have returned while the question was open.
         check_alone()?;
     }
-    recovery.apply(&locked, config)?;
+    recovery.apply(&locked)?;
     output::text(&format!(
         "node {node} is recovered. Next:\n\
          1. Start it.\n\

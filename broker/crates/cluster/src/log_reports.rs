@@ -45,7 +45,7 @@ pub(super) async fn run(
 }
 
 /// Returns a request for the partitions whose log cannot continue here, or can again. Other nodes lead them then.
-fn failed_logs(image: &Image, registry: &Registry) -> Option<ControlRequest> {
+pub(super) fn failed_logs(image: &Image, registry: &Registry) -> Option<ControlRequest> {
     let node = registry.node_id();
     let failed = registry.failed_logs();
     let mut partitions = Vec::new();

@@ -11,6 +11,7 @@ use tracing::warn;
 use crate::{
     control::{ControlRequest, ControlResponse},
     controller::decisions::PartitionId,
+    log_reports,
     member::{ClusterMember, RETRY_AFTER},
 };
 
@@ -69,6 +70,7 @@ impl ClusterMember {
     pub(super) async fn stay_ready(
         &self,
         metadata: &Metadata,
+        registry: &Registry,
         mut lacking: IncompleteLogs,
         stopped: CancellationToken,
     ) {
@@ -98,7 +100,12 @@ impl ClusterMember {
                 damaged,
                 maybe_shorter: lacking.maybe_shorter.clone(),
             };
-            if let ControlResponse::Done { version } = self.control(request).await {
+            // Otherwise a move could end as if those logs were in sync, and delete the other replicas.
+            let has_reported = match log_reports::failed_logs(&metadata.image(), registry) {
+                Some(failed) => matches!(self.control(failed).await, ControlResponse::Done { .. }),
+                None => true,
+            };
+            if has_reported && let ControlResponse::Done { version } = self.control(request).await {
                 metadata.applied(version).await;
                 self.note_ready();
                 // If the node is fenced later, its logs are as they were.

@@ -73,7 +73,7 @@ impl ClusterMember {
             tokio::join!(
                 state.controller.run(stopped.clone()),
                 heartbeats::run(&self, &state.metadata, stopped.clone()),
-                self.stay_ready(&state.metadata, lacking, stopped.clone()),
+                self.stay_ready(&state.metadata, &registry, lacking, stopped.clone()),
                 self.change_isrs(&state.metadata, stopped.clone()),
                 log_reports::run(&self, &state.metadata, &registry, stopped.clone()),
                 end_with_metadata(&state.metadata, stopped),

@@ -76,6 +76,14 @@ impl Image {
         Outcome::Done
     }
 
+    /// Raises the level in a recovery. The values that the survivor declares at its next start become the agreed ones: the command may lack some of them,
+    /// and so may the new nodes.
+    pub fn raise_level_for_survivor(&mut self, node: i32) {
+        self.raise_level(Level::LATEST, SettingValues::new());
+        let files = &mut Arc::make_mut(&mut self.shared_settings).files;
+        files.retain(|id, file| *id == node || !file.is_empty());
+    }
+
     /// Gives all nodes the values that clients have set for the founder while it ran alone. They have applied to all of its topics.
     fn share_settings_of_founder(&mut self, shared: &SettingValues) {
         let founder = self.controller.to_string();
@@ -94,6 +102,9 @@ impl Image {
 
     pub(super) fn declare_settings(&mut self, node: i32, settings: SettingValues) -> Outcome {
         let shared = Arc::make_mut(&mut self.shared_settings);
+        if shared.files.get(&node).is_some_and(SettingValues::is_empty) {
+            shared.agreed.clone_from(&settings);
+        }
         shared.files.insert(node, settings);
         self.agree_on_settings();
         Outcome::Done
@@ -231,5 +242,18 @@ mod tests {
         let image = cluster(&[(UNCLEAN_ELECTIONS, "true")]);
         assert!(image.allows_unclean_elections(&BTreeMap::new()));
         assert!(!image.allows_unclean_elections(&values(&[(UNCLEAN_ELECTIONS, "false")])));
+    }
+
+    #[test]
+    fn the_values_of_a_survivor_become_the_agreed_ones() {
+        let mut image = Image::of_three_nodes(&[]);
+        (image.level, image.shared_settings) = (Level::FIRST, Arc::default());
+        image.raise_level_for_survivor(3);
+        let retention = |ms: &str| SettingValues::from([("log.retention.ms".into(), ms.into())]);
+        for (node, ms) in [(1, "5"), (3, "-1"), (1, "6")] {
+            image.declare_settings(node, retention(ms));
+        }
+        assert_eq!(image.shared_settings.agreed, retention("-1"));
+        assert_eq!(image.setting_changed_without(2), None);
     }
 }

@@ -182,6 +182,9 @@ impl Cluster<'_> {
         let name = format!("{}-{index}", topic.name);
         if !live.contains(&partition.leader) {
             let why = match list(&partition.isr) {
+                _ if let Some(node) = partition.survivor => format!(
+                    "it has no leader, and since the recovery only node {node} has its records. To give them up, allow unclean elections, and start that node without the folder of the partition"
+                ),
                 isr if isr.is_empty() => "it has no leader, and no replica has all records".into(),
                 isr => format!(
                     "it has no leader until node {isr} is alive and has its log; /readyz of a running node says what it lacks"

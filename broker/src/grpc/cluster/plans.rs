@@ -265,7 +265,7 @@ fn remove(image: &Image, node: i32) -> Result<Moves, Status> {
     let moves = layout::without_node(image, node).map_err(too_few_nodes)?;
     if let Some(partition) = first_without_leader(image, &moves) {
         let why = format!(
-            "{partition} has no leader, so it cannot be copied; start the node that has it, or delete the topic; after a recovery, move it to other nodes"
+            "{partition} has no leader, so it cannot be copied; start the node that has it, or delete the topic; if a recovery has found no replica of it, move it to other nodes"
         );
         return Err(status(Code::FailedPrecondition, "PARTITION_OFFLINE", why));
     }

@@ -13,7 +13,7 @@ use metadata::{
     level::Level,
     peers::{CallError, Identity, Peers, Transport, outdated_node},
 };
-use settings::{ClusterConfig, Config, DELIVERIES_PAUSED, MIN_INSYNC};
+use settings::{ClusterConfig, DELIVERIES_PAUSED};
 use storage::{data_dir::DataDir, disk::RealDisk, log};
 
 use super::{
@@ -130,14 +130,11 @@ impl Recovery {
     }
 
     /// Changes the folder. If that is interrupted, it can be done again.
-    pub fn apply(mut self, folder: &DataDir, config: &Config) -> anyhow::Result<()> {
+    pub fn apply(mut self, folder: &DataDir) -> anyhow::Result<()> {
         let mut image = recovered(self.metadata.image.clone(), self.node);
         // Earlier releases would deliver at once, and let the old nodes continue.
-        let (level, mut settings) = (Level::LATEST, config.shared_values());
-        // The command may lack settings of the node, such as a long retention. So each node uses its own until all have declared them.
-        settings.retain(|name, _| name == MIN_INSYNC);
-        image.apply(Command::RaiseLevel { level, settings });
-        folder.raise_format(level.0)?;
+        image.raise_level_for_survivor(self.node);
+        folder.raise_format(Level::LATEST.0)?;
         let own = RaftNode {
             broker: Some(self.node),
             address: self.address()?,
@@ -207,7 +204,7 @@ fn keep_only(partition: &mut PartitionState, node: i32) {
         .copied()
         .filter(|id| *id == node)
         .collect();
-    partition.survivor = partition.isr.first().copied();
+    partition.survivor = (partition.isr.first().copied()).filter(|_| partition.replicas.len() > 1);
     // The first replica that returns leads such a partition, since none has records.
     if partition.isr.is_empty() {
         partition.unclean_epoch = Some(partition.leader_epoch);

@@ -105,7 +105,7 @@ fn describe(node: i32, others: &str, remains: &Remains) -> String {
     }
     if !damaged.is_empty() {
         lines.push(format!(
-            "- partitions whose files are missing or too short: {}. They stay offline until their topic allows unclean elections: {}",
+            "- partitions whose files are missing or too short: {}. If they had records, they stay offline until their topic allows unclean elections: {}",
             damaged.len(),
             first_of(damaged)
         ));

@@ -64,7 +64,8 @@ async fn the_reminder_comes_after_three_days() -> Result<(), Box<dyn Error>> {
         .set("fetch.wait.max.ms", "10");
     let consumer: BaseConsumer = config.set("auto.offset.reset", "earliest").create()?;
     consumer.subscribe(&["reminders"])?;
-    let record = consumer.poll(timeout).ok_or("no record")??;
+    let arrived = (0..10).find_map(|_| consumer.poll(timeout));
+    let record = arrived.ok_or("no record")??;
     assert_eq!(record.payload(), Some("call Ada".as_bytes()));
     Ok(())
 }

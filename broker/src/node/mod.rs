@@ -36,7 +36,7 @@ use partition::{
     registry::prepare,
 };
 use scheduler::{Clock, SystemClock};
-use settings::LiveConfig;
+use settings::{Config, LiveConfig};
 use storage::{data_dir::DataDir, log::Syncer};
 use telemetry::{Loggers, Metrics};
 use tokio::{task::JoinHandle, time::Instant};
@@ -102,12 +102,7 @@ impl Node {
             Bootstrap::read(&config.access)?,
         );
         // The folder is locked first: a second node with the same folder must not take the ports.
-        membership::check_node_id(&config)?;
-        let data_dir = Arc::new(DataDir::open(&config.data_dir, config.node_id)?);
-        if for_tests.is_none() {
-            // A node for tests may have taken the empty folder since the first check.
-            for_tests::folder::check_ordinary(&config.data_dir)?;
-        }
+        let data_dir = open_folder(&config, for_tests.is_some())?;
         let log_dir = std::path::absolute(&config.data_dir)?;
         info!(folder = %log_dir.display(), node = config.node_id, "data folder");
         let stopped = CancellationToken::new();
@@ -238,6 +233,17 @@ impl Node {
         }
         info!("stopped");
     }
+}
+
+/// Opens and locks the data folder.
+fn open_folder(config: &Config, is_for_tests: bool) -> anyhow::Result<Arc<DataDir>> {
+    membership::check_node_id(config)?;
+    let data_dir = DataDir::open(&config.data_dir, config.node_id)?;
+    if !is_for_tests {
+        // A node for tests may have taken the empty folder since the first check.
+        for_tests::folder::check_ordinary(&config.data_dir)?;
+    }
+    Ok(Arc::new(data_dir))
 }
 
 /// Returns the clock of the records. Groups and transactions always have the machine's, so that their clients outlast a step of a test.

@@ -110,8 +110,9 @@ def with_kafka_python(case: Case, consumed: Consumed) -> None:
     producer = None
     while producer is None:
         try:
-            # The client repeats a refused login until this time is over.
-            producer = kafka.KafkaProducer(bootstrap_timeout_ms=3000, **settings)
+            # The client repeats a refused login until this time is over. It drops a response that it reads together with the end of the
+            # connection, so it reports only about one refusal of ten, and needs many tries.
+            producer = kafka.KafkaProducer(bootstrap_timeout_ms=3000, reconnect_backoff_ms=5, reconnect_backoff_max_ms=10, **settings)
         except kafka.errors.KafkaTimeoutError:
             LOGGED_REFUSALS.raise_if_refused()
             if not consumed.is_waiting():

@@ -15,7 +15,7 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from commands import REPOSITORY, check, eventually, fails_with, prepare_namespaces, run, run_in_namespaces, server
+from commands import REPOSITORY, check, check_start, eventually, fails_with, prepare_namespaces, run, run_in_namespaces, server
 from control_plane import Object, control_plane, create_namespace, define_monitoring_kind
 from pods import Kubelet, podman, secret
 
@@ -290,10 +290,7 @@ def main(names: list[str]) -> None:
     if folder := os.environ.get("CHRONOS_CHART_FOLDER"):
         run_cases(Path(folder), names or list(CASES))
         return
-    if not set(names) <= set(CASES):
-        sys.exit(f"allowed cases: {', '.join(CASES)}")
-    if os.geteuid() != 0:
-        sys.exit("the test runs containers, so it needs root")
+    check_start(names, CASES)
     with tempfile.TemporaryDirectory(prefix="chart-") as folder:
         run("env", f"BINARIES={BINARIES}", f"DIST={folder}", REPOSITORY / "scripts/dist.sh", "image")
         # The settings of the user's own clusters must not reach the tools.

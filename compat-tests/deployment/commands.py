@@ -1,8 +1,10 @@
 """Runs programs and waits for conditions."""
 
+import os
 import subprocess
+import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import TypeVar
@@ -27,6 +29,14 @@ def run(*command: str | Path, stdin: str = "") -> str:
     done = subprocess.run(command, input=stdin, capture_output=True, text=True, timeout=2 * TIMEOUT_S)
     check(done.returncode == 0, f"{' '.join(map(str, command))}: exit code {done.returncode}\n{done.stdout}{done.stderr}")
     return done.stdout
+
+
+def check_start(names: list[str], cases: Collection[str]) -> None:
+    """Exits unless all names are cases, and the user may run containers."""
+    if not set(names) <= set(cases):
+        sys.exit(f"allowed cases: {', '.join(cases)}")
+    if os.geteuid() != 0:
+        sys.exit("the test runs containers, so it needs root")
 
 
 def run_in_namespaces(command: list[str], variables: dict[str, str]) -> int:

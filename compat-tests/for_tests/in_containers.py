@@ -17,7 +17,7 @@ from pathlib import Path
 from project import BINARY, CACHE, REPOSITORY, Project, example, output_of
 
 sys.path.insert(0, str(REPOSITORY / "compat-tests/deployment"))
-from commands import eventually, prepare_namespaces, run, run_in_namespaces, server  # noqa: E402
+from commands import check_start, eventually, prepare_namespaces, run, run_in_namespaces, server  # noqa: E402
 from pods import podman  # noqa: E402
 
 SOURCES = Path(__file__).resolve().parent / "containers"
@@ -115,10 +115,7 @@ def main(names: list[str]) -> None:
     if folder := os.environ.get("CHRONOS_CONTAINERS_FOLDER"):
         run_cases(Path(folder), names or list(CASES))
         return
-    if not set(names) <= set(CASES):
-        sys.exit(f"allowed cases: {', '.join(CASES)}")
-    if os.geteuid() != 0:
-        sys.exit("the test runs containers, so it needs root")
+    check_start(names, CASES)
     with tempfile.TemporaryDirectory(prefix="containers-") as folder:
         prepare(Path(folder))
         # The settings of the user's own container engine must not reach the tools.

@@ -14,7 +14,7 @@ use self::folder::TestFolder;
 /// How often the node checks whether its parent has ended. The kernel's signal for that also comes when only a thread of the parent ends.
 const PARENT_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// What a node for tests has besides the parts of each node.
+/// The state that `--for-tests` adds to a node: its movable clock, its locked data folder, and its parent process.
 #[derive(Debug)]
 pub struct ForTests {
     pub(crate) clock: Arc<ShiftedClock>,

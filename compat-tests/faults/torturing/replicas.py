@@ -17,7 +17,7 @@ from .load import Load, Shown, last_values, show
 from .world import World
 
 Item, Result = TypeVar("Item"), TypeVar("Result")
-# Replicas close their segments at different offsets, and compact at different times.
+# Replicas compact at different times.
 DISK_RATIO, DISK_SLACK = 2, 128 << 10
 DISKS_AGREE_S = 45
 # The share of a core. The short intervals of retention and compaction take a few percent.

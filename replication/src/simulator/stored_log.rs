@@ -233,8 +233,12 @@ impl Log for StoredLog {
         epoch: LeaderEpoch,
     ) -> Result<(), AppendError> {
         let log = self.log().ok_or(AppendError::Fenced)?;
-        let appended =
-            log.append_copied(slice.bytes.clone(), &[], units::LeaderEpoch(epoch), NOW_MS);
+        let appended = log.append_copied(
+            slice.bytes.clone(),
+            &stored::LogDescription::default(),
+            units::LeaderEpoch(epoch),
+            NOW_MS,
+        );
         let refused = appended.map_err(|error| self.refused(&error));
         self.update();
         if self.has_stopped() {

@@ -80,8 +80,9 @@ impl Log {
         let base = writer.state.log_end;
         let len = unit.len_bytes() as u64;
         let last = base.plus(count - 1);
+        let is_due = writer.is_segment_old(now_ms, &config);
         let written = self
-            .roll_if_due(&mut writer, len, last, &config, (now_ms, now_ms))
+            .roll_if_due(&mut writer, len, last, &config, (is_due, now_ms))
             .and_then(|()| self.write(&mut writer, &mut unit, len, epoch, &config));
         self.log_disk_full(&mut writer, &written);
         let position = written?;

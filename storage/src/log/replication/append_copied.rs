@@ -4,7 +4,7 @@ use std::io::{self, IoSlice};
 
 use bytes::Bytes;
 
-use super::role::Role;
+use super::{description::LogDescription, role::Role};
 use crate::{
     batch::{BatchHeader, BatchView},
     frame::HoldFrame,
@@ -23,7 +23,7 @@ use crate::{
 impl Log {
     /// Appends units that [`Log::read_for_replica`] has returned on the leader, with their offsets and leader epochs, in one write. `epoch` is the
     /// epoch in which this node follows. If the units can have message ids, [`Log::has_message_ids`] must be called before.
-    /// `times` are the leader's marks of the units; without any, the units count as appended now.
+    /// If `leader` has no append times, the units count as appended now.
     ///
     /// # Errors
     /// [`AppendError::Unfit`] if the units do not begin at the log end, if one is damaged or incomplete, or if one has a later epoch than
@@ -31,7 +31,7 @@ impl Log {
     pub fn append_copied(
         &self,
         bytes: Bytes,
-        times: &[AppendMark],
+        leader: &LogDescription,
         epoch: LeaderEpoch,
         now_ms: i64,
     ) -> Result<Offsets, AppendError> {
@@ -47,9 +47,12 @@ impl Log {
         let config = *self.config.read();
         let mut slices: Vec<_> = parts.iter().map(|part| IoSlice::new(part)).collect();
         let len = slices.iter().map(|slice| slice.len() as u64).sum();
+        let times = leader.append_times.as_slice();
         let first_ms = appended_by(times, base, now_ms);
+        let is_old = || writer.is_segment_old(first_ms, &config);
+        let is_due = leader.begins_segment.unwrap_or_else(is_old);
         let written = self
-            .roll_if_due(&mut writer, len, end.plus(-1), &config, (first_ms, now_ms))
+            .roll_if_due(&mut writer, len, end.plus(-1), &config, (is_due, now_ms))
             .and_then(|()| self.write_at_end(&mut writer, &mut slices, len, &config));
         self.log_disk_full(&mut writer, &written);
         written?;

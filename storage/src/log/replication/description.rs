@@ -38,6 +38,9 @@ pub struct LogDescription {
     pub forgets_end: Offset,
     /// The times at which the units of the response were appended.
     pub append_times: Vec<AppendMark>,
+    /// Whether the units of the response are the first ones of a segment. Only whole segments are removed, so a replica needs the same
+    /// boundaries to free as much as its leader.
+    pub begins_segment: Option<bool>,
 }
 
 impl Default for LogDescription {
@@ -60,6 +63,7 @@ impl LogDescription {
             message_ids: true,
             forgets_end: Offset(i64::MAX),
             append_times: Vec::new(),
+            begins_segment: None,
         }
     }
 }
@@ -71,10 +75,12 @@ impl Log {
         // Retention and compaction replace the segments while they hold the writer.
         let writer = self.writer();
         let first_kept = self.first_kept();
+        let segments = self.segments.read();
+        let begins_segment = segments.binary_search_by_key(&from, |s| s.first_offset);
         let mut epochs = writer.state.epochs.list().iter();
         LogDescription {
             first_kept,
-            first_kept_ms: self.segments.read().first().map(|first| first.created_ms),
+            first_kept_ms: segments.first().map(|first| first.created_ms),
             epoch_before: epochs.rfind(|(_, start)| *start < first_kept).copied(),
             log_start: writer.log_start,
             deleted_to: writer.deleted_to,
@@ -83,6 +89,7 @@ impl Log {
             message_ids: self.may_have_message_ids(),
             forgets_end: writer.state.forgets_end,
             append_times,
+            begins_segment: Some(begins_segment.is_ok()),
         }
     }
 
@@ -128,7 +135,7 @@ mod tests {
     fn names_do_not_change() {
         assert_stored_form::<LogDescription>(&json!({
             "first_kept_ms": 1, "epoch_before": [2, 1], "log_start": 3, "deleted_to": 4, "compacted_to": 5, "replicated_to": 6, "message_ids": false, "forgets_end": 9,
-            "append_times": [{"offset": 7, "ms": 8}],
+            "append_times": [{"offset": 7, "ms": 8}], "begins_segment": true,
         }));
     }
 }

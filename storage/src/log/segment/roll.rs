@@ -27,16 +27,23 @@ const OFFSETS_MAX: i64 = i32::MAX as i64;
 /// The end of the file name of a segment that gets its name when its header is synced.
 pub(crate) const UNFINISHED: &str = ".unfinished";
 
+impl Writer {
+    /// Returns whether `segment.ms` is over for a unit that is appended at `appended_ms`.
+    pub(crate) fn is_segment_old(&self, appended_ms: i64, config: &LogConfig) -> bool {
+        self.active_since_ms
+            .is_some_and(|since| appended_ms - since >= config.segment_ms)
+    }
+}
+
 impl Log {
-    /// Closes the active segment if units of `len` bytes, up to the offset `last`, belong into the next one. The leader has appended them at
-    /// `appended_ms`, so a replica that catches up closes its segments as often, and retention frees as much there.
+    /// Closes the active segment if that `is_due`, or if it cannot take units of `len` bytes, up to the offset `last`.
     pub(crate) fn roll_if_due(
         &self,
         writer: &mut Writer,
         len: u64,
         last: Offset,
         config: &LogConfig,
-        (appended_ms, now_ms): (i64, i64),
+        (is_due, now_ms): (bool, i64),
     ) -> Result<(), AppendError> {
         let size = writer.active.index.read().size;
         if SEGMENT_HEADER_LEN as u64 + len > u64::from(u32::MAX) {
@@ -44,13 +51,10 @@ impl Log {
         }
         let empty = size <= SEGMENT_HEADER_LEN as u64;
         let full = size + len > u64::from(config.segment_bytes);
-        let old = writer
-            .active_since_ms
-            .is_some_and(|since| appended_ms - since >= config.segment_ms);
         let is_far = last.0 - writer.active.first_offset.0 > OFFSETS_MAX;
         // The journal takes no tails of such a segment, and bytes behind its end must not be written again with others.
         let is_truncated = writer.active.rewritten > 0;
-        if empty || !(full || old || is_far || is_truncated) {
+        if empty || !(is_due || full || is_far || is_truncated) {
             return Ok(());
         }
         blocking::run_in_place(|| self.roll(writer, now_ms))

@@ -4,7 +4,7 @@ use super::{
     compaction::{RULES, TestHooks, keyed, state},
     workload, *,
 };
-use crate::log::{AppendError, ReadError, Role};
+use crate::log::{AppendError, LogDescription, ReadError, Role};
 
 /// Returns a log that follows in this epoch.
 pub(super) fn following(disk: &CrashDisk, epoch: LeaderEpoch, config: LogConfig) -> Arc<Log> {
@@ -28,7 +28,9 @@ pub(super) fn copy(from: &Log, to: &Log, epoch: LeaderEpoch, max_bytes: usize) -
             assert!(to.sync_round(0));
             return copied;
         }
-        let offsets = to.append_copied(bytes, &[], epoch, NOW_MS).unwrap();
+        let offsets = to
+            .append_copied(bytes, &LogDescription::default(), epoch, NOW_MS)
+            .unwrap();
         assert_eq!(offsets.log_end, read.end);
         copied += 1;
     }
@@ -36,7 +38,7 @@ pub(super) fn copy(from: &Log, to: &Log, epoch: LeaderEpoch, max_bytes: usize) -
 
 fn unfit(log: &Log, bytes: Bytes, epoch: LeaderEpoch) -> String {
     let before = log.offsets();
-    match log.append_copied(bytes, &[], epoch, NOW_MS) {
+    match log.append_copied(bytes, &LogDescription::default(), epoch, NOW_MS) {
         Err(AppendError::Unfit(why)) => {
             assert_eq!(log.offsets(), before);
             why
@@ -113,17 +115,26 @@ fn only_whole_units_that_follow_are_appended() {
     *damaged.last_mut().unwrap() ^= 1;
     assert!(unfit(&replica, damaged.into(), epoch).contains("checksum"));
     replica
-        .append_copied(first.clone(), &[], epoch, NOW_MS)
+        .append_copied(first.clone(), &LogDescription::default(), epoch, NOW_MS)
         .unwrap();
     assert!(unfit(&replica, first, epoch).contains("offset 0 where 3 follows"));
-    replica.append_copied(second, &[], epoch, NOW_MS).unwrap();
-    let other = replica.append_copied(third.clone(), &[], LeaderEpoch(4), NOW_MS);
+    replica
+        .append_copied(second, &LogDescription::default(), epoch, NOW_MS)
+        .unwrap();
+    let other = replica.append_copied(
+        third.clone(),
+        &LogDescription::default(),
+        LeaderEpoch(4),
+        NOW_MS,
+    );
     assert!(matches!(other, Err(AppendError::Fenced { .. })));
     assert!(matches!(
         replica.append(unit, epoch, NOW_MS),
         Err(AppendError::Fenced { .. })
     ));
-    replica.append_copied(third, &[], epoch, NOW_MS).unwrap();
+    replica
+        .append_copied(third, &LogDescription::default(), epoch, NOW_MS)
+        .unwrap();
     let older = following(&empty_disk(), LeaderEpoch(2), small_segments());
     copy(
         &replica,
@@ -182,7 +193,9 @@ fn a_replica_of_a_compacted_log_follows_one_that_is_not_compacted() {
     let replica = following(&empty_disk(), EPOCH, small_segments());
     let first = leader.read_for_replica(Offset(0), 1, true).unwrap();
     let first = first.to_bytes().unwrap();
-    let offsets = replica.append_copied(first, &[], EPOCH, NOW_MS).unwrap();
+    let offsets = replica
+        .append_copied(first, &LogDescription::default(), EPOCH, NOW_MS)
+        .unwrap();
     assert_eq!(offsets.log_end, Offset(1), "the batch is not split");
     copy(&next, &replica, EPOCH, 1);
     replica.limit_commit(EPOCH, Offset(i64::MAX));

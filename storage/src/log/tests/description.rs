@@ -17,9 +17,9 @@ fn follow(leader: &Log, replica: &Log) {
         let read = leader.read_for_replica(from, 1 << 20, true).unwrap();
         let description = leader.describe(from, read.end);
         replica.follow_compaction(&description).unwrap();
-        let (units, times) = (read.to_bytes().unwrap(), &description.append_times);
+        let units = read.to_bytes().unwrap();
         replica
-            .append_copied(units, times, EPOCH, LATER_MS)
+            .append_copied(units, &description, EPOCH, LATER_MS)
             .unwrap();
         replica.limit_commit(EPOCH, leader.offsets().high_watermark);
         replica.follow_deletion(&description).unwrap();
@@ -125,7 +125,7 @@ fn a_replica_knows_when_its_leader_appended() {
 }
 
 #[test]
-fn a_replica_that_catches_up_closes_old_segments_as_its_leader_did() {
+fn a_replica_closes_its_segments_where_its_leader_did() {
     let config = LogConfig {
         segment_ms: 5_000,
         flush_policy: FlushPolicy::Os,
@@ -137,6 +137,10 @@ fn a_replica_that_catches_up_closes_old_segments_as_its_leader_did() {
             .append(plain(0, &["value"]), EPOCH, second * 1_000)
             .unwrap();
     }
+    let config = LogConfig {
+        segment_ms: 15_000,
+        ..config
+    };
     let replica = following(&empty_disk(), EPOCH, config);
     follow(&leader, &replica);
     let starts = |log: &Log| -> Vec<i64> {

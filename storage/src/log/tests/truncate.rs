@@ -3,7 +3,7 @@
 use super::*;
 use crate::{
     journal::Journal,
-    log::{JournalOptions, ManualClock, ManualSyncer, Role, TruncateError},
+    log::{JournalOptions, LogDescription, ManualClock, ManualSyncer, Role, TruncateError},
 };
 
 /// The offsets at which the second and the third leader go on. At the same offset, a segment is created, removed, and created again.
@@ -48,7 +48,7 @@ pub(super) fn leaders(diverge_at: [i64; 2]) -> [Arc<Log>; 3] {
             while log.offsets().log_end < diverge_at {
                 let read = before.read_for_replica(log.offsets().log_end, 1, true);
                 let bytes = read.unwrap().to_bytes().unwrap();
-                log.append_copied(bytes, &[], LeaderEpoch(9), NOW_MS)
+                log.append_copied(bytes, &LogDescription::default(), LeaderEpoch(9), NOW_MS)
                     .unwrap();
             }
             assert_eq!(log.offsets().log_end, diverge_at);
@@ -141,7 +141,9 @@ impl Replica {
             if bytes.is_empty() {
                 break;
             }
-            let appended = self.log.append_copied(bytes, &[], epoch, NOW_MS);
+            let appended = self
+                .log
+                .append_copied(bytes, &LogDescription::default(), epoch, NOW_MS);
             appended.map_err(|e| e.to_string())?;
             if i % 3 == 2 {
                 while self.syncer.write_journal() || self.syncer.sync_files() {}

@@ -282,8 +282,7 @@ impl ReplicaFetcher {
                 if log.lacks_compaction(leader) {
                     log.follow_compaction(leader)?;
                 }
-                let times = &leader.append_times;
-                log.append_copied(units, times, self.replica.epoch, now_ms)?;
+                log.append_copied(units, leader, self.replica.epoch, now_ms)?;
                 Ok(())
             });
         }

@@ -274,7 +274,9 @@ async fn a_replica_writes_its_timer_files_before_it_removes_segments() {
         .log()
         .read_for_replica(Offset(0), 1 << 20, true);
     let units = units.unwrap().to_bytes().unwrap();
-    let copied = replica.log.append_copied(units, &[], replica.epoch, T0);
+    let copied = replica
+        .log
+        .append_copied(units, &LogDescription::default(), replica.epoch, T0);
     let end = copied.unwrap().log_end;
     let checkpointed_to = || {
         let timers = StoreOptions::new(node.folder().join("timers"), Arc::new(RealDisk));

@@ -6,7 +6,7 @@ use storage::{
     batch::{BatchHeader, build_batch},
     disk::RealDisk,
     frame::{Hold, Holds},
-    log::{Frame, LogConfig, LogOptions, Role, Syncer, SyncerOptions, Unit},
+    log::{Frame, LogConfig, LogDescription, LogOptions, Role, Syncer, SyncerOptions, Unit},
     record::{Record, RecordRef},
     units::{DueTime, LeaderEpoch, ScheduleId, TopicId},
 };
@@ -176,7 +176,8 @@ fn a_new_leader_knows_the_ids_that_it_copied() {
         };
         let mut log = open_replica();
         log.begin_epoch(FOLLOWS, Role::Follower).unwrap();
-        log.append_copied(units, &[], FOLLOWS, NOW.0).unwrap();
+        log.append_copied(units, &LogDescription::default(), FOLLOWS, NOW.0)
+            .unwrap();
         if restarts {
             log.limit_commit(FOLLOWS, Offset(3));
             log.close(NOW.0).unwrap();

@@ -175,6 +175,7 @@ def outage(scratch: Path, _: argparse.Namespace) -> None:
         one, two, three = cluster.nodes
         create(cluster, "orders", [[1, 2, 3]])
         one.kill()
+        ctl(two, "can-stop 3", code=1)
         wait_until("node 1 is lost", lambda: 1 not in cluster.metadata().brokers and reasons(two) == {"NODE_LOST"}, WAIT_S, 0.2)
         for option, addresses in ("--bootstrap", cluster.bootstrap), ("--admin", ",".join(node.grpc for node in cluster.nodes)):
             done = subprocess.run([CHRONOSCTL, option, addresses, "cluster", "nodes"], capture_output=True, text=True, timeout=CTL_S, check=False)
@@ -218,6 +219,25 @@ def small_disk(scratch: Path, _: argparse.Namespace) -> None:
         stays = next(row for row in first.rows("cluster", "leaders", "-t", "large") if 4 not in row["replicas"])
         ctl(first, f"move large-{stays['partition']} --to 4,2,3", "node 4 would need 15 MB more", code=1)
         assert disk.used() < 37 * MB and not first.rows("cluster", "moves")
+
+
+@case
+def damaged_replica(scratch: Path, _: argparse.Namespace) -> None:
+    """Tries to delete the whole replicas of a partition, and to keep one with a wrong checksum."""
+    with Cluster(scratch, ["log.scrub.interval.ms=1000"]) as cluster:
+        cluster.formed()
+        one, two, _three = cluster.nodes
+        create(cluster, "rot", [[2, 1]], 1)
+        with next(one.data.glob("1/partitions/rot-0/segments/*.log")).open("r+b") as segment:
+            segment.seek(1_500)
+            segment.write(bytes(32))
+        wait_until("the scrub has found the damage", lambda: "DAMAGED" in reasons(two), WAIT_S, 0.2)
+        ctl(two, "move rot-0 --to 1 --fewer-replicas", "node 1 has a damaged log", code=1)
+        topics = [{"Name": "rot", "Partitions": [{"PartitionIndex": 0, "Replicas": [1]}]}]
+        response = ask(two, "AlterPartitionReassignments", 0, {"TimeoutMs": 1000 * WAIT_S, "Topics": topics}, WAIT_S)
+        assert response and "node 1 has a damaged log" in response["Responses"][0]["Partitions"][0]["ErrorMessage"], response
+        ctl(two, "move rot-0 --to 2,3")
+        assert sum(values(cluster, "rot").values()) == 100
 
 
 @case

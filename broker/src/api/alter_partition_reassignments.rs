@@ -1,6 +1,8 @@
 //! AlterPartitionReassignments (key 45): versions 0 and 1 (KIP-455). Moves partitions to other brokers of a cluster, also to more of them. On a node that runs
 //! alone, only the present assignment is accepted, and nothing changes.
 
+use std::sync::Arc;
+
 use kafka_compat::protocol::{
     messages::{
         AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
@@ -15,10 +17,16 @@ use metadata::{Image, Topic};
 use security::acl::{Operation, Resource};
 
 use super::{Caller, authorized, auto_create::refuse_replicas, error_code::Kafka};
-use crate::Broker;
+use crate::{
+    Broker,
+    diagnostics::{
+        fewer_replicas::refuse_damaged,
+        report::{self, Reports},
+    },
+};
 
 pub(super) async fn handle(
-    broker: &Broker,
+    broker: &Arc<Broker>,
     caller: &Caller,
     version: i16,
     request: AlterPartitionReassignmentsRequest,
@@ -30,6 +38,11 @@ pub(super) async fn handle(
     let message = denied
         .and_then(authorized::message)
         .or_else(|| request.topics.is_empty().then(StrBytes::default));
+    let reports = if denied.is_none() && broker.member.is_some() {
+        report::of_live_nodes(broker, &image).await
+    } else {
+        Reports::new()
+    };
     let mut moves = Vec::new();
     let mut check = |topic: Option<&Topic>, asked: &ReassignablePartition| {
         if let Some(code) = denied {
@@ -40,6 +53,7 @@ pub(super) async fn handle(
         }
         let to = check(
             &image,
+            &reports,
             topic,
             asked,
             request.allow_replication_factor_change,
@@ -104,6 +118,7 @@ fn unknown() -> Refused {
 /// Checks a move in a cluster. Returns the new brokers; `None` to cancel the move under way.
 fn check(
     image: &Image,
+    reports: &Reports,
     topic: Option<&Topic>,
     asked: &ReassignablePartition,
     may_change_factor: bool,
@@ -129,6 +144,11 @@ fn check(
             replicas.len()
         );
         return Err((Kafka::InvalidReplicationFactor, Some(why)));
+    }
+    let damaged =
+        topic.and_then(|t| refuse_damaged(image, reports, (t, asked.partition_index), &replicas));
+    if let Some(why) = damaged {
+        return Err((Kafka::InvalidReplicaAssignment, Some(why)));
     }
     Ok(Some(replicas))
 }

@@ -1,4 +1,5 @@
 //! Finds and reports the state of a node and its cluster: problems, reports for other nodes, the support bundle.
+pub mod fewer_replicas;
 pub mod health;
 pub mod report;
 pub mod support_bundle;

@@ -141,6 +141,25 @@ pub async fn of_nodes(broker: &Arc<Broker>, image: &Image, node: Option<i32>) ->
     join_all(reports).await.into_iter().collect()
 }
 
+/// Returns the reports of the live nodes. A lost one would delay the result.
+pub async fn of_live_nodes(broker: &Arc<Broker>, image: &Image) -> Reports {
+    let ids = image.live_brokers().map(|(id, _)| id);
+    let reports = ids.map(|id| async move { (id, of_node(broker, id).await) });
+    join_all(reports.collect::<Vec<_>>())
+        .await
+        .into_iter()
+        .collect()
+}
+
+/// Returns whether a node has found wrong checksums in its log of a partition.
+pub fn is_damaged(reports: &Reports, node: i32, topic: &str, index: i32) -> bool {
+    let report = reports.get(&node).into_iter().flatten();
+    let mut problems = report.flat_map(|report| &report.problems);
+    problems.any(|problem| {
+        problem.reason == health::Reason::Damaged && problem.subject == format!("{topic}-{index}")
+    })
+}
+
 async fn of_node(broker: &Arc<Broker>, id: i32) -> Result<NodeReport, NoReport> {
     if id == broker.node_id {
         let broker = Arc::clone(broker);

@@ -27,6 +27,11 @@ fn moves_do_not_fill_a_small_disk() {
 }
 
 #[test]
+fn no_move_keeps_only_a_damaged_replica() {
+    run("damaged_replica").unwrap();
+}
+
+#[test]
 fn a_move_and_a_refill_stay_below_the_throttle() {
     run("throttle").unwrap();
 }

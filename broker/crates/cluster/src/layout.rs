@@ -67,9 +67,10 @@ pub fn without_node(image: &Image, node: i32) -> Result<Moves, String> {
             let Some(other) = layout.best_for(topic.id, &replicas) else {
                 let count = replicas.len() + 1;
                 return Err(format!(
-                    "{}-{index} has {count} replicas, and there are only {} other nodes that can have one; start another node first",
+                    "{}-{index} has {count} replicas, and there are only {} other nodes that can have one; {}",
                     topic.name,
-                    layout.nodes.len()
+                    layout.nodes.len(),
+                    advice_on_nodes(image, Some(node))
                 ));
             };
             layout.add(topic.id, other);
@@ -78,6 +79,22 @@ pub fn without_node(image: &Image, node: i32) -> Result<Moves, String> {
         }
     }
     Ok(moves)
+}
+
+/// Returns how the operator gets one more node that can take replicas, other than `except`.
+pub fn advice_on_nodes(image: &Image, except: Option<i32>) -> String {
+    match image.drained_nodes().find(|node| Some(*node) != except) {
+        Some(node) => format!("end the drain of node {node} first"),
+        None => "start another node first".to_owned(),
+    }
+}
+
+/// Returns a partition of `moves` that cannot be copied, because it has no leader.
+pub fn first_without_leader(image: &Image, moves: &Moves) -> Option<String> {
+    let (id, _) = moves
+        .iter()
+        .find(|(id, _)| image.partition(*id).is_some_and(|p| p.leader < 0))?;
+    Some(format!("{}-{}", image.topic_by_id(id.0)?.name, id.1))
 }
 
 /// Returns the partitions that are not being moved, with their replicas. Leaves out those with a lost replica, whose move would not end.

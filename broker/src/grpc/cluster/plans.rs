@@ -6,15 +6,17 @@ use cluster::{
     layout::{self, Moves},
     space::{Space, new_replicas},
 };
-use futures::future::join_all;
 use metadata::{Image, Topic};
 use proto::admin::v1::{self as pb, plan_moves_request::Operation};
 use tonic::{Code, Status};
 
-use super::reassignments::{is_damaged, waits_for};
+use super::reassignments::waits_for;
 use crate::{
     Broker,
-    diagnostics::report::{self, Reports},
+    diagnostics::{
+        fewer_replicas::{kept_of_fewer, refusal, refuse_damaged},
+        report::{self, Reports},
+    },
     grpc::errors::{invalid, status, topic_not_found},
 };
 
@@ -110,15 +112,10 @@ impl Plan {
 /// Asks the nodes for the sizes of their partitions, and for the space that the copies under way leave.
 async fn space(broker: &Arc<Broker>) -> Space {
     let image = broker.metadata.image();
-    // A lost node would delay the plan.
-    let reports = image
-        .live_brokers()
-        .map(|(id, _)| report::of_nodes(broker, &image, Some(id)));
     let (reports, sizes) = tokio::join!(
-        join_all(reports.collect::<Vec<_>>()),
+        report::of_live_nodes(broker, &image),
         report::log_sizes(broker)
     );
-    let reports: Reports = reports.into_iter().flatten().collect();
     let mut space = Space {
         sizes,
         ..Space::default()
@@ -154,10 +151,7 @@ pub(super) fn topics<'a>(image: &'a Image, names: &[String]) -> Result<Vec<&'a T
 fn replicate(image: &Image, names: &[String]) -> Result<Moves, Status> {
     let topics = topics(image, names)?;
     if layout::replicas_max(image) < 2 {
-        let advice = match image.drained_nodes().next() {
-            Some(node) => format!("end the drain of node {node} first"),
-            None => "start another node first".to_owned(),
-        };
+        let advice = layout::advice_on_nodes(image, None);
         return Err(too_few_nodes(format!(
             "fewer than two nodes can take replicas; {advice}"
         )));
@@ -211,37 +205,17 @@ async fn check_kept_replicas(
     image: &Image,
     request: &pb::MovePartitionRequest,
 ) -> Result<(), Status> {
-    let (topic, index) = (&request.topic, request.partition);
-    let partition = image.partition((find_topic(image, topic)?.id, index));
-    let Some(partition) = partition.filter(|p| request.replicas.len() < p.replica_count()) else {
-        return Ok(());
+    let (topic, index) = (find_topic(image, &request.topic)?, request.partition);
+    let mut kept = kept_of_fewer(image, (topic.id, index), &request.replicas);
+    let lost = kept.find(|node| !image.is_live(*node));
+    let refusal = match lost {
+        Some(node) => Some(refusal(node, "is lost", topic, index)),
+        None => {
+            let reports = report::of_live_nodes(broker, image).await;
+            refuse_damaged(image, &reports, (topic, index), &request.replicas)
+        }
     };
-    for node in request
-        .replicas
-        .iter()
-        .copied()
-        .filter(|n| partition.replicas.contains(n))
-    {
-        let fault = if !image.is_live(node) {
-            "is lost"
-        } else if partition.offline.contains(&node)
-            || is_damaged(
-                &report::of_nodes(broker, image, Some(node)).await,
-                node,
-                topic,
-                index,
-            )
-        {
-            "has a damaged log"
-        } else {
-            continue;
-        };
-        let why = format!(
-            "node {node} {fault}, so {topic}-{index} may need its other replicas; keep another node"
-        );
-        return Err(invalid("replicas", why));
-    }
-    Ok(())
+    refusal.map_or(Ok(()), |why| Err(invalid("replicas", why)))
 }
 
 /// Fails unless the cluster has this node, and another one.
@@ -263,20 +237,13 @@ fn remove(image: &Image, node: i32) -> Result<Moves, Status> {
         return Err(status(Code::FailedPrecondition, "SETTINGS_DIFFER", why));
     }
     let moves = layout::without_node(image, node).map_err(too_few_nodes)?;
-    if let Some(partition) = first_without_leader(image, &moves) {
+    if let Some(partition) = layout::first_without_leader(image, &moves) {
         let why = format!(
             "{partition} has no leader, so it cannot be copied; start the node that has it, or delete the topic; if a recovery has found no replica of it, move it to other nodes"
         );
         return Err(status(Code::FailedPrecondition, "PARTITION_OFFLINE", why));
     }
     Ok(moves)
-}
-
-fn first_without_leader(image: &Image, moves: &Moves) -> Option<String> {
-    let (id, _) = moves
-        .iter()
-        .find(|(id, _)| image.partition(*id).is_some_and(|p| p.leader < 0))?;
-    Some(format!("{}-{}", image.topic_by_id(id.0)?.name, id.1))
 }
 
 /// Fails unless the cluster has this node.

@@ -9,10 +9,7 @@ use storage::disk::DiskSpace;
 
 use crate::{
     Broker,
-    diagnostics::{
-        health::Reason,
-        report::{self, NodeReport, Reports},
-    },
+    diagnostics::report::{self, NodeReport, Reports, is_damaged},
 };
 
 /// The most partitions of a response.
@@ -81,15 +78,6 @@ pub(super) fn under_way(
         }
     }
     found
-}
-
-/// Returns whether a node has found wrong checksums in its log of a partition.
-pub(super) fn is_damaged(reports: &Reports, node: i32, topic: &str, index: i32) -> bool {
-    let report = reports.get(&node).into_iter().flatten();
-    let mut problems = report.flat_map(|report| &report.problems);
-    problems.any(|problem| {
-        problem.reason == Reason::Damaged && problem.subject == format!("{topic}-{index}")
-    })
 }
 
 /// Returns why the replica of a node cannot copy; empty if it can.

@@ -55,6 +55,20 @@ async fn warn_of_lacking_ids(client: &mut Client, node: i32) {
     }
 }
 
+/// Says that other nodes lead, or which partitions of a lost node have no leader.
+async fn after_drain(client: &mut Client, node: i32) -> String {
+    let mut partitions = leaders::for_note(client, "").await;
+    partitions.retain(|partition| partition.leader < 0 && partition.replicas.contains(&node));
+    if partitions.is_empty() {
+        return format!("other nodes lead the partitions of node {node} until it starts again");
+    }
+    let names: Vec<String> = partitions.iter().map(leaders::name).collect();
+    format!(
+        "node {node} leads nothing, and no other node can lead {}",
+        first_of(&names)
+    )
+}
+
 /// Says which of its partitions a node does not lead after `drain --undo`.
 async fn after_undo(client: &mut Client, node: i32) -> String {
     let found = client
@@ -155,7 +169,7 @@ pub(super) async fn drain(
     let text = if undo {
         after_undo(client, node).await
     } else if is_done {
-        format!("other nodes lead the partitions of node {node} until it starts again")
+        after_drain(client, node).await
     } else {
         format!(
             "node {node} still leads {} partitions, because no other node can (lost, drained, slow or not in sync): {}",

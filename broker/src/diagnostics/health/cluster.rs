@@ -5,7 +5,10 @@ use std::{
     collections::{BTreeMap, BTreeSet},
 };
 
-use cluster::{UnjoinedNode, layout::without_node};
+use cluster::{
+    UnjoinedNode,
+    layout::{first_without_leader, without_node},
+};
 use metadata::{Image, PartitionState, Topic};
 use replication::partition::Nodes;
 use storage::units::TopicId;
@@ -145,11 +148,14 @@ fn of_single_nodes(reports: Reports, known: &[Problem]) -> Vec<Problem> {
 }
 
 fn lost_nodes(image: &Image, reports: &Reports) -> Vec<Problem> {
+    let can_be_removed = |node| {
+        without_node(image, node).is_ok_and(|moves| first_without_leader(image, &moves).is_none())
+    };
     let problem = |(id, broker): (&i32, &metadata::Broker)| {
         let is_fenced = broker.member.as_ref().is_some_and(|member| member.fenced);
         let address = format!("{}:{}", broker.host, broker.port);
         let why = match reports.get(id) {
-            Some(Err(NoReport::Silent)) if without_node(image, *id).is_ok() => format!(
+            Some(Err(NoReport::Silent)) if can_be_removed(*id) => format!(
                 "{address} does not respond; start the node again, or give up its replicas with chronosctl cluster remove {id}"
             ),
             Some(Err(NoReport::Silent)) => format!(

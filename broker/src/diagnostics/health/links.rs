@@ -88,7 +88,7 @@ fn blocked(
     }
     for (node, callers) in callers {
         let why = format!(
-            "it runs, but calls of node {} to {} get no answer; check the firewall for this port",
+            "it runs, but calls of node {} to {} get no answer; check the firewall for this port, and that the nodes share a cluster.secret",
             callers.join(" and "),
             address(&node)
         );

@@ -22,7 +22,7 @@ use crate::{
     api::min_insync,
     diagnostics::{
         health,
-        report::{self, Reports},
+        report::{self, NoReport, Reports},
     },
     grpc::errors::{status, unavailable},
 };
@@ -189,7 +189,18 @@ pub(super) async fn check_stop(
         subject: obstacle.subject,
         message: obstacle.message,
     };
-    Ok(obstacles.into_iter().map(to_proto).collect())
+    // Such a node still counts as in sync, and only its report would show its blocked links.
+    let silent = image
+        .live_brokers()
+        .filter(|(id, _)| *id != node && matches!(reports.get(id), Some(Err(NoReport::Silent))));
+    let unknown = silent.map(|(id, _)| pb::StopObstacle {
+        subject: String::new(),
+        message: format!(
+            "node {id} counts as alive, but does not respond to node {}; chronosctl cluster health says more",
+            broker.node_id
+        ),
+    });
+    Ok(unknown.chain(obstacles.into_iter().map(to_proto)).collect())
 }
 
 /// Lets other nodes lead the partitions of a node. Returns the partitions that it still leads.

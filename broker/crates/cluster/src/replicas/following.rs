@@ -41,6 +41,9 @@ const REPORT_EVERY: Duration = Duration::from_mins(5);
 /// The interval at which segments are removed that the leader does not have any more.
 const REMOVE_EVERY: Duration = Duration::from_secs(5);
 
+/// Up to this size, units are appended on the worker thread, as the leader appends them: a change of threads would cost more than the write.
+const INLINE_APPEND_BYTES_MAX: usize = 256 << 10;
+
 /// The interval at which a throttled replica asks its leader whether the pause still holds.
 const ASK_AGAIN_EVERY: Duration = Duration::from_secs(1);
 
@@ -271,27 +274,35 @@ impl ReplicaFetcher {
     }
 
     fn append(&mut self, leader: &LogDescription, units: Bytes) -> anyhow::Result<()> {
-        let (log, now_ms) = (&self.replica.log, self.registry.now().0);
+        let log = &self.replica.log;
         if leader.message_ids {
             log.has_message_ids();
         }
-        let mut appended = Ok(());
-        if !units.is_empty() {
-            // An append can wait for a sync, when it closes a segment.
-            appended = blocking::run_in_place(|| -> anyhow::Result<_> {
-                if log.lacks_compaction(leader) {
-                    log.follow_compaction(leader)?;
-                }
-                log.append_copied(units, leader, self.replica.epoch, now_ms)?;
-                Ok(())
-            });
-        }
+        let appended = self.write(leader, units);
         if !leader.message_ids {
             // The leader has all records of this log. On a full disk, the removal of segments needs to know this.
             log.has_no_message_ids();
         }
         appended?;
         self.compacted_to = Some(leader.compacted_to.0);
+        Ok(())
+    }
+
+    fn write(&self, leader: &LogDescription, units: Bytes) -> anyhow::Result<()> {
+        let (log, now_ms) = (&self.replica.log, self.registry.now().0);
+        if units.is_empty() {
+            return Ok(());
+        }
+        if log.lacks_compaction(leader) {
+            blocking::run_in_place(|| log.follow_compaction(leader))?;
+        }
+        let is_small = units.len() <= INLINE_APPEND_BYTES_MAX;
+        let append = || log.append_copied(units, leader, self.replica.epoch, now_ms);
+        if is_small {
+            append()?;
+        } else {
+            blocking::run_in_place(append)?;
+        }
         Ok(())
     }
 

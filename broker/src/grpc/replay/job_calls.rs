@@ -376,9 +376,10 @@ pub(crate) fn job_status(error: &JobError) -> Status {
         JobError::Source(error) => replay_status(error),
         JobError::Gone(_) => topic_not_found(message),
         JobError::Passing(_) => errors::unavailable("PARTITION_OFFLINE", message),
-        JobError::Refused(_) | JobError::Elsewhere(_) | JobError::Metadata(_) => {
-            status(Code::Internal, "STORAGE", message)
-        }
+        JobError::Refused(_)
+        | JobError::TargetTruncated(_)
+        | JobError::Elsewhere(_)
+        | JobError::Metadata(_) => status(Code::Internal, "STORAGE", message),
     }
 }
 

@@ -91,6 +91,9 @@ impl Partitions {
         let image = self.context.metadata.image();
         let session = self.sessions.begin(key, &request.job, epoch.0, &image);
         let offset = partition.offsets().log_end;
+        if offset.0 < request.from {
+            return Err(JobError::TargetTruncated(self.name(key)));
+        }
         let end = OffsetAndEpoch { offset, epoch };
         self.committed(&partition, end).await?;
         let last = run_in_place(|| appended_since(&partition, &request, &self.context))?;

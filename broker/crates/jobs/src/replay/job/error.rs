@@ -19,6 +19,11 @@ pub enum JobError {
     /// The target refuses a record.
     #[error("the target refuses a record: {0}")]
     Refused(String),
+    /// A partition of the target ends before the records that the job has appended.
+    #[error(
+        "{0} has lost records of this job: was there an unclean election or a recovery? Start a new job"
+    )]
+    TargetTruncated(String),
     /// The source cannot be read.
     #[error(transparent)]
     Source(#[from] ReplayError),

@@ -1,11 +1,7 @@
 //! `chronosctl txn find-hanging`: finds transactions that no coordinator will end. Consumers with `isolation.level=read_committed` wait for them
 //! forever. Source: Apache Kafka, `TransactionsCommand.FindHangingTransactionsCommand`.
 
-use std::{
-    collections::{BTreeSet, HashMap},
-    process::ExitCode,
-    time::Duration,
-};
+use std::{collections::BTreeSet, process::ExitCode, time::Duration};
 
 use anyhow::{bail, ensure};
 use kafka_protocol::messages::ListTransactionsRequest;
@@ -98,20 +94,19 @@ async fn hanging(cluster: &mut Cluster, open: Vec<Producer>) -> anyhow::Result<V
         .with_producer_id_filters(ids.into_iter().map(Into::into).collect())
         .with_duration_filter(-1);
     let listed = states::list(cluster, &request).await?;
-    let mut owned: HashMap<i64, BTreeSet<TopicPartition>> = HashMap::new();
+    let mut known = Vec::new();
     for listed in listed {
         // A transactional id that was deleted since it was listed owns nothing.
-        if let Ok(described) = states::describe(cluster, &listed.id).await? {
-            owned
-                .entry(described.producer_id)
-                .or_default()
-                .extend(described.places);
-        }
+        known.extend(states::describe(cluster, &listed.id).await?);
     }
     let mut hanging = open;
+    // After a recovery, a coordinator can have an earlier epoch than the partition, which then refuses its markers.
     hanging.retain(|producer| {
-        let owned = owned.get(&producer.id);
-        owned.is_none_or(|places| !places.contains(&producer.place))
+        !known.iter().any(|described| {
+            described.producer_id == producer.id
+                && i32::from(described.producer_epoch) >= producer.epoch
+                && described.places.contains(&producer.place)
+        })
     });
     Ok(hanging)
 }

@@ -83,18 +83,32 @@ pub fn problems_of_cluster(
     found.extend(agreement::problems(image, &reports));
     found.extend(held_twice::problems(image, &reports));
     found.extend(placement::problems(image));
-    if reports
-        .values()
-        .flatten()
-        .any(|report| report.deliveries_paused)
-    {
-        let why = "held records are not delivered; run chronosctl cluster resume-deliveries";
-        found.push(problem(Reason::DeliveriesPaused, "", why));
-    }
+    found.extend(paused_deliveries(&reports));
     found.extend(of_single_nodes(reports, &found));
     found.sort_by_key(|problem| Reverse(problem.reason.gravity()));
     found.truncate(PROBLEMS_MAX);
     found
+}
+
+fn paused_deliveries(reports: &Reports) -> Option<Problem> {
+    let answers = reports
+        .iter()
+        .filter_map(|(node, report)| Some((*node, report.as_ref().ok()?)));
+    let paused = answers
+        .clone()
+        .filter(|(_, report)| report.deliveries_paused);
+    let paused: Vec<i32> = paused.map(|(node, _)| node).collect();
+    let why = match paused.len() {
+        0 => return None,
+        count if count == answers.count() => {
+            "held records are not delivered; run chronosctl cluster resume-deliveries".to_owned()
+        }
+        _ => format!(
+            "node {} delivers no held records; remove schedule.deliveries.paused from its settings",
+            list(&paused)
+        ),
+    };
+    Some(problem(Reason::DeliveriesPaused, "", why))
 }
 
 /// Replaces many replicas of a node that are not in sync by one problem: the node has just started.
@@ -189,7 +203,7 @@ impl Cluster<'_> {
         if !live.contains(&partition.leader) {
             let why = match list(&partition.isr) {
                 _ if let Some(node) = partition.survivor => format!(
-                    "it has no leader, and since the recovery only node {node} has its records. To give them up, allow unclean elections, and start that node without the folder of the partition"
+                    "it has no leader, and since the recovery only node {node} has its records. Start that node. If its log is too short, allow unclean elections, which keeps the rest. Only if the log does not open, also start the node without the folder of the partition, which gives up all records"
                 ),
                 isr if isr.is_empty() => "it has no leader, and no replica has all records".into(),
                 isr => format!(

@@ -20,7 +20,7 @@ use super::{Caller, authorized, auto_create::refuse_replicas, error_code::Kafka}
 use crate::{
     Broker,
     diagnostics::{
-        fewer_replicas::refuse_damaged,
+        fewer_replicas,
         report::{self, Reports},
     },
 };
@@ -145,9 +145,10 @@ fn check(
         );
         return Err((Kafka::InvalidReplicationFactor, Some(why)));
     }
-    let damaged =
-        topic.and_then(|t| refuse_damaged(image, reports, (t, asked.partition_index), &replicas));
-    if let Some(why) = damaged {
+    let refusal = topic.and_then(|t| {
+        fewer_replicas::refusal(image, reports, (t, asked.partition_index), &replicas)
+    });
+    if let Some(why) = refusal {
         return Err((Kafka::InvalidReplicaAssignment, Some(why)));
     }
     Ok(Some(replicas))

@@ -14,7 +14,7 @@ use super::reassignments::waits_for;
 use crate::{
     Broker,
     diagnostics::{
-        fewer_replicas::{kept_of_fewer, refusal, refuse_damaged},
+        fewer_replicas,
         report::{self, Reports},
     },
     grpc::errors::{invalid, status, topic_not_found},
@@ -39,7 +39,13 @@ pub(super) async fn plan(broker: &Arc<Broker>, operation: &Operation) -> Result<
         Operation::ReplicateTopics(request) => replicate(&image, &request.topics)?,
         Operation::MovePartition(request) => {
             let moves = move_partition(&image, request)?;
-            check_kept_replicas(broker, &image, request).await?;
+            let reports = report::of_live_nodes(broker, &image).await;
+            let partition = (find_topic(&image, &request.topic)?, request.partition);
+            if let Some(why) =
+                fewer_replicas::refusal(&image, &reports, partition, &request.replicas)
+            {
+                return Err(invalid("replicas", why));
+            }
             moves
         }
         Operation::RemoveNode(request) => remove(&image, request.node_id)?,
@@ -197,25 +203,6 @@ fn move_partition(image: &Image, request: &pb::MovePartitionRequest) -> Result<M
         ));
     }
     Ok(vec![(id, to.clone())])
-}
-
-/// Fails if a partition gets fewer replicas, and one that stays may not have all records.
-async fn check_kept_replicas(
-    broker: &Arc<Broker>,
-    image: &Image,
-    request: &pb::MovePartitionRequest,
-) -> Result<(), Status> {
-    let (topic, index) = (find_topic(image, &request.topic)?, request.partition);
-    let mut kept = kept_of_fewer(image, (topic.id, index), &request.replicas);
-    let lost = kept.find(|node| !image.is_live(*node));
-    let refusal = match lost {
-        Some(node) => Some(refusal(node, "is lost", topic, index)),
-        None => {
-            let reports = report::of_live_nodes(broker, image).await;
-            refuse_damaged(image, &reports, (topic, index), &request.replicas)
-        }
-    };
-    refusal.map_or(Ok(()), |why| Err(invalid("replicas", why)))
 }
 
 /// Fails unless the cluster has this node, and another one.

@@ -241,6 +241,22 @@ def damaged_replica(scratch: Path, _: argparse.Namespace) -> None:
 
 
 @case
+def reused_name(scratch: Path, _: argparse.Namespace) -> None:
+    """Moves a replica away from a stopped node, deletes its topic, and gives the node a new topic of that name."""
+    with Cluster(scratch) as cluster:
+        cluster.formed()
+        one, _two, three = cluster.nodes
+        create(cluster, "twice", [[1, 3]], 1)
+        assert three.stop(WAIT_S) == 0
+        ctl(one, "move twice-0 --to 1,2")
+        cluster.admin.delete_topics(["twice"])["twice"].result(WAIT_S)
+        three.start()
+        becomes_healthy(cluster)
+        create(cluster, "twice", [[3]], 1)
+        assert sum(values(cluster, "twice").values()) == 100
+
+
+@case
 def throttle(scratch: Path, options: argparse.Namespace) -> None:
     """Moves a topic, and refills an empty disk, beside a producer. Only the lower bound of the time is checked."""
     size, rate = options.megabytes, options.rate

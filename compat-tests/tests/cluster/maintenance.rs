@@ -32,6 +32,11 @@ fn no_move_keeps_only_a_damaged_replica() {
 }
 
 #[test]
+fn a_folder_that_a_move_has_left_does_not_block_a_new_topic() {
+    run("reused_name").unwrap();
+}
+
+#[test]
 fn a_move_and_a_refill_stay_below_the_throttle() {
     run("throttle").unwrap();
 }

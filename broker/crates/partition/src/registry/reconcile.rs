@@ -323,6 +323,9 @@ impl Registry {
         if let Some(folder) = &missing.lost {
             return Err(OpenFailed::Missing(folder.clone()));
         }
+        if o.is_member {
+            self.remove_namesake(&dir, *key);
+        }
         if o.is_member && o.disk.exists(&dir) && remains(&*o.disk, &dir)? == Remains::Nothing {
             // A new log would end before the log start that the other files have.
             let name = format!("{}-{}", key.topic, key.index);

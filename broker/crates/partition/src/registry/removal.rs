@@ -102,6 +102,17 @@ impl Registry {
         }
     }
 
+    /// Removes a folder that the new partition `key` needs, if it is left from a topic that was deleted while this node was down.
+    pub(super) fn remove_namesake(&self, dir: &Path, key: PartitionKey) {
+        let is_left =
+            |old: &PartitionKey| old.topic != key.topic && !self.slots.read().contains_key(old);
+        if let Some(old) = owner(dir).filter(is_left)
+            && let Err(error) = self.remove_outdated(dir, old)
+        {
+            warn!(folder = %dir.display(), %error, "the folder of a deleted topic cannot be removed");
+        }
+    }
+
     /// Removes the folder of a replica, and all that was derived from its log.
     fn remove_outdated(&self, dir: &Path, key: PartitionKey) -> anyhow::Result<()> {
         let PartitionKey { topic, index } = key;

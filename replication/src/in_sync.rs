@@ -178,6 +178,11 @@ impl InSyncReplicas {
         }
     }
 
+    /// Returns whether commits wait for a replica that is about to join.
+    pub fn is_joining(&self, node: NodeId) -> bool {
+        self.joining.contains(&node)
+    }
+
     /// Returns up to where all replicas have synced the log, also those that are not in sync.
     pub fn replicated_to(&self) -> Offset {
         let others = self

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use anyhow::{Context, anyhow, bail};
 use bytes::Bytes;
 use metadata::{
-    Metadata, PartitionState,
+    Image, Metadata,
     peers::{Kind, Peer, json, split_head},
 };
 use partition::{Registry, Replica};
@@ -54,6 +54,8 @@ pub(super) struct ReplicaFetcher {
     pub(super) metadata: Metadata,
     /// The connection to the leader.
     pub(super) peer: Arc<Peer>,
+    /// The connection for fetches that no producer waits for.
+    pub(super) catch_up_peer: Arc<Peer>,
     pub(super) replica: Arc<Replica>,
     pub(super) follower: Follower,
     /// The leader's high watermark.
@@ -104,6 +106,12 @@ impl ReplicaFetcher {
         &self.replica.log
     }
 
+    fn is_in_sync(&self, image: &Image) -> bool {
+        let PartitionKey { topic, index } = self.replica.key;
+        let state = image.partition((topic, index));
+        state.is_some_and(|state| state.isr.contains(&self.registry.node_id()))
+    }
+
     /// Fetches once, and does what the response asks for.
     async fn fetch(&mut self) -> anyhow::Result<()> {
         let PartitionKey { topic, index } = self.replica.key;
@@ -135,7 +143,12 @@ impl ReplicaFetcher {
         };
         let payload = json(&call).map_err(anyhow::Error::msg)?;
         let response = {
-            let peer = Arc::clone(&self.peer);
+            let is_behind = self.can_be_throttled && !self.is_in_sync(&self.metadata.image());
+            let peer = Arc::clone(if is_behind {
+                &self.catch_up_peer
+            } else {
+                &self.peer
+            });
             let response = peer.call(Kind::Fetch, payload, FETCH_TIMEOUT);
             tokio::pin!(response);
             loop {
@@ -222,8 +235,7 @@ impl ReplicaFetcher {
         let image = self.metadata.image();
         let state = image.partition((id, index));
         let unclean_epoch = state.and_then(|state| state.unclean_epoch);
-        let is_in_sync = |state: &PartitionState| state.isr.contains(&self.registry.node_id());
-        let can_continue = state.is_some_and(is_in_sync)
+        let can_continue = self.is_in_sync(&image)
             || follower::can_continue(&offsets, leader.compacted_to.0, self.compacted_to);
         let decision = self
             .follower

@@ -333,10 +333,11 @@ impl LedPartition {
         replicas.proposed().is_some() || replicas.wants_change(nodes, log, now)
     }
 
-    /// Returns whether producers wait until another replica is in sync.
-    pub(super) fn needs_member(&self, nodes: &Nodes) -> bool {
+    /// Returns whether producers wait for a replica that is not in sync: it is about to join, or too few others are in sync.
+    pub(super) fn waits_for(&self, node: i32, nodes: &Nodes) -> bool {
         let replicas = &self.state().replicas;
-        replicas.needs_member(nodes, self.leader_log(), millis(self.started))
+        replicas.is_joining(node)
+            || replicas.needs_member(nodes, self.leader_log(), millis(self.started))
     }
 
     /// Sorts replicas so that those with the most records come first.

@@ -162,6 +162,7 @@ impl ReplicaManager {
                 registry: Arc::clone(&self.registry),
                 metadata: self.metadata.clone(),
                 peer: self.peers.get(address, Purpose::Replication),
+                catch_up_peer: self.peers.get(address, Purpose::CatchUp),
                 replica: Arc::clone(replica),
                 follower: Follower::new(self.node, own.broker_epoch),
                 high_watermark: -1,
@@ -301,7 +302,7 @@ impl ReplicaManager {
         let rules = rules_of(&image, key).ok_or("the partition does not exist")?;
         let nodes = image.nodes();
         let is_in_sync = rules.isr.contains(&request.node);
-        let is_urgent = !is_in_sync && led.needs_member(&nodes);
+        let is_urgent = !is_in_sync && led.waits_for(request.node, &nodes);
         let rates = if is_in_sync || is_urgent {
             Rates::default()
         } else {

@@ -50,6 +50,9 @@ pub enum Purpose {
     /// Entries and snapshots of the metadata log, which must not delay its heartbeats. For the other node, it is a second connection of Raft.
     #[serde(rename(serialize = "raft"), skip_deserializing)]
     RaftEntries,
+    /// Records for replicas that catch up, which must not delay those in sync. For the other node, it is a second connection of replication.
+    #[serde(rename(serialize = "replication"), skip_deserializing)]
+    CatchUp,
 }
 
 /// Why a call has no result.
@@ -213,10 +216,11 @@ impl Peer {
             }
             // The records of all partitions share a connection. If a response behind them were given up, it would only be sent again.
             let before = std::mem::replace(&mut received, connection.received_bytes());
-            if self.purpose != Purpose::Replication || received == before {
+            let has_records = matches!(self.purpose, Purpose::Replication | Purpose::CatchUp);
+            if !has_records || received == before {
                 return Err(self.timed_out());
             }
-            deadline += time_for(received.wrapping_sub(before));
+            deadline += timeout.max(time_for(received.wrapping_sub(before)));
         }
     }
 

@@ -90,7 +90,12 @@ async fn a_large_call_gets_more_time() {
 }
 
 #[test]
-fn an_earlier_release_knows_the_purpose_of_the_connection_for_entries() {
+fn an_earlier_release_knows_the_purposes_of_second_connections() {
+    let sent = serde_json::to_string(&Purpose::CatchUp).unwrap();
+    assert_eq!(
+        serde_json::from_str::<Purpose>(&sent).unwrap(),
+        Purpose::Replication
+    );
     let sent = serde_json::to_string(&Purpose::RaftEntries).unwrap();
     assert_eq!(sent, r#""raft""#);
     assert_eq!(

@@ -257,6 +257,8 @@ def compose(folder: Path) -> None:
 
     def restart() -> None:
         run(*command, "down")
+        # Podman sometimes keeps the rules of a removed container, which would send its published ports to its old address.
+        run("nft", "delete", "table", "inet", "netavark")
         run(*command, "up", "--detach")
 
     with server(folder / "podman.log", "podman", "system", "service", "--time=0", socket):

@@ -107,7 +107,8 @@ class Records(Part):
 
     def follow(self) -> None:
         """Reads each record as soon as it can be read."""
-        c = consumer(self.bootstrap, **{"enable.partition.eof": False, "socket.timeout.ms": 5000})
+        # If librdkafka 2.16 bootstraps again during a rolling restart, its consumer can deadlock (its issue 5476).
+        c = consumer(self.bootstrap, **{"enable.partition.eof": False, "socket.timeout.ms": 5000, "metadata.recovery.strategy": "none"})
         c.assign([TopicPartition(self.TOPIC, p, 0) for p in range(self.PARTITIONS)])
         while not self.followed_all.is_set():
             for message in c.consume(500, 0.05):

@@ -105,7 +105,7 @@ fn describe(node: i32, others: &str, remains: &Remains) -> String {
     }
     if !damaged.is_empty() {
         lines.push(format!(
-            "- partitions whose files are missing or too short: {}. If they had records, they stay offline until their topic allows unclean elections: {}",
+            "- partitions whose files are missing or too short: {}. If they had records, they stay offline until their topic allows unclean elections; forbid these again when they have a leader: {}",
             damaged.len(),
             first_of(damaged)
         ));

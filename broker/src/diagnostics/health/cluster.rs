@@ -203,7 +203,7 @@ impl Cluster<'_> {
         if !live.contains(&partition.leader) {
             let why = match list(&partition.isr) {
                 _ if let Some(node) = partition.survivor => format!(
-                    "it has no leader, and since the recovery only node {node} has its records. Start that node. If its log is too short, allow unclean elections, which keeps the rest. Only if the log does not open, also start the node without the folder of the partition, which gives up all records"
+                    "it has no leader, and since the recovery only node {node} has its records. Start that node. If its log is too short, allow unclean elections until it leads, which keeps the rest. Only if the log does not open, also start the node without the folder of the partition, which gives up all records"
                 ),
                 isr if isr.is_empty() => "it has no leader, and no replica has all records".into(),
                 isr => format!(

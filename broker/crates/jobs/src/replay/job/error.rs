@@ -21,7 +21,7 @@ pub enum JobError {
     Refused(String),
     /// A partition of the target ends before the records that the job has appended.
     #[error(
-        "{0} has lost records of this job: was there an unclean election or a recovery? Start a new job"
+        "{0} has lost records of this job: was there an unclean election or a recovery? A new job appends all records again, so give it an empty topic"
     )]
     TargetTruncated(String),
     /// The source cannot be read.

@@ -4,7 +4,10 @@
 //! that closes a segment waits for a sync, which can take seconds on a slow disk, and tasks that need the same lock wait with it. If all of them
 //! blocked worker threads, the node could not respond to any request.
 
-use std::time::Duration;
+use std::{
+    sync::atomic::{AtomicUsize, Ordering::Relaxed},
+    time::Duration,
+};
 
 use parking_lot::{Mutex, MutexGuard};
 use tokio::{
@@ -24,6 +27,20 @@ pub fn run_in_place<T>(work: impl FnOnce() -> T) -> T {
     } else {
         work()
     }
+}
+
+/// Runs `work`, which blocks only on a slow disk. It keeps its worker thread, unless all other workers may be blocked by such work.
+pub fn run_briefly<T>(work: impl FnOnce() -> T) -> T {
+    static RUNNING: AtomicUsize = AtomicUsize::new(0);
+    let workers = Handle::try_current().map_or(0, |runtime| runtime.metrics().num_workers());
+    let is_last_worker = RUNNING.fetch_add(1, Relaxed) + 1 >= workers;
+    let result = if is_last_worker {
+        run_in_place(work)
+    } else {
+        work()
+    };
+    RUNNING.fetch_sub(1, Relaxed);
+    result
 }
 
 /// Locks a mutex that may be held for long. If it is free, this costs as little as [`Mutex::lock`].
@@ -61,6 +78,24 @@ mod tests {
         assert_eq!(receiver.recv_timeout(timeout), Ok("runs"));
         drop(held);
         runtime.block_on(waits).unwrap();
+    }
+
+    /// Each task ends only when all of them run, and they are more than the workers.
+    #[test]
+    fn brief_work_never_blocks_all_workers() {
+        let runtime = Builder::new_multi_thread()
+            .worker_threads(2)
+            .build()
+            .unwrap();
+        let all = Arc::new(std::sync::Barrier::new(4));
+        let (sender, receiver) = mpsc::sync_channel(4);
+        for _ in 0..4 {
+            let (all, sender) = (Arc::clone(&all), sender.clone());
+            runtime.spawn(async move { sender.send(run_briefly(|| all.wait())) });
+        }
+        let ended = receiver.recv_timeout(Duration::from_secs(30));
+        runtime.shutdown_background();
+        ended.unwrap();
     }
 
     #[test]

@@ -54,7 +54,7 @@ pub(super) struct ReplicaFetcher {
     pub(super) metadata: Metadata,
     /// The connection to the leader.
     pub(super) peer: Arc<Peer>,
-    /// The connection for fetches that no producer waits for.
+    /// The connection for fetches while this replica is behind, and not in sync.
     pub(super) catch_up_peer: Arc<Peer>,
     pub(super) replica: Arc<Replica>,
     pub(super) follower: Follower,
@@ -65,7 +65,9 @@ pub(super) struct ReplicaFetcher {
     /// When the removal of old segments was last requested.
     pub(super) removed_at: Option<Instant>,
     pub(super) throttle: Arc<Throttle>,
-    /// Whether the log ends below the leader's high watermark, and the leader can commit without it. So no producer waits for a throttle.
+    /// Whether the log ends below the leader's high watermark.
+    pub(super) is_behind: bool,
+    /// Whether the log is behind, and the leader can commit without it. So no producer waits for a throttle.
     pub(super) can_be_throttled: bool,
     /// The end of a long pause. Until then, fetches ask for no units.
     pub(super) paused_until: Option<Instant>,
@@ -143,8 +145,8 @@ impl ReplicaFetcher {
         };
         let payload = json(&call).map_err(anyhow::Error::msg)?;
         let response = {
-            let is_behind = self.can_be_throttled && !self.is_in_sync(&self.metadata.image());
-            let peer = Arc::clone(if is_behind {
+            let catches_up = self.is_behind && !self.is_in_sync(&self.metadata.image());
+            let peer = Arc::clone(if catches_up {
                 &self.catch_up_peer
             } else {
                 &self.peer
@@ -185,8 +187,8 @@ impl ReplicaFetcher {
         let resume_at = (!pause.is_zero()).then(|| Instant::now() + pause);
         // The throttles have counted the units, also if a full disk refuses them.
         let taken = self.take_in(&response, &leader, units);
-        self.can_be_throttled =
-            !is_urgent && self.log().offsets().log_end.0 < response.high_watermark;
+        self.is_behind = self.log().offsets().log_end.0 < response.high_watermark;
+        self.can_be_throttled = self.is_behind && !is_urgent;
         self.pause(resume_at.filter(|_| self.can_be_throttled))
             .await;
         taken
@@ -311,7 +313,7 @@ impl ReplicaFetcher {
         let is_small = units.len() <= INLINE_APPEND_BYTES_MAX;
         let append = || log.append_copied(units, leader, self.replica.epoch, now_ms);
         if is_small {
-            append()?;
+            blocking::run_briefly(append)?;
         } else {
             blocking::run_in_place(append)?;
         }

@@ -169,6 +169,7 @@ impl ReplicaManager {
                 compacted_to: None,
                 removed_at: None,
                 throttle: Arc::clone(&self.received),
+                is_behind: true,
                 can_be_throttled: true,
                 paused_until: None,
                 prepaid: None,

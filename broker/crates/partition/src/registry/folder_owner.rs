@@ -40,14 +40,19 @@ pub(super) fn claim(disk: &dyn Disk, dir: &Path, topic: &Topic, index: i32) -> i
     checkpoint::replace(disk, &path, &json)
 }
 
-/// Returns the partition that a folder belongs to; `None` if the folder does not say it.
-pub(super) fn owner(dir: &Path) -> Option<PartitionKey> {
+/// Returns the partition that a folder belongs to; `None` if the folder does not say it. The file has no checksum, and callers delete folders, so
+/// the first segment must agree.
+pub(super) fn owner(disk: &dyn Disk, dir: &Path) -> Option<PartitionKey> {
     let json = std::fs::read(owner_path(dir)).ok()?;
     let owner: FolderOwner = serde_json::from_slice(&json).ok()?;
-    Some(PartitionKey {
-        topic: owner.topic_id,
-        index: owner.partition,
-    })
+    let is_owner =
+        |h: &SegmentHeader| (h.topic_id, h.partition) == (owner.topic_id, owner.partition);
+    first_segment_fits(disk, dir, is_owner)
+        .ok()?
+        .then_some(PartitionKey {
+            topic: owner.topic_id,
+            index: owner.partition,
+        })
 }
 
 /// Returns whether a partition's folder belongs to this topic. It does not if it belongs to another topic with the same name, or if it has
@@ -60,6 +65,15 @@ pub(super) fn belongs_to(disk: &dyn Disk, dir: &Path, topic: TopicId) -> io::Res
         return Ok(owner.topic_id == topic);
     }
     // The node may have stopped between creating the folder and writing its owner. Then the first segment has the topic id.
+    first_segment_fits(disk, dir, |header| header.topic_id == topic)
+}
+
+/// Returns whether the header of a folder's first segment `fits`, or the folder has no records.
+fn first_segment_fits(
+    disk: &dyn Disk,
+    dir: &Path,
+    fits: impl Fn(&SegmentHeader) -> bool,
+) -> io::Result<bool> {
     let segments = dir.join("segments");
     if !disk.exists(&segments) {
         return Ok(true);
@@ -74,7 +88,7 @@ pub(super) fn belongs_to(disk: &dyn Disk, dir: &Path, topic: TopicId) -> io::Res
     }
     let mut header = [0; SEGMENT_HEADER_LEN];
     file.read_exact_at(&mut header, 0)?;
-    Ok(SegmentHeader::parse(&header).is_ok_and(|h| h.topic_id == topic))
+    Ok(SegmentHeader::parse(&header).is_ok_and(|header| fits(&header)))
 }
 
 /// Returns whether a partition's folder belongs to a topic, or to a deleted topic whose folders are being removed.

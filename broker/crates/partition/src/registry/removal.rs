@@ -69,7 +69,11 @@ impl Registry {
                 continue;
             }
             let dir = self.options.data_dir.partitions_dir().join(&name);
-            let outdated = self.options.is_member.then(|| owner(&dir)).flatten();
+            let outdated = self
+                .options
+                .is_member
+                .then(|| owner(&*self.options.disk, &dir))
+                .flatten();
             let outdated = outdated.filter(|key| self.is_outdated(image, *key, &name));
             if let Some(key) = outdated {
                 match self.remove_outdated(&dir, key) {
@@ -106,7 +110,7 @@ impl Registry {
     pub(super) fn remove_namesake(&self, dir: &Path, key: PartitionKey) {
         let is_left =
             |old: &PartitionKey| old.topic != key.topic && !self.slots.read().contains_key(old);
-        if let Some(old) = owner(dir).filter(is_left)
+        if let Some(old) = owner(&*self.options.disk, dir).filter(is_left)
             && let Err(error) = self.remove_outdated(dir, old)
         {
             warn!(folder = %dir.display(), %error, "the folder of a deleted topic cannot be removed");

@@ -44,10 +44,12 @@ pub(crate) async fn apply(broker: &Arc<Broker>) {
                 .map(|ms| ms.saturating_add(broker.clock.moved_ms())),
             ..needed
         };
-        broker.registry.retain(&|partition| {
-            let recent = recently_appended(broker, partition);
-            [by_jobs(partition), by_shares(partition), recent].map(|needed| needed.map(longer))
-        });
+        broker
+            .registry
+            .retain(&broker.shares.context.stopped, &|partition| {
+                let recent = recently_appended(broker, partition);
+                [by_jobs(partition), by_shares(partition), recent].map(|needed| needed.map(longer))
+            });
     };
     on_disk(broker, retain).await;
 }

@@ -6,6 +6,7 @@ use storage::{
     log::Needs,
     units::{Offset, TimestampMs},
 };
+use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
 
 use super::{Registry, parallel::for_each_parallel};
@@ -67,10 +68,14 @@ impl Registry {
         }
     }
 
-    /// Applies the retention rules to every log. `needed` returns the records of a partition that somebody has not read yet.
-    pub fn retain(&self, needed: &dyn Fn(&Partition) -> Needs) {
+    /// Applies the retention rules to every log. `needed` returns the records of a partition that somebody has not read yet. On a slow disk,
+    /// a pass takes long, so it ends early when the node is `stopped`.
+    pub fn retain(&self, stopped: &CancellationToken, needed: &dyn Fn(&Partition) -> Needs) {
         let _one = self.retaining.lock();
         for partition in self.online() {
+            if stopped.is_cancelled() {
+                return;
+            }
             let now = self.options.clock.wall();
             let (needed, start) = (needed(&partition), partition.offsets().log_start);
             partition.set_needed(needed);

@@ -126,11 +126,18 @@ fn check(
     let index = usize::try_from(asked.partition_index).ok();
     let partition = topic.and_then(|t| t.partitions.get(index?));
     let partition = partition.ok_or_else(unknown)?;
+    let check_kept = |to: Option<&[i32]>| {
+        let refusal = topic
+            .and_then(|t| fewer_replicas::refusal(image, reports, (t, asked.partition_index), to));
+        refusal.map_or(Ok(()), |why| {
+            Err((Kafka::InvalidReplicaAssignment, Some(why)))
+        })
+    };
     let Some(replicas) = &asked.replicas else {
-        let is_moving = partition.reassignment.is_some();
-        return is_moving
-            .then_some(None)
-            .ok_or((Kafka::NoReassignmentInProgress, None));
+        if partition.reassignment.is_none() {
+            return Err((Kafka::NoReassignmentInProgress, None));
+        }
+        return check_kept(None).map(|()| None);
     };
     let replicas: Vec<i32> = replicas.iter().map(|id| id.0).collect();
     let before = partition.reassignment.as_ref();
@@ -145,12 +152,7 @@ fn check(
         );
         return Err((Kafka::InvalidReplicationFactor, Some(why)));
     }
-    let refusal = topic.and_then(|t| {
-        fewer_replicas::refusal(image, reports, (t, asked.partition_index), &replicas)
-    });
-    if let Some(why) = refusal {
-        return Err((Kafka::InvalidReplicaAssignment, Some(why)));
-    }
+    check_kept(Some(&replicas))?;
     Ok(Some(replicas))
 }
 

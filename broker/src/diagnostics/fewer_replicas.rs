@@ -5,21 +5,25 @@ use metadata::{Image, Topic};
 
 use super::report::{Reports, is_damaged};
 
-/// Returns why a partition must not move to the nodes `to`: they are fewer than it has, and one that keeps its replica is lost or damaged.
+/// Returns why a partition must not move to the nodes `to`; with `None`, why it must not return to its replicas before the move under way.
+///
+/// If it gets fewer replicas than before, all that stay must be whole. If it only loses those that a move has added, one is enough.
 pub fn refusal(
     image: &Image,
     reports: &Reports,
     (topic, index): (&Topic, i32),
-    to: &[i32],
+    to: Option<&[i32]>,
 ) -> Option<String> {
     let (name, partition) = (&topic.name, image.partition((topic.id, index))?);
-    if to.len() >= partition.replica_count() {
-        return None;
-    }
-    let mut kept = to.iter().filter(|node| partition.replicas.contains(node));
-    kept.find_map(|node| {
+    let to = to.or(partition
+        .reassignment
+        .as_ref()
+        .map(|(from, _)| from.as_slice()))?;
+    let fault = |node: &i32| {
         let fault = if !image.is_live(*node) {
             "is lost"
+        } else if !reports.get(node).is_some_and(Result::is_ok) {
+            "does not respond"
         } else if partition.offline.contains(node) || is_damaged(reports, *node, name, index) {
             "has a damaged log"
         } else {
@@ -28,5 +32,11 @@ pub fn refusal(
         Some(format!(
             "node {node} {fault}, so {name}-{index} may need its other replicas; keep another node"
         ))
-    })
+    };
+    let kept = to.iter().filter(|node| partition.replicas.contains(node));
+    let faults: Vec<String> = kept.filter_map(fault).collect();
+    let deletes_whole = partition.isr.iter().any(|node| !to.contains(node));
+    let is_refused =
+        to.len() < partition.replica_count() || (deletes_whole && faults.len() == to.len());
+    faults.into_iter().next().filter(|_| is_refused)
 }

@@ -7,7 +7,7 @@ use cluster::{
     layout::{self, Moves},
     stop_check,
 };
-use metadata::{Command, Image};
+use metadata::{Command, Image, Topic};
 use proto::admin::v1::{self as pb, plan_moves_request::Operation};
 use settings::MIN_INSYNC;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -21,10 +21,10 @@ use crate::{
     Broker,
     api::min_insync,
     diagnostics::{
-        health,
+        fewer_replicas, health,
         report::{self, NoReport, Reports},
     },
-    grpc::errors::{status, unavailable},
+    grpc::errors::{invalid, status, unavailable},
 };
 
 const NO_MAJORITY: &str = "no node leads the metadata; most of the voters must be running";
@@ -140,7 +140,7 @@ pub(super) async fn rebalance(broker: &Arc<Broker>) -> Result<pb::RebalanceRespo
 
 /// Cancels the move of a partition, or all moves. Returns those that were under way.
 pub(super) async fn cancel(
-    broker: &Broker,
+    broker: &Arc<Broker>,
     request: &pb::CancelReassignmentsRequest,
 ) -> Result<Vec<pb::Reassignment>, Status> {
     let member = member(broker).await?;
@@ -155,10 +155,20 @@ pub(super) async fn cancel(
     let moving = under_way(&image, &Reports::new(), |id| {
         only.is_none_or(|only| only == id)
     });
-    let ids = moving
+    let partitions = moving
         .iter()
-        .filter_map(|moved| Some((image.topics.get(&moved.topic)?.id, moved.partition)));
-    let cancelled = member.reassign(ids.map(|id| (id, None)).collect()).await;
+        .filter_map(|moved| Some((&**image.topics.get(&moved.topic)?, moved.partition)));
+    let partitions: Vec<_> = partitions.collect();
+    let reports = report::of_live_nodes(broker, &image).await;
+    let refusal =
+        |partition: &(&Topic, i32)| fewer_replicas::refusal(&image, &reports, *partition, None);
+    if let Some(why) = partitions.iter().find_map(refusal) {
+        return Err(invalid("replicas", why));
+    }
+    let cancels = partitions
+        .iter()
+        .map(|(topic, index)| ((topic.id, *index), None));
+    let cancelled = member.reassign(cancels.collect()).await;
     cancelled.map_err(not_agreed)?;
     Ok(moving)
 }

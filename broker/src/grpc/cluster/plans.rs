@@ -42,7 +42,7 @@ pub(super) async fn plan(broker: &Arc<Broker>, operation: &Operation) -> Result<
             let reports = report::of_live_nodes(broker, &image).await;
             let partition = (find_topic(&image, &request.topic)?, request.partition);
             if let Some(why) =
-                fewer_replicas::refusal(&image, &reports, partition, &request.replicas)
+                fewer_replicas::refusal(&image, &reports, partition, Some(&request.replicas))
             {
                 return Err(invalid("replicas", why));
             }

@@ -17,6 +17,7 @@ import argparse
 import contextlib
 import os
 import random
+import subprocess
 import sys
 import tempfile
 import time
@@ -76,7 +77,7 @@ def torture(world: World, loads: list[Load], options: argparse.Namespace) -> lis
         replicas.at_once(loads, lambda load: load.halt())
         wrong += replicas.compare_disks(world) + replicas.compare_idle_cpu(world) + replicas.lead_in_turn(world, loads)
         replicas.at_once(loads, lambda load: load.finish())
-    except (TimeoutError, AssertionError, DidNotStart) as error:
+    except (TimeoutError, subprocess.TimeoutExpired, AssertionError, DidNotStart) as error:
         wrong.append(f"{type(error).__name__}: {error}")
     return [*(what for load in loads for what in load.anomalies), *wrong, *world.cluster.panics(), *world.crashes()]
 

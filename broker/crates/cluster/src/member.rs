@@ -192,7 +192,7 @@ impl ClusterMember {
 
     /// Returns the brokers that metadata responses list: those that are alive, and those that were lost a moment ago.
     pub fn listed_brokers<'a>(&self, image: &'a Image) -> Vec<(i32, &'a Broker)> {
-        self.lost_nodes.listed(image)
+        self.lost_nodes.listed(image, self.node_id)
     }
 
     /// Returns whether the disk of this node is too full for records of clients.

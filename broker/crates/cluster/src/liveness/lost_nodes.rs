@@ -75,8 +75,9 @@ impl LostNodes {
         }
     }
 
-    /// Returns the brokers that clients may know: those that are alive, and those that were lost a moment ago.
-    pub(crate) fn listed<'a>(&self, image: &'a Image) -> Vec<(i32, &'a Broker)> {
+    /// Returns the brokers that clients may know: those that are alive, and those that were lost a moment ago. After a start of all nodes there may be
+    /// none. Then the `own` node is listed, because librdkafka forgets each broker that a response lacks.
+    pub(crate) fn listed<'a>(&self, image: &'a Image, own: i32) -> Vec<(i32, &'a Broker)> {
         let lost = self.seen.lock();
         let is_listed = |id: i32, broker: &Broker| {
             let is_live = broker.member.as_ref().is_none_or(|member| !member.fenced);
@@ -84,9 +85,13 @@ impl LostNodes {
             is_live || lost_at.is_some_and(|at| at.is_none_or(|at| at.elapsed() < LISTED_FOR))
         };
         let brokers = image.brokers.iter().map(|(id, broker)| (*id, broker));
-        brokers
+        let mut listed: Vec<_> = brokers
             .filter(|(id, broker)| is_listed(*id, broker))
-            .collect()
+            .collect();
+        if listed.is_empty() {
+            listed.extend(image.brokers.get(&own).map(|broker| (own, broker)));
+        }
+        listed
     }
 }
 
@@ -98,8 +103,17 @@ mod tests {
     async fn a_lost_node_stays_listed_for_a_moment() {
         let nodes = LostNodes::default();
         let listed = |image: &Image| -> Vec<i32> {
-            nodes.listed(image).into_iter().map(|(id, _)| id).collect()
+            nodes
+                .listed(image, 3)
+                .into_iter()
+                .map(|(id, _)| id)
+                .collect()
         };
+        assert_eq!(
+            listed(&Image::of_three_nodes(&[1, 2, 3])),
+            [3],
+            "it answers"
+        );
         nodes.update(&Image::of_three_nodes(&[3]));
         assert_eq!(
             listed(&Image::of_three_nodes(&[3])),

@@ -40,19 +40,18 @@ pub(super) fn claim(disk: &dyn Disk, dir: &Path, topic: &Topic, index: i32) -> i
     checkpoint::replace(disk, &path, &json)
 }
 
-/// Returns the partition that a folder belongs to; `None` if the folder does not say it. The file has no checksum, and callers delete folders, so
-/// the first segment must agree.
+/// Returns the partition that a folder belongs to; `None` if the folder does not say it. Callers delete folders, so the header of a segment
+/// counts first: it has a checksum.
 pub(super) fn owner(disk: &dyn Disk, dir: &Path) -> Option<PartitionKey> {
+    if let FirstSegment::Of(key) = first_segment(disk, dir).ok()? {
+        return Some(key);
+    }
     let json = std::fs::read(owner_path(dir)).ok()?;
     let owner: FolderOwner = serde_json::from_slice(&json).ok()?;
-    let is_owner =
-        |h: &SegmentHeader| (h.topic_id, h.partition) == (owner.topic_id, owner.partition);
-    first_segment_fits(disk, dir, is_owner)
-        .ok()?
-        .then_some(PartitionKey {
-            topic: owner.topic_id,
-            index: owner.partition,
-        })
+    Some(PartitionKey {
+        topic: owner.topic_id,
+        index: owner.partition,
+    })
 }
 
 /// Returns whether a partition's folder belongs to this topic. It does not if it belongs to another topic with the same name, or if it has
@@ -64,31 +63,50 @@ pub(super) fn belongs_to(disk: &dyn Disk, dir: &Path, topic: TopicId) -> io::Res
             serde_json::from_slice(&std::fs::read(&path)?).map_err(io::Error::other)?;
         return Ok(owner.topic_id == topic);
     }
-    // The node may have stopped between creating the folder and writing its owner. Then the first segment has the topic id.
-    first_segment_fits(disk, dir, |header| header.topic_id == topic)
+    // The node may have stopped between creating the folder and writing its owner.
+    Ok(match first_segment(disk, dir)? {
+        FirstSegment::Missing => true,
+        FirstSegment::Damaged => false,
+        FirstSegment::Of(key) => key.topic == topic,
+    })
 }
 
-/// Returns whether the header of a folder's first segment `fits`, or the folder has no records.
-fn first_segment_fits(
-    disk: &dyn Disk,
-    dir: &Path,
-    fits: impl Fn(&SegmentHeader) -> bool,
-) -> io::Result<bool> {
+/// The header of a folder's first segment.
+enum FirstSegment {
+    /// The folder has no records.
+    Missing,
+    Damaged,
+    Of(PartitionKey),
+}
+
+fn first_segment(disk: &dyn Disk, dir: &Path) -> io::Result<FirstSegment> {
     let segments = dir.join("segments");
-    if !disk.exists(&segments) {
-        return Ok(true);
-    }
-    let names = disk.list(&segments)?;
+    let names = if disk.exists(&segments) {
+        disk.list(&segments)?
+    } else {
+        Vec::new()
+    };
     let Some((first, _)) = names.first() else {
-        return Ok(true);
+        return Ok(FirstSegment::Missing);
     };
     let file = disk.open(&segments.join(first), OpenMode::Read)?;
     if file.len()? < SEGMENT_HEADER_LEN as u64 {
-        return Ok(names.len() == 1);
+        return Ok(if names.len() == 1 {
+            FirstSegment::Missing
+        } else {
+            FirstSegment::Damaged
+        });
     }
     let mut header = [0; SEGMENT_HEADER_LEN];
     file.read_exact_at(&mut header, 0)?;
-    Ok(SegmentHeader::parse(&header).is_ok_and(|header| fits(&header)))
+    Ok(
+        SegmentHeader::parse(&header).map_or(FirstSegment::Damaged, |header| {
+            FirstSegment::Of(PartitionKey {
+                topic: header.topic_id,
+                index: header.partition,
+            })
+        }),
+    )
 }
 
 /// Returns whether a partition's folder belongs to a topic, or to a deleted topic whose folders are being removed.

@@ -56,6 +56,8 @@ pub(super) struct ReplicaFetcher {
     pub(super) peer: Arc<Peer>,
     /// The connection for fetches while this replica is behind, and not in sync.
     pub(super) catch_up_peer: Arc<Peer>,
+    /// The connection for those of them that producers wait for.
+    pub(super) urgent_peer: Arc<Peer>,
     pub(super) replica: Arc<Replica>,
     pub(super) follower: Follower,
     /// The leader's high watermark.
@@ -114,6 +116,17 @@ impl ReplicaFetcher {
         state.is_some_and(|state| state.isr.contains(&self.registry.node_id()))
     }
 
+    /// Returns the connection for the next fetch. Responses on one connection wait for each other.
+    fn next_peer(&self) -> &Arc<Peer> {
+        if !self.is_behind || self.is_in_sync(&self.metadata.image()) {
+            &self.peer
+        } else if self.can_be_throttled {
+            &self.catch_up_peer
+        } else {
+            &self.urgent_peer
+        }
+    }
+
     /// Fetches once, and does what the response asks for.
     async fn fetch(&mut self) -> anyhow::Result<()> {
         let PartitionKey { topic, index } = self.replica.key;
@@ -145,12 +158,7 @@ impl ReplicaFetcher {
         };
         let payload = json(&call).map_err(anyhow::Error::msg)?;
         let response = {
-            let catches_up = self.is_behind && !self.is_in_sync(&self.metadata.image());
-            let peer = Arc::clone(if catches_up {
-                &self.catch_up_peer
-            } else {
-                &self.peer
-            });
+            let peer = Arc::clone(self.next_peer());
             let response = peer.call(Kind::Fetch, payload, FETCH_TIMEOUT);
             tokio::pin!(response);
             loop {

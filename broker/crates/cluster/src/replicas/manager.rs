@@ -163,6 +163,7 @@ impl ReplicaManager {
                 metadata: self.metadata.clone(),
                 peer: self.peers.get(address, Purpose::Replication),
                 catch_up_peer: self.peers.get(address, Purpose::CatchUp),
+                urgent_peer: self.peers.get(address, Purpose::UrgentCatchUp),
                 replica: Arc::clone(replica),
                 follower: Follower::new(self.node, own.broker_epoch),
                 high_watermark: -1,

@@ -53,6 +53,9 @@ pub enum Purpose {
     /// Records for replicas that catch up, which must not delay those in sync. For the other node, it is a second connection of replication.
     #[serde(rename(serialize = "replication"), skip_deserializing)]
     CatchUp,
+    /// Records for replicas that catch up while producers wait for them, which other copies must not delay.
+    #[serde(rename(serialize = "replication"), skip_deserializing)]
+    UrgentCatchUp,
 }
 
 /// Why a call has no result.
@@ -216,7 +219,10 @@ impl Peer {
             }
             // The records of all partitions share a connection. If a response behind them were given up, it would only be sent again.
             let before = std::mem::replace(&mut received, connection.received_bytes());
-            let has_records = matches!(self.purpose, Purpose::Replication | Purpose::CatchUp);
+            let has_records = matches!(
+                self.purpose,
+                Purpose::Replication | Purpose::CatchUp | Purpose::UrgentCatchUp
+            );
             if !has_records || received == before {
                 return Err(self.timed_out());
             }

@@ -7,7 +7,7 @@ use super::report::{Reports, is_damaged};
 
 /// Returns why a partition must not move to the nodes `to`; with `None`, why it must not return to its replicas before the move under way.
 ///
-/// If it gets fewer replicas than before, all that stay must be whole. If it only loses those that a move has added, one is enough.
+/// If it gets fewer replicas than before, all that stay must be whole. If it loses a replica and copies no new one, one whole replica in sync is enough.
 pub fn refusal(
     image: &Image,
     reports: &Reports,
@@ -33,10 +33,9 @@ pub fn refusal(
             "node {node} {fault}, so {name}-{index} may need its other replicas; keep another node"
         ))
     };
-    let kept = to.iter().filter(|node| partition.replicas.contains(node));
-    let faults: Vec<String> = kept.filter_map(fault).collect();
-    let deletes_whole = partition.isr.iter().any(|node| !to.contains(node));
-    let is_refused =
-        to.len() < partition.replica_count() || (deletes_whole && faults.len() == to.len());
-    faults.into_iter().next().filter(|_| is_refused)
+    let kept = || to.iter().filter(|node| partition.replicas.contains(node));
+    let only_deletes = kept().count() == to.len() && to.len() < partition.replicas.len();
+    let keeps_whole = kept().any(|node| partition.isr.contains(node) && fault(node).is_none());
+    let is_at_risk = to.len() < partition.replica_count() || (only_deletes && !keeps_whole);
+    kept().find_map(fault).filter(|_| is_at_risk)
 }

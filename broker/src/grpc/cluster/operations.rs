@@ -7,7 +7,7 @@ use cluster::{
     layout::{self, Moves},
     stop_check,
 };
-use metadata::{Command, Image, Topic};
+use metadata::{Command, Image};
 use proto::admin::v1::{self as pb, plan_moves_request::Operation};
 use settings::MIN_INSYNC;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -155,22 +155,27 @@ pub(super) async fn cancel(
     let moving = under_way(&image, &Reports::new(), |id| {
         only.is_none_or(|only| only == id)
     });
-    let partitions = moving
-        .iter()
-        .filter_map(|moved| Some((&**image.topics.get(&moved.topic)?, moved.partition)));
-    let partitions: Vec<_> = partitions.collect();
     let reports = report::of_live_nodes(broker, &image).await;
-    let refusal =
-        |partition: &(&Topic, i32)| fewer_replicas::refusal(&image, &reports, *partition, None);
-    if let Some(why) = partitions.iter().find_map(refusal) {
-        return Err(invalid("replicas", why));
+    let (mut cancels, mut refusal) = (Vec::new(), None);
+    for moved in &moving {
+        let Some(topic) = image.topics.get(&moved.topic) else {
+            continue;
+        };
+        match fewer_replicas::refusal(&image, &reports, (topic, moved.partition), None) {
+            Some(why) => refusal = Some(why),
+            None => cancels.push(((topic.id, moved.partition), None)),
+        }
     }
-    let cancels = partitions
-        .iter()
-        .map(|(topic, index)| ((topic.id, *index), None));
-    let cancelled = member.reassign(cancels.collect()).await;
+    let count = cancels.len();
+    let cancelled = member.reassign(cancels).await;
     cancelled.map_err(not_agreed)?;
-    Ok(moving)
+    match refusal {
+        Some(why) => Err(invalid(
+            "replicas",
+            format!("{why}; {count} of {} moves are cancelled", moving.len()),
+        )),
+        None => Ok(moving),
+    }
 }
 
 pub(super) async fn check_stop(

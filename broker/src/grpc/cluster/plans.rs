@@ -37,17 +37,7 @@ pub(super) async fn plan(broker: &Arc<Broker>, operation: &Operation) -> Result<
     let image = broker.metadata.image();
     let moves = match operation {
         Operation::ReplicateTopics(request) => replicate(&image, &request.topics)?,
-        Operation::MovePartition(request) => {
-            let moves = move_partition(&image, request)?;
-            let reports = report::of_live_nodes(broker, &image).await;
-            let partition = (find_topic(&image, &request.topic)?, request.partition);
-            if let Some(why) =
-                fewer_replicas::refusal(&image, &reports, partition, Some(&request.replicas))
-            {
-                return Err(invalid("replicas", why));
-            }
-            moves
-        }
+        Operation::MovePartition(request) => move_partition(&image, request)?,
         Operation::RemoveNode(request) => remove(&image, request.node_id)?,
         Operation::Rebalance(_) => {
             let mut space = space(broker).await;
@@ -60,6 +50,14 @@ pub(super) async fn plan(broker: &Arc<Broker>, operation: &Operation) -> Result<
             return crate::grpc::run_blocking(balance).await;
         }
     };
+    let reports = report::of_live_nodes(broker, &image).await;
+    let refusal = moves.iter().find_map(|((topic, index), to)| {
+        let partition = (&**image.topic_by_id(*topic)?, *index);
+        fewer_replicas::refusal(&image, &reports, partition, Some(to))
+    });
+    if let Some(why) = refusal {
+        return Err(invalid("replicas", why));
+    }
     let copies = moves
         .iter()
         .any(|(id, to)| new_replicas(&image, *id, to).next().is_some());

@@ -151,6 +151,11 @@ bench-cluster: build-dist ## three nodes of ours and of Apache Kafka 4.3.1 in tu
 	@$(ENV) scripts/clients.sh
 	$(call timed,bench-cluster,bench/bench_cluster.sh)
 
+bench-cost: build-dist ## the CPU of three nodes beside one node, three of Apache Kafka 4.3.1, and a program that only appends and passes on
+	@scripts/packages.sh tests
+	$(call timed,floor,cargo build --release --locked --package kafka-compat --example floor)
+	$(call timed,bench-cost,bench/bench_cost.sh)
+
 bench-delivery: build-dist ## work queues of ours, Apache Kafka 4.3.1 and NATS JetStream, on one node and three: rates, CPU, lateness of retries, memory
 	@scripts/packages.sh tests
 	$(call timed,bench-delivery,bench/bench_delivery.sh)
@@ -167,4 +172,4 @@ fix: ## format, and let clippy fix what it can
 clean: ## remove what was built here; RocksDB's build outside the checkout stays
 	cargo clean
 
-.PHONY: help packages build build-dist dist run cluster cluster-node secure demo verify test test-cluster test-links test-upgrade test-chart test-containers torture simulate soak oracle docs screenshots forward-soak bench bench-forward bench-held bench-native bench-groups bench-cluster bench-delivery fuzz-smoke fuzz fix clean chaos-single
+.PHONY: help packages build build-dist dist run cluster cluster-node secure demo verify test test-cluster test-links test-upgrade test-chart test-containers torture simulate soak oracle docs screenshots forward-soak bench bench-forward bench-held bench-native bench-groups bench-cluster bench-cost bench-delivery fuzz-smoke fuzz fix clean chaos-single

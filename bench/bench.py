@@ -241,7 +241,8 @@ def main():
                         continue
                     # The broker that begins changes with each round.
                     for broker_class in BROKERS if number % 2 else reversed(BROKERS):
-                        settings = ours if broker_class.side == "ours" else None if os.environ.get("SKIP_KAFKA") else kafkas
+                        is_peer = broker_class.side in ("peer", "nats")
+                        settings = ours if not is_peer else None if os.environ.get("SKIP_KAFKA") else kafkas
                         if settings is not None:
                             run_session(session, broker_class, settings, number, wanted, memory, folder, write)
     finally:

@@ -57,6 +57,7 @@ class Broker:
     # The column of its results.
     side = ""
     host = "127.0.0.1"
+    replicas = 1
     # The options of chronosctl for a broker with TLS.
     client_options = ()
 
@@ -178,6 +179,16 @@ class Broker:
             stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=120,
         )
         return done.stdout if done.returncode == 0 else None
+
+    def create(self, topic: str, partitions: int, *settings: str) -> None:
+        """Creates a topic with a replica on each node."""
+        words = [word for setting in settings for word in ("-c", setting)]
+        if self.ctl("topic", "create", topic, "-p", str(partitions), "-r", str(self.replicas), *words) is None:
+            raise Failed(f"{topic} with {partitions} partitions was not created")
+
+    def delete(self, topic: str) -> None:
+        """Deletes a topic."""
+        self.ctl("topic", "delete", topic)
 
     def bench(self, what, *args, **options):
         """Runs `chronosctl bench` with one or two words, and returns its result. Options with the value None are omitted, and underscores

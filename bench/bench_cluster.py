@@ -7,41 +7,17 @@ import functools
 import os
 import signal
 import statistics
-import subprocess
-import sys
 import time
-from collections.abc import Iterator
 from typing import Any
 
+from bench_cluster_loads import PARTITIONS, Measured, synced_acks, warm_up
 from bench_cluster_nodes import ChronosCluster, Cluster, KafkaCluster
 from bench_cluster_probe import Probe, wait_until
 
 import bench
-from bench import SCALE, WARM_MB, scaled, settle
+from bench import KB, SCALE, scaled, settle
 
 KILLS = int(os.environ.get("KILLS", "50"))
-PARTITIONS = 6
-KB = 1024
-Measured = Iterator[tuple[str, float, dict[str, Any]]]
-# Appends 1 KB and syncs it for some seconds, and prints each time in microseconds.
-SYNC = """
-import os, sys, time
-file = os.open(sys.argv[1], os.O_CREAT | os.O_WRONLY)
-os.posix_fallocate(file, 0, 64 << 20)
-end = time.monotonic() + float(sys.argv[2])
-while (began := time.monotonic()) < end:
-    os.write(file, bytes(1024))
-    os.fdatasync(file)
-    print(int((time.monotonic() - began) * 1e6))
-"""
-
-
-def warm_up(broker: Cluster) -> None:
-    """Lets the JVM compile Kafka's code."""
-    broker.create("warm", PARTITIONS)
-    broker.bench("produce", topic="warm", records=max(1000, int(WARM_MB * 1e6 / KB)))
-    broker.ctl("topic", "delete", "warm")
-    settle()
 
 
 def produce(broker: Cluster, records: int) -> dict[str, Any]:
@@ -67,23 +43,7 @@ def session_cluster_ack(broker: Cluster, wanted: set[str]) -> Measured:
         yield "cluster_ack_cpu", run["cpu_seconds_per_gb"], run
         settle()
     if "latency" in wanted:
-        disk = sync_p99(broker)
-        broker.create("latency", PARTITIONS)
-        run = broker.bench("produce", topic="latency", rate=2_000, seconds=max(3, 30 * SCALE), size=KB, linger_ms=0)
-        run["fdatasync_p99_us"] = disk
-        yield "cluster_p99", run["p99_us"], run
-        yield "cluster_p99_disk", run["p99_us"] / disk, run
-
-
-def sync_p99(broker: Cluster) -> float:
-    """Returns the p99 of fdatasync in microseconds, while three processes write to the disk of the nodes."""
-    seconds = str(max(1, 10 * SCALE))
-    files = [broker.folder / f"sync-{n}" for n in range(3)]
-    writers = [subprocess.Popen([sys.executable, "-c", SYNC, file, seconds], stdout=subprocess.PIPE, text=True) for file in files]
-    times = [int(line) for writer in writers for line in writer.communicate()[0].split()]
-    for file in files:
-        file.unlink()
-    return statistics.quantiles(times, n=100)[98]
+        yield from synced_acks(broker, "latency")
 
 
 def session_failover(broker: Cluster, wanted: set[str]) -> Measured:

@@ -8,7 +8,7 @@ import signal
 import time
 from typing import Any
 
-from bench_brokers import Broker, Chronos, Failed, Kafka, Nats
+from bench_brokers import Broker, Chronos, Kafka, Nats
 
 # The nodes have the addresses .1 to .3 of it.
 NETWORK = os.environ.get("CHRONOS_NETWORK", "127.0.4")
@@ -61,6 +61,7 @@ class Cluster(Broker):
 
     node: Any = None
     measured: list[str] = []
+    replicas = 3
 
     def __init__(self, folder: str, settings: list[str]) -> None:
         super().__init__(folder, settings)
@@ -91,12 +92,6 @@ class Cluster(Broker):
                 node.process.send_signal(signal.SIGCONT)
             node.kill()
 
-    def create(self, topic: str, partitions: int, *settings: str) -> None:
-        """Creates a topic with three replicas."""
-        words = [word for setting in settings for word in ("-c", setting)]
-        if self.ctl("topic", "create", topic, "-p", str(partitions), "-r", "3", *words) is None:
-            raise Failed(f"{topic} with {partitions} partitions was not created")
-
     def running(self) -> list[Node]:
         """Returns the nodes that were not killed."""
         return [node for node in self.nodes if node.process is not None and node.process.poll() is None]
@@ -115,6 +110,7 @@ class Cluster(Broker):
         run = super().bench(what, *args, **options)
         cpu = self.cpu_seconds() - before
         run |= {"broker_cpu_seconds": cpu, "cpu_seconds_per_gb": cpu / (run["value_bytes_total"] / 1e9)}
+        run["cpu_seconds_per_million_records"] = cpu / (run["records_total"] / 1e6)
         return run
 
     def return_of(self, node: Node) -> float:

@@ -53,6 +53,7 @@ class WarmMemory:
     # slow. With less free memory than this, the kernel would shrink the page cache.
     LEFT_FREE_BEFORE = 224 << 20
     LOOKS_EVERY = 0.05
+    TAKEN_BACK_AFTER = 10
     # These constants are in linux/mman.h, but not in the module mmap.
     MAP_NORESERVE, MADV_POPULATE_WRITE = 0x4000, 23
 
@@ -74,6 +75,13 @@ class WarmMemory:
                 except OSError:
                     return  # Linux before 5.14.
                 self.held += 1
+
+    def release(self) -> None:
+        """Frees all memory, and waits until the host may have taken it back."""
+        with self.lock:
+            self.memory.madvise(mmap.MADV_DONTNEED)
+            self.held = 0
+        time.sleep(self.TAKEN_BACK_AFTER)
 
     def _give_back(self):
         while True:

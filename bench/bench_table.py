@@ -11,6 +11,12 @@ class Own(float):
     """A goal for the value of ChronosDB itself, in the unit of the row. The value of Kafka does not matter."""
 
 
+class OfOneNode(float):
+    """A goal for the ratio to one node of ChronosDB."""
+
+
+# The further columns. Each has the ratio of ChronosDB to its value, too.
+OTHERS = {"before": "earlier build", "one": "one node", "floor": "floor", "nats": "NATS"}
 # Each row has a description, its unit, the factor from the unit of the result, which direction is better, and the goal
 # for the ratio if there is one. An idle node may use 1 % of a processor.
 ROWS = {
@@ -81,6 +87,12 @@ ROWS = {
     "cluster_many": ("9,900 partitions, a leader killed: all are led again", "s", 1, LOW, Own(2)),
     "cluster_held": ("leader of 10 million held records and message ids killed: first ack and read", "s", 1, LOW, Own(2)),
     "cluster_copy": ("a node returns and lacks 1 GB: in sync", "s", 1, LOW, Own(15)),
+    "cost_single_cpu": ("CPU of all nodes per million batches of 1 record, 5,000/s offered", "s", 1, LOW, OfOneNode(4)),
+    "cost_single_rate": ("their rate", "1/s", 1, HIGH, Own(4_950)),
+    "cost_small_cpu": ("CPU per million records of 100 B in 16 KB batches", "s", 1, LOW, OfOneNode(3.3)),
+    "cost_large_cpu": ("CPU per GB of records of 1 KB, prepared memory", "s", 1, LOW, 1 / 4),
+    "cost_large_fresh_cpu": ("CPU per GB of records of 1 KB, fresh memory", "s", 1, LOW, 1 / 4),
+    "cost_idle": ("idle: share of a core", "%", 100, LOW, Own(1.5)),
 }
 for prefix, nodes in (("queue1", "1 node"), ("queue3", "3 nodes")):
     for batch in (500, 10):
@@ -112,7 +124,7 @@ def spread(numbers):
 
 
 def ratios(ours, peers):
-    """Returns the ratio of ChronosDB to Kafka for each round that has both values."""
+    """Returns the ratio of ChronosDB to another broker for each round that has both values."""
     return [ours[r] / peers[r] for r in sorted(ours) if peers.get(r)]
 
 
@@ -130,6 +142,8 @@ def reach(found, better, goal, ours):
         return said
     middle = statistics.median(found)
     there = middle <= goal if better is LOW else middle >= goal
+    if isinstance(goal, OfOneNode):
+        return f"≤{goal:.3g} times one node: {'yes' if there else 'NO'}"
     return f"{'≤' if better is LOW else '≥'}{goal:.3g}: {'yes' if there else 'NO'}, {said}"
 
 
@@ -146,17 +160,19 @@ def table(lines):
                 counts[line["side"]] += line["run"]["samples"]
         elif "failed" in line:
             failed[(line["session"], line["side"])] = failed.get((line["session"], line["side"]), 0) + 1
-    cells = [["measure", "unit", "ChronosDB", "Kafka 4.3.1", "ratio", "reach", "NATS"]]
+    others = [side for side in OTHERS if any(side in sides for sides in values.values())]
+    cells = [["measure", "unit", "ChronosDB", "Kafka 4.3.1", "ratio", "reach", *(title for side in others for title in (OTHERS[side], "ratio"))]]
     for row, (label, unit, _, better, goal) in ROWS.items():
         if row in values:
             ours, peer = (values[row].get(side, {}) for side in ("ours", "peer"))
             found = ratios(ours, peer)
             if row in samples:
                 label += f" (N = {samples[row]['ours']} and {samples[row]['peer']})"
+            for_goal = ratios(ours, values[row].get("one", {})) if isinstance(goal, OfOneNode) else found
             cells.append([label, unit, spread(list(ours.values())), spread(list(peer.values())),
-                          spread(found), reach(found, better, goal, list(ours.values())), spread(list(values[row].get("nats", {}).values()))])
-    if not any("nats" in sides for sides in values.values()):
-        cells = [row[:-1] for row in cells]
+                          spread(found), reach(for_goal, better, goal, list(ours.values()))])
+            for other in (values[row].get(side, {}) for side in others):
+                cells[-1] += [spread(list(other.values())), spread(ratios(ours, other))]
     widths = [max(len(row[i]) for row in cells) for i in range(len(cells[0]))]
     out = ["| " + " | ".join(c.ljust(w) for c, w in zip(row, widths)) + " |" for row in cells]
     out.insert(1, "|" + "|".join("-" * (w + 2) for w in widths) + "|")

@@ -1,0 +1,118 @@
+"""Measures what replication costs. bench_cost.sh calls this program and describes its options."""
+
+from __future__ import annotations
+
+import os
+import time
+from typing import Any
+
+from bench_brokers import Broker, Chronos
+from bench_cluster_loads import PARTITIONS, Measured, synced_acks, warm_up
+from bench_cluster_nodes import NETWORK, NODES, ChronosCluster, ChronosNode, Cluster, KafkaCluster, Node
+
+import bench
+from bench import KB, SCALE, scaled, settle
+
+SECONDS = max(3, 20 * SCALE)
+OFFERED = 5_000
+
+
+class OneNode(Chronos):
+    """ChronosDB without replicas."""
+
+    name, side = "one node of ChronosDB", "one"
+
+
+class EarlierNode(ChronosNode):
+    """A node of the build BEFORE_BIN."""
+
+    def command(self) -> list[str]:
+        return [os.environ["BEFORE_BIN"], *super().command()[1:]]
+
+
+class EarlierCluster(Cluster):
+    """Three nodes of the build BEFORE_BIN."""
+
+    name, side, node = "the earlier build", "before", EarlierNode
+
+
+class FloorNode(Node):
+    """A process that only receives, appends and passes on."""
+
+    def command(self) -> list[str]:
+        policy = "ack" if "flush.policy=ack" in self.settings else "os"
+        return [os.environ["FLOOR_BIN"], str(self.folder), policy, str(NODES.index(self.number)), *(f"{NETWORK}.{n}" for n in NODES)]
+
+    def responds(self) -> bool:
+        return True
+
+
+class FloorCluster(Cluster):
+    """Three nodes of the floor."""
+
+    name, side, node = "the floor", "floor", FloorNode
+
+    def create(self, topic: str, partitions: int, *settings: str) -> None:
+        """Does nothing: the floor has all topics."""
+
+    def delete(self, topic: str) -> None:
+        """Removes the files of all connections, which have ended."""
+        for file in self.folder.glob(f"*/{NETWORK}.*"):
+            file.unlink()
+
+
+def produce(broker: Broker, topic: str, *flags: str, is_prepared: bool = True, **options: Any) -> dict[str, Any]:
+    """Produces to a new topic, and deletes it."""
+    broker.create(topic, PARTITIONS)
+    settle()
+    if is_prepared:
+        broker.memory.take()
+    else:
+        broker.memory.release()
+    run: dict[str, Any] = broker.bench("produce", *flags, topic=topic, **options)
+    broker.delete(topic)
+    return run
+
+
+def session_cost(broker: Broker, wanted: set[str]) -> Measured:
+    """Measures the CPU of all nodes, with acks before the data is on the disks."""
+    if wanted != {"idle"}:
+        warm_up(broker)
+    if "single" in wanted:
+        # The JVM compiles the code for small requests during the first run.
+        for topic in ("warm-single", "single") if broker.side == "peer" else ("single",):
+            run = produce(broker, topic, "--set", "batch.num.messages=1", size=100, rate=OFFERED, seconds=SECONDS, linger_ms=0)
+        yield "cost_single_cpu", run["cpu_seconds_per_million_records"], run
+        yield "cost_single_rate", run["records_per_second"], run
+    if "small" in wanted:
+        run = produce(broker, "small", records=scaled(5_000_000), size=100, batch_bytes=16384)
+        yield "cost_small_cpu", run["cpu_seconds_per_million_records"], run
+    if "large" in wanted:
+        for row, is_prepared in ("cost_large_cpu", True), ("cost_large_fresh_cpu", False):
+            run = produce(broker, row, is_prepared=is_prepared, records=scaled(1_000_000), size=KB, batch_bytes=65536)
+            yield row, run["cpu_seconds_per_gb"], run
+    if "idle" in wanted and broker.side != "floor":
+        broker.create("idle", PARTITIONS)
+        settle(10)
+        before = broker.cpu_seconds()
+        time.sleep(SECONDS)
+        yield "cost_idle", (broker.cpu_seconds() - before) / SECONDS, {}
+
+
+def session_synced(broker: Broker, _wanted: set[str]) -> Measured:
+    """Measures the time of acks after each batch is synced."""
+    # The JVM compiles Kafka's code during the first runs.
+    for topic in ("warm-1", "warm-2") if broker.side == "peer" else ():
+        list(synced_acks(broker, topic))
+    yield from synced_acks(broker, "synced")
+
+
+bench.SESSIONS = {
+    session_cost: ({"single", "small", "large", "idle"}, ["flush.policy=os"], ["log.segment.delete.delay.ms=0"]),
+    session_synced: ({"synced"}, ["flush.policy=ack"], ["log.flush.interval.messages=1"]),
+}
+bench.MEASURES = set().union(*(session[0] for session in bench.SESSIONS.values()))
+bench.BROKERS = [ChronosCluster, *([EarlierCluster] if os.environ.get("BEFORE_BIN") else []), OneNode, FloorCluster, KafkaCluster]
+
+if __name__ == "__main__":
+    bench.main()

@@ -14,7 +14,10 @@ pub fn refusal(
     (topic, index): (&Topic, i32),
     to: Option<&[i32]>,
 ) -> Option<String> {
-    let (name, partition) = (&topic.name, image.partition((topic.id, index))?);
+    let (name, partition) = (
+        &topic.name,
+        topic.partitions.get(usize::try_from(index).ok()?)?,
+    );
     let to = to.or(partition
         .reassignment
         .as_ref()
@@ -38,4 +41,56 @@ pub fn refusal(
     let keeps_whole = kept().any(|node| partition.isr.contains(node) && fault(node).is_none());
     let is_at_risk = to.len() < partition.replica_count() || (only_deletes && !keeps_whole);
     kept().find_map(fault).filter(|_| is_at_risk)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use metadata::PartitionState;
+    use storage::units::TopicId;
+
+    use super::*;
+    use crate::diagnostics::report::NodeReport;
+
+    /// Returns the refusal while a partition moves from the nodes `from` to 1, 2 and 3. Node 1 is alive, but has sent no report.
+    fn refused(from: &[i32], isr: &[i32], to: Option<&[i32]>) -> Option<String> {
+        let partition = PartitionState {
+            isr: isr.to_vec(),
+            reassignment: Some((from.to_vec(), vec![1, 2, 3])),
+            ..PartitionState::new(vec![1, 2, 3])
+        };
+        let topic = Topic {
+            name: "t".into(),
+            id: TopicId::from_u128(1),
+            partitions: vec![partition],
+            configs: BTreeMap::new(),
+            internal: false,
+        };
+        let reports = [2, 3].map(|node| (node, Ok(NodeReport::default()))).into();
+        refusal(&Image::of_three_nodes(&[]), &reports, (&topic, 0), to)
+    }
+
+    #[test]
+    fn a_cancel_must_keep_a_whole_replica_in_sync() {
+        assert_eq!(refused(&[1, 2], &[1, 2], None), None);
+        let why = refused(&[1, 2], &[1, 3], None).unwrap();
+        assert!(why.starts_with("node 1 does not respond"), "{why}");
+        assert!(
+            refused(&[1], &[1], None).is_some(),
+            "node 2 may have been in sync"
+        );
+    }
+
+    #[test]
+    fn a_move_can_be_repeated_and_can_leave_a_faulty_node() {
+        assert_eq!(refused(&[1], &[1], Some(&[1, 2, 3])), None);
+        assert_eq!(refused(&[1], &[1], Some(&[2])), None);
+    }
+
+    #[test]
+    fn of_fewer_replicas_each_must_be_whole() {
+        assert!(refused(&[3, 2, 1], &[1, 2, 3], Some(&[2, 1])).is_some());
+        assert_eq!(refused(&[3, 2, 1], &[1, 2, 3], Some(&[2, 3])), None);
+    }
 }

@@ -41,7 +41,6 @@ use crate::{
     header,
     idle::Idle,
     login::{ConnectionLogin, Route},
-    low_watermark::LowWatermark,
     memory::Reserved,
     response_queue::{ResponseQueue, WriterEnded},
     response_writer::write_responses,
@@ -80,7 +79,6 @@ pub(crate) async fn run<S: Service>(
     if stream.set_nodelay(true).is_err() {
         return;
     }
-    let low_watermark = LowWatermark::of(&stream);
     let accepted = tokio::select! {
     biased;
     () = shutdown.cancelled() => return,
@@ -92,12 +90,6 @@ pub(crate) async fn run<S: Service>(
     };
     let login = ConnectionLogin::new(&shared.listener, session, slot);
     let (reader, writer) = stream.into_split();
-    let input = Input {
-        reader,
-        low_watermark,
-        buffer: BytesMut::new(),
-        read_bytes: READ_BYTES_MIN,
-    };
     let (responses, pending, progress) = ResponseQueue::new(&*service);
     let idle = Arc::new(Idle::new(service.limits().idle));
     let writing = write_responses(
@@ -117,7 +109,7 @@ pub(crate) async fn run<S: Service>(
             shared.log_full(peer);
             return write.abort();
         }
-        why = read_requests(input, (peer, slot), login, &service, shared, &responses, &idle) => {
+        why = read_requests(reader, (peer, slot), login, &service, shared, &responses, &idle) => {
             if let Some(why) = why {
                 debug!(%peer, why, "connection closed");
             }
@@ -166,7 +158,7 @@ async fn accept(
 /// Reads and handles requests until the connection ends. Returns the reason, or `None` if the client closed it or the
 /// reason is already logged.
 async fn read_requests<S: Service>(
-    mut input: Input,
+    reader: ReadHalf,
     (peer, slot): (SocketAddr, &Slot),
     mut login: ConnectionLogin<'_>,
     service: &Arc<S>,
@@ -177,6 +169,11 @@ async fn read_requests<S: Service>(
     let log = |why: &str| {
         shared.error_log.closed(&shared.listener.name, peer, why);
         None
+    };
+    let mut input = Input {
+        reader,
+        buffer: BytesMut::new(),
+        read_bytes: READ_BYTES_MIN,
     };
     let mut reserved = None;
     let mut timer = pin!(sleep(Duration::ZERO));
@@ -331,7 +328,6 @@ fn memory_of(buffer: &[u8]) -> Option<usize> {
 /// The half of a connection that reads, and the bytes that are not handled yet.
 struct Input {
     reader: ReadHalf,
-    low_watermark: LowWatermark,
     buffer: BytesMut,
     /// The least space that the buffer has before a read. It grows while reads fill it.
     read_bytes: usize,
@@ -350,7 +346,6 @@ impl Input {
     async fn read(&mut self, idle: &Idle, timer: Pin<&mut Sleep>) -> io::Result<usize> {
         let Self {
             reader,
-            low_watermark,
             buffer,
             read_bytes,
         } = self;
@@ -376,12 +371,9 @@ impl Input {
             buffer.reserve(missing.min(FRAME_STEP).max(*read_bytes));
         }
         let room_left = buffer.capacity() - buffer.len();
-        let is_encrypted = matches!(reader, ReadHalf::Tls(_));
-        let before_waiting = async { is_encrypted.then(|| low_watermark.expect(missing))?.err() };
         let read = tokio::select! {
             biased;
             read = reader.read_buf(buffer) => read?,
-            Some(error) = before_waiting => return Err(error),
             () = idle.wait_until_idle(timer) => return Err(io::Error::other(IDLE)),
         };
         if read == room_left {

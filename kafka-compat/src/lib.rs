@@ -22,7 +22,6 @@ mod idle;
 pub mod limits;
 mod log_dirs_response;
 mod login;
-mod low_watermark;
 pub mod marker_request;
 pub mod memory;
 pub mod message_ids;

@@ -40,7 +40,8 @@ pub(super) async fn plan(broker: &Arc<Broker>, operation: &Operation) -> Result<
         Operation::MovePartition(request) => move_partition(&image, request)?,
         Operation::RemoveNode(request) => remove(&image, request.node_id)?,
         Operation::Rebalance(_) => {
-            let mut space = space(broker).await;
+            let reports = report::of_live_nodes(broker, &image).await;
+            let mut space = space(broker, &reports).await;
             let image = broker.metadata.image();
             let balance = move || Plan {
                 moves: layout::balance(&image, &mut space),
@@ -62,7 +63,7 @@ pub(super) async fn plan(broker: &Arc<Broker>, operation: &Operation) -> Result<
         .iter()
         .any(|(id, to)| new_replicas(&image, *id, to).next().is_some());
     let space = if copies {
-        space(broker).await
+        space(broker, &reports).await
     } else {
         Space::default()
     };
@@ -113,18 +114,13 @@ impl Plan {
     }
 }
 
-/// Asks the nodes for the sizes of their partitions, and for the space that the copies under way leave.
-async fn space(broker: &Arc<Broker>) -> Space {
-    let image = broker.metadata.image();
-    let (reports, sizes) = tokio::join!(
-        report::of_live_nodes(broker, &image),
-        report::log_sizes(broker)
-    );
+/// Asks the nodes for the sizes of their partitions. Their reports give the space that the copies under way leave.
+async fn space(broker: &Arc<Broker>, reports: &Reports) -> Space {
     let mut space = Space {
-        sizes,
+        sizes: report::log_sizes(broker).await,
         ..Space::default()
     };
-    for (node, report) in &reports {
+    for (node, report) in reports {
         if let Some(report) = report.as_ref().ok().filter(|report| report.disk_bytes > 0) {
             let kept = FREE_BYTES_MIN.min(report.disk_bytes / FREE_PART_MIN);
             let behind = reports.values().flatten().flat_map(|report| &report.behind);

@@ -174,6 +174,7 @@ def outage(scratch: Path, _: argparse.Namespace) -> None:
         cluster.formed()
         one, two, three = cluster.nodes
         create(cluster, "orders", [[1, 2, 3]])
+        create(cluster, "pair", [[2, 3]])
         one.kill()
         ctl(two, "can-stop 3", code=1)
         wait_until("node 1 is lost", lambda: 1 not in cluster.metadata().brokers and reasons(two) == {"NODE_LOST"}, WAIT_S, 0.2)
@@ -188,12 +189,28 @@ def outage(scratch: Path, _: argparse.Namespace) -> None:
         ctl(two, "doctor", "FAILED +state of node 1", code=1)
         ctl(two, "drain 1 --undo", "leads nothing until it is alive")
         ctl(two, "rebalance", "lost or drained: 1")
+        ctl(two, "replicate pair", "pair-0 has only 2 replicas", code=1)
         ctl(two, "move orders-0 --to 1 --fewer-replicas", "node 1 is lost, so orders-0 may need its other replicas", code=1)
         two.kill()
         wait_until("there is no controller", lambda: three.rows("cluster", "raft")[0]["leader"] == -1, WAIT_S, 0.2)
         assert not any(row["controller"] for row in three.rows("cluster", "nodes"))
         for command in "can-stop 3", "remove 1", "cancel-move --all":
             ctl(three, command, "most of the voters must be running", code=1)
+
+
+@case
+def unfinished(scratch: Path, _: argparse.Namespace) -> None:
+    """Runs commands that cannot reach their goal because of another node."""
+    cluster = Cluster(scratch)
+    one, _two, three = cluster.nodes
+    three.settings.append("schedule.deliveries.paused=true")
+    with cluster:
+        cluster.formed()
+        ctl(one, "resume-deliveries", "node 3 delivers no held records", code=1)
+        create(cluster, "single", [[3]])
+        three.kill()
+        wait_until("node 3 is lost", lambda: 3 not in cluster.metadata().brokers, WAIT_S)
+        ctl(one, "drain 3", "no other node can lead single-0", code=1)
 
 
 @case

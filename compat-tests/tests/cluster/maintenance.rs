@@ -17,6 +17,11 @@ fn commands_work_during_an_outage_and_keep_their_verdict() {
 }
 
 #[test]
+fn commands_fail_if_another_node_keeps_them_from_their_goal() {
+    run("unfinished").unwrap();
+}
+
+#[test]
 fn the_doctor_finds_swapped_addresses() {
     run("swapped_addresses").unwrap();
 }

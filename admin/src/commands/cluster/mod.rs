@@ -15,6 +15,7 @@ mod upgrade;
 
 use std::process::ExitCode;
 
+use anyhow::ensure;
 use clap::Subcommand;
 use output::Format;
 use proto::admin::v1::{self as pb, cluster_service_client::ClusterServiceClient};
@@ -169,8 +170,14 @@ pub(super) async fn run(
 ) -> anyhow::Result<ExitCode> {
     match &command {
         ClusterCommand::Doctor => return doctor::run(target, format).await,
-        ClusterCommand::Ping { http } => return ping::run(target, http).await,
-        ClusterCommand::Recover { args } => return super::wal::of_node(&["recover"], args),
+        ClusterCommand::Ping { http } => return ping::run(target, format, http).await,
+        ClusterCommand::Recover { args } => {
+            ensure!(
+                format.is_for_people(),
+                "recover prints only text; leave out --output"
+            );
+            return super::wal::of_node(&["recover"], args);
+        }
         _ => {}
     }
     let channel = grpc::connect(&target.admin().await?, Some(TIMEOUT)).await?;

@@ -3,7 +3,9 @@
 use std::{process::ExitCode, time::Duration};
 
 use anyhow::{anyhow, ensure};
+use output::Format;
 use security::tls::{ClientTls, HandshakeError, Stream};
+use serde::Serialize;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     time::timeout,
@@ -17,7 +19,13 @@ use crate::{
 const TIMEOUT: Duration = Duration::from_secs(4);
 const OK: &[u8; 12] = b"HTTP/1.1 200";
 
-pub(super) async fn run(target: &Target, http: &str) -> anyhow::Result<ExitCode> {
+#[derive(Serialize)]
+struct PingRow {
+    http: String,
+    responds: bool,
+}
+
+pub(super) async fn run(target: &Target, format: Format, http: &str) -> anyhow::Result<ExitCode> {
     let http = address::complete(http, HTTP_PORT)?;
     if target.is_typed() {
         output::warn(&format!(
@@ -26,7 +34,15 @@ pub(super) async fn run(target: &Target, http: &str) -> anyhow::Result<ExitCode>
     }
     let answered = timeout(TIMEOUT, Box::pin(ping(&http))).await;
     answered.map_err(|_| address::no_answer(&http, TIMEOUT))??;
-    output::text(&format!("{http} responds"));
+    let text = format!("{http} responds");
+    output::row(
+        format,
+        &PingRow {
+            http,
+            responds: true,
+        },
+        &text,
+    )?;
     Ok(ExitCode::SUCCESS)
 }
 

@@ -75,16 +75,43 @@ pub(super) async fn replicate(
         return dry_run(client, format, operation).await;
     }
     announce(format, moves::plan(client, operation).await?.as_ref())?;
-    let response = client.replicate_topics(request).await;
+    let response = client.replicate_topics(request.clone()).await;
     let begun = response.map_err(grpc::to_error)?.into_inner().reassignments;
     if begun.is_empty() {
         output::note(format, "each topic has as many replicas as it can have");
-    } else if begun.iter().any(|moved| moved.replicas.len() < REPLICAS) {
-        let note = "fewer than three nodes can take replicas; run this again when all nodes are alive and none is drained";
-        output::note(format, note);
     }
     follow(client, format, &begun, wait).await?;
-    report(format, begun, wait)
+    report(format, begun, wait)?;
+    check_replicas(client, format, &request.topics).await
+}
+
+/// Fails if partitions of these topics, or of all, lack replicas because nodes are lost or drained.
+async fn check_replicas(
+    client: &mut Client,
+    format: Format,
+    topics: &[String],
+) -> anyhow::Result<()> {
+    let mut partitions = leaders::for_note(client, "").await;
+    partitions.retain(|partition| topics.is_empty() || topics.contains(&partition.topic));
+    let Some(fewest) = partitions
+        .iter()
+        .min_by_key(|partition| partition.replicas.len())
+    else {
+        return Ok(());
+    };
+    let count = fewest.replicas.len();
+    if count >= REPLICAS {
+        return Ok(());
+    }
+    let cluster = client.get_cluster(pb::GetClusterRequest {}).await;
+    let nodes = cluster.map_err(grpc::to_error)?.into_inner().node_count;
+    ensure!(
+        usize::try_from(nodes).is_ok_and(|nodes| nodes <= count),
+        "{} has only {count} replicas; run this again when all nodes are alive and none is drained",
+        leaders::name(fewest)
+    );
+    output::note(format, "for three replicas, add a node and run this again");
+    Ok(())
 }
 
 /// Moves a partition to other nodes.

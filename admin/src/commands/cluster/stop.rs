@@ -27,6 +27,7 @@ struct DrainRow {
     node: i32,
     drained: bool,
     still_leads: Vec<String>,
+    without_leader: Vec<String>,
 }
 
 fn code(is_well: bool) -> ExitCode {
@@ -38,15 +39,14 @@ fn code(is_well: bool) -> ExitCode {
 }
 
 /// Prints the partitions that accept duplicates while this node does not lead them.
-async fn warn_of_lacking_ids(client: &mut Client, node: i32) {
-    let mut partitions = leaders::for_note(client, "").await;
-    partitions.retain(|partition| {
+fn warn_of_lacking_ids(partitions: &[pb::PartitionLeader], node: i32) {
+    let affected = partitions.iter().filter(|partition| {
         let is_replaced = leaders::leader_lacks_ids(partition)
             && partition.replicas.contains(&node)
             && !partition.replicas_lacking_message_ids.contains(&node);
         is_replaced || leaders::is_last_with_ids(partition, node)
     });
-    let names: Vec<String> = partitions.iter().map(leaders::name).collect();
+    let names: Vec<String> = affected.map(leaders::name).collect();
     if !names.is_empty() {
         output::text(&format!(
             "other replicas lack message ids of removed records; while they lead, these ids can be used again in: {}",
@@ -55,22 +55,8 @@ async fn warn_of_lacking_ids(client: &mut Client, node: i32) {
     }
 }
 
-/// Says that other nodes lead, or which partitions of a lost node have no leader.
-async fn after_drain(client: &mut Client, node: i32) -> String {
-    let mut partitions = leaders::for_note(client, "").await;
-    partitions.retain(|partition| partition.leader < 0 && partition.replicas.contains(&node));
-    if partitions.is_empty() {
-        return format!("other nodes lead the partitions of node {node} until it starts again");
-    }
-    let names: Vec<String> = partitions.iter().map(leaders::name).collect();
-    format!(
-        "node {node} leads nothing, and no other node can lead {}",
-        first_of(&names)
-    )
-}
-
 /// Says which of its partitions a node does not lead after `drain --undo`.
-async fn after_undo(client: &mut Client, node: i32) -> String {
+async fn after_undo(client: &mut Client, partitions: &[pb::PartitionLeader], node: i32) -> String {
     let found = client
         .get_node(pb::GetNodeRequest {
             node_id: Some(node),
@@ -80,7 +66,6 @@ async fn after_undo(client: &mut Client, node: i32) -> String {
     if found.is_some_and(|node| node.status() != pb::NodeStatus::Alive) {
         return format!("node {node} is not drained any more, but leads nothing until it is alive");
     }
-    let partitions = leaders::for_note(client, "").await;
     let own = partitions
         .iter()
         .filter(|partition| partition.replicas.first() == Some(&node));
@@ -125,7 +110,7 @@ pub(super) async fn check(
     }
     if can_stop {
         output::text(&format!("node {node} can be stopped"));
-        warn_of_lacking_ids(client, node).await;
+        warn_of_lacking_ids(&leaders::for_note(client, "").await, node);
         return Ok(code(true));
     }
     output::text(&format!("node {node} must not be stopped:"));
@@ -156,20 +141,31 @@ pub(super) async fn drain(
     };
     let response = client.drain_node(request).await.map_err(grpc::to_error)?;
     let still_leads = response.into_inner().still_led;
-    let is_done = still_leads.is_empty();
+    let partitions = leaders::for_note(client, "").await;
+    let offline = partitions
+        .iter()
+        .filter(|partition| !undo && partition.leader < 0 && partition.replicas.contains(&node));
+    let without_leader: Vec<String> = offline.map(leaders::name).collect();
+    let is_done = still_leads.is_empty() && without_leader.is_empty();
     if !format.is_for_people() {
         let row = DrainRow {
             node,
             drained: !undo,
             still_leads,
+            without_leader,
         };
         output::rows(format, &[row])?;
         return Ok(code(is_done));
     }
     let text = if undo {
-        after_undo(client, node).await
+        after_undo(client, &partitions, node).await
     } else if is_done {
-        after_drain(client, node).await
+        format!("other nodes lead the partitions of node {node} until it starts again")
+    } else if still_leads.is_empty() {
+        format!(
+            "node {node} leads nothing, and no other node can lead {}",
+            first_of(&without_leader)
+        )
     } else {
         format!(
             "node {node} still leads {} partitions, because no other node can (lost, drained, slow or not in sync): {}",
@@ -179,7 +175,7 @@ pub(super) async fn drain(
     };
     output::text(&text);
     if !undo {
-        warn_of_lacking_ids(client, node).await;
+        warn_of_lacking_ids(&partitions, node);
     }
     Ok(code(is_done))
 }

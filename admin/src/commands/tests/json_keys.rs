@@ -42,12 +42,13 @@ admin/src/commands/cluster/mod.rs: leader term log_end applied voters
 admin/src/commands/cluster/moves.rs: topic partition from to bytes_to_copy waits_for
 admin/src/commands/cluster/nodes.rs: node host port rack controller version up uptime_ms resident_bytes cpu_ms disk_bytes disk_free_bytes log_bytes online offline state leads replicas not_in_sync
 admin/src/commands/cluster/nodes.rs: node state address rack controller leads replicas not_in_sync version up
+admin/src/commands/cluster/ping.rs: http responds
 admin/src/commands/cluster/replicas.rs: topic partition replicas in_sync
 admin/src/commands/cluster/replicas.rs: node removed moving
 admin/src/commands/cluster/settings.rs: copy_bytes_per_second deliveries_paused
 admin/src/commands/cluster/stop.rs: node can_stop reasons
 admin/src/commands/cluster/stop.rs: subject message
-admin/src/commands/cluster/stop.rs: node drained still_leads
+admin/src/commands/cluster/stop.rs: node drained still_leads without_leader
 admin/src/commands/cluster/upgrade.rs: level previous_level
 admin/src/commands/config.rs: setting value source read_only what?
 admin/src/commands/config.rs: setting before after needs_restart overridden

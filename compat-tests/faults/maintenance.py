@@ -17,7 +17,7 @@ from contextlib import contextmanager
 from itertools import count
 from pathlib import Path
 
-from common import NewTopic, TopicPartition, binary, consumer, now_ms, producer, read_all, send_all, wait_until
+from common import NewTopic, TopicPartition, Volume, binary, consumer, now_ms, producer, read_all, send_all, skip, wait_until
 from full_disk import SmallDisk
 from node_command import node_command
 from nodes import CTL_S, Cluster, Node
@@ -206,7 +206,7 @@ def unfinished(scratch: Path, _: argparse.Namespace) -> None:
     three.settings.append("schedule.deliveries.paused=true")
     with cluster:
         cluster.formed()
-        ctl(one, "resume-deliveries", "node 3 delivers no held records", code=1)
+        ctl(one, "resume-deliveries", "node 3 has not applied it", code=1)
         create(cluster, "single", [[3]])
         three.kill()
         wait_until("node 3 is lost", lambda: 3 not in cluster.metadata().brokers, WAIT_S)
@@ -255,6 +255,76 @@ def damaged_replica(scratch: Path, _: argparse.Namespace) -> None:
         assert response and "node 1 has a damaged log" in response["Responses"][0]["Partitions"][0]["ErrorMessage"], response
         ctl(two, "move rot-0 --to 2,3")
         assert sum(values(cluster, "rot").values()) == 100
+
+
+@case
+def move_without_leader(scratch: Path, _: argparse.Namespace) -> None:
+    """Adds replicas to a partition whose only node is stopped. The cluster's default must not let an empty one lead."""
+    with Cluster(scratch, ["unclean.leader.election.enable=true"]) as cluster:
+        cluster.formed()
+        one, _two, three = cluster.nodes
+        create(cluster, "single", [[3]], 1)
+        assert three.stop(WAIT_S) == 0
+        wait_until("node 3 is lost", lambda: 3 not in cluster.metadata().brokers, WAIT_S)
+        ctl(one, "replicate single single", r"from 3 to [\d,]+; waits", "as soon as that changes", code=1)
+        three.start()
+        wait_until("the move ends", lambda: not one.rows("cluster", "moves"), WAIT_S, 0.2)
+        assert values(cluster, "single").total() == 100
+
+
+@case
+def power_loss_after_move(scratch: Path, _: argparse.Namespace) -> None:
+    """Moves the only replica of a topic that acks before it syncs, and cuts the power of its new node."""
+    if why := Volume.missing():
+        skip(why)
+    cluster = Cluster(scratch, ["flush.policy=os"])
+    one, two, _three = cluster.nodes
+    with Volume(scratch) as volume:
+        two.data = volume.path / "data"
+        with cluster:
+            cluster.formed()
+            create(cluster, "orders", [[1]], 1)
+            ctl(one, "move orders-0 --to 2")
+            volume.lose_power(two)
+            two.start()
+            wait_until("node 2 leads", lambda: cluster.metadata().topics["orders"].partitions[0].leader == 2, WAIT_S)
+            assert values(cluster, "orders").total() == 100
+
+
+@case
+def shortened_log(scratch: Path, _: argparse.Namespace) -> None:
+    """Gives up the end of a log, and lets its replica lead after it has copied other records. Its timers and ids of that end must not count."""
+    with Cluster(scratch, ["min.insync.replicas=1"]) as cluster:
+        cluster.formed()
+        one, two, three = cluster.nodes
+        create(cluster, "cut", [[3, 1]])
+
+        def send(name: str, count: int) -> None:
+            for number in range(count):
+                value = f"{name}{number}"
+                send_all(two.kafka, "cut", [value], headers={"chronos-message-id": value})
+                send_all(two.kafka, "cut", [value], headers={"chronos-deliver-after": "1h"})
+
+        def wait_for_both() -> None:
+            wait_until("both are in sync", lambda: any(len(row["isr"]) == 2 for row in two.rows("cluster", "leaders", "-t", "cut")), WAIT_S, 0.2)
+
+        send("kept", 1)
+        assert one.stop(WAIT_S) == 0
+        send("lost", 3)
+        assert three.stop(WAIT_S) == 0
+        segment = next(three.data.glob("3/partitions/cut-0/segments/*.log"))
+        os.truncate(segment, segment.read_bytes().index(b"kept0") + 40)
+        cluster.start_all()
+        two.ctl("topic", "alter", "cut", "-c", "unclean.leader.election.enable=true").check_returncode()
+        wait_for_both()
+        send("new", 5)
+        ctl(two, "move cut-0 --to 3,1")
+        wait_until("node 3 leads", lambda: cluster.leader("cut") is three, WAIT_S)
+        assert len(two.rows("schedule", "list", "-t", "cut")) == 6
+        send("new", 5)
+        send("lost", 3)
+        counts = values(cluster, "cut")
+        assert len(counts) == counts.total() == 9, counts
 
 
 @case

@@ -138,12 +138,12 @@ fn in_sync_of(partition: &PartitionState, nodes: &Nodes, kept: &[NodeId]) -> usi
 }
 
 /// Changes the replicas. If one leaves, the leader epoch rises: were the replica added again with an empty log, its earlier fetches must not count.
+/// Its mark of lacking ids stays until it expires, because the node may miss both moves and keep its log.
 fn move_to(partition: &mut PartitionState, replicas: Vec<NodeId>) {
     let leaves = |n: &NodeId| !replicas.contains(n);
     partition.leader_epoch += LeaderEpoch::from(partition.replicas.iter().any(leaves));
     partition.isr.retain(|n| replicas.contains(n));
     partition.offline.retain(|n| replicas.contains(n));
-    partition.lacking_ids.retain(|n, _| replicas.contains(n));
     partition.replicas = replicas;
     partition.partition_epoch += 1;
 }
@@ -169,6 +169,16 @@ mod tests {
         let mut changed = partition.clone();
         change_isr(&mut changed, &nodes(4, &[4]), proposal)?;
         Ok(changed)
+    }
+
+    #[test]
+    fn a_replica_that_is_moved_away_and_back_still_lacks_its_ids() {
+        let mut partition = PartitionState::new(&[1, 2, 3], 2);
+        crate::election::lack_ids(&mut partition, 3, 5_000);
+        reassign(&mut partition, &[1, 2]);
+        assert!(complete_reassignment(&mut partition, &nodes(3, &[])));
+        reassign(&mut partition, &[3, 1, 2]);
+        assert_eq!(partition.lacking_ids.get(&3), Some(&5_000));
     }
 
     #[test]

@@ -259,7 +259,8 @@ fn frame<R: Request>(
 
 async fn read_frame(stream: &mut BufReader<Stream>) -> anyhow::Result<Bytes> {
     let reading = async {
-        let length = usize::try_from(stream.read_u32().await?)?;
+        let closed = "the broker has closed the connection; its log or chronosctl cluster health may say why";
+        let length = usize::try_from(stream.read_u32().await.context(closed)?)?;
         ensure!(
             length <= FRAME_MAX,
             "a response of {length} bytes is not from a Kafka broker"

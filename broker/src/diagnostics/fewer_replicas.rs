@@ -18,6 +18,10 @@ pub fn refusal(
         &topic.name,
         topic.partitions.get(usize::try_from(index).ok()?)?,
     );
+    let advice = match to {
+        Some(_) => "keep another node",
+        None => "cancel the move when that node works again",
+    };
     let to = to.or(partition
         .reassignment
         .as_ref()
@@ -33,7 +37,7 @@ pub fn refusal(
             return None;
         };
         Some(format!(
-            "node {node} {fault}, so {name}-{index} may need its other replicas; keep another node"
+            "node {node} {fault}, so {name}-{index} may need its other replicas; {advice}"
         ))
     };
     let kept = || to.iter().filter(|node| partition.replicas.contains(node));

@@ -109,7 +109,7 @@ impl ClusterService for Service {
                 leader_epoch: state.leader_epoch,
                 replicas: state.replicas.clone(),
                 in_sync_replicas: image.live_isr(state),
-                replicas_lacking_message_ids: state.lacking_ids.keys().copied().collect(),
+                replicas_lacking_message_ids: state.replicas_lacking_ids().collect(),
             })
         });
         let (leaders, next_page_token) = pages::page(

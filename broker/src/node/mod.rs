@@ -379,10 +379,10 @@ async fn checkpoints(registry: Arc<Registry>, every: Duration, stopped: Cancella
             all_at = Instant::now() + every;
         }
         let least = if all { 0 } else { BUSY_LOG_BYTES };
-        let registry = Arc::clone(&registry);
+        let (registry, stopped) = (Arc::clone(&registry), stopped.clone());
         let task = move || {
-            registry.checkpoint_where(least);
-            registry.checkpoint_timers(BUSY_TIMER_CHANGES);
+            registry.checkpoint_where(least, &stopped);
+            registry.checkpoint_timers(BUSY_TIMER_CHANGES, &stopped);
             // Partitions are opened on these threads, and nothing else returns the unused memory of the threads.
             allocator::return_unused_memory();
         };

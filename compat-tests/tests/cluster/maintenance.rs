@@ -37,6 +37,21 @@ fn no_move_keeps_only_a_damaged_replica() {
 }
 
 #[test]
+fn the_empty_replica_of_a_move_does_not_lead_by_default() {
+    run("move_without_leader").unwrap();
+}
+
+#[test]
+fn a_new_replica_is_synced_before_the_old_one_is_deleted() {
+    run("power_loss_after_move").unwrap();
+}
+
+#[test]
+fn a_replica_forgets_the_timers_and_ids_of_records_that_were_given_up() {
+    run("shortened_log").unwrap();
+}
+
+#[test]
 fn a_folder_that_a_move_has_left_does_not_block_a_new_topic() {
     run("reused_name").unwrap();
 }

@@ -19,6 +19,18 @@ use super::{
     span::FileName,
 };
 
+/// Returns the last checkpoint; `None` if there is none, or if it is damaged.
+fn read_manifest(options: &StoreOptions) -> Result<Option<Manifest>, StoreError> {
+    let path = options.dir.join(MANIFEST);
+    if !options.disk.exists(&path) {
+        return Ok(None);
+    }
+    match read_all(&*options.disk, &path) {
+        Err(error) if is_of_place(&error) => Ok(None),
+        read => Ok(Manifest::decode(&read?)),
+    }
+}
+
 impl TimerStore {
     /// Creates an empty store. Deletes all files of an earlier one.
     pub fn create(options: StoreOptions) -> Result<Self, StoreError> {
@@ -39,21 +51,18 @@ impl TimerStore {
         })
     }
 
+    /// Returns whether the last checkpoint has frames behind `log_end`. Once the log has grown again, [`Self::open`] cannot notice that.
+    pub fn is_ahead(options: &StoreOptions, log_end: Offset) -> Result<bool, StoreError> {
+        Ok(read_manifest(options)?.is_some_and(|manifest| manifest.marks.settled_to > log_end))
+    }
+
     /// Opens the store from its last checkpoint. Returns it with its position in the log: the caller must apply all
     /// later frames. Returns `None` if there is no checkpoint, or if it does not match a log that ends at `log_end`.
     pub fn open(
         options: StoreOptions,
         log_end: Offset,
     ) -> Result<Option<(Self, Marks)>, StoreError> {
-        let path = options.dir.join(MANIFEST);
-        if !options.disk.exists(&path) {
-            return Ok(None);
-        }
-        let bytes = match read_all(&*options.disk, &path) {
-            Err(error) if is_of_place(&error) => return Ok(None),
-            read => read?,
-        };
-        let Some(manifest) = Manifest::decode(&bytes).filter(|m| m.marks.settled_to <= log_end)
+        let Some(manifest) = read_manifest(&options)?.filter(|m| m.marks.settled_to <= log_end)
         else {
             return Ok(None);
         };

@@ -284,6 +284,12 @@ impl Log {
         is_durable || self.sync_round(0)
     }
 
+    /// Returns whether the flush policy lets units count as acked that are not synced yet.
+    pub fn acks_unsynced(&self) -> bool {
+        let progress = &self.writer().progress;
+        progress.accepted_end() > progress.synced_end()
+    }
+
     /// Returns the first offset that the disk still has, of any frame. It is below the log start if held records keep segments, and above it if
     /// hidden frames behind the last deleted visible record were deleted, too.
     pub fn first_kept(&self) -> Offset {

@@ -15,7 +15,7 @@ use super::{client::Client, leaders, moves::ids};
 use crate::{grpc, wire::TopicPartition};
 
 /// The interval at which the progress is read.
-pub(super) const POLL: Duration = Duration::from_millis(500);
+const POLL: Duration = Duration::from_millis(500);
 
 /// How long the command stays when all replicas wait for something, such as a lost node.
 const WAITING_MAX: Duration = Duration::from_secs(10);

@@ -1,18 +1,12 @@
 //! `chronosctl cluster throttle|pause-deliveries|resume-deliveries`.
 
-use std::time::Duration;
-
 use anyhow::ensure;
 use output::{Format, size};
 use proto::admin::v1 as pb;
 use serde::Serialize;
-use tokio::time::{Instant, sleep};
 
-use super::{client::Client, progress::POLL};
+use super::client::Client;
 use crate::grpc;
-
-/// How long the other nodes may take to apply a change.
-const APPLY_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Serialize)]
 struct SettingsRow {
@@ -84,31 +78,10 @@ pub(super) async fn pause(
         deliveries_paused: Some(is_paused),
     };
     let row = update(client, request).await?;
-    ensure!(
-        row.deliveries_paused == is_paused,
-        "this node has a schedule.deliveries.paused of its own; remove it from its settings"
-    );
-    if !is_paused {
-        check_resumed(client).await?;
-    }
     let text = if is_paused {
         "deliveries are paused, and held records stay held until chronosctl cluster resume-deliveries"
     } else {
         "held records are delivered when they are due"
     };
     output::row(format, &row, text)
-}
-
-/// Fails if another node stays paused. A user who may change settings need not be allowed to read the health.
-async fn check_resumed(client: &mut Client) -> anyhow::Result<()> {
-    let until = Instant::now() + APPLY_TIMEOUT;
-    while let Ok(health) = client.get_health(pb::GetHealthRequest {}).await {
-        let mut problems = health.into_inner().problems.into_iter();
-        let Some(paused) = problems.find(|problem| problem.reason == "DELIVERIES_PAUSED") else {
-            break;
-        };
-        ensure!(Instant::now() < until, "{}", paused.message);
-        sleep(POLL).await;
-    }
-    Ok(())
 }

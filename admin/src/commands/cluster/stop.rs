@@ -168,7 +168,7 @@ pub(super) async fn drain(
         )
     } else {
         format!(
-            "node {node} still leads {} partitions, because no other node can (lost, drained, slow or not in sync): {}",
+            "node {node} is drained, but still leads {} partitions, because no other node can (lost, drained, slow or not in sync): {}",
             still_leads.len(),
             first_of(&still_leads)
         )

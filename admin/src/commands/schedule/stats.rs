@@ -64,7 +64,9 @@ pub(super) async fn run(
     );
     if stats.limited > 0 {
         let limited = stats.limited;
-        let line = format!("{limited} due records wait for the delivery limit of their topic");
+        let line = format!(
+            "{limited} due records wait for the delivery limit of their topic, or for chronosctl cluster resume-deliveries"
+        );
         output::note(format, &line);
     }
     if stats.unavailable_partitions > 0 {

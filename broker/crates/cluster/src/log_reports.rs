@@ -8,7 +8,6 @@ use std::{
 use metadata::{Image, Metadata};
 use partition::Registry;
 use replication::election::{CandidateLog, last_choice_until};
-use storage::units::PartitionKey;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -72,13 +71,8 @@ fn lacking_ids(image: &Image, registry: &Registry) -> Option<ControlRequest> {
     }
     for topic in image.topics.values() {
         for (index, partition) in (0i32..).zip(&topic.partitions) {
-            let has_expired = |at: &&i64| {
-                let window_ms = registry.dedup_window_ms(PartitionKey {
-                    topic: topic.id,
-                    index,
-                });
-                window_ms.is_some_and(|window_ms| last_choice_until(**at, window_ms) <= now_ms)
-            };
+            let has_expired =
+                |at: &&i64| last_choice_until(**at, registry.dedup_window_ms(topic)) <= now_ms;
             let at = partition.lacking_ids.get(&node).filter(has_expired);
             expired.extend(at.map(|at| ((topic.id, index), *at)));
         }

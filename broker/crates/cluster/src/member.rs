@@ -11,7 +11,7 @@ use std::{
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use metadata::{
-    Broker, Image, Metadata,
+    Broker, Image, Metadata, NO_MAJORITY,
     peers::{ClusterName, Identity, Kind, Payload, Peers, json},
 };
 use parking_lot::{Mutex, RwLock};
@@ -274,7 +274,7 @@ impl ClusterMember {
                 applied.map_err(|_late| why.to_owned())
             }
             ControlResponse::NotAgreed(why) => Err(why),
-            _ => Err("no node leads the metadata; most of the voters must be running".into()),
+            _ => Err(NO_MAJORITY.into()),
         }
     }
 

@@ -29,6 +29,17 @@ pub fn obstacles(
         for (index, partition) in (0i32..).zip(&topic.partitions) {
             let rules = image.rules(topic, partition);
             let live = rules.live_isr(&nodes);
+            let is_needed_after_move = partition.reassignment.as_ref().is_some_and(|(_, to)| {
+                to.contains(&node)
+                    && to.len() <= image.min_insync_replicas(&topic.configs, to.len())
+            });
+            if is_needed_after_move && image.is_live(node) {
+                found.push(Obstacle {
+                    subject: format!("{}-{index}", topic.name),
+                    message: "it needs this node as soon as its move ends".to_owned(),
+                });
+                continue;
+            }
             if !live.contains(&node) {
                 continue;
             }
@@ -126,6 +137,16 @@ mod tests {
         let image = image(0, vec![1, 2, 3]);
         assert_eq!(subjects_with(&image, &[3].into(), 2), [""]);
         assert_eq!(subjects_with(&image, &[3].into(), 3), [""; 0]);
+    }
+
+    #[test]
+    fn the_only_target_of_a_move_cannot_stop() {
+        let mut image = image(0, vec![1]);
+        let topic = std::sync::Arc::make_mut(image.topics.get_mut("t").unwrap());
+        topic.partitions[0].replicas = vec![1, 3];
+        topic.partitions[0].reassignment = Some((vec![1], vec![3]));
+        assert_eq!(subjects(&image, 3), ["t-0"]);
+        assert_eq!(subjects(&image, 2), [""; 0]);
     }
 
     #[test]

@@ -7,6 +7,9 @@ use thiserror::Error;
 
 use crate::{level::LevelTooLow, outcome::Outcome};
 
+/// Why nothing can be agreed. A node with an empty data folder gets a vote only from a majority.
+pub const NO_MAJORITY: &str = "no node leads the metadata; most of the voters must be running with their data; if their disks are lost for good, see chronosdb recover --help";
+
 /// An error while reading or changing the cluster metadata.
 #[derive(Debug, Error)]
 pub enum MetadataError {

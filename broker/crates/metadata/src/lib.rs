@@ -37,7 +37,7 @@ pub use access::{Access, AccessCommand, NewUser};
 pub use cluster_change::Endpoints;
 pub use cluster_change::{Broker, ClusterChange, Member, PartitionChange};
 pub use command::Command;
-pub use error::MetadataError;
+pub use error::{MetadataError, NO_MAJORITY};
 pub use forward_job::{ForwardCommand, ForwardJob, ForwardProgress};
 pub use handle::random_uuid;
 pub use handle::{MemberOptions, Metadata, MetadataOptions};

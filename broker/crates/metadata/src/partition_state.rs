@@ -22,7 +22,8 @@ pub struct PartitionState {
     /// The replicas whose log cannot continue.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub offline: Vec<i32>,
-    /// The replicas that lack message ids of removed records, each with the wall time by which these records were appended.
+    /// The nodes that lack message ids of removed records, each with the wall time by which these records were appended. A node stays here when its
+    /// replica is moved away: it may miss that, and get the replica back.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub lacking_ids: BTreeMap<i32, i64>,
     /// The replicas before and after the reassignment under way.
@@ -52,10 +53,21 @@ impl PartitionState {
         }
     }
 
+    /// Returns the replicas; during a move, those before the move.
+    pub fn replicas_before_move(&self) -> &[i32] {
+        let moved = self.reassignment.as_ref();
+        moved.map_or(&self.replicas, |(before, _)| before)
+    }
+
     /// Returns the number of replicas; during a move, that before the move.
     pub fn replica_count(&self) -> usize {
-        let moved = self.reassignment.as_ref();
-        moved.map_or(self.replicas.len(), |(before, _)| before.len())
+        self.replicas_before_move().len()
+    }
+
+    /// Returns the replicas that lack message ids.
+    pub fn replicas_lacking_ids(&self) -> impl Iterator<Item = i32> {
+        let marked = self.lacking_ids.keys().copied();
+        marked.filter(|node| self.replicas.contains(node))
     }
 
     /// Returns whether the replica of a node lacks message ids that the leader has.

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
     command::Command,
-    error::MetadataError,
+    error::{MetadataError, NO_MAJORITY},
     handle::{Metadata, not_agreed},
     level::Level,
     outcome::Outcome,
@@ -67,10 +67,7 @@ impl Metadata {
                     return Ok(outcome);
                 }
                 Err(Refused::NotLeader) if started.elapsed() < limit => sleep(RETRY_AFTER).await,
-                Err(Refused::NotLeader) => {
-                    let why = "no node leads the metadata log; most of the voters must be running";
-                    return Err(not_agreed(why));
-                }
+                Err(Refused::NotLeader) => return Err(not_agreed(NO_MAJORITY)),
                 Err(Refused::NotAgreed(why)) => return Err(not_agreed(why)),
             }
         }

@@ -44,10 +44,16 @@ impl Image {
         value.unwrap_or(if needs_two { 2 } else { 1 })
     }
 
-    /// Returns whether a replica that may lack committed records can lead a topic's partition.
-    pub fn allows_unclean_elections(&self, configs: &BTreeMap<String, String>) -> bool {
+    /// Returns whether a replica that may lack committed records can lead a topic's partition. A default of the cluster is meant to let another
+    /// replica lead. So only the topic's own setting counts if there is none: a replica that a move adds may be empty.
+    pub fn allows_unclean_elections(
+        &self,
+        configs: &BTreeMap<String, String>,
+        has_other_replica: bool,
+    ) -> bool {
         let value = self.cluster_value(configs, UNCLEAN_ELECTIONS);
-        value.is_some_and(|text| text.trim().eq_ignore_ascii_case("true"))
+        (has_other_replica || configs.contains_key(UNCLEAN_ELECTIONS))
+            && value.is_some_and(|text| text.trim().eq_ignore_ascii_case("true"))
     }
 
     /// Returns a topic's setting, or the one that a client has set for all nodes, or the agreed one. Values of single nodes do not count.
@@ -240,8 +246,11 @@ mod tests {
     #[test]
     fn the_files_of_all_nodes_can_allow_unclean_elections() {
         let image = cluster(&[(UNCLEAN_ELECTIONS, "true")]);
-        assert!(image.allows_unclean_elections(&BTreeMap::new()));
-        assert!(!image.allows_unclean_elections(&values(&[(UNCLEAN_ELECTIONS, "false")])));
+        let own = |value| values(&[(UNCLEAN_ELECTIONS, value)]);
+        assert!(image.allows_unclean_elections(&BTreeMap::new(), true));
+        assert!(!image.allows_unclean_elections(&own("false"), true));
+        assert!(!image.allows_unclean_elections(&BTreeMap::new(), false));
+        assert!(image.allows_unclean_elections(&own("true"), false));
     }
 
     #[test]

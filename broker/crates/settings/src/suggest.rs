@@ -23,9 +23,9 @@ const OTHER_NAMES: [(&str, &str); 12] = [
 
 /// The beginnings of Kafka's names for its controller, threads, buffers, plugins and copies of logs. This broker needs none of them.
 const KAFKA_ONLY: &str = "auto.leader.rebalance. background.threads broker.heartbeat. broker.id. broker.session. cluster.id confluent. \
-    controlled.shutdown. controller. inter.broker. kafka.metrics. leader.imbalance. log.cleaner.threads log.message.format. metadata. metric. \
-    metrics. num.io. num.network. num.recovery. num.replica. process.roles queued.max.requests remote.log. replica.fetch. replica.socket. \
-    reserved.broker. socket.receive. socket.send. zookeeper.";
+    controlled.shutdown. controller. inter.broker. kafka.metrics. leader.imbalance. log.cleaner.threads log.flush.scheduler. log.message.format. \
+    log.roll.jitter. metadata. metric. metrics. num.io. num.network. num.recovery. num.replica. offsets.commit.timeout. process.roles \
+    queued.max.requests remote.log. replica.fetch. replica.socket. reserved.broker. socket.receive. socket.send. zookeeper.";
 
 /// Returns whether a name that is not a setting here is one of Kafka that can be left out.
 pub(super) fn is_kafka_only(name: &str) -> bool {

@@ -59,7 +59,8 @@ impl Counts {
         let mut counts = Self::default();
         for topic in image.topics.values() {
             for partition in &topic.partitions {
-                counts.lacking_ids += i64::from(partition.lacking_ids.contains_key(&node));
+                counts.lacking_ids +=
+                    i64::from(partition.replicas_lacking_ids().any(|id| id == node));
                 let rules = image.rules(topic, partition);
                 let in_sync = rules.live_isr(&nodes);
                 if !in_sync.contains(&partition.leader) {

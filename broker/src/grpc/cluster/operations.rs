@@ -7,7 +7,7 @@ use cluster::{
     layout::{self, Moves},
     stop_check,
 };
-use metadata::{Command, Image};
+use metadata::{Command, Image, NO_MAJORITY};
 use proto::admin::v1::{self as pb, plan_moves_request::Operation};
 use settings::MIN_INSYNC;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -27,7 +27,6 @@ use crate::{
     grpc::errors::{invalid, status, unavailable},
 };
 
-const NO_MAJORITY: &str = "no node leads the metadata; most of the voters must be running";
 /// How long to wait for another controller.
 const ELECTION_MAX: Duration = Duration::from_secs(3);
 /// The pause before another attempt.

@@ -85,10 +85,6 @@ impl Plan {
     pub(super) fn to_proto(&self) -> pb::PlanMovesResponse {
         let planned = self.moves.iter().filter_map(|(id, to)| {
             let partition = self.image.partition(*id)?;
-            let before = partition
-                .reassignment
-                .as_ref()
-                .map_or(&partition.replicas, |(from, _)| from);
             let in_sync = self.image.live_isr(partition);
             let missing = to.iter().filter(|node| !in_sync.contains(node));
             let copies = missing.map(|node| pb::ReplicaCopy {
@@ -101,7 +97,7 @@ impl Plan {
                 partition: id.1,
                 replicas: to.clone(),
                 copies: copies.collect(),
-                previous_replicas: before.clone(),
+                previous_replicas: partition.replicas_before_move().to_vec(),
                 bytes_to_copy: new_replicas(&self.image, *id, to)
                     .map(|_| self.space.size(*id))
                     .sum(),
@@ -145,6 +141,7 @@ pub(super) fn topics<'a>(image: &'a Image, names: &[String]) -> Result<Vec<&'a T
     if names.is_empty() {
         return Ok(image.topics.values().map(|topic| &**topic).collect());
     }
+    let names: BTreeSet<_> = names.iter().collect();
     names.iter().map(|name| find_topic(image, name)).collect()
 }
 

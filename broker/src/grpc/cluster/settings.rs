@@ -1,17 +1,27 @@
 //! Changes the settings that apply to all nodes during maintenance.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use metadata::Command;
 use proto::admin::v1 as pb;
 use settings::{COPY_RATE, DELIVERIES_PAUSED};
-use tonic::Status;
+use tokio::time::{Instant, sleep};
+use tonic::{Code, Status};
 
 use super::operations;
-use crate::{Broker, grpc::kafka};
+use crate::{
+    Broker,
+    diagnostics::report,
+    grpc::{errors::status, kafka},
+};
+
+/// How long the nodes may take to pause or resume. A node first opens its new partitions.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
+/// The interval at which the nodes are asked.
+const ASK_EVERY: Duration = Duration::from_millis(100);
 
 pub(super) async fn update(
-    broker: &Broker,
+    broker: &Arc<Broker>,
     request: pb::UpdateClusterRequest,
 ) -> Result<(), Status> {
     let rate = request.copy_bytes_per_second.map(|rate| rate.to_string());
@@ -42,5 +52,31 @@ pub(super) async fn update(
             removed.map_err(|error| operations::not_agreed(error.to_string()))?;
         }
     }
-    Ok(())
+    match request.deliveries_paused {
+        Some(is_paused) => wait_until_applied(broker, is_paused).await,
+        None => Ok(()),
+    }
+}
+
+/// Waits until all live nodes have paused their deliveries, or have resumed them.
+async fn wait_until_applied(broker: &Arc<Broker>, is_paused: bool) -> Result<(), Status> {
+    let until = Instant::now() + APPLY_TIMEOUT;
+    loop {
+        let mut reports = report::of_live_nodes(broker, &broker.metadata.image()).await;
+        reports.retain(|_, report| {
+            !report
+                .as_ref()
+                .is_ok_and(|report| report.deliveries_paused == is_paused)
+        });
+        let Some(node) = reports.keys().next() else {
+            return Ok(());
+        };
+        if Instant::now() >= until {
+            let why = format!(
+                "the change is stored, but node {node} has not applied it; if its settings have {DELIVERIES_PAUSED}, remove that, else try again"
+            );
+            return Err(status(Code::FailedPrecondition, "SETTINGS_DIFFER", why));
+        }
+        sleep(ASK_EVERY).await;
+    }
 }

@@ -93,6 +93,11 @@ impl Log {
         }
     }
 
+    /// Returns an offset above all FORGET frames that this log has removed, or has never had.
+    pub fn removed_forgets_end(&self) -> Offset {
+        self.writer().state.forgets_end.min(self.first_kept())
+    }
+
     /// Deletes the records that the leader has deleted, as far as they are committed here. The new log start is durable when this returns, and
     /// [`Log::retain`] can remove the segments. Blocks on the disk if [`Log::lacks_deletion`] is true.
     pub fn follow_deletion(&self, leader: &LogDescription) -> io::Result<()> {

@@ -195,7 +195,11 @@ impl<'a> Draft<'a> {
         logs: &[CandidateLog],
     ) -> Option<CandidateLog> {
         let topic = self.image.topic_by_id(id.0)?;
-        let allowed = self.image.allows_unclean_elections(&topic.configs);
+        let earlier = self.image.partition(id)?.replicas_before_move();
+        let has_earlier = logs.iter().any(|log| earlier.contains(&log.node));
+        let allowed = self
+            .image
+            .allows_unclean_elections(&topic.configs, has_earlier);
         let mut elected = None;
         self.one(id, |partition, nodes, _| {
             elected = election::elect_unclean(partition, nodes, logs, allowed);

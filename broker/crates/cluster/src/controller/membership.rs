@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use metadata::{Image, MetadataError, RaftNode};
+use metadata::{Image, MetadataError, NO_MAJORITY, RaftNode};
 use tracing::{info, warn};
 
 use super::{Controller, decisions::Draft, voters};
@@ -12,7 +12,7 @@ impl Controller {
     /// Adds a node with an empty data folder to the cluster. Returns the id of its metadata log, or why it may not join.
     pub(crate) async fn admit(&self, node: i32, address: &str) -> Result<u64, String> {
         if self.metadata.catch_up().await.is_err() {
-            return Err("no node leads the metadata; most of the voters must be running".into());
+            return Err(NO_MAJORITY.into());
         }
         if !self.metadata.image().has_members() {
             return Err("the node that has formed the cluster is still starting".into());
@@ -37,6 +37,11 @@ impl Controller {
         if live.contains_key(&node) {
             return ControlResponse::NotAgreed(format!("node {node} is alive"));
         }
+        if has_replica(&self.metadata.image(), node) {
+            return ControlResponse::NotAgreed(format!(
+                "node {node} has replicas again; run the command again"
+            ));
+        }
         let removed = {
             let _only_one = self.changing_members.lock().await;
             match voters::without_node(&self.metadata.members(), &live, node) {
@@ -51,9 +56,7 @@ impl Controller {
             return ControlResponse::NotAgreed(error.to_string());
         }
         let remove = |draft: &mut Draft<'_>, image: &Image| {
-            let partitions = image.topics.values().flat_map(|topic| &topic.partitions);
-            let is_unused = partitions.clone().all(|p| !p.replicas.contains(&node));
-            if is_unused {
+            if !has_replica(image, node) {
                 draft.remove_broker(node);
             }
         };
@@ -81,6 +84,11 @@ impl Controller {
             Err(error) => warn!(%error, "the voters of the metadata could not be changed yet"),
         }
     }
+}
+
+fn has_replica(image: &Image, node: i32) -> bool {
+    let mut partitions = image.topics.values().flat_map(|topic| &topic.partitions);
+    partitions.any(|partition| partition.replicas.contains(&node))
 }
 
 /// Returns the nodes that are alive, each with the id of its metadata log.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use anyhow::{Context, anyhow};
 use futures::future::join_all;
 use metadata::{
-    Metadata,
+    Metadata, NO_MAJORITY,
     peers::{Kind, Purpose, json},
 };
 use replication::registration::{Registration, RegistrationRefusal};
@@ -139,7 +139,7 @@ impl ClusterMember {
                     String::new()
                 }
                 ControlResponse::NotAgreed(why) => why,
-                _ => "no node leads the metadata; most of the voters must be running".to_owned(),
+                _ => NO_MAJORITY.to_owned(),
             };
             if !why.is_empty() {
                 waiting.report(why);

@@ -64,7 +64,7 @@ pub enum NotServing {
     #[error(transparent)]
     Excluded(Excluded),
     /// Most voters do not answer this node.
-    #[error("no node leads the metadata; most of the voters must be running")]
+    #[error("{}", metadata::NO_MAJORITY)]
     NoAnswers,
     /// Voters answer, but their own calls do not arrive.
     #[error(

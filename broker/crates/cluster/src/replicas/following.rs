@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use anyhow::{Context, anyhow, bail};
+use anyhow::{Context, anyhow, bail, ensure};
 use bytes::Bytes;
 use metadata::{
     Image, Metadata,
@@ -129,6 +129,7 @@ impl ReplicaFetcher {
 
     /// Fetches once, and does what the response asks for.
     async fn fetch(&mut self) -> anyhow::Result<()> {
+        self.sync_before_joining()?;
         let PartitionKey { topic, index } = self.replica.key;
         let mut offsets = self.log().watch();
         let request = self
@@ -202,6 +203,17 @@ impl ReplicaFetcher {
         taken
     }
 
+    /// Syncs a log that the next fetch may bring into the ISR, whatever the flush policy is. A move then deletes replicas that had synced these records.
+    fn sync_before_joining(&self) -> anyhow::Result<()> {
+        let log = self.log();
+        let may_join = !self.is_in_sync(&self.metadata.image())
+            && log.offsets().log_end.0 >= self.high_watermark;
+        if may_join && log.acks_unsynced() {
+            ensure!(blocking::run_in_place(|| log.sync()), "the log is poisoned");
+        }
+        Ok(())
+    }
+
     /// Waits for a throttle, or for a part of that time. Later responses can only shorten a pause: a limit has risen then.
     async fn pause(&mut self, resume_at: Option<Instant>) {
         let earlier = self.paused_until.take();
@@ -245,8 +257,13 @@ impl ReplicaFetcher {
         let image = self.metadata.image();
         let state = image.partition((id, index));
         let unclean_epoch = state.and_then(|state| state.unclean_epoch);
+        let is_lost = follower::may_have_lost(&offsets, &epochs, unclean_epoch);
+        // After a start, the index can be ahead of the high watermark; after damage, of the log.
+        let covered_to = || self.registry.ids_covered_to(self.replica.key).0;
+        let has_lost_ids = is_lost && covered_to() > offsets.log_end;
         let can_continue = self.is_in_sync(&image)
-            || follower::can_continue(&offsets, leader.compacted_to.0, self.compacted_to);
+            || !has_lost_ids
+                && follower::can_continue(&offsets, leader.compacted_to.0, self.compacted_to);
         let decision = self
             .follower
             .respond(response, &offsets, &epochs, unclean_epoch);
@@ -263,10 +280,7 @@ impl ReplicaFetcher {
                 appended.and(deleted)?;
             }
             Step::Append | Step::StartAnew(_) => {
-                let is_lost = follower::may_have_lost(&offsets, &epochs, unclean_epoch);
-                // After a start, the index can be ahead of the high watermark.
-                let covered_to = self.registry.ids_covered_to(self.replica.key);
-                let misses_forget = leader.forgets_end.0 > offsets.high_watermark.max(covered_to.0);
+                let misses_forget = leader.forgets_end.0 > offsets.high_watermark.max(covered_to());
                 let drops_ids = is_lost || misses_forget;
                 if follower::misses_records(&offsets, leader.first_kept.0, drops_ids) {
                     lacking_ids::require_reported(

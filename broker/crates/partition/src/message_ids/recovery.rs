@@ -135,6 +135,8 @@ struct Replay<'a> {
     recent: RecentIds,
     /// The offset behind the last unit that was read.
     walked_to: Offset,
+    /// See [`Log::removed_forgets_end`].
+    removed_forgets_end: Offset,
     found_any: bool,
     looked_up: usize,
 }
@@ -170,6 +172,7 @@ impl<'a> Replay<'a> {
             mark,
             recent,
             walked_to: Offset(0),
+            removed_forgets_end: Offset(0),
             // The log below the mark is not read, but since there is a mark, it has ids. If the index gets lost, they must be read from there.
             found_any: mark.is_some(),
             looked_up: 0,
@@ -181,6 +184,7 @@ impl<'a> Replay<'a> {
         let log = self.log;
         let looked_to = log.no_ids_below().unwrap_or(Offset(0));
         let from = self.recent.covered_to.max(looked_to).max(log.first_kept());
+        self.removed_forgets_end = log.removed_forgets_end();
         let since_ms = self.rules.now.0.saturating_sub(self.rules.window_ms);
         let mut failed = None;
         let mut each = |unit: &ScanItem, appended| {
@@ -269,8 +273,9 @@ impl<'a> Replay<'a> {
             let (id, offset) = (self.index.hash().of(id), Offset(entry.id.0));
             let at_ms = if hold.is_carry {
                 // A copied-forward record was accepted long before this frame was written. The index or the memory may already know its
-                // id, or that the id is free again.
-                if offset < self.recent.covered_to || self.recent.has(id) {
+                // id, or that the id is free again. If a removed frame may have freed the id, a duplicate is better than a dropped record.
+                let may_be_free = offset < self.removed_forgets_end;
+                if may_be_free || offset < self.recent.covered_to || self.recent.has(id) {
                     continue;
                 }
                 self.accepted_at(entry.created.0, i64::MIN, appended)

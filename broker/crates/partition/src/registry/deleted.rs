@@ -14,6 +14,9 @@ use parking_lot::Mutex;
 use storage::{data_dir::DataDir, disk::Disk};
 use tracing::warn;
 
+/// The name of the folder that has those to be removed.
+pub(super) const FOLDER: &str = ".deleted";
+
 /// Moves folders of deleted topics out of the way, and removes them with a thread.
 #[derive(Debug)]
 pub(crate) struct DeletedFolders {
@@ -39,11 +42,11 @@ impl DeletedFolders {
         }
     }
 
-    /// Moves a partition's folder out of the way, durably, and removes it in the background. `name` must be unique.
-    pub(super) fn take(&self, dir: &Path, name: &str) -> io::Result<()> {
+    /// Moves a partition's folder out of the way, durably, and removes it in the background.
+    pub(super) fn take(&self, dir: &Path) -> io::Result<()> {
         let all = self.path();
         self.disk.create_dir_all(&all)?;
-        let gone = all.join(name);
+        let gone = all.join(format!("{:032x}", rand::random::<u128>()));
         self.disk.rename(dir, &gone)?;
         self.disk.sync_dir(&self.data_dir.partitions_dir())?;
         self.disk.sync_dir(&all)?;
@@ -66,7 +69,7 @@ impl DeletedFolders {
     }
 
     fn path(&self) -> PathBuf {
-        self.data_dir.partitions_dir().join(".deleted")
+        self.data_dir.partitions_dir().join(FOLDER)
     }
 
     /// Removes folders with one thread, one after another, since the partitions in use need the disk.
@@ -128,7 +131,7 @@ mod tests {
         for partition in 0..2 {
             let folder = data_dir.partition_dir("t", partition);
             fs::create_dir_all(folder.join("segments")).unwrap();
-            deleted.take(&folder, &partition.to_string()).unwrap();
+            deleted.take(&folder).unwrap();
             assert!(!folder.exists());
         }
         deleted.sweep();

@@ -58,12 +58,12 @@ pub(super) fn owner(disk: &dyn Disk, dir: &Path) -> Option<PartitionKey> {
 /// data but no owner can be found.
 pub(super) fn belongs_to(disk: &dyn Disk, dir: &Path, topic: TopicId) -> io::Result<bool> {
     let path = owner_path(dir);
-    if disk.exists(&path) {
-        let owner: FolderOwner =
-            serde_json::from_slice(&std::fs::read(&path)?).map_err(io::Error::other)?;
+    if disk.exists(&path)
+        && let Ok(owner) = serde_json::from_slice::<FolderOwner>(&std::fs::read(&path)?)
+    {
         return Ok(owner.topic_id == topic);
     }
-    // The node may have stopped between creating the folder and writing its owner.
+    // The file is damaged, or the node has stopped between creating the folder and writing its owner.
     Ok(match first_segment(disk, dir)? {
         FirstSegment::Missing => true,
         FirstSegment::Damaged => false,

@@ -48,9 +48,8 @@ pub fn waits_for_replica(
     partition: &PartitionState,
     node: i32,
 ) -> bool {
-    // A default of the cluster is meant to let other replicas lead. Only a topic's own setting gives up a partition that has no other replica.
-    let is_meant = partition.replicas != [node] || topic.configs.contains_key(UNCLEAN_ELECTIONS);
-    partition.isr == [node] && !(is_meant && image.allows_unclean_elections(&topic.configs))
+    partition.isr == [node]
+        && !image.allows_unclean_elections(&topic.configs, partition.replica_count() > 1)
 }
 
 /// Returns the advice that ends [`waits_for_replica`] for a topic.

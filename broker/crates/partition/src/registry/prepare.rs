@@ -14,6 +14,7 @@ use std::{
     time::Duration,
 };
 
+use metadata::Topic;
 use parking_lot::{Mutex, MutexGuard};
 use scheduler::{StoreError, StoreOptions, TimerStore};
 use settings::TopicConfig;
@@ -26,6 +27,7 @@ use thiserror::Error;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, warn};
 
+use super::upkeep::until;
 use crate::{
     Registry, Replica, Slot,
     held::{self, HeldState, key_index::PartitionKeys},
@@ -118,17 +120,19 @@ pub async fn run(registry: Arc<Registry>, stopped: CancellationToken) {
             () = stopped.cancelled() => return,
             () = tokio::time::sleep(CHECK_EVERY) => {}
         }
-        let registry = Arc::clone(&registry);
-        if let Err(error) = tokio::task::spawn_blocking(move || registry.prepare_replicas()).await {
+        let (registry, stopped) = (Arc::clone(&registry), stopped.clone());
+        if let Err(error) =
+            tokio::task::spawn_blocking(move || registry.prepare_replicas(&stopped)).await
+        {
             error!(%error, "replicas are not prepared to lead; a failover takes longer");
         }
     }
 }
 
 impl Registry {
-    /// Prepares each replica whose log has grown much, or whose old segments are to be removed. Blocks on the disk.
-    pub(super) fn prepare_replicas(&self) {
-        for replica in self.following() {
+    /// Prepares each replica whose log has grown much, or whose old segments are to be removed, until the node is `stopped`. Blocks on the disk.
+    pub(super) fn prepare_replicas(&self, stopped: &CancellationToken) {
+        for replica in until(stopped, self.following()) {
             let Some(mut prepared_to) = replica.preparation.prepared_to.try_lock() else {
                 continue;
             };
@@ -280,13 +284,9 @@ impl Registry {
         index.keep_for(owner, config.dedup_window_ms);
     }
 
-    /// Returns how long a partition keeps message ids; `None` if it is not open on this node.
-    pub fn dedup_window_ms(&self, key: PartitionKey) -> Option<i64> {
-        match self.get(key)? {
-            Slot::Online(partition) => Some(partition.dedup_window_ms()),
-            Slot::Following(replica) => Some(replica.config.dedup_window_ms),
-            Slot::Offline { .. } => None,
-        }
+    /// Returns how long a topic keeps message ids.
+    pub fn dedup_window_ms(&self, topic: &Topic) -> i64 {
+        TopicConfig::resolve(&topic.configs, &self.options.config.get()).dedup_window_ms
     }
 
     fn keys_of(&self, replica: &Replica) -> PartitionKeys<'_> {

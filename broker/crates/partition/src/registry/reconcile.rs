@@ -6,6 +6,7 @@
 use std::{
     collections::BTreeSet,
     io,
+    path::Path,
     sync::{Arc, atomic::Ordering},
 };
 
@@ -328,8 +329,7 @@ impl Registry {
         }
         if o.is_member && o.disk.exists(&dir) && remains(&*o.disk, &dir)? == Remains::Nothing {
             // A new log would end before the log start that the other files have.
-            let name = format!("{}-{}", key.topic, key.index);
-            self.deleted.take(&dir, &name)?;
+            self.deleted.take(&dir)?;
         }
         let options = LogOptions {
             dir: dir.clone(),
@@ -354,16 +354,32 @@ impl Registry {
             );
         }
         claim(&*o.disk, &dir, topic, key.index).map_err(OpenFailed::Claim)?;
-        if o.is_member && log.offsets().log_end == Offset(0) {
-            // The indexes can have entries of a folder that was lost.
-            self.forget_indexed(*key)?;
-        } else if o.is_member && o.keys.is_ahead(*key, log.offsets().log_end)? {
-            // A power loss took the end of the log. When the log has grown again, nothing shows that the index has keys of that end.
-            let timers = StoreOptions::new(dir.join("timers"), Arc::clone(&o.disk));
-            TimerStore::create(timers).map_err(RecoveryError::Store)?;
-            self.forget_keys(*key)?;
+        if o.is_member {
+            self.forget_behind(*key, &dir, log.offsets().log_end)?;
         }
         Ok(log)
+    }
+
+    /// Removes what was derived from a lost end of the log. When a replica has copied other records, nothing shows that any more.
+    fn forget_behind(
+        &self,
+        key: PartitionKey,
+        dir: &Path,
+        log_end: Offset,
+    ) -> Result<(), OpenFailed> {
+        let o = &self.options;
+        let timers = StoreOptions::new(dir.join("timers"), Arc::clone(&o.disk));
+        if o.keys.is_ahead(key, log_end)?
+            || TimerStore::is_ahead(&timers, log_end).map_err(RecoveryError::Store)?
+        {
+            TimerStore::create(timers).map_err(RecoveryError::Store)?;
+            self.forget_keys(key)?;
+        }
+        if log_end == Offset(0) {
+            // The indexes can have entries of a folder that was lost.
+            self.forget_indexed(key)?;
+        }
+        Ok(())
     }
 
     /// Returns the partition over an open log, which this node leads. Finds the held records and message ids of the log up to its end: with other

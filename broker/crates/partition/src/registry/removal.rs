@@ -11,7 +11,7 @@ use storage::units::{PartitionKey, TopicId};
 use tracing::{error, info, warn};
 
 use super::{
-    Registry, Slot,
+    Registry, Slot, deleted,
     folder_owner::{belongs_to, has_owner, owner},
 };
 
@@ -65,7 +65,7 @@ impl Registry {
             return;
         };
         for (name, is_dir) in folders {
-            if !is_dir || name.starts_with('.') {
+            if !is_dir || name == deleted::FOLDER {
                 continue;
             }
             let dir = self.options.data_dir.partitions_dir().join(&name);
@@ -119,8 +119,7 @@ impl Registry {
 
     /// Removes the folder of a replica, and all that was derived from its log.
     fn remove_outdated(&self, dir: &Path, key: PartitionKey) -> anyhow::Result<()> {
-        let PartitionKey { topic, index } = key;
-        self.deleted.take(dir, &format!("{topic}-{index}"))?;
+        self.deleted.take(dir)?;
         Ok(self.forget_indexed(key)?)
     }
 
@@ -158,7 +157,7 @@ impl Registry {
         let dir = self.options.data_dir.partition_dir(&topic.name, index);
         let disk = &*self.options.disk;
         if disk.exists(&dir) && belongs_to(disk, &dir, topic.id)? {
-            self.deleted.take(&dir, &format!("{}-{index}", topic.id))?;
+            self.deleted.take(&dir)?;
         }
         Ok(())
     }

@@ -11,6 +11,7 @@ use storage::{
     units::Offset,
 };
 use tempfile::TempDir;
+use tokio_util::sync::CancellationToken;
 
 use super::*;
 use crate::testing::{HOUR, T0, World, new_disk};
@@ -291,10 +292,10 @@ async fn a_replica_writes_its_timer_files_before_it_removes_segments() {
     replica.log.follow_deletion(&deleted).unwrap();
     // The replica lacks the frame that copies the record forward.
     replica.preparation.remove_before(end, end.plus(1));
-    registry.prepare_replicas();
+    registry.prepare_replicas(&CancellationToken::new());
     assert_eq!(replica.log.first_kept(), Offset(0));
     replica.preparation.remove_before(end, end);
-    registry.prepare_replicas();
+    registry.prepare_replicas(&CancellationToken::new());
     assert_eq!(replica.log.first_kept(), end);
     assert_eq!(checkpointed_to(), Some(end));
 }

@@ -44,9 +44,9 @@ impl Registry {
     }
 
     /// Writes a checkpoint of each log that has this many bytes since its last one. This limits what a start reads after a crash.
-    pub fn checkpoint_where(&self, bytes: u64) {
+    pub fn checkpoint_where(&self, bytes: u64, stopped: &CancellationToken) {
         let now = self.options.clock.wall();
-        for (log, topic, partition) in self.logs() {
+        for (log, topic, partition) in until(stopped, self.logs()) {
             if let Err(error) = log.checkpoint_if_long(bytes, now.0) {
                 warn!(%topic, partition, %error, "checkpoint failed");
             }
@@ -61,21 +61,17 @@ impl Registry {
     }
 
     /// Writes a checkpoint of the timers of each partition in which this many changed since the last one.
-    pub fn checkpoint_timers(&self, changes: u64) {
+    pub fn checkpoint_timers(&self, changes: u64, stopped: &CancellationToken) {
         let now = self.options.clock.wall();
-        for partition in self.online() {
+        for partition in until(stopped, self.online()) {
             checkpoint_timers_of(&partition, changes, now);
         }
     }
 
-    /// Applies the retention rules to every log. `needed` returns the records of a partition that somebody has not read yet. On a slow disk,
-    /// a pass takes long, so it ends early when the node is `stopped`.
+    /// Applies the retention rules to every log. `needed` returns the records of a partition that somebody has not read yet.
     pub fn retain(&self, stopped: &CancellationToken, needed: &dyn Fn(&Partition) -> Needs) {
         let _one = self.retaining.lock();
-        for partition in self.online() {
-            if stopped.is_cancelled() {
-                return;
-            }
+        for partition in until(stopped, self.online()) {
             let now = self.options.clock.wall();
             let (needed, start) = (needed(&partition), partition.offsets().log_start);
             partition.set_needed(needed);
@@ -100,7 +96,9 @@ impl Registry {
                 }
             }
         }
-        self.sweep_keys();
+        if !stopped.is_cancelled() {
+            self.sweep_keys();
+        }
     }
 
     /// Removes schedule keys without a held record from the index if there may be many.
@@ -174,6 +172,11 @@ impl Registry {
             }
         }
     }
+}
+
+/// Returns the items of a pass until the node is `stopped`. On a slow disk, a pass over all partitions takes minutes.
+pub(super) fn until<T>(stopped: &CancellationToken, items: Vec<T>) -> impl Iterator<Item = T> {
+    items.into_iter().take_while(|_| !stopped.is_cancelled())
 }
 
 fn checkpoint_timers_of(partition: &Partition, changes: u64, now: TimestampMs) {

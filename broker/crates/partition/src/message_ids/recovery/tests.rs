@@ -106,6 +106,12 @@ fn log_with_carry(dir: &Path, created: TimestampMs, is_forgotten: bool) -> Arc<L
         };
         log.append(unit, LeaderEpoch(0), NOW.0).unwrap();
     }
+    append_carry(&log, LeaderEpoch(0), created);
+    log
+}
+
+/// Appends the copy of a record that was held at offset 0.
+fn append_carry(log: &Log, epoch: LeaderEpoch, created: TimestampMs) {
     let record = Record {
         headers: vec![(MESSAGE_ID.into(), Some("held".into()))],
         ..Record::default()
@@ -125,8 +131,22 @@ fn log_with_carry(dir: &Path, created: TimestampMs, is_forgotten: bool) -> Arc<L
     let unit = Unit {
         frames: vec![Frame { header, body }],
     };
-    log.append(unit, LeaderEpoch(0), NOW.0).unwrap();
-    log
+    log.append(unit, epoch, NOW.0).unwrap();
+}
+
+#[test]
+fn a_new_replica_does_not_take_the_id_of_a_copied_record_that_may_be_forgotten() {
+    let dir = tempfile::tempdir().unwrap();
+    let (empty, _) = Log::open(options(dir.path())).unwrap();
+    empty.begin_epoch(LeaderEpoch(0), Role::Follower).unwrap();
+    let leader = LogDescription::beginning_at(Offset(5));
+    let log = empty.start_anew(&leader, NOW.0).unwrap();
+    log.begin_epoch(LeaderEpoch(1), Role::Leader).unwrap();
+    append_carry(&log, LeaderEpoch(1), NOW);
+    let index = stored_index(dir.path());
+    let recent = open(&log, &index, RULES).unwrap();
+    let (seen, _) = recent.seen(index.hash().of(b"held"), None, NOW.0, RULES.window_ms);
+    assert!(!matches!(seen, Seen::Taken(_)));
 }
 
 #[test]

@@ -293,38 +293,43 @@ def power_loss_after_move(scratch: Path, _: argparse.Namespace) -> None:
 
 @case
 def shortened_log(scratch: Path, _: argparse.Namespace) -> None:
-    """Gives up the end of a log, and lets its replica lead after it has copied other records. Its timers and ids of that end must not count."""
+    """Gives up the end of logs, and lets their replica lead after it has copied other records. Its timers and ids of that end must not count."""
+    # So many bytes are cut below the end of the other replica.
+    cuts = {"shorter": 10, "equal": 0}
     with Cluster(scratch, ["min.insync.replicas=1"]) as cluster:
         cluster.formed()
         one, two, three = cluster.nodes
-        create(cluster, "cut", [[3, 1]])
 
-        def send(name: str, count: int) -> None:
+        def send(topic: str, name: str, count: int) -> None:
             for number in range(count):
                 value = f"{name}{number}"
-                send_all(two.kafka, "cut", [value], headers={"chronos-message-id": value})
-                send_all(two.kafka, "cut", [value], headers={"chronos-deliver-after": "1h"})
+                send_all(two.kafka, topic, [value], headers={"chronos-message-id": value})
+                send_all(two.kafka, topic, [value], headers={"chronos-deliver-after": "1h"})
 
-        def wait_for_both() -> None:
-            wait_until("both are in sync", lambda: any(len(row["isr"]) == 2 for row in two.rows("cluster", "leaders", "-t", "cut")), WAIT_S, 0.2)
+        def segment(node: Node, topic: str) -> Path:
+            return next(node.data.glob(f"*/partitions/{topic}-0/segments/*.log"))
 
-        send("kept", 1)
-        assert one.stop(WAIT_S) == 0
-        send("lost", 3)
+        for topic in cuts:
+            create(cluster, topic, [[1, 3]])
+            send(topic, "kept", 1)
         assert three.stop(WAIT_S) == 0
-        segment = next(three.data.glob("3/partitions/cut-0/segments/*.log"))
-        os.truncate(segment, segment.read_bytes().index(b"kept0") + 40)
+        for topic in cuts:
+            send(topic, "lost", 3)
+        assert one.stop(WAIT_S) == 0
+        for topic, cut in cuts.items():
+            os.truncate(segment(one, topic), segment(three, topic).stat().st_size - cut)
         cluster.start_all()
-        two.ctl("topic", "alter", "cut", "-c", "unclean.leader.election.enable=true").check_returncode()
-        wait_for_both()
-        send("new", 5)
-        ctl(two, "move cut-0 --to 3,1")
-        wait_until("node 3 leads", lambda: cluster.leader("cut") is three, WAIT_S)
-        assert len(two.rows("schedule", "list", "-t", "cut")) == 6
-        send("new", 5)
-        send("lost", 3)
-        counts = values(cluster, "cut")
-        assert len(counts) == counts.total() == 9, counts
+        for topic in cuts:
+            two.ctl("topic", "alter", topic, "-c", "unclean.leader.election.enable=true").check_returncode()
+            wait_until("both are in sync", lambda: any(len(row["isr"]) == 2 for row in two.rows("cluster", "leaders", "-t", topic)), WAIT_S, 0.2)
+            send(topic, "new", 5)
+            ctl(two, f"move {topic}-0 --to 1,3")
+            wait_until("node 1 leads", lambda: cluster.leader(topic) is one, WAIT_S)
+            wait_until("six records are held", lambda: len(two.rows("schedule", "list", "-t", topic)) == 6, WAIT_S, 0.2)
+            send(topic, "new", 5)
+            send(topic, "lost", 3)
+            counts = values(cluster, topic)
+            assert len(counts) == counts.total() == 9, counts
 
 
 @case
@@ -553,6 +558,14 @@ def recovery(scratch: Path, _: argparse.Namespace) -> None:
         for node in one, two:
             node.data.rename(scratch / f"lost-{node.number}")
         survivor.kill()
+        for node in cluster.nodes:
+            node.launch()
+        wait_until("the survivor names the recovery", lambda: "chronosdb recover" in survivor.ctl("cluster", "health").stdout, WAIT_S, 0.2)
+        for node in cluster.nodes:
+            node.kill()
+        recover(one, "--force --yes", "use a node that has its disk", code=1)
+        for node in one, two:
+            shutil.rmtree(node.data)
         recover(survivor, "", "without a replica here: 1. .*alone-0", "nothing was changed")
         recover(survivor, "--force", "add --yes", code=1)
         recover(survivor, "--force --yes", "node 3 is recovered")

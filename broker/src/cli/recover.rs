@@ -40,7 +40,7 @@ pub fn run(config: &Config, args: RecoverArgs) -> anyhow::Result<()> {
     let locked = DataDir::open(&config.data_dir, node).context("the node must be stopped")?;
     let Some(recovery) = Recovery::read(locked.path(), node)? else {
         output::text(&format!(
-            "node {node} needs no other node to start, so there is nothing to recover"
+            "node {node} needs no other node to start, so there is nothing to recover. After a recovery, start it, and then the other nodes with empty data folders"
         ));
         return Ok(());
     };

@@ -120,7 +120,9 @@ pub fn own(broker: &Broker) -> NodeReport {
         offline_partitions: broker.registry.offline().len(),
         clock_is_off: member.is_some_and(|member| member.clock_is_off()),
         knows_access: true,
-        deliveries_paused: broker.config.get().deliveries_paused,
+        // Partitions get a new setting one after the other.
+        deliveries_paused: broker.config.get().deliveries_paused
+            && all.iter().all(|p| p.is_paused()),
         links: member
             .map(|member| member.link_report())
             .unwrap_or_default(),

@@ -269,7 +269,7 @@ impl<'a> Layout<'a> {
         (old, new): (i32, i32),
         space: &mut Space,
     ) {
-        if replicas.first() == Some(&old) {
+        if replicas.len() > 1 && replicas.first() == Some(&old) {
             self.count_leader(id.0, old, -1);
             self.count_leader(id.0, new, 1);
         }

@@ -252,7 +252,7 @@ impl ClusterMember {
     }
 
     pub(super) fn state(&self) -> Result<&State, String> {
-        let none = || "this node does not belong to a cluster yet".to_owned();
+        let none = || format!("node {} has not joined a cluster yet", self.node_id);
         self.state.get().ok_or_else(none)
     }
 

@@ -3,7 +3,10 @@
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use metadata::peers::{Caller, Handler, Kind, Payload, json};
+use metadata::{
+    NO_MAJORITY,
+    peers::{CallError, Caller, Handler, Kind, Payload, json},
+};
 use security::tls::Stream;
 use tokio::sync::mpsc;
 
@@ -37,10 +40,10 @@ impl ClusterMember {
                 payload.into(),
                 self.config.timeouts.request(),
             );
-            return answer
-                .await
-                .map(Into::into)
-                .map_err(|error| error.to_string());
+            return answer.await.map(Into::into).map_err(|error| match error {
+                CallError::Failed(why) => why,
+                unanswered => format!("{NO_MAJORITY} ({unanswered})"),
+            });
         }
         let JoinRequest { node_id, address } =
             serde_json::from_slice(&payload).map_err(|error| error.to_string())?;
@@ -85,6 +88,8 @@ impl Handler for ClusterMember {
                 if kind == Kind::Heartbeat {
                     *self.foreign_heartbeat.lock() = Some(node);
                 }
+                // If this node has lost its disk, the caller is not at fault.
+                self.state()?;
                 Err(format!("node {node} does not belong to this cluster"))
             }
             Kind::AppendEntries

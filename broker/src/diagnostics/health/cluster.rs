@@ -101,7 +101,7 @@ fn paused_deliveries(reports: &Reports) -> Option<Problem> {
     let why = match paused.len() {
         0 => return None,
         count if count == answers.count() => {
-            "held records are not delivered; run chronosctl cluster resume-deliveries".to_owned()
+            "held records are not delivered; run chronosctl cluster resume-deliveries, or remove schedule.deliveries.paused from the settings".to_owned()
         }
         _ => format!(
             "node {} delivers no held records; remove schedule.deliveries.paused from its settings",
@@ -205,7 +205,7 @@ impl Cluster<'_> {
                 _ if let Some(node) = partition.survivor => format!(
                     "it has no leader, and since the recovery only node {node} has its records. Start that node. If its log is too short, allow unclean elections until it leads, which keeps the rest. Only if the log does not open, also start the node without the folder of the partition, which gives up all records"
                 ),
-                isr if isr.is_empty() => "it has no leader, and no replica has all records".into(),
+                isr if isr.is_empty() => "it has no leader, and no replica has all records. Start the nodes of its replicas. If a recovery has found none of them, move it to live nodes".into(),
                 isr => format!(
                     "it has no leader until node {isr} is alive and has its log; /readyz of a running node says what it lacks"
                 ),

@@ -30,6 +30,7 @@ impl Log {
             let epoch = self.writer().epoch;
             let mut writer = log.writer();
             writer.epoch = epoch;
+            writer.state.forgets_end = leader.forgets_end.min(leader.first_kept);
             if let Some((epoch, start)) = leader.epoch_before {
                 writer.state.epochs.observe(epoch, start);
             }

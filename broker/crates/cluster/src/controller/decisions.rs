@@ -76,6 +76,10 @@ impl<'a> Draft<'a> {
 
     /// Removes a node from the cluster.
     pub(super) fn remove_broker(&mut self, id: i32) {
+        let all = self.nodes.keys().copied().collect();
+        self.each_with(&all, |_, partition, _, _| {
+            election::expire_ids(partition, id, i64::MAX);
+        });
         self.removed.push(id);
     }
 
@@ -194,14 +198,16 @@ impl<'a> Draft<'a> {
         id: PartitionId,
         logs: &[CandidateLog],
     ) -> Option<CandidateLog> {
-        let topic = self.image.topic_by_id(id.0)?;
-        let earlier = self.image.partition(id)?.replicas_before_move();
-        let has_earlier = logs.iter().any(|log| earlier.contains(&log.node));
-        let allowed = self
-            .image
-            .allows_unclean_elections(&topic.configs, has_earlier);
+        let image = self.image;
+        let topic = image.topic_by_id(id.0)?;
+        let earlier = image.partition(id)?.replicas_before_move();
         let mut elected = None;
         self.one(id, |partition, nodes, _| {
+            // A fenced node can report its log, too.
+            let has_earlier = earlier.iter().any(|node| {
+                partition.is_available(nodes, *node) && logs.iter().any(|log| log.node == *node)
+            });
+            let allowed = image.allows_unclean_elections(&topic.configs, has_earlier);
             elected = election::elect_unclean(partition, nodes, logs, allowed);
         });
         elected
@@ -341,6 +347,23 @@ mod tests {
         assert_eq!(image.topics["t2"].partitions[0].isr, [1]);
         fence(&mut image, 1, false);
         assert_eq!(leaders(&image), [2, 2, 1]);
+    }
+
+    #[test]
+    fn the_default_of_the_cluster_does_not_let_the_new_replica_of_a_move_lead() {
+        let (mut image, id) = (image(), (TopicId::from_u128(2), 0));
+        let allowed = [(settings::UNCLEAN_ELECTIONS.into(), "true".into())];
+        image.broker_configs.insert(String::new(), allowed.into());
+        fence(&mut image, 1, true);
+        let mut draft = Draft::new(&image, &[]);
+        draft.reassign(id, Some(&[3]));
+        image.apply(Command::ChangeCluster(draft.finish()));
+        let logs = [(1, 200), (3, 0)].map(|(node, log_end)| CandidateLog {
+            node,
+            last_epoch: 0,
+            log_end,
+        });
+        assert_eq!(Draft::new(&image, &[]).elect_unclean(id, &logs), None);
     }
 
     #[test]

@@ -49,9 +49,9 @@ pub struct Recovery {
 impl Recovery {
     /// Reads the locked folder of a node. Returns `None` if the node needs no other one to start.
     pub fn read(dir: &Path, node: i32) -> anyhow::Result<Option<Self>> {
-        let Some(file) = MemberFile::open(dir)? else {
-            return Ok(None);
-        };
+        let file = MemberFile::open(dir)?.with_context(|| {
+            format!("node {node} has no data of a cluster, so there is nothing to recover; use a node that has its disk")
+        })?;
         ensure!(
             file.content.last_registered.is_some(),
             "node {node} has never completed a start in its cluster, so it has no data; use another node"

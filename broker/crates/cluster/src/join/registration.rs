@@ -179,7 +179,12 @@ impl ClusterMember {
                 Ok(Ok(response)) => return response,
             }
         }
-        response
+        match response {
+            ControlResponse::NotAgreed(why) if !metadata.is_leader() => {
+                ControlResponse::NotAgreed(format!("{NO_MAJORITY} ({why})"))
+            }
+            response => response,
+        }
     }
 }
 

@@ -75,6 +75,8 @@ pub(super) struct ReplicaFetcher {
     pub(super) paused_until: Option<Instant>,
     /// The bytes that the leader has announced and not sent yet; `None` until it has announced or sent any.
     pub(super) prepaid: Option<usize>,
+    /// Whether [`Self::forget_lost_ids`] has succeeded in this epoch.
+    pub(super) has_checked_ids: bool,
 }
 
 impl ReplicaFetcher {
@@ -129,6 +131,10 @@ impl ReplicaFetcher {
 
     /// Fetches once, and does what the response asks for.
     async fn fetch(&mut self) -> anyhow::Result<()> {
+        if !self.has_checked_ids {
+            self.forget_lost_ids()?;
+            self.has_checked_ids = true;
+        }
         self.sync_before_joining()?;
         let PartitionKey { topic, index } = self.replica.key;
         let mut offsets = self.log().watch();
@@ -203,6 +209,27 @@ impl ReplicaFetcher {
         taken
     }
 
+    /// Removes message ids that are ahead of the log, if an unclean election may have given up their records. This must happen before the first
+    /// fetch: the replica may then join the ISR, or copy other records to these offsets.
+    fn forget_lost_ids(&self) -> anyhow::Result<()> {
+        let (log, key, image) = (self.log(), self.replica.key, self.metadata.image());
+        let state = image.partition((key.topic, key.index));
+        let unclean_epoch = state.and_then(|state| state.unclean_epoch);
+        let offsets = offsets_of(log);
+        let end = Offset(offsets.log_end);
+        if !follower::may_have_lost(&offsets, &epochs_of(log), unclean_epoch)
+            || self.registry.ids_covered_to(key) <= end
+        {
+            return Ok(());
+        }
+        // The ids are read from the log again.
+        log.has_message_ids();
+        if offsets.first_kept > 0 {
+            lacking_ids::require_reported(&self.registry, &image, key, &log.describe(end, end))?;
+        }
+        Ok(blocking::run_in_place(|| self.registry.forget_ids(key))?)
+    }
+
     /// Syncs a log that the next fetch may bring into the ISR, whatever the flush policy is. A move then deletes replicas that had synced these records.
     fn sync_before_joining(&self) -> anyhow::Result<()> {
         let log = self.log();
@@ -257,13 +284,8 @@ impl ReplicaFetcher {
         let image = self.metadata.image();
         let state = image.partition((id, index));
         let unclean_epoch = state.and_then(|state| state.unclean_epoch);
-        let is_lost = follower::may_have_lost(&offsets, &epochs, unclean_epoch);
-        // After a start, the index can be ahead of the high watermark; after damage, of the log.
-        let covered_to = || self.registry.ids_covered_to(self.replica.key).0;
-        let has_lost_ids = is_lost && covered_to() > offsets.log_end;
         let can_continue = self.is_in_sync(&image)
-            || !has_lost_ids
-                && follower::can_continue(&offsets, leader.compacted_to.0, self.compacted_to);
+            || follower::can_continue(&offsets, leader.compacted_to.0, self.compacted_to);
         let decision = self
             .follower
             .respond(response, &offsets, &epochs, unclean_epoch);
@@ -280,7 +302,10 @@ impl ReplicaFetcher {
                 appended.and(deleted)?;
             }
             Step::Append | Step::StartAnew(_) => {
-                let misses_forget = leader.forgets_end.0 > offsets.high_watermark.max(covered_to());
+                let is_lost = follower::may_have_lost(&offsets, &epochs, unclean_epoch);
+                // After a start, the index can be ahead of the high watermark.
+                let covered_to = self.registry.ids_covered_to(self.replica.key);
+                let misses_forget = leader.forgets_end.0 > offsets.high_watermark.max(covered_to.0);
                 let drops_ids = is_lost || misses_forget;
                 if follower::misses_records(&offsets, leader.first_kept.0, drops_ids) {
                     lacking_ids::require_reported(

@@ -174,6 +174,7 @@ impl ReplicaManager {
                 can_be_throttled: true,
                 paused_until: None,
                 prepaid: None,
+                has_checked_ids: false,
             };
             // The new task can be aborted before it runs.
             if let Some(before) = &before {

@@ -336,7 +336,8 @@ impl Registry {
         self.forget_ids(partition)
     }
 
-    fn forget_ids(&self, partition: PartitionKey) -> Result<(), KvError> {
+    /// Removes the message ids of a partition from the index. Blocks on the disk.
+    pub fn forget_ids(&self, partition: PartitionKey) -> Result<(), KvError> {
         let index = &self.options.dedup;
         if index.mark(partition).is_some() {
             let _one = index.running.lock();

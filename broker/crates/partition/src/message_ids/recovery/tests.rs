@@ -135,18 +135,23 @@ fn append_carry(log: &Log, epoch: LeaderEpoch, created: TimestampMs) {
 }
 
 #[test]
-fn a_new_replica_does_not_take_the_id_of_a_copied_record_that_may_be_forgotten() {
-    let dir = tempfile::tempdir().unwrap();
-    let (empty, _) = Log::open(options(dir.path())).unwrap();
-    empty.begin_epoch(LeaderEpoch(0), Role::Follower).unwrap();
-    let leader = LogDescription::beginning_at(Offset(5));
-    let log = empty.start_anew(&leader, NOW.0).unwrap();
-    log.begin_epoch(LeaderEpoch(1), Role::Leader).unwrap();
-    append_carry(&log, LeaderEpoch(1), NOW);
-    let index = stored_index(dir.path());
-    let recent = open(&log, &index, RULES).unwrap();
-    let (seen, _) = recent.seen(index.hash().of(b"held"), None, NOW.0, RULES.window_ms);
-    assert!(!matches!(seen, Seen::Taken(_)));
+fn a_new_replica_takes_the_id_of_a_copied_record_unless_it_may_be_forgotten() {
+    for (forgets_end, is_taken) in [(0, true), (2, false)] {
+        let dir = tempfile::tempdir().unwrap();
+        let (empty, _) = Log::open(options(dir.path())).unwrap();
+        empty.begin_epoch(LeaderEpoch(0), Role::Follower).unwrap();
+        let leader = LogDescription {
+            forgets_end: Offset(forgets_end),
+            ..LogDescription::beginning_at(Offset(5))
+        };
+        let log = empty.start_anew(&leader, NOW.0).unwrap();
+        log.begin_epoch(LeaderEpoch(1), Role::Leader).unwrap();
+        append_carry(&log, LeaderEpoch(1), NOW);
+        let index = stored_index(dir.path());
+        let recent = open(&log, &index, RULES).unwrap();
+        let (seen, _) = recent.seen(index.hash().of(b"held"), None, NOW.0, RULES.window_ms);
+        assert_eq!(matches!(seen, Seen::Taken(_)), is_taken);
+    }
 }
 
 #[test]

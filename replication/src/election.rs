@@ -109,6 +109,25 @@ pub fn remove_damaged(
     elect(partition, nodes, last_choice);
 }
 
+/// Takes a fenced replica out of the ISR that may have lost unsynced records. If it is the last member, the longest log is elected then. But if
+/// not all other replicas can report theirs, it stays, and its next epoch counts as an unclean one.
+pub fn distrust(
+    partition: &mut PartitionState,
+    nodes: &Nodes,
+    node: NodeId,
+    last_choice: &[NodeId],
+) {
+    let mut others = partition.replicas.iter().filter(|n| **n != node);
+    let can_compare =
+        partition.replicas.len() > 1 && others.all(|n| partition.is_available(nodes, *n));
+    if partition.isr != [node] || can_compare {
+        remove_damaged(partition, nodes, node, last_choice);
+    } else if partition.leader.is_none() {
+        partition.unclean_epoch = Some(partition.leader_epoch + 1);
+        partition.partition_epoch += 1;
+    }
+}
+
 /// Makes `target` the leader, if it is a live member of the ISR. Returns whether it did.
 pub fn hand_over(partition: &mut PartitionState, nodes: &Nodes, target: NodeId) -> bool {
     let can_lead = can_lead(partition, nodes, target);
@@ -265,6 +284,23 @@ mod tests {
             improve_leader(&mut partition, &nodes, &[]);
             assert_eq!(partition.leader, Some(leader));
         }
+    }
+
+    #[test]
+    fn the_last_member_never_leads_cleanly_after_a_power_loss() {
+        let after_power_loss = |fenced: &[NodeId]| {
+            let mut partition = PartitionState::new(&[1, 2], 1);
+            partition.isr = vec![1];
+            fence(&mut partition, &nodes(2, fenced), 1, &[]);
+            distrust(&mut partition, &nodes(2, fenced), 1, &[]);
+            elect(&mut partition, &nodes(2, &fenced[1..]), &[]);
+            partition
+        };
+        let compared = after_power_loss(&[1]);
+        assert_eq!((compared.leader, compared.isr), (None, vec![]));
+        let alone = after_power_loss(&[1, 2]);
+        assert_eq!(alone.leader, Some(1));
+        assert_eq!(alone.unclean_epoch, Some(alone.leader_epoch));
     }
 
     #[test]

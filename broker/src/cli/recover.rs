@@ -58,7 +58,9 @@ pub fn run(config: &Config, args: RecoverArgs) -> anyhow::Result<()> {
     let others = others.join(", ");
     output::text(&describe(node, &others, &recovery.remains(&locked)));
     if !args.force {
-        output::text("nothing was changed; add --force to recover");
+        output::text(
+            "nothing was changed; copy the folder, so that you can undo a recovery, and add --force to recover",
+        );
         return Ok(());
     }
     if !args.yes {

@@ -89,12 +89,13 @@ pub fn advice_on_nodes(image: &Image, except: Option<i32>) -> String {
     }
 }
 
-/// Returns a partition of `moves` that cannot be copied, because it has no leader.
-pub fn first_without_leader(image: &Image, moves: &Moves) -> Option<String> {
-    let (id, _) = moves
-        .iter()
-        .find(|(id, _)| image.partition(*id).is_some_and(|p| p.leader < 0))?;
-    Some(format!("{}-{}", image.topic_by_id(id.0)?.name, id.1))
+/// Returns a partition of a node that cannot be copied, because it has no leader.
+pub fn first_without_leader(image: &Image, node: i32) -> Option<String> {
+    image.topics.values().find_map(|topic| {
+        let mut partitions = topic.partitions.iter();
+        let index = partitions.position(|p| p.leader < 0 && p.replicas.contains(&node))?;
+        Some(format!("{}-{index}", topic.name))
+    })
 }
 
 /// Returns the partitions that are not being moved, with their replicas. Leaves out those with a lost replica, whose move would not end.

@@ -42,7 +42,7 @@ impl ClusterMember {
             );
             return answer.await.map(Into::into).map_err(|error| match error {
                 CallError::Failed(why) => why,
-                unanswered => format!("{NO_MAJORITY} ({unanswered})"),
+                unanswered => format!("{unanswered}; {NO_MAJORITY}"),
             });
         }
         let JoinRequest { node_id, address } =

@@ -162,9 +162,8 @@ fn of_single_nodes(reports: Reports, known: &[Problem]) -> Vec<Problem> {
 }
 
 fn lost_nodes(image: &Image, reports: &Reports) -> Vec<Problem> {
-    let can_be_removed = |node| {
-        without_node(image, node).is_ok_and(|moves| first_without_leader(image, &moves).is_none())
-    };
+    let can_be_removed =
+        |node| without_node(image, node).is_ok() && first_without_leader(image, node).is_none();
     let problem = |(id, broker): (&i32, &metadata::Broker)| {
         let is_fenced = broker.member.as_ref().is_some_and(|member| member.fenced);
         let address = format!("{}:{}", broker.host, broker.port);

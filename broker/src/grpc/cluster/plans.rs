@@ -8,6 +8,7 @@ use cluster::{
 };
 use metadata::{Image, Topic};
 use proto::admin::v1::{self as pb, plan_moves_request::Operation};
+use settings::UNCLEAN_ELECTIONS;
 use tonic::{Code, Status};
 
 use super::reassignments::waits_for;
@@ -215,9 +216,9 @@ fn remove(image: &Image, node: i32) -> Result<Moves, Status> {
         return Err(status(Code::FailedPrecondition, "SETTINGS_DIFFER", why));
     }
     let moves = layout::without_node(image, node).map_err(too_few_nodes)?;
-    if let Some(partition) = layout::first_without_leader(image, &moves) {
+    if let Some(partition) = layout::first_without_leader(image, node) {
         let why = format!(
-            "{partition} has no leader, so it cannot be copied; start the node that has it, or delete the topic; if a recovery has found no replica of it, move it to other nodes"
+            "{partition} has no leader, so it cannot be copied; start the node that has it. If that is lost for good, let another replica lead without its last records: set {UNCLEAN_ELECTIONS}=true for the topic. Without another replica, delete the topic; if a recovery has found no replica of it, move it to other nodes"
         );
         return Err(status(Code::FailedPrecondition, "PARTITION_OFFLINE", why));
     }

@@ -120,13 +120,13 @@ impl<'a> Draft<'a> {
         );
     }
 
-    /// Takes a node out of the ISR of partitions in which others are in sync.
-    pub(super) fn leave_isr_of_others(&mut self, node: i32, partitions: &BTreeSet<PartitionId>) {
+    /// Notes that the logs of a node may have lost unsynced records.
+    pub(super) fn distrust(&mut self, node: i32, partitions: &BTreeSet<PartitionId>) {
         self.each_with(
             &BTreeSet::from([node]),
             |id, partition, all, last_choice| {
-                if partitions.contains(&id) && partition.isr != [node] {
-                    election::remove_damaged(partition, all, node, last_choice);
+                if partitions.contains(&id) {
+                    election::distrust(partition, all, node, last_choice);
                 }
             },
         );

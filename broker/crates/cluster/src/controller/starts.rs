@@ -87,7 +87,7 @@ impl Controller {
         let ready = |draft: &mut Draft<'_>, image: &Image| {
             if draft.nodes().get(&node).map(|n| n.broker_epoch) == Some(broker_epoch) {
                 draft.leave_isr(node, Some(&admission::may_leave_isr(image, node, damaged)));
-                draft.leave_isr_of_others(node, maybe_shorter);
+                draft.distrust(node, maybe_shorter);
                 draft.set_fenced(node, false);
                 draft.elect_for(node);
             }

@@ -17,7 +17,10 @@ fn path(dir: &Path) -> PathBuf {
 /// Fails if the folder is marked. Otherwise lets the process mark it and end, as soon as a recovered node proves itself.
 pub(crate) fn watch(dir: &Path, identity: &Arc<Identity>) -> anyhow::Result<()> {
     let (path, identity) = (path(dir), Arc::clone(identity));
-    let why = format!("node {} {OUTDATED_MESSAGE}", identity.node_id);
+    let why = format!(
+        "node {} {OUTDATED_MESSAGE}. Move the old folder aside: it may have records that the cluster lacks",
+        identity.node_id
+    );
     ensure!(!path.exists(), why);
     tokio::spawn(async move {
         identity.found_outdated.notified().await;

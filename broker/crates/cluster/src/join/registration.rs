@@ -181,7 +181,7 @@ impl ClusterMember {
         }
         match response {
             ControlResponse::NotAgreed(why) if !metadata.is_leader() => {
-                ControlResponse::NotAgreed(format!("{NO_MAJORITY} ({why})"))
+                ControlResponse::NotAgreed(format!("{why}; {NO_MAJORITY}"))
             }
             response => response,
         }

@@ -214,7 +214,7 @@ impl Runs {
         Ok(found)
     }
 
-    /// Removes the entries of an owner, and these marks.
+    /// Removes the entries of an owner, and these marks. The marks do not return after a power loss.
     pub fn remove_owner(&self, owner: Owner, marks: &[Vec<u8>]) -> Result<(), KvError> {
         let (from, to) = (
             owner.0.to_be_bytes(),
@@ -226,6 +226,7 @@ impl Runs {
         }
         let failed = |source| self.store(source);
         self.db.write(writes).map_err(failed)?;
+        self.db.flush_wal(true).map_err(failed)?;
         // Removes files that only have entries of this owner at once. The next merge removes its entries from other files.
         self.db.delete_file_in_range(from, to).map_err(failed)?;
         let column = self.column();

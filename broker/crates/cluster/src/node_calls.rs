@@ -33,7 +33,10 @@ impl ClusterMember {
     }
 
     async fn join(&self, payload: Bytes) -> Result<Payload, String> {
-        let state = self.state()?;
+        // This node may have led the metadata before it lost its disk.
+        let state = self
+            .state()
+            .map_err(|why| format!("{why}; {NO_MAJORITY}"))?;
         if !state.metadata.is_leader() {
             let answer = state.metadata.call_leader(
                 Kind::Join,

@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use metadata::Command;
 use proto::admin::v1 as pb;
+use replication::takeover::FIRE_AHEAD_MS_MAX;
 use settings::{COPY_RATE, DELIVERIES_PAUSED};
 use tokio::time::{Instant, sleep};
 use tonic::{Code, Status};
@@ -68,10 +69,19 @@ async fn wait_until_applied(broker: &Arc<Broker>, is_paused: bool) -> Result<(),
                 .as_ref()
                 .is_ok_and(|report| report.deliveries_paused == is_paused)
         });
-        let Some(node) = reports.keys().next() else {
+        let Some((node, report)) = reports.first_key_value() else {
+            if is_paused {
+                // Deliveries are appended ahead of their time.
+                sleep(Duration::from_millis(FIRE_AHEAD_MS_MAX.unsigned_abs())).await;
+            }
             return Ok(());
         };
         if Instant::now() >= until {
+            if report.is_err() {
+                let why =
+                    format!("the change is stored, but node {node} does not respond; try again");
+                return Err(operations::not_agreed(why));
+            }
             let why = format!(
                 "the change is stored, but node {node} has not applied it; if its settings have {DELIVERIES_PAUSED}, remove that, else try again"
             );

@@ -165,14 +165,16 @@ impl MessageIdIndex {
 
     /// Removes all ids of a partition from the index. This is needed if the index has ids of records that the log does not have.
     pub fn disown(&self, partition: PartitionKey) -> Result<(), KvError> {
-        let Some(mark) = self.partitions.lock().remove(&partition) else {
+        let Some(mark) = self.mark(partition) else {
             return Ok(());
         };
-        self.windows.write().remove(&mark.owner);
-        match &*self.store.read() {
-            Some(store) => store.remove_owner(mark.owner, &[mark_name(partition)]),
-            None => Ok(()),
+        // If this fails, the next attempt must still find the mark.
+        if let Some(store) = &*self.store.read() {
+            store.remove_owner(mark.owner, &[mark_name(partition)])?;
         }
+        self.partitions.lock().remove(&partition);
+        self.windows.write().remove(&mark.owner);
+        Ok(())
     }
 
     /// Removes the ids of a deleted topic.

@@ -354,12 +354,13 @@ impl Registry {
         Ok(self.forget_keys(replica.key)?)
     }
 
-    /// Removes the schedule keys of a partition.
+    /// Removes the schedule keys of a partition, durably: the log may soon have other records at their offsets.
     pub(super) fn forget_keys(&self, partition: PartitionKey) -> Result<(), KvError> {
         let keys = &self.options.keys;
         if keys.is_ahead(partition, Offset(0))? {
             keys.remove_lost(partition, Offset(0))?;
             keys.end_at(partition, Offset(0))?;
+            keys.sync()?;
         }
         Ok(())
     }

@@ -109,18 +109,15 @@ pub fn remove_damaged(
     elect(partition, nodes, last_choice);
 }
 
-/// Takes a fenced replica out of the ISR that may have lost unsynced records. If it is the last member, the longest log is elected then. But if
-/// not all other replicas can report theirs, it stays, and its next epoch counts as an unclean one.
+/// Takes a fenced replica out of the ISR that may have lost unsynced records. The last member stays, because an empty ISR would wait for
+/// all replicas, and could elect a part of a copy. Its next epoch counts as an unclean one.
 pub fn distrust(
     partition: &mut PartitionState,
     nodes: &Nodes,
     node: NodeId,
     last_choice: &[NodeId],
 ) {
-    let mut others = partition.replicas.iter().filter(|n| **n != node);
-    let can_compare =
-        partition.replicas.len() > 1 && others.all(|n| partition.is_available(nodes, *n));
-    if partition.isr != [node] || can_compare {
+    if partition.isr != [node] {
         remove_damaged(partition, nodes, node, last_choice);
     } else if partition.leader.is_none() {
         partition.unclean_epoch = Some(partition.leader_epoch + 1);
@@ -288,19 +285,14 @@ mod tests {
 
     #[test]
     fn the_last_member_never_leads_cleanly_after_a_power_loss() {
-        let after_power_loss = |fenced: &[NodeId]| {
-            let mut partition = PartitionState::new(&[1, 2], 1);
-            partition.isr = vec![1];
-            fence(&mut partition, &nodes(2, fenced), 1, &[]);
-            distrust(&mut partition, &nodes(2, fenced), 1, &[]);
-            elect(&mut partition, &nodes(2, &fenced[1..]), &[]);
-            partition
-        };
-        let compared = after_power_loss(&[1]);
-        assert_eq!((compared.leader, compared.isr), (None, vec![]));
-        let alone = after_power_loss(&[1, 2]);
-        assert_eq!(alone.leader, Some(1));
-        assert_eq!(alone.unclean_epoch, Some(alone.leader_epoch));
+        let mut partition = PartitionState::new(&[1, 2], 2);
+        for node in [2, 1] {
+            fence(&mut partition, &nodes(2, &[1, 2]), node, &[]);
+            distrust(&mut partition, &nodes(2, &[1, 2]), node, &[]);
+        }
+        elect(&mut partition, &nodes(2, &[]), &[]);
+        assert_eq!((partition.leader, partition.isr), (Some(1), vec![1]));
+        assert_eq!(partition.unclean_epoch, Some(partition.leader_epoch));
     }
 
     #[test]

@@ -214,7 +214,7 @@ impl Runs {
         Ok(found)
     }
 
-    /// Removes the entries of an owner, and these marks. The marks do not return after a power loss.
+    /// Removes the entries of an owner, and these marks. A power loss undoes that until [`Self::sync`].
     pub fn remove_owner(&self, owner: Owner, marks: &[Vec<u8>]) -> Result<(), KvError> {
         let (from, to) = (
             owner.0.to_be_bytes(),
@@ -226,7 +226,6 @@ impl Runs {
         }
         let failed = |source| self.store(source);
         self.db.write(writes).map_err(failed)?;
-        self.db.flush_wal(true).map_err(failed)?;
         // Removes files that only have entries of this owner at once. The next merge removes its entries from other files.
         self.db.delete_file_in_range(from, to).map_err(failed)?;
         let column = self.column();
@@ -234,6 +233,11 @@ impl Runs {
             self.db.delete_range_cf(&column, from, to).map_err(failed)?;
         }
         Ok(())
+    }
+
+    /// Makes earlier removals durable.
+    pub fn sync(&self) -> Result<(), KvError> {
+        self.db.flush_wal(true).map_err(|source| self.store(source))
     }
 
     /// Calls `each` with all entries of one moment, in any order, until it returns false.

@@ -218,7 +218,7 @@ fn remove(image: &Image, node: i32) -> Result<Moves, Status> {
     let moves = layout::without_node(image, node).map_err(too_few_nodes)?;
     if let Some(partition) = layout::first_without_leader(image, node) {
         let why = format!(
-            "{partition} has no leader, so it cannot be copied; start the node that has it. If that is lost for good, let another replica lead without its last records: set {UNCLEAN_ELECTIONS}=true for the topic. Without another replica, delete the topic; if a recovery has found no replica of it, move it to other nodes"
+            "{partition} has no leader, so it cannot be copied; start the nodes of its replicas. To give up the records that only lost nodes have, start all others, set {UNCLEAN_ELECTIONS}=true for the topic until it has a leader, and move a partition without a live replica to other nodes, where it begins empty"
         );
         return Err(status(Code::FailedPrecondition, "PARTITION_OFFLINE", why));
     }

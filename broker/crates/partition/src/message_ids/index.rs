@@ -163,14 +163,24 @@ impl MessageIdIndex {
         self.partitions.lock().get(&partition).copied()
     }
 
-    /// Removes all ids of a partition from the index. This is needed if the index has ids of records that the log does not have.
+    /// Removes all ids of a partition from the index, durably. This is needed if the index has ids of records that the log does not have.
     pub fn disown(&self, partition: PartitionKey) -> Result<(), KvError> {
+        self.remove_partition(partition, Runs::sync)
+    }
+
+    /// Removes the ids of a partition from the store, calls `finish`, and removes its mark from memory.
+    fn remove_partition(
+        &self,
+        partition: PartitionKey,
+        finish: fn(&Runs) -> Result<(), KvError>,
+    ) -> Result<(), KvError> {
         let Some(mark) = self.mark(partition) else {
             return Ok(());
         };
         // If this fails, the next attempt must still find the mark.
         if let Some(store) = &*self.store.read() {
             store.remove_owner(mark.owner, &[mark_name(partition)])?;
+            finish(store)?;
         }
         self.partitions.lock().remove(&partition);
         self.windows.write().remove(&mark.owner);
@@ -186,7 +196,10 @@ impl MessageIdIndex {
             let keys = partitions.keys();
             keys.filter(|key| key.topic == topic).copied().collect()
         };
-        of_topic.into_iter().try_for_each(|key| self.disown(key))
+        // No sync is needed, because the id of a topic never returns.
+        of_topic
+            .into_iter()
+            .try_for_each(|key| self.remove_partition(key, |_| Ok(())))
     }
 
     /// Sets how long the ids of an owner are kept.

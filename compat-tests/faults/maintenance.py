@@ -273,6 +273,23 @@ def move_without_leader(scratch: Path, _: argparse.Namespace) -> None:
 
 
 @case
+def lost_for_good(scratch: Path, _: argparse.Namespace) -> None:
+    """Gives up a node with the only replica of a partition, and keeps the other partition of its topic."""
+    with Cluster(scratch) as cluster:
+        cluster.formed()
+        first, fourth = cluster.nodes[0], add(cluster)
+        create(cluster, "single", [[1], [4]], 1)
+        fourth.kill()
+        wait_until("node 4 is lost", lambda: 4 not in cluster.metadata().brokers, WAIT_S)
+        ctl(first, "remove 4", "single-1 has no leader", code=1)
+        first.ctl("topic", "alter", "single", "-c", "unclean.leader.election.enable=true").check_returncode()
+        ctl(first, "move single-1 --to 2")
+        first.ctl("topic", "alter", "single", "-c", "unclean.leader.election.enable=false").check_returncode()
+        ctl(first, "remove 4", "node 4 is removed")
+        assert values(cluster, "single", 2).total() == 50
+
+
+@case
 def power_loss_after_move(scratch: Path, _: argparse.Namespace) -> None:
     """Moves the only replica of a topic that acks before it syncs, and cuts the power of its new node."""
     if why := Volume.missing():

@@ -42,6 +42,11 @@ fn the_empty_replica_of_a_move_does_not_lead_by_default() {
 }
 
 #[test]
+fn a_node_with_the_only_replica_of_a_partition_can_be_given_up() {
+    run("lost_for_good").unwrap();
+}
+
+#[test]
 fn a_new_replica_is_synced_before_the_old_one_is_deleted() {
     run("power_loss_after_move").unwrap();
 }

@@ -26,7 +26,9 @@ fn main() -> ExitCode {
     partition::disable_huge_pages();
     let cli = Cli::parse();
     let result = match cli.command {
-        Some(Command::Start) | None => return with_config(&cli.settings, run),
+        Some(Command::Start) | None => {
+            return with_config(&cli.settings, |config| run(config).map(|()| exit_at_once()));
+        }
         Some(Command::Config { command }) => {
             return with_config(&cli.settings, |config| {
                 let config = config.get();
@@ -66,6 +68,14 @@ fn main() -> ExitCode {
         Some(Command::Docs { folder }) => reference::write(&folder).map(|()| ExitCode::SUCCESS),
     };
     result.unwrap_or_else(|error| fail(&error))
+}
+
+/// Ends the process without the static destructors of RocksDB. Nothing waits for the threads of the admin API, and one of them may be about to
+/// close a store. It would find a destroyed mutex, and abort.
+#[expect(unsafe_code, reason = "std has no exit without destructors")]
+fn exit_at_once() -> ! {
+    // SAFETY: the function has no preconditions. Standard error is not buffered, and standard output only gets whole lines.
+    unsafe { libc::_exit(0) }
 }
 
 /// Reads the settings and runs a command with them.

@@ -220,11 +220,8 @@ impl Cluster<'_> {
             );
             found.push(problem(Reason::UnderMinIsr, name.as_str(), why));
         }
-        let is_new = |node: &i32| {
-            let before = partition.reassignment.as_ref();
-            before.is_some_and(|(before, _)| !before.contains(node))
-        };
-        let lacks = |node: &i32| !live.contains(node) && !is_new(node);
+        let lacks =
+            |node: &i32| !live.contains(node) && partition.replicas_before_move().contains(node);
         // The replicas of lost nodes are reported with their node.
         let is_live = |node: &i32| self.nodes.get(node).is_some_and(|node| !node.fenced);
         for node in &partition.replicas {

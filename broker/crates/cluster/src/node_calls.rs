@@ -14,6 +14,7 @@ use crate::{
     control::Heartbeat,
     join::{JoinRequest, Joined},
     member::{CallHandler, ClusterMember},
+    replicas::Encoding,
 };
 
 /// New connections that wait for the gRPC server.
@@ -70,6 +71,7 @@ impl Handler for ClusterMember {
         }
     }
 
+    /// The future is allocated and copied for each fetch, so the large ones of rare calls are boxed.
     async fn handle(&self, caller: Caller, kind: Kind, payload: Bytes) -> Result<Payload, String> {
         match kind {
             Kind::Status if !self.knows_data.load(Ordering::Acquire) => {
@@ -85,7 +87,7 @@ impl Handler for ClusterMember {
                 }
                 json(&self.status())
             }
-            Kind::Join => self.join(payload).await,
+            Kind::Join => Box::pin(self.join(payload)).await,
             _ if !caller.is_member => {
                 let node = caller.node_id;
                 if kind == Kind::Heartbeat {
@@ -99,16 +101,29 @@ impl Handler for ClusterMember {
             | Kind::Vote
             | Kind::PreVote
             | Kind::Snapshot
-            | Kind::TransferLeader => self.state()?.metadata.handle_raft(kind, payload).await,
-            Kind::Propose => self.state()?.metadata.handle_proposal(payload).await,
-            Kind::Control => self.handle_control(&payload).await,
+            | Kind::TransferLeader => {
+                Box::pin(self.state()?.metadata.handle_raft(kind, payload)).await
+            }
+            Kind::Propose => Box::pin(self.state()?.metadata.handle_proposal(payload)).await,
+            Kind::Control => Box::pin(self.handle_control(&payload)).await,
             Kind::Heartbeat => {
                 let heartbeat: Heartbeat =
                     serde_json::from_slice(&payload).map_err(|error| error.to_string())?;
                 self.on_heartbeat(&heartbeat);
                 json(&self.answer_heartbeat(heartbeat.node, heartbeat.broker_epoch))
             }
-            Kind::Fetch => self.replicas()?.handle_fetch(&payload).await,
+            Kind::Fetch => {
+                self.replicas()?
+                    .handle_fetch(Encoding::Json, &payload)
+                    .await
+            }
+            Kind::CompactFetch => {
+                self.replicas()?
+                    .handle_fetch(Encoding::Compact, &payload)
+                    .await
+            }
+            Kind::Ack => self.replicas()?.handle_ack(Encoding::Json, &payload),
+            Kind::CompactAck => self.replicas()?.handle_ack(Encoding::Compact, &payload),
             Kind::Transaction
             | Kind::ReplayJob
             | Kind::Report
@@ -123,11 +138,7 @@ impl Handler for ClusterMember {
             }
             Kind::Drain => {
                 let epochs = serde_json::from_slice(&payload).map_err(|error| error.to_string())?;
-                json(&self.replicas()?.drain(epochs).await?)
-            }
-            Kind::Ack => {
-                self.replicas()?.handle_ack(&payload)?;
-                Ok(Payload::default())
+                json(&Box::pin(self.replicas()?.drain(epochs)).await?)
             }
         }
     }

@@ -38,6 +38,8 @@ impl Level {
     pub const SCHEDULES: Self = Self(2);
     /// Throttles of copies, reads from followers, and the pause of all deliveries.
     pub const MAINTENANCE: Self = Self(2);
+    /// Replicas fetch with binary messages.
+    pub const COMPACT_FETCHES: Self = Self(2);
     /// The level of this release.
     pub const LATEST: Self = Self::SHARED_SETTINGS;
 

@@ -166,14 +166,18 @@ impl Metadata {
         true
     }
 
-    /// Sends a heartbeat of Raft at each interval in which this node leads. Never returns.
+    /// Sends a heartbeat of Raft at each interval in which this node leads. openraft sends its own only before and afterwards. Never returns.
     pub async fn send_heartbeats(&self, interval: Duration) {
+        self.raft.runtime_config().heartbeat(false);
+        let _afterwards = scopeguard::guard((), |()| self.raft.runtime_config().heartbeat(true));
+        let mut states = self.raft.server_metrics();
         loop {
-            tokio::time::sleep(interval).await;
-            if self.is_leader() {
-                // An error means that this node stops.
-                let _ = self.raft.trigger().heartbeat().await;
+            // An error means that this node stops.
+            if !states.borrow_and_update().state.is_leader() && states.changed().await.is_ok() {
+                continue;
             }
+            tokio::time::sleep(interval).await;
+            let _ = self.raft.trigger().heartbeat().await;
         }
     }
 

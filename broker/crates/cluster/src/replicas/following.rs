@@ -4,10 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use anyhow::{Context, anyhow, bail, ensure};
 use bytes::Bytes;
-use metadata::{
-    Image, Metadata,
-    peers::{Kind, Peer, json, split_head},
-};
+use metadata::{Image, Metadata, peers::Peer};
 use partition::{Registry, Replica};
 use replication::{
     fetch::FetchResponse,
@@ -22,6 +19,7 @@ use tokio::time::Instant;
 use tracing::{debug, error, info, warn};
 
 use super::{
+    encoding::Encoding,
     lacking_ids,
     messages::{
         AckCall, DESCRIPTION_VERSION, FETCH_WAIT, FetchCall, FetchResult, KnownOffsets, epochs_of,
@@ -157,36 +155,36 @@ impl ReplicaFetcher {
             topic,
             partition: index,
             request,
-            known: KnownOffsets {
-                high_watermark: self.high_watermark,
-                log_start: Some(self.log().offsets().log_start.0),
-                version: DESCRIPTION_VERSION,
-            },
         };
-        let payload = json(&call).map_err(anyhow::Error::msg)?;
+        let known = KnownOffsets {
+            high_watermark: self.high_watermark,
+            log_start: Some(self.log().offsets().log_start.0),
+            version: DESCRIPTION_VERSION,
+        };
+        let encoding = Encoding::of(&self.metadata.image());
+        let payload = encoding.write_call((call, known));
+        let payload = payload.map_err(anyhow::Error::msg)?;
         let response = {
             let peer = Arc::clone(self.next_peer());
-            let response = peer.call(Kind::Fetch, payload, FETCH_TIMEOUT);
+            let response = peer.call(encoding.fetch_kind(), payload, FETCH_TIMEOUT);
             tokio::pin!(response);
             loop {
                 // Units that were synced after the request was made are acked at once.
-                self.ack().await;
+                self.ack(encoding).await;
                 tokio::select! {
                     response = &mut response => break response,
                     changed = offsets.changed() => changed.context("the log is closed")?,
                 }
             }
         };
-        let (
-            FetchResult {
-                result,
-                log,
-                pause,
-                announced,
-                is_urgent,
-            },
-            units,
-        ) = split_head(response?).map_err(anyhow::Error::msg)?;
+        let response = encoding.read_response(response?);
+        let ((head, log), units) = response.map_err(anyhow::Error::msg)?;
+        let FetchResult {
+            result,
+            pause,
+            announced,
+            is_urgent,
+        } = head;
         let response = result.map_err(|refusal| anyhow!("the leader refuses: {refusal:?}"))?;
         let leader = LogDescription {
             first_kept: Offset(response.first_kept),
@@ -254,7 +252,7 @@ impl ReplicaFetcher {
     }
 
     /// Tells the leader what was synced since the last fetch.
-    async fn ack(&mut self) {
+    async fn ack(&mut self, encoding: Encoding) {
         let Some(ack) = self.follower.ack(&offsets_of(self.log())) else {
             return;
         };
@@ -264,9 +262,9 @@ impl ReplicaFetcher {
             partition: index,
             ack,
         };
-        if let Ok(payload) = json(&call) {
+        if let Ok(payload) = encoding.write_call((call, ())) {
             // If this fails, so does the fetch. The next one has the same offset.
-            let _ = self.peer.notify(Kind::Ack, payload).await;
+            let _ = self.peer.notify(encoding.ack_kind(), payload).await;
         }
     }
 

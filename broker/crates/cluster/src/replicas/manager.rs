@@ -9,7 +9,7 @@ use std::{
 use bytes::Bytes;
 use metadata::{
     Image, Metadata, PartitionState,
-    peers::{Payload, Peers, Purpose, with_head},
+    peers::{Payload, Peers, Purpose},
 };
 use parking_lot::{Mutex, RwLock};
 use partition::{Registry, Replica, Slot};
@@ -32,6 +32,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::{
+    encoding::Encoding,
     following::ReplicaFetcher,
     leading::{FetchOptions, LedPartition},
     messages::{AckCall, FetchCall, FetchResult, LeaderEpochOf, ReplicaBehind},
@@ -287,16 +288,20 @@ impl ReplicaManager {
     }
 
     /// Answers a fetch of another replica.
-    pub async fn handle_fetch(&self, payload: &[u8]) -> Result<Payload, String> {
+    pub(crate) async fn handle_fetch(
+        &self,
+        encoding: Encoding,
+        payload: &[u8],
+    ) -> Result<Payload, String> {
+        let (call, known) = encoding.read_call(payload)?;
         let FetchCall {
             topic,
             partition: index,
             request,
-            known,
             bytes_max,
             prepaid,
             is_first,
-        } = serde_json::from_slice(payload).map_err(|error| error.to_string())?;
+        } = call;
         let key = PartitionKey { topic, index };
         let led = self
             .led(key)
@@ -340,16 +345,13 @@ impl ReplicaManager {
         let announces = is_first && !is_in_sync && options.bytes_max.is_some() && !units.is_empty();
         let announced = announces.then_some(units.len());
         let units = if announces { Bytes::new() } else { units };
-        with_head(
-            &FetchResult {
-                result,
-                log,
-                pause,
-                announced,
-                is_urgent,
-            },
-            units,
-        )
+        let head = FetchResult {
+            result,
+            pause,
+            announced,
+            is_urgent,
+        };
+        encoding.write_response((head, log), units)
     }
 
     /// Waits until all replicas in sync have deleted the records below `start`. Returns false if another node leads the partition.
@@ -369,16 +371,17 @@ impl ReplicaManager {
     }
 
     /// Takes in what another replica has synced.
-    pub fn handle_ack(&self, payload: &[u8]) -> Result<(), String> {
+    pub(crate) fn handle_ack(&self, encoding: Encoding, payload: &[u8]) -> Result<Payload, String> {
+        let (call, ()) = encoding.read_call(payload)?;
         let AckCall {
             topic,
             partition: index,
             ack,
-        } = serde_json::from_slice(payload).map_err(|error| error.to_string())?;
+        } = call;
         if let Some(led) = self.led(PartitionKey { topic, index }) {
             led.acked(&ack);
         }
-        Ok(())
+        Ok(Payload::default())
     }
 
     /// Waits until the controller must be asked to change an ISR. Returns what to propose.

@@ -8,33 +8,26 @@ use replication::{
     log::Offsets,
 };
 use serde::{Deserialize, Serialize};
-use storage::{
-    log::{Log, LogDescription},
-    units::TopicId,
-};
+use storage::{log::Log, units::TopicId};
 
-/// The version of [`LogDescription`] that this release follows.
+/// The version of [`storage::log::LogDescription`] that this release follows.
 pub(super) const DESCRIPTION_VERSION: u32 = 1;
 
 /// A fetch waits at the leader for new records up to this time.
 pub(super) const FETCH_WAIT: Duration = Duration::from_secs(10);
 
-/// Asks the leader for units.
+/// Asks the leader for units. [`KnownOffsets`] follow it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct FetchCall {
     pub(super) topic: TopicId,
     pub(super) partition: i32,
     pub(super) request: FetchRequest,
-    #[serde(flatten)]
-    pub(super) known: KnownOffsets,
     /// The most bytes of units, if the replica is throttled; 0 during its pause.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) bytes_max: Option<usize>,
     /// The bytes that the throttles have counted for the replica, and that it has not got yet.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) prepaid: Option<usize>,
     /// Whether the replica has no units of this leader yet. A throttled one then gets only their size.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[serde(default)]
     pub(super) is_first: bool,
 }
 
@@ -46,25 +39,21 @@ pub(super) struct KnownOffsets {
     /// The replica's log start offset. Earlier releases do not send it.
     #[serde(default)]
     pub(super) log_start: Option<i64>,
-    /// The version of [`LogDescription`] that the replica follows; 0 in releases of level 1, which compute their own log start.
+    /// The version of [`storage::log::LogDescription`] that the replica follows; 0 in releases of level 1, which compute their own log start.
     #[serde(default)]
     pub(super) version: u32,
 }
 
-/// The head of the leader's response. The units follow it.
+/// The head of the leader's response. A [`storage::log::LogDescription`] and the units follow it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct FetchResult {
     pub(super) result: Result<FetchResponse, FetchRefusal>,
-    #[serde(flatten)]
-    pub(super) log: LogDescription,
     /// How long the replica should pause, if the leader throttles it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) pause: Option<Duration>,
     /// The size of the units that the replica gets after its pause.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) announced: Option<usize>,
     /// Whether producers wait for the replica to get in sync, so that no throttle applies.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[serde(default)]
     pub(super) is_urgent: bool,
 }
 
@@ -123,20 +112,4 @@ pub(super) fn epochs_of(log: &Log) -> EpochHistory {
         history.begin(epoch.0, first.0);
     }
     history
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_response_of_level_1_is_read_and_its_fields_are_written() {
-        let old = r#"{"result":{"Err":"NotAReplica"},"log_start":3,"replicated_to":4,"message_ids":false}"#;
-        let read: FetchResult = serde_json::from_str(old).unwrap();
-        let written = serde_json::to_value(&read).unwrap();
-        let old: serde_json::Value = serde_json::from_str(old).unwrap();
-        for (name, value) in old.as_object().unwrap() {
-            assert_eq!(&written[name], value, "{name}");
-        }
-    }
 }

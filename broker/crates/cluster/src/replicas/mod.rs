@@ -11,6 +11,7 @@
 //! leader before a planned change. [`throttle`] limits the rate of replicas that are not in sync.
 
 mod draining;
+mod encoding;
 mod following;
 mod lacking_ids;
 mod leading;
@@ -18,5 +19,6 @@ mod manager;
 mod messages;
 mod throttle;
 
+pub(crate) use encoding::Encoding;
 pub use manager::ReplicaManager;
 pub use messages::{LeaderEpochOf, ReplicaBehind};

@@ -60,6 +60,10 @@ pub enum Kind {
     Ack = 41,
     /// To finish the appends of partitions that another node is about to lead.
     Drain = 42,
+    /// [`Self::Fetch`] in a binary encoding.
+    CompactFetch = 43,
+    /// [`Self::Ack`] in a binary encoding.
+    CompactAck = 44,
     /// A part of a transaction that another node decides or writes.
     Transaction = 50,
     /// A part of a replay job that another node runs.
@@ -104,11 +108,12 @@ impl Kind {
             | Self::Subscription => Level::SHARE_GROUPS,
             Self::Schedules => Level::SCHEDULES,
             Self::Drain => Level::DRAINED_LEADERS,
+            Self::CompactFetch | Self::CompactAck => Level::COMPACT_FETCHES,
         }
     }
 
     pub(super) fn of(number: u8) -> Option<Self> {
-        const ALL: [Kind; 22] = [
+        const ALL: [Kind; 24] = [
             Kind::Status,
             Kind::Join,
             Kind::AppendEntries,
@@ -123,6 +128,8 @@ impl Kind {
             Kind::Fetch,
             Kind::Ack,
             Kind::Drain,
+            Kind::CompactFetch,
+            Kind::CompactAck,
             Kind::Transaction,
             Kind::ReplayJob,
             Kind::ShareState,

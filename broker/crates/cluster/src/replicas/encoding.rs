@@ -1,0 +1,267 @@
+//! Writes and reads the messages between a replica and its leader. Each batch costs two or three of them for each replica.
+
+use bytes::Bytes;
+use metadata::{
+    Image,
+    level::Level,
+    peers::{Kind, Payload, json, split_head, with_head},
+};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+
+/// The encoding of a call, and of its response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Encoding {
+    /// For releases of level 1.
+    Json,
+    /// Postcard. It has no names, so any change of a message needs a new kind of call, and a level.
+    Compact,
+}
+
+/// The two parts of a message. JSON has their fields in one object; postcard cannot do that.
+#[derive(Serialize, Deserialize)]
+struct Flat<A, B> {
+    #[serde(flatten)]
+    first: A,
+    #[serde(flatten)]
+    second: B,
+}
+
+impl Encoding {
+    /// Returns the best encoding that all nodes know.
+    pub(super) fn of(image: &Image) -> Self {
+        if image.level >= Level::COMPACT_FETCHES {
+            Self::Compact
+        } else {
+            Self::Json
+        }
+    }
+
+    pub(super) fn fetch_kind(self) -> Kind {
+        match self {
+            Self::Json => Kind::Fetch,
+            Self::Compact => Kind::CompactFetch,
+        }
+    }
+
+    pub(super) fn ack_kind(self) -> Kind {
+        match self {
+            Self::Json => Kind::Ack,
+            Self::Compact => Kind::CompactAck,
+        }
+    }
+
+    pub(super) fn write_call(
+        self,
+        (first, second): (impl Serialize, impl Serialize),
+    ) -> Result<Payload, String> {
+        match self {
+            Self::Json => json(&Flat { first, second }),
+            Self::Compact => Ok(compact(&(first, second))?.into()),
+        }
+    }
+
+    pub(super) fn read_call<A: DeserializeOwned, B: DeserializeOwned>(
+        self,
+        payload: &[u8],
+    ) -> Result<(A, B), String> {
+        match self {
+            Self::Json => serde_json::from_slice(payload)
+                .map(|Flat { first, second }| (first, second))
+                .map_err(|error| error.to_string()),
+            Self::Compact => postcard::from_bytes(payload).map_err(|error| error.to_string()),
+        }
+    }
+
+    pub(super) fn write_response(
+        self,
+        (first, second): (impl Serialize, impl Serialize),
+        units: Bytes,
+    ) -> Result<Payload, String> {
+        match self {
+            Self::Json => with_head(&Flat { first, second }, units),
+            Self::Compact => Ok(Payload(vec![compact(&(first, second))?, units])),
+        }
+    }
+
+    /// Returns the parts of a response, and its units.
+    pub(super) fn read_response<A: DeserializeOwned, B: DeserializeOwned>(
+        self,
+        payload: Bytes,
+    ) -> Result<((A, B), Bytes), String> {
+        match self {
+            Self::Json => {
+                let (Flat { first, second }, units) = split_head(payload)?;
+                Ok(((first, second), units))
+            }
+            Self::Compact => postcard::take_from_bytes(&payload)
+                .map(|(parts, units)| (parts, payload.slice_ref(units)))
+                .map_err(|error| error.to_string()),
+        }
+    }
+}
+
+fn compact(value: &impl Serialize) -> Result<Bytes, String> {
+    /// Enough for most messages.
+    const CAPACITY: usize = 128;
+    let bytes = postcard::to_extend(value, Vec::with_capacity(CAPACITY));
+    bytes.map(Bytes::from).map_err(|error| error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use replication::{
+        epochs::EpochEnd,
+        fetch::{Ack, FetchOutcome, FetchRefusal, FetchRequest, FetchResponse},
+    };
+    use serde_json::Value;
+    use storage::{
+        log::{AppendMark, LogDescription},
+        units::{LeaderEpoch, Offset, TopicId},
+    };
+
+    use super::{
+        super::messages::{AckCall, FetchCall, FetchResult, KnownOffsets},
+        *,
+    };
+
+    const TOPIC: TopicId = TopicId::from_bytes([9; 16]);
+
+    fn bytes_of(payload: Result<Payload, String>) -> Bytes {
+        payload.unwrap().0.concat().into()
+    }
+
+    fn assert_has_fields(written: &[u8], old: &str) {
+        let written: Value = serde_json::from_slice(written).unwrap();
+        let old: Value = serde_json::from_str(old).unwrap();
+        for (name, value) in old.as_object().unwrap() {
+            assert_eq!(&written[name], value, "{name}");
+        }
+    }
+
+    #[test]
+    fn the_messages_of_level_1_are_read_and_their_fields_are_written() {
+        let json = Encoding::Json;
+        let old = r#"{"topic":"09090909-0909-0909-0909-090909090909","partition":1,"high_watermark":8,
+            "request":{"node":2,"broker_epoch":3,"leader_epoch":4,"number":5,"offset":9,"last_epoch":4,"acked_end":7,"confirmed":0}}"#;
+        let fetch: (FetchCall, KnownOffsets) = json.read_call(old.as_bytes()).unwrap();
+        assert_has_fields(&bytes_of(json.write_call(fetch)), old);
+
+        let old = r#"{"topic":"09090909-0909-0909-0909-090909090909","partition":1,
+            "ack":{"node":2,"broker_epoch":3,"leader_epoch":4,"acked_end":7}}"#;
+        let ack: (AckCall, ()) = json.read_call(old.as_bytes()).unwrap();
+        assert_has_fields(&bytes_of(json.write_call(ack)), old);
+
+        let old = r#"{"result":{"Err":"NotAReplica"},"log_start":3,"replicated_to":4,"message_ids":false}"#;
+        let head: Value = serde_json::from_str(old).unwrap();
+        let response = bytes_of(with_head(&head, Bytes::new()));
+        let (parts, units): ((FetchResult, LogDescription), _) =
+            json.read_response(response).unwrap();
+        assert_has_fields(&bytes_of(json.write_response(parts, units))[4..], old);
+    }
+
+    #[test]
+    fn the_compact_calls_of_level_2_keep_their_bytes() {
+        let request = FetchRequest {
+            node: 2,
+            broker_epoch: 3,
+            leader_epoch: 4,
+            number: 5,
+            offset: 6,
+            last_epoch: Some(7),
+            acked_end: 8,
+            confirmed: 9,
+        };
+        let fetch = FetchCall {
+            topic: TOPIC,
+            partition: 1,
+            request,
+            bytes_max: Some(10),
+            prepaid: Some(11),
+            is_first: true,
+        };
+        let known = KnownOffsets {
+            high_watermark: 12,
+            log_start: Some(13),
+            version: 1,
+        };
+        let place = [&[16][..], &[9; 16], &[2]].concat();
+        let rest = [4, 6, 8, 5, 12, 1, 14, 16, 9, 1, 10, 1, 11, 1, 24, 1, 26, 1];
+        let written = bytes_of(Encoding::Compact.write_call((fetch, known)));
+        assert_eq!(written, [&place[..], &rest].concat());
+
+        let ack = AckCall {
+            topic: TOPIC,
+            partition: 1,
+            ack: Ack {
+                node: 2,
+                broker_epoch: 3,
+                leader_epoch: 4,
+                acked_end: 5,
+            },
+        };
+        let written = bytes_of(Encoding::Compact.write_call((ack, ())));
+        assert_eq!(written, [&place[..], &[4, 6, 8, 10]].concat());
+    }
+
+    #[test]
+    fn the_compact_responses_of_level_2_keep_their_bytes() {
+        let log = LogDescription {
+            first_kept: Offset(0),
+            first_kept_ms: Some(1),
+            epoch_before: Some((LeaderEpoch(2), Offset(3))),
+            log_start: Offset(4),
+            deleted_to: Offset(5),
+            compacted_to: Offset(6),
+            replicated_to: Offset(7),
+            message_ids: true,
+            forgets_end: Offset(8),
+            append_times: vec![AppendMark {
+                offset: Offset(9),
+                ms: 10,
+            }],
+            begins_segment: Some(false),
+        };
+        let log_bytes = [1, 2, 1, 4, 6, 8, 10, 12, 14, 1, 16, 1, 18, 20, 1, 0];
+        let response = |outcome| FetchResponse {
+            broker_epoch: 1,
+            leader_epoch: 2,
+            number: 3,
+            confirm: 4,
+            high_watermark: 5,
+            first_kept: 6,
+            outcome,
+        };
+        let diverging = FetchOutcome::Diverging(EpochEnd { epoch: 7, end: 8 });
+        let results: [(_, &[u8]); 6] = [
+            (Ok(FetchOutcome::Append), &[0, 2, 4, 3, 4, 10, 12, 0]),
+            (Ok(diverging), &[0, 2, 4, 3, 4, 10, 12, 1, 14, 16]),
+            (
+                Ok(FetchOutcome::BelowFirstKept),
+                &[0, 2, 4, 3, 4, 10, 12, 2],
+            ),
+            (Err(FetchRefusal::FencedLeaderEpoch), &[1, 0]),
+            (Err(FetchRefusal::UnknownLeaderEpoch), &[1, 1]),
+            (Err(FetchRefusal::NotAReplica), &[1, 2]),
+        ];
+        for (result, result_bytes) in results {
+            let head = FetchResult {
+                result: result.map(response),
+                pause: Some(Duration::new(1, 2)),
+                announced: Some(3),
+                is_urgent: true,
+            };
+            let units = Bytes::from_static(b"units");
+            let written = bytes_of(Encoding::Compact.write_response((&head, &log), units.clone()));
+            let expected = [result_bytes, &[1, 1, 2, 1, 3, 1], &log_bytes, &units].concat();
+            assert_eq!(written, expected);
+            let ((read, read_log), read_units): ((FetchResult, LogDescription), _) =
+                Encoding::Compact.read_response(written).unwrap();
+            assert_eq!(
+                (read.result, &read_log, read_units),
+                (head.result, &log, units)
+            );
+        }
+    }
+}

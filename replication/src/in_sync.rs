@@ -155,6 +155,13 @@ impl InSyncReplicas {
         starts.min().unwrap_or(Offset::MAX)
     }
 
+    /// Returns the offset from which on no follower in sync has deleted records. It is above the leader's log start if a deletion of an
+    /// earlier leader has not reached this one.
+    pub fn kept_from(&self) -> Offset {
+        let starts = self.followers().flatten().map(|p| p.log_start.offset);
+        starts.max().unwrap_or(0)
+    }
+
     /// Notes an ack between fetches.
     pub fn acked(&mut self, ack: &Ack, log_end: Offset, now: Millis) {
         let is_current = ack.leader_epoch == self.partition.leader_epoch;

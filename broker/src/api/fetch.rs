@@ -247,7 +247,8 @@ impl Round {
             body.diverging_epoch =
                 diverging(partition, asked)?.map(|(epoch, end)| (epoch.0, end.0));
             // Each replica in sync has the log up to the high watermark.
-            let is_copied = (before.log_start.0..=before.high_watermark.0).contains(&asked.offset);
+            let start = before.log_start.max(partition.followers_start());
+            let is_copied = (start.0..=before.high_watermark.0).contains(&asked.offset);
             let rack = rack.filter(|_| is_copied && has_rack_selector(broker));
             body.preferred_replica = state.zip(rack).and_then(|(state, rack)| {
                 nearest_replica::preferred(image, state, rack, ask.caller.listener())

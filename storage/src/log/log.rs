@@ -2,7 +2,7 @@
 
 use std::{
     io,
-    ops::Deref,
+    ops::{Deref, Range},
     path::PathBuf,
     sync::{
         Arc, Weak,
@@ -93,8 +93,8 @@ pub struct Log {
     /// its marker is, so it has to be read after `committed`.
     pub(super) unstable: RwLock<Option<TransactionStart>>,
     pub(super) offsets: watch::Sender<Offsets>,
-    /// The log end, while somebody waits for it.
-    pub(super) appended: watch::Sender<Offset>,
+    /// The log start and the log end, while somebody waits for them.
+    pub(super) extent: watch::Sender<Range<Offset>>,
     /// All replicas have the log up to this offset on their disks.
     pub(super) replicated_to: AtomicI64,
     pub(super) replica_timeout: Mutex<Duration>,

@@ -61,6 +61,8 @@ pub(super) struct Leadership {
     ending_epoch: AtomicI32,
     /// Whether as many replicas are alive as `min.insync.replicas` demands.
     has_enough_replicas: AtomicBool,
+    /// The highest log start of the followers in sync.
+    pub(super) followers_start: AtomicI64,
     /// The offsets at the end of the last epoch in which this node led.
     last_offsets: Mutex<Option<Offsets>>,
     pub(super) confirmations: Confirmations,
@@ -75,6 +77,7 @@ impl Leadership {
             began_at: AtomicI64::new(began_at),
             ending_epoch: AtomicI32::new(NO_EPOCH),
             has_enough_replicas: AtomicBool::new(true),
+            followers_start: AtomicI64::new(0),
             last_offsets: Mutex::default(),
             confirmations: Confirmations::new(epoch),
         }

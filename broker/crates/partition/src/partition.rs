@@ -156,6 +156,18 @@ impl Partition {
         self.leadership.set_enough_replicas(enough);
     }
 
+    /// Returns the highest log start of the followers in sync.
+    pub fn followers_start(&self) -> Offset {
+        Offset(self.leadership.followers_start.load(Ordering::Relaxed))
+    }
+
+    /// Notes the highest log start of the followers in sync.
+    pub fn set_followers_start(&self, start: Offset) {
+        self.leadership
+            .followers_start
+            .store(start.0, Ordering::Relaxed);
+    }
+
     /// Returns the offset in the leader epoch. State that this partition has in memory is always of that epoch, since a new leader drops it.
     pub fn in_epoch(&self, offset: Offset) -> OffsetAndEpoch {
         let epoch = self.leader_epoch();

@@ -269,9 +269,8 @@ impl Log {
         *self.unstable.write() = unstable;
         let is_poisoned = matches!(writer.status, Status::Poisoned(_));
         let (start, end) = (writer.log_start, writer.state.log_end);
-        if self.appended.receiver_count() > 0 {
-            self.appended
-                .send_if_modified(|old| std::mem::replace(old, end) != end);
+        if self.extent.receiver_count() > 0 {
+            self.publish_extent(writer);
         }
         let offsets = Offsets {
             poisoned: is_poisoned,

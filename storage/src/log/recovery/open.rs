@@ -158,7 +158,7 @@ impl Log {
             committed: RwLock::new(opened.committed),
             unstable: RwLock::new(opened.unstable),
             offsets: watch::Sender::new(opened.offsets),
-            appended: watch::Sender::default(),
+            extent: watch::Sender::default(),
             // The leader knows how far the other replicas are.
             replicated_to: AtomicI64::new(if replicated_to.is_some() { 0 } else { i64::MAX }),
             replica_timeout: Mutex::new(REPLICA_TIMEOUT_MIN),

@@ -1,6 +1,6 @@
 //! Reads for replicas: whole units up to the log end, as they are stored.
 
-use std::{io, sync::Arc};
+use std::{io, mem, ops::Range, sync::Arc};
 
 use tokio::sync::watch;
 
@@ -9,7 +9,7 @@ use crate::{
     frame::UnitHead,
     log::{
         error::ReadError,
-        log::Log,
+        log::{Log, Writer},
         read::{Chunk, FileSlice, ReadResult, corrupt, header_at},
         segment::open::Segment,
     },
@@ -27,13 +27,19 @@ pub(super) struct StoredUnit {
 }
 
 impl Log {
-    /// Returns a receiver for the log end, which also has what is not committed yet. Replicas wait for it; [`Log::watch`] does not report it.
-    pub fn watch_end(&self) -> watch::Receiver<Offset> {
-        let receiver = self.appended.subscribe();
-        let writer = self.writer();
+    /// Returns a receiver for the log start and the log end, which also has what is not committed yet. Replicas wait for them. Unlike [`Log::watch`], it
+    /// does not wake them for syncs and commits.
+    pub fn watch_extent(&self) -> watch::Receiver<Range<Offset>> {
+        let receiver = self.extent.subscribe();
         // While nobody waits, appends do not update it.
-        self.appended.send_replace(writer.state.log_end);
+        self.publish_extent(&self.writer());
         receiver
+    }
+
+    pub(in crate::log) fn publish_extent(&self, writer: &Writer) {
+        let new = writer.log_start..writer.state.log_end;
+        self.extent
+            .send_if_modified(|old| mem::replace(old, new.clone()) != new);
     }
 
     /// Returns units from the one that has `from` on, also hidden and uncommitted ones. A unit is never split. If the first one has more than

@@ -1,6 +1,11 @@
 //! A partition that this node leads, and how far its other replicas are.
 
-use std::{cmp::Reverse, ops::ControlFlow, sync::Arc, time::Duration};
+use std::{
+    cmp::Reverse,
+    ops::{ControlFlow, Range},
+    sync::Arc,
+    time::Duration,
+};
 
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
@@ -15,7 +20,7 @@ use replication::{
 };
 use storage::{
     blocking,
-    log::{LogDescription, ReadError},
+    log::{LogDescription, Offsets, ReadError},
     units::{LeaderEpoch, Offset},
 };
 use tokio::{
@@ -122,6 +127,8 @@ impl LedPartition {
         let end = state.replicas.commit_limit().min(withheld_from);
         let confirmations = self.partition.confirmations();
         confirmations.set_confirmed(self.epoch, state.replicas.confirmed());
+        self.partition
+            .set_followers_start(Offset(state.replicas.kept_from()));
         let log = self.partition.log();
         log.set_replicated_to(Offset(state.replicas.replicated_to()));
         log.limit_commit(self.epoch, Offset(end));
@@ -260,8 +267,7 @@ impl LedPartition {
         reports_commits: bool,
     ) {
         let log = self.partition.log();
-        let mut ends = log.watch_end();
-        let mut starts = log.watch();
+        let mut extents = log.watch_extent();
         // A replica deletes only records that it has.
         let log_start = known
             .log_start
@@ -277,13 +283,18 @@ impl LedPartition {
             } else {
                 HIGH_WATERMARK_WAIT
             };
-            let has_moved = |offsets: &storage::log::Offsets| {
-                log_start.is_some_and(|start| offsets.log_start.0 > start)
-                    || reports_commits && offsets.high_watermark.0 > known.high_watermark
+            let has_moved = |extent: &Range<Offset>| {
+                extent.end.0 > request.offset
+                    || log_start.is_some_and(|start| extent.start.0 > start)
+            };
+            let committed = async {
+                let is_newer = |offsets: &Offsets| offsets.high_watermark.0 > known.high_watermark;
+                // The sender lives as long as the log.
+                let _ = log.watch().wait_for(is_newer).await;
             };
             let has_news = tokio::select! {
-                _ = ends.wait_for(|end| end.0 > request.offset) => true,
-                _ = starts.wait_for(has_moved) => true,
+                _ = extents.wait_for(has_moved) => true,
+                () = committed, if reports_commits => true,
                 () = self.partition.confirmations().requested_after(request.confirmed) => true,
                 () = sleep(wait) => false,
             };

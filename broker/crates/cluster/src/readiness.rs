@@ -23,7 +23,7 @@ const START_MAX: Duration = Duration::from_secs(5);
 pub(super) struct IncompleteLogs {
     /// Their folders are missing.
     damaged: watch::Receiver<BTreeSet<PartitionId>>,
-    /// They were not synced when the machine lost power.
+    /// They were not synced when the machine lost power, or their last batch was damaged.
     maybe_shorter: BTreeSet<PartitionId>,
 }
 
@@ -56,12 +56,13 @@ impl ClusterMember {
             file.as_ref()
                 .is_some_and(|file| file.content.may_lack_records)
         };
+        let mut maybe_shorter = registry.cut_short();
+        if lost_power && let Ok(metadata) = self.metadata() {
+            maybe_shorter.extend(registry.synced_late(&metadata.image()));
+        }
         IncompleteLogs {
             damaged: registry.damaged(),
-            maybe_shorter: match self.metadata() {
-                Ok(metadata) if lost_power => registry.synced_late(&metadata.image()),
-                _ => BTreeSet::new(),
-            },
+            maybe_shorter,
         }
     }
 

@@ -44,7 +44,7 @@ use super::{
         open::Segment,
         preallocation::is_zero_padding,
         roll::create_segment,
-        scan::{ScanStop, Scanner},
+        scan::{ScanStop, Scanner, is_written_whole},
     },
     state::{LogState, producers::Producers},
 };
@@ -55,6 +55,8 @@ use crate::{batch::BatchView, checkpoint, record::RecordRef, units::Offset};
 pub struct RecoveryReport {
     /// Bytes cut from a torn tail.
     pub cut_bytes: u64,
+    /// The cut began at a frame that was written whole. It was damaged later, and may have been acked.
+    pub cut_damage: bool,
     /// Bytes that were read and verified.
     pub scanned_bytes: u64,
     /// There was a checkpoint, but it did not fit the log.
@@ -412,6 +414,9 @@ fn scan(
                 if let Some(why) = damage(file, &scanner, &why).map_err(io_at(&file.path))? {
                     return Err(corrupt(&file.path, at, why));
                 }
+                let frame_at = scanner.stopped().frame_at;
+                report.cut_damage = is_written_whole(&*file.file, frame_at, file.len, next)
+                    .map_err(io_at(&file.path))?;
                 cut(options, file, at, next, &why, report).map_err(io_at(&file.path))?;
                 break;
             }

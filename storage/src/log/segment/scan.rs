@@ -285,6 +285,26 @@ pub(crate) fn has_lost_sector(
     Ok(false)
 }
 
+/// Whether all sectors of the frame at `at` were written, in a file of `len` bytes. If it is invalid, it was damaged afterwards.
+pub(crate) fn is_written_whole(
+    file: &dyn DiskFile,
+    at: u64,
+    len: u64,
+    expected: Offset,
+) -> io::Result<bool> {
+    if at + HEADER_LEN as u64 > len {
+        return Ok(false);
+    }
+    let header = BatchHeader::parse(&file.read_vec(HEADER_LEN, at)?);
+    let end = header.map(|header| at + header.total_len() as u64);
+    let Some(end) = end.ok().filter(|end| *end <= len) else {
+        return Ok(false);
+    };
+    let last_sector = at.max(end - 1 - (end - 1) % SECTOR_BYTES as u64);
+    let rest = file.read_vec(usize::try_from(end - last_sector).unwrap_or(0), last_sector)?;
+    Ok(rest.iter().any(|byte| *byte != 0) && !has_lost_sector(file, at, last_sector, expected)?)
+}
+
 /// Returns the position of the first valid batch in `[from, end)` with an offset of `expected` or more. If there is one, the bytes before it are
 /// damaged and not a torn tail.
 pub(crate) fn valid_batch_after(

@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 
 use super::*;
 use crate::{
-    batch::CRC_START,
+    batch::{CRC_START, HEADER_LEN},
     log::{ReadError, SEGMENT_HEADER_LEN},
 };
 
@@ -99,6 +99,8 @@ fn no_flipped_bit_is_ever_served() {
                     assert!(at >= last_unit, "{what}: acked units were cut");
                     assert_eq!(report.cut_bytes, (bytes.len() - last_unit) as u64, "{what}");
                     assert_eq!(all_frames(&log), frames[..3], "{what}");
+                    let is_in_body = at >= starts[starts.len() - 1] + HEADER_LEN;
+                    assert!(report.cut_damage || !is_in_body, "{what}: it seems torn");
                 }
                 Ok((log, _)) => {
                     let frame = starts.iter().rposition(|s| *s <= at).unwrap();
@@ -370,6 +372,7 @@ fn damage_in_the_last_segment_keeps_the_log_closed_unless_a_sector_is_missing() 
     let (log, report) = try_open(&disk, at_once()).unwrap();
     assert_eq!(visible_records(&log, 0).len(), 0);
     assert_eq!(report.cut_bytes, 4 * batch as u64);
+    assert!(!report.cut_damage);
 }
 
 /// A folder that belongs to another topic, or another partition of the topic.

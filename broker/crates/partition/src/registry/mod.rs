@@ -105,6 +105,8 @@ pub struct Registry {
     pub(super) removal_failed: AtomicBool,
     /// The partitions whose folder is missing, and whose ISR this node must leave.
     pub(super) damaged: watch::Sender<BTreeSet<(TopicId, i32)>>,
+    /// The partitions whose damaged last batch was cut off when they were opened.
+    pub(super) cut_short: Mutex<BTreeSet<(TopicId, i32)>>,
     /// The partitions that are not opened because their folder was missing or incomplete.
     pub(super) lost_folders: Mutex<BTreeSet<PartitionKey>>,
     /// The version of the last image.
@@ -148,6 +150,7 @@ impl Registry {
             retaining: Mutex::default(),
             removal_failed: AtomicBool::new(false),
             damaged: watch::Sender::default(),
+            cut_short: Mutex::default(),
             lost_folders: Mutex::default(),
             reconciled: watch::Sender::new(0),
         }
@@ -248,6 +251,11 @@ impl Registry {
             }
         }
         late
+    }
+
+    /// Returns the partitions whose damaged last batch was cut off. It may have been committed.
+    pub fn cut_short(&self) -> BTreeSet<(TopicId, i32)> {
+        self.cut_short.lock().clone()
     }
 
     /// Returns a receiver for the partitions whose folder is missing. Each gets a new log when this node has left its ISR.

@@ -353,6 +353,9 @@ impl Registry {
                 "a torn tail was cut from the log"
             );
         }
+        if report.cut_damage {
+            self.cut_short.lock().insert((key.topic, key.index));
+        }
         claim(&*o.disk, &dir, topic, key.index).map_err(OpenFailed::Claim)?;
         if o.is_member {
             self.forget_behind(*key, &dir, log.offsets().log_end)?;

@@ -323,17 +323,28 @@ impl KeyIndex {
         self.left_by_sweep.store(keys, Ordering::Relaxed);
     }
 
+    /// Removes all keys of a partition, and its last id.
+    pub fn remove_partition(&self, partition: PartitionKey) -> Result<(), KvError> {
+        let index = partition.index + 1;
+        let next = PartitionKey { index, ..partition };
+        self.remove_range(&entry(partition, b""), &entry(next, b""))
+    }
+
     /// Removes the keys of a deleted topic.
     pub fn remove_topic(&self, topic: TopicId) -> Result<(), KvError> {
-        let Some(store) = self.existing() else {
-            return Ok(());
-        };
         let from = topic.as_bytes().to_vec();
         let mut to = from.clone();
         // This name sorts behind all partitions of the topic.
         to.extend_from_slice(&[0xff; 5]);
+        self.remove_range(&from, &to)
+    }
+
+    fn remove_range(&self, from: &[u8], to: &[u8]) -> Result<(), KvError> {
+        let Some(store) = self.existing() else {
+            return Ok(());
+        };
         let mut writes = Writes::default();
-        writes.delete_range(&from, &to);
+        writes.delete_range(from, to);
         store.write_lazily(writes)
     }
 
@@ -439,6 +450,26 @@ mod tests {
 
     fn id_of(index: &KeyIndex, key: u8) -> Option<ScheduleId> {
         index.get(PARTITION, &[key]).unwrap().map(|keyed| keyed.id)
+    }
+
+    #[test]
+    fn the_removal_of_a_partition_spares_its_neighbors() {
+        let dir = tempfile::tempdir().unwrap();
+        let keys = KeyIndex::open(dir.path().join("keys")).unwrap();
+        let partitions = [0, 1, 2].map(|index| PartitionKey { index, ..PARTITION });
+        let new = NewKey {
+            key: Bytes::from_static(&[0xff; 3]),
+            id: ScheduleId(7),
+            due: DueTime(1),
+            repeats: false,
+        };
+        for partition in partitions {
+            keys.put(partition, [&new]).unwrap();
+        }
+        keys.remove_partition(partitions[1]).unwrap();
+        let has_key = partitions.map(|p| keys.get(p, &new.key).unwrap().is_some());
+        let has_last_id = partitions.map(|p| keys.is_ahead(p, Offset(0)).unwrap());
+        assert_eq!([has_key, has_last_id], [[true, false, true]; 2]);
     }
 
     #[test]

@@ -358,8 +358,7 @@ impl Registry {
     pub(super) fn forget_keys(&self, partition: PartitionKey) -> Result<(), KvError> {
         let keys = &self.options.keys;
         if keys.is_ahead(partition, Offset(0))? {
-            keys.remove_lost(partition, Offset(0))?;
-            keys.end_at(partition, Offset(0))?;
+            keys.remove_partition(partition)?;
             keys.sync()?;
         }
         Ok(())

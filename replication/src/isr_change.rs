@@ -144,6 +144,8 @@ fn move_to(partition: &mut PartitionState, replicas: Vec<NodeId>) {
     partition.leader_epoch += LeaderEpoch::from(partition.replicas.iter().any(leaves));
     partition.isr.retain(|n| replicas.contains(n));
     partition.offline.retain(|n| replicas.contains(n));
+    // No second replica will ever join the survivor of a recovery in the ISR.
+    partition.survivor.take_if(|_| replicas.len() == 1);
     partition.replicas = replicas;
     partition.partition_epoch += 1;
 }
@@ -169,6 +171,16 @@ mod tests {
         let mut changed = partition.clone();
         change_isr(&mut changed, &nodes(4, &[4]), proposal)?;
         Ok(changed)
+    }
+
+    #[test]
+    fn a_partition_with_one_replica_does_not_wait_for_the_survivor_of_a_recovery() {
+        let mut partition = PartitionState::new(&[1, 2, 3], 2);
+        (partition.isr, partition.survivor) = (vec![1], Some(1));
+        move_to(&mut partition, vec![1, 2]);
+        assert_eq!(partition.survivor, Some(1));
+        move_to(&mut partition, vec![1]);
+        assert_eq!(partition.survivor, None);
     }
 
     #[test]

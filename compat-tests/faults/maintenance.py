@@ -85,9 +85,9 @@ def add(cluster: Cluster, *settings: str) -> Node:
     return node
 
 
-def in_racks(scratch: Path, racks: str, *settings: str) -> Cluster:
+def in_racks(scratch: Path, racks: str, *settings: str, cuttable: bool = False) -> Cluster:
     """Returns a cluster whose nodes have one letter each as their rack."""
-    cluster = Cluster(scratch, settings)
+    cluster = Cluster(scratch, settings, cuttable=cuttable)
     for node, rack in zip(cluster.nodes, racks, strict=True):
         node.settings.append(f"broker.rack={rack}")
     return cluster
@@ -189,6 +189,7 @@ def outage(scratch: Path, _: argparse.Namespace) -> None:
         ctl(two, "doctor", "FAILED +state of node 1", code=1)
         ctl(two, "drain 1 --undo", "leads nothing until it is alive")
         ctl(two, "rebalance", "lost or drained: 1")
+        ctl(two, "move orders-0 --to 3,2,1", "orders-0 has its replicas on 3,2,1, but only .* in sync", code=1)
         ctl(two, "replicate pair", "pair-0 has only 2 replicas", code=1)
         ctl(two, "move orders-0 --to 1 --fewer-replicas", "node 1 is lost, so orders-0 may need its other replicas", code=1)
         two.kill()
@@ -282,6 +283,8 @@ def lost_for_good(scratch: Path, _: argparse.Namespace) -> None:
         fourth.kill()
         wait_until("node 4 is lost", lambda: 4 not in cluster.metadata().brokers, WAIT_S)
         ctl(first, "remove 4", "single-1 has no leader", code=1)
+        ctl(first, "replicate single", "single-1 has only 1 replicas", code=1)
+        ctl(first, "moves", "no replica is moving")
         first.ctl("topic", "alter", "single", "-c", "unclean.leader.election.enable=true").check_returncode()
         ctl(first, "move single-1 --to 2")
         first.ctl("topic", "alter", "single", "-c", "unclean.leader.election.enable=false").check_returncode()
@@ -306,6 +309,29 @@ def power_loss_after_move(scratch: Path, _: argparse.Namespace) -> None:
             two.start()
             wait_until("node 2 leads", lambda: cluster.metadata().topics["orders"].partitions[0].leader == 2, WAIT_S)
             assert values(cluster, "orders").total() == 100
+
+
+@case
+def damaged_last_batch(scratch: Path, _: argparse.Namespace) -> None:
+    """Kills all nodes, and damages the last batch of the leader, which starts first. The other replicas must keep that batch."""
+    with Cluster(scratch) as cluster:
+        cluster.formed()
+        one, two, three = cluster.nodes
+        create(cluster, "orders", [[1, 2, 3]])
+        large = b"acked" + b"x" * 300_000
+        send_all(cluster.bootstrap, "orders", [large])
+        for node in cluster.nodes:
+            node.freeze()
+        for node in cluster.nodes:
+            node.kill()
+        segment = next(one.data.glob("*/partitions/orders-0/segments/*.log"))
+        segment.write_bytes(segment.read_bytes().replace(b"ackedx", b"ackedy"))
+        one.launch()
+        three.launch()
+        wait_until("nodes 1 and 3 are alive", lambda: {row["node"] for row in three.rows("cluster", "nodes") if row["state"] == "alive"} == {1, 3}, WAIT_S, 0.2)
+        two.start()
+        send_all(cluster.bootstrap, "orders", [b"new"])
+        assert values(cluster, "orders") == Counter([large, b"new"])
 
 
 @case
@@ -475,6 +501,26 @@ def nearest_replica(scratch: Path, _: argparse.Namespace) -> None:
         cluster.node(2).kill()
         p.produce("orders", "after the loss")
         assert p.flush(WAIT_S) == 0 and next_value() == b"after the loss"
+
+
+@case
+def trimmed_follower(scratch: Path, _: argparse.Namespace) -> None:
+    """Reads in the rack of a follower that has deleted records as the leader. The deletion has reached no other replica."""
+    with in_racks(scratch, "abc", SELECTOR, cuttable=True) as cluster:
+        cluster.formed()
+        one, two, _three = cluster.nodes
+        create(cluster, "orders", [[2, 1, 3]], 1)
+        cluster.cut((1, 2, "replication"), (3, 2, "replication"))
+        deleting = cluster.admin.delete_records([TopicPartition("orders", 0, 50)], request_timeout=5, operation_timeout=2)
+        assert deleting.popitem()[1].exception(WAIT_S)
+        two.kill()
+        wait_until("node 1 leads", lambda: one.rows("cluster", "leaders", "-t", "orders")[0]["leader"] == 1, WAIT_S, 0.2)
+        cluster.cut()
+        two.start()
+        cluster.in_sync()
+        c = consumer(cluster.bootstrap, **{"client.rack": "b", "enable.partition.eof": False})
+        c.assign([TopicPartition("orders", 0, 0)])
+        assert [message.offset() for message in c.consume(100, WAIT_S)] == list(range(100))
 
 
 @case

@@ -47,6 +47,16 @@ fn a_node_with_the_only_replica_of_a_partition_can_be_given_up() {
 }
 
 #[test]
+fn a_replica_with_a_damaged_last_batch_does_not_lead() {
+    run("damaged_last_batch").unwrap();
+}
+
+#[test]
+fn consumers_are_not_sent_to_a_follower_that_has_deleted_their_records() {
+    run("trimmed_follower").unwrap();
+}
+
+#[test]
 fn a_new_replica_is_synced_before_the_old_one_is_deleted() {
     run("power_loss_after_move").unwrap();
 }

@@ -152,7 +152,8 @@ impl Estimate {
     }
 }
 
-/// Fails if a partition has other replicas than those of its move, because somebody has cancelled or replaced the move.
+/// Fails if a partition has other replicas than those of its move, because somebody has cancelled or replaced the move. Also fails if one is not
+/// in sync: a new order of the same replicas takes effect at once.
 async fn check_result(client: &mut Client, begun: &[pb::Reassignment]) -> anyhow::Result<()> {
     let wanted: HashMap<_, _> = begun
         .iter()
@@ -169,12 +170,18 @@ async fn check_result(client: &mut Client, begun: &[pb::Reassignment]) -> anyhow
         listed => listed.unwrap_or_default(),
     };
     for partition in partitions {
-        let to = wanted.get(&(partition.topic.as_str(), partition.partition));
+        let Some(to) = wanted.get(&(partition.topic.as_str(), partition.partition)) else {
+            continue;
+        };
+        let (name, replicas) = (leaders::name(&partition), ids(&partition.replicas));
         ensure!(
-            to.is_none_or(|to| BTreeSet::from_iter(*to) == BTreeSet::from_iter(&partition.replicas)),
-            "the move of {} was cancelled or replaced; its replicas are {}",
-            leaders::name(&partition),
-            ids(&partition.replicas)
+            BTreeSet::from_iter(*to) == BTreeSet::from_iter(&partition.replicas),
+            "the move of {name} was cancelled or replaced; its replicas are {replicas}"
+        );
+        ensure!(
+            partition.in_sync_replicas.len() == to.len(),
+            "{name} has its replicas on {replicas}, but only {} in sync; chronosctl cluster health says why",
+            ids(&partition.in_sync_replicas)
         );
     }
     Ok(())

@@ -284,7 +284,8 @@ pub(super) async fn remove(
     announce(format, moves::plan(client, operation).await?.as_ref())?;
     let response = client.remove_node(request).await;
     let mut response = response.map_err(grpc::to_error)?.into_inner();
-    if wait && !response.reassignments.is_empty() {
+    // After a start, the node is not drained any more, and can get new replicas.
+    while wait && !response.reassignments.is_empty() {
         follow(client, format, &response.reassignments, true).await?;
         let again = client.remove_node(request).await;
         response = again.map_err(grpc::to_error)?.into_inner();

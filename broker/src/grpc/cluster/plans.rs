@@ -154,7 +154,10 @@ fn replicate(image: &Image, names: &[String]) -> Result<Moves, Status> {
             "fewer than two nodes can take replicas; {advice}"
         )));
     }
-    Ok(layout::replicate(image, topics.into_iter()))
+    let mut moves = layout::replicate(image, topics.into_iter());
+    // Without a leader, such a move could neither end nor be cancelled.
+    moves.retain(|(id, _)| image.partition(*id).is_some_and(|state| state.leader >= 0));
+    Ok(moves)
 }
 
 /// Returns a topic, if it has this partition.

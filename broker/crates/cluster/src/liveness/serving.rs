@@ -82,6 +82,10 @@ impl ClusterMember {
         metadata: &Metadata,
         version: u64,
     ) -> Result<Option<Instant>, NotServing> {
+        // A removed node gets neither metadata nor calls, but that is not the cause.
+        if self.liveness.lock().outdates(version) == Some(Excluded::Removed) {
+            return Err(NotServing::Excluded(Excluded::Removed));
+        }
         if let Some(why) = self.stuck() {
             return Err(why);
         }

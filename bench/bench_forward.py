@@ -67,6 +67,7 @@ class Forward:
     """A forward job of the node."""
 
     name = "forward"
+    flags: tuple[str, ...] = ()
 
     def __init__(self, node, kafka, topic):
         self.node, self.kafka, self.topic = node, kafka, topic
@@ -76,12 +77,19 @@ class Forward:
         return subprocess.run(words, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=60, check=True).stdout
 
     def __enter__(self):
-        self.ctl("start", self.topic, "--to", self.kafka.address, "--job", self.topic, "--all-records")
+        self.ctl("start", self.topic, "--to", self.kafka.address, "--job", self.topic, "--all-records", *self.flags)
         self.pid = wait_until(lambda: json.loads(self.ctl("status", self.topic))["worker_process_id"], "worker")
         return self
 
     def __exit__(self, *_):
         self.ctl("stop", self.topic)
+
+
+class AtLeastOnce(Forward):
+    """A forward job without transactions, which promises what MirrorMaker does."""
+
+    name = "forward --at-least-once"
+    flags = ("--at-least-once",)
 
 
 class Mirror:
@@ -147,14 +155,16 @@ def main(wanted):
         results = {}
         with Chronos(folder / "bench-forward-node", []) as node, Kafka(folder / "bench-forward-kafka", []) as kafka:
             for turn in range(ROUNDS):
-                for forwarder in (Forward, Mirror):
+                for forwarder in (Forward, AtLeastOnce, Mirror):
                     topic = f"{name}-{forwarder.__name__.lower()}-{turn}"
                     for broker in (node, kafka):
                         broker.ctl("topic", "create", topic, "-p", PARTITIONS)
                     results.setdefault(forwarder, []).append(measure(node, kafka, forwarder, topic))
         for number, unit in enumerate(units):
-            ours, theirs = (statistics.median(run[number] for run in results[which]) for which in (Forward, Mirror))
-            say(f"{name}, median of {ROUNDS}: {unit} {ours:,.1f}, MirrorMaker 2 {theirs:,.1f}, ratio {ours / theirs:.2f}")
+            medians = {which: statistics.median(run[number] for run in runs) for which, runs in results.items()}
+            theirs = medians.pop(Mirror)
+            for which, ours in medians.items():
+                say(f"{name}, median of {ROUNDS}: {which.name}: {unit} {ours:,.1f}, MirrorMaker 2 {theirs:,.1f}, ratio {ours / theirs:.2f}")
 
 
 if __name__ == "__main__":

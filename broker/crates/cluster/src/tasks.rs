@@ -12,7 +12,7 @@ use metadata::{
 };
 use partition::Registry;
 use settings::ClusterConfig;
-use tokio::{net::TcpListener, time::timeout};
+use tokio::{net::TcpListener, task::JoinSet, time::timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info};
 
@@ -68,6 +68,11 @@ impl ClusterMember {
     pub async fn run(self: Arc<Self>, registry: Arc<Registry>, stopped: CancellationToken) {
         let Ok(state) = self.state() else { return };
         let lacking = self.find_lacking(&registry);
+        // These have a task of their own, because the others below can wait for the disk. Dropping the set ends it.
+        let mut raft_heartbeats = JoinSet::new();
+        let (metadata, timeouts) = (state.metadata.clone(), self.config.timeouts);
+        raft_heartbeats
+            .spawn(async move { metadata.send_heartbeats(timeouts.heartbeat_interval).await });
         let stop = stopped.clone();
         let tasks = async {
             tokio::join!(
@@ -88,7 +93,6 @@ impl ClusterMember {
             _ = tasks => {}
             () = too_long => {}
             () = self.renew_lease(&state.metadata, &registry) => {}
-            () = state.metadata.send_heartbeats(self.config.timeouts.heartbeat_interval) => {}
         }
     }
 

@@ -313,25 +313,28 @@ def power_loss_after_move(scratch: Path, _: argparse.Namespace) -> None:
 
 @case
 def damaged_last_batch(scratch: Path, _: argparse.Namespace) -> None:
-    """Kills all nodes, and damages the last batch of the leader, which starts first. The other replicas must keep that batch."""
+    """Damages the last batches of a killed leader, which starts first. The other replicas must keep them, also one that is not in sync."""
+    topics, large = {"three": [1, 2, 3], "pair": [1, 2]}, b"acked" + b"x" * 300_000
     with Cluster(scratch) as cluster:
         cluster.formed()
         one, two, three = cluster.nodes
-        create(cluster, "orders", [[1, 2, 3]])
-        large = b"acked" + b"x" * 300_000
-        send_all(cluster.bootstrap, "orders", [large])
-        for node in cluster.nodes:
-            node.freeze()
-        for node in cluster.nodes:
+        for topic, replicas in topics.items():
+            create(cluster, topic, [replicas])
+            send_all(cluster.bootstrap, topic, [large])
+        assert two.stop(WAIT_S) == 0
+        wait_until("node 2 is not in sync", lambda: cluster.metadata().topics["pair"].partitions[0].isrs == [1], WAIT_S)
+        for node in one, three:
             node.kill()
-        segment = next(one.data.glob("*/partitions/orders-0/segments/*.log"))
-        segment.write_bytes(segment.read_bytes().replace(b"ackedx", b"ackedy"))
+        for topic in topics:
+            segment = next(one.data.glob(f"*/partitions/{topic}-0/segments/*.log"))
+            segment.write_bytes(segment.read_bytes().replace(b"ackedx", b"ackedy"))
         one.launch()
-        three.launch()
-        wait_until("nodes 1 and 3 are alive", lambda: {row["node"] for row in three.rows("cluster", "nodes") if row["state"] == "alive"} == {1, 3}, WAIT_S, 0.2)
         two.start()
-        send_all(cluster.bootstrap, "orders", [b"new"])
-        assert values(cluster, "orders") == Counter([large, b"new"])
+        wait_until("node 1 is alive", lambda: 1 in cluster.metadata().brokers, WAIT_S)
+        three.start()
+        for topic in topics:
+            send_all(cluster.bootstrap, topic, [b"new"])
+            assert values(cluster, topic) == Counter([large, b"new"])
 
 
 @case
@@ -512,7 +515,7 @@ def trimmed_follower(scratch: Path, _: argparse.Namespace) -> None:
         create(cluster, "orders", [[2, 1, 3]], 1)
         cluster.cut((1, 2, "replication"), (3, 2, "replication"))
         deleting = cluster.admin.delete_records([TopicPartition("orders", 0, 50)], request_timeout=5, operation_timeout=2)
-        assert deleting.popitem()[1].exception(WAIT_S)
+        assert next(iter(deleting.values())).exception(WAIT_S)
         two.kill()
         wait_until("node 1 leads", lambda: one.rows("cluster", "leaders", "-t", "orders")[0]["leader"] == 1, WAIT_S, 0.2)
         cluster.cut()

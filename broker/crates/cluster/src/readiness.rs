@@ -23,8 +23,10 @@ const START_MAX: Duration = Duration::from_secs(5);
 pub(super) struct IncompleteLogs {
     /// Their folders are missing.
     damaged: watch::Receiver<BTreeSet<PartitionId>>,
-    /// They were not synced when the machine lost power, or their last batch was damaged.
+    /// They were not synced when the machine lost power.
     maybe_shorter: BTreeSet<PartitionId>,
+    /// Their damaged last batch was cut off.
+    cut_short: BTreeSet<PartitionId>,
 }
 
 impl IncompleteLogs {
@@ -56,13 +58,13 @@ impl ClusterMember {
             file.as_ref()
                 .is_some_and(|file| file.content.may_lack_records)
         };
-        let mut maybe_shorter = registry.cut_short();
-        if lost_power && let Ok(metadata) = self.metadata() {
-            maybe_shorter.extend(registry.synced_late(&metadata.image()));
-        }
         IncompleteLogs {
             damaged: registry.damaged(),
-            maybe_shorter,
+            maybe_shorter: match self.metadata() {
+                Ok(metadata) if lost_power => registry.synced_late(&metadata.image()),
+                _ => BTreeSet::new(),
+            },
+            cut_short: registry.cut_short(),
         }
     }
 
@@ -100,6 +102,7 @@ impl ClusterMember {
                 broker_epoch,
                 damaged,
                 maybe_shorter: lacking.maybe_shorter.clone(),
+                cut_short: lacking.cut_short.clone(),
             };
             // Otherwise a move could end as if those logs were in sync, and delete the other replicas.
             let has_reported = match log_reports::failed_logs(&metadata.image(), registry) {
@@ -111,6 +114,7 @@ impl ClusterMember {
                 self.note_ready();
                 // If the node is fenced later, its logs are as they were.
                 lacking.maybe_shorter.clear();
+                lacking.cut_short.clear();
             } else {
                 tokio::select! {
                     biased;

@@ -302,7 +302,9 @@ pub(crate) fn is_written_whole(
     };
     let last_sector = at.max(end - 1 - (end - 1) % SECTOR_BYTES as u64);
     let rest = file.read_vec(usize::try_from(end - last_sector).unwrap_or(0), last_sector)?;
-    Ok(rest.iter().any(|byte| *byte != 0) && !has_lost_sector(file, at, last_sector, expected)?)
+    // Most batches end with a zero: their last record has no headers.
+    let is_lost = rest.len() > 1 && rest.iter().all(|byte| *byte == 0);
+    Ok(!is_lost && !has_lost_sector(file, at, last_sector, expected)?)
 }
 
 /// Returns the position of the first valid batch in `[from, end)` with an offset of `expected` or more. If there is one, the bytes before it are

@@ -110,8 +110,9 @@ impl Controller {
                 broker_epoch,
                 damaged,
                 maybe_shorter,
+                cut_short,
             } => {
-                self.unfence(node, broker_epoch, &damaged, &maybe_shorter)
+                self.unfence(node, broker_epoch, &damaged, &maybe_shorter, &cut_short)
                     .await
             }
             ControlRequest::Refuses {

@@ -78,6 +78,7 @@ impl Controller {
         broker_epoch: i64,
         damaged: &BTreeSet<PartitionId>,
         maybe_shorter: &BTreeSet<PartitionId>,
+        cut_short: &BTreeSet<PartitionId>,
     ) -> ControlResponse {
         let session = self.timeouts.session;
         if !self.liveness.lock().reaches(node, session, Instant::now()) {
@@ -87,6 +88,7 @@ impl Controller {
         let ready = |draft: &mut Draft<'_>, image: &Image| {
             if draft.nodes().get(&node).map(|n| n.broker_epoch) == Some(broker_epoch) {
                 draft.leave_isr(node, Some(&admission::may_leave_isr(image, node, damaged)));
+                draft.leave_isr(node, Some(cut_short));
                 draft.distrust(node, maybe_shorter);
                 draft.set_fenced(node, false);
                 draft.elect_for(node);

@@ -1,6 +1,7 @@
 //! The tasks of this node as a member of a cluster, from its start to its stop.
 
 use std::{
+    panic::resume_unwind,
     path::Path,
     sync::{Arc, atomic::Ordering::SeqCst},
     time::Duration,
@@ -68,18 +69,23 @@ impl ClusterMember {
     pub async fn run(self: Arc<Self>, registry: Arc<Registry>, stopped: CancellationToken) {
         let Ok(state) = self.state() else { return };
         let lacking = self.find_lacking(&registry);
-        // These have a task of their own, because the others below can wait for the disk. Dropping the set ends it.
-        let mut raft_heartbeats = JoinSet::new();
-        let (metadata, timeouts) = (state.metadata.clone(), self.config.timeouts);
-        raft_heartbeats
-            .spawn(async move { metadata.send_heartbeats(timeouts.heartbeat_interval).await });
+        // This waits for logs whose disk is slow or hangs. The controller and the heartbeats must go on meanwhile. Dropping the set ends it.
+        let mut isr_changes = JoinSet::new();
+        let (member, metadata, stop) = (Arc::clone(&self), state.metadata.clone(), stopped.clone());
+        isr_changes.spawn(async move { member.change_isrs(&metadata, stop).await });
         let stop = stopped.clone();
         let tasks = async {
             tokio::join!(
                 state.controller.run(stopped.clone()),
                 heartbeats::run(&self, &state.metadata, stopped.clone()),
                 self.stay_ready(&state.metadata, &registry, lacking, stopped.clone()),
-                self.change_isrs(&state.metadata, stopped.clone()),
+                async {
+                    if let Some(Err(error)) = isr_changes.join_next().await
+                        && let Ok(panic) = error.try_into_panic()
+                    {
+                        resume_unwind(panic);
+                    }
+                },
                 log_reports::run(&self, &state.metadata, &registry, stopped.clone()),
                 end_with_metadata(&state.metadata, stopped),
             )
@@ -93,6 +99,7 @@ impl ClusterMember {
             _ = tasks => {}
             () = too_long => {}
             () = self.renew_lease(&state.metadata, &registry) => {}
+            () = state.metadata.send_heartbeats(self.config.timeouts.heartbeat_interval) => {}
         }
     }
 

@@ -313,16 +313,16 @@ def power_loss_after_move(scratch: Path, _: argparse.Namespace) -> None:
 
 @case
 def damaged_last_batch(scratch: Path, _: argparse.Namespace) -> None:
-    """Damages the last batches of a killed leader, which starts first. The other replicas must keep them, also one that is not in sync."""
-    topics, large = {"three": [1, 2, 3], "pair": [1, 2]}, b"acked" + b"x" * 300_000
+    """Damages the last batches of a killed leader, which starts first. Other replicas in sync must keep them; an only one must lead again."""
+    large = b"acked" + b"x" * 300_000
+    topics = {"three": ([1, 2, 3], [large, b"new"]), "single": ([1], [b"new"])}
     with Cluster(scratch) as cluster:
         cluster.formed()
         one, two, three = cluster.nodes
-        for topic, replicas in topics.items():
+        for topic, (replicas, _kept) in topics.items():
             create(cluster, topic, [replicas])
             send_all(cluster.bootstrap, topic, [large])
         assert two.stop(WAIT_S) == 0
-        wait_until("node 2 is not in sync", lambda: cluster.metadata().topics["pair"].partitions[0].isrs == [1], WAIT_S)
         for node in one, three:
             node.kill()
         for topic in topics:
@@ -332,9 +332,9 @@ def damaged_last_batch(scratch: Path, _: argparse.Namespace) -> None:
         two.start()
         wait_until("node 1 is alive", lambda: 1 in cluster.metadata().brokers, WAIT_S)
         three.start()
-        for topic in topics:
+        for topic, (_replicas, kept) in topics.items():
             send_all(cluster.bootstrap, topic, [b"new"])
-            assert values(cluster, topic) == Counter([large, b"new"])
+            assert values(cluster, topic) == Counter(kept)
 
 
 @case

@@ -27,7 +27,7 @@ pub(super) enum ControlRequest {
         damaged: BTreeSet<PartitionId>,
         /// Partitions of which a power loss may have taken the newest records. The last replica in sync stays: no other has more.
         maybe_shorter: BTreeSet<PartitionId>,
-        /// Partitions whose damaged last batch was cut off. The last replica in sync leaves, too: others may have that batch.
+        /// Partitions whose damaged last batch was cut off. The last replica in sync stays, and other replicas keep what it lacks.
         #[serde(default)]
         cut_short: BTreeSet<PartitionId>,
     },

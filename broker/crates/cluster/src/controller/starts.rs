@@ -88,7 +88,11 @@ impl Controller {
         let ready = |draft: &mut Draft<'_>, image: &Image| {
             if draft.nodes().get(&node).map(|n| n.broker_epoch) == Some(broker_epoch) {
                 draft.leave_isr(node, Some(&admission::may_leave_isr(image, node, damaged)));
-                draft.leave_isr(node, Some(cut_short));
+                // An empty ISR would wait for all replicas, and could elect one that lacks more.
+                let has_others =
+                    |id: &PartitionId| image.partition(*id).is_some_and(|p| p.isr != [node]);
+                let cut_short = cut_short.iter().copied().filter(has_others).collect();
+                draft.leave_isr(node, Some(&cut_short));
                 draft.distrust(node, maybe_shorter);
                 draft.set_fenced(node, false);
                 draft.elect_for(node);

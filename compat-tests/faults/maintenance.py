@@ -513,7 +513,7 @@ def trimmed_follower(scratch: Path, _: argparse.Namespace) -> None:
         cluster.formed()
         one, two, _three = cluster.nodes
         create(cluster, "orders", [[2, 1, 3]], 1)
-        cluster.cut((1, 2, "replication"), (3, 2, "replication"))
+        cluster.cut(*((*pair, "replication") for pair in [(1, 2), (2, 1), (3, 2), (2, 3)]))
         deleting = cluster.admin.delete_records([TopicPartition("orders", 0, 50)], request_timeout=5, operation_timeout=2)
         assert next(iter(deleting.values())).exception(WAIT_S)
         two.kill()

@@ -267,7 +267,7 @@ def move_without_leader(scratch: Path, _: argparse.Namespace) -> None:
         create(cluster, "single", [[3]], 1)
         assert three.stop(WAIT_S) == 0
         wait_until("node 3 is lost", lambda: 3 not in cluster.metadata().brokers, WAIT_S)
-        ctl(one, "replicate single single", r"from 3 to [\d,]+; waits", "as soon as that changes", code=1)
+        ctl(one, "move single-0 --to 3,1,2", "from 3 to 3,1,2; waits", "as soon as that changes", code=1)
         three.start()
         wait_until("the move ends", lambda: not one.rows("cluster", "moves"), WAIT_S, 0.2)
         assert values(cluster, "single").total() == 100

@@ -51,6 +51,8 @@ class DeleteRecords(Load):
 
     def delete_before(self, a: AdminClient, offset: int) -> None:
         """Sends one request."""
+        # librdkafka would keep sending to a former leader.
+        a.list_topics(self.name, timeout=2)
         self.unconfirmed_to = max(self.unconfirmed_to, offset)
         (deleted,) = a.delete_records([TopicPartition(self.name, 0, offset)], request_timeout=5, operation_timeout=4).values()
         self.deleted_to = max(self.deleted_to, deleted.result().low_watermark)

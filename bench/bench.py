@@ -13,7 +13,7 @@ import time
 
 import bench_machine
 import bench_table
-from bench_brokers import Chronos, Failed, Kafka
+from bench_brokers import Chronos, Earlier, Failed, Kafka
 
 ROUNDS = int(os.environ.get("ROUNDS", "3"))
 SCALE = float(os.environ.get("SCALE", "1"))
@@ -85,6 +85,9 @@ def session_tls(broker, _wanted):
     """Measures produce and consume as `session_os` does, through TLS."""
     for row, value, run in session_os(broker, {"consume"}):
         yield f"tls_{row}", value, run
+    # librdkafka encrypts each record on its own. These fill the TLS records, as clients do that encrypt whole batches.
+    run = produce(broker, topic="full", records=scaled(125_000), size=16 * KB, batch_bytes=65536)
+    yield "tls_full_cpu", run["cpu_seconds_per_gb"], run
 
 
 def session_ack(broker, wanted):
@@ -108,6 +111,8 @@ def e2e(broker):
 def session_schedule(broker, _wanted):
     """Measures the cost of searching compressed batches for scheduling headers, by comparing two produce rates of ChronosDB. `peer` has
     scheduling turned off."""
+    if broker.side != "ours":
+        return
     warm_up(broker)
     turn = broker.round % 2
     for codec in ("lz4", "zstd"):
@@ -181,7 +186,7 @@ SESSIONS = {
     session_many: ({"many"}, ["flush.policy=os"], []),
 }
 MEASURES = set().union(*(session[0] for session in SESSIONS.values()))
-BROKERS = [Chronos, Kafka]
+BROKERS = [Chronos, *([Earlier] if os.environ.get("BEFORE_BIN") else []), Kafka]
 # Some runs are made only to support another measure. Their rows are omitted.
 ROW_MEASURE = {"produce_os_cpu": "produce-os", "produce_os_rate": "produce-os"}
 

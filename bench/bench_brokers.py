@@ -243,6 +243,15 @@ class Chronos(Broker):
         return {float(bound): int(count) for bound, count in found}
 
 
+class Earlier(Chronos):
+    """The build BEFORE_BIN."""
+
+    name, side = "the earlier build", "before"
+
+    def command(self) -> list[str]:
+        return [os.environ["BEFORE_BIN"], *super().command()[1:]]
+
+
 class Kafka(Broker):
     """Apache Kafka 4.3.1 in KRaft mode, with its default settings."""
 

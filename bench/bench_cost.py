@@ -6,7 +6,7 @@ import os
 import time
 from typing import Any
 
-from bench_brokers import Broker, Chronos
+from bench_brokers import Broker, Chronos, Earlier
 from bench_cluster_loads import PARTITIONS, Measured, synced_acks, warm_up
 from bench_cluster_nodes import NETWORK, NODES, ChronosCluster, ChronosNode, Cluster, KafkaCluster, Node
 
@@ -23,17 +23,14 @@ class OneNode(Chronos):
     name, side = "one node of ChronosDB", "one"
 
 
-class EarlierNode(ChronosNode):
+class EarlierNode(ChronosNode, Earlier):
     """A node of the build BEFORE_BIN."""
-
-    def command(self) -> list[str]:
-        return [os.environ["BEFORE_BIN"], *super().command()[1:]]
 
 
 class EarlierCluster(Cluster):
     """Three nodes of the build BEFORE_BIN."""
 
-    name, side, node = "the earlier build", "before", EarlierNode
+    name, side, node = Earlier.name, Earlier.side, EarlierNode
 
 
 class FloorNode(Node):

@@ -3,7 +3,7 @@
 #   bench/bench_cost.sh               all measures
 #   bench/bench_cost.sh MEASURE...    only these measures: single small large idle synced
 #   bench/bench_cost.sh table FILE    the table of an earlier run
-# BEFORE_BIN (another chronosdb, which gets a column), and the settings of bench.sh.
+# The settings are those of bench.sh.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 target=${CARGO_TARGET_DIR:-target}

@@ -4,6 +4,7 @@ its options.
 Lateness is the time from the due time of a held record until a consumer of the other cluster can read it.
 """
 
+import contextlib
 import json
 import os
 import pathlib
@@ -11,6 +12,7 @@ import statistics
 import subprocess
 import sys
 import time
+from collections.abc import Iterator
 
 from bench_brokers import KAFKA_PEER, Chronos, Failed, Kafka
 from bench_machine import say
@@ -20,6 +22,8 @@ ROUNDS = int(os.environ.get("ROUNDS", "3"))
 PARTITIONS = "3"
 RATE = 1_000
 TIMEOUT = 300
+# Until the JVM has compiled the code for transactions, or that of MirrorMaker, the p99 is several times as high.
+WARM_SECONDS = 120
 MIRROR = """clusters=node,kafka
 node.bootstrap.servers={node}
 kafka.bootstrap.servers={kafka}
@@ -92,6 +96,25 @@ class AtLeastOnce(Forward):
     flags = ("--at-least-once",)
 
 
+class Earlier:
+    """A worker of the build BEFORE_BIN."""
+
+    name = "forward of the earlier build"
+
+    def __init__(self, node: Chronos, kafka: Kafka, topic: str) -> None:
+        program = pathlib.Path(os.environ["BEFORE_BIN"]).with_name("chronosctl")
+        self.words = [str(program), "-b", node.address, "forward", "run", topic, "--to", kafka.address, "--job", topic, "--all-records"]
+
+    def __enter__(self) -> "Earlier":
+        self.process = subprocess.Popen(self.words, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL)
+        self.pid = self.process.pid
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.process.terminate()
+        self.process.wait()
+
+
 class Mirror:
     """MirrorMaker 2 with its defaults: at least once."""
 
@@ -117,20 +140,50 @@ class Mirror:
         self.process.wait()
 
 
-def lateness(node, kafka, forwarder, topic):
-    """Lets records become due at a steady rate. Another run before warms up the programs."""
-    with forwarder(node, kafka, topic) as running:
-        for seconds in (10, max(3, 30 * SCALE)):
-            before = cpu_seconds(running.pid)
-            run = node.bench("held", "--window", f"{seconds:.0f}s", "--after", "3s", "--patience", "120s", "-p", PARTITIONS,
-                             "--read-from", kafka.address, topic=topic, records=int(seconds * RATE), size=512)
-        cpu = (cpu_seconds(running.pid) - before) / seconds
-    say(f"{forwarder.name}: lateness in Kafka at {RATE:,}/s p50 {run['p50_us'] / 1e3:.0f} p99 {run['p99_us'] / 1e3:.0f}"
-        f" max {run['max_us'] / 1e3:.0f} ms, {cpu:.0%} of a core")
+Forwarder = type[Forward] | type[Earlier] | type[Mirror]
+Results = Iterator[tuple[Forwarder, tuple[float, float]]]
+FORWARDERS: list[Forwarder] = [Forward, *([Earlier] if os.environ.get("BEFORE_BIN") else []), AtLeastOnce, Mirror]
+
+
+def create_topic(node: Chronos, kafka: Kafka, topic: str) -> str:
+    """Creates a topic on both sides, and returns its name."""
+    for broker in (node, kafka):
+        broker.create(topic, int(PARTITIONS))
+    return topic
+
+
+def deliver(node: Chronos, kafka: Kafka, topic: str, seconds: float) -> tuple[float, float]:
+    """Lets records become due at a steady rate. Returns the p50 and p99 of their lateness in milliseconds."""
+    run = node.bench("held", "--window", f"{seconds:.0f}s", "--after", "3s", "--patience", "120s", "-p", PARTITIONS,
+                     "--read-from", kafka.address, topic=topic, records=int(seconds * RATE), size=512)
     return run["p50_us"] / 1e3, run["p99_us"] / 1e3
 
 
-def speed(node, kafka, forwarder, topic):
+def lateness(node: Chronos, kafka: Kafka) -> Results:
+    """Measures each forwarder in turn. All keep running between their rounds, so that MirrorMaker stays warm."""
+    seconds = max(3, 30 * SCALE)
+    with contextlib.ExitStack() as stack:
+        running = []
+        for forwarder in FORWARDERS:
+            topic = create_topic(node, kafka, forwarder.__name__.lower())
+            running.append((forwarder, topic, stack.enter_context(forwarder(node, kafka, topic)).pid))
+            if forwarder in (Forward, Mirror):
+                deliver(node, kafka, topic, max(3, WARM_SECONDS * SCALE))
+        for forwarder, topic, pid in running * ROUNDS:
+            before = cpu_seconds(pid)
+            p50, p99 = deliver(node, kafka, topic, seconds)
+            cpu = (cpu_seconds(pid) - before) / seconds
+            say(f"{forwarder.name}: lateness in Kafka at {RATE:,}/s p50 {p50:.1f} p99 {p99:.1f} ms, {cpu:.0%} of a core")
+            yield forwarder, (p50, p99)
+
+
+def speed(node: Chronos, kafka: Kafka) -> Results:
+    """Lets each forwarder forward a backlog in turn."""
+    for turn, forwarder in enumerate(FORWARDERS * ROUNDS):
+        yield forwarder, forward_backlog(node, kafka, forwarder, create_topic(node, kafka, f"speed-{turn}"))
+
+
+def forward_backlog(node, kafka, forwarder, topic):
     """Forwards a backlog. The time begins with the first record in Kafka, because MirrorMaker takes many seconds to start."""
     records = int(1_000_000 * SCALE)
     node.bench("produce", "-p", PARTITIONS, topic=topic, records=records, size=512)
@@ -154,12 +207,8 @@ def main(wanted):
         measure, units = MEASURES[name]
         results = {}
         with Chronos(folder / "bench-forward-node", []) as node, Kafka(folder / "bench-forward-kafka", []) as kafka:
-            for turn in range(ROUNDS):
-                for forwarder in (Forward, AtLeastOnce, Mirror):
-                    topic = f"{name}-{forwarder.__name__.lower()}-{turn}"
-                    for broker in (node, kafka):
-                        broker.ctl("topic", "create", topic, "-p", PARTITIONS)
-                    results.setdefault(forwarder, []).append(measure(node, kafka, forwarder, topic))
+            for forwarder, result in measure(node, kafka):
+                results.setdefault(forwarder, []).append(result)
         for number, unit in enumerate(units):
             medians = {which: statistics.median(run[number] for run in runs) for which, runs in results.items()}
             theirs = medians.pop(Mirror)

@@ -28,9 +28,10 @@ while (began := time.monotonic()) < end:
 
 
 def warm_up(broker: Broker) -> None:
-    """Lets the JVM compile Kafka's code."""
+    """Lets the JVM compile Kafka's code. Other brokers only need to open their connections."""
+    megabytes = WARM_MB if broker.side == "peer" else WARM_MB / 20
     broker.create("warm", PARTITIONS)
-    broker.bench("produce", topic="warm", records=max(1000, int(WARM_MB * 1e6 / KB)))
+    broker.bench("produce", topic="warm", records=max(1000, int(megabytes * 1e6 / KB)))
     broker.delete("warm")
     settle()
 

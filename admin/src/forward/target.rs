@@ -30,9 +30,6 @@ const ATTEMPT: Duration = Duration::from_secs(1);
 const ACK_PAUSE: Duration = Duration::from_millis(1);
 /// How often it looks before it asks whether the transaction has failed: then they would never be.
 const ACK_PAUSES: u32 = 50;
-/// The time between two transactions. Kafka confirms a commit before it has written the markers, and refuses the next transaction until then.
-/// librdkafka waits 20 ms after such a refusal.
-const MARKER_PAUSE: Duration = Duration::from_millis(2);
 /// After how many attempts without an answer the target is not just slow.
 const SLOW_ATTEMPTS: u32 = 5;
 /// How many attempts to commit the worker makes after it was told to stop.
@@ -81,8 +78,6 @@ pub(super) struct Target<'a> {
     partition_counts: HashMap<String, (Result<usize, String>, Instant)>,
     /// When the target did not create a topic.
     waited_in_vain: Option<Instant>,
-    /// The earliest time for the next transaction.
-    next_begin: Instant,
 }
 
 enum Storage {
@@ -133,7 +128,7 @@ impl<'a> Connection<'a> {
             .set("transactional.id", self.job.transactional_id())
             .set("transaction.timeout.ms", TRANSACTION_TIMEOUT_MS);
         let producer = self.producer(&config)?;
-        let mut target = Target::new(self, producer, Storage::Transactions);
+        let target = Target::new(self, producer, Storage::Transactions);
         target.wait_until(0, outage, |producer| producer.init_transactions(ATTEMPT))?;
         target.check_cluster()?;
         let config = self.client.config(self.bootstrap);
@@ -183,7 +178,6 @@ impl<'a> Target<'a> {
             storage,
             partition_counts: HashMap::new(),
             waited_in_vain: None,
-            next_begin: Instant::now(),
         }
     }
 
@@ -321,8 +315,6 @@ impl<'a> Target<'a> {
         self.events().forget_delivery_failure();
         match self.storage {
             Storage::Transactions => {
-                let pause = self.next_begin.saturating_duration_since(Instant::now());
-                self.connection.stop.wait(pause);
                 let begun = self.producer.begin_transaction();
                 begun.map_err(|error| Failure::new(&error, None))
             }
@@ -445,13 +437,11 @@ impl<'a> Target<'a> {
         }
     }
 
-    fn end_transaction(&mut self, outage: &mut Outage) -> Result<(), Failure> {
+    fn end_transaction(&self, outage: &mut Outage) -> Result<(), Failure> {
         self.wait_until(COMMITS_AT_STOP, outage, |_| self.flush())?;
         self.wait_until(COMMITS_AT_STOP, outage, |producer| {
             producer.commit_transaction(ATTEMPT)
-        })?;
-        self.next_begin = Instant::now() + MARKER_PAUSE;
-        Ok(())
+        })
     }
 
     /// Drops the records of the transaction.

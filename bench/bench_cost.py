@@ -81,6 +81,7 @@ def session_cost(broker: Broker, wanted: set[str]) -> Measured:
             run = produce(broker, topic, "--set", "batch.num.messages=1", size=100, rate=OFFERED, seconds=SECONDS, linger_ms=0)
         yield "cost_single_cpu", run["cpu_seconds_per_million_records"], run
         yield "cost_single_rate", run["records_per_second"], run
+        yield "cost_single_p50", run["p50_us"], run
     if "small" in wanted:
         run = produce(broker, "small", records=scaled(5_000_000), size=100, batch_bytes=16384)
         yield "cost_small_cpu", run["cpu_seconds_per_million_records"], run

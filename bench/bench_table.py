@@ -90,6 +90,7 @@ ROWS = {
     "cluster_copy": ("a node returns and lacks 1 GB: in sync", "s", 1, LOW, Own(15)),
     "cost_single_cpu": ("CPU of all nodes per million batches of 1 record, 5,000/s offered", "s", 1, LOW, OfOneNode(4)),
     "cost_single_rate": ("their rate", "1/s", 1, HIGH, Own(4_950)),
+    "cost_single_p50": ("p50 of their acks", "ms", 1e-3, LOW, None),
     "cost_small_cpu": ("CPU per million records of 100 B in 16 KB batches", "s", 1, LOW, OfOneNode(3.3)),
     "cost_large_cpu": ("CPU per GB of records of 1 KB, prepared memory", "s", 1, LOW, 1 / 4),
     "cost_large_fresh_cpu": ("CPU per GB of records of 1 KB, fresh memory", "s", 1, LOW, 1 / 4),

@@ -111,8 +111,6 @@ def e2e(broker):
 def session_schedule(broker, _wanted):
     """Measures the cost of searching compressed batches for scheduling headers, by comparing two produce rates of ChronosDB. `peer` has
     scheduling turned off."""
-    if broker.side != "ours":
-        return
     warm_up(broker)
     turn = broker.round % 2
     for codec in ("lz4", "zstd"):
@@ -247,9 +245,9 @@ def main():
                     # The broker that begins changes with each round.
                     for broker_class in BROKERS if number % 2 else reversed(BROKERS):
                         is_peer = broker_class.side in ("peer", "nats")
-                        settings = ours if not is_peer else None if os.environ.get("SKIP_KAFKA") else kafkas
-                        if settings is not None:
-                            run_session(session, broker_class, settings, number, wanted, memory, folder, write)
+                        if (kafkas is None and broker_class.side != "ours") or (is_peer and os.environ.get("SKIP_KAFKA")):
+                            continue
+                        run_session(session, broker_class, kafkas if is_peer else ours, number, wanted, memory, folder, write)
     finally:
         shutil.rmtree(folder, ignore_errors=True)
     print(bench_table.table(lines))

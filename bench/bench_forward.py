@@ -96,7 +96,7 @@ class AtLeastOnce(Forward):
     flags = ("--at-least-once",)
 
 
-class Earlier:
+class EarlierWorker:
     """A worker of the build BEFORE_BIN."""
 
     name = "forward of the earlier build"
@@ -105,7 +105,7 @@ class Earlier:
         program = pathlib.Path(os.environ["BEFORE_BIN"]).with_name("chronosctl")
         self.words = [str(program), "-b", node.address, "forward", "run", topic, "--to", kafka.address, "--job", topic, "--all-records"]
 
-    def __enter__(self) -> "Earlier":
+    def __enter__(self) -> "EarlierWorker":
         self.process = subprocess.Popen(self.words, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL)
         self.pid = self.process.pid
         return self
@@ -140,9 +140,9 @@ class Mirror:
         self.process.wait()
 
 
-Forwarder = type[Forward] | type[Earlier] | type[Mirror]
+Forwarder = type[Forward] | type[EarlierWorker] | type[Mirror]
 Results = Iterator[tuple[Forwarder, tuple[float, float]]]
-FORWARDERS: list[Forwarder] = [Forward, *([Earlier] if os.environ.get("BEFORE_BIN") else []), AtLeastOnce, Mirror]
+FORWARDERS: list[Forwarder] = [Forward, *([EarlierWorker] if os.environ.get("BEFORE_BIN") else []), AtLeastOnce, Mirror]
 
 
 def create_topic(node: Chronos, kafka: Kafka, topic: str) -> str:
@@ -183,7 +183,7 @@ def speed(node: Chronos, kafka: Kafka) -> Results:
         yield forwarder, forward_backlog(node, kafka, forwarder, create_topic(node, kafka, f"speed-{turn}"))
 
 
-def forward_backlog(node, kafka, forwarder, topic):
+def forward_backlog(node: Chronos, kafka: Kafka, forwarder: Forwarder, topic: str) -> tuple[float, float]:
     """Forwards a backlog. The time begins with the first record in Kafka, because MirrorMaker takes many seconds to start."""
     records = int(1_000_000 * SCALE)
     node.bench("produce", "-p", PARTITIONS, topic=topic, records=records, size=512)

@@ -40,8 +40,10 @@ impl Level {
     pub const MAINTENANCE: Self = Self(2);
     /// Replicas fetch with binary messages.
     pub const COMPACT_FETCHES: Self = Self(2);
+    /// Copied headers, message ids of cancels, records that are set aside, and ended schedules: their headers, settings and frames.
+    pub const COPIED_HEADERS: Self = Self(3);
     /// The level of this release.
-    pub const LATEST: Self = Self::SHARED_SETTINGS;
+    pub const LATEST: Self = Self::COPIED_HEADERS;
 
     /// Returns whether this is [`Self::FIRST`], which is left out of stored metadata.
     #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde calls it so")]

@@ -67,9 +67,11 @@ impl Image {
         configs.get(key).or_else(of_clients).or_else(agreed)
     }
 
+    /// Raises the level. `settings` count only if the cluster had no shared ones: afterwards, only the declarations of all nodes change them.
     pub(super) fn raise_level(&mut self, level: Level, settings: SettingValues) -> Outcome {
-        if level > self.level {
-            self.level = level;
+        let shared_before = self.shares_settings();
+        self.level = self.level.max(level);
+        if self.shares_settings() && !shared_before {
             if !self.has_members() {
                 self.share_settings_of_founder(&settings);
             }
@@ -82,8 +84,8 @@ impl Image {
         Outcome::Done
     }
 
-    /// Raises the level in a recovery. The values that the survivor declares at its next start become the agreed ones: the command may lack some of them,
-    /// and so may the new nodes.
+    /// Raises the level in a recovery. If the cluster had no shared settings, the values that the survivor declares at its next start become the agreed
+    /// ones: the command may lack some of them, and so may the new nodes.
     pub fn raise_level_for_survivor(&mut self, node: i32) {
         self.raise_level(Level::LATEST, SettingValues::new());
         let files = &mut Arc::make_mut(&mut self.shared_settings).files;
@@ -225,6 +227,30 @@ mod tests {
             settings: values(&[(RETENTION, "5")]),
         });
         assert_eq!(image.shared_settings.agreed[RETENTION], "-1");
+    }
+
+    #[test]
+    fn a_further_level_keeps_the_agreed_and_the_declared_values() {
+        let mut image = cluster(&[(RETENTION, "-1")]);
+        declare(&mut image, 3, "5");
+        let before = Arc::clone(&image.shared_settings);
+        image.apply(Command::RaiseLevel {
+            level: Level::LATEST,
+            settings: values(&[(RETENTION, "5")]),
+        });
+        assert_eq!(
+            (image.level, image.shared_settings),
+            (Level::LATEST, before)
+        );
+    }
+
+    #[test]
+    fn a_recovery_that_raises_the_level_keeps_the_agreed_values() {
+        let mut image = cluster(&[(RETENTION, "-1")]);
+        declare(&mut image, 3, "5");
+        image.raise_level_for_survivor(3);
+        assert_eq!(image.level, Level::LATEST);
+        assert_eq!(declare(&mut image, 3, "5"), "-1");
     }
 
     #[test]

@@ -329,17 +329,15 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         drop(DataDir::open(dir.path(), 1).unwrap());
         let file = dir.path().join("1/node.json");
-        std::fs::write(&file, r#"{"format":3,"node_id":1}"#).unwrap();
+        let later = json!({"format": FORMAT + 1, "node_id": 1}).to_string();
+        std::fs::write(&file, &later).unwrap();
         assert!(
             DataDir::open(dir.path(), 1)
                 .unwrap_err()
                 .to_string()
-                .contains("format 3")
+                .contains(&format!("format {}", FORMAT + 1))
         );
-        assert_eq!(
-            std::fs::read_to_string(&file).unwrap(),
-            r#"{"format":3,"node_id":1}"#
-        );
+        assert_eq!(std::fs::read_to_string(&file).unwrap(), later);
     }
 
     #[test]

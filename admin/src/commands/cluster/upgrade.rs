@@ -1,6 +1,8 @@
 //! `chronosctl cluster finish-upgrade`.
 
-use anyhow::anyhow;
+use std::collections::BTreeSet;
+
+use anyhow::{anyhow, ensure};
 use output::Format;
 use proto::admin::v1 as pb;
 use serde::Serialize;
@@ -28,6 +30,9 @@ pub(super) async fn finish(client: &mut Client, format: Format) -> anyhow::Resul
         level,
         previous_level,
     } = response.into_inner();
+    if level == previous_level {
+        check_one_version(client).await?;
+    }
     if !format.is_for_people() {
         return output::rows(
             format,
@@ -44,5 +49,27 @@ pub(super) async fn finish(client: &mut Client, format: Format) -> anyhow::Resul
             "the cluster has level {level} now; no node can go back to a release of level {previous_level}"
         )
     });
+    Ok(())
+}
+
+/// Fails if the nodes run different versions. A controller of the earlier release knows no higher level, and so reports success.
+async fn check_one_version(client: &mut Client) -> anyhow::Result<()> {
+    let response = client.list_nodes(pb::ListNodesRequest {}).await;
+    let nodes = response.map_err(grpc::to_error)?.into_inner().nodes;
+    let (mut versions, mut described) = (BTreeSet::new(), Vec::new());
+    for node in nodes {
+        if let Some(state) = node.state {
+            described.push(format!(
+                "node {} runs version {}",
+                node.node_id, state.version
+            ));
+            versions.insert(state.version);
+        }
+    }
+    ensure!(
+        versions.len() <= 1,
+        "the upgrade cannot be finished yet: {}; upgrade all nodes first",
+        described.join(", ")
+    );
     Ok(())
 }

@@ -38,10 +38,16 @@ impl Level {
     pub const SCHEDULES: Self = Self(2);
     /// Throttles of copies, reads from followers, and the pause of all deliveries.
     pub const MAINTENANCE: Self = Self(2);
+    /// Each node gets the progress of forward jobs, and names the partitions that it has counted.
+    pub const FORWARD_REPORTS: Self = Self(2);
     /// Replicas fetch with binary messages.
     pub const COMPACT_FETCHES: Self = Self(2);
     /// Copied headers, message ids of cancels, records that are set aside, and ended schedules: their headers, settings and frames.
     pub const COPIED_HEADERS: Self = Self(3);
+    /// The marker of a transaction with only hidden frames does not move the visible end.
+    pub const HIDDEN_TRANSACTIONS: Self = Self(3);
+    /// The coordinators of groups ask the leaders of partitions for due times, and for the records that groups have left.
+    pub const GROUP_CALLS: Self = Self(3);
     /// The level of this release.
     pub const LATEST: Self = Self::COPIED_HEADERS;
 

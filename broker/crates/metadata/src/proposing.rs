@@ -91,9 +91,12 @@ impl Metadata {
         }
     }
 
-    /// Raises the level of the cluster to that of this release, if this node leads. The caller has checked that all nodes have that level.
-    pub async fn raise_level(&self, settings: SettingValues) -> Result<(), MetadataError> {
-        let level = Level::LATEST;
+    /// Raises the level of the cluster, if this node leads. The caller has checked that all nodes have that level.
+    pub async fn raise_level(
+        &self,
+        level: Level,
+        settings: SettingValues,
+    ) -> Result<(), MetadataError> {
         let written = self
             .raft
             .client_write(Command::RaiseLevel { level, settings });

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use metadata::Image;
+use metadata::{Image, level::Level};
 use prost::Message;
 use proto::admin::v1 as pb;
 use tokio::time::timeout;
@@ -113,9 +113,9 @@ impl Cluster {
         }
     }
 
-    /// Names the partitions that a node of an earlier release has counted. It does not do so itself.
+    /// Names the partitions that a node of level 1 has counted. It does not do so itself.
     fn name_leader(&self, job: &mut pb::ForwardJob, node: i32, image: &Image) {
-        if self.earlier_releases().contains(&node) {
+        if self.nodes_below(Level::FORWARD_REPORTS).contains(&node) {
             for partition in &mut job.partitions {
                 partition.leader_id = leader_of(image, &partition.topic, partition.partition)
                     .filter(|leader| *leader == node);
@@ -123,10 +123,11 @@ impl Cluster {
         }
     }
 
-    pub(super) fn earlier_releases(&self) -> Vec<i32> {
+    /// Returns the nodes whose releases lack a level.
+    pub(super) fn nodes_below(&self, level: Level) -> Vec<i32> {
         let member = self.nodes.broker.member.as_ref();
         member
-            .map(|member| member.levels().earlier_releases())
+            .map(|member| member.levels().nodes_below(level))
             .unwrap_or_default()
     }
 
@@ -155,8 +156,8 @@ impl Cluster {
         report.partitions = known
             .chain(std::mem::take(&mut report.partitions))
             .collect();
-        // An earlier release would save what it gets in the metadata.
-        let earlier = self.earlier_releases();
+        // A release of level 1 would save what it gets in the metadata.
+        let earlier = self.nodes_below(Level::FORWARD_REPORTS);
         for (node, _) in self.image().live_brokers() {
             if node != controller && !earlier.contains(&node) {
                 let (cluster, path, report) =

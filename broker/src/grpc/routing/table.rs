@@ -1,6 +1,7 @@
 //! Decides for each method which nodes respond. A method without a row is refused.
 
 use futures::future::BoxFuture;
+use metadata::level::Level;
 use prost::Message;
 use proto::admin::v1 as pb;
 use tonic::{Status, codegen::http};
@@ -169,11 +170,12 @@ impl Cluster {
         }
     }
 
-    /// Lets the controller respond. If it runs an earlier release, which may lack the method, this node names the nodes to upgrade.
+    /// Lets the controller respond. If it runs an earlier release, which does not know the new level, this node names the nodes to upgrade.
     async fn finish_upgrade(&self, call: &Call) -> http::Response<Body> {
         let broker = &self.nodes.broker;
         self.relay(call, |image| {
-            Some(broker.controller(image)).filter(|node| !self.earlier_releases().contains(node))
+            Some(broker.controller(image))
+                .filter(|node| !self.nodes_below(Level::LATEST).contains(node))
         })
         .await
     }

@@ -7,7 +7,7 @@ use super::Controller;
 use crate::join::bootstrap::registered;
 
 impl Controller {
-    /// Gives a cluster that this node has just formed the level of this release, and this node's settings, unless a seed runs an earlier release.
+    /// Gives a cluster that this node has just formed this node's settings, and the level of the earliest release among this node and its seeds.
     ///
     /// No node is admitted before the founder has registered, and the founder calls this before each registration. So a kill cannot skip the step, and no
     /// node opens a partition before the metadata has the founder's settings.
@@ -18,9 +18,9 @@ impl Controller {
     ) -> Result<(), String> {
         let image = self.metadata.image();
         let is_alone = self.metadata.is_leader() && self.metadata.members().voters.len() == 1;
-        let is_new = is_alone && !image.has_members() && image.level < Level::LATEST;
-        if is_new && levels.earlier_releases().is_empty() {
-            self.raise_level(levels, settings).await?;
+        let level = levels.of_all_releases();
+        if is_alone && !image.has_members() && image.level < level {
+            self.raise_level(level, levels, settings).await?;
         }
         Ok(())
     }
@@ -37,16 +37,22 @@ impl Controller {
         if self.metadata.catch_up().await.is_err() {
             return Err("the controller has changed; try again".into());
         }
-        if has_restarted(checked, &self.metadata.image(), &levels.earlier_releases()) {
+        let earlier = levels.nodes_below(Level::LATEST);
+        if has_restarted(checked, &self.metadata.image(), &earlier) {
             return Err("a node has started or joined during the check; try again".into());
         }
-        self.raise_level(levels, settings).await
+        self.raise_level(Level::LATEST, levels, settings).await
     }
 
-    async fn raise_level(&self, levels: &Levels, settings: SettingValues) -> Result<(), String> {
-        let raised = self.metadata.raise_level(settings).await;
+    async fn raise_level(
+        &self,
+        level: Level,
+        levels: &Levels,
+        settings: SettingValues,
+    ) -> Result<(), String> {
+        let raised = self.metadata.raise_level(level, settings).await;
         raised.map_err(|error| error.to_string())?;
-        levels.raise_cluster(Level::LATEST);
+        levels.raise_cluster(level);
         Ok(())
     }
 }

@@ -25,11 +25,17 @@ impl Levels {
         self.cluster.fetch_max(level.0, Ordering::AcqRel);
     }
 
-    /// Returns the nodes that ran a release below the level of this one at their last handshake.
-    pub fn earlier_releases(&self) -> Vec<i32> {
+    /// Returns the nodes that ran a release below `level` at their last handshake.
+    pub fn nodes_below(&self, level: Level) -> Vec<i32> {
         let releases = self.releases.lock();
-        let earlier = releases.iter().filter(|(_, level)| **level < Level::LATEST);
+        let earlier = releases.iter().filter(|(_, release)| **release < level);
         earlier.map(|(node, _)| *node).collect()
+    }
+
+    /// Returns the highest level that this node and all others had at their last handshake.
+    pub fn of_all_releases(&self) -> Level {
+        let releases = self.releases.lock();
+        releases.values().copied().fold(Level::LATEST, Level::min)
     }
 
     pub(super) fn note_release(&self, node: i32, level: Level) {
@@ -59,5 +65,23 @@ impl Levels {
     pub(super) fn check_call(&self, kind: Kind) -> Result<(), String> {
         let allowed = self.cluster().require(kind.level(), kind);
         allowed.map_err(|refusal| refusal.to_string())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_earlier_release_lacks_only_the_levels_above_its_own() {
+        let levels = Levels::default();
+        levels.note_release(4, Level(Level::LATEST.0 + 1));
+        assert_eq!(levels.of_all_releases(), Level::LATEST);
+        levels.note_release(2, Level(2));
+        assert_eq!(levels.of_all_releases(), Level(2));
+        levels.note_release(1, Level::FIRST);
+        assert_eq!(levels.of_all_releases(), Level::FIRST);
+        assert_eq!(levels.nodes_below(Level::FORWARD_REPORTS), [1]);
+        assert_eq!(levels.nodes_below(Level::LATEST), [1, 2]);
     }
 }

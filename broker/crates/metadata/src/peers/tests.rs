@@ -151,7 +151,7 @@ async fn an_earlier_release_is_refused_in_both_directions_once_the_level_is_rais
     for peer in [&to_old, &to_new] {
         peer.call(Kind::Vote, vec![1], TIMEOUT).await.unwrap();
     }
-    assert_eq!(new.levels.earlier_releases(), [2]);
+    assert_eq!(new.levels.nodes_below(Level::LATEST), [2]);
     new.levels.raise_cluster(Level::LATEST);
     // The open connection ends with its next call.
     let broken = to_new.call(Kind::Vote, vec![1], TIMEOUT).await;

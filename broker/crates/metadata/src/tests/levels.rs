@@ -42,7 +42,8 @@ async fn a_command_above_the_level_is_refused_by_the_proposing_node_and_by_the_l
         }
     }
     assert_eq!(metadata.image().version, version);
-    metadata.raise_level(SettingValues::new()).await.unwrap();
+    let raised = metadata.raise_level(Level::LATEST, SettingValues::new());
+    raised.await.unwrap();
     metadata.propose(declare()).await.unwrap();
     metadata.stop().await;
 }

@@ -10,10 +10,12 @@ import struct
 import sys
 import tempfile
 import time
+from collections.abc import Iterator
+from typing import Any
 
 import bench_machine
 import bench_table
-from bench_brokers import Chronos, Earlier, Failed, Kafka
+from bench_brokers import Broker, Chronos, Earlier, Failed, Kafka
 
 ROUNDS = int(os.environ.get("ROUNDS", "3"))
 SCALE = float(os.environ.get("SCALE", "1"))
@@ -124,6 +126,16 @@ def session_schedule(broker, _wanted):
             settle()
 
 
+def session_ids(broker: Broker, _wanted: set[str]) -> Iterator[tuple[str, float, dict[str, Any]]]:
+    """Measures records that each have a message id."""
+    warm_up(broker)
+    for codec in ("none", "zstd"):
+        run = produce(broker, "--message-ids", topic=codec, records=scaled(1_000_000), size=KB, batch_bytes=65536, codec=codec, payload="text")
+        yield f"ids_{codec}_cpu", run["cpu_seconds_per_gb"], run
+        broker.delete(codec)
+        settle()
+
+
 def session_big(broker, wanted):
     """Writes many GB, kills the broker and measures its restart."""
     free = shutil.disk_usage(broker.folder).free
@@ -180,6 +192,7 @@ SESSIONS = {
     session_tls: ({"tls"}, ["flush.policy=os"], ["inter.broker.listener.name=PLAINTEXT"]),
     session_ack: ({"produce-ack", "e2e"}, ["flush.policy=ack"], ["log.flush.interval.messages=1"]),
     session_schedule: ({"schedule"}, ["flush.policy=os"], None),
+    session_ids: ({"ids"}, ["flush.policy=os"], []),
     session_big: ({"memory", "restart"}, ["flush.policy=os"], []),
     session_many: ({"many"}, ["flush.policy=os"], []),
 }

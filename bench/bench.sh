@@ -2,7 +2,7 @@
 # Compares ChronosDB with Apache Kafka on this machine, one after the other, in rounds. docs/benchmarks.md explains the
 # measures.
 #   bench/bench.sh               all measures
-#   bench/bench.sh MEASURE...    only these measures: produce-os consume small single tls produce-ack e2e schedule memory restart many
+#   bench/bench.sh MEASURE...    only these measures: produce-os consume small single tls produce-ack e2e schedule ids memory restart many
 #   bench/bench.sh table FILE    the table of an earlier run
 # ROUNDS (3), SCALE (1; 0.01 tries it out), GB (10; for memory and restart), WARM_MB (3000, of either broker), HEAP (1g, Kafka's),
 # RESULTS (bench-results.jsonl beside the build), BENCH_DIR (where data goes; /tmp), SKIP_KAFKA=1 (ours alone),

@@ -40,6 +40,8 @@ ROWS = {
     "schedule_lz4_cpu": ("ours, lz4: CPU per GB, on beside off", "s", 1, LOW, None),
     "schedule_zstd_rate": ("ours, zstd: scheduling on beside off", "MB/s", 1, HIGH, 0.7),
     "schedule_zstd_cpu": ("ours, zstd: CPU per GB, on beside off", "s", 1, LOW, None),
+    "ids_none_cpu": ("CPU per GB with message ids, uncompressed", "s", 1, LOW, None),
+    "ids_zstd_cpu": ("CPU per GB with message ids, zstd", "s", 1, LOW, None),
     "rss_idle": ("memory, idle", "MB", 1e-6, LOW, Own(25)),
     "rss_after": ("memory after the GBs", "MB", 1e-6, LOW, Own(100)),
     "start_empty": ("start to first ack, empty", "ms", 1e3, LOW, Own(100)),

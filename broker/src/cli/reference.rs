@@ -63,7 +63,7 @@ fn topic_settings() -> String {
             key.name,
             key.default,
             allowed(key.kind),
-            cell(key.doc),
+            cell(&key.doc),
             fixed(key.fixed)
         );
     }

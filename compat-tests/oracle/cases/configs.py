@@ -246,7 +246,7 @@ ACTING: dict[str, tuple[Any, Any, Any, Any]] = {
     "segment.bytes": (2000000, 1048576, I32, 1073741824),
     "segment.ms": (5, 1, I64, 604800000),
 }
-# Nothing acts on these yet: ChronosDB takes the default alone.
+# Most of these are only stored. Of remote.storage.enable, only the default is allowed.
 LATER: dict[str, tuple[Any, Any, Any, Any]] = {
     "local.retention.bytes": (5, -2, I64, -2),
     "local.retention.ms": (5, -2, I64, -2),

@@ -301,8 +301,11 @@ fn len(path: &Path) -> u64 {
 async fn unsupported_settings_are_refused() {
     let case = Case::start("refused", &[]).await;
     case.set(&[("cleanup.policy", "compact,delete")]).await;
+    // MirrorMaker would let a topic be created with the default settings if these were refused.
+    case.set(&[("segment.jitter.ms", "5"), ("preallocate", "true")])
+        .await;
     for (key, value) in [
-        ("segment.jitter.ms", "5"),
+        ("segment.jitter.ms", "-5"),
         ("remote.storage.enable", "true"),
     ] {
         let refused = client::create_topic(&case.broker.kafka, "other", &[(key, value)]).await;

@@ -25,8 +25,8 @@ pub(super) const KEYS: [Key; 6] = [
     key(
         "schedule.max.delay.ms",
         Kind::Long(0, I64),
-        "31622400000",
-        "Longest delay of a held record, in milliseconds (366 days).",
+        "315619200000",
+        "Longest delay of a held record, in milliseconds (ten years).",
     ),
     key(
         "schedule.header.aliases",

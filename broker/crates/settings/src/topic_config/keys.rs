@@ -8,8 +8,19 @@ pub(super) struct Key {
     pub(super) kind: Kind,
     pub(super) default: Fallback,
     pub(super) doc: &'static str,
-    /// Only the default is supported: any other value is refused.
-    pub(super) fixed: bool,
+    pub(super) support: Support,
+}
+
+/// How far a setting of Kafka is supported.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Support {
+    /// The setting acts.
+    Acts,
+    /// The setting is stored and has no effect, which no client can observe. Tools that copy topics would fall back to the defaults of all
+    /// settings if it were refused.
+    Stored,
+    /// Any value but the default is refused.
+    OnlyDefault,
 }
 
 /// The default of a topic setting.
@@ -31,13 +42,20 @@ const fn acts(name: &'static str, kind: Kind, default: Fallback, doc: &'static s
         kind,
         default,
         doc,
-        fixed: false,
+        support: Support::Acts,
+    }
+}
+
+const fn stored(name: &'static str, kind: Kind, default: Fallback, doc: &'static str) -> Key {
+    Key {
+        support: Support::Stored,
+        ..acts(name, kind, default, doc)
     }
 }
 
 const fn later(name: &'static str, kind: Kind, default: Fallback, doc: &'static str) -> Key {
     Key {
-        fixed: true,
+        support: Support::OnlyDefault,
         ..acts(name, kind, default, doc)
     }
 }
@@ -46,12 +64,24 @@ const I32: i64 = i32::MAX as i64;
 const I64: i64 = i64::MAX;
 
 /// All topic settings, sorted by name.
-pub(super) const TOPIC_KEYS: [Key; 41] = [
+pub(super) const TOPIC_KEYS: [Key; 43] = [
+    acts(
+        super::COPIED_HEADERS,
+        Kind::OneOf(&["ignore", "obey"]),
+        Value("ignore"),
+        "Whether a message id, schedule key, deadline or past delivery time acts again if a consumer has copied it from a stored record. Topics from before release 0.3.0 have the default obey.",
+    ),
     acts(
         "chronos.dedup.window.ms",
         Kind::Long(0, I64),
         Broker("dedup.window.ms"),
         "How long a message id is remembered, in milliseconds. A record whose chronos-message-id is remembered in its partition is a duplicate and is not appended. 0 turns this off.",
+    ),
+    acts(
+        super::INVALID_HEADERS,
+        Kind::OneOf(&["refuse", "set-aside"]),
+        Value("refuse"),
+        "What happens to a record with an invalid chronos- header. With refuse, its whole batch is refused. With set-aside, the other records are stored, and this one is held until an operator reschedules or cancels it.",
     ),
     acts(
         "chronos.schedule.enable",
@@ -167,13 +197,13 @@ pub(super) const TOPIC_KEYS: [Key; 41] = [
         Value(""),
         "Replicas that, as leaders, serve replicas that are not in sync at their node's leader.replication.throttled.rate: PARTITION:NODE, separated by commas, or *.",
     ),
-    later(
+    stored(
         "local.retention.bytes",
         Kind::Long(-2, I64),
         Broker("log.local.retention.bytes"),
         "Tiered storage: size of the segments that stay on the local disk, in bytes.",
     ),
-    later(
+    stored(
         "local.retention.ms",
         Kind::Long(-2, I64),
         Broker("log.local.retention.ms"),
@@ -227,19 +257,19 @@ pub(super) const TOPIC_KEYS: [Key; 41] = [
         Broker("min.insync.replicas"),
         "Number of replicas that must have a record before a producer with acks=all gets a response.",
     ),
-    later(
+    stored(
         "preallocate",
         Kind::Bool,
         Broker("log.preallocate"),
         "Allocate all space of a segment when it is created.",
     ),
-    later(
+    stored(
         "remote.log.copy.disable",
         Kind::Bool,
         Value("false"),
         "Tiered storage: stop copying segments to it.",
     ),
-    later(
+    stored(
         "remote.log.delete.on.disable",
         Kind::Bool,
         Value("false"),
@@ -269,13 +299,13 @@ pub(super) const TOPIC_KEYS: [Key; 41] = [
         Broker("log.segment.bytes"),
         "Size at which a segment is closed, in bytes.",
     ),
-    later(
+    stored(
         "segment.index.bytes",
         Kind::Int(4, I32),
         Broker("log.index.size.max.bytes"),
         "Largest index of a segment, in bytes.",
     ),
-    later(
+    stored(
         "segment.jitter.ms",
         Kind::Long(0, I64),
         Value("0"),

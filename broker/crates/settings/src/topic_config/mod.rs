@@ -1,7 +1,7 @@
 //! The settings of topics. A topic that has no value of its own uses the value of a broker setting.
 //!
-//! Settings of Kafka that have no effect here are known, but only their defaults are allowed: a client must not believe that another value
-//! works.
+//! Settings of Kafka that have no effect here are stored if no client can observe that. Otherwise only their defaults are allowed: a client
+//! must not believe that another value works.
 
 mod keys;
 mod resolve;
@@ -10,13 +10,18 @@ use std::collections::BTreeMap;
 
 pub use resolve::TopicConfig;
 
-use self::keys::{Fallback, Key, TOPIC_KEYS};
+use self::keys::{Fallback, Key, Support, TOPIC_KEYS};
 use crate::{Config, ConfigEntry, Kind, Synonym, earlier_value, find_key, source, throttles};
 
 /// The setting that limits the deliveries of held records.
 pub const MAX_DELIVERIES: &str = "chronos.schedule.max.deliveries.per.second";
 /// The setting that keeps a schedule in one partition.
 pub const PARTITION_CHECK: &str = "chronos.schedule.partition.check";
+
+/// The setting that decides whether copied headers act again.
+pub const COPIED_HEADERS: &str = "chronos.copied.headers";
+/// The setting that decides about records with invalid headers.
+pub const INVALID_HEADERS: &str = "chronos.invalid.headers";
 
 /// Checks the settings of a topic. An error says in Kafka's words what is wrong. Source: Apache Kafka, `LogConfig.validate`.
 pub fn validate(own: &BTreeMap<String, String>, broker: &Config) -> Result<(), String> {
@@ -56,7 +61,8 @@ fn validate_one(name: &str, value: &str) -> Result<(), String> {
             "Invalid value {value} for configuration {name}: {why}"
         ));
     }
-    if let Some(default) = key.fixed.then(|| key.built_in()).filter(|d| value != *d) {
+    let default = key.built_in();
+    if key.support == Support::OnlyDefault && value != default {
         return Err(format!(
             "Configuration {name} is known, but only {default} is supported"
         ));
@@ -80,7 +86,7 @@ pub fn describe(own: &BTreeMap<String, String>, broker: &Config) -> Vec<ConfigEn
 
 /// Returns the names of the broker settings that are defaults of topic settings, and can have several values.
 pub(super) fn broker_defaults() -> impl Iterator<Item = &'static str> {
-    let keys = TOPIC_KEYS.iter().filter(|key| !key.fixed);
+    let keys = TOPIC_KEYS.iter().filter(|key| key.support == Support::Acts);
     keys.filter_map(|key| match key.default {
         Fallback::Broker(name) | Fallback::BrokerOr(name, _) => Some(name),
         Fallback::Value(_) => None,
@@ -97,7 +103,7 @@ pub struct TableRow {
     /// The default, as Markdown.
     pub default: String,
     /// What the setting does, with its unit.
-    pub doc: &'static str,
+    pub doc: String,
     /// Only the default is supported: any other value is refused.
     pub fixed: bool,
 }
@@ -114,8 +120,8 @@ pub fn table() -> impl Iterator<Item = TableRow> {
                 format!("the node's [`{name}`](configuration.md)")
             }
         },
-        doc: key.doc,
-        fixed: key.fixed,
+        doc: key.documentation(),
+        fixed: key.support == Support::OnlyDefault,
     })
 }
 
@@ -132,6 +138,13 @@ fn find(name: &str) -> Option<&'static Key> {
 }
 
 impl Key {
+    fn documentation(&self) -> String {
+        match self.support {
+            Support::Stored => format!("{} It is stored, and has no effect.", self.doc),
+            Support::Acts | Support::OnlyDefault => self.doc.to_owned(),
+        }
+    }
+
     fn default_of(&self, broker: &Config) -> String {
         match self.default {
             Fallback::Value(value) => value.to_owned(),
@@ -175,7 +188,7 @@ impl Key {
             sensitive: false,
             synonyms,
             kind: self.kind,
-            doc: self.doc.to_owned(),
+            doc: self.documentation(),
         }
     }
 }
@@ -339,11 +352,14 @@ mod tests {
             "Unknown topic config name: nope"
         );
         assert_ne!(error_of(&[("segment.bytes", "x")]), "");
-        assert_ne!(
-            error_of(&[("preallocate", "true")]),
-            "",
-            "nothing acts on it"
-        );
+        assert_ne!(error_of(&[("remote.storage.enable", "true")]), "");
+        let unobservable = [
+            ("preallocate", "true"),
+            ("segment.jitter.ms", "60000"),
+            ("segment.index.bytes", "52428800"),
+            ("local.retention.ms", "1000"),
+        ];
+        assert_eq!(error_of(&unobservable), "");
         let (least, most) = ("min.compaction.lag.ms", "max.compaction.lag.ms");
         assert_eq!(
             error_of(&[(least, "60")]),

@@ -2,7 +2,11 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use kafka_compat::{compress::Codec, record_headers::Arrival, records::RecordRules};
+use kafka_compat::{
+    compress::Codec,
+    record_headers::{Arrival, HeaderRules},
+    records::RecordRules,
+};
 use storage::log::{CompactionRules, FlushPolicy, LogConfig, RetentionRules};
 
 use crate::Config;
@@ -115,7 +119,7 @@ impl TopicConfig {
         }
     }
 
-    /// Returns the rules for batches of partition `index` of `topic`, without header aliases, message ids and schedules: callers that need them add them.
+    /// Returns the rules for batches of partition `index` of `topic`, without header rules, aliases, message ids and schedules: callers that need them add them.
     /// `moved_ms` is how far a test has moved the clock ahead of that of clients.
     pub fn record_rules(
         &self,
@@ -129,6 +133,7 @@ impl TopicConfig {
             max_message_bytes: self.max_message_bytes,
             segment_bytes: self.log.segment_bytes as usize,
             inspect: self.schedule_enable,
+            headers: HeaderRules::default(),
             message_ids: None,
             aliases: Arc::default(),
             arrival: Arrival::at(now_ms),

@@ -1,4 +1,4 @@
-//! Asks the leaders of a topic's partitions about their held records: whether they have schedules, and how many of their records are due.
+//! Asks the leaders of a topic's partitions about their held records: whether they have schedules, which keys these have, and how many of their records are due.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -6,12 +6,14 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use futures::future::{join_all, try_join_all};
+use kafka_compat::records::MisplacedCancel;
 use metadata::{
     Image, Topic,
     peers::{Kind, Payload, json},
 };
-use partition::Slot;
+use partition::{Slot, held::read::Loader};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use settings::topic_config::MAX_DELIVERIES;
 use storage::units::{PartitionKey, TimestampMs, TopicId};
@@ -30,6 +32,13 @@ const DEMAND_MAX: u64 = 20_000;
 const WEIGHT_OF_RECORD: u64 = 100;
 /// How long the search for schedules waits for a leader, or for the next one.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a batch with cancels waits for the leaders of other partitions.
+const FIND_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Schedule keys, each with the only partition in which it is sought, if there is one.
+type SoughtKeys = Vec<(Vec<u8>, Option<usize>)>;
+/// Schedule keys, each with the partition that has its recurring schedule.
+type FoundKeys = Vec<(Vec<u8>, i32)>;
 
 /// The number of records that are about to be due on a node, for each topic with a limit.
 type Demand = HashMap<TopicId, u64>;
@@ -40,6 +49,8 @@ enum Call {
     Demand,
     /// Asks whether one of these partitions of a topic has a recurring schedule.
     HasSchedules(TopicId, Vec<i32>),
+    /// Asks for the [`FoundKeys`] in these partitions of a topic. Needs level 3.
+    FindKeys(TopicId, Vec<i32>, SoughtKeys),
 }
 
 /// Answers a call of another node.
@@ -47,6 +58,9 @@ pub(crate) async fn answer(broker: &Broker, request: &[u8]) -> Result<Payload, S
     match serde_json::from_slice(request).map_err(|error| error.to_string())? {
         Call::Demand => json(&*broker.demand.lock()),
         Call::HasSchedules(topic, partitions) => json(&search(broker, topic, partitions).await?),
+        Call::FindKeys(topic, partitions, keys) => {
+            json(&find_keys(broker, topic, partitions, keys).await?)
+        }
     }
 }
 
@@ -125,6 +139,82 @@ async fn search(broker: &Broker, topic: TopicId, partitions: Vec<i32>) -> Result
             }
         }
         Ok(false)
+    });
+    found.await.map_err(|error| error.to_string())?
+}
+
+/// Returns the keys of those cancels for partition `index` whose recurring schedules are in other partitions, with these partitions. A leader
+/// that cannot be asked is left out: nearly all such cancels are for one-time records, and must not depend on other partitions.
+pub(crate) async fn find_elsewhere(
+    broker: &Broker,
+    topic: &Topic,
+    index: i32,
+    cancels: &[MisplacedCancel],
+) -> HashMap<Bytes, i32> {
+    let image = broker.metadata.image();
+    let keys: SoughtKeys = cancels
+        .iter()
+        .map(|cancel| (cancel.key.to_vec(), cancel.expected))
+        .collect();
+    let expected: BTreeSet<_> = cancels.iter().map(|cancel| cancel.expected).collect();
+    let mut by_leader: HashMap<i32, Vec<i32>> = HashMap::new();
+    for (other, (at, partition)) in (0..).zip(topic.partitions.iter().enumerate()) {
+        if other != index && (expected.contains(&None) || expected.contains(&Some(at))) {
+            by_leader.entry(partition.leader).or_default().push(other);
+        }
+    }
+    let answers = by_leader.into_iter().map(async |(node, led)| {
+        if node == broker.node_id || !image.has_members() {
+            return find_keys(broker, topic.id, led, keys.clone()).await;
+        }
+        if node < 0 || !image.has_copy_level() {
+            return Ok(FoundKeys::new());
+        }
+        ask(
+            broker,
+            node,
+            &Call::FindKeys(topic.id, led, keys.clone()),
+            FIND_TIMEOUT,
+        )
+        .await
+    });
+    let mut found = HashMap::new();
+    for answer in join_all(answers).await {
+        match answer {
+            Ok(keys) => found.extend(keys.into_iter().map(|(key, index)| (key.into(), index))),
+            Err(why) => {
+                tracing::debug!(topic = %topic.name, why, "cancels are accepted without a search in other partitions")
+            }
+        }
+    }
+    found
+}
+
+/// Searches partitions that this node leads for the recurring schedules with these keys.
+async fn find_keys(
+    broker: &Broker,
+    topic: TopicId,
+    partitions: Vec<i32>,
+    keys: SoughtKeys,
+) -> Result<FoundKeys, String> {
+    let registry = Arc::clone(&broker.registry);
+    let found = tokio::task::spawn_blocking(move || {
+        let mut found = FoundKeys::new();
+        for index in partitions {
+            let Some(Slot::Online(partition)) = registry.get(PartitionKey { topic, index }) else {
+                continue;
+            };
+            let mut loader = Loader::new(partition.held());
+            let is_sought =
+                |only: Option<usize>| only.is_none_or(|only| usize::try_from(index) == Ok(only));
+            for (key, _) in keys.iter().filter(|(_, only)| is_sought(*only)) {
+                let held = loader.load_keyed(key, true).map_err(|e| e.to_string())?;
+                if held.is_some_and(|held| held.repeats()) {
+                    found.push((key.clone(), index));
+                }
+            }
+        }
+        Ok(found)
     });
     found.await.map_err(|error| error.to_string())?
 }

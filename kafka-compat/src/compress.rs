@@ -126,7 +126,7 @@ pub fn compress(codec: Codec, bytes: &[u8]) -> Result<Vec<u8>, CompressError> {
             done.map_err(broken)?;
             Ok(out)
         }
-        Codec::Zstd(level) => zstd::encode_all(bytes, level).map_err(broken),
+        Codec::Zstd(level) => zstd::bulk::compress(bytes, level).map_err(broken),
     }
 }
 

@@ -10,21 +10,26 @@
 //! crash it finds delivered records by [`DUE_AT`] and [`SCHEDULE_ID`], and duplicates by [`MESSAGE_ID`]. If a header
 //! were renamed, old records would be delivered twice. Other code must use the constants of this file.
 
+mod applied;
 mod names;
 mod repeat;
+mod set_aside;
 mod values;
 
+use recurrence::Zones;
 use storage::{
     record::{Header, HeaderRef, RecordError, RecordRef},
     units::{DueTime, ScheduleId},
 };
 
-pub(crate) use self::names::may_be_chronos_header;
-pub use self::repeat::{first_occurrence, with_state};
+pub use self::repeat::{ended_record, first_occurrence, with_state};
+pub use self::{applied::applied_id, set_aside::SET_ASIDE_DUE};
 use self::{
+    names::Name,
     repeat::RepeatHeaders,
-    values::{number, shown, span, text, time},
+    values::{check_unit, number, shown, span, text, time, unquoted},
 };
+pub(crate) use self::{names::may_be_chronos_header, set_aside::write_set_aside};
 
 /// The prefix of all ChronosDB headers.
 pub const PREFIX: &str = "chronos-";
@@ -68,13 +73,46 @@ pub const DUE_AT: &str = "chronos-due-at";
 pub const SCHEDULE_ID: &str = ScheduleId::HEADER;
 /// The timestamp with which a delivered record was produced. Stored in logs.
 pub const CREATED_AT: &str = "chronos-created-at";
+/// The commands of a stored record that have acted. They do not act again if a consumer copies them with this header. Stored in logs.
+pub const APPLIED: &str = "chronos-applied";
+/// The reason why a held record is set aside. Stored in logs.
+pub const SET_ASIDE: &str = "chronos-set-aside";
 /// Headers that only the broker may write.
-const RESERVED: [&str; 4] = [DUE_AT, SCHEDULE_ID, CREATED_AT, REPEAT_STATE];
+const RESERVED: [&str; 6] = [
+    APPLIED,
+    DUE_AT,
+    SCHEDULE_ID,
+    CREATED_AT,
+    REPEAT_STATE,
+    SET_ASIDE,
+];
 /// A smaller number is probably a time in seconds: as milliseconds it is before 1973, as seconds it is up to the year
 /// 5138.
 pub const MILLIS_MIN: i64 = 100_000_000_000;
 /// The longest message id or schedule key, in bytes.
 pub const ID_LEN_MAX: usize = 256;
+
+/// How a topic treats the headers of produced records.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct HeaderRules {
+    /// Whether commands act also if they have acted before (`chronos.copied.headers`).
+    pub obeys_copies: bool,
+    /// Whether a record with an invalid header is set aside instead of refused (`chronos.invalid.headers`).
+    pub sets_aside: bool,
+    /// Whether quotation marks are a part of a schedule key. Topics of earlier releases can hold such keys.
+    pub has_quoted_keys: bool,
+}
+
+impl HeaderRules {
+    /// Returns the schedule key that a client means.
+    pub fn schedule_key(self, sent: &[u8]) -> &[u8] {
+        match unquoted(sent) {
+            // The result must stay the same if a client sends it back.
+            key if key.is_empty() || unquoted(key) != key || self.has_quoted_keys => sent,
+            key => key,
+        }
+    }
+}
 
 /// A header of another scheduler that also sets the delivery time (`schedule.header.aliases`).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -216,8 +254,11 @@ pub struct ChronosHeaders<'a> {
     deadline: Option<&'a [u8]>,
     repeat: RepeatHeaders<'a>,
     state: Option<&'a [u8]>,
-    /// A name that is probably one of the `chronos-repeat` headers.
-    shortened: Option<&'static str>,
+    applied: Option<&'a [u8]>,
+    /// The first name with the prefix that ChronosDB does not define.
+    unknown: Option<&'a [u8]>,
+    /// The first such name whose value looks like a rule, and that value.
+    unknown_rule: Option<(&'a [u8], &'a [u8])>,
     /// The index and the value of the record's first alias, in the order of the setting.
     alias: Option<(usize, &'a [u8])>,
     /// The first misspelled header, and the header that was probably meant.
@@ -253,6 +294,8 @@ impl<'a> ChronosHeaders<'a> {
             self.has_reserved = true;
             if name == REPEAT_STATE.as_bytes() {
                 self.state = value;
+            } else if name == APPLIED.as_bytes() {
+                self.applied = value;
             }
         } else if let Some(at) = aliases.iter().position(|a| a.name.as_bytes() == name) {
             if let Some(value) = value
@@ -260,12 +303,19 @@ impl<'a> ChronosHeaders<'a> {
             {
                 self.alias = Some((at, value));
             }
-        } else if may_be_chronos_header(name) && self.misspelled.is_none() {
-            self.misspelled = names::probable_name(name).map(|meant| (name, meant));
-            let mut shortened = repeat::SHORTENED.into_iter();
-            self.shortened = self
-                .shortened
-                .or(shortened.find(|short| short.as_bytes() == name));
+        } else if self.misspelled.is_none() {
+            match names::classify(name) {
+                Name::Misspelled(meant) => self.misspelled = Some((name, meant)),
+                // A copy of a delivered occurrence has a number there.
+                Name::Missed if value.is_some_and(|value| number(value).is_some()) => {}
+                Name::Unknown | Name::Missed if value.is_some() => {
+                    self.unknown.get_or_insert(name);
+                    if self.unknown_rule.is_none() && names::may_be_rule(name, value) {
+                        self.unknown_rule = Some(name).zip(value);
+                    }
+                }
+                Name::Unknown | Name::Missed | Name::Other => {}
+            }
         }
     }
 
@@ -287,13 +337,31 @@ impl<'a> ChronosHeaders<'a> {
         .or_else(|| self.repeat.field(name))
     }
 
-    /// Returns an error if a header is misspelled: otherwise the record would be delivered without its delay.
-    pub fn check_names(&self) -> Result<(), HeaderRefused> {
-        self.misspelled.map_or(Ok(()), |(name, meant)| {
+    /// Fails if a name is probably meant as a command: the record would be delivered at other times than its producer expects. Stored records
+    /// are not checked, since earlier releases have accepted more.
+    pub fn check_names(&self, zones: Option<&Zones>) -> Result<(), HeaderRefused> {
+        let is_rule = |value| {
+            zones
+                .zip(text(value))
+                .is_some_and(|(zones, rule)| zones.rule(rule, None).is_ok())
+        };
+        let rule = self.unknown_rule.filter(|(_, value)| is_rule(value));
+        let beside_rule = self.unknown.filter(|_| self.repeats());
+        let wrong = (self.misspelled)
+            .or(rule.map(|(name, _)| (name, REPEAT)))
+            .or(beside_rule.map(|name| (name, names::OF_REPEAT)));
+        wrong.map_or(Ok(()), |(name, meant)| {
             let name = shown(name);
             let why = format!("header '{name}' is not known: did you mean {meant}?");
             Err(HeaderRefused::Malformed(why))
         })
+    }
+
+    /// Fails if a time is a number in another unit than milliseconds. As with names, stored records are not checked.
+    pub(crate) fn check_units(&self) -> Result<(), HeaderRefused> {
+        check_unit(DELIVER_AT, self.deliver_at)?;
+        check_unit(DELIVER_BY, self.deadline)?;
+        check_unit(REPEAT_UNTIL, self.repeat.until)
     }
 
     /// Returns the delivery time of the record; `None` if it has none. `aliases` must be those that were passed to
@@ -346,20 +414,40 @@ impl<'a> ChronosHeaders<'a> {
         self.deadline.map(|at| time(DELIVER_BY, at)).transpose()
     }
 
+    /// Returns whether the delivery time is a point in time, and not a delay.
+    pub(crate) fn has_fixed_time(&self) -> bool {
+        self.deliver_at.is_some()
+    }
+
+    /// Returns whether the record has a cancel, valid or not.
+    pub(crate) fn has_cancel(&self) -> bool {
+        self.cancel.is_some()
+    }
+
+    fn cancels_by_key(&self) -> bool {
+        (self.cancel.and_then(text)).is_some_and(|text| text.eq_ignore_ascii_case("key"))
+    }
+
+    /// Returns the headers with the schedule key that the client means.
+    pub(crate) fn with_key_of(self, rules: HeaderRules) -> Self {
+        let schedule_key = self.schedule_key.map(|sent| rules.schedule_key(sent));
+        Self {
+            schedule_key,
+            ..self
+        }
+    }
+
     /// Returns the held record that this record cancels; `None` if it cancels none.
     pub fn cancelled(&self) -> Result<Option<Cancelled<'a>>, HeaderRefused> {
         let Some(value) = self.cancel else {
             return Ok(None);
         };
-        let by_key = text(value).is_some_and(|text| text.eq_ignore_ascii_case("key"));
-        let others = [
-            (DELIVER_AT, self.deliver_at.is_some()),
-            (DELIVER_AFTER, self.deliver_after.is_some()),
-            (DELIVER_SPREAD, self.spread.is_some()),
-            (DELIVER_BY, self.deadline.is_some()),
-            (REPEAT, self.repeats()),
-        ];
-        if let Some((name, _)) = others.iter().find(|(_, is_set)| *is_set) {
+        let by_key = self.cancels_by_key();
+        let time = self.times().into_iter().find(|(_, value)| value.is_some());
+        if let Some(name) = time
+            .map(|(name, _)| name)
+            .or(self.repeats().then_some(REPEAT))
+        {
             let why = format!("headers {CANCEL} and {name} exclude each other");
             return Err(HeaderRefused::Malformed(why));
         }

@@ -3,7 +3,7 @@
 
 mod stored;
 
-use std::sync::Arc;
+use std::{collections::HashMap, sync::Arc};
 
 use bytes::Bytes;
 use memchr::memmem;
@@ -15,15 +15,15 @@ use storage::batch::{
 use crate::{
     compress::{self, Codec},
     message_ids::{MessageId, MessageIdHash},
-    record_headers::{Alias, Arrival},
-    split,
+    record_headers::{Alias, Arrival, HeaderRules},
+    split::{self, Parts},
     walk::{self, Stop},
 };
 
 pub use self::stored::{
     Unreadable, cut, decode, first_record_at_or_after, latest_record, offsets, plain, plain_within,
 };
-pub use crate::split::{HeldBatch, Upsert};
+pub use crate::split::{HeldBatch, MisplacedCancel, Upsert};
 
 pub(crate) const CORRUPT_MESSAGE: i16 = 2;
 pub(crate) const MESSAGE_TOO_LARGE: i16 = 10;
@@ -55,6 +55,8 @@ pub struct RecordRules {
     pub segment_bytes: usize,
     /// Whether records can have ChronosDB headers. If not, these headers are ignored.
     pub inspect: bool,
+    /// How the topic treats copied and invalid headers.
+    pub headers: HeaderRules,
     /// The hash function for message ids. `None` ignores them.
     pub message_ids: Option<MessageIdHash>,
     /// Headers of other schedulers that also set the delivery time.
@@ -86,6 +88,9 @@ pub struct ScheduleRules {
     pub zones: recurrence::Zones,
     /// The partition and the number of partitions, if a schedule must be in the partition of its record key.
     pub checked_partition: Option<(usize, usize)>,
+    /// The schedule keys of the batch's [misplaced cancels](MisplacedCancel) that have a schedule in another partition, with that partition.
+    /// `None` if nobody has looked for them yet.
+    pub held_elsewhere: Option<HashMap<Bytes, i32>>,
 }
 
 impl RecordRules {
@@ -146,11 +151,24 @@ pub struct Checked {
 /// The message ids of a batch. Of all records with the same id, only the first is stored.
 #[derive(Debug, Default)]
 pub struct MessageIds {
-    /// The offset delta and the message id of each record that has one, in order.
+    /// The offset delta and the message id of each record that has one: first those that can be duplicates, then the copies, each in order.
     pub found: Vec<(i32, MessageId)>,
+    /// The number of copies. A copy is always stored, and takes its id if that is free.
+    pub copies: usize,
+    /// The offset deltas of copies that can be duplicates, because the topic obeys copied headers.
+    pub obeyed_copies: Vec<i32>,
     /// The produced batch and its decompressed records, if it has message ids. [`leave_out`] uses them to remove
     /// duplicates.
-    produced: Option<(BatchView, Bytes)>,
+    pub(crate) produced: Option<(BatchView, Bytes)>,
+}
+
+impl MessageIds {
+    /// Returns the ids that can be duplicates.
+    pub fn checked(&self) -> &[(i32, MessageId)] {
+        self.found
+            .get(..self.found.len() - self.copies)
+            .unwrap_or_default()
+    }
 }
 
 /// Checks the records of one partition.
@@ -222,18 +240,8 @@ pub fn check_produce(records: Option<Bytes>, rules: &RecordRules) -> Result<Chec
             oldest,
         });
     }
-    let split::Parts { held, found } = split::split(&batch, &plain, &[], rules)?;
-    let produced = (!found.is_empty()).then(|| (batch.clone(), plain.clone()));
-    if held.is_none() {
-        batch = recompress(batch, &plain, rules)?;
-    }
-    let ids = MessageIds { found, produced };
-    Ok(Checked {
-        batch,
-        held,
-        ids,
-        oldest,
-    })
+    let checked = with_commands(batch, &plain, &[], rules)?;
+    Ok(Checked { oldest, ..checked })
 }
 
 /// Returns a checked batch without its duplicates: the records with the offset deltas `places`, in order.
@@ -245,40 +253,80 @@ pub fn leave_out(
     let Some((batch, plain)) = &ids.produced else {
         return Err(Refusal::whole(INVALID_RECORD, "no record has a message id"));
     };
-    let split::Parts { held, .. } = split::split(batch, plain, places, rules)?;
-    let batch = if held.is_none() {
-        recompress(batch.clone(), plain, rules)?
-    } else {
-        batch.clone()
+    with_commands(batch.clone(), plain, places, rules)
+}
+
+/// Lets the ChronosDB headers of a batch act. Limits of size count the batch without the headers that the broker adds.
+fn with_commands(
+    batch: BatchView,
+    plain: &Bytes,
+    left_out: &[i32],
+    rules: &RecordRules,
+) -> Result<Checked, Refusal> {
+    let (parts, mut ids) = split::split(&batch, plain, left_out, rules)?;
+    ids.produced = (!ids.found.is_empty()).then(|| (batch.clone(), plain.clone()));
+    let (batch, held) = match parts {
+        Parts::Unchanged => (recompress(batch, plain, rules)?, None),
+        Parts::Marked(marked) => {
+            if marked.bytes.len() > rules.max_message_bytes.min(rules.segment_bytes) {
+                recompress(batch, plain, rules)?;
+            }
+            (marked, None)
+        }
+        Parts::Split(held) => {
+            let rest_len = held.rest.as_ref().map_or(0, |rest| rest.bytes.len());
+            check_segment(rest_len.min(batch.bytes.len()), rules)?;
+            (batch, Some(*held))
+        }
     };
     Ok(Checked {
         batch,
         held,
-        ids: MessageIds::default(),
+        ids,
         oldest: None,
     })
 }
 
 /// Compresses a batch again, if the topic has another codec than the producer. Source: Apache Kafka, `LogValidator`.
 fn recompress(batch: BatchView, plain: &[u8], rules: &RecordRules) -> Result<BatchView, Refusal> {
-    let codec = rules.codec_for(&batch.header);
-    let batch = if codec.id() == batch.header.compression() {
+    let batch = if rules.codec_for(&batch.header).id() == batch.header.compression() {
         batch
     } else {
-        let packed = compress::compress(codec, plain)
-            .map_err(|e| Refusal::whole(INVALID_RECORD, format!("compressing the batch: {e}")))?;
-        let header = batch.header.with_compression(codec.id());
-        let bytes = build_batch(header, &packed);
-        check_size(bytes.len(), rules)?;
-        BatchView::parse(bytes).map_err(|e| Refusal::whole(INVALID_RECORD, e.to_string()))?
+        let packed = pack(batch.header, plain, rules)?;
+        check_size(packed.bytes.len(), rules)?;
+        packed
     };
     check_segment(batch.bytes.len(), rules)?;
     Ok(batch)
 }
 
+/// Builds a batch of these records in the codec in which the topic stores a batch with this header.
+pub(crate) fn pack(
+    header: BatchHeader,
+    plain: &[u8],
+    rules: &RecordRules,
+) -> Result<BatchView, Refusal> {
+    let codec = rules.codec_for(&header);
+    let header = header.with_compression(codec.id());
+    let bytes = if codec == Codec::None {
+        build_batch(header, plain)
+    } else if plain.len() > PLAIN_BYTES_MAX {
+        // The broker could not read this batch again.
+        let why = format!(
+            "with the headers that the broker adds, the batch has more than {PLAIN_BYTES_MAX} bytes uncompressed"
+        );
+        return Err(Refusal::whole(MESSAGE_TOO_LARGE, why));
+    } else {
+        let packed = compress::compress(codec, plain)
+            .map_err(|e| Refusal::whole(INVALID_RECORD, format!("compressing the batch: {e}")))?;
+        build_batch(header, &packed)
+    };
+    BatchView::parse(bytes).map_err(|e| Refusal::whole(INVALID_RECORD, e.to_string()))
+}
+
 /// Refuses a batch that is larger than a segment. `len` is its size in the log. Source: Apache Kafka,
 /// `UnifiedLog.append`.
-pub(crate) fn check_segment(len: usize, rules: &RecordRules) -> Result<(), Refusal> {
+fn check_segment(len: usize, rules: &RecordRules) -> Result<(), Refusal> {
     if len <= rules.segment_bytes {
         return Ok(());
     }

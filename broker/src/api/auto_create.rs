@@ -254,6 +254,7 @@ pub(super) async fn create(broker: &Broker, wish: Wish) -> Result<TopicId, Refus
             topic_id,
             assignments,
             configs,
+            level: broker.metadata.image().level_of_new_topic(),
         }
     };
     match broker.change_metadata(command).await {

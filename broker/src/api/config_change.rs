@@ -53,12 +53,15 @@ pub(super) fn check_level(
     if of_topic.contains_key(DEAD_LETTER_ENABLE) {
         image.allow_share_groups().map_err(refused)?;
     }
-    let name = topic_config::MAX_DELIVERIES;
-    if of_topic.contains_key(name) && !image.has_schedule_level() {
-        image
-            .level
-            .require(Level::SCHEDULES, format_args!("{name}"))
-            .map_err(refused)?;
+    for (name, level) in [
+        (topic_config::MAX_DELIVERIES, Level::SCHEDULES),
+        (topic_config::COPIED_HEADERS, Level::COPIED_HEADERS),
+        (topic_config::INVALID_HEADERS, Level::COPIED_HEADERS),
+    ] {
+        if of_topic.contains_key(name) && image.has_members() {
+            let allowed = image.level.require(level, format_args!("{name}"));
+            allowed.map_err(refused)?;
+        }
     }
     Ok(())
 }

@@ -10,7 +10,13 @@ use crate::Broker;
 /// Returns all settings of a topic. If its partitions have different numbers of replicas, the smallest counts.
 pub(crate) fn describe_topic(broker: &Broker, topic: &Topic) -> Vec<ConfigEntry> {
     let replicas = topic.partitions.iter().map(PartitionState::replica_count);
-    describe(broker, &topic.configs, replicas.min().unwrap_or(1))
+    let mut entries = describe(broker, &topic.configs, replicas.min().unwrap_or(1));
+    // The default depends on the topic. As a value of its own, tools would copy it to other clusters, or remove it.
+    let copied = (entries.iter_mut()).find(|entry| entry.name == topic_config::COPIED_HEADERS);
+    if let Some(entry) = copied.filter(|_| topic.header_rules().obeys_copies) {
+        entry.value = Some("obey".to_owned());
+    }
+    entries
 }
 
 /// Returns all settings of a topic that has these settings of its own, and so many replicas.

@@ -3,6 +3,7 @@
 mod agreement;
 mod cluster;
 mod few_replicas;
+mod header_faults;
 mod held_twice;
 mod links;
 mod placement;
@@ -17,6 +18,7 @@ use tracing::error;
 pub use self::{
     agreement::check_upgrade,
     cluster::problems_of_cluster,
+    header_faults::{HeaderFaults, count_set_aside},
     held_twice::{KeySample, sample_keys},
     links::problems_of_links,
 };
@@ -95,6 +97,10 @@ pub enum Reason {
     SameAddress,
     /// An operator or a recovery has paused all deliveries.
     DeliveriesPaused,
+    /// Records with invalid headers wait for an operator.
+    SetAside,
+    /// A topic of an earlier release drops records because of copied headers.
+    CopiesDropped,
 }
 
 impl Reason {
@@ -123,6 +129,8 @@ impl Reason {
             Self::SameRack => "SAME_RACK",
             Self::SameAddress => "SAME_ADDRESS",
             Self::DeliveriesPaused => "DELIVERIES_PAUSED",
+            Self::SetAside => "SET_ASIDE",
+            Self::CopiesDropped => "COPIES_DROPPED",
         }
     }
 
@@ -149,6 +157,8 @@ impl Reason {
             | Self::SameRack
             | Self::SameAddress
             | Self::DeliveriesPaused
+            | Self::SetAside
+            | Self::CopiesDropped
             | Self::ClockDiffers => Gravity::Degraded,
         }
     }

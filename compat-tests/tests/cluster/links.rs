@@ -62,6 +62,11 @@ fn schedules_and_limits_hold_when_leaders_change() {
 }
 
 #[test]
+fn copied_and_invalid_headers_lose_no_record() {
+    run_program("copied_headers.py", &[]).unwrap();
+}
+
+#[test]
 fn the_workers_of_the_manual_accept_a_record() {
     run_program("manual_workers.py", &[]).unwrap();
 }

@@ -18,6 +18,10 @@ pub fn run(data: &[u8]) {
         max_message_bytes: 1 << 20,
         segment_bytes: 1 << 30,
         inspect: true,
+        headers: kafka_compat::record_headers::HeaderRules {
+            sets_aside: data.len().is_multiple_of(2),
+            ..Default::default()
+        },
         message_ids: Some(MessageIdHash { key: [7; 16] }),
         aliases: [].into(),
         arrival: Arrival::at(NOW_MS),
@@ -26,6 +30,7 @@ pub fn run(data: &[u8]) {
         schedules: Some(records::ScheduleRules {
             zones: recurrence::Zones::bundled(),
             checked_partition: None,
+            held_elsewhere: None,
         }),
         log_append_time: false,
         timestamp_before_max_ms: i64::MAX,
@@ -41,7 +46,7 @@ pub fn run(data: &[u8]) {
     let Ok(checked) = records::check_produce(Some(batch), &rules) else {
         return;
     };
-    if let Some((place, _)) = checked.ids.found.first() {
+    if let Some((place, _)) = checked.ids.checked().first() {
         let left = records::leave_out(&checked.ids, &[*place], &rules);
         let held = left.expect("what was accepted can be split").held;
         let rest = held.expect("something was left out").rest;

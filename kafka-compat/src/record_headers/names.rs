@@ -1,8 +1,9 @@
 //! Recognizes ChronosDB headers by their names, also if they are misspelled.
 
 use super::{
-    CANCEL, DELIVER_AFTER, DELIVER_AT, DELIVER_BY, DELIVER_SPREAD, MESSAGE_ID, PREFIX, REPEAT,
-    REPEAT_COUNT, REPEAT_JITTER, REPEAT_MISSED, REPEAT_UNTIL, REPEAT_ZONE, SCHEDULE_KEY,
+    CANCEL, DELIVER_AFTER, DELIVER_AT, DELIVER_BY, DELIVER_SPREAD, MESSAGE_ID, MISSED,
+    OCCURRENCE_AT, OCCURRENCE_OF, PREFIX, REPEAT, REPEAT_COUNT, REPEAT_JITTER, REPEAT_MISSED,
+    REPEAT_UNTIL, REPEAT_ZONE, RESERVED, SCHEDULE_KEY, values::unquoted,
 };
 
 /// The headers that producers set.
@@ -22,9 +23,75 @@ const KNOWN: [&str; 13] = [
     REPEAT_MISSED,
 ];
 /// The headers that a name like `chronos-repeat-timezone` may mean. If it were ignored, the schedule would have other times.
-const OF_REPEAT: &str = "chronos-repeat-zone, -until, -count, -jitter or -missed";
+pub(super) const OF_REPEAT: &str = "chronos-repeat-zone, -until, -count, -jitter or -missed";
+/// The second words of the commands, each with the headers that have it. No other name may continue them.
+const FAMILIES: [(&str, &str); 3] = [
+    ("deliver", "chronos-deliver-at, -after, -spread or -by"),
+    ("repeat", OF_REPEAT),
+    ("schedule", SCHEDULE_KEY),
+];
+/// Further names that ChronosDB defines. They are no commands for the broker; forward jobs use the last five.
+const PASSIVE: [&str; 7] = [
+    OCCURRENCE_OF,
+    OCCURRENCE_AT,
+    "chronos-target-topic",
+    "chronos-forward-error",
+    "chronos-forward-topic",
+    "chronos-forward-partition",
+    "chronos-forward-offset",
+];
 /// A misspelled name may have one typing error per this many letters.
 const LETTERS_PER_ERROR: usize = 8;
+
+/// The kind of a name that is no command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Name {
+    /// The name is probably meant as this command.
+    Misspelled(&'static str),
+    /// The name begins with the word `chronos`, and ChronosDB does not define it.
+    Unknown,
+    /// The header of a delivered occurrence that is easily taken for `chronos-repeat-missed`.
+    Missed,
+    /// The name is that of another program, or one that ChronosDB defines.
+    Other,
+}
+
+/// Returns the kind of a name that is no command.
+pub(super) fn classify(name: &[u8]) -> Name {
+    let is = |defined: &&str| defined.as_bytes().eq_ignore_ascii_case(name);
+    if !may_be_chronos_header(name) || PASSIVE.iter().chain(&RESERVED).any(is) {
+        return Name::Other;
+    }
+    if is(&MISSED) {
+        return Name::Missed;
+    }
+    if let Some(meant) = probable_name(name) {
+        return Name::Misspelled(meant);
+    }
+    let mut words = words(name);
+    let is_word = |word: Option<&[u8]>, expected: &str| {
+        word.is_some_and(|word| word.eq_ignore_ascii_case(expected.as_bytes()))
+    };
+    if !is_word(words.next(), "chronos") {
+        return Name::Other;
+    }
+    let second = words.next();
+    let family = FAMILIES.iter().find(|(word, _)| is_word(second, word));
+    family.map_or(Name::Unknown, |(_, meant)| Name::Misspelled(meant))
+}
+
+/// Returns the words of a name: `chronos-repeat`, `Chronos_Repeat` and `chronosRepeat` have two.
+fn words(name: &[u8]) -> impl Iterator<Item = &[u8]> {
+    name.split(|byte| !byte.is_ascii_alphanumeric())
+        .flat_map(|part| part.chunk_by(|a, b| !(a.is_ascii_lowercase() && b.is_ascii_uppercase())))
+}
+
+/// Returns whether an unknown name has a value with the shape of a rule: a macro like `@daily`, or five fields and more.
+pub(super) fn may_be_rule(name: &[u8], value: Option<&[u8]>) -> bool {
+    let value = unquoted(value.unwrap_or_default());
+    (value.starts_with(b"@") || value.split(u8::is_ascii_whitespace).nth(4).is_some())
+        && classify(name) == Name::Unknown
+}
 
 /// Returns whether a header may be a ChronosDB header, misspelled or not. This function runs for every header of every
 /// batch, so it rules out nearly all other names by their first two letters.
@@ -53,7 +120,7 @@ fn resembles_prefix(name: &[u8]) -> bool {
 
 /// Returns the header that a misspelled name probably means. The name may have other upper and lower case, one or two
 /// typing errors, and the value behind `:` or `=`.
-pub(super) fn probable_name(name: &[u8]) -> Option<&'static str> {
+fn probable_name(name: &[u8]) -> Option<&'static str> {
     let word = name.split(|byte| matches!(byte, b':' | b'=')).next()?;
     let word = word.trim_ascii();
     let similar = KNOWN.into_iter().filter_map(|known| {
@@ -66,10 +133,6 @@ pub(super) fn probable_name(name: &[u8]) -> Option<&'static str> {
     similar
         .min_by_key(|(errors, _)| *errors)
         .map(|(_, known)| known)
-        .or_else(|| {
-            let rest = word.strip_prefix(REPEAT.as_bytes())?;
-            matches!(rest, [b'-' | b'_', ..]).then_some(OF_REPEAT)
-        })
 }
 
 #[cfg(test)]
@@ -97,9 +160,19 @@ mod tests {
             ("chronos-repaet", REPEAT),
             ("chronos-repeat-untill", REPEAT_UNTIL),
             ("chronos-repeat-timezone", OF_REPEAT),
+            ("Chronos-Repeat-Timezone", OF_REPEAT),
+            ("chronos_repeat_timezone", OF_REPEAT),
+            ("chronosRepeatTimezone", OF_REPEAT),
+            ("CHRONOS.REPEAT.TZ", OF_REPEAT),
+            ("chronos-deliver-within", FAMILIES[0].1),
+            ("chronos-schedule", SCHEDULE_KEY),
         ] {
             assert!(may_be_chronos_header(typed.as_bytes()), "{typed}");
-            assert_eq!(probable_name(typed.as_bytes()), Some(meant), "{typed}");
+            assert_eq!(
+                classify(typed.as_bytes()),
+                Name::Misspelled(meant),
+                "{typed}"
+            );
         }
     }
 
@@ -114,8 +187,13 @@ mod tests {
             "chronos-channel",
             "chronos-source-offset",
             "chronos-tenant",
+            "chronos-scheduler",
+            "Chronos-Schedule-Id",
         ] {
-            assert_eq!(probable_name(other.as_bytes()), None, "{other}");
+            assert!(
+                !matches!(classify(other.as_bytes()), Name::Misspelled(_)),
+                "{other}"
+            );
         }
         for other in [
             "",

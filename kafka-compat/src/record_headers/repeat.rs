@@ -1,7 +1,8 @@
 //! Parses the headers of a recurring schedule, and writes the held record of its next occurrence.
 
+use bytes::Bytes;
 use recurrence::{Held, Missed, Schedule, State, Zones, offset_within};
-use storage::record::{RecordError, RecordRef, put_header};
+use storage::record::{Record, RecordError, RecordRef, put_header};
 
 use super::{
     ChronosHeaders, DELIVER_AT, DELIVER_BY, DELIVER_SPREAD, HeaderRefused, REPEAT, REPEAT_COUNT,
@@ -12,22 +13,12 @@ use super::{
 /// The longest jitter: 366 days.
 const JITTER_MS_MAX: i64 = 366 * 86_400_000;
 
-/// Names that lack `repeat-`. Other records may have them, but a schedule would ignore its zone or its limits without a word.
-pub(super) const SHORTENED: [&str; 6] = [
-    "chronos-zone",
-    "chronos-timezone",
-    "chronos-tz",
-    "chronos-until",
-    "chronos-count",
-    "chronos-jitter",
-];
-
 /// The values of the `chronos-repeat` headers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct RepeatHeaders<'a> {
     rule: Option<&'a [u8]>,
     zone: Option<&'a [u8]>,
-    until: Option<&'a [u8]>,
+    pub(super) until: Option<&'a [u8]>,
     count: Option<&'a [u8]>,
     jitter: Option<&'a [u8]>,
     missed: Option<&'a [u8]>,
@@ -70,6 +61,11 @@ impl ChronosHeaders<'_> {
 
     /// Returns the schedule of a record that [repeats](Self::repeats).
     pub fn schedule(&self, zones: &Zones) -> Result<Schedule, HeaderRefused> {
+        self.parse_schedule(zones, false)
+    }
+
+    /// Parses a schedule. A stored one may have a rule that only an earlier release has accepted.
+    fn parse_schedule(&self, zones: &Zones, is_stored: bool) -> Result<Schedule, HeaderRefused> {
         let RepeatHeaders {
             rule,
             zone,
@@ -84,14 +80,14 @@ impl ChronosHeaders<'_> {
                 &format!("is missing; the other {REPEAT} headers need it"),
             )
         })?;
-        if let Some(name) = self.shortened {
-            let why =
-                format!("is not known: did you mean {REPEAT_ZONE}, -until, -count or -jitter?");
-            return Err(malformed(name, &why));
-        }
         let refused = |why: &str| malformed(REPEAT, &format!("'{}' {why}", shown(rule)));
         let as_text = |value| text(value).ok_or_else(|| refused("or its zone is not UTF-8"));
-        let parsed = zones.rule(as_text(rule)?, zone.map(as_text).transpose()?);
+        let parse = if is_stored {
+            Zones::stored_rule
+        } else {
+            Zones::rule
+        };
+        let parsed = parse(zones, as_text(rule)?, zone.map(as_text).transpose()?);
         let parsed = parsed.map_err(|why| refused(&why))?;
         let key = self.schedule_key()?.ok_or_else(|| {
             let why =
@@ -127,15 +123,46 @@ impl ChronosHeaders<'_> {
             return Ok(None);
         };
         let state = State::parse(state).ok_or_else(|| malformed(REPEAT_STATE, "is not valid"))?;
-        Ok(Some((self.schedule(zones)?, Held { state, due })))
+        let schedule = self.parse_schedule(zones, true)?;
+        Ok(Some((schedule, Held { state, due })))
     }
 }
 
-/// Returns the first occurrence of a new schedule that is planned after `after`.
-pub fn first_occurrence(schedule: &Schedule, after: i64) -> Result<Held, HeaderRefused> {
-    schedule.first(after).ok_or_else(|| match schedule.until {
-        Some(_) => malformed(REPEAT_UNTIL, "is before the first occurrence"),
-        None => malformed(REPEAT, "has no occurrence; do its times exist in its zone?"),
+/// Returns the first occurrence of a new schedule that is planned after `after`. A schedule that is over gets a record that ends it: programs
+/// send their schedules at each start, and an upsert can be late.
+pub fn first_occurrence(schedule: &Schedule, after: i64, now: i64) -> Result<Held, HeaderRefused> {
+    let first = schedule.first_or_ending(after, now);
+    if !schedule.has_ended(first.state) {
+        return Ok(first);
+    }
+    match (schedule.start, schedule.until) {
+        (_, None) => Err(malformed(
+            REPEAT,
+            "has no occurrence; do its times exist in its zone?",
+        )),
+        (Some(start), Some(until)) if until > now && schedule.first(start - 1).is_none() => {
+            let why = format!("is before the first occurrence from {DELIVER_AT} on");
+            Err(malformed(REPEAT_UNTIL, &why))
+        }
+        _ => Ok(first),
+    }
+}
+
+/// Encodes the record that remembers an ended schedule. It has the record key and the headers of the schedule's times, and no value.
+pub fn ended_record(record: &RecordRef<'_>, state: State) -> Result<Vec<u8>, RecordError> {
+    let without_value = Record {
+        key: record.key().map(Bytes::copy_from_slice),
+        timestamp_delta: record.timestamp_delta,
+        ..Record::default()
+    };
+    let (mut bare, mut encoded) = (Vec::new(), Vec::new());
+    without_value.encode(&mut bare);
+    let headers = record.encoded_headers();
+    RecordRef::read(&bare)?.encode_with(record.timestamp_delta, 0, headers, &mut encoded);
+    with_state(&RecordRef::read(&encoded)?, state, |name| {
+        name == SCHEDULE_KEY.as_bytes()
+            || name == DELIVER_AT.as_bytes()
+            || name.starts_with(REPEAT.as_bytes())
     })
 }
 

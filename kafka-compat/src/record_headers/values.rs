@@ -7,10 +7,31 @@
 //! | Apache Camel, Java's serializers | 8 or 4 bytes, big-endian | the number of milliseconds |
 //! | Debezium | ASCII decimal | `P0Y0M0DT0H0M5S` |
 
+use std::ops::Range;
+
 use jiff::{Timestamp, civil::DateTime, fmt::temporal::Pieces};
 use recurrence::duration_ms;
 
 use super::{HeaderRefused, MILLIS_MIN};
+
+/// The epoch milliseconds from the year 1980 to 2500. No time of this century lies there as seconds, microseconds, or the digits of a date.
+const PLAUSIBLE_MS: Range<i64> = 315_532_800_000..16_725_225_600_000;
+/// The year 9999 in any zone, which programs use for "never", as they do the largest number.
+const NEVER_MS: Range<i64> = 253_370_678_400_000..253_402_387_200_000;
+
+/// Fails if the header `name` has a number that is probably not epoch milliseconds.
+pub(super) fn check_unit(name: &str, value: Option<&[u8]>) -> Result<(), HeaderRefused> {
+    match value.and_then(number) {
+        Some(Ok(ms))
+            if !(PLAUSIBLE_MS.contains(&ms) || NEVER_MS.contains(&ms) || ms == i64::MAX) =>
+        {
+            Err(HeaderRefused::Malformed(format!(
+                "header {name} '{ms}' is not a time from 1980 to 2500 in epoch milliseconds (is it in another unit, or a date?); use milliseconds or RFC 3339"
+            )))
+        }
+        _ => Ok(()),
+    }
+}
 
 /// Parses the time in the header `name` into epoch milliseconds.
 pub(super) fn time(name: &str, value: &[u8]) -> Result<i64, HeaderRefused> {
@@ -83,7 +104,7 @@ fn binary(value: &[u8]) -> Option<i64> {
 }
 
 /// Removes the quotation marks that JSON puts around a text.
-fn unquoted(value: &[u8]) -> &[u8] {
+pub(super) fn unquoted(value: &[u8]) -> &[u8] {
     match value {
         [b'"', text @ .., b'"'] => text,
         _ => value,

@@ -17,6 +17,8 @@ pub(super) enum Timing {
     Now,
     /// The record is held until this time.
     Once(DueTime),
+    /// The record cannot meet its deadline. It is held until this time, so that the fire loop drops and counts it.
+    Late(DueTime),
     /// The record is a schedule, which has this first occurrence.
     Recurring(Schedule, Held),
 }
@@ -53,13 +55,18 @@ pub(super) fn of(
     let latest = earliest.saturating_add(spread_ms);
     rules.arrival.check_delay(latest, rules.max_delay_ms)?;
     match deadline {
-        Some(deadline) if deadline < latest => Err(HeaderRefused::Malformed(format!(
-            "header {DELIVER_BY} is {} ms before the record can be due; set a later time",
-            latest - deadline
-        ))),
-        // The record has arrived too late. It is held, so that the fire loop drops and counts it.
-        Some(deadline) if deadline < now => Ok(Timing::Once(DueTime(now))),
+        // Other times count from the arrival, so they may have been right when the record was sent.
+        Some(deadline) if deadline < latest && parsed.has_fixed_time() => {
+            Err(HeaderRefused::Malformed(format!(
+                "header {DELIVER_BY} is {} ms before the record can be due; set a later time",
+                latest - deadline
+            )))
+        }
+        Some(deadline) if deadline < now.max(earliest) => {
+            Ok(Timing::Late(DueTime(now.max(deadline + 1))))
+        }
         _ => {
+            let spread_ms = deadline.map_or(spread_ms, |at| spread_ms.min(at - earliest));
             // Sending a schedule key again does not move its record.
             let offset = if let Some(key) = parsed.schedule_key()? {
                 offset_within(spread_ms, key, 0)
@@ -96,6 +103,6 @@ fn recurring(
     }
     let after = rules.arrival.now_ms + AHEAD_MS;
     let after = earliest.map_or(after, |at| after.max(at.0 - 1));
-    let first = first_occurrence(&schedule, after)?;
+    let first = first_occurrence(&schedule, after, rules.arrival.now_ms)?;
     Ok(Timing::Recurring(schedule, first))
 }

@@ -12,7 +12,10 @@ use crate::{
 };
 
 /// The options of a [`Filter`] that cannot be combined with ids. `--topic` and `--partition` can: they say which partition the ids belong to.
-const FILTERS_WITHOUT_IDS: [&str; 5] = ["after", "before", "key", "header", "recurring"];
+const FILTERS_WITHOUT_IDS: [&str; 6] =
+    ["after", "before", "key", "header", "recurring", "set_aside"];
+/// The due time of records that are set aside: the start of the year 9999.
+const SET_ASIDE_DUE_MS: i64 = 253_370_764_800_000;
 
 /// A command about held records and recurring schedules.
 #[derive(Debug, Subcommand)]
@@ -238,6 +241,9 @@ pub struct Filter {
     /// Only recurring schedules; without this option, a filter cancels only one-time records
     #[arg(long)]
     pub(super) recurring: bool,
+    /// Only records that are set aside, because they have an invalid header
+    #[arg(long, conflicts_with_all = ["after", "before", "recurring"])]
+    set_aside: bool,
 }
 
 impl Filter {
@@ -247,6 +253,7 @@ impl Filter {
             || self.before.is_some()
             || self.key.is_some()
             || self.header.is_some()
+            || self.set_aside
     }
 
     pub(super) fn into_message(self) -> pb::ScheduleFilter {
@@ -255,7 +262,10 @@ impl Filter {
             recurring: self.recurring,
             topic: self.topic,
             partitions: self.partition,
-            deliver_after: self.after.map(at),
+            deliver_after: self
+                .after
+                .map(at)
+                .or(self.set_aside.then(|| timestamp(SET_ASIDE_DUE_MS))),
             deliver_before: self.before.map(at),
             key: self.key.map(Into::into),
             header: self.header.map(|(key, value)| pb::Header {

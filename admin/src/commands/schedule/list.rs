@@ -31,6 +31,9 @@ struct Row {
     /// Whether the record is an occurrence of a schedule, in JSON and YAML only.
     #[serde(skip_serializing_if = "Option::is_none")]
     recurring: Option<bool>,
+    /// Why the record is set aside.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    set_aside: Option<String>,
 }
 
 pub(super) async fn run(
@@ -68,11 +71,20 @@ pub(super) async fn run(
                 value_base64: base64(format, message.value.as_deref()),
                 recurring: (!format.is_for_people())
                     .then(|| message.headers.iter().any(|header| header.key == REPEAT)),
+                set_aside: Some(message.set_aside_reason.clone()).filter(|why| !why.is_empty()),
             }
         }));
         page_token = page.next_page_token;
         if page_token.is_empty() {
             break;
+        }
+    }
+    if format.is_for_people() && rows.iter().any(|row| row.set_aside.is_some()) {
+        for row in &mut rows {
+            // The first row decides which columns a table has.
+            if !row.set_aside.get_or_insert_default().is_empty() {
+                (row.due, row.due_in) = ("never".to_owned(), String::new());
+            }
         }
     }
     output::rows(format, &rows)?;

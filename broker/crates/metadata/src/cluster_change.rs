@@ -256,6 +256,7 @@ mod tests {
         let mut image = Image::default();
         let topic_id = TopicId::from_u128(1);
         image.apply(Command::CreateTopic {
+            level: crate::level::Level::FIRST,
             name: "t".into(),
             topic_id,
             assignments: vec![vec![1, 2]],

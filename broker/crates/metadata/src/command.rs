@@ -48,6 +48,9 @@ pub enum Command {
         assignments: Vec<Vec<i32>>,
         /// The settings that differ from the defaults.
         configs: BTreeMap<String, String>,
+        /// See [`Topic::level`](crate::Topic::level).
+        #[serde(default, skip_serializing_if = "Level::is_first")]
+        level: Level,
     },
     /// Creates the internal topic of share groups.
     CreateShareStateTopic {

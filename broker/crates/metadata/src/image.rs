@@ -2,7 +2,9 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use kafka_compat::record_headers::HeaderRules;
 use serde::{Deserialize, Serialize};
+use settings::topic_config::{COPIED_HEADERS, INVALID_HEADERS};
 use storage::units::{PartitionKey, TopicId};
 
 use crate::{
@@ -81,6 +83,23 @@ pub struct Topic {
     pub configs: BTreeMap<String, String>,
     /// Whether the broker keeps its own state in this topic.
     pub internal: bool,
+    /// The level by whose rules the topic treats headers: [`Level::COPIED_HEADERS`] if all nodes had that level at its creation, else the first.
+    #[serde(default, skip_serializing_if = "Level::is_first")]
+    pub level: Level,
+}
+
+impl Topic {
+    /// Returns how the topic treats the headers of produced records.
+    pub fn header_rules(&self) -> HeaderRules {
+        let is_earlier = self.level < Level::COPIED_HEADERS;
+        let own = self.configs.get(COPIED_HEADERS);
+        HeaderRules {
+            obeys_copies: own.map_or(is_earlier, |value| value.trim() == "obey"),
+            sets_aside: (self.configs.get(INVALID_HEADERS))
+                .is_some_and(|value| value.trim() == "set-aside"),
+            has_quoted_keys: is_earlier,
+        }
+    }
 }
 
 impl Image {
@@ -125,6 +144,20 @@ impl Image {
     /// Returns whether the level of the cluster allows recurring schedules, and the control of bursts. A node that runs alone has them at any level.
     pub fn has_schedule_level(&self) -> bool {
         self.level >= Level::SCHEDULES || !self.has_members()
+    }
+
+    /// Returns whether all nodes know copied headers and records that are set aside. A node that runs alone knows them at any level.
+    pub fn has_copy_level(&self) -> bool {
+        self.level >= Level::COPIED_HEADERS || !self.has_members()
+    }
+
+    /// Returns the [level](Topic::level) of a new topic.
+    pub fn level_of_new_topic(&self) -> Level {
+        if self.has_copy_level() {
+            Level::COPIED_HEADERS
+        } else {
+            Level::FIRST
+        }
     }
 
     /// Returns why share groups cannot be used, if a user's topic has the name that they need.
@@ -177,7 +210,9 @@ impl Image {
                 topic_id,
                 assignments,
                 configs,
+                level,
             } => self.add_topic(Topic {
+                level,
                 internal: is_internal(&name) && name != SHARE_GROUP_STATE,
                 name,
                 id: topic_id,
@@ -190,6 +225,7 @@ impl Image {
                 configs,
             } => self.add_topic(Topic {
                 internal: true,
+                level: Level::FIRST,
                 name: SHARE_GROUP_STATE.to_owned(),
                 id: topic_id,
                 partitions: self.new_partitions(assignments),
@@ -308,6 +344,7 @@ mod tests {
             topic_id: TopicId::from_u128(id),
             assignments: vec![vec![1], vec![1]],
             configs: BTreeMap::from([("retention.ms".into(), "5".into())]),
+            level: Level::FIRST,
         }
     }
 

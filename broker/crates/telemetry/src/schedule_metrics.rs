@@ -16,6 +16,7 @@ pub(super) struct ScheduleMetrics {
     pending: IntGaugeVec,
     pending_bytes: IntGaugeVec,
     limited: IntGaugeVec,
+    set_aside: IntGaugeVec,
     overdue: IntGauge,
     oldest_overdue: prometheus::Gauge,
     timers_in_memory: IntGauge,
@@ -54,6 +55,11 @@ impl ScheduleMetrics {
             limited: r.gauges(
                 "chronos_schedule_limited_messages",
                 "Due records that wait for chronos.schedule.max.deliveries.per.second. They are not overdue. At most 100,000 of each partition are counted.",
+                &["topic"],
+            )?,
+            set_aside: r.gauges(
+                "chronos_schedule_set_aside_messages",
+                "Held records with invalid headers that wait for an operator (chronos.invalid.headers). At most 100,000 of each partition are counted.",
                 &["topic"],
             )?,
             overdue: r.gauge(
@@ -95,7 +101,7 @@ impl ScheduleMetrics {
             )?,
             missed: r.counters(
                 "chronos_schedule_missed_total",
-                "Occurrences of schedules that were left out, because they were more than a minute late.",
+                "Occurrences of schedules that were left out after their planned times: they were more than a minute late, lay in a pause, or an upsert has dropped them.",
                 &["topic"],
             )?,
             carried: r.counters(
@@ -157,6 +163,7 @@ impl ScheduleMetrics {
         let mut oldest = Duration::ZERO;
         self.pending.reset();
         self.limited.reset();
+        self.set_aside.reset();
         self.pending_bytes.reset();
         for log in logs {
             pinned += log.pinned_bytes;
@@ -167,6 +174,10 @@ impl ScheduleMetrics {
             } else {
                 overdue += log.overdue;
                 oldest = oldest.max(log.oldest_overdue);
+            }
+            if log.set_aside > 0 {
+                let set_aside = self.set_aside.with_label_values(&[label(log.topic)]);
+                set_aside.add(gauge(log.set_aside));
             }
             if log.held_records > 0 {
                 let labels = &[label(log.topic)];

@@ -1,6 +1,6 @@
 //! Gives the batch of one partition to its leader, and makes the response.
 
-use std::sync::Arc;
+use std::{collections::HashMap, sync::Arc};
 
 use kafka_compat::{
     protocol::{
@@ -13,7 +13,7 @@ use kafka_compat::{
     records::{Checked, RecordRules, Refusal, ScheduleRules, check_produce},
 };
 use metadata::{PartitionState, Topic};
-use partition::{Partition, ProduceError, ProducedBatch, Slot};
+use partition::{AppendedBatch, Partition, ProduceError, ProducedBatch, Slot};
 use settings::TopicConfig;
 use storage::{
     batch::BatchHeader,
@@ -29,7 +29,7 @@ use super::{
     },
     ACKS_ALL, Outcome, SYNC_TIMEOUT,
 };
-use crate::Broker;
+use crate::{Broker, schedule_calls};
 
 /// The part of a request that holds for all batches.
 #[derive(Clone, Copy)]
@@ -64,7 +64,7 @@ pub(crate) fn check(
     batch: bytes::Bytes,
 ) -> Result<Checked, Refusal> {
     let (request, config) = (Request::of_grpc(broker), partition.config());
-    let rules = rules(request, (topic, partition), &config, broker.now());
+    let rules = rules(request, (topic, partition), &config, (broker.now(), None));
     check_produce(Some(batch), &rules)
 }
 
@@ -116,22 +116,8 @@ pub(super) async fn append(
         return Outcome::error(index, Kafka::NotEnoughReplicas);
     }
     let bytes = records.as_ref().map_or(0, bytes::Bytes::len);
-    let (now, result) = loop {
-        let now = broker.now();
-        let batch = ProducedBatch {
-            registry: &broker.registry,
-            partition: &partition,
-            config: &config,
-            rules: &rules(request, (topic, &partition), &config, now),
-            guard,
-            acks_all: acks == ACKS_ALL,
-            now,
-        };
-        let result = batch.append(records.clone(), request.deadline).await;
-        if let Some(result) = result.transpose() {
-            break (now, result);
-        }
-    };
+    let (now, result) =
+        append_records(request, (topic, &partition), &config, (records, guard)).await;
     match result {
         Ok(appended) => {
             let unit = appended.unit;
@@ -173,6 +159,47 @@ pub(super) async fn append(
     }
 }
 
+/// Appends the records, and tries again with what their append had to wait for. Returns the time of the last attempt, too.
+async fn append_records(
+    request: Request<'_>,
+    (topic, partition): (&Topic, &Partition),
+    config: &TopicConfig,
+    (records, guard): (Option<bytes::Bytes>, Option<Guard>),
+) -> (TimestampMs, Result<AppendedBatch, ProduceError>) {
+    let broker = request.broker;
+    let mut held_elsewhere = None;
+    loop {
+        let now = broker.now();
+        let batch = ProducedBatch {
+            registry: &broker.registry,
+            partition,
+            config,
+            rules: &rules(
+                request,
+                (topic, partition),
+                config,
+                (now, held_elsewhere.clone()),
+            ),
+            guard,
+            acks_all: request.acks == ACKS_ALL,
+            now,
+        };
+        match batch
+            .append(records.clone(), request.deadline)
+            .await
+            .transpose()
+        {
+            None => {}
+            Some(Err(ProduceError::Misplaced(cancels))) => {
+                let found =
+                    schedule_calls::find_elsewhere(broker, topic, partition.key.index, &cancels);
+                held_elsewhere = Some(found.await);
+            }
+            Some(result) => return (now, result),
+        }
+    }
+}
+
 /// Returns a partition that this node leads. Waits while a new one is being opened: if the batch were refused, the producer's next one
 /// could overtake it (ADR 14).
 pub(super) async fn led_partition(
@@ -204,7 +231,7 @@ fn is_temporary(error: &ProduceError) -> bool {
         | ProduceError::Log(AppendError::SequenceGap { .. })
         | ProduceError::Limit(_) => false,
         ProduceError::Log(error) => error_code::of_append(error).is_retriable(),
-        ProduceError::Undecided | ProduceError::TooManyIds => true,
+        ProduceError::Undecided | ProduceError::TooManyIds | ProduceError::Misplaced(_) => true,
     }
 }
 
@@ -231,7 +258,9 @@ fn refused_by(partition: &Partition, index: i32, error: ProduceError) -> Outcome
             outcome.answer.error_message = Some(StrBytes::from_string(why));
             outcome
         }
-        ProduceError::Undecided => Outcome::error(index, Kafka::RequestTimedOut),
+        ProduceError::Undecided | ProduceError::Misplaced(_) => {
+            Outcome::error(index, Kafka::RequestTimedOut)
+        }
         ProduceError::TooManyIds => Outcome::error(index, Kafka::KafkaStorageError),
     }
 }
@@ -240,7 +269,7 @@ fn rules(
     request: Request<'_>,
     (topic, partition): (&Topic, &Partition),
     config: &TopicConfig,
-    now: TimestampMs,
+    (now, held_elsewhere): (TimestampMs, Option<HashMap<bytes::Bytes, i32>>),
 ) -> RecordRules {
     let settings = request.broker.config.get();
     let max_delay_ms = settings.schedule_max_delay_ms;
@@ -256,7 +285,9 @@ fn rules(
             zones: config.zones.clone(),
             checked_partition: (config.checks_partition)
                 .then(|| (index.unsigned_abs() as usize, topic.partitions.len())),
+            held_elsewhere,
         }),
+        headers: topic.header_rules(),
         message_ids: partition.id_hash(),
         aliases: Arc::clone(&settings.schedule_header_aliases),
         ..config.record_rules(

@@ -14,8 +14,8 @@ use replication::partition::Nodes;
 use storage::units::TopicId;
 
 use super::{
-    PROBLEMS_MAX, Problem, Reason, agreement, few_replicas, held_twice, placement, problem,
-    problems_of_links,
+    PROBLEMS_MAX, Problem, Reason, agreement, few_replicas, header_faults, held_twice, placement,
+    problem, problems_of_links,
 };
 use crate::diagnostics::report::{NoReport, Reports};
 
@@ -82,6 +82,7 @@ pub fn problems_of_cluster(
     count_replicas(&mut found);
     found.extend(agreement::problems(image, &reports));
     found.extend(held_twice::problems(image, &reports));
+    found.extend(header_faults::problems(image, &reports));
     found.extend(placement::problems(image));
     found.extend(paused_deliveries(&reports));
     found.extend(of_single_nodes(reports, &found));
@@ -268,6 +269,7 @@ mod tests {
         let mut image = Image::of_three_nodes(&[3]);
         for ((name, replicas), id) in topics.iter().zip(1..) {
             image.apply(Command::CreateTopic {
+                level: metadata::level::Level::FIRST,
                 name: (*name).into(),
                 topic_id: TopicId::from_u128(id),
                 assignments: vec![replicas.clone()],

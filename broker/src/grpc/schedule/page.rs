@@ -1,6 +1,7 @@
 //! Lists held records in pages, and converts them to messages.
 
 use bytes::Bytes;
+use kafka_compat::record_headers::{SET_ASIDE, SET_ASIDE_DUE};
 use partition::held::{
     HeldError,
     firing_order::{self, Position},
@@ -86,7 +87,12 @@ pub(super) fn message(
         value: copied(value),
     });
     let value_bytes = record.value.as_ref().map_or(0, Bytes::len);
+    let reason = record
+        .last_header(SET_ASIDE)
+        .filter(|_| held.due == SET_ASIDE_DUE);
+    let reason = reason.and_then(Option::as_deref).unwrap_or_default();
     pb::ScheduledMessage {
+        set_aside_reason: String::from_utf8_lossy(reason).into_owned(),
         create_time: Some(timestamp(held.created.0)),
         key: copied(&record.key),
         value_bytes: i64::try_from(value_bytes).unwrap_or(i64::MAX),

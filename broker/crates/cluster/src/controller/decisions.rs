@@ -312,6 +312,7 @@ mod tests {
         let mut image = Image::of_three_nodes(&[]);
         for (id, assignments) in [(1, vec![vec![1, 2, 3], vec![2, 3, 1]]), (2, vec![vec![1]])] {
             image.apply(Command::CreateTopic {
+                level: metadata::level::Level::FIRST,
                 name: format!("t{id}"),
                 topic_id: TopicId::from_u128(id),
                 assignments,

@@ -172,6 +172,7 @@ mod tests {
     fn image() -> Image {
         let mut image = Image::of_three_nodes(&[]);
         image.apply(Command::CreateTopic {
+            level: Level::FIRST,
             name: "t".into(),
             topic_id: TopicId::from_u128(1),
             assignments: vec![vec![1, 2, 3], vec![2, 3, 1], vec![3, 1, 2]],

@@ -132,7 +132,7 @@ impl Recovery {
     /// Changes the folder. If that is interrupted, it can be done again.
     pub fn apply(mut self, folder: &DataDir) -> anyhow::Result<()> {
         let mut image = recovered(self.metadata.image.clone(), self.node);
-        // Earlier releases would deliver at once, and let the old nodes continue.
+        // Releases of level 1 would deliver at once, and let the old nodes continue.
         image.raise_level_for_survivor(self.node);
         folder.raise_format(Level::LATEST.0)?;
         let own = RaftNode {
@@ -224,6 +224,7 @@ mod tests {
     fn the_survivor_has_the_only_records_and_empty_nodes_may_join() {
         let mut image = Image::of_three_nodes(&[]);
         image.apply(Command::CreateTopic {
+            level: Level::FIRST,
             name: "t".into(),
             topic_id: TopicId::from_u128(1),
             assignments: vec![vec![2, 3, 1], vec![2, 3, 1], vec![2], vec![1]],

@@ -8,7 +8,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use kafka_compat::message_ids::{MessageId, MessageIdHash};
+use kafka_compat::message_ids::{IdSet, MessageId, MessageIdHash};
 use parking_lot::Mutex;
 use storage::{
     blocking,
@@ -70,9 +70,11 @@ pub struct Once<'a> {
     pub ids: &'a [(i32, MessageId)],
     /// The result of their lookup in the index.
     pub stored: &'a Stored,
-    /// The duplicates that were left out of the batch. `None` if duplicates are appended like other records: then the first record with an
-    /// id keeps it.
-    pub duplicates: Option<&'a [(i32, Offset)]>,
+    /// The first ids, whose records are left out if they are duplicates. The other records are always appended, and the first record with
+    /// an id keeps it.
+    pub checked: &'a [(i32, MessageId)],
+    /// The duplicates that were left out of the batch.
+    pub duplicates: &'a [(i32, Offset)],
     /// The producer of the batch's transaction; `None` if it is in none.
     pub producer_id: Option<i64>,
 }
@@ -121,6 +123,12 @@ impl Dedup {
         self.index.count(before, (recent.size(), recent.open_len()));
         done
     }
+}
+
+/// Returns the state of an id in the first set that has it.
+fn first_taken(in_sets: &[Seen]) -> Seen {
+    let taken = in_sets.iter().find(|seen| **seen != Seen::Never);
+    taken.copied().unwrap_or(Seen::Never)
 }
 
 /// Returns the error of an append whose message ids could not be looked up in the index.
@@ -196,15 +204,19 @@ impl Partition {
     ) -> Result<AppendedUnit, NotAppended> {
         let window_ms = self.dedup_window_ms();
         let mut recent = blocking::lock_in_place(&self.dedup.recent);
-        let found = recent.look(once.ids, once.stored, once.producer_id, now.0, window_ms);
+        let found = recent.look(
+            once.checked,
+            once.stored,
+            once.producer_id,
+            now.0,
+            window_ms,
+        );
         let found = found.ok_or(NotAppended::Changed)?;
-        if let Some(duplicates) = once.duplicates {
-            if found.undecided {
-                return Err(NotAppended::Undecided);
-            }
-            if found.duplicates != duplicates {
-                return Err(NotAppended::Changed);
-            }
+        if found.undecided {
+            return Err(NotAppended::Undecided);
+        }
+        if found.duplicates != once.duplicates {
+            return Err(NotAppended::Changed);
         }
         let room = self
             .dedup
@@ -228,10 +240,8 @@ impl Partition {
                 recent.take_all(ids, once.stored, once.producer_id, window_ms);
             });
         }
-        if once.duplicates.is_some() {
-            self.metrics
-                .deduplicated(once.ids.len(), found.duplicates.len(), found.expired);
-        }
+        self.metrics
+            .deduplicated(once.checked.len(), found.duplicates.len(), found.expired);
         Ok(appended)
     }
 
@@ -273,7 +283,7 @@ impl Partition {
         .collect()
     }
 
-    /// Frees those of these message ids that records have. Returns the previous state of each id, and the log end that must be committed
+    /// Frees those of these message ids that records or cancels have. Returns the previous state of each id, and the log end that must be committed
     /// before the client gets it. If this replica `lacks_ids`, it also frees those that it does not know: other replicas may have them.
     pub fn forget_ids(
         &self,
@@ -286,7 +296,7 @@ impl Partition {
         ids.hash(&mut fingerprint);
         let fingerprint = fingerprint.finish();
         let hash = self.dedup.index.hash();
-        let hashes: Vec<MessageId> = ids.iter().map(|id| hash.of(id)).collect();
+        let hashes: Vec<MessageId> = ids.iter().flat_map(|id| hash.in_all_sets(id)).collect();
         let asked: Vec<_> = hashes.iter().map(|id| (0, *id)).collect();
         loop {
             let stored = self.stored_ids(&asked).map_err(HeldError::Append)?;
@@ -299,7 +309,8 @@ impl Partition {
             if recent.generation() != stored.generation {
                 continue;
             }
-            let seen = self.all_seen(&recent, &hashes, &stored, now);
+            let in_sets = self.all_seen(&recent, &hashes, &stored, now);
+            let seen: Vec<Seen> = in_sets.chunks(IdSet::ALL.len()).map(first_taken).collect();
             let is_repeated = recent.has_freed(request_id);
             let taken = |seen: &Seen| match seen {
                 Seen::Taken(_) => !is_repeated,
@@ -327,8 +338,15 @@ impl Partition {
             let appended = self.append_own(Unit { frames }, now);
             let appended = appended.map_err(HeldError::Append)?;
             self.dedup.change(&mut recent, |recent| {
-                let ids = hashes.iter().zip(&seen).filter(|(_, seen)| taken(seen));
-                recent.forget(ids.map(|(id, _)| *id), request_id, now);
+                let ids = hashes
+                    .chunks(IdSet::ALL.len())
+                    .zip(&seen)
+                    .filter(|(_, seen)| taken(seen));
+                recent.forget(
+                    ids.flat_map(|(in_sets, _)| in_sets).copied(),
+                    request_id,
+                    now,
+                );
             });
             let answered = (seen, appended.committed_at.offset);
             requests.remember(request_id, fingerprint, ids.len(), &answered);

@@ -4,7 +4,7 @@
 
 use std::{ops::ControlFlow, sync::Arc};
 
-use kafka_compat::{message_ids::MessageId, record_headers::MESSAGE_ID};
+use kafka_compat::message_ids::MessageId;
 use storage::{
     batch::BatchView,
     control::Marker,
@@ -229,7 +229,10 @@ impl<'a> Replay<'a> {
             } else if let Some(forget) = ForgetFrame::parse(frame).map_err(damaged)? {
                 self.found_any = true;
                 let hash = self.index.hash();
-                let ids = forget.message_ids.iter().map(|id| hash.of(id));
+                let ids = forget
+                    .message_ids
+                    .iter()
+                    .flat_map(|id| hash.in_all_sets(id));
                 let forgotten = TimestampMs(header.max_timestamp);
                 self.recent.forget(ids, &forget.request_id, forgotten);
             }
@@ -267,10 +270,10 @@ impl<'a> Replay<'a> {
         let replaced = hold.replaced.iter().zip(hold.replaced_records());
         for (entry, record) in held.chain(replaced) {
             let record = record.map_err(|e| RecoveryError::Frame(hold.base_offset, e))?;
-            let Some(Some(id)) = record.last_header(MESSAGE_ID) else {
+            let Some(id) = self.index.hash().of_held(&record) else {
                 continue;
             };
-            let (id, offset) = (self.index.hash().of(id), Offset(entry.id.0));
+            let offset = Offset(entry.id.0);
             let at_ms = if hold.is_carry {
                 // A copied-forward record was accepted long before this frame was written. The index or the memory may already know its
                 // id, or that the id is free again. If a removed frame may have freed the id, a duplicate is better than a dropped record.

@@ -46,14 +46,21 @@ impl ProducedBatch<'_> {
             let found = if is_first && stored.taken.is_empty() {
                 Some(IdLookup::default())
             } else {
-                partition.look_at(&ids.found, &stored, producer_id, self.now)
+                partition.look_at(ids.checked(), &stored, producer_id, self.now)
             };
             let Some(found) = found else { continue };
             let is_all = i32::try_from(found.duplicates.len()) == Ok(count);
             let answer = is_all.then(|| one_after_another(&found)).flatten();
+            let count_copies = || {
+                let is_copy =
+                    |(place, _): &&(i32, Offset)| ids.obeyed_copies.binary_search(place).is_ok();
+                partition
+                    .count_dropped_copies(found.duplicates.iter().filter(is_copy).count() as u64);
+            };
             let attempt = if found.undecided {
                 Attempt::Undecided
             } else if answer.is_some() && !header.has_producer_id() {
+                count_copies();
                 return Ok(Some(self.only_duplicates(&found)));
             } else {
                 let mut accepted = self.without(&mut whole, &ids, &found)?;
@@ -62,13 +69,17 @@ impl ProducedBatch<'_> {
                 let once = Once {
                     ids: &ids.found,
                     stored: &stored,
-                    duplicates: Some(&found.duplicates),
+                    checked: ids.checked(),
+                    duplicates: &found.duplicates,
                     producer_id,
                 };
                 self.attempt(accepted, count, Some(&once))?
             };
             match attempt {
-                Attempt::Appended(appended) => return Ok(Some(appended)),
+                Attempt::Appended(appended) => {
+                    count_copies();
+                    return Ok(Some(appended));
+                }
                 Attempt::Full(error) if !is_first => return Err(error),
                 // A batch that is too large may fit without its duplicates.
                 Attempt::Full(_) | Attempt::Outdated => {}

@@ -4,7 +4,7 @@ mod duplicates;
 mod limits;
 
 use bytes::Bytes;
-use kafka_compat::records::{self, RecordRules, Refusal};
+use kafka_compat::records::{self, MisplacedCancel, RecordRules, Refusal};
 use settings::TopicConfig;
 use storage::{
     batch::BatchHeader,
@@ -66,6 +66,8 @@ pub enum ProduceError {
     Undecided,
     /// No more message ids can be kept in memory.
     TooManyIds,
+    /// The caller must look for the schedules of these cancels in other partitions, and try again with the result in the rules.
+    Misplaced(Vec<MisplacedCancel>),
 }
 
 impl From<AppendError> for ProduceError {
@@ -122,6 +124,18 @@ impl ProducedBatch<'_> {
             }
             checked => checked?,
         };
+        if let Some(held) = &checked.held {
+            let schedules = self.rules.schedules.as_ref();
+            if !held.misplaced.is_empty()
+                && schedules.is_some_and(|rules| rules.held_elsewhere.is_none())
+            {
+                return Err(ProduceError::Misplaced(held.misplaced.clone()));
+            }
+            self.partition.count_dropped_copies(held.late_copies);
+            if let Some(why) = &held.set_aside {
+                self.partition.note_set_aside(why);
+            }
+        }
         if !checked.ids.found.is_empty() {
             return self.append_without_duplicates(checked, deadline).await;
         }

@@ -9,7 +9,10 @@ use std::{
     sync::Arc,
 };
 
-use kafka_compat::records::{self, Checked, RecordRules, Refusal};
+use kafka_compat::{
+    record_headers::HeaderRules,
+    records::{self, Checked, RecordRules, Refusal},
+};
 use metadata::Image;
 use parking_lot::Mutex;
 use partition::{AppendedUnit, NotAppended, OffsetAndEpoch, Once, Partition, held::accept};
@@ -169,7 +172,17 @@ fn append_batch(
     let config = partition.config();
     let bytes = republish::batch(&mut batch, producer_id, new_timestamps.then_some(now));
     let max_delay_ms = context.config.get().schedule_max_delay_ms;
+    let image = context.metadata.image();
+    let of_topic = image.topic_by_id(partition.key.topic);
     let rules = RecordRules {
+        // The job has removed the headers that must not act again, and reports a record that is refused.
+        headers: HeaderRules {
+            obeys_copies: true,
+            sets_aside: false,
+            ..of_topic
+                .map(|topic| topic.header_rules())
+                .unwrap_or_default()
+        },
         message_ids: partition.id_hash(),
         ..config.record_rules(
             &partition.topic,
@@ -215,7 +228,8 @@ fn append_all(
     let once = Once {
         ids: &ids,
         stored: &stored,
-        duplicates: None,
+        checked: &[],
+        duplicates: &[],
         producer_id: None,
     };
     let once = (!ids.is_empty()).then_some(&once);

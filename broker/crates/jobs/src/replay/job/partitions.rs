@@ -316,6 +316,7 @@ mod tests {
         }
         let source_id = TopicId::from_u128(1);
         image.apply(Command::CreateTopic {
+            level: metadata::level::Level::FIRST,
             name: "source".into(),
             topic_id: source_id,
             assignments: vec![vec![1], vec![2]],

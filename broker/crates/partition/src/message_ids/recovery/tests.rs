@@ -1,6 +1,7 @@
 use std::path::Path;
 
 use bytes::Bytes;
+use kafka_compat::record_headers::MESSAGE_ID;
 use scheduler::ManualClock;
 use storage::{
     batch::{BatchHeader, build_batch},

@@ -1,0 +1,146 @@
+#!/usr/bin/env python3
+"""Copied headers, message ids of cancels and invalid headers on three nodes: copied_headers.py [CASE]..."""
+
+from __future__ import annotations
+
+import tempfile
+from pathlib import Path
+from typing import Any
+
+from common import create_topic, header, now_ms, producer, wait_until
+from confluent_kafka import KafkaError
+from nodes import Cluster
+from schedules import records, rows
+from share_groups import CONNECT_AT_ONCE, run_cases
+from share_worker import WAIT_S
+
+ID, KEY, AFTER = "chronos-message-id", "chronos-schedule-key", "chronos-deliver-after"
+
+
+def send(cluster: Cluster, topic: str, *batch: tuple[str, Any], partition: int = 0, key: str | None = None, **settings: Any) -> list[KafkaError | None]:
+    """Sends values with headers as one batch of a new producer. Returns the error of each."""
+    client, errors = producer(cluster.bootstrap, **CONNECT_AT_ONCE, **{"linger.ms": 200, "acks": "all"}, **settings), []
+    client.list_topics(topic, WAIT_S)
+    if "transactional.id" in settings:
+        client.init_transactions(WAIT_S)
+        client.begin_transaction()
+    for value, headers in batch:
+        client.produce(topic, value, key, partition=partition, headers=headers, on_delivery=lambda error, _: errors.append(error))
+    assert not client.flush(WAIT_S)
+    if "transactional.id" in settings:
+        client.commit_transaction(WAIT_S)
+    return errors
+
+
+def values(cluster: Cluster, topic: str) -> list[str]:
+    return [message.value().decode() for message in records(cluster, topic)]
+
+
+def held(cluster: Cluster, topic: str, *options: str) -> list[dict[str, Any]]:
+    return rows(cluster, "schedule", "list", "-t", topic, *options)
+
+
+def fail_over(cluster: Cluster, topic: str) -> None:
+    """Lets a follower lead, which knows only what the log has."""
+    leader = cluster.leader(topic)
+    leader.kill()
+    cluster.new_leader(topic, 0, leader)
+    cluster.start_all()
+    cluster.in_sync()
+
+
+def no_copy_is_dropped_and_a_resend_is(cluster: Cluster, name: str) -> None:
+    """The sources are a record that was stored at once, and one that was delivered."""
+    source, obeying = f"{name}-source", f"{name}-obeying"
+    create_topic(cluster.bootstrap, source)
+    create_topic(cluster.bootstrap, name)
+    create_topic(cluster.bootstrap, obeying, config={"chronos.copied.headers": "obey"})
+    deadline = now_ms() + 5000
+    originals = ("now", {ID: "1", KEY: "k", "chronos-deliver-by": str(deadline)}), ("later", {ID: "2", AFTER: "1"})
+    assert not any(send(cluster, source, *originals, **{"compression.type": "zstd"}))
+    wait_until("both records", lambda: values(cluster, source) == ["now", "later"] and now_ms() > deadline, WAIT_S)
+    assert [header(message, ID) for message in records(cluster, source)] == ["1", "2"]
+    copies = [(message.value().decode(), message.headers()) for message in records(cluster, source)]
+    assert not any(send(cluster, name, ("reminder", {KEY: "k", AFTER: "1h"}), *copies, *copies))
+    fail_over(cluster, name)
+    assert not any(send(cluster, name, *copies, ("resent", {ID: "1", "trace": "other"}), ("resent", {ID: "2"})))
+    assert values(cluster, name) == ["now", "later"] * 3
+    assert [row["value"] for row in held(cluster, name)] == ["reminder"]
+    assert not any(send(cluster, obeying, copies[1], copies[1]))
+    assert values(cluster, obeying) == ["later"]
+    assert "COPIES_DROPPED" not in cluster.nodes[0].ctl("cluster", "health").stdout
+
+
+def a_resent_cancel_leaves_the_new_record(cluster: Cluster, name: str) -> None:
+    """The cancel has the id of the record that it cancels."""
+    create_topic(cluster.bootstrap, name)
+    cancel, new = ("", {ID: "old", KEY: "k", "chronos-cancel": "key"}), ("new", {ID: "new", KEY: "k", AFTER: "1h"})
+    for record in (("old", {ID: "old", KEY: "k", AFTER: "1h"}), cancel):
+        assert not any(send(cluster, name, record))
+    assert not held(cluster, name)
+    assert not any(send(cluster, name, new) + send(cluster, name, cancel, new))
+    fail_over(cluster, name)
+    assert not any(send(cluster, name, cancel) + send(cluster, name, new))
+    assert [row["value"] for row in held(cluster, name)] == ["new"]
+    rows(cluster, "dedup", "forget", name, "old")
+    assert not any(send(cluster, name, cancel))
+    assert not held(cluster, name)
+
+
+def a_bad_record_is_set_aside_and_its_neighbors_are_stored(cluster: Cluster, name: str) -> None:
+    """The operator delivers one such record, and cancels the others."""
+    create_topic(cluster.bootstrap, name, config={"chronos.invalid.headers": "set-aside"})
+    batch = ("before", {ID: "1"}), ("bad", {ID: "2", "chronos-deliver-at": "tomorrow"}), ("after", {ID: "3"})
+    assert not any(send(cluster, name, *batch, ("held", {AFTER: "3650d"})))
+    assert not any(send(cluster, name, ("keyed", {KEY: "k", AFTER: "1h"}), **{"transactional.id": name}))
+    wait_until("the marker", lambda: len(held(cluster, name)) == 3, WAIT_S)
+    fail_over(cluster, name)
+    assert not any(send(cluster, name, *batch))
+    assert values(cluster, name) == ["before", "after"]
+    bad, keyed = held(cluster, name, "--set-aside")
+    assert "'tomorrow' is neither" in bad["set_aside"] and "in a transaction" in keyed["set_aside"]
+    assert "'tomorrow' is neither" in cluster.nodes[0].ctl("schedule", "list", "-t", name).stdout
+    assert cluster.leader(name).metric(f'chronos_schedule_set_aside_messages{{topic="{name}"}}') == 2
+    for node in cluster.nodes:
+        assert f"set aside: 2; see chronosctl schedule list -t {name}" in node.ctl("cluster", "health").stdout
+    rows(cluster, "schedule", "reschedule", "-t", name, bad["schedule_id"], "+1s")
+    wait_until("the corrected record", lambda: values(cluster, name) == ["before", "after", "bad"], WAIT_S)
+    assert header(records(cluster, name)[-1], "set-aside.chronos-deliver-at") == "tomorrow"
+    rows(cluster, "schedule", "cancel", "-t", name, "--set-aside")
+    assert [row["value"] for row in held(cluster, name)] == ["held"]
+    assert "SET_ASIDE" not in cluster.nodes[0].ctl("cluster", "health").stdout
+
+
+def a_cancel_in_another_partition_than_its_schedule_is_refused(cluster: Cluster, name: str) -> None:
+    """A one-time record may be in any partition."""
+    create_topic(cluster.bootstrap, name, 3)
+    [schedule] = rows(cluster, "schedule", "upsert", "-t", name, "-s", "daily", "--repeat", "0 9 1 1 *", "--key", "ann", "--value", "v")
+    cancel = {"chronos-cancel": "key"}
+    for partition in {0, 1, 2} - {schedule["partition"]}:
+        for key in ("ann", None):
+            [error] = send(cluster, name, ("", cancel | {KEY: "daily"}), partition=partition, key=key)
+            assert error and error.code() == KafkaError.INVALID_RECORD, error
+        for headers in ({AFTER: "1h"}, cancel, cancel):
+            assert not any(send(cluster, name, ("once", headers | {KEY: "once"}), partition=partition, key="ann"))
+    assert len(held(cluster, name)) == 1
+    assert not any(send(cluster, name, ("", cancel | {KEY: '"daily"'}), partition=schedule["partition"]))
+    assert not held(cluster, name)
+
+
+CASES = [
+    no_copy_is_dropped_and_a_resend_is,
+    a_resent_cancel_leaves_the_new_record,
+    a_bad_record_is_set_aside_and_its_neighbors_are_stored,
+    a_cancel_in_another_partition_than_its_schedule_is_refused,
+]
+
+
+def main() -> None:
+    """Runs the cases on one cluster."""
+    with tempfile.TemporaryDirectory(prefix="copied-headers-") as scratch, Cluster(Path(scratch)) as cluster:
+        cluster.formed()
+        run_cases(cluster, CASES)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,437 @@
+use storage::{batch::build_batch, frame::HoldFrame};
+
+use super::*;
+use crate::{
+    message_ids::MessageIdHash,
+    record_headers::{
+        APPLIED, Arrival, CANCEL, DELIVER_AFTER, DELIVER_AT, DELIVER_BY, DELIVER_SPREAD,
+        HeaderRules, MESSAGE_ID, MISSED, OCCURRENCE_OF, REPEAT, REPEAT_UNTIL, SET_ASIDE,
+    },
+    records::{Checked, check_produce, decode, leave_out},
+};
+
+const NOW_MS: i64 = 1_800_000_000_000;
+
+fn rules() -> RecordRules {
+    RecordRules {
+        produce_version: 13,
+        max_message_bytes: 1 << 24,
+        segment_bytes: 1 << 30,
+        inspect: true,
+        headers: HeaderRules::default(),
+        message_ids: None,
+        aliases: [].into(),
+        arrival: Arrival::at(NOW_MS),
+        max_delay_ms: 366 * 86_400_000,
+        is_upgraded: true,
+        schedules: Some(crate::records::ScheduleRules {
+            zones: recurrence::Zones::bundled(),
+            checked_partition: None,
+            held_elsewhere: None,
+        }),
+        log_append_time: false,
+        timestamp_before_max_ms: i64::MAX,
+        timestamp_after_max_ms: i64::MAX,
+        keys_of: None,
+        codec: None,
+    }
+}
+
+/// Builds a batch of records with these headers. A value of `None` is written as null.
+fn batch(records: &[Vec<(&str, Option<String>)>]) -> Bytes {
+    let mut body = Vec::new();
+    for (offset_delta, headers) in (0i32..).zip(records) {
+        let headers = headers.iter().map(|(name, value)| {
+            let value = value.clone().map(Bytes::from);
+            ((*name).to_owned().into(), value)
+        });
+        Record {
+            offset_delta,
+            headers: headers.collect(),
+            ..Record::default()
+        }
+        .encode(&mut body);
+    }
+    let count = i32::try_from(records.len()).unwrap();
+    build_batch(BatchHeader::plain(count, NOW_MS), &body)
+}
+
+fn keyed<'a>(key: &str, id: &str, after: Option<&str>) -> Vec<(&'a str, Option<String>)> {
+    vec![
+        (SCHEDULE_KEY, Some(key.to_owned())),
+        (MESSAGE_ID, Some(id.to_owned())),
+        ("chronos-deliver-after", after.map(str::to_owned)),
+    ]
+}
+
+#[test]
+fn the_log_keeps_the_message_ids_of_replaced_records() {
+    let records = [
+        keyed("a", "1", Some("1h")),
+        keyed("b", "2", Some("1h")),
+        keyed("a", "3", Some("2h")),
+        keyed("a", "4", Some("3h")),
+        keyed("b", "5", None),
+    ];
+    let held = check_produce(Some(batch(&records)), &rules()).unwrap().held;
+    let HeldBatch {
+        original,
+        holds,
+        keys,
+        rest,
+        ..
+    } = held.unwrap();
+    assert_eq!(keys, ["a", "b"]);
+    assert_eq!(rest.unwrap().header.records_count, 1);
+    let (header, body) = holds.encode(&original, &[], None);
+    let frame = BatchView::parse(build_batch(header, &body)).unwrap();
+    let frame = HoldFrame::parse(&frame).unwrap().unwrap();
+    let held: Vec<_> = frame.entries.iter().map(|entry| entry.id.0).collect();
+    assert_eq!(held, [3]);
+    let id = |record: Record| record.last_header(MESSAGE_ID).unwrap().clone().unwrap();
+    let ids: Vec<_> = frame.replaced_records().map(|r| id(r.unwrap())).collect();
+    let mut ids: Vec<_> = frame.replaced.iter().map(|e| e.id.0).zip(ids).collect();
+    ids.sort_unstable();
+    assert_eq!(ids, [(0, "1".into()), (1, "2".into()), (2, "3".into())]);
+}
+
+/// Would take minutes if each record were compared with all others.
+#[test]
+fn a_batch_may_have_very_many_schedule_keys() {
+    let records = (0..100_000).map(|i| {
+        let key = (i % 50_000).to_string();
+        let after = ("chronos-deliver-after", Some("1h".to_owned()));
+        vec![(SCHEDULE_KEY, Some(key)), after]
+    });
+    let batch = batch(&records.collect::<Vec<_>>());
+    let held = check_produce(Some(batch), &rules()).unwrap().held;
+    let HeldBatch { holds, keys, .. } = held.unwrap();
+    assert_eq!((holds.len(), keys.len()), (50_000, 50_000));
+}
+
+#[test]
+fn misspelled_headers_are_refused() {
+    for name in [
+        "Chronos-Deliver-After",
+        "chronos-delivery-after",
+        "chronos-deliver-after: 1h",
+    ] {
+        let records = [vec![], vec![(name, None)]];
+        let refused = check_produce(Some(batch(&records)), &rules()).unwrap_err();
+        assert_eq!(refused.code, INVALID_RECORD);
+        let (index, why) = &refused.record_errors[0];
+        assert_eq!(*index, 1);
+        assert!(why.contains("did you mean chronos-deliver-after?"), "{why}");
+    }
+    let others = ["chronos-demo", "Content-Type"].map(|name| vec![(name, Some("x".to_owned()))]);
+    assert!(
+        check_produce(Some(batch(&others)), &rules())
+            .unwrap()
+            .held
+            .is_none()
+    );
+}
+
+type Headers = Vec<(&'static str, Option<String>)>;
+
+const HASH: MessageIdHash = MessageIdHash { key: [7; 16] };
+
+fn headers(given: &[(&'static str, &str)]) -> Headers {
+    let header = |(name, value): &(_, &str)| (*name, Some((*value).to_owned()));
+    given.iter().map(header).collect()
+}
+
+fn produce(records: &[Headers], of_topic: HeaderRules) -> Result<Checked, Refusal> {
+    let rules = RecordRules {
+        headers: of_topic,
+        message_ids: Some(HASH),
+        ..rules()
+    };
+    check_produce(Some(batch(records)), &rules)
+}
+
+fn accepted(record: &[(&'static str, &str)]) -> Checked {
+    produce(&[headers(record)], HeaderRules::default()).unwrap()
+}
+
+/// Returns the records that consumers can read at once.
+fn visible(checked: &Checked) -> Vec<Record> {
+    let batch = (checked.held.as_ref()).map_or(Some(&checked.batch), |held| held.rest.as_ref());
+    batch.map_or_else(Vec::new, |batch| decode(batch).unwrap())
+}
+
+fn hold_frame(checked: &Checked) -> HoldFrame {
+    let held = checked.held.as_ref().unwrap();
+    let (header, body) = held.holds.encode(&held.original, &[], None);
+    let frame = BatchView::parse(build_batch(header, &body)).unwrap();
+    HoldFrame::parse(&frame).unwrap().unwrap()
+}
+
+fn value_of(record: &Record, name: &str) -> Option<String> {
+    let value = record.last_header(name)?.as_ref()?;
+    Some(String::from_utf8(value.to_vec()).unwrap())
+}
+
+/// Stores a record at once. Returns the headers that a consumer copies from it, and then `added`.
+fn copy_of(original: &[(&'static str, &str)], added: &[(&'static str, &str)]) -> Headers {
+    let stored = visible(&accepted(original)).remove(0);
+    let applied = [(APPLIED, value_of(&stored, APPLIED))];
+    [headers(original), applied.into(), headers(added)].concat()
+}
+
+const PAST: &str = "1799999990000";
+const SOON: &str = "1800000005000";
+const STORED_AT_ONCE: [(&str, &str); 5] = [
+    (MESSAGE_ID, "order-7"),
+    (SCHEDULE_KEY, "k"),
+    (DELIVER_AT, PAST),
+    (DELIVER_SPREAD, "1s"),
+    (DELIVER_BY, SOON),
+];
+
+#[test]
+fn a_copy_is_stored_as_it_is_and_changes_nothing() {
+    let copy = copy_of(&STORED_AT_ONCE, &[("traceparent", "other")]);
+    let sent = batch(&[copy.clone(), copy]);
+    let after_the_deadline = RecordRules {
+        message_ids: Some(HASH),
+        arrival: Arrival::at(NOW_MS + 60_000),
+        ..rules()
+    };
+    let checked = check_produce(Some(sent.clone()), &after_the_deadline).unwrap();
+    assert!(checked.held.is_none());
+    assert_eq!(checked.batch.bytes, sent);
+    assert_eq!(checked.ids.checked(), []);
+    // A start and a follower find the same ids in the log.
+    assert_eq!(HASH.of_batch(&checked.batch).unwrap(), checked.ids.found);
+    assert_eq!(checked.ids.found.len(), 2);
+}
+
+#[test]
+fn a_topic_can_obey_copies() {
+    let obeys = RecordRules {
+        headers: HeaderRules {
+            obeys_copies: true,
+            ..HeaderRules::default()
+        },
+        message_ids: Some(HASH),
+        arrival: Arrival::at(NOW_MS + 60_000),
+        ..rules()
+    };
+    let checked = check_produce(Some(batch(&[copy_of(&STORED_AT_ONCE, &[])])), &obeys).unwrap();
+    assert_eq!(checked.ids.checked(), [(0, HASH.of(b"order-7"))]);
+    assert_eq!(checked.ids.obeyed_copies, [0]);
+    let held = checked.held.unwrap();
+    assert_eq!((held.keys, held.late_copies), (vec!["k".into()], 1));
+}
+
+#[test]
+fn a_new_value_in_a_copy_acts() {
+    let renamed = copy_of(&STORED_AT_ONCE, &[(MESSAGE_ID, "order-8")]);
+    let checked = produce(&[renamed], HeaderRules::default()).unwrap();
+    assert_eq!(checked.ids.checked(), [(0, HASH.of(b"order-8"))]);
+    let stored = visible(&checked).remove(0);
+    let marks = stored.headers.iter().filter(|(name, _)| name == APPLIED);
+    assert_eq!(marks.count(), 1);
+    assert!(ChronosHeaders::of(&stored.headers).has_copied_id());
+
+    for added in [(DELIVER_AFTER, "1h"), (REPEAT, "@hourly")] {
+        let checked = produce(
+            &[copy_of(&STORED_AT_ONCE, &[added])],
+            HeaderRules::default(),
+        );
+        let checked = checked.unwrap();
+        assert_eq!(checked.held.as_ref().unwrap().keys, ["k"]);
+        let held = hold_frame(&checked).record(0).unwrap();
+        for gone in [DELIVER_AT, DELIVER_SPREAD, DELIVER_BY, APPLIED] {
+            assert_eq!(value_of(&held, gone), None, "{added:?}");
+        }
+        assert_eq!(value_of(&held, MESSAGE_ID).unwrap(), "order-7");
+    }
+    let cancel = |value| {
+        let cancel = copy_of(&STORED_AT_ONCE, &[(CANCEL, value)]);
+        let checked = produce(&[cancel], HeaderRules::default()).unwrap();
+        assert_eq!(checked.ids.found, []);
+        let held = checked.held.unwrap();
+        (held.keys, held.cancels)
+    };
+    assert_eq!(cancel("key"), (vec!["k".into()], vec![]));
+    assert_eq!(cancel("5"), (vec![], vec![ScheduleId(5)]));
+}
+
+#[test]
+fn limits_count_a_batch_as_it_was_sent() {
+    let records: Vec<_> = (0..100)
+        .map(|id| headers(&[(MESSAGE_ID, &id.to_string())]))
+        .collect();
+    let plain = BatchView::parse(batch(&records)).unwrap();
+    for codec in (0..=4).map(|id| crate::compress::Codec::of(id).unwrap()) {
+        let packed = crate::compress::compress(codec, &plain.records()).unwrap();
+        let sent = build_batch(plain.header.with_compression(codec.id()), &packed);
+        // Without a window, ids are marked, too: their copies can go to other topics.
+        let rules = RecordRules {
+            max_message_bytes: sent.len(),
+            segment_bytes: sent.len(),
+            ..rules()
+        };
+        let checked = check_produce(Some(sent.clone()), &rules).unwrap();
+        assert!(checked.held.is_none() && checked.batch.verify_crc());
+        assert!(checked.batch.bytes.len() > sent.len());
+        assert_eq!(checked.batch.header.compression(), codec.id());
+        let is_marked = |record: &&Record| ChronosHeaders::of(&record.headers).has_copied_id();
+        assert_eq!(visible(&checked).iter().filter(is_marked).count(), 100);
+    }
+}
+
+#[test]
+fn a_cancel_has_an_id_of_its_own() {
+    let cancel = headers(&[(CANCEL, "key"), (SCHEDULE_KEY, "k"), (MESSAGE_ID, "1")]);
+    let checked = produce(
+        &[cancel, keyed("k", "1", Some("1h"))],
+        HeaderRules::default(),
+    )
+    .unwrap();
+    let (of_cancel, of_record) = (HASH.in_set(IdSet::Cancels, b"1"), HASH.of(b"1"));
+    assert_ne!(of_cancel, of_record);
+    assert_eq!(checked.ids.checked(), [(0, of_cancel), (1, of_record)]);
+    let frame = hold_frame(&checked);
+    let stored = frame.replaced_records().chain(frame.records());
+    let stored: Vec<_> = stored
+        .map(|record| HASH.of_held(&record.unwrap()))
+        .collect();
+    assert_eq!(stored, [Some(of_cancel), Some(of_record)]);
+    let rules = RecordRules {
+        message_ids: Some(HASH),
+        ..rules()
+    };
+    let resent = leave_out(&checked.ids, &[0, 1], &rules)
+        .unwrap()
+        .held
+        .unwrap();
+    assert!(resent.keys.is_empty() && resent.holds.is_empty());
+}
+
+#[test]
+fn a_deadline_that_has_passed_on_the_way_drops_only_its_record() {
+    let late = [
+        headers(&[]),
+        headers(&[(DELIVER_AFTER, "10s"), (DELIVER_BY, SOON)]),
+        headers(&[(DELIVER_BY, PAST)]),
+        headers(&[(DELIVER_SPREAD, "1h"), (DELIVER_BY, SOON)]),
+    ];
+    let checked = produce(&late, HeaderRules::default()).unwrap();
+    assert_eq!(visible(&checked).len(), 1);
+    let dues: Vec<_> = hold_frame(&checked)
+        .entries
+        .iter()
+        .map(|e| e.due.0 - NOW_MS)
+        .collect();
+    // The fire loop drops a record that is due after its deadline. The spread ends at the deadline.
+    assert!(matches!(dues[..], [5_001, 0, 1..5_000]), "{dues:?}");
+    let never_right = headers(&[(DELIVER_AT, SOON), (DELIVER_BY, PAST)]);
+    assert!(produce(&[never_right], HeaderRules::default()).is_err());
+}
+
+#[test]
+fn a_record_with_an_invalid_header_is_refused_or_set_aside() {
+    let hourly = |more| vec![(REPEAT, "@hourly"), (SCHEDULE_KEY, "k"), more];
+    let sets_aside = HeaderRules {
+        sets_aside: true,
+        ..HeaderRules::default()
+    };
+    for (wrong, reason) in [
+        (
+            vec![(DELIVER_AT, "soon"), (SCHEDULE_KEY, "k")],
+            "'soon' is neither",
+        ),
+        (vec![(DELIVER_AFTER, "400d")], "schedule.max.delay.ms"),
+        (
+            vec![(DELIVER_AT, "202705291940")],
+            "another unit, or a date",
+        ),
+        (vec![(DELIVER_BY, "1800000005000000")], "another unit"),
+        (vec![(DELIVER_BY, "20270529194000")], "another unit"),
+        (hourly((REPEAT_UNTIL, "1900000000000000")), "another unit"),
+        (
+            hourly(("Chronos-Repeat-Timezone", "UTC")),
+            "chronos-repeat-zone",
+        ),
+        (hourly(("chronos_tz", "UTC")), "chronos-repeat-zone"),
+        (hourly((MISSED, "all")), "-missed"),
+        (
+            vec![("chronos-cron", "0 9 * * *"), (SCHEDULE_KEY, "k")],
+            "mean chronos-repeat?",
+        ),
+        (
+            vec![("chronos-delivery-at", SOON)],
+            "mean chronos-deliver-at?",
+        ),
+    ] {
+        let bad = [
+            headers(&wrong),
+            headers(&[(MESSAGE_ID, "2"), ("trace", "t")]),
+        ]
+        .concat();
+        let records = [headers(&[(MESSAGE_ID, "1")]), bad, headers(&[])];
+        let refused = produce(&records, HeaderRules::default()).unwrap_err();
+        assert!(refused.message.contains(reason), "{wrong:?}: {refused:?}");
+
+        let checked = produce(&records, sets_aside).unwrap();
+        assert_eq!(visible(&checked).len(), 2);
+        assert!(checked.held.as_ref().unwrap().keys.is_empty());
+        let frame = hold_frame(&checked);
+        assert_eq!(
+            (frame.entries.len(), frame.entries[0].due),
+            (1, SET_ASIDE_DUE)
+        );
+        let held = frame.record(0).unwrap();
+        assert_eq!(value_of(&held, SET_ASIDE), Some(refused.message));
+        assert_eq!(value_of(&held, "trace").unwrap(), "t");
+        let id = HASH.in_set(IdSet::SetAside, b"2");
+        assert_eq!(
+            (HASH.of_held(&held), checked.ids.found[1].1),
+            (Some(id), id)
+        );
+        // Nothing of it acts when it is delivered, or when a consumer copies it then.
+        let parsed = ChronosHeaders::of(&held.headers);
+        assert!(!parsed.has_time() && !parsed.repeats() && parsed.schedule_key() == Ok(None));
+        assert_eq!(
+            parsed.check_names(Some(&recurrence::Zones::bundled())),
+            Ok(())
+        );
+    }
+}
+
+#[test]
+fn names_and_times_that_mean_nothing_else_are_accepted() {
+    let hourly = |more| vec![(REPEAT, "@hourly"), (SCHEDULE_KEY, "k"), more];
+    for right in [
+        vec![("chronos-tenant", "@ann"), (SCHEDULE_KEY, "k")],
+        vec![
+            ("chronos-note", "five words are no rule"),
+            (DELIVER_AFTER, "1h"),
+        ],
+        hourly(("chronos-target-topic", "t")),
+        hourly((MISSED, "3")),
+        hourly((OCCURRENCE_OF, "k")),
+        hourly((DELIVER_AT, "946684800000")),
+        hourly((REPEAT_UNTIL, "253402300799000")),
+        vec![(DELIVER_BY, "9223372036854775807")],
+    ] {
+        assert_eq!(accepted(&right).batch.header.records_count, 1);
+    }
+}
+
+#[test]
+fn quotation_marks_are_no_part_of_a_schedule_key() {
+    for (has_quoted_keys, expected) in [(false, "k"), (true, "\"k\"")] {
+        let of_topic = HeaderRules {
+            has_quoted_keys,
+            ..HeaderRules::default()
+        };
+        let checked = produce(&[keyed("\"k\"", "1", Some("1h"))], of_topic).unwrap();
+        assert_eq!(checked.held.as_ref().unwrap().keys, [expected]);
+        let held = hold_frame(&checked).record(0).unwrap();
+        assert_eq!(value_of(&held, SCHEDULE_KEY).unwrap(), expected);
+    }
+}

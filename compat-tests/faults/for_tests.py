@@ -270,12 +270,42 @@ def clients(scratch: Path) -> None:
 
 
 @case
+def schedules_sent_again(scratch: Path) -> None:
+    """Delivers a schedule with a count only so often, and counts the occurrences that an upsert or a pause drops."""
+    with started(scratch) as node:
+
+        def missed() -> list[str]:
+            with urllib.request.urlopen(f"http://{node.http}/metrics", timeout=WAIT_S) as response:
+                return [line.split()[1] for line in response.read().decode().splitlines() if line.startswith("chronos_schedule_missed_total")]
+
+        for topic in "three", "jittered":
+            create_topic(node.kafka, topic)
+        assert not node.ctl("clock", "advance", "2100-01-01T01:00:00+01:00").returncode
+        for _ in range(10):
+            node.send("three", "reminder", repeat="0 9 * * *", repeat_count="3", schedule_key="k")
+            node.advance("1d")
+        assert [int(header(message, "chronos-occurrence-at")) for message in node.read("three")] == [4_102_444_800_000 + day * DAY_MS + 9 * HOUR_MS for day in range(3)]
+        assert json.loads(node.ctl("schedule", "get", "-t", "three", "-s", "k", "-o", "json").stdout)["state"] == "ended"
+        # The jitter of this key is 4 hours and 13 minutes.
+        for rule, span in ("0 9 * * *", "9h2m"), ("0,1 9 * * *", "1d"), ("0 8 * * *", "0s"):
+            node.send("jittered", "v", repeat=rule, repeat_jitter="6h", schedule_key="k")
+            node.advance(span)
+        assert (len(node.read("jittered")), missed()) == (1, ["2"])
+        assert not node.ctl("schedule", "pause", "-t", "jittered", "-s", "k").returncode
+        node.advance("401d")
+        assert not node.ctl("schedule", "resume", "-t", "jittered", "-s", "k").returncode
+        assert missed() == ["103"]
+        assert "holds no record" in node.ctl("schedule", "get", "-t", "three", "-s", "k").stderr
+
+
+@case
 def bad_steps(scratch: Path) -> None:
     """Refuses a step with its cause, and leaves the clock where it is."""
     with started(scratch) as node:
         create_topic(node.kafka, "ticks")
         node.send("ticks", "tick", repeat="* * * * * *", schedule_key="tick")
         causes = {"-1h": "is negative", "soon": "not a time span", "3": "has no unit", "36500d": "more than 100000 occurrences", "400000d": "at most 1000 years"}
+        causes |= {"2020-01-01T00:00:00Z": "only moves ahead", "2100-01-01T09:00": "lacks its time or its offset"}
         for span, cause in causes.items():
             status, text = post(f"http://{node.http}/clock/advance/{span}")
             assert status == 400 and cause in text, text

@@ -44,7 +44,7 @@ def records(cluster: Cluster, topic: str, partitions: int = 1) -> list[Message]:
 
 
 def upserts_and_a_kill_neither_double_nor_lose_an_occurrence(cluster: Cluster, name: str) -> None:
-    """Three clients upsert a schedule until it has ended."""
+    """Three clients upsert a schedule until after its end."""
     create_topic(cluster.bootstrap, name)
     clients, ended = [producer(cluster.bootstrap, **CONNECT_AT_ONCE) for _ in range(3)], threading.Event()
     first = (now_ms() // 1000 + 4) * 1000
@@ -62,14 +62,39 @@ def upserts_and_a_kill_neither_double_nor_lose_an_occurrence(cluster: Cluster, n
             threads = [pool.submit(upsert, client) for client in clients]
             wait_until("four occurrences", lambda: len(records(cluster, name)) >= 4, WAIT_S)
             cluster.leader(name).kill()
-            wait_until("an upsert after the end is refused", lambda: now_ms() > until + 500 and any(errors), WAIT_S)
+            wait_until("the end", lambda: now_ms() > until + 500, WAIT_S)
+            before = len(errors)
+            wait_until("upserts after the end are acked", lambda: len(errors) > before + 2 * len(clients), WAIT_S)
         finally:
             ended.set()
-    assert [thread.result() for thread in threads] and {error.code() for error in errors if error} == {KafkaError.INVALID_RECORD}
+    assert [thread.result() for thread in threads] and not any(errors)
     wait_until("the last occurrence", lambda: int(header(records(cluster, name)[-1], "chronos-occurrence-at")) == until, WAIT_S)
     cluster.start_all()
     assert [int(header(message, "chronos-occurrence-at")) for message in records(cluster, name)] == list(range(first, until + 1, 1000))
     assert not rows(cluster, "schedule", "list", "-t", name, "--recurring")
+
+
+def each_leader_remembers_an_ended_schedule(cluster: Cluster, name: str) -> None:
+    """The schedule is sent again to the next leader, and starts again only after a cancel."""
+    create_topic(cluster.bootstrap, name)
+    key = ("-t", name, "--schedule-key", "k")
+
+    def run(value: str) -> list[bytes]:
+        rows(cluster, "schedule", "upsert", *key, "--repeat", "@every 1s", "--count", 2, "--value", value)
+        wait_until("the end", lambda: [row["state"] for row in rows(cluster, "schedule", "get", *key)] == ["ended"], WAIT_S, 0.3)
+        wait_until("nothing is held", lambda: not rows(cluster, "schedule", "list", "-t", name), WAIT_S, 0.3)
+        return [message.value() for message in records(cluster, name)]
+
+    run("first")
+    wait_until("both are committed", lambda: len(records(cluster, name)) == 2, WAIT_S)
+    leader = cluster.leader(name)
+    leader.kill()
+    cluster.new_leader(name, 0, leader)
+    assert run("again") == [b"first"] * 2
+    cluster.start_all()
+    assert [row["state"] for row in rows(cluster, "schedule", "cancel", *key)] == ["cancelled"]
+    run("anew")
+    wait_until("the new ones are committed", lambda: [message.value() for message in records(cluster, name)] == [b"first"] * 2 + [b"anew"] * 2, WAIT_S)
 
 
 def upserts_that_are_faster_than_commits_let_occurrences_fire(cluster: Cluster, name: str) -> None:
@@ -153,7 +178,7 @@ def a_schedule_stays_in_one_partition(cluster: Cluster, name: str) -> None:
     assert [row["schedule_key"] for row in listed] == keys
     other = str((listed[0]["partition"] + 1) % 3)
     assert "partitioner=murmur2_random" in refusal(cluster, "produce", name, "-p", other, "-s", keys[0], "--repeat", "@yearly", "--value", "v")
-    assert "leave out --key" in refusal(cluster, "schedule", "upsert", "-t", name, "-s", keys[0], "-k", "other", "--repeat", "@yearly", "--value", "v")
+    assert "leave out the key" in refusal(cluster, "schedule", "upsert", "-t", name, "-s", keys[0], "-k", "other", "--repeat", "@yearly", "--value", "v")
     grow = ("topic", "grow", name, "4")
     assert "has recurring schedules" in refusal(cluster, *grow)
 
@@ -166,6 +191,19 @@ def a_schedule_stays_in_one_partition(cluster: Cluster, name: str) -> None:
     assert sorted((row["schedule_key"], row["state"]) for row in rows(cluster, "schedule", "list", "-t", name, "--held-twice")) == [(keys[0], "active"), (keys[0], "one-time")]
     assert [row["cancelled"] for row in rows(cluster, "schedule", "cancel", "-t", name, "--all", "--recurring")] == [len(keys)]
     rows(cluster, *grow)
+
+
+def an_upsert_without_a_record_key_finds_its_schedule(cluster: Cluster, name: str) -> None:
+    """Each node replaces the schedules of a Kafka client, whose record keys differ from their schedule keys."""
+    create_topic(cluster.bootstrap, name, 8)
+    client = producer(cluster.bootstrap, partitioner="murmur2_random", **CONNECT_AT_ONCE)
+    for number in range(6):
+        client.produce(name, "old", key=f"user-{number}", headers={"chronos-repeat": "@yearly", "chronos-schedule-key": f"digest-{number}"})
+    assert not client.flush(WAIT_S)
+    for number, node in zip(range(6), itertools.cycle(cluster.nodes)):
+        key = ("-t", name, "-s", f"digest-{number}")
+        node.rows("schedule", "upsert", *key, "--repeat", "@yearly", "--value", "new")
+        assert [(row["key"], row["value"]) for row in node.rows("schedule", "get", *key)] == [(f"user-{number}", "new")]
 
 
 def the_leaders_share_the_limit_of_a_topic(cluster: Cluster, name: str) -> None:
@@ -217,7 +255,9 @@ def new_zone_data_moves_a_held_occurrence(cluster: Cluster, name: str) -> None:
 
 CASES = [
     upserts_and_a_kill_neither_double_nor_lose_an_occurrence,
+    each_leader_remembers_an_ended_schedule,
     upserts_that_are_faster_than_commits_let_occurrences_fire,
+    an_upsert_without_a_record_key_finds_its_schedule,
     partitions_without_replicas_leave_the_limit_to_others,
     any_node_changes_a_schedule_by_its_key,
     a_schedule_stays_in_one_partition,

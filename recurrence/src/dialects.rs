@@ -2,6 +2,15 @@
 
 /// The fields of a rule, for messages.
 const FIELDS: &str = "[SECOND] MINUTE HOUR DAY MONTH WEEKDAY";
+/// The name of each field, and its values.
+const VALUES: [(&str, &str); 6] = [
+    ("second", "0 to 59"),
+    ("minute", "0 to 59"),
+    ("hour", "0 to 23"),
+    ("day", "1 to 31, L, LW, 15W"),
+    ("month", "1 to 12, JAN to DEC"),
+    ("weekday", "0 to 7, SUN to SAT, MON#1, FRI#L"),
+];
 
 /// Returns the zone of `CRON_TZ=` or `TZ=` at the beginning of a rule, and the rest of the rule.
 pub(crate) fn split_zone(text: &str) -> (Option<&str>, &str) {
@@ -16,6 +25,41 @@ pub(crate) fn split_zone(text: &str) -> (Option<&str>, &str) {
             (Some(zone.trim_matches(['"', '\''])), rest.trim_start())
         }
         _ => (None, text),
+    }
+}
+
+/// Refuses a list, range or step that lacks a value on one side. A stray space does that, and moves the other fields: `* /5 * * * *` would
+/// be each second of each fifth minute.
+pub(crate) fn check_spaces(text: &str) -> Result<(), String> {
+    let (_, text) = split_zone(text.trim());
+    let is_path = |field: &str| {
+        let name = field.strip_prefix('/');
+        name.is_some_and(|name| name.starts_with(char::is_alphabetic))
+    };
+    let is_cut = |entry: &str| {
+        entry.is_empty() || entry.starts_with(['/', '-']) || entry.ends_with(['/', '-'])
+    };
+    let mut fields = text.split_whitespace();
+    match fields.find(|field| !is_path(field) && field.split(',').any(is_cut)) {
+        Some(field) if !text.starts_with('@') => Err(format!(
+            "has the field '{field}', which lacks a value; write lists, ranges and steps without spaces, as in 9,17 or 9-17 or */5"
+        )),
+        _ => Ok(()),
+    }
+}
+
+/// Returns why a result of [`normalize`] is not valid. Names the first field that `is_valid` refuses by itself.
+pub(crate) fn explain_invalid(text: &str, is_valid: impl Fn(&str) -> bool) -> String {
+    let mut fields = text.split(' ').zip(VALUES).enumerate();
+    let wrong = fields.find(|(at, (field, _))| {
+        let alone: [&str; 6] = std::array::from_fn(|other| if other == *at { field } else { "*" });
+        !is_valid(&alone.join(" "))
+    });
+    match wrong {
+        Some((_, (field, (name, values)))) => format!(
+            "is not valid: its {name} is '{field}'; allowed values: {values}, *, steps like */2, and lists of values and ranges from low to high, like 1,3-5"
+        ),
+        None => format!("is not valid; write {FIELDS}, as in 30 9 * * MON-FRI"),
     }
 }
 

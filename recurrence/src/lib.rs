@@ -5,6 +5,7 @@
 
 mod dialects;
 mod local_time;
+mod meaning;
 mod rule;
 mod schedule;
 mod state;
@@ -14,8 +15,11 @@ use jiff::{SignedDuration, Span, SpanRelativeTo};
 
 pub use self::{
     rule::Rule,
-    schedule::{AHEAD_MS, COUNTED_MAX, Held, Missed, Occurrence, Schedule, Step, offset_within},
-    state::State,
+    schedule::{
+        AHEAD_MS, COUNTED_MAX, Changed, Held, Missed, Occurrence, PAUSED_DUE, Schedule, Step,
+        offset_within,
+    },
+    state::{Gap, State},
     zones::Zones,
 };
 

@@ -1,23 +1,21 @@
 //! A rule, and its planned times.
 
 use croner::{
-    Cron, Weekday,
+    Cron,
     parser::{CronParser, Year},
-    time::days_in_month,
 };
 use jiff::{
     Timestamp,
     tz::{AmbiguousOffset, Offset, TimeZone, TimeZoneDatabase},
 };
 
-use crate::{dialects, duration_ms, local_time::search};
+use crate::{dialects, duration_ms, local_time::search, meaning};
 
 /// A rule may name only times that its zone skips. A fifth Monday in February can be 40 years after the last one.
 const SEARCHED_MS: i64 = 41 * 366 * 86_400_000;
 const INTERVAL_MS_MIN: i64 = 1_000;
 /// The start of the year 5000. No time is planned from then on.
 const END_MS: i64 = 95_617_584_000_000;
-const LEAP_YEAR: i32 = 2028;
 
 /// A cron rule in a zone, or an interval.
 #[derive(Debug)]
@@ -62,10 +60,17 @@ impl Rule {
                 Ok(Self(Kind::Every { interval_ms }))
             }
             _ => {
-                let text = dialects::normalize(text)?;
+                let is_zone = |field: &&str| find_zone(field, database).is_ok();
+                let with_cause = |why| match text.split_whitespace().find(is_zone) {
+                    Some(zone) => format!(
+                        "has the zone {zone} as a field; remove it, and set chronos-repeat-zone"
+                    ),
+                    None => why,
+                };
+                let text = dialects::normalize(text).map_err(with_cause)?;
                 let mut time_fields = text.split(' ').take(3);
                 Ok(Self(Kind::Cron {
-                    cron: Box::new(parse_cron(&text)?),
+                    cron: Box::new(parse_cron(&text).map_err(with_cause)?),
                     zone: zone.map_or(Ok(TimeZone::UTC), |name| find_zone(name, database))?,
                     has_fixed_times: !time_fields.any(|field| field.contains(['*', '/'])),
                 }))
@@ -116,11 +121,9 @@ impl Rule {
             }
         )
     }
-}
 
-/// Rules are equal if they differ only in spelling.
-impl PartialEq for Rule {
-    fn eq(&self, other: &Self) -> bool {
+    /// Returns whether two rules have the same local times or interval, and zones whose clocks agree from `from` on.
+    pub(crate) fn means_the_same(&self, other: &Self, from: i64) -> bool {
         match (&self.0, &other.0) {
             (
                 Kind::Cron { cron, zone, .. },
@@ -129,7 +132,10 @@ impl PartialEq for Rule {
                     zone: other_zone,
                     ..
                 },
-            ) => cron == other && zone.iana_name() == other_zone.iana_name(),
+            ) => {
+                meaning::have_same_times(cron, other)
+                    && meaning::have_same_clocks(zone, other_zone, from)
+            }
             _ => self.interval_ms() == other.interval_ms(),
         }
     }
@@ -187,32 +193,14 @@ fn parse_cron(text: &str) -> Result<Cron, String> {
         // Quartz, Spring and Kubernetes allow 0/15.
         .sloppy_ranges(true)
         .build();
-    let cron = parser.parse(text).map_err(|error| {
-        let error = error.to_string();
-        format!(
-            "is not valid ({}); write [SECOND] MINUTE HOUR DAY MONTH WEEKDAY, as in 30 9 * * MON-FRI, and ranges from low to high, as in 22-23,0-2",
-            error.trim_end_matches('.')
-        )
-    })?;
-    if !has_day(&cron) {
+    let is_valid = |text: &str| parser.parse(text).is_ok();
+    let cron = parser.parse(text);
+    let cron = cron.map_err(|_| dialects::explain_invalid(text, is_valid))?;
+    // Without a day, croner would search thousands of years.
+    if !meaning::days(&cron).any(|has_day| has_day) {
         return Err("names a day that its months do not have; L is the last day of a month".into());
     }
     Ok(cron)
-}
-
-/// Returns whether a month of the rule has one of its days. Otherwise croner would search thousands of years.
-fn has_day(cron: &Cron) -> bool {
-    let pattern = &cron.pattern;
-    let mut months = (1..=12).filter(|month| pattern.month_match(*month) == Ok(true));
-    months.any(|month| {
-        let days = 1..=days_in_month(LEAP_YEAR, month);
-        // Each date falls on each weekday in some year.
-        let mut dates = days.flat_map(|day| (0..7).map(move |weekday| (day, weekday)));
-        dates.any(|(day, weekday)| {
-            let weekday = Weekday::from_days_from_sunday(weekday);
-            pattern.day_match(LEAP_YEAR, month, day, weekday) == Ok(true)
-        })
-    })
 }
 
 fn find_zone(name: &str, database: &TimeZoneDatabase) -> Result<TimeZone, String> {

@@ -1,9 +1,15 @@
-//! Decides which occurrence of a schedule is held, and which is delivered.
+//! Decides which occurrence of a schedule is held, and which is delivered. `changes` has upserts and pauses.
+//!
+//! An occurrence *waits* from its planned time until it is delivered: for its jitter, for a limit, or for a node. Whatever drops a waiting
+//! occurrence counts it as missed.
+
+mod changes;
 
 use std::sync::Arc;
 
 use twox_hash::XxHash3_64;
 
+pub use self::changes::Changed;
 use crate::{Rule, State};
 
 /// A node writes a record at most this long before it is due. A new schedule begins later than that, so that it cannot repeat the last
@@ -14,7 +20,7 @@ const MISSED_AFTER_MS: i64 = 60_000;
 /// The most missed occurrences of a cron rule that are counted, since each takes a search.
 pub const COUNTED_MAX: u64 = 100;
 /// The due time of a paused schedule: the start of the year 9000.
-const PAUSED_DUE: i64 = 221_845_392_000_000;
+pub const PAUSED_DUE: i64 = 221_845_392_000_000;
 /// The planned time of a schedule that has no further one.
 const NEVER: i64 = i64::MAX;
 
@@ -86,6 +92,8 @@ pub struct Step {
     pub delivered: Option<Occurrence>,
     /// The occurrence to hold; `None` if the schedule ends.
     pub next: Option<Held>,
+    /// The last state of a schedule that ends, if it must be remembered: without it, the same upsert would deliver again.
+    pub ended: Option<State>,
     /// The number of occurrences that are never delivered.
     pub missed: u64,
 }
@@ -103,109 +111,20 @@ impl Schedule {
         self.held(self.new_state(after))
     }
 
+    /// Returns the result of [`Self::first`]. Without an occurrence, returns a record that ends the schedule at `now`.
+    pub fn first_or_ending(&self, after: i64, now: i64) -> Held {
+        self.held_or_ending(self.new_state(after), now)
+    }
+
     fn new_state(&self, after: i64) -> State {
-        let new = State {
-            planned: NEVER,
-            utc_offset: 0,
-            last: 0,
-            delivered: 0,
-            is_paused: false,
-        };
-        self.planned_after(after.max(self.start.unwrap_or(0) - 1), new)
+        let after = after.max(self.start.unwrap_or(0) - 1);
+        self.planned_after(after, State::default())
     }
 
-    /// Returns the occurrence that an upsert holds. `first` is the result of [`Self::first`], and `previous` is the schedule that the key had.
-    /// Occurrences that are due up to `fired_to` may have been delivered since `first` was planned.
-    pub fn upsert(
-        &self,
-        first: Held,
-        previous: Option<(&Self, Held)>,
-        (now, fired_to): (i64, i64),
-    ) -> Held {
-        let mut state = first.state;
-        if state.planned <= fired_to {
-            state = self.planned_after(fired_to, state);
-        }
-        let Some((previous, held)) = previous else {
-            return self.held_or_ending(state, now);
-        };
-        let mut next = if self.has_times_of(previous) {
-            self.after_same_rule(state, (previous, held), now)
-        } else {
-            let state = self.after_other_rule(state, (previous, held), (now, fired_to));
-            self.held_or_ending(state, now)
-        };
-        // Less jitter must not make the held occurrence count as missed.
-        if next.state.planned == held.state.planned {
-            next.due = next.due.max(held.due.min(now));
-        }
-        next
-    }
-
-    /// Returns the occurrence with which this schedule replaces one that has the same times. `first` is the state of a new schedule.
-    fn after_same_rule(&self, first: State, (previous, held): (&Self, Held), now: i64) -> Held {
-        let old = self.with_current_zone(held.state);
-        let starts_earlier = (old.last + 1..old.planned).contains(&first.planned);
-        let starts_later = self.start.is_some_and(|start| start > now.max(old.planned));
-        if starts_earlier || starts_later {
-            return self.held_or_ending(self.planned_at(first.planned, old), now);
-        }
-        match self.held(old) {
-            Some(_) if previous.is_rescheduled(held) => Held { state: old, ..held },
-            _ => self.held_or_ending(old, now),
-        }
-    }
-
-    /// Returns the state with which this schedule replaces one that has other times. `first` is that of a new schedule.
-    fn after_other_rule(
-        &self,
-        first: State,
-        (previous, held): (&Self, Held),
-        (now, fired_to): (i64, i64),
-    ) -> State {
-        let State {
-            planned,
-            last,
-            is_paused,
-            ..
-        } = held.state;
-        let state = State { is_paused, ..first };
-        // A user may have fired the last occurrence early, or the clock was set back.
-        if first.planned == last || (first.planned..=now + MISSED_AFTER_MS).contains(&last) {
-            return self.planned_after(last, State { last, ..state });
-        }
-        // Jitter, a limit or a burst can keep an occurrence waiting after its planned time. It stays if it is also this rule's last one.
-        let is_waiting =
-            planned <= fired_to.max(now + AHEAD_MS) && previous.held(held.state) == Some(held);
-        if is_waiting
-            && self.new_state(planned - 1).planned == planned
-            && self.next(planned) == Some(first.planned)
-        {
-            return self.planned_at(planned, state);
-        }
-        state
-    }
-
-    /// Returns the occurrence to hold after a pause.
-    pub fn pause(&self, held: Held, now: i64) -> Held {
-        let state = State {
-            is_paused: true,
-            ..held.state
-        };
-        self.held_or_ending(state, now)
-    }
-
-    /// Returns the occurrence to hold when a pause ends. Occurrences during the pause are left out.
-    pub fn resume(&self, held: Held, now: i64) -> Held {
-        if !held.state.is_paused {
-            return held;
-        }
-        let mut state = self.with_current_zone(held.state);
-        state.is_paused = false;
-        if self.due(state) <= now {
-            state = self.planned_after(now - self.delay_ms, state);
-        }
-        self.held_or_ending(state, now)
+    /// Returns whether the schedule has reached its count or its last time.
+    pub fn has_ended(&self, state: State) -> bool {
+        state.planned > self.until.unwrap_or(NEVER - 1)
+            || self.count.is_some_and(|count| state.delivered >= count)
     }
 
     /// Returns the occurrence to hold instead of one that was planned with other zone data.
@@ -220,41 +139,53 @@ impl Schedule {
     /// Decides about an occurrence that is due. The next time follows from its planned time, so that nothing drifts or repeats when the clock is set.
     pub fn on_due(&self, held: Held, now: i64) -> Step {
         let state = self.with_current_zone(held.state);
-        let Some(replanned) = self.held(state) else {
-            return Step::default();
+        let is_early = |next: Held| !self.is_rescheduled(held) && next.due > now.max(held.due);
+        if self.held(state).is_none_or(is_early) {
+            return self.step_to(state, now);
+        }
+        let is_missed = |due: i64| now.saturating_sub(due) > MISSED_AFTER_MS && !state.is_paused;
+        let (state, missed) = match self.missed {
+            Missed::Skip if is_missed(held.due) => {
+                let (last, later) =
+                    self.last_until(state, now - self.delay_ms - MISSED_AFTER_MS - 1);
+                return Step {
+                    missed: later + 1,
+                    ..self.step_to(self.planned_after(last.planned, last), now)
+                };
+            }
+            // An occurrence that was moved beyond later ones is not delivered together with the newest of them.
+            Missed::Latest if is_missed(held.due.min(self.due(state))) => {
+                self.last_until(state, now - self.delay_ms)
+            }
+            _ => (state, 0),
         };
-        let mut step = Step::default();
-        if !self.is_rescheduled(held) && replanned.due > now.max(held.due) {
-            step.next = Some(replanned);
-            return step;
-        }
-        let is_missed = now.saturating_sub(held.due) > MISSED_AFTER_MS && !state.is_paused;
-        let mut planned = state.planned;
-        if is_missed && self.missed == Missed::Skip {
-            let (last, later) = self.last_until(planned, now - MISSED_AFTER_MS - 1);
-            step.missed = later + 1;
-            step.next = self.held(self.planned_after(last, state));
-            return step;
-        }
-        if is_missed && self.missed == Missed::Latest {
-            (planned, step.missed) = self.last_until(planned, now);
-        }
+        let planned = state.planned;
         let delivered = State {
             last: planned,
             delivered: state.delivered.saturating_add(1),
             ..state
         };
-        step.next = self.held(self.planned_after(planned, delivered));
-        step.delivered = Some(Occurrence {
-            planned,
-            missed: step.missed,
-        });
-        step
+        Step {
+            delivered: Some(Occurrence { planned, missed }),
+            missed,
+            ..self.step_to(self.planned_after(planned, delivered), now)
+        }
+    }
+
+    /// Returns a step that holds the occurrence of a state, or ends the schedule.
+    fn step_to(&self, state: State, now: i64) -> Step {
+        // An upsert after the last time finds no occurrence by itself, unless a user has fired one early.
+        let could_repeat = self.count.is_some() && state.delivered > 0 || state.last > now;
+        Step {
+            next: self.held(state),
+            ended: (self.has_ended(state) && could_repeat).then_some(state),
+            ..Step::default()
+        }
     }
 
     /// Returns the due times of the held occurrence and of those after it. For a paused schedule, they are those after a resume at `now`.
     pub fn due_times(&self, held: Held, now: i64) -> impl Iterator<Item = i64> {
-        let first = self.replan(self.resume(held, now), now);
+        let first = self.replan(self.resume(held, now).held, now);
         let first = self.held(first.state).map(|_| first);
         let (mut next, mut latest) = (first, i64::MIN);
         std::iter::from_fn(move || {
@@ -271,18 +202,19 @@ impl Schedule {
         })
     }
 
-    /// Returns whether two schedules have the same planned times, apart from their start and end.
-    fn has_times_of(&self, other: &Self) -> bool {
-        let phase = |of: &Self| of.rule.interval_ms().map(|ms| of.start.unwrap_or(0) % ms);
-        self.rule == other.rule && phase(self) == phase(other)
-    }
-
     fn next(&self, after: i64) -> Option<i64> {
         self.rule.next(after, self.start.unwrap_or(0))
     }
 
+    /// Returns the state at the first planned time after `after` that is not in the gap.
     fn planned_after(&self, after: i64, state: State) -> State {
-        self.planned_at(self.next(after).unwrap_or(NEVER), state)
+        let next = self.next(after).unwrap_or(NEVER);
+        match state.gap {
+            Some(gap) if next >= gap.from => {
+                self.planned_after(after.max(gap.to - 1), State { gap: None, ..state })
+            }
+            _ => self.planned_at(next, state),
+        }
     }
 
     fn planned_at(&self, planned: i64, state: State) -> State {
@@ -307,9 +239,7 @@ impl Schedule {
 
     /// Returns the occurrence of a state; `None` if the schedule has ended.
     fn held(&self, state: State) -> Option<Held> {
-        let has_ended = state.planned > self.until.unwrap_or(NEVER - 1)
-            || self.count.is_some_and(|count| state.delivered >= count);
-        (!has_ended).then(|| Held {
+        (!self.has_ended(state)).then(|| Held {
             state,
             due: self.due(state),
         })
@@ -334,9 +264,22 @@ impl Schedule {
         self.planned_after(after, state)
     }
 
-    /// Returns the last planned time from `first` on that is due at `due_by`, and the number of those after `first`.
-    fn last_until(&self, first: i64, due_by: i64) -> (i64, u64) {
-        let end = (due_by - self.delay_ms).min(self.until.unwrap_or(NEVER));
+    /// Returns the state at the last time that is planned up to `end`, and the number of times that it has advanced by.
+    fn last_until(&self, state: State, end: i64) -> (State, u64) {
+        let end = end.min(self.until.unwrap_or(NEVER));
+        let before_gap = state.gap.map_or(end, |gap| end.min(gap.from - 1));
+        let (last, count) = self.last_of_rule(state.planned, before_gap);
+        match state.gap.map(|gap| self.planned_after(gap.from - 1, state)) {
+            Some(behind) if behind.planned <= end => {
+                let (last, later) = self.last_until(behind, end);
+                (last, count + 1 + later)
+            }
+            _ => (self.planned_at(last, state), count),
+        }
+    }
+
+    /// Returns the last time of the rule from `first` up to `end`, and the number of those after `first`.
+    fn last_of_rule(&self, first: i64, end: i64) -> (i64, u64) {
         if let Some(interval_ms) = self.rule.interval_ms() {
             let count = (end - first).max(0) / interval_ms;
             return (first + count * interval_ms, count.unsigned_abs());

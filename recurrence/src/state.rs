@@ -1,10 +1,10 @@
-//! The state of a schedule. It is a header of the held occurrence, and so **a disk format**: five decimal numbers with commas between them, in
-//! the order of the fields. A reader ignores further ones.
+//! The state of a schedule. It is a header of the held occurrence, and so **a disk format**: decimal numbers with commas between them, in
+//! the order of the fields. There are five, or seven with a gap. A reader ignores further ones; release 0.2.0 also ignores the gap.
 
 use std::fmt;
 
 /// The state of a schedule.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct State {
     /// The planned time of the held occurrence, without jitter.
     pub planned: i64,
@@ -16,6 +16,31 @@ pub struct State {
     pub delivered: u64,
     /// Whether the schedule is paused.
     pub is_paused: bool,
+    /// The times after the held one that are no occurrences: they lie in a pause, or before the upsert of the rule.
+    pub gap: Option<Gap>,
+}
+
+/// A range of planned times.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Gap {
+    /// The first time in the range.
+    pub from: i64,
+    /// The first time after the range.
+    pub to: i64,
+}
+
+impl Gap {
+    pub(crate) fn is_empty(self) -> bool {
+        self.to <= self.from
+    }
+
+    fn parse<'a>(mut numbers: impl Iterator<Item = &'a str>) -> Option<Self> {
+        let mut time = || numbers.next()?.parse().ok().filter(|time| *time > 0);
+        Some(Self {
+            from: time()?,
+            to: time()?,
+        })
+    }
 }
 
 impl State {
@@ -28,6 +53,7 @@ impl State {
             last: numbers.next()?.parse().ok()?,
             delivered: numbers.next()?.parse().ok()?,
             is_paused: numbers.next()? == "1",
+            gap: Gap::parse(numbers),
         })
     }
 }
@@ -40,8 +66,10 @@ impl fmt::Display for State {
             last,
             delivered,
             is_paused,
+            gap,
         } = self;
         let is_paused = u8::from(*is_paused);
-        write!(f, "{planned},{utc_offset},{last},{delivered},{is_paused}")
+        write!(f, "{planned},{utc_offset},{last},{delivered},{is_paused}")?;
+        gap.map_or(Ok(()), |Gap { from, to }| write!(f, ",{from},{to}"))
     }
 }

@@ -10,7 +10,7 @@ use std::{
 use jiff::tz::TimeZoneDatabase;
 use parking_lot::Mutex;
 
-use crate::Rule;
+use crate::{Rule, dialects};
 
 /// The longest rule, and the longest name of a zone, in bytes.
 const TEXT_LEN_MAX: usize = 512;
@@ -63,8 +63,16 @@ impl Zones {
         &self.0.version
     }
 
-    /// Parses a rule. The error says what is wrong, and what to write instead.
+    /// Parses the rule of an upsert. The error says what is wrong, and what to write instead.
     pub fn rule(&self, text: &str, zone: Option<&str>) -> Result<Arc<Rule>, String> {
+        if text.len() <= TEXT_LEN_MAX {
+            dialects::check_spaces(text)?;
+        }
+        self.stored_rule(text, zone)
+    }
+
+    /// Parses the rule of a held record. Release 0.2.0 has stored rules like `0 /5 * * * ?`, and their schedules continue.
+    pub fn stored_rule(&self, text: &str, zone: Option<&str>) -> Result<Arc<Rule>, String> {
         if text.len() > TEXT_LEN_MAX {
             return Err(format!("has {} bytes; allowed: {TEXT_LEN_MAX}", text.len()));
         }

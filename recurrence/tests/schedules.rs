@@ -132,7 +132,18 @@ fn a_refusal_says_what_to_write() {
         ("0 0 0 L-3 * ?", "not supported"),
         ("H 9 * * *", "chronos-repeat-jitter"),
         ("0 9 * * MON/2", "MON,WED,FRI"),
-        ("60 9 * * *", "is not valid"),
+        ("60 9 * * *", "its minute is '60'; allowed values: 0 to 59"),
+        (
+            "0 9 * * MONDAY",
+            "its weekday is 'MONDAY'; allowed values: 0 to 7, SUN to SAT",
+        ),
+        (
+            "0 9 * * * Europe/Berlin",
+            "has the zone Europe/Berlin as a field",
+        ),
+        ("UTC 0 9 * * MON", "has the zone UTC as a field"),
+        ("* /5 * * * *", "the field '/5', which lacks a value"),
+        ("0 9, 17 * * *", "the field '9,', which lacks a value"),
         ("@reboot", "allowed names"),
         ("@every", "allowed names"),
         ("@every 999ms", "1s or more"),
@@ -152,6 +163,23 @@ fn a_refusal_says_what_to_write() {
     assert!(padded.unwrap_err().contains("64 bytes"));
     let always_skipped = schedule("TZ=America/New_York * * 2 * 3 SUN#2");
     assert_eq!(always_skipped.first(at("01-01 00:00")), None);
+}
+
+#[test]
+fn a_stray_space_beside_any_operator_is_refused() {
+    let rule = "*/5 0,30 9-17/2 * JAN-JUN,DEC MON-FRI";
+    let five_fields = rule.split_once(' ').unwrap().1;
+    for rule in [rule, five_fields, "*/5 * * * *", "* * */2 * *"] {
+        parse(rule).unwrap();
+        for (at, _) in rule.match_indices(['/', ',', '-']) {
+            for at in [at, at + 1] {
+                let typed = format!("{} {}", &rule[..at], &rule[at..]);
+                let why = parse(&typed).unwrap_err();
+                assert!(why.contains("without spaces"), "{typed}: {why}");
+            }
+        }
+    }
+    Zones::bundled().stored_rule("0 /5 * * * ?", None).unwrap();
 }
 
 /// Returns the deliveries of an hourly schedule after an outage from 09:30 to 13:20, and the due time that is held then.
@@ -200,7 +228,7 @@ fn an_upsert_takes_over_the_occurrence_the_count_and_the_pause() {
     let held = hourly.on_due(first, first.due).next.unwrap();
     let upsert = |new: &Schedule, held: Held, now: &str| {
         let first = new.first(at(now) + AHEAD_MS).unwrap();
-        new.upsert(first, Some((&hourly, held)), (at(now), 0))
+        new.upsert(first, Some((&hourly, held)), (at(now), 0)).held
     };
     let same = schedule("0 0 * * * ?");
     for now in ["01-01 09:59:59", "01-01 10:59:59.900", "01-01 15:30"] {
@@ -243,18 +271,18 @@ fn an_upsert_takes_over_the_occurrence_the_count_and_the_pause() {
     let again = hourly.first(ending.due).unwrap();
     assert_eq!(
         hourly.upsert(again, Some((&once, ending)), (ending.due, 0)),
-        held
+        held.into()
     );
     let waiting = upsert(&schedule("0 8-17 * * *"), held, "01-01 11:10");
     assert_eq!(waiting.due, at("01-01 11:00"));
 
-    assert_eq!(hourly.resume(paused, at("01-01 10:59:59.999")), held);
+    assert_eq!(hourly.resume(paused, at("01-01 10:59:59.999")), held.into());
     assert_eq!(
-        hourly.resume(paused, at("01-01 13:20")).due,
+        hourly.resume(paused, at("01-01 13:20")).held.due,
         at("01-01 14:00")
     );
     let after_end = hourly.upsert(first, None, (at("01-01 09:59"), first.due));
-    assert_eq!(after_end.due, at("01-01 11:00"));
+    assert_eq!(after_end.held.due, at("01-01 11:00"));
 }
 
 #[test]
@@ -264,10 +292,11 @@ fn another_rule_neither_repeats_nor_invents_an_occurrence() {
     let changed = |rule: &str, held: Held, [now, after]: [&str; 2]| {
         let new = schedule(rule);
         let first = new.first(at(after)).unwrap();
-        new.upsert(first, Some((&hourly, held)), (at(now), 0)).due
+        let changed = new.upsert(first, Some((&hourly, held)), (at(now), 0));
+        changed.held.due
     };
     assert_eq!(
-        changed("* * * * *", held, ["01-01 10:05:30"; 2]),
+        changed("1-59 * * * *", held, ["01-01 10:05:30"; 2]),
         at("01-01 10:06")
     );
     let delayed = ["01-01 09:30", "01-01 10:30"];
@@ -278,7 +307,7 @@ fn another_rule_neither_repeats_nor_invents_an_occurrence() {
     };
     assert_eq!(
         changed("0 8-17 * * *", moved, ["01-01 10:05"; 2]),
-        at("01-01 11:00")
+        moved.due
     );
     let next = hourly.on_due(held, held.due).next.unwrap();
     assert_eq!(
@@ -299,7 +328,7 @@ fn an_occurrence_keeps_its_local_time_when_zone_data_changes() {
             utc_offset: hours * 3_600,
             last: at(planned) - 24 * HOUR,
             delivered: 1,
-            is_paused: false,
+            ..State::default()
         },
         due: at(planned),
     };
@@ -381,6 +410,7 @@ fn an_upsert_keeps_an_occurrence_that_waits_in_a_burst_or_for_its_jitter() {
     assert_eq!(
         other
             .upsert(first, Some((&hourly, held)), (arrived, ten))
+            .held
             .due,
         ten
     );
@@ -395,7 +425,7 @@ fn an_upsert_keeps_an_occurrence_that_waits_in_a_burst_or_for_its_jitter() {
     };
     let (held, now) = (jittered.first(ten - 1).unwrap(), ten + 10 * MINUTE);
     let kept = skips.upsert(skips.first(now).unwrap(), Some((&jittered, held)), (now, 0));
-    let step = skips.on_due(kept, now);
+    let step = skips.on_due(kept.held, now);
     assert_eq!(step.delivered.map(|delivered| delivered.planned), Some(ten));
     assert_eq!(step.next.unwrap().due, ten + HOUR);
 }
@@ -416,6 +446,6 @@ fn next_times_leave_out_the_occurrences_that_a_move_lets_be_missed() {
         times.map(|time| (time - ten) / MINUTE).collect::<Vec<_>>()
     };
     assert_eq!(minutes(Missed::All), [210; 4]);
-    assert_eq!(minutes(Missed::Latest), [210, 210, 240, 300]);
+    assert_eq!(minutes(Missed::Latest), [210, 240, 300, 360]);
     assert_eq!(minutes(Missed::Skip), [210, 240, 300, 360]);
 }

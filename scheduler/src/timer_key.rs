@@ -1,7 +1,13 @@
 //! Defines the order in which held records fire: by due time, then by schedule id. Records of one partition that are
 //! due in the same millisecond keep the order in which they were produced.
 
+use std::ops::Range;
+
 use storage::units::{DueTime, ScheduleId};
+
+/// The due times of records that remember ended schedules: the start of the range plus the time of the end. Logs have them, so this is **a
+/// disk format**. Such a timer never fires, and is no pending work. The range is far from each time in a wrong unit, and from `i64::MAX`.
+pub const ENDED: Range<DueTime> = DueTime(1 << 62)..DueTime((1 << 62) + (1 << 48));
 
 /// The position of a held record in firing order. The derived order of the fields equals the order of
 /// [`TimerKey::to_bytes`].
@@ -19,6 +25,11 @@ impl TimerKey {
         due: DueTime(0),
         id: ScheduleId(0),
     };
+
+    /// Returns whether the record remembers an [ended](ENDED) schedule.
+    pub fn is_ended(self) -> bool {
+        ENDED.contains(&self.due)
+    }
 
     /// Returns bytes that have the same order as the keys.
     pub fn to_bytes(self) -> [u8; 16] {

@@ -33,6 +33,11 @@ fn groups_and_transactions_outlast_a_step_and_retries_follow_it() {
 }
 
 #[test]
+fn a_schedule_can_be_sent_at_each_start_and_dropped_occurrences_are_counted() {
+    run_program("for_tests.py", &["schedules_sent_again"]).unwrap();
+}
+
+#[test]
 fn a_bad_step_leaves_the_clock_where_it_is() {
     run_program("for_tests.py", &["bad_steps"]).unwrap();
 }

@@ -45,5 +45,5 @@ pub fn run(data: &[u8]) {
         "{late:?}"
     );
     let upserted = schedule.upsert(first, Some((&schedule, first)), (NOW_MS, 0));
-    assert_eq!(upserted, first);
+    assert_eq!(upserted, first.into());
 }

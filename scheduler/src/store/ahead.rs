@@ -68,7 +68,7 @@ impl TimerStore {
             self.moved.remove(&entry.key.id);
         }
         self.done = self.done.max(Some(entry.key));
-        self.count_removed(entry.place);
+        self.count_removed(entry.key, entry.place);
         self.changes += 1;
     }
 

@@ -9,7 +9,7 @@ use super::{
     Snapshot, StoreError,
     run::{BlockSummary, Lookup, Run, RunInfo},
 };
-use crate::timer_key::TimerKey;
+use crate::timer_key::{ENDED, TimerKey};
 
 /// Finds out whether runs have timers. The keys must be in ascending order.
 struct OlderRuns<'a> {
@@ -125,6 +125,17 @@ impl Counts<'_> {
 }
 
 impl Snapshot {
+    /// Returns the [`Self::histogram`] of the timers that are not [ended](ENDED). Blocks on the disk.
+    pub fn histogram_without_ended(&self, edges: &[DueTime]) -> Result<Vec<u64>, StoreError> {
+        let mut counts = self.histogram(edges)?;
+        // No edge of a request lies among the ended timers, which are millions of years ahead.
+        let span = edges.partition_point(|edge| *edge <= ENDED.start);
+        if let Some(count) = counts.get_mut(span) {
+            *count = count.saturating_sub(self.ended);
+        }
+        Ok(counts)
+    }
+
     /// Counts the timers that are due before `edges[0]`, then those between each edge and the next, then those from the last edge on. The edges
     /// must be sorted. Blocks on the disk.
     pub fn histogram(&self, edges: &[DueTime]) -> Result<Vec<u64>, StoreError> {

@@ -17,7 +17,7 @@ impl TimerStore {
         self.unsorted_first = None;
         for (key, place) in std::mem::take(&mut self.unsorted) {
             if let Some(before) = self.memtable.insert(key, place) {
-                self.count_removed(before);
+                self.count_removed(key, before);
             }
         }
     }

@@ -121,6 +121,8 @@ pub struct TimerStore {
     moved: HashMap<ScheduleId, DueTime>,
     pending: u64,
     pending_bytes: u64,
+    /// The number and the size of those timers that are [ended](crate::ENDED).
+    ended: (u64, u64),
     changes: u64,
 }
 
@@ -135,6 +137,12 @@ impl TimerStore {
         // Otherwise an older timer that was read ahead would be returned after the one in memory.
         self.remove_from_ahead(entry.key);
         self.pending_bytes += u64::from(entry.place.bytes);
+        if entry.key.is_ended() {
+            self.ended = (
+                self.ended.0 + 1,
+                self.ended.1 + u64::from(entry.place.bytes),
+            );
+        }
         self.unsorted.push((entry.key, entry.place));
         let first = self.unsorted_first.get_or_insert(entry.key);
         *first = entry.key.min(*first);
@@ -155,7 +163,7 @@ impl TimerStore {
     pub fn remove(&mut self, TimerEntry { key, place }: TimerEntry) {
         self.changes += 1;
         self.sort_new_timers();
-        self.count_removed(place);
+        self.count_removed(key, place);
         self.moved.remove(&key.id);
         self.remove_from_ahead(key);
         self.memtable.remove(&key);
@@ -187,7 +195,14 @@ impl TimerStore {
         Ok(None)
     }
 
-    fn count_removed(&mut self, place: HoldPlace) {
+    fn count_removed(&mut self, key: TimerKey, place: HoldPlace) {
+        if key.is_ended() {
+            let (count, bytes) = self.ended;
+            self.ended = (
+                count.saturating_sub(1),
+                bytes.saturating_sub(place.bytes.into()),
+            );
+        }
         self.pending = self.pending.saturating_sub(1);
         self.pending_bytes = self.pending_bytes.saturating_sub(u64::from(place.bytes));
     }
@@ -243,6 +258,7 @@ impl TimerStore {
             removed: self.removed.clone(),
             runs: self.runs.clone(),
             done: self.done,
+            ended: self.ended.0,
         }
     }
 
@@ -294,6 +310,11 @@ impl TimerStore {
     /// Returns the size of all held records in their HOLD frames.
     pub fn bytes(&self) -> u64 {
         self.pending_bytes
+    }
+
+    /// Returns how much of [`Self::len`] and of [`Self::bytes`] belongs to [ended](crate::ENDED) schedules.
+    pub fn ended(&self) -> (u64, u64) {
+        self.ended
     }
 
     /// Returns the number of timers in memory.

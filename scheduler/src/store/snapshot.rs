@@ -14,6 +14,8 @@ pub struct Snapshot {
     pub(super) removed: BTreeSet<TimerKey>,
     pub(super) runs: Vec<Run>,
     pub(super) done: Option<TimerKey>,
+    /// The number of timers of ended schedules.
+    pub(super) ended: u64,
 }
 
 impl Snapshot {

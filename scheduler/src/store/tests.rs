@@ -353,3 +353,21 @@ fn a_read_that_fails_loses_nothing() {
         assert_eq!(got, (0..300).collect::<Vec<_>>(), "read {nth} failed");
     }
 }
+
+#[test]
+fn timers_of_ended_schedules_are_counted_apart_also_after_a_checkpoint() {
+    let disk = CrashDisk::new();
+    let mut store = store(&disk);
+    let ended = |id| entry(crate::ENDED.start.0, id);
+    for entry in [entry(10, 1), ended(2), ended(3), ended(4)] {
+        store.insert(entry);
+    }
+    store.remove(ended(3));
+    let checkpoint = store.capture(TimestampMs(NOW), Marks::default());
+    checkpoint.unwrap().write().unwrap();
+    let opened = TimerStore::open(options(&disk), Offset(9));
+    let (mut store, _) = opened.unwrap().unwrap();
+    assert_eq!((store.len(), store.ended()), (3, (2, 6)));
+    let counts = store.snapshot().histogram_without_ended(&[DueTime(NOW)]);
+    assert_eq!(counts.unwrap(), [0, 1]);
+}

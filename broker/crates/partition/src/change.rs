@@ -161,7 +161,8 @@ impl Partition {
         let mut found = Vec::new();
         let mut result = ChangeResult::default();
         for (id, hold_due) in next {
-            let Some(entry) = held.locate(*id, *hold_due, &places.places)? else {
+            let located = held.locate(*id, *hold_due, &places.places)?;
+            let Some(entry) = located.filter(|entry| !entry.key.is_ended()) else {
                 if held.is_in_hand(*id) {
                     return Ok(None);
                 }

@@ -1,9 +1,12 @@
-//! Pauses, resumes, triggers and cancels the held record of a schedule key. Each change is one unit in the log.
+//! Upserts, pauses, resumes, triggers and cancels the held record of a schedule key. Each change is one unit in the log.
 
 use bytes::Bytes;
 use kafka_compat::record_headers::{OCCURRENCE_AT, OCCURRENCE_OF};
+use scheduler::TimerEntry;
 use storage::{
+    blocking,
     frame::{CancelAction, FrameError},
+    log::AppendError,
     record::{Record, RecordError, RecordRef},
     units::{DueTime, TimestampMs},
 };
@@ -11,10 +14,13 @@ use storage::{
 use crate::{
     OffsetAndEpoch, Partition,
     firing::fire::is_dropped,
-    held::{HeldError, change_request::Change, own_unit::OwnUnit, read::HeldRecord},
+    held::{
+        HeldError, HeldState, accept::Accepted, change_request::Change, own_unit::OwnUnit,
+        read::HeldRecord,
+    },
 };
 
-/// A change of the held record of a schedule key. Only [`Self::Cancel`] applies to one-time records, too.
+/// A change of the held record of a schedule key. Only [`Self::Cancel`] applies to one-time records and ended schedules, too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyChange {
     /// Stops the deliveries.
@@ -40,6 +46,22 @@ impl Partition {
         confirmed.map_err(HeldError::Append)
     }
 
+    /// Lets the schedules of a batch take over from the records that they replace. Returns the number of waiting occurrences that they drop.
+    pub(super) fn plan_upserts(
+        &self,
+        state: &mut HeldState,
+        accepted: &mut Accepted,
+        replaced: &[TimerEntry],
+        now: TimestampMs,
+    ) -> Result<u64, AppendError> {
+        if accepted.upserts.is_empty() {
+            return Ok(0);
+        }
+        state.has_upserts = true;
+        let zones = &self.config().zones;
+        blocking::run_in_place(|| self.held.take_over(state, accepted, replaced, (zones, now)))
+    }
+
     /// Changes the held record of a schedule key. Returns the record as it was before; `None` if there is none. The caller tells the fire
     /// loop, and waits for [`Self::confirm_changes`]. Blocks on the disk.
     pub fn change_by_key(
@@ -56,16 +78,24 @@ impl Partition {
             let index = timer.place.index as usize;
             HeldError::Frame(timer.place.hold, FrameError::Entry(index))
         };
-        let mut unit = OwnUnit::default();
+        let (mut unit, mut missed) = (OwnUnit::default(), 0);
         if change == KeyChange::Cancel {
             unit.cancel(&timer, CancelAction::Cancelled);
         } else {
             let recurring = record.recurring(&self.config().zones);
             let recurring = recurring.map_err(|why| HeldError::Rule(why.to_string()))?;
             let (schedule, held) = recurring.ok_or(HeldError::NotRecurring)?;
+            if schedule.has_ended(held.state) {
+                return Ok(None);
+            }
             let next = match change {
                 KeyChange::Pause => schedule.pause(held, now.0),
-                KeyChange::Resume => schedule.resume(held, now.0),
+                KeyChange::Resume => {
+                    let resumed = schedule.resume(held, now.0);
+                    let resumed = self.held.within_level(&schedule, resumed, now.0);
+                    missed = resumed.missed;
+                    resumed.held
+                }
                 KeyChange::Replan => schedule.replan(held, now.0),
                 KeyChange::Trigger | KeyChange::Cancel => held,
             };
@@ -86,9 +116,10 @@ impl Partition {
         if change != KeyChange::Trigger {
             state.change(&[timer], Change::Cancel);
         }
-        if change == KeyChange::Cancel {
+        if change == KeyChange::Cancel && !timer.key.is_ended() {
             self.metrics.cancelled(1);
         }
+        self.metrics.dropped(0, missed);
         Ok(Some(record))
     }
 }

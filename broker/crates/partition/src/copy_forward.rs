@@ -146,7 +146,7 @@ impl Partition {
             return Ok(None);
         };
         let bytes_max = disk.map_or(u64::MAX, reserve::bytes_for_copies);
-        let size = self.held.size();
+        let size = self.held.stored_size();
         if size.records <= copy_forward::MOVED_MAX
             && size.with_entries() <= bytes_max
             && copy_forward::is_little(size.with_entries(), pinned)

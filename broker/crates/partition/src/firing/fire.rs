@@ -4,9 +4,9 @@ use bytes::Bytes;
 use kafka_compat::{
     compress::{self, Codec},
     record_headers::{
-        CREATED_AT, ChronosHeaders, DELIVER_AFTER, DELIVER_AT, DELIVER_BY, DELIVER_SPREAD, DUE_AT,
-        MESSAGE_ID, MISSED, OCCURRENCE_AT, OCCURRENCE_OF, PREFIX, REPEAT, REPEAT_STATE,
-        SCHEDULE_ID, SCHEDULE_KEY,
+        APPLIED, CREATED_AT, ChronosHeaders, DELIVER_AFTER, DELIVER_AT, DELIVER_BY, DELIVER_SPREAD,
+        DUE_AT, MESSAGE_ID, MISSED, OCCURRENCE_AT, OCCURRENCE_OF, PREFIX, REPEAT, REPEAT_STATE,
+        SCHEDULE_ID, SCHEDULE_KEY, SET_ASIDE, applied_id,
     },
 };
 use recurrence::{COUNTED_MAX, Occurrence, Zones};
@@ -35,10 +35,12 @@ pub const FIRE_BYTES_MAX: usize = 256 * 1024 - HEADER_LEN;
 /// A frame ends after this many searches for missed occurrences, so that other partitions and upserts need not wait long.
 const SEARCHES_MAX: u64 = 20_000;
 /// The approximate size of the headers that a fired record gains.
-const GROWN_BY: usize = 120;
+const GROWN_BY: usize = 146;
 
 /// Headers that a fired record does not keep: those that asked for the delay, and those that only the broker may set.
-const DROPPED: [&str; 8] = [
+const DROPPED: [&str; 10] = [
+    APPLIED,
+    SET_ASIDE,
     DELIVER_AT,
     DELIVER_AFTER,
     DELIVER_SPREAD,
@@ -85,6 +87,8 @@ pub struct Fire {
 pub struct FireRules<'a> {
     /// The time zones of the node.
     pub zones: &'a Zones,
+    /// Whether ended schedules may be remembered.
+    pub has_ended_level: bool,
     /// The most records to deliver.
     pub max_records: usize,
     /// The wall time.
@@ -163,13 +167,19 @@ impl Fire {
                         .hold_occurrence(&record, key, next)
                         .map_err(damaged)?;
                 }
+                let ended = step.ended.filter(|_| rules.has_ended_level);
+                if let Some(state) = ended {
+                    let held = self.own.hold_ended(&record, key, (state, rules.wall));
+                    held.map_err(damaged)?;
+                }
                 match step.delivered {
                     Some(occurrence) => body.add_occurrence(key, occurrence),
                     None => self.own.cancel(entry, CancelAction::Replaced),
                 }
                 self.missed += step.missed;
                 self.searches += step.missed.min(COUNTED_MAX);
-                (is_delivered, is_last) = (step.delivered.is_some(), step.next.is_none());
+                is_delivered = step.delivered.is_some();
+                is_last = step.next.is_none() && ended.is_none();
             } else if matches!(parsed.deadline(), Ok(Some(deadline)) if deadline < now) {
                 self.own.expire(entry);
                 self.expired += 1;
@@ -215,7 +225,7 @@ impl FireBody {
         record: &RecordRef<'a>,
         is_occurrence: bool,
     ) -> Result<(Option<&'a [u8]>, bool), RecordError> {
-        let (mut key, mut has_conditions) = (None, false);
+        let (mut key, mut id, mut has_conditions) = (None, None, false);
         self.headers.clear();
         self.header_count = 0;
         for header in record.headers() {
@@ -223,11 +233,17 @@ impl FireBody {
             if !is_dropped(header.name, is_occurrence) {
                 self.headers.extend_from_slice(header.encoded);
                 self.header_count += 1;
+                if header.name == MESSAGE_ID.as_bytes() {
+                    id = header.value;
+                }
             } else if header.name == SCHEDULE_KEY.as_bytes() {
                 key = header.value;
             } else {
                 has_conditions |= is_one_of(header.name, &[DELIVER_BY, REPEAT_STATE]);
             }
+        }
+        if let Some(id) = id {
+            self.add_header(APPLIED, &applied_id(id));
         }
         Ok((key, has_conditions))
     }

@@ -1,7 +1,7 @@
 //! Finds held records by their ids and due times.
 
 use parking_lot::MutexGuard;
-use scheduler::{RunPlaces, Snapshot, StoreError, TimerEntry, TimerKey};
+use scheduler::{ENDED, RunPlaces, Snapshot, StoreError, TimerEntry, TimerKey};
 use storage::{
     blocking,
     log::AppendError,
@@ -97,18 +97,32 @@ impl HeldRecords {
         to: DueTime,
         each: &mut dyn FnMut(TimerEntry) -> bool,
     ) -> Result<Offset, StoreError> {
-        let read = self.read_snapshot(|timers| timers.for_each(from, to, each));
+        let behind_ended = from.max(TimerKey {
+            due: ENDED.end,
+            id: ScheduleId(0),
+        });
+        let read = self.read_snapshot(|timers| {
+            let mut wants_more = true;
+            timers.for_each(from, to.min(ENDED.start), &mut |entry| {
+                wants_more = each(entry);
+                wants_more
+            })?;
+            if wants_more && to > ENDED.end {
+                timers.for_each(behind_ended, to, each)?;
+            }
+            Ok(())
+        });
         read.map(|((), log_end)| log_end)
     }
 
     /// Counts the held records per span of time: those due before `edges[0]`, then those between each edge and the next, then those due from
     /// the last edge on. Blocks on the disk.
     pub fn histogram(&self, edges: &[DueTime]) -> Result<Vec<u64>, StoreError> {
-        let read = self.read_snapshot(|timers| timers.histogram(edges));
+        let read = self.read_snapshot(|timers| timers.histogram_without_ended(edges));
         read.map(|(counts, _)| counts)
     }
 
-    fn read_snapshot<T>(
+    pub(super) fn read_snapshot<T>(
         &self,
         read: impl FnOnce(&Snapshot) -> Result<T, StoreError>,
     ) -> Result<(T, Offset), StoreError> {
@@ -128,14 +142,15 @@ impl HeldRecords {
         read.map(|found| (found, log_end))
     }
 
-    /// Returns the timer of a held record. `hold_due` is the due time of its HOLD, if known. Blocks on the disk.
+    /// Returns the timer of a held record; `None` for an ended schedule. `hold_due` is the due time of its HOLD, if known. Blocks on the disk.
     pub fn locate(
         &self,
         id: ScheduleId,
         hold_due: Option<DueTime>,
     ) -> Result<Option<TimerEntry>, StoreError> {
         let mut state = self.lock();
-        state.locate_anywhere(id, hold_due, &RunPlaces::default())
+        let found = state.locate_anywhere(id, hold_due, &RunPlaces::default())?;
+        Ok(found.filter(|entry| !entry.key.is_ended()))
     }
 
     /// Reads the places of many records from the timer files before the partition is locked. Blocks on the disk.

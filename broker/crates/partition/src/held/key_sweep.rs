@@ -119,9 +119,12 @@ impl HeldRecords {
             let log_end = self.offsets().log_end;
             (log_end, state.ids_outside_timers(log_end))
         };
-        let read = self.for_each(TimerKey::FIRST, DueTime(i64::MAX), &mut |entry| {
-            held.add(entry.key.id);
-            true
+        // The keys of ended schedules stay, too.
+        let read = self.read_snapshot(|timers| {
+            timers.for_each(TimerKey::FIRST, DueTime(i64::MAX), &mut |entry| {
+                held.add(entry.key.id);
+                true
+            })
         });
         read.map_err(io::Error::other)?;
         // The timers lack records whose CANCEL or FIRE another leader could still truncate.

@@ -4,8 +4,8 @@
 //! paused schedule beside its old record.
 
 use bytes::Bytes;
-use kafka_compat::record_headers::{MESSAGE_ID, with_state};
-use scheduler::{TimerEntry, TimerKey};
+use kafka_compat::record_headers::{MESSAGE_ID, ended_record, with_state};
+use scheduler::{ENDED, TimerEntry, TimerKey};
 use storage::{
     batch::BatchHeader,
     frame::{CancelAction, CancelEntry, CancelFrame, EXPIRED, Hold, Holds},
@@ -37,6 +37,18 @@ impl OwnUnit {
         let encoded = with_state(record, next.state, |name| name != MESSAGE_ID.as_bytes())?;
         let created = TimestampMs(record.timestamp_delta);
         self.hold(encoded, Some(key), (DueTime(next.due), created));
+        Ok(())
+    }
+
+    /// Holds the record that remembers a schedule which ends now.
+    pub(crate) fn hold_ended(
+        &mut self,
+        record: &RecordRef<'_>,
+        key: &[u8],
+        (state, now): (recurrence::State, TimestampMs),
+    ) -> Result<(), RecordError> {
+        let times = (DueTime(ENDED.start.0 + now.0), now);
+        self.hold(ended_record(record, state)?, Some(key), times);
         Ok(())
     }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use scheduler::{TimerEntry, TimerKey};
+use scheduler::{RunPlaces, TimerEntry, TimerKey};
 use storage::{
     record::Record,
     units::{DueTime, Offset, ScheduleId, TimestampMs},
@@ -120,7 +120,9 @@ impl<'a> Loader<'a> {
         }
         // Since the timer was looked up, the record may have been copied forward, and its old segment deleted.
         let TimerKey { due, id } = entry.key;
-        match self.held.locate(id, Some(due))? {
+        let places = RunPlaces::default();
+        let located = self.held.lock().locate_anywhere(id, Some(due), &places)?;
+        match located {
             Some(now) if now != *entry => self.read(&now),
             _ => Ok(None),
         }
@@ -136,7 +138,17 @@ impl<'a> Loader<'a> {
 
     /// Returns the held record with a schedule key, committed or not; `None` if there is none, or if it is damaged. Blocks on the disk.
     pub fn load_by_key(&mut self, key: &[u8]) -> Result<Option<HeldRecord>, HeldError> {
-        let Some(entry) = self.held.timer_of_key(key)? else {
+        self.load_keyed(key, false)
+    }
+
+    /// Does the work of [`Self::load_by_key`]. With `or_ended`, also finds the record that remembers an ended schedule.
+    pub fn load_keyed(
+        &mut self,
+        key: &[u8],
+        or_ended: bool,
+    ) -> Result<Option<HeldRecord>, HeldError> {
+        let entry = self.held.timer_of_key(key)?;
+        let Some(entry) = entry.filter(|entry| or_ended || !entry.key.is_ended()) else {
             return Ok(None);
         };
         let record = self.load_if_whole(&entry)?;

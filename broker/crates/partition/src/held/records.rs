@@ -2,7 +2,7 @@
 
 use std::sync::{
     Arc,
-    atomic::{AtomicU64, Ordering},
+    atomic::{AtomicBool, AtomicU64, Ordering},
 };
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
@@ -35,6 +35,8 @@ pub struct HeldRecords {
     pub(super) log: Arc<Log>,
     /// The schedule keys of all partitions.
     pub(super) keys: Arc<KeyIndex>,
+    /// Whether all nodes know ended schedules, and the gaps in the states of schedules.
+    pub(super) has_ended_level: AtomicBool,
     state: Mutex<HeldState>,
     /// Notified when the fire loop has fewer records in hand. Its mutex is that of `state`.
     pub(super) hand_emptied: Condvar,
@@ -64,6 +66,7 @@ impl HeldRecords {
             instance: OPENED.fetch_add(1, Ordering::Relaxed),
             log,
             keys,
+            has_ended_level: AtomicBool::new(false),
             state: Mutex::new(state),
             hand_emptied: Condvar::new(),
             checkpointing: Mutex::default(),

@@ -1,16 +1,17 @@
 //! Reads the schedules of held records, and lets upserts take over from them.
 
-use std::collections::HashMap;
+use std::{collections::HashMap, sync::atomic::Ordering};
 
 use bytes::Bytes;
 use kafka_compat::record_headers::{ChronosHeaders, HeaderRefused, REPEAT_STATE, SCHEDULE_KEY};
-use recurrence::{Held, Schedule, State, Zones};
-use scheduler::TimerEntry;
+use recurrence::{Changed, Held, Schedule, State, Zones};
+use scheduler::{ENDED, TimerEntry};
 use storage::{log::AppendError, units::TimestampMs};
 
 use super::{
     HeldError, HeldRecords, HeldState,
     accept::Accepted,
+    key_index::Keyed,
     read::{HeldRecord, Loader},
     state::refused,
 };
@@ -38,14 +39,33 @@ impl HeldRecord {
 }
 
 impl HeldRecords {
-    /// Gives the schedules of a batch the occurrences, counts and pauses of the records that they replace. Blocks on the disk.
+    /// Returns whether the level of the cluster allows ended schedules, and gaps in the states of schedules.
+    pub(crate) fn has_ended_level(&self) -> bool {
+        self.has_ended_level.load(Ordering::Relaxed)
+    }
+
+    /// Sets the result of [`Self::has_ended_level`].
+    pub(crate) fn set_ended_level(&self, has_level: bool) {
+        self.has_ended_level.store(has_level, Ordering::Relaxed);
+    }
+
+    /// Returns a change of a schedule that all nodes of the cluster understand.
+    pub(crate) fn within_level(&self, schedule: &Schedule, changed: Changed, now: i64) -> Changed {
+        if self.has_ended_level() {
+            return changed;
+        }
+        schedule.without_gap(changed, now)
+    }
+
+    /// Gives the schedules of a batch the occurrences, counts and pauses of the records that they replace. Returns the number of waiting
+    /// occurrences that they drop. Blocks on the disk.
     pub(crate) fn take_over(
         &self,
         state: &HeldState,
         accepted: &mut Accepted,
         replaced: &[TimerEntry],
         (zones, now): (&Zones, TimestampMs),
-    ) -> Result<(), AppendError> {
+    ) -> Result<u64, AppendError> {
         let mut replaced = replaced.to_vec();
         // Each HOLD is read once.
         replaced.sort_unstable_by_key(|entry| (entry.place.hold, entry.place.index));
@@ -63,22 +83,25 @@ impl HeldRecords {
         }
         let fired_to = Some(state.fired_to.0).filter(|to| *to <= now.0 + FIRED_AHEAD_MS_MAX);
         let fired_to = fired_to.unwrap_or(0);
+        let mut missed = 0;
         let planned = accepted.plan_upserts(|upsert| {
             let previous = previous.get(&upsert.key).filter(|_| !upsert.begins_anew);
             let readable = previous.and_then(|(readable, _)| readable.as_ref());
             let schedule = &upsert.schedule;
-            let held = schedule.upsert(
+            let changed = schedule.upsert(
                 upsert.first,
                 readable.map(|(schedule, held)| (schedule, *held)),
                 (now.0, fired_to),
             );
+            let changed = self.within_level(schedule, changed, now.0);
+            missed += changed.missed;
             match previous {
                 // An upsert repairs a schedule whose rule cannot be read any more, and keeps only its pause.
-                Some((None, state)) if state.is_paused => schedule.pause(held, now.0),
-                _ => held,
+                Some((None, state)) if state.is_paused => schedule.pause(changed.held, now.0),
+                _ => changed.held,
             }
         });
-        planned.map_err(refused)
+        planned.map(|()| missed).map_err(refused)
     }
 
     /// Calls `each` with the held occurrence of each schedule, until it returns false. Blocks on the disk.
@@ -89,7 +112,8 @@ impl HeldRecords {
         let (mut loader, mut from) = (Loader::new(self), Vec::new());
         loop {
             let keys = self.keys_from(&from, KEYS_PER_READ)?;
-            for (key, _) in keys.iter().filter(|(_, keyed)| keyed.repeats) {
+            let is_active = |keyed: &Keyed| keyed.repeats && !ENDED.contains(&keyed.due);
+            for (key, _) in keys.iter().filter(|(_, keyed)| is_active(keyed)) {
                 if let Some(record) = loader.load_by_key(key)?
                     && !each(record)?
                 {

@@ -27,16 +27,31 @@ pub struct Backlog {
 impl HeldRecords {
     /// Returns the number and size of all held records, committed or not, including those of open transactions.
     pub fn size(&self) -> PendingSize {
+        self.size_with(false)
+    }
+
+    /// Returns [`Self::size`] together with the records that remember ended schedules.
+    pub(crate) fn stored_size(&self) -> PendingSize {
+        self.size_with(true)
+    }
+
+    fn size_with(&self, has_ended: bool) -> PendingSize {
         let state = self.lock();
+        let (ended, ended_bytes) = if has_ended {
+            (0, 0)
+        } else {
+            state.timers.ended()
+        };
         let in_stores = PendingSize {
-            records: state.timers.len() as u64,
-            bytes: state.timers.bytes(),
+            records: (state.timers.len() as u64).saturating_sub(ended),
+            bytes: state.timers.bytes().saturating_sub(ended_bytes),
         };
         let uncommitted = state.uncommitted.iter();
         uncommitted
             .chain(&state.in_hand)
             .chain(state.unreadable.values())
             .chain(state.transactional.iter())
+            .filter(|entry| has_ended || !entry.key.is_ended())
             .map(|entry| PendingSize {
                 records: 1,
                 bytes: u64::from(entry.place.bytes),

@@ -103,6 +103,8 @@ pub struct Registry {
     pub(super) retaining: Mutex<()>,
     /// Whether the last reconcile could not remove the folders of a deleted topic.
     pub(super) removal_failed: AtomicBool,
+    /// Whether the level of the last image allows ended schedules.
+    pub(super) has_ended_level: AtomicBool,
     /// The partitions whose folder is missing, and whose ISR this node must leave.
     pub(super) damaged: watch::Sender<BTreeSet<(TopicId, i32)>>,
     /// The partitions whose damaged last batch was cut off when they were opened.
@@ -149,6 +151,7 @@ impl Registry {
             followed: Mutex::default(),
             retaining: Mutex::default(),
             removal_failed: AtomicBool::new(false),
+            has_ended_level: AtomicBool::new(false),
             damaged: watch::Sender::default(),
             cut_short: Mutex::default(),
             lost_folders: Mutex::default(),

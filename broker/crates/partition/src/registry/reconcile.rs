@@ -97,6 +97,12 @@ impl Registry {
         self.options
             .config
             .follow(&image.broker_configs, &image.shared_settings.agreed);
+        let has_level = image.has_copy_level();
+        if self.has_ended_level.swap(has_level, Ordering::Relaxed) != has_level {
+            for partition in self.online() {
+                partition.held().set_ended_level(has_level);
+            }
+        }
         self.open_topics(image);
         self.reconciled.send_replace(image.version);
         removed
@@ -412,7 +418,8 @@ impl Registry {
             now: o.clock.wall(),
         };
         let recent = message_ids::open(log, &o.dedup, rules)?;
-        let waiting = held.lock().timers.len();
+        let waiting = held.size().records;
+        held.set_ended_level(self.has_ended_level.load(Ordering::Relaxed));
         let ids = DedupState {
             recent,
             index: Arc::clone(&o.dedup),

@@ -75,6 +75,9 @@ impl Registry {
             let now = self.options.clock.wall();
             let (needed, start) = (needed(&partition), partition.offsets().log_start);
             partition.set_needed(needed);
+            if let Err(error) = partition.forget_ended(now) {
+                warn!(topic = %partition.topic, partition = partition.key.index, %error, "cannot forget ended schedules; the next retention check tries again");
+            }
             let disk = || self.disk_space();
             // It is interrupted if another node leads the partition by now.
             if let Err(error) = partition.retain_or_copy_forward(now, Some(&disk))
@@ -104,7 +107,7 @@ impl Registry {
     /// Removes schedule keys without a held record from the index if there may be many.
     fn sweep_keys(&self) {
         let online = self.online();
-        let pending = online.iter().map(|p| p.held().size().records).sum();
+        let pending = online.iter().map(|p| p.held().stored_size().records).sum();
         if !self.options.keys.needs_sweep(pending) {
             return;
         }

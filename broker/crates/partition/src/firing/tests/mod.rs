@@ -4,6 +4,7 @@ mod ahead;
 mod clock;
 mod copied_forward;
 mod crowded;
+mod ended;
 mod model;
 mod recurring;
 mod transactional;

@@ -8,35 +8,35 @@ use super::{
 };
 use crate::{KeyChange, held::frames::fired_records};
 
-type Headers = Vec<(&'static str, String)>;
+pub(super) type Headers = Vec<(&'static str, String)>;
 
-const KEY: Bytes = Bytes::from_static(b"k");
+pub(super) const KEY: Bytes = Bytes::from_static(b"k");
 
-fn every_second() -> Headers {
+pub(super) fn every_second() -> Headers {
     vec![
         ("chronos-repeat", "@every 1s".into()),
         ("chronos-schedule-key", "k".into()),
     ]
 }
 
-fn with(mut headers: Headers, name: &'static str, value: &dyn ToString) -> Headers {
+pub(super) fn with(mut headers: Headers, name: &'static str, value: &dyn ToString) -> Headers {
     headers.push((name, value.to_string()));
     headers
 }
 
-fn cancel_by_key() -> Headers {
+pub(super) fn cancel_by_key() -> Headers {
     vec![
         ("chronos-cancel", "key".into()),
         ("chronos-schedule-key", "k".into()),
     ]
 }
 
-fn send(world: &World, headers: Headers, value: &str) -> i64 {
+pub(super) fn send(world: &World, headers: Headers, value: &str) -> i64 {
     world.produce(&[(headers, value)]).unwrap().base_offset.0
 }
 
 /// Returns the due time, from `T0` on, and the value of each delivered record.
-fn delivered(world: &World) -> Vec<String> {
+pub(super) fn delivered(world: &World) -> Vec<String> {
     let fired = world.consume().into_iter().filter(|fired| fired.id >= 0);
     let shown = |fired: Fired| {
         format!(
@@ -71,7 +71,7 @@ fn first_headers(world: &World) -> Vec<String> {
     headers.into_iter().map(shown).collect()
 }
 
-fn change(world: &World, change: KeyChange) -> bool {
+pub(super) fn change(world: &World, change: KeyChange) -> bool {
     let found = world.partition.change_by_key(&KEY, change, world.now());
     found.unwrap().is_some()
 }
@@ -226,8 +226,8 @@ async fn bad_headers_are_refused_and_nothing_is_stored() {
             "chronos-repeat-zone",
         ),
         (
-            with(Vec::new(), "chronos-deliver-by", &(T0 - 2)),
-            "2 ms before",
+            with(every_second(), "chronos-repeat", &"* /5 * * * *"),
+            "without spaces",
         ),
         (every_second()[..1].to_vec(), "needs chronos-schedule-key"),
         (
@@ -255,7 +255,11 @@ async fn bad_headers_are_refused_and_nothing_is_stored() {
             "366 days",
         ),
         (
-            with(every_second(), "chronos-repeat-until", &(T0 + 999)),
+            with(
+                [every_second(), at(5_000)].concat(),
+                "chronos-repeat-until",
+                &(T0 + 999),
+            ),
             "before the first",
         ),
         (
@@ -326,6 +330,7 @@ async fn a_record_is_dropped_after_its_deadline() {
     let ids = [
         send(&world, by(-9, -1), "arrives late"),
         send(&world, by(10, 49), "late"),
+        send(&world, by(0, -2).split_off(1), "has no delay"),
     ];
     send(&world, by(10, 50), "in time");
     world.tick(T0 + 50);

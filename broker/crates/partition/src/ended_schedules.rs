@@ -1,0 +1,63 @@
+//! Forgets ended schedules after a while.
+//!
+//! A schedule that has reached its count leaves a small held record with its key and its last state, so that the same upsert does not start it
+//! again (ADR 21). The record has a due time in [`ENDED`]. It is replicated, recovered, replaced and cancelled like any held record, but it is
+//! neither counted nor listed.
+
+use scheduler::{ENDED, TimerKey};
+use storage::{
+    frame::CancelAction,
+    units::{DueTime, ScheduleId, TimestampMs},
+};
+
+use crate::{
+    Partition,
+    held::{HeldError, change_request::Change, own_unit::OwnUnit},
+};
+
+const DAY_MS: i64 = 86_400_000;
+/// An ended schedule is remembered this long after its end or its last upsert.
+const REMEMBERED_MS: i64 = 400 * DAY_MS;
+/// Only so many of a partition are remembered for longer than [`REMEMBERED_MS_MIN`]. Many more could not be copied forward, and would keep
+/// their segments.
+const REMEMBERED_LONG_MAX: u64 = 100_000;
+const REMEMBERED_MS_MIN: i64 = 30 * DAY_MS;
+/// The most records that are forgotten under one lock of the held records.
+const RECORDS_PER_LOCK: usize = 1_000;
+
+impl Partition {
+    /// Drops the records of schedules that have ended long ago. Blocks on the disk.
+    pub(crate) fn forget_ended(&self, now: TimestampMs) -> Result<(), HeldError> {
+        self.forget_ended_beyond(REMEMBERED_LONG_MAX, now)
+    }
+
+    pub(crate) fn forget_ended_beyond(&self, max: u64, now: TimestampMs) -> Result<(), HeldError> {
+        let older_than = |age_ms: i64| DueTime(ENDED.start.0 + now.0 - age_ms);
+        let first = TimerKey {
+            due: ENDED.start,
+            id: ScheduleId(0),
+        };
+        loop {
+            let mut state = self.held.lock();
+            let (count, _) = state.timers.ended();
+            if count == 0 || state.closed {
+                return Ok(());
+            }
+            let end = older_than(REMEMBERED_MS_MIN);
+            let mut old = state.timers.scan(first, end, RECORDS_PER_LOCK)?;
+            let expired = old.partition_point(|timer| timer.key.due < older_than(REMEMBERED_MS));
+            let surplus = usize::try_from(count.saturating_sub(max)).unwrap_or(usize::MAX);
+            old.truncate(expired.max(surplus));
+            if old.is_empty() {
+                return Ok(());
+            }
+            let mut unit = OwnUnit::default();
+            for timer in &old {
+                unit.cancel(timer, CancelAction::Cancelled);
+            }
+            let appended = self.append_unit(&mut state, unit, None, now);
+            appended.map_err(HeldError::Append)?;
+            state.change(&old, Change::Cancel);
+        }
+    }
+}

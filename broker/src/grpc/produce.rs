@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use kafka_compat::{
     partitioner::partition_for_key, protocol::messages::produce_response::PartitionProduceResponse,
-    records::HeldBatch,
+    record_headers::SCHEDULE_KEY, records::HeldBatch,
 };
 use metadata::Topic;
 use proto::{admin::v1 as pb, time::timestamp};
@@ -25,7 +25,11 @@ const DRY_RUN_TIMES: usize = 5;
 /// Returns the partition of a request, of `count` partitions. All nodes find the same one.
 pub(super) fn partition_of(request: &pb::ProduceRecordRequest, count: usize) -> i32 {
     request.partition.unwrap_or_else(|| {
-        let bytes = request.key.as_deref().or(request.value.as_deref());
+        // Each record of a schedule key must reach the partition that has the one before it.
+        let header = request.headers.iter().rfind(|h| h.key == SCHEDULE_KEY);
+        let schedule_key = header.and_then(|header| header.value.as_deref());
+        let bytes = request.key.as_deref().or(schedule_key);
+        let bytes = bytes.or(request.value.as_deref());
         i32::try_from(partition_for_key(bytes.unwrap_or_default(), count)).unwrap_or(0)
     })
 }
@@ -82,11 +86,14 @@ pub(super) async fn respond(
             let of_record = refusal.record_errors.first().map(|(_, why)| why);
             kafka::error_status(error, Some(of_record.unwrap_or(&refusal.message)))
         })?;
+        let upsert = checked.held.as_ref().and_then(|held| held.upserts.first());
+        let ended = upsert.is_some_and(|upsert| upsert.schedule.has_ended(upsert.first.state));
         let times = checked.held.map(|held| due_times(&held, broker.now().0));
         return Ok(pb::ProduceRecordResponse {
             partition,
             offset: 0,
             deliver_times: times.into_iter().flatten().map(timestamp).collect(),
+            ended,
         });
     }
     let answer = append(broker, topic, partition, &record).await;
@@ -107,6 +114,27 @@ pub(super) async fn respond(
     Ok(pb::ProduceRecordResponse {
         partition,
         offset: answer.base_offset,
-        deliver_times: Vec::new(),
+        ..Default::default()
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_schedule_key_without_a_record_key_has_one_partition() {
+        for value in ["a", "b", "c", "d"] {
+            let request = pb::ProduceRecordRequest {
+                value: Some(value.into()),
+                headers: vec![pb::Header {
+                    key: SCHEDULE_KEY.into(),
+                    value: Some("abc".into()),
+                }],
+                ..Default::default()
+            };
+            // Java's partitioner gives "abc" the partition 7 of 10.
+            assert_eq!(partition_of(&request, 10), 7);
+        }
+    }
 }

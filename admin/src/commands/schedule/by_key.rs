@@ -3,7 +3,6 @@
 use std::{os::unix::ffi::OsStringExt, process::ExitCode};
 
 use anyhow::{Context, ensure};
-use bytes::Bytes;
 use output::Format;
 use proto::admin::v1 as pb;
 use serde::Serialize;
@@ -20,7 +19,7 @@ use crate::{
     time::{duration_ms, millis, spoken, timestamp},
 };
 
-const HAS_ENDED: &str = "the schedule has ended: it has reached its --count or --until";
+const HAS_ENDED: &str = "the schedule has ended: it has reached its --count or --until; to start it again, cancel it first";
 
 /// A command that changes the held record of a key.
 #[derive(Clone, Copy)]
@@ -52,7 +51,7 @@ struct Row {
 impl Row {
     fn new(format: Format, schedule: &pb::Schedule, held_twice: bool) -> Self {
         let (held, times) = (schedule.message.as_ref(), schedule.recurrence.as_ref());
-        let next = held.filter(|_| !schedule.paused);
+        let next = held.filter(|_| !schedule.paused && !schedule.ended);
         let next = next.map(|held| millis(held.deliver_time.as_ref()));
         Self {
             schedule_key: text(&schedule.schedule_key),
@@ -64,6 +63,7 @@ impl Row {
             state: match times {
                 None => "one-time",
                 Some(_) if !schedule.problem.is_empty() => "failed",
+                Some(_) if schedule.ended => "ended",
                 Some(_) if schedule.paused => "paused",
                 Some(_) => "active",
             },
@@ -133,8 +133,6 @@ pub(super) async fn upsert(
         partition: Vec::new(),
         schedule_key: args.schedule_key,
     };
-    let record_key =
-        record_key(&mut client, &key, args.key.map(|key| key.into_vec().into())).await?;
     let headers = args.header.into_iter().map(|(key, value)| pb::Header {
         key,
         value: Some(value.into()),
@@ -143,7 +141,8 @@ pub(super) async fn upsert(
         topic: key.topic.clone(),
         schedule_key: key.schedule_key.clone().into_vec().into(),
         recurrence: args.times.into_message(args.start),
-        key: record_key,
+        key: args.key.map(|key| key.into_vec().into()),
+        partition: None,
         value: Some(args.value.into_vec().into()),
         headers: headers.collect(),
     };
@@ -169,34 +168,6 @@ pub(super) async fn upsert(
         }
     }
     Ok(ExitCode::SUCCESS)
-}
-
-/// Returns the record key for an upsert. Another one than the schedule has could create it again in another partition.
-async fn record_key(
-    client: &mut Client,
-    key: &KeyChoice,
-    given: Option<Bytes>,
-) -> anyhow::Result<Option<Bytes>> {
-    let found = match client.get_schedule(request!(GetScheduleRequest, key)).await {
-        Err(status) if status.code() == Code::PermissionDenied => {
-            if given.is_none() {
-                output::warn(
-                    "without Read on the topic, the record key of the stored schedule is unknown; if it is not the schedule key, give it with --key, or the schedule exists twice",
-                );
-            }
-            return Ok(given);
-        }
-        found => found.map_err(grpc::to_error)?.into_inner().schedules,
-    };
-    let Some(stored) = found.into_iter().find_map(|schedule| schedule.message?.key) else {
-        return Ok(given);
-    };
-    ensure!(
-        given.is_none_or(|given| given == stored),
-        "the schedule has the record key '{}'; leave out --key, or cancel the schedule first",
-        text(&stored)
-    );
-    Ok(Some(stored))
 }
 
 pub(super) async fn change(
@@ -309,6 +280,9 @@ pub(super) async fn next(
         let preview = client.preview_schedule(request).await;
         preview.map_err(grpc::to_error)?.into_inner().next_times
     };
+    if times.is_empty() {
+        output::warn("the schedule has no further time: it has reached its --count or --until");
+    }
     let rows = times.iter().map(|at| millis(Some(at))).map(|ms| Time {
         due: output::local_time(ms),
         due_ms: (!format.is_for_people()).then_some(ms),
@@ -372,10 +346,15 @@ async fn find(
 ) -> anyhow::Result<Vec<pb::Schedule>> {
     let request = pb::GetScheduleRequest {
         limit,
+        include_ended: true,
         ..request!(GetScheduleRequest, key)
     };
     let found = client.get_schedule(request).await.map_err(grpc::to_error)?;
-    check_found(found.into_inner().schedules, key)
+    let mut found = found.into_inner().schedules;
+    if found.iter().any(|schedule| !schedule.ended) {
+        found.retain(|schedule| !schedule.ended);
+    }
+    check_found(found, key)
 }
 
 fn check_found(found: Vec<pb::Schedule>, key: &KeyChoice) -> anyhow::Result<Vec<pb::Schedule>> {

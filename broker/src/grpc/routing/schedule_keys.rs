@@ -1,30 +1,55 @@
 //! Schedule keys in the partitions of several leaders.
 
+use metadata::Image;
 use proto::admin::v1 as pb;
 use tonic::{Status, codegen::http};
 
 use super::{
     Cluster,
     call::Call,
-    divided::Divided,
-    leader_of,
+    divided::{Divided, Progress},
+    leader_of, response,
     schedule::{merge_pages, token_for},
 };
 use crate::grpc::{
     data::Body,
-    schedule::{KeyPosition, partition_of},
+    errors::is_not_leader,
+    schedule::{KeyPosition, placement},
 };
 
 impl Cluster {
-    /// Lets the leader of the record key's partition respond.
+    /// Searches all partitions for the schedule key, and lets the leader of the schedule's partition respond.
     pub(super) async fn upsert_schedule(&self, call: &Call) -> http::Response<Body> {
-        let request = call.decode::<pb::UpsertScheduleRequest>();
-        self.relay(call, |image| {
-            let request = request.as_ref()?;
-            let count = image.topics.get(&request.topic)?.partitions.len();
-            leader_of(image, &request.topic, partition_of(request, count))
-        })
-        .await
+        let Some(request) = call.decode::<pb::UpsertScheduleRequest>() else {
+            return self.respond_here(call).await;
+        };
+        let mut attempts = self.attempts();
+        loop {
+            let image = attempts.image();
+            let stored = self.upsert(call.path(), request.clone(), &image).await;
+            if !stored.as_ref().is_err_and(is_not_leader) || !attempts.again().await {
+                return response(stored);
+            }
+        }
+    }
+
+    async fn upsert(
+        &self,
+        path: &str,
+        mut request: pb::UpsertScheduleRequest,
+        image: &Image,
+    ) -> Result<pb::UpsertScheduleResponse, Status> {
+        let (search, get) = (placement::search(&request), path.replace("/Upsert", "/Get"));
+        let mut progress = Progress::default();
+        let stored = self.merged(&get, &search, image, &mut progress).await?;
+        // The search has caught up with a topic that another node has just created.
+        let image = self.image();
+        let topic = image.topics.get(&request.topic);
+        let count = topic.map_or(1, |topic| topic.partitions.len());
+        let partition = placement::place(&mut request, &stored.schedules, count)?;
+        let leader = leader_of(&image, &request.topic, partition).filter(|id| *id >= 0);
+        self.ask(leader.unwrap_or(self.own_id()), path, request)
+            .await
     }
 }
 

@@ -4,10 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use kafka_compat::{
-    partitioner::partition_for_key,
-    record_headers::{ChronosHeaders, ID_LEN_MAX},
-};
+use kafka_compat::record_headers::{ChronosHeaders, ID_LEN_MAX};
 use partition::{
     KeyChange, Partition,
     held::{HeldError, read::Loader},
@@ -19,6 +16,7 @@ use tonic::Status;
 use super::{
     blocking,
     filter::Filter,
+    placement,
     recurrence::{headers, times_limit, to_message},
 };
 use crate::{
@@ -30,23 +28,24 @@ use crate::{
     },
 };
 
-/// Returns the partition of an upsert, of `count` partitions.
-pub(in crate::grpc) fn partition_of(request: &pb::UpsertScheduleRequest, count: usize) -> i32 {
-    let key = request.key.as_ref().unwrap_or(&request.schedule_key);
-    i32::try_from(partition_for_key(key, count)).unwrap_or(0)
-}
-
 /// Produces the record of a schedule.
 pub(super) async fn upsert(
     broker: &Broker,
-    request: pb::UpsertScheduleRequest,
+    mut request: pb::UpsertScheduleRequest,
 ) -> Result<pb::UpsertScheduleResponse, Status> {
     check_key(&request.schedule_key)?;
     let image = broker.metadata.image();
     let topic = image.topics.get(&request.topic);
     let topic =
         topic.ok_or_else(|| topic_not_found(format!("there is no topic '{}'", request.topic)))?;
-    let partition = partition_of(&request, topic.partitions.len());
+    let count = topic.partitions.len();
+    // In a cluster, the node that got the call has searched. One of release 0.2.0 has not, but this node lacks the other partitions.
+    let stored = if broker.member.is_none() {
+        get(broker, placement::search(&request)).await?
+    } else {
+        Vec::new()
+    };
+    let partition = placement::place(&mut request, &stored, count)?;
     if !lookup::partition(broker, &topic.name, partition)?
         .config()
         .schedule_enable
@@ -56,8 +55,7 @@ pub(super) async fn upsert(
             "has no held records: chronos.schedule.enable is false",
         ));
     }
-    let key = request.key.or(Some(request.schedule_key.clone()));
-    let mut record = produce::record(key, request.value, request.headers);
+    let mut record = produce::record(request.key, request.value, request.headers);
     if ChronosHeaders::of(&record.headers).repeats() {
         return Err(invalid(
             "headers",
@@ -83,14 +81,16 @@ pub(super) async fn get(
     broker: &Broker,
     request: pb::GetScheduleRequest,
 ) -> Result<Vec<pb::Schedule>, Status> {
-    check_key(&request.schedule_key)?;
+    let key = stored_key(broker, &request.topic, &request.schedule_key)?;
     let details = Some((broker.now(), times_limit(request.limit)?));
     let partitions = lookup::partitions(broker, &request.topic, &request.partitions)?;
     blocking(move || {
         let mut found = Vec::new();
         for partition in partitions {
-            let held = Loader::new(partition.held()).load_by_key(&request.schedule_key)?;
-            found.extend(held.map(|held| to_message(&partition, &held, details)));
+            let mut loader = Loader::new(partition.held());
+            let held = loader.load_keyed(&key, request.include_ended)?;
+            let held = held.map(|held| to_message(&partition, &held, details));
+            found.extend(held.filter(|held| request.include_ended || !held.ended));
         }
         Ok(found)
     })
@@ -103,7 +103,7 @@ pub(super) async fn change(
     (topic, key, partitions): (String, Bytes, Vec<i32>),
     change: KeyChange,
 ) -> Result<Vec<pb::Schedule>, Status> {
-    check_key(&key)?;
+    let key = stored_key(broker, &topic, &key)?;
     let mut partitions = lookup::partitions(broker, &topic, &partitions)?;
     let (fire, now, searched) = (broker.fire.clone(), broker.now(), partitions.clone());
     let found = blocking(move || {
@@ -182,6 +182,14 @@ async fn confirm(partitions: &[Arc<Partition>]) -> Result<(), Status> {
     .await;
     let confirmed: Result<(), _> = confirmed.into_iter().collect();
     confirmed.map_err(|error| held_status(&error))
+}
+
+/// Returns a schedule key as its topic stores it.
+fn stored_key(broker: &Broker, topic: &str, key: &Bytes) -> Result<Bytes, Status> {
+    check_key(key)?;
+    let image = broker.metadata.image();
+    let rules = image.topics.get(topic).map(|topic| topic.header_rules());
+    Ok(key.slice_ref(rules.unwrap_or_default().schedule_key(key)))
 }
 
 fn check_key(key: &[u8]) -> Result<(), Status> {

@@ -68,6 +68,9 @@ pub(super) fn page(
                 continue;
             };
             let entry = to_message(partition, &held, None);
+            if entry.ended {
+                continue;
+            }
             bytes += pages::entry_len(&entry);
             if found.len() == size || bytes > PAGE_BYTES_MAX && !found.is_empty() {
                 return Ok((found, Some(at)));

@@ -5,6 +5,7 @@ mod counts;
 mod filter;
 mod key_pages;
 mod page;
+pub(super) mod placement;
 mod recurrence;
 
 use std::{collections::HashMap, pin::Pin, sync::Arc};
@@ -26,7 +27,6 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Code, Request, Response, Status};
 
 pub(super) use self::{
-    by_key::partition_of,
     counts::{add_counts, compacted, watch, watch_interval},
     key_pages::KeyPosition,
 };

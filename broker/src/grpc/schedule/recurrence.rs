@@ -72,7 +72,7 @@ pub(super) fn preview(
     let schedule = ChronosHeaders::of(&headers)
         .schedule(zones)
         .map_err(refused)?;
-    let first = first_occurrence(&schedule, created + AHEAD_MS).map_err(refused)?;
+    let first = first_occurrence(&schedule, created + AHEAD_MS, created).map_err(refused)?;
     let times = schedule.due_times(first, created).take(limit);
     Ok(pb::PreviewScheduleResponse {
         next_times: times.map(timestamp).collect(),
@@ -108,7 +108,8 @@ pub(super) fn to_message(
             .extend(details.map(|_| timestamp(held.due.0))),
         Ok(Some((schedule, occurrence))) => {
             shown.recurrence = Some(with_limits(&headers, &schedule));
-            shown.paused = occurrence.state.is_paused;
+            shown.ended = schedule.has_ended(occurrence.state);
+            shown.paused = occurrence.state.is_paused && !shown.ended;
             shown.delivered = to_i64(occurrence.state.delivered);
             if let Some((now, limit)) = details {
                 let times = schedule.due_times(occurrence, now.0).take(limit);

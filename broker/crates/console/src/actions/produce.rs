@@ -211,6 +211,7 @@ pub(super) async fn plan(visit: &Visit) -> Result<Plan> {
     let pb::ProduceRecordResponse {
         partition,
         deliver_times,
+        ended,
         ..
     } = checked.into_inner();
     let command = command(params, &request, &typed, partition, at);
@@ -220,7 +221,8 @@ pub(super) async fn plan(visit: &Visit) -> Result<Plan> {
         first.is_some() && (repeats || has_header("chronos-repeat")),
     );
     let when = html! {
-        @if is_schedule { p { "Its next deliveries, if its key is new. Otherwise it keeps its count, its pause, and possibly its next time." } (schedules::next_times(visit, &deliver_times)) }
+        @if ended { p.notice.warning { "Its last time has passed. It ends the schedule with this key, and plans no delivery." } }
+        @else if is_schedule { p { "Its next deliveries, if its key is new. Otherwise it keeps its count, its pause, and possibly its next time." } (schedules::next_times(visit, &deliver_times)) }
         @else if DECIDING_HEADERS.into_iter().any(has_header) { p { "Its headers decide whether and when it is delivered." } }
         @else if let Some(later) = later { p { "It is held until " strong { (times.show_relative(later)) } "." } }
         @else if let Some(past) = at.filter(|at| *at <= times.now) {

@@ -36,6 +36,7 @@ pub(crate) async fn find(visit: &Visit) -> Result<Vec<pb::Schedule>> {
         schedule_key: visit.params.optional("schedule-key").unwrap_or_default(),
         partitions: visit.params.number("partition")?.into_iter().collect(),
         limit: NEXT_TIMES,
+        include_ended: false,
     };
     let found = visit
         .api

@@ -26,7 +26,7 @@ def test_has_a_new_node(chronosdb, number):
 """
 FIXTURES = """
 import subprocess
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime, timedelta, timezone
 
 import pytest
 from pytest_chronosdb import ChronosDBError, start_node
@@ -42,8 +42,9 @@ def test_steps_add_up(chronosdb_clock):
     assert days_ahead(chronosdb_clock.advance(2 * DAY)) == 5
     assert days_ahead(chronosdb_clock.advance(timedelta())) == 5
     assert days_ahead(chronosdb_clock.now()) == 5
+    assert days_ahead(chronosdb_clock.advance(datetime.now(timezone(timedelta(hours=9))) + 7 * DAY)) == 7
 
-@pytest.mark.parametrize("span", ["", "3", "three days", "1d/2", "-1d", -DAY, timedelta.max])
+@pytest.mark.parametrize("span", ["", "3", "three days", "1d/2", "-1d", -DAY, timedelta.max, datetime(2100, 1, 1), datetime(2020, 1, 1, tzinfo=UTC)])
 def test_a_bad_step_leaves_the_clock(chronosdb_clock, span):
     with pytest.raises(ChronosDBError):
         chronosdb_clock.advance(span)

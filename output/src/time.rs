@@ -136,6 +136,31 @@ pub fn span(text: &str) -> anyhow::Result<Duration> {
     Duration::try_from(span).with_context(|| format!("'{text}' is negative"))
 }
 
+/// A step of a clock for tests.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ClockStep {
+    /// The clock moves by a span.
+    By(Duration),
+    /// The clock moves to a time, in epoch milliseconds.
+    To(i64),
+}
+
+impl FromStr for ClockStep {
+    type Err = anyhow::Error;
+
+    /// Reads a span, or RFC 3339.
+    fn from_str(text: &str) -> anyhow::Result<Self> {
+        if let Some(at) = rfc3339(text) {
+            return Ok(Self::To(at));
+        }
+        ensure!(
+            text.parse::<DateTime>().is_err() || text.parse::<u64>().is_ok(),
+            "'{text}' lacks its time or its offset: write it like 2027-01-31T09:00:00Z"
+        );
+        span(text).map(Self::By)
+    }
+}
+
 fn span_ms(text: &str) -> anyhow::Result<i64> {
     i64::try_from(span(text)?.as_millis()).with_context(|| format!("'{text}' is too long"))
 }

@@ -39,9 +39,12 @@ class Clock:
         """Returns the node's time in UTC."""
         return self._request("GET", "/clock")
 
-    def advance(self, span: str | timedelta) -> datetime:
-        """Moves the clock ahead by a span such as "3d". Returns the new time when all due records are readable."""
-        text = f"{span // _MILLISECOND}ms" if isinstance(span, timedelta) else str(span)
+    def advance(self, span: str | timedelta | datetime) -> datetime:
+        """Moves the clock ahead by a span such as "3d", or to a time with a zone. Returns the new time when all due records are readable."""
+        if isinstance(span, timedelta):
+            text = f"{span // _MILLISECOND}ms"
+        else:
+            text = span.isoformat() if isinstance(span, datetime) else str(span)
         return self._request("POST", f"/clock/advance/{quote(text, safe='')}")
 
     def _request(self, method: str, path: str) -> datetime:

@@ -1,10 +1,13 @@
 //! `chronosctl clock show|advance`: shows the clock of a node, and moves that of a node for tests.
 
-use std::{process::ExitCode, time::Duration};
+use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::Subcommand;
-use output::{Format, time};
+use output::{
+    Format,
+    time::{self, ClockStep},
+};
 use proto::admin::v1::{self as pb, maintenance_service_client::MaintenanceServiceClient};
 use serde::Serialize;
 
@@ -17,9 +20,9 @@ pub enum ClockCommand {
     Show,
     /// Move the clock of a node that runs with --for-tests, and wait until all that has become due is readable
     Advance {
-        /// A span of time, such as 3d or 1h30m
-        #[arg(value_parser = span, allow_hyphen_values = true)]
-        span: Duration,
+        /// A span of time, such as 3d or 1h30m, or a time, such as 2027-03-28T00:00:00+01:00
+        #[arg(value_name = "SPAN|TIME", value_parser = step, allow_hyphen_values = true)]
+        step: ClockStep,
     },
 }
 
@@ -29,8 +32,8 @@ struct Row {
     ahead_ms: i64,
 }
 
-fn span(text: &str) -> Result<Duration, String> {
-    time::span(text).map_err(|error| error.to_string())
+fn step(text: &str) -> Result<ClockStep, String> {
+    text.parse::<ClockStep>().map_err(|error| error.to_string())
 }
 
 /// Runs a command.
@@ -45,9 +48,15 @@ pub(super) async fn run(
             let response = client.get_clock(pb::GetClockRequest {}).await;
             response.map_err(grpc::to_error)?.into_inner().clock
         }
-        ClockCommand::Advance { span } => {
-            let span = Some(span.try_into().context("the span is too long")?);
-            let response = client.advance_clock(pb::AdvanceClockRequest { span }).await;
+        ClockCommand::Advance { step } => {
+            let mut request = pb::AdvanceClockRequest::default();
+            match step {
+                ClockStep::By(span) => {
+                    request.span = Some(span.try_into().context("the span is too long")?);
+                }
+                ClockStep::To(at) => request.time = Some(proto::time::timestamp(at)),
+            }
+            let response = client.advance_clock(request).await;
             response.map_err(grpc::to_error)?.into_inner().clock
         }
     };

@@ -5,6 +5,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use output::time::ClockStep;
 use partition::{Partition, held::HeldError};
 use scheduler::{Clock, SystemClock};
 use storage::{log::NeededRecords, units::TimestampMs};
@@ -37,6 +38,8 @@ pub(crate) enum ClockError {
     NotForTests,
     #[error("the clock can be at most {AHEAD_YEARS_MAX} years ahead")]
     TooFar,
+    #[error("this time is {0} ms before that of the clock, which only moves ahead")]
+    InThePast(i64),
     #[error(
         "this step has more than {OCCURRENCES_MAX} occurrences of schedules, some in topic {0}; take shorter steps, or pause schedules"
     )]
@@ -62,13 +65,19 @@ pub(crate) fn read(broker: &Broker) -> Reading {
 }
 
 /// Moves the clock ahead. Returns when all that has become due is readable. The step is completed even if its client leaves.
-pub(crate) async fn advance(broker: &Arc<Broker>, span: Duration) -> Result<Reading, ClockError> {
+pub(crate) async fn advance(broker: &Arc<Broker>, step: ClockStep) -> Result<Reading, ClockError> {
     let for_tests = broker.for_tests.clone().ok_or(ClockError::NotForTests)?;
     let broker = Arc::clone(broker);
     let step = async move {
         let _one = for_tests.stepping.lock().await;
         let before = read(&broker);
-        let span_ms = i64::try_from(span.as_millis()).unwrap_or(i64::MAX);
+        let span_ms = match step {
+            ClockStep::By(span) => i64::try_from(span.as_millis()).unwrap_or(i64::MAX),
+            ClockStep::To(at) => at.saturating_sub(before.now.0),
+        };
+        if span_ms < 0 {
+            return Err(ClockError::InThePast(span_ms.saturating_neg()));
+        }
         let ahead_ms = before.ahead_ms.saturating_add(span_ms);
         if ahead_ms > AHEAD_YEARS_MAX * YEAR_MS {
             return Err(ClockError::TooFar);

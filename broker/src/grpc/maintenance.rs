@@ -3,6 +3,7 @@
 use std::{collections::HashMap, pin::Pin, sync::Arc, time::Duration};
 
 use futures::{Stream, StreamExt};
+use output::time::ClockStep;
 use proto::admin::v1::{self as pb, maintenance_service_server::MaintenanceService};
 use telemetry::{LEVELS, Loggers};
 use tonic::{Code, Request, Response, Status};
@@ -66,6 +67,7 @@ fn clock_status(error: &ClockError) -> Status {
     match error {
         ClockError::NotForTests => status(Code::FailedPrecondition, "NOT_FOR_TESTS", why),
         ClockError::TooFar | ClockError::TooManyOccurrences(_) => invalid("span", why),
+        ClockError::InThePast(_) => invalid("time", why),
         ClockError::Undelivered | ClockError::Failed(_) => status(Code::Internal, "STORAGE", why),
     }
 }
@@ -175,8 +177,8 @@ impl MaintenanceService for Service {
         _: Request<pb::CreateSupportBundleRequest>,
     ) -> Result<Response<Self::CreateSupportBundleStream>, Status> {
         let broker = Arc::clone(&self.broker);
-        let ends = crate::diagnostics::report::visible_ends(&broker).await;
-        let packed = super::run_blocking(move || support_bundle::pack(&broker, &ends)).await?;
+        let census = crate::groups::lag::census(&broker).await;
+        let packed = super::run_blocking(move || support_bundle::pack(&broker, &census)).await?;
         let packed = packed.map_err(|error| {
             status(
                 Code::Internal,
@@ -205,10 +207,19 @@ impl MaintenanceService for Service {
         &self,
         request: Request<pb::AdvanceClockRequest>,
     ) -> Result<Response<pb::AdvanceClockResponse>, Status> {
-        let span = request.into_inner().span;
-        let span = span.and_then(|span| Duration::try_from(span).ok());
-        let span = span.ok_or_else(|| invalid("span", "is needed, and must not be negative"))?;
-        let advanced = clock::advance(&self.broker, span).await;
+        let request = request.into_inner();
+        let time = conversions::optional_wall_ms("time", request.time.as_ref())?;
+        let step = match (request.span.map(Duration::try_from), time) {
+            (Some(Ok(span)), None) => ClockStep::By(span),
+            (None, Some(time)) => ClockStep::To(time),
+            _ => {
+                return Err(invalid(
+                    "span",
+                    "must not be negative; set either it or time",
+                ));
+            }
+        };
+        let advanced = clock::advance(&self.broker, step).await;
         let clock = Some(to_clock(advanced.map_err(|error| clock_status(&error))?));
         Ok(Response::new(pb::AdvanceClockResponse { clock }))
     }

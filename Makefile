@@ -90,6 +90,11 @@ test-upgrade: build ## three nodes of the last release are upgraded under load, 
 	@$(ENV) scripts/clients.sh
 	$(test_upgrade)
 
+test-ecosystem: build ## CASES=...: the guides for Streams, Spring, Debezium, MirrorMaker, Flink and others with Apache Kafka, one node and three: program, version, result
+	@scripts/packages.sh tests
+	@$(ENV) scripts/clients.sh ecosystem $(CASES)
+	$(call timed,test-ecosystem,env CHRONOSDB_BIN="$${CHRONOSDB_BIN:-$${CARGO_TARGET_DIR:-target}/release/chronosdb}" python3 -B compat-tests/ecosystem/run.py $(CASES))
+
 test-chart: build ## CASES=...: the Helm chart on a Kubernetes API server, its pods in podman, and the compose file of a cluster; needs root and micromamba
 	@scripts/packages.sh chart
 	$(call timed,test-chart,env CHRONOSDB_BIN="$${CHRONOSDB_BIN:-$${CARGO_TARGET_DIR:-target}/release/chronosdb}" python3 -B compat-tests/deployment/chart.py $(CASES))
@@ -172,4 +177,4 @@ fix: ## format, and let clippy fix what it can
 clean: ## remove what was built here; RocksDB's build outside the checkout stays
 	cargo clean
 
-.PHONY: help packages build build-dist dist run cluster cluster-node secure demo verify test test-cluster test-links test-upgrade test-chart test-containers torture simulate soak oracle docs screenshots forward-soak bench bench-forward bench-held bench-native bench-groups bench-cluster bench-cost bench-delivery fuzz-smoke fuzz fix clean chaos-single
+.PHONY: help packages build build-dist dist run cluster cluster-node secure demo verify test test-cluster test-links test-upgrade test-ecosystem test-chart test-containers torture simulate soak oracle docs screenshots forward-soak bench bench-forward bench-held bench-native bench-groups bench-cluster bench-cost bench-delivery fuzz-smoke fuzz fix clean chaos-single

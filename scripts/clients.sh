@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
-# Prepares the client suites outside of the checkout: a Python environment, the Java classes and jars for the clients
-# and Kafka Streams, the Go program, Node's modules, buf, Kafka Connect with Debezium, and monitoring tools. Each is
-# stored under a hash of its sources. If a tool is missing, its name is printed: tests that need it are skipped, or fail
-# in CI.
+# clients.sh [ecosystem [CASE ...]]: prepares the client suites outside of the checkout: a Python environment, the Java
+# classes and jars for the clients, Kafka Streams and Spring, the Go program, Node's modules, buf, Kafka Connect with
+# Debezium, and monitoring tools. Each is stored under a hash of its sources. If a tool is missing, its name is printed:
+# tests that need it are skipped, or fail in CI.
+# With `ecosystem`, it prepares what these cases of `make test-ecosystem` need, or all cases. A missing tool is an error.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 cache="${XDG_CACHE_HOME:-$HOME/.cache}/chronosdb/clients"
@@ -10,6 +11,7 @@ suites=$PWD/compat-tests/suites
 streams=$PWD/compat-tests/streams
 exporters=$PWD/compat-tests/exporters
 outbox=$PWD/compat-tests/outbox
+ecosystem=$PWD/compat-tests/ecosystem
 # The archive of Go's own site is unpacked here.
 PATH="$PATH:/usr/local/go/bin"
 missing=()
@@ -28,6 +30,11 @@ jars_and_classes() { # jars_and_classes PROJECT MADE
 make_java() { jars_and_classes "$suites/java" "$1"; }
 make_streams() { jars_and_classes "$streams" "$1"; }
 make_outbox() { jars "$outbox" "$1"; }
+make_spring() { jars "$ecosystem/spring" "$1"; }
+make_flink() { jars "$ecosystem/flink" "$1"; }
+make_spark() { jars "$ecosystem/spark" "$1"; }
+# Debian's package would start a server when it is installed, so it is only unpacked.
+make_prometheus() { (cd "$1" && apt-get download -qq prometheus && dpkg -x prometheus_*.deb . && rm prometheus_*.deb); }
 make_go() { go build -C "$suites/go" -o "$1/suite" .; }
 make_buf() {
   cp "$suites"/buf/package*.json "$1"
@@ -57,16 +64,32 @@ prepare() { # prepare NAME TOOLS FILE...: what make_NAME makes of these files
 }
 
 prepare python python3 "$suites/python/requirements.txt"
+prepare streams "javac mvn" "$streams/pom.xml" "$streams/src"
+prepare spring "javac mvn" "$ecosystem/spring/pom.xml"
+prepare outbox "java mvn" "$outbox/pom.xml"
+# The comparison with Kafka uses Kafka's own classes.
+if command -v javac > /dev/null && command -v mvn > /dev/null; then compat-tests/peers/kafka-peer libs > /dev/null; fi
+
+if [ "${1:-}" = ecosystem ]; then
+  shift
+  (( $# )) || set -- scaling flink spark
+  for name; do
+    case $name in
+      scaling) prepare prometheus "apt-get dpkg" /etc/debian_version ;;
+      flink | spark) prepare "$name" "javac mvn" "$ecosystem/$name/pom.xml" ;;
+    esac
+  done
+  (( ${#missing[@]} )) || exit 0
+  printf 'cannot prepare %s\n' "${missing[@]}" >&2
+  exit 1
+fi
+
 prepare exporters python3 "$exporters/requirements.txt"
 prepare java "javac mvn" "$suites/java/pom.xml" "$suites/java/src"
-prepare streams "javac mvn" "$streams/pom.xml" "$streams/src"
-prepare outbox "java mvn" "$outbox/pom.xml"
 prepare go go "$suites/go"
 prepare buf "node npm" "$suites/buf/package-lock.json"
 prepare node "node npm" "$suites/node/package-lock.json"
 if [ "$(id -u)" = 0 ]; then prepare debian "debootstrap systemd-nspawn" scripts/clients.sh; else missing+=("debian: it needs root"); fi
-# The comparison with Kafka uses Kafka's own classes.
-if command -v javac > /dev/null && command -v mvn > /dev/null; then compat-tests/peers/kafka-peer libs > /dev/null; fi
 command -v kcat > /dev/null || missing+=("kcat: there is no kcat")
 
 (( ${#missing[@]} )) || exit 0

@@ -3,7 +3,8 @@
 
     word_count.py [--rounds 1] [--lines 1500] [--store rocksdb|memory] [--seed N] [--verbose] [--cluster | --bootstrap HOST:PORT -- COMMAND ...]
 
-Lines are written all the while. In each round, once new totals are seen, Streams and the broker are killed, in random order and with
+Streams has the settings of docs/frameworks/streams.md. Lines are written all the while, each with a message id that Streams copies to its words.
+In each round, once new totals are seen, Streams and the broker are killed, in random order and with
 random pauses, and started again. COMMAND starts a broker that listens on HOST:PORT, again and again on the same data; without it, the
 binary that the fault drivers take is used. With --cluster, three nodes run, of which each round kills another one.
 
@@ -18,11 +19,13 @@ import sys
 import tempfile
 import threading
 import time
+import uuid
 from collections import Counter, defaultdict
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "faults"))
+sys.path[:0] = [str(Path(__file__).resolve().parents[1] / folder) for folder in ("faults", "ecosystem")]
 from common import Process, TopicPartition, answers, consumer, create_topic, drain, own_broker, own_cluster, producer, skip, wait_until  # noqa: E402
+from guide import ADDRESS, Guide  # noqa: E402
 
 INPUT, OUTPUT, PARTITIONS = "lines", "totals", 4
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "chronosdb/clients/streams"
@@ -62,7 +65,8 @@ class Lines(threading.Thread):
             if self.left > 0:
                 self.left -= 1
                 words = self.rng.choices(WORDS, k=self.rng.randint(1, 6))
-                self.producer.produce(INPUT, " ".join(words), partition=self.rng.randrange(PARTITIONS), on_delivery=self.answered(words))
+                headers = {"chronos-message-id": uuid.uuid4().hex}
+                self.producer.produce(INPUT, " ".join(words), partition=self.rng.randrange(PARTITIONS), headers=headers, on_delivery=self.answered(words))
             self.producer.poll(1 / self.per_second)
 
     def finish(self):
@@ -124,6 +128,15 @@ def differences(seen, expected):
     return found
 
 
+def streams_command(bootstrap: str, scratch: Path, store: str) -> list[str]:
+    """Returns the command that runs the word count, with its files in `scratch`."""
+    settings = scratch / "word-count.properties"
+    settings.write_text(Guide("frameworks/streams.md", {ADDRESS: bootstrap}).block("properties"))
+    java = ["java", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn"]
+    java += ["-Dorg.slf4j.simpleLogger.showDateTime=true", "-Dorg.slf4j.simpleLogger.dateTimeFormat=HH:mm:ss.SSS"]
+    return [*java, "-cp", f"{CACHE}/classes:{CACHE}/deps/*", "WordCount", str(settings), str(scratch / "state"), store, INPUT, OUTPUT]
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("--rounds", type=int, default=1)
@@ -151,9 +164,7 @@ def main():
             command, bootstrap = own_broker(scratch / "data")
             commands = [command]
         brokers = [Process("broker", command, scratch / f"broker-{number}.log") for number, command in enumerate(commands, 1)]
-        state, java = scratch / "state", ["java", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn"]
-        java += ["-Dorg.slf4j.simpleLogger.showDateTime=true", "-Dorg.slf4j.simpleLogger.dateTimeFormat=HH:mm:ss.SSS"]
-        streams = Process("streams", [*java, "-cp", f"{CACHE}/classes:{CACHE}/deps/*", "WordCount", bootstrap, str(state), options.store, INPUT, OUTPUT], scratch / "streams.log")
+        streams = Process("streams", streams_command(bootstrap, scratch, options.store), scratch / "streams.log")
         try:
             good = run(options, rng, bootstrap, brokers, streams, started)
         except Exception as error:

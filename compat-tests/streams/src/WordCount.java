@@ -1,3 +1,6 @@
+import java.io.IOException;
+import java.nio.file.Files;
+import java.nio.file.Path;
 import java.time.Duration;
 import java.util.List;
 import java.util.Locale;
@@ -17,7 +20,7 @@ import org.apache.kafka.streams.kstream.Produced;
 import org.apache.kafka.streams.state.Stores;
 
 /**
- * Counts words under exactly_once_v2: {@code WordCount BOOTSTRAP STATE-DIR rocksdb|memory INPUT OUTPUT}. Every word of a line of INPUT
+ * Counts words: {@code WordCount SETTINGS-FILE STATE-DIR rocksdb|memory INPUT OUTPUT}. Every word of a line of INPUT
  * goes through a repartition topic to its count, and every new count to OUTPUT; nothing is cached, so that OUTPUT has each count once.
  */
 public final class WordCount {
@@ -25,7 +28,7 @@ public final class WordCount {
 
     private WordCount() {}
 
-    public static void main(String[] args) throws InterruptedException {
+    public static void main(String[] args) throws InterruptedException, IOException {
         String store = "counts";
         var strings = Serdes.String();
         var counts = Materialized.<String, Long>as(
@@ -57,12 +60,13 @@ public final class WordCount {
         System.exit(1);
     }
 
-    private static Properties settings(String bootstrap, String stateDir) {
+    private static Properties settings(String file, String stateDir) throws IOException {
         var settings = new Properties();
+        try (var reader = Files.newBufferedReader(Path.of(file))) {
+            settings.load(reader);
+        }
         settings.put(StreamsConfig.APPLICATION_ID_CONFIG, "word-count");
-        settings.put(StreamsConfig.BOOTSTRAP_SERVERS_CONFIG, bootstrap);
         settings.put(StreamsConfig.STATE_DIR_CONFIG, stateDir);
-        settings.put(StreamsConfig.PROCESSING_GUARANTEE_CONFIG, StreamsConfig.EXACTLY_ONCE_V2);
         settings.put(StreamsConfig.COMMIT_INTERVAL_MS_CONFIG, 100);
         settings.put(StreamsConfig.NUM_STREAM_THREADS_CONFIG, THREADS);
         // Often, so that records are deleted from the repartition topic within a short run.

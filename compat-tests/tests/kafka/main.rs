@@ -9,6 +9,7 @@ mod connections;
 mod coordinators;
 mod every_version;
 mod exporters;
+mod frameworks;
 mod kcat;
 mod rebalance;
 mod resent_batches;

@@ -1,4 +1,5 @@
-//! Kills Kafka Streams with `exactly_once_v2` and the broker once each. `make soak` does this ten times.
+//! Kills Kafka Streams with `exactly_once_v2` and the broker once each, while Streams counts the words of lines with message ids.
+//! `make soak` does this ten times.
 #![expect(clippy::print_stdout, reason = "the counts are what the run is for")]
 
 use std::process::Command;

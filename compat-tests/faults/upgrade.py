@@ -3,16 +3,18 @@
 
     upgrade.py RELEASED [--logs DIR]
 
-RELEASED is the folder with the binaries of the last release; scripts/released.sh prints it. The load and its checks are those of nemesis.py.
+RELEASED is the folder with the binaries of the last release; scripts/released.sh prints it. The load and its checks are those of nemesis.py,
+and the share groups, schedules and forward job of torture.py.
 
 While both releases run, each hands the controller's role over to the other, and sends it a snapshot. One node goes back and is upgraded again.
 `finish-upgrade` is refused while an old node is there. Afterwards the old binary is refused.
-Share groups are refused until `finish-upgrade`, and then work on records of the last release. With --logs, the nodes' logs of a failure are kept in a folder.
+upgrade_headers.py checks what `finish-upgrade` changes. With --logs, the nodes' logs of a failure are kept in a folder.
 """
 
 from __future__ import annotations
 
 import argparse
+import contextlib
 import os
 import random
 import re
@@ -24,14 +26,17 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import probes
-import upgrade_schedules
-import upgrade_share_groups
+import upgrade_headers
 from cluster_load import FlushedTransactions, Records
 from common import binary, wait_until
 from nemesis import PARTS, run_parts
 from nodes import Cluster, Node
 from probes import CHANGE_S, PARTITIONS, Acks
 from scenarios import Run
+from torturing.loads.forward_jobs import ForwardJob
+from torturing.loads.schedules import Schedules
+from torturing.loads.share_groups import ShareGroups
+from torturing.world import World
 
 # A snapshot is made every 500 entries, and the last 100 entries before it are kept.
 ENTRIES_FOR_SNAPSHOT = 650
@@ -43,6 +48,14 @@ HAND_OVER_ATTEMPTS = 4
 REASON = re.compile(r"\b(level|release|upgrade|version)", re.IGNORECASE)
 # The load counts these errors of transactional producers and continues, because it is made for crashes.
 CLIENT_ERRORS = ("had to abort", "producers replaced")
+# The topics for copies, by when they are created.
+OF_LAST_RELEASE, BEFORE_FINISH, AFTER_FINISH = "of-last-release", "before-finish", "after-finish"
+
+
+class KeptSchedules(Schedules):
+    """Schedules in a topic that removes nothing."""
+
+    name = "schedules"
 
 
 class Upgrade:
@@ -155,13 +168,26 @@ class Upgrade:
             assert done.returncode == 1 and REASON.search(said), f"finish-upgrade on {self.name(node)} ends with {done.returncode}: {said}"
             assert node.binary == self.old or any(re.search(rf"\b{number}\b", said) for number in old), f"finish-upgrade names no old node: {said}"
             self.say(f"finish-upgrade on {self.name(node)}, with {self.name(self.cluster.controller())} as controller, is refused: {said}")
-        self.share_groups_are_refused()
+        self.new_level_is_unused(OF_LAST_RELEASE)
 
-    def share_groups_are_refused(self) -> None:
-        """Expects that no node allows share groups."""
+    def new_level_is_unused(self, topic: str) -> None:
+        """Expects that each node treats a topic as the last release does."""
         for node in self.cluster.nodes:
-            upgrade_share_groups.expect_refused(self.cluster, node, is_new=node.binary == self.new)
-        self.say("all nodes refuse share groups")
+            upgrade_headers.expect_settings_refused(node, topic, is_new=node.binary == self.new)
+        upgrade_headers.expect_copies(self.cluster, {topic: 1})
+        self.say(f"all nodes refuse the new settings, and {topic} drops copies")
+
+    def new_level_is_used(self) -> None:
+        """Expects that only a new topic keeps copies, until the setting of an old one is changed."""
+        first, second, third = self.cluster.nodes
+        probes.create_topic(first, AFTER_FINISH, is_spread=True)
+        upgrade_headers.expect_copies(self.cluster, {OF_LAST_RELEASE: 1, BEFORE_FINISH: 1, AFTER_FINISH: 2})
+        named = {problem["subject"] for problem in probes.health(first)[1] if problem["reason"] == "COPIES_DROPPED"}
+        assert named == {OF_LAST_RELEASE, BEFORE_FINISH}, f"health names these topics that drop copies: {named}"
+        upgrade_headers.expect_settings_accepted(second, OF_LAST_RELEASE)
+        upgrade_headers.expect_settings_accepted(third, BEFORE_FINISH)
+        upgrade_headers.expect_copies(self.cluster, {OF_LAST_RELEASE: 2, BEFORE_FINISH: 2})
+        self.say("a new topic keeps copies; old ones drop them, and health names them, until their setting is changed")
 
     def finish(self) -> None:
         """Finishes the upgrade."""
@@ -196,7 +222,7 @@ class Upgrade:
     def steps(self) -> None:
         """Runs the upgrade."""
         first, second, third = self.cluster.nodes
-        upgrade_share_groups.write_records(self.cluster)
+        probes.create_topic(first, OF_LAST_RELEASE, is_spread=True)
         self.restart_with(first, self.new)
         self.hand_over(second, first)
         self.finish_is_refused()
@@ -211,12 +237,10 @@ class Upgrade:
         self.finish_is_refused()
         self.hand_over(third, first)
         self.restart_with(first, self.new)
-        self.share_groups_are_refused()
-        upgrade_schedules.expect_refused(first)
+        probes.create_topic(first, BEFORE_FINISH, is_spread=True)
+        self.new_level_is_unused(BEFORE_FINISH)
         self.finish()
-        upgrade_schedules.expect_working(self.cluster)
-        upgrade_share_groups.expect_working(self.cluster)
-        self.say("a share group has retried records of the last release, and has written their dead letters")
+        self.new_level_is_used()
 
         self.stop(third)
         self.old_is_refused(third, third.data, "its folder")
@@ -227,13 +251,21 @@ class Upgrade:
         self.say("node 3 is back with the new binary, and the cluster is healthy")
 
 
-def upgrade(cluster: Cluster, old: str) -> list[str]:
+def upgrade(cluster: Cluster, old: str, resources: contextlib.ExitStack) -> list[str]:
     """Upgrades a running cluster under load. Returns what went wrong."""
     cluster.formed()
     rng = random.Random()
     run = Run(cluster, Records(cluster.bootstrap, rng), rng, 1)
     upgrading = Upgrade(run, old)
-    wrong = run_parts(run, lambda _: upgrading.steps(), [PARTS["groups"], FlushedTransactions, PARTS["copier"]]) or upgrading.acks.lost()
+    world = World(cluster, rng, resources)
+    loads = [load(world) for load in (ShareGroups, KeptSchedules, ForwardJob)]
+    parts = [PARTS["groups"], FlushedTransactions, PARTS["copier"], *(lambda *_, load=load: load for load in loads)]
+    wrong = run_parts(run, lambda _: upgrading.steps(), parts) or upgrading.acks.lost()
+    if not wrong:
+        for load in loads:
+            load.probe(cluster.leader(load.name).number)
+            load.finish()
+            wrong += load.anomalies
     for part in run.parts:
         print(f"{part.name}: {', '.join(f'{what} {n}' for what, n in sorted(part.counts.items()))}")
         wrong += [f"{part.name}: {error} {part.counts[error]}" for error in CLIENT_ERRORS if part.counts[error]]
@@ -254,8 +286,8 @@ def main() -> None:
         cluster = Cluster(Path(folder), cuttable=True)
         for node in cluster.nodes:
             node.binary = str(old)
-        with cluster:
-            wrong = upgrade(cluster, str(old))
+        with cluster, contextlib.ExitStack() as resources:
+            wrong = upgrade(cluster, str(old), resources)
         if wrong and options.logs:
             cluster.keep_logs(options.logs / "upgrade")
         elif wrong:

@@ -7,7 +7,7 @@
 //! 16  magic                 i8    2
 //! 17  crc                   u32   CRC32C of everything from byte 21
 //! 21  attributes            i16   bits 0-2 codec, 3 log append time, 4 transactional, 5 control,
-//!                                 6 delete horizon, 13 FIRE, 14 hidden (13 and 14 are ours)
+//!                                 6 delete horizon, 12 ends hidden, 13 FIRE, 14 hidden (12 to 14 are ours)
 //! 23  lastOffsetDelta       i32
 //! 27  baseTimestamp         i64
 //! 35  maxTimestamp          i64
@@ -41,6 +41,8 @@ pub const ATTR_TRANSACTIONAL: i16 = 1 << 4;
 pub const ATTR_CONTROL: i16 = 1 << 5;
 /// The base timestamp is the time from which compaction can remove the batch's tombstones.
 pub const ATTR_DELETE_HORIZON: i16 = 1 << 6;
+/// The batch is the marker of a transaction that has only hidden frames in this log.
+pub const ATTR_ENDS_HIDDEN: i16 = 1 << 12;
 /// The batch is a FIRE frame: it delivers held records, whose schedule ids its records have in a header.
 pub const ATTR_FIRE: i16 = 1 << 13;
 /// The batch is a HOLD, CANCEL or FORGET frame, which consumers never get.
@@ -195,6 +197,21 @@ impl BatchHeader {
     /// Whether the batch is a hidden frame, which consumers never get.
     pub fn is_hidden(&self) -> bool {
         self.attributes & ATTR_HIDDEN != 0
+    }
+
+    /// Whether the batch moves the visible end. The marker of a transaction with only hidden frames does not: it would be lag without a record.
+    /// Consumers get such a marker when a visible batch follows it.
+    pub fn is_visible(&self) -> bool {
+        let ends_hidden = self.is_control() && self.attributes & ATTR_ENDS_HIDDEN != 0;
+        !self.is_hidden() && !ends_hidden
+    }
+
+    /// Returns the number of records that applications get from the batch.
+    pub fn visible_records(&self) -> u32 {
+        if self.is_hidden() || self.is_control() {
+            return 0;
+        }
+        u32::try_from(self.records_count).unwrap_or(0)
     }
 
     /// Whether the batch is a FIRE frame.

@@ -5,6 +5,9 @@
 //!   key     version i16 (0) | type i16: 0 abort, 1 commit
 //!   value   version i16 (0) | coordinator epoch i32
 //! ```
+//! If the transaction has only hidden frames in the partition, the batch also has `ATTR_ENDS_HIDDEN`. The leader decides that once, so all
+//! replicas have the same visible end, whatever retention and compaction have left of the transaction.
+//!
 //! Source: Apache Kafka, `EndTransactionMarker`, `ControlRecordType`.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -42,6 +45,17 @@ pub struct Marker {
 impl Marker {
     /// Returns the batch to append.
     pub fn frame(self, producer_id: i64, producer_epoch: i16, now_ms: i64) -> Frame {
+        self.frame_with(0, producer_id, producer_epoch, now_ms)
+    }
+
+    /// Returns the batch with further attributes.
+    pub(crate) fn frame_with(
+        self,
+        attributes: i16,
+        producer_id: i64,
+        producer_epoch: i16,
+        now_ms: i64,
+    ) -> Frame {
         let kind = match self.kind {
             MarkerKind::Abort => ABORT,
             MarkerKind::Commit => COMMIT,
@@ -60,7 +74,7 @@ impl Marker {
         }
         .encode(&mut body);
         let header = BatchHeader {
-            attributes: ATTR_TRANSACTIONAL | ATTR_CONTROL,
+            attributes: attributes | ATTR_TRANSACTIONAL | ATTR_CONTROL,
             producer_id,
             producer_epoch,
             ..BatchHeader::plain(1, now_ms)

@@ -35,13 +35,14 @@ use super::{
         producers::{ProducerInfo, Verdict},
         transactions::{FirstBatch, Guard, TransactionStart},
     },
-    unit::Origin,
+    unit::{Origin, Unit},
 };
 use crate::{
-    batch::BatchHeader,
+    batch::{ATTR_ENDS_HIDDEN, BatchHeader},
     blocking,
+    control::Marker,
     disk::Disk,
-    units::{LeaderEpoch, Offset, TopicId},
+    units::{LeaderEpoch, Offset, Producer, TopicId},
 };
 
 /// How long a thread sleeps while the journal writes a tail of the log.
@@ -230,6 +231,27 @@ impl Log {
             return None;
         }
         Some(producers.transactions.guard(batch, now_ms))
+    }
+
+    /// Returns the unit that ends a producer's transaction. If `may_hide`, and the transaction has only hidden frames, its marker does not
+    /// move the visible end.
+    pub fn marker_unit(
+        &self,
+        marker: Marker,
+        producer: Producer,
+        may_hide: bool,
+        now_ms: i64,
+    ) -> Unit {
+        let is_hidden = may_hide
+            && self
+                .writer()
+                .state
+                .producers
+                .transactions
+                .is_hidden(producer.id);
+        let attributes = if is_hidden { ATTR_ENDS_HIDDEN } else { 0 };
+        let frames = vec![marker.frame_with(attributes, producer.id, producer.epoch, now_ms)];
+        Unit { frames }
     }
 
     /// Returns the error after which the log takes no appends; `None` if it is not poisoned.

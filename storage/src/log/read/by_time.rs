@@ -220,7 +220,7 @@ pub(crate) fn for_each_visible(
     let mut position = segment.index.read().skip_hidden(from);
     while position < limit {
         let header = header_at(segment, position)?;
-        if each(position, &header).is_break() {
+        if header.is_visible() && each(position, &header).is_break() {
             break;
         }
         position = segment

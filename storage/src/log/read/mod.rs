@@ -2,6 +2,7 @@
 
 pub(super) mod by_time;
 pub(super) mod estimate;
+mod records_left;
 mod result;
 pub(super) mod scrub;
 pub(super) mod stored_hold;
@@ -119,7 +120,17 @@ impl Log {
                 break;
             };
             if let Some((position, header)) = find(segment, from, limit, upto)? {
-                let mut found = slices(segment, position, &header, limit, max_bytes, upto, min_one);
+                let up_to =
+                    |limit| slices(segment, position, &header, limit, max_bytes, upto, min_one);
+                let mut found = up_to(limit);
+                // Markers can follow the visible end. librdkafka reports the end of a partition only if its position is exactly there.
+                let end = committed.visible_end;
+                if upto != ReadUpTo::All
+                    && end < committed.high_watermark.min(found.end)
+                    && let Ok(Some((behind, _))) = find(segment, end, limit, upto)
+                {
+                    found = up_to(behind);
+                }
                 found.has_more = found.bytes > 0 && segment.first_offset < committed.segment;
                 return Ok(found);
             }

@@ -152,9 +152,15 @@ impl Log {
     pub(crate) fn write_index(&self, segment: &Segment, index: &SegmentIndex) -> io::Result<()> {
         let dir = self.dir.join("index");
         let name = format!("{:020}", segment.first_offset.0);
-        if let Some(frames) = index.encode_frames() {
-            let path = dir.join(format!("{name}.frames"));
-            checkpoint::replace_one_of_many(&*self.disk, &path, &frames)?;
+        let optional = [
+            ("frames", index.encode_frames()),
+            ("counts", index.encode_counts()),
+        ];
+        for (kind, content) in optional {
+            if let Some(content) = content {
+                let path = dir.join(format!("{name}.{kind}"));
+                checkpoint::replace_one_of_many(&*self.disk, &path, &content)?;
+            }
         }
         checkpoint::replace_one_of_many(
             &*self.disk,

@@ -219,12 +219,13 @@ fn read_index(options: &LogOptions, first: Offset, covered: u64) -> Option<Segme
     let dir = options.dir.join("index");
     let versions =
         |kind| checkpoint::versions(&*options.disk, &dir.join(format!("{:020}.{kind}", first.0)));
-    versions("index").find_map(|index| {
+    let decoded = versions("index").find_map(|index| {
         let frames = versions("frames").map(Some).chain([None]);
         frames
             .into_iter()
             .find_map(|frames| SegmentIndex::decode(first, covered, &index, frames.as_deref()))
-    })
+    })?;
+    Some(decoded.with_counts(versions("counts")))
 }
 
 /// Reads what the checkpoint does not cover.

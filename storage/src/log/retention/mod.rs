@@ -31,7 +31,7 @@ use crate::{checkpoint, disk::Disk, units::Offset};
 /// The end of the file name of a removed segment.
 pub(super) const DELETED: &str = ".deleted";
 /// File extensions of a segment's index files.
-const INDEX_FILES: [&str; 2] = ["index", "frames"];
+const INDEX_FILES: [&str; 3] = ["index", "frames", "counts"];
 
 /// The result of a retention pass.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -12,10 +12,13 @@
 //!                                  i64, first offset i64, marker's offset i64, last stable offset then i64
 //!                                | positions u32 of hidden and FIRE frames, and of markers behind held records
 //! ```
-//! Times and visible end count visible batches only. Files with "CRNFRM1\0" were written before there were transactions, and lack them.
+//! [`record_counts`] has a third file. Times and visible end count visible batches only. Files with "CRNFRM1\0" were written before there were transactions, and lack them.
+
+mod record_counts;
 
 use bytes::{Buf, BufMut};
 
+use self::record_counts::RecordCounts;
 use super::{SEGMENT_HEADER_LEN, recent_batches::RecentBatches};
 use crate::{batch::BatchHeader, log::state::transactions::AbortedTransaction, units::Offset};
 
@@ -53,7 +56,8 @@ pub(crate) struct SegmentIndex {
     /// Position of the first batch with the largest timestamp.
     pub(crate) max_timestamp_position: u32,
     entries: Vec<Entry>,
-    /// Positions of runs of hidden frames, [start, end), in order. A visible batch is between two runs.
+    records: RecordCounts,
+    /// Positions of runs of hidden frames, [start, end), in order. A visible batch or a marker is between two runs.
     runs: Vec<(u32, u32)>,
     /// Positions of hidden and FIRE frames, and of markers that end a transaction with held records.
     specials: Vec<u32>,
@@ -76,6 +80,7 @@ impl SegmentIndex {
             oldest: i64::MAX,
             max_timestamp_position: 0,
             entries: Vec::new(),
+            records: RecordCounts::default(),
             runs: Vec::new(),
             specials: Vec::new(),
             aborted: Vec::new(),
@@ -107,9 +112,11 @@ impl SegmentIndex {
                     position,
                     max_timestamp_before: self.max_timestamp,
                 });
+                self.records.begin_interval();
                 self.indexed_to = self.size;
             }
         }
+        self.records.add(header.visible_records());
         self.size += header.total_len() as u64;
         let end = u32::try_from(self.size).unwrap_or(u32::MAX);
         self.next_offset = self.next_offset.max(Offset(header.last_offset() + 1));
@@ -118,7 +125,7 @@ impl SegmentIndex {
                 Some(run) if run.1 == position => run.1 = end,
                 _ => self.runs.push((position, end)),
             }
-        } else {
+        } else if header.is_visible() {
             self.visible_end = Offset(header.last_offset() + 1);
             self.min_timestamp = self
                 .min_timestamp

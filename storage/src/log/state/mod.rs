@@ -50,11 +50,12 @@ impl LogState {
         now_ms: i64,
     ) {
         let (position, visible_before) = (index.size, self.visible_end);
-        let mut first = None;
+        let (mut first, mut is_hidden) = (None, true);
         for (header, oldest) in headers {
             let arms = self.producers.arms(header);
             index.push(header, index_interval_bytes, first.is_none(), arms, oldest);
             first.get_or_insert(header);
+            is_hidden &= header.is_hidden();
         }
         let Some(first) = first else {
             return;
@@ -74,6 +75,7 @@ impl LogState {
                 segment: index.first_offset,
                 position,
                 holds: first.is_hidden() && first.records_count > 0,
+                is_hidden,
             };
             let answer = frame::answer(first, first_body);
             self.producers.record(first, began, answer, now_ms);

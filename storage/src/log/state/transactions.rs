@@ -24,6 +24,9 @@ pub(crate) struct TransactionStart {
     pub(crate) position: u64,
     /// The transaction has held records.
     pub(super) holds: bool,
+    /// The transaction has only hidden frames. Releases below level 3 do not store it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_hidden: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -213,6 +216,7 @@ impl Transactions {
         if let Some(start) = self.by_producer.get(&producer_id) {
             if let Some(open) = self.open.get_mut(start) {
                 open.began.holds |= began.holds;
+                open.began.is_hidden &= began.is_hidden;
             }
             return;
         }
@@ -265,9 +269,18 @@ impl Transactions {
 
     /// Whether an open transaction of this producer has held records.
     pub(super) fn has_holds(&self, producer_id: i64) -> bool {
-        let start = self.by_producer.get(&producer_id);
-        let open = start.and_then(|start| self.open.get(start));
-        open.is_some_and(|open| open.began.holds)
+        self.open_of(producer_id).is_some_and(|began| began.holds)
+    }
+
+    /// Whether this producer has an open transaction with only hidden frames.
+    pub(crate) fn is_hidden(&self, producer_id: i64) -> bool {
+        self.open_of(producer_id)
+            .is_some_and(|began| began.is_hidden)
+    }
+
+    fn open_of(&self, producer_id: i64) -> Option<&TransactionStart> {
+        let start = self.by_producer.get(&producer_id)?;
+        self.open.get(start).map(|open| &open.began)
     }
 
     pub(super) fn is_below(&self, end: Offset) -> bool {

@@ -106,6 +106,15 @@ fn check(log: &Log, model: &Model) -> Result<(), TestCaseError> {
         let at = log.batch_at(Offset(from)).unwrap();
         prop_assert_eq!(at.as_ref().map(bytes), appended, "at {}", from);
     }
+    // A consumer commits the offset behind a batch.
+    let committed: Vec<_> = model.visible().cloned().collect();
+    let records = records_of(&committed);
+    let behind = committed.iter().map(|b| b.header.last_offset() + 1);
+    for from in behind.chain([0]) {
+        let left = records.iter().filter(|(offset, _)| *offset >= from).count();
+        let counted = log.records_left(&[Offset(from)], &mut 1_000);
+        prop_assert_eq!(counted, [left as u64], "left from {}", from);
+    }
     let after = |t: i64| model.visible().find(|b| b.header.max_timestamp >= t);
     for t in 0..20 {
         let found = log.first_batch_at_or_after_time(t, Offset(0)).unwrap();

@@ -51,7 +51,7 @@ fn keyed_in(producer_id: i64, sender: Sender, list: &[(String, String)]) -> Unit
     }
 }
 
-fn marker(kind: MarkerKind, version: i16) -> Marker {
+pub(super) fn marker(kind: MarkerKind, version: i16) -> Marker {
     Marker {
         kind,
         coordinator_epoch: 0,
@@ -90,7 +90,7 @@ fn first(producer_id: i64, epoch: i16, sequence: i32) -> FirstBatch {
     }
 }
 
-fn send(log: &Log, producer_id: i64, unit: Unit) -> Result<Appended, AppendError> {
+pub(super) fn send(log: &Log, producer_id: i64, unit: Unit) -> Result<Appended, AppendError> {
     let header = unit.frames[0].header;
     let asked = first(producer_id, header.producer_epoch, header.base_sequence);
     let guard = log.guard(&asked, NOW_MS);
@@ -104,7 +104,7 @@ fn send(log: &Log, producer_id: i64, unit: Unit) -> Result<Appended, AppendError
 }
 
 /// Returns the records that a consumer with `read_committed` keeps of what it reads.
-fn read_committed(log: &Log) -> Vec<(i64, String)> {
+pub(super) fn read_committed(log: &Log) -> Vec<(i64, String)> {
     let start = log.offsets().log_start;
     let batches = read_from(log, start.0, ReadUpTo::Stable);
     let end = log.offsets().visible_stable;

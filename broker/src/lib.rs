@@ -35,6 +35,7 @@
 //! | `background::message_ids` | 1 | writing message ids to their index | number of ids in memory, a timer | shutdown |
 //! | `auth::listeners` | 1 | reading certificates and token keys again | a timer, reloads | shutdown |
 //! | `retention::run` | 1 | removing expired records | a timer | shutdown |
+//! | `groups::expiry` | 1 | removing expired offsets and groups | a timer | shutdown |
 //! | `node::checkpoints` | 1 | checkpoints of logs | a timer | shutdown |
 //! | `node::sync_busy_logs` | 1 | syncing logs for which no client waits | a timer | shutdown |
 
@@ -48,6 +49,7 @@ pub mod cli;
 mod console;
 pub mod diagnostics;
 pub mod for_tests;
+mod groups;
 pub mod grpc;
 pub mod http;
 pub mod node;

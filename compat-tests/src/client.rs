@@ -87,6 +87,27 @@ pub async fn send_held(
     Ok(delivery.map_err(|(error, _)| error)?.offset)
 }
 
+/// Commits a transaction that holds records in partition 0 for a day.
+pub fn hold_in_transaction(brokers: &str, topic: &str, records: usize) -> anyhow::Result<()> {
+    let timeout = Duration::from_secs(30);
+    let producer: BaseProducer = ClientConfig::new()
+        .set("bootstrap.servers", brokers)
+        .set("transactional.id", "holding")
+        .create()?;
+    producer.init_transactions(timeout)?;
+    producer.begin_transaction()?;
+    for _ in 0..records {
+        let headers = OwnedHeaders::new().insert(Header {
+            key: "chronos-deliver-after",
+            value: Some("24h"),
+        });
+        let record = BaseRecord::<(), _>::to(topic).partition(0).payload("later");
+        let sent = producer.send(record.headers(headers));
+        sent.map_err(|(error, _)| error)?;
+    }
+    Ok(producer.commit_transaction(timeout)?)
+}
+
 /// Produces a record to partition 0 that is due soon.
 pub async fn send_soon(brokers: &str, topic: &str, value: &str) -> anyhow::Result<()> {
     let producer = producer(brokers, Duration::from_secs(10))?;

@@ -11,7 +11,7 @@ use metadata::Image;
 use partition::Partition;
 use serde::Serialize;
 use serde_json::{Value, json};
-use telemetry::VisibleEnds;
+use telemetry::Census;
 
 use super::health;
 use crate::{Broker, http, process::build};
@@ -24,7 +24,7 @@ const FOLDER: &str = "chronosdb-support";
 const LISTED_MAX: usize = 10_000;
 
 /// Returns the archive as a .tar.gz. Blocks on the disk.
-pub fn pack(broker: &Broker, ends: &VisibleEnds) -> io::Result<Bytes> {
+pub fn pack(broker: &Broker, census: &Census) -> io::Result<Bytes> {
     let gzip = GzEncoder::new(Vec::new(), Compression::default());
     let mut archive = Archive {
         tar: tar::Builder::new(gzip),
@@ -42,7 +42,7 @@ pub fn pack(broker: &Broker, ends: &VisibleEnds) -> io::Result<Bytes> {
     archive.json("partitions.json", &partitions(broker))?;
     archive.json("followed.json", &followed(broker))?;
     archive.json("groups.json", &groups(broker))?;
-    let metrics = http::scrape(broker, ends).map_err(io::Error::other)?;
+    let metrics = http::scrape(broker, census).map_err(io::Error::other)?;
     archive.add("metrics.txt", &metrics)?;
     archive.add("log.txt", &broker.loggers.recent_lines())?;
     for (name, path) in [

@@ -40,6 +40,7 @@ use crate::{
     Broker,
     api::{self, error_code::Kafka},
     auth::Caller,
+    groups::lag::RecordsLeft,
 };
 
 /// The versions of the requests that are sent to the handlers: the newest ones that have topic names.
@@ -128,14 +129,24 @@ impl Service {
     async fn offsets(&self, id: &str) -> Result<Vec<pb::GroupOffset>, Status> {
         let committed = self.committed(id)?;
         let bounds = bounds(&self.broker, self.nodes.as_deref(), committed.keys()).await;
+        let positions = committed
+            .iter()
+            .filter(|(place, _)| bounds.contains_key(*place));
+        let positions =
+            positions.map(|((topic, partition), at)| (topic.as_str(), *partition, at.offset));
+        let left = RecordsLeft::at(&self.broker, positions.collect()).await;
         let offsets = committed.into_iter().map(|(place, committed)| {
             let end = bounds.get(&place).map(|bounds| bounds.end);
+            let lag = end.map(|end| (end - committed.offset).max(0));
+            let records = left.get(&place.0, place.1, committed.offset);
             pb::GroupOffset {
                 topic: place.0,
                 partition: place.1,
                 committed_offset: committed.offset,
                 end_offset: end,
-                lag: end.map(|end| (end - committed.offset).max(0)),
+                lag,
+                // Records may have arrived since the end was read.
+                lag_records: lag.map(|lag| records.map_or(lag, |records| records.min(lag))),
                 metadata: committed.metadata,
                 share: None,
             }

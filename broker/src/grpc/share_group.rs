@@ -4,10 +4,11 @@ use delivery::Redriven;
 use proto::admin::v1 as pb;
 use security::acl::{Operation, Resource};
 use settings::share_groups::dead_letter_topic;
+use storage::units::PartitionKey;
 use tonic::Status;
 
 use super::{conversions, errors::invalid, kafka::error_status, lookup};
-use crate::{Broker, api::error_code::Kafka, auth::Caller};
+use crate::{Broker, api::error_code::Kafka, auth::Caller, groups::lag::RecordsLeft};
 
 /// Kafka's name of the type of these groups.
 pub(super) const KIND: &str = "share";
@@ -42,13 +43,24 @@ pub(super) async fn describe(
         .await
         .map_err(|code| error_status(code, None))?;
     let image = broker.metadata.image();
+    let name_of = |key: &PartitionKey| Some(image.topic_by_id(key.topic)?.name.as_str());
+    let behind = lags.iter().filter(|(_, at)| !at.unseen.is_empty());
+    let positions =
+        behind.filter_map(|(key, at)| Some((name_of(key)?, key.index, at.unseen.start)));
+    let left = RecordsLeft::at(broker, positions.collect()).await;
     let offsets = lags.into_iter().filter_map(|(key, at)| {
+        let topic = name_of(&key)?;
+        let records = left.get(topic, key.index, at.unseen.start);
+        let gaps = records.map_or(0, |records| {
+            (at.unseen.end - at.unseen.start - records).max(0)
+        });
         Some(pb::GroupOffset {
-            topic: image.topic_by_id(key.topic)?.name.clone(),
+            topic: topic.to_owned(),
             partition: key.index,
             committed_offset: at.start?,
             end_offset: at.end,
             lag: at.lag,
+            lag_records: at.lag.map(|lag| lag - gaps),
             metadata: String::new(),
             share: Some(pb::ShareProgress {
                 oldest_failed_tries: at.failures.into(),

@@ -162,6 +162,7 @@ pub(super) fn set_call_handler(member: Option<&Arc<ClusterMember>>, broker: &Arc
             match kind {
                 Kind::Report => report::answer(broker, &payload).await,
                 Kind::Schedules => schedule_calls::answer(&broker, &payload).await,
+                Kind::GroupPartitions => crate::groups::answer(&broker, &payload).await,
                 Kind::ReplayJob => broker.replay_jobs.answer(payload).await,
                 Kind::ShareState => broker.share_state.answer(&payload).await,
                 Kind::VisibleEnds => broker.share_state.answer_visible_ends(&payload),

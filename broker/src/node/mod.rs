@@ -358,6 +358,8 @@ fn maintain(
     tasks.spawn("searching logs for damage", scrub);
     let replan = zones::run(registry(), broker.fire.clone(), stopped());
     tasks.spawn("applying time zones", replan);
+    let expire = crate::groups::expiry::run(Arc::clone(broker), stopped());
+    tasks.spawn("expiring offsets", expire);
     tasks.spawn(
         "applying retention",
         retention::run(Arc::clone(broker), stopped()),

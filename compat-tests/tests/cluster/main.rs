@@ -8,6 +8,7 @@ mod cut_off;
 mod first_failover;
 mod forming;
 mod forwarding;
+mod groups;
 mod links;
 mod lost_data;
 mod maintenance;

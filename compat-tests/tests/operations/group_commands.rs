@@ -115,6 +115,49 @@ async fn a_group_is_listed_and_described_while_it_reads_and_when_it_is_left() {
 }
 
 #[tokio::test]
+async fn groups_of_both_kinds_show_the_records_that_they_have_left() {
+    let mut broker = Broker::start(&SETTINGS).unwrap();
+    client::create_topic(&broker.kafka, "t", &[]).await.unwrap();
+    produce(&broker, "0", 1);
+    rows(
+        &broker,
+        &["group", "seek", "g", "-t", "t", "--to", "latest"],
+    );
+    rows(&broker, &["group", "setup", "workers", "--tries", "3"]);
+    rows(
+        &broker,
+        &["group", "seek", "workers", "-t", "t", "--to", "latest"],
+    );
+    let has_lag = async |broker: &Broker, offsets: i64, records: i64| {
+        let shown = || {
+            let (_, metrics) = tool::http_get(&broker.http, "/metrics")?;
+            for group in ["g", "workers"] {
+                let found = ctl::rows(broker, &["group", "describe", group])?;
+                let fits =
+                    |row: &serde_json::Value| row["lag"] == offsets && row["records"] == records;
+                anyhow::ensure!(found.first().is_some_and(fits), "{found:?}");
+                let line = format!(
+                    "chronos_group_lag_records{{group=\"{group}\",topic=\"t\"}} {records}\n"
+                );
+                anyhow::ensure!(metrics.contains(&line), "no {line}");
+            }
+            Ok(())
+        };
+        tool::eventually(TIMEOUT, shown).await.unwrap();
+    };
+    client::hold_in_transaction(&broker.kafka, "t", 1_000).unwrap();
+    broker.kill().unwrap();
+    broker.restart().unwrap();
+    has_lag(&broker, 0, 0).await;
+    assert_eq!(
+        client::read_all(&broker.kafka, "t", TIMEOUT).unwrap().len(),
+        1
+    );
+    produce(&broker, "0", 2);
+    has_lag(&broker, 1_003, 2).await;
+}
+
+#[tokio::test]
 async fn offsets_of_an_empty_group_can_be_moved() {
     let broker = Broker::start(&SETTINGS).unwrap();
     client::create_topic(&broker.kafka, "t", &[]).await.unwrap();

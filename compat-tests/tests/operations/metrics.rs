@@ -88,7 +88,11 @@ async fn the_page_parses_and_has_no_unbounded_labels() {
     let parsed = parser.wait_with_output().unwrap();
     assert!(parsed.status.success());
     let samples = String::from_utf8(parsed.stdout).unwrap();
-    let samples: Vec<Vec<&str>> = samples.lines().map(|l| l.split('\t').collect()).collect();
+    let samples = samples.lines().map(|l| l.split('\t').collect());
+    // Each lag in offsets has a second series in records.
+    let (records, samples): (Vec<Vec<&str>>, Vec<_>) =
+        samples.partition(|sample: &Vec<_>| sample[0] == "chronos_group_lag_records");
+    assert_eq!(records.len(), LAGS_MAX);
     assert!(
         (20..SERIES_MAX).contains(&samples.len()),
         "{}",

@@ -10,9 +10,9 @@ use output::Format;
 use serde::Serialize;
 
 use super::{
+    admin_api::{self, Progress},
     described::{self, Group, Member},
     lag,
-    share::{self, Progress},
 };
 use crate::{
     target::Target,
@@ -59,6 +59,8 @@ struct OffsetRow {
     committed: Option<i64>,
     end: Option<i64>,
     lag: Option<i64>,
+    /// The records in `lag`.
+    records: Option<i64>,
     member: Option<String>,
     client: Option<String>,
     host: Option<String>,
@@ -88,7 +90,9 @@ pub(super) async fn run(
         let group = described::one(cluster, id).await?;
         groups.push(group.with_context(|| format!("there is no group {id}"))?);
     }
-    let shares = share::offsets(target, cluster.id(), &groups).await;
+    let shares = admin_api::share_offsets(target, cluster.id(), &groups).await;
+    let counted = if views.offsets { &groups[..] } else { &[] };
+    let counted = admin_api::consumer_offsets(target, cluster.id(), counted).await;
     for group in groups {
         let id = &group.id;
         let share = shares.get(id);
@@ -106,15 +110,19 @@ pub(super) async fn run(
         let ends = lag::ends(cluster, places.iter().copied()).await?;
         offsets.extend(places.into_iter().map(|place| {
             let reader = readers.get(place);
-            let share = share.and_then(|offsets| offsets.get(place));
-            let (committed, end, lag) = if let Some(share) = share {
-                let start = Some(share.committed_offset).filter(|offset| *offset >= 0);
-                (start, share.end_offset, share.lag)
+            // All numbers of a row have one source, so that they fit each other.
+            let found = share
+                .or(counted.get(id))
+                .and_then(|offsets| offsets.get(place));
+            let (committed, end, lag) = if let Some(found) = found {
+                let start = Some(found.committed_offset).filter(|offset| *offset >= 0);
+                let has_lag = share.is_some() || start.is_some();
+                (start, found.end_offset, found.lag.filter(|_| has_lag))
             } else {
                 let (committed, end) = (committed.get(place).copied(), ends.get(place).copied());
                 (committed, end, lag::of_partition(committed, end))
             };
-            let progress = share.and_then(|offset| offset.share.as_ref());
+            let progress = found.and_then(|offset| offset.share.as_ref());
             OffsetRow {
                 group: id.clone(),
                 topic: place.topic.clone(),
@@ -122,6 +130,7 @@ pub(super) async fn run(
                 committed,
                 end,
                 lag,
+                records: lag.and(found.and_then(|found| found.lag_records)),
                 member: reader.map(|member| member.id.clone()),
                 client: reader.map(|member| member.client.clone()),
                 host: reader.map(|member| member.host.clone()),
@@ -136,7 +145,7 @@ pub(super) async fn run(
             coordinator: cluster.address(group.coordinator),
             assignor: said(&group.assignor),
             members: group.size(),
-            lag: share.map_or_else(|| lag::of_group(&committed, &ends), share::lag),
+            lag: share.map_or_else(|| lag::of_group(&committed, &ends), admin_api::lag),
         });
         members.extend(group.members.iter().flatten().map(|member| row(id, member)));
     }

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, process::ExitCode};
 use output::Format;
 use serde::Serialize;
 
-use super::{described, lag, share};
+use super::{admin_api, described, lag};
 use crate::{target::Target, wire::Cluster};
 
 #[derive(Serialize)]
@@ -34,7 +34,7 @@ pub(super) async fn run(
         committed.insert(&group.id, lag::committed(cluster, &group.id).await?);
     }
     let ends = lag::ends(cluster, committed.values().flat_map(BTreeMap::keys)).await?;
-    let shares = share::offsets(target, cluster.id(), &groups).await;
+    let shares = admin_api::share_offsets(target, cluster.id(), &groups).await;
     let rows: Vec<Row> = groups
         .iter()
         .map(|group| Row {
@@ -46,7 +46,7 @@ pub(super) async fn run(
             lag: committed
                 .get(&group.id)
                 .and_then(|committed| lag::of_group(committed, &ends))
-                .or_else(|| shares.get(&group.id).and_then(share::lag)),
+                .or_else(|| shares.get(&group.id).and_then(admin_api::lag)),
         })
         .collect();
     output::rows(format, &rows)?;

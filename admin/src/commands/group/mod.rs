@@ -1,6 +1,7 @@
 //! `chronosctl group list|describe|seek|setup|delete`: groups of any Kafka broker, over Kafka's own protocol. Only the progress of share
-//! groups comes from the admin API.
+//! groups and the number of records that are left come from the admin API.
 
+mod admin_api;
 mod args;
 mod assignment;
 mod delete;
@@ -10,7 +11,6 @@ mod lag;
 mod list;
 mod seek;
 mod setup;
-mod share;
 mod start_offsets;
 
 use std::process::ExitCode;

@@ -17,8 +17,9 @@ use output::Format;
 use serde::Serialize;
 
 use super::{
+    admin_api,
     args::{SeekArgs, Target},
-    described, lag, setup, share, start_offsets,
+    described, lag, setup, start_offsets,
 };
 use crate::{
     target,
@@ -76,7 +77,7 @@ pub(super) async fn run(
     };
     let places = places(cluster, args, &committed).await?;
     let mut rows = plan(cluster, goal, &places, &committed).await?;
-    if let Some(progress) = share::offsets(target, cluster.id(), group.as_slice())
+    if let Some(progress) = admin_api::share_offsets(target, cluster.id(), group.as_slice())
         .await
         .get(&args.group)
     {
@@ -259,7 +260,7 @@ fn next(
 }
 
 /// Notes what a share group forgets in each partition.
-fn note_side_effects(progress: &share::Offsets, rows: &mut [Row]) {
+fn note_side_effects(progress: &admin_api::Offsets, rows: &mut [Row]) {
     for row in rows {
         let (topic, partition) = (row.topic.clone(), row.partition);
         let Some((at, after)) = progress

@@ -132,6 +132,7 @@ impl Handler for ClusterMember {
             | Kind::ParkingGroups
             | Kind::DeadLetters
             | Kind::Schedules
+            | Kind::GroupPartitions
             | Kind::Subscription => {
                 let handler = self.calls.get();
                 handler.ok_or("this node is starting")?(kind, payload).await

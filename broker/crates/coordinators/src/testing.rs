@@ -1,6 +1,11 @@
 //! Runs shards in tests, without a coordinator: the test owns the log, the clock and the disk.
 
-use crate::{Decided, KeyValue, Now, Shard};
+use storage::units::{DueTime, TopicId};
+
+use crate::{
+    Decided, KeyValue, Now, Shard,
+    group::{DueTimes, GroupShard, TopicDue},
+};
 
 /// Appends the records that a handler decided on to `log`, and replays them, as the coordinator does. If the disk is full, the write fails.
 pub(crate) fn perform<S: Shard, R>(
@@ -36,5 +41,31 @@ pub(crate) fn pass<S: Shard>(
     now.wall.0 += ms;
     while let Some(decided) = shard.on_deadline(*now) {
         perform(shard, log, (*now, is_disk_full), decided);
+    }
+}
+
+/// Checks which offsets have expired, as a node does. `latest_due` returns the due time of a topic; `None` if a leader does not answer.
+pub(crate) fn expire(
+    shard: &mut GroupShard,
+    log: &mut Vec<KeyValue>,
+    now: Now,
+    latest_due: impl Fn(&str) -> Option<i64>,
+) {
+    let topics = shard
+        .topics_without_due_time()
+        .into_iter()
+        .filter_map(|topic| {
+            let (id, due) = (TopicId::from_u128(1), DueTime(latest_due(&topic)?));
+            Some((topic, TopicDue { id, due }))
+        });
+    let due_times = DueTimes {
+        asked: now.wall,
+        topics: topics.collect(),
+    };
+    loop {
+        let decided = shard.expire(&due_times, now);
+        if perform(shard, log, (now, false), decided) {
+            return;
+        }
     }
 }

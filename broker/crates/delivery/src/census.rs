@@ -19,8 +19,8 @@ impl DeliveryContext {
                 let Some(topic) = image.topic_by_id(key.topic) else {
                     return;
                 };
-                let done = progress.end - progress.lag(&(0..progress.end));
-                census.lag(group, &topic.name, [(key.index, done)].into_iter(), ends);
+                let reached = (key.index, progress.end, progress.lag(&(0..progress.end)));
+                census.lag(group, &topic.name, [reached].into_iter(), ends);
                 let parked = &progress.parked;
                 waiting += parked.waiting;
                 unsent += parked.given_up;

@@ -24,6 +24,8 @@ pub struct PartitionLag {
     pub leader_epoch: i32,
     /// The unfinished records, and the offsets that the group has not reached. `None` before the first fetch, or if no leader responds.
     pub lag: Option<i64>,
+    /// The offsets in `lag` that the group has not reached.
+    pub unseen: Range<i64>,
     /// The visible end; `None` if no leader responds.
     pub end: Option<i64>,
     /// The failed tries of the first unfinished record.
@@ -56,6 +58,9 @@ impl StateStore {
                 parked: progress.map(|at| at.parked.clone()).unwrap_or_default(),
                 leader_epoch: state.leader_epoch,
                 end: logs.get(&key).map(|log| log.end),
+                unseen: progress
+                    .zip(logs.get(&key))
+                    .map_or(0..0, |(progress, log)| progress.end.max(log.start)..log.end),
                 lag: progress
                     .zip(logs.get(&key))
                     .map(|(progress, log)| progress.lag(log)),

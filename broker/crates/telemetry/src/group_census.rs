@@ -1,10 +1,11 @@
 //! A count of all groups, for metrics.
 //!
 //! The lag of a group is the visible end of a partition minus the offset that the group committed. It counts offsets, not records
-//! (`docs/groups.md`).
+//! (`docs/groups.md`). The leaders of the partitions count the records among them: see [`Census::count_records`].
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
+    ops::Range,
     sync::Arc,
 };
 
@@ -12,6 +13,9 @@ use storage::units::Offset;
 
 /// The most committed offsets that lag is computed for. That takes some tens of milliseconds.
 const LOOKED_AT_MAX: usize = 100_000;
+
+/// A partition, and its offsets that a group has not reached.
+type Unread = (i32, Range<i64>);
 
 /// A count of all groups of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -24,6 +28,10 @@ pub struct Census {
     pub offsets: usize,
     /// The lag by group and topic, summed over all partitions.
     pub lags: BTreeMap<(String, String), i64>,
+    /// The offsets in `lags` that are known to have no record, by group and topic.
+    pub gaps: BTreeMap<(String, String), i64>,
+    /// The offsets that groups have not reached, by group and topic.
+    unread: BTreeMap<(String, String), Vec<Unread>>,
     /// The number of committed offsets that `lags` lacks, because there are too many, or their leader has not answered.
     pub left_out: usize,
     /// The number of offsets whose lag was asked for.
@@ -56,15 +64,17 @@ impl Census {
         ends: &VisibleEnds,
     ) {
         self.offsets += committed.len();
-        self.lag(group, topic, committed, ends);
+        let reached = committed.map(|(partition, offset)| (partition, offset, 0));
+        self.lag(group, topic, reached, ends);
     }
 
-    /// Adds the lag of a group that has reached these offsets in the partitions of a topic.
+    /// Adds the lag of a group that has reached these offsets in the partitions of a topic. Each item is a partition, the offset, and the
+    /// number of unfinished records below that offset.
     pub fn lag(
         &mut self,
         group: &str,
         topic: &str,
-        reached: impl ExactSizeIterator<Item = (i32, i64)>,
+        reached: impl ExactSizeIterator<Item = (i32, i64, i64)>,
         ends: &VisibleEnds,
     ) {
         let is_wanted = self.wanted.is_empty() || self.wanted.contains(group);
@@ -77,11 +87,14 @@ impl Census {
             self.left_out += count;
             return;
         }
-        let (mut lag, mut unknown) = (0i64, 0);
-        for (partition, offset) in reached {
+        let (mut lag, mut unknown, mut unread) = (0i64, 0, Vec::new());
+        for (partition, offset, unfinished) in reached {
             match ends.get(&partition) {
-                // An offset beyond the end was committed for an earlier topic with the same name.
-                Some(Some(end)) => lag = lag.saturating_add(end.0.saturating_sub(offset).max(0)),
+                Some(Some(end)) => {
+                    // An offset beyond the end was committed for an earlier topic with the same name.
+                    lag = lag.saturating_add(end.0.saturating_sub(offset - unfinished).max(0));
+                    unread.extend((offset < end.0).then_some((partition, offset..end.0)));
+                }
                 Some(None) => unknown += 1,
                 None => {}
             }
@@ -91,8 +104,32 @@ impl Census {
             return;
         }
         let key = (group.to_owned(), topic.to_owned());
+        if !unread.is_empty() {
+            self.unread.entry(key.clone()).or_default().extend(unread);
+        }
         let sum = self.lags.entry(key).or_default();
         *sum = sum.saturating_add(lag);
+    }
+
+    /// Returns the topic, the partition and the offset of each group that is behind a visible end.
+    pub fn unread(&self) -> impl Iterator<Item = (&str, i32, i64)> {
+        self.unread.iter().flat_map(|((_, topic), unread)| {
+            let unread = unread.iter();
+            unread.map(|(partition, offsets)| (topic.as_str(), *partition, offsets.start))
+        })
+    }
+
+    /// Sets [`Self::gaps`]. `records_left` returns the number of records for an item of [`Self::unread`]. If that is not known, each offset
+    /// is taken for a record: too low a number would stop consumers that scale by it.
+    pub fn count_records(&mut self, records_left: impl Fn(&str, i32, i64) -> Option<i64>) {
+        let gaps = self.unread.iter().map(|(pair, unread)| {
+            let gaps = unread.iter().filter_map(|(partition, offsets)| {
+                let records = records_left(&pair.1, *partition, offsets.start)?;
+                Some((offsets.end.saturating_sub(offsets.start) - records).max(0))
+            });
+            (pair.clone(), gaps.fold(0, i64::saturating_add))
+        });
+        self.gaps = gaps.collect();
     }
 }
 
@@ -150,6 +187,19 @@ mod tests {
             (Some(&6), Some(&0), None)
         );
         assert_eq!((census.offsets, census.left_out), (5, 0));
+    }
+
+    #[test]
+    fn only_offsets_that_a_leader_has_counted_are_gaps() {
+        let ends = ends(&[("t", &[1_002, 20, 7])]);
+        let mut census = Census::default();
+        census.topic("g", "t", [(0, 1), (1, 15), (2, 7)].into_iter(), &ends);
+        census.lag("share", "t", [(0, 1, 1)].into_iter(), &ends);
+        let unread: Vec<_> = census.unread().collect();
+        assert_eq!(unread, [("t", 0, 1), ("t", 1, 15), ("t", 0, 1)]);
+        census.count_records(|_, partition, _| (partition == 0).then_some(1));
+        assert!(census.lags.values().eq(&[1_006, 1_002]));
+        assert!(census.gaps.values().eq(&[1_000, 1_000]));
     }
 
     #[test]

@@ -1,10 +1,6 @@
 //! Metrics of consumer groups.
 
-use std::{
-    collections::{BTreeMap, HashSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use prometheus::{Counter, Histogram, IntCounter, IntGauge, IntGaugeVec, Registry};
@@ -32,6 +28,7 @@ pub struct GroupMetrics {
     members: IntGauge,
     offsets: IntGauge,
     lag: IntGaugeVec,
+    lag_records: IntGaugeVec,
     left_out: IntGauge,
     labelled: Arc<Mutex<HashSet<(String, String)>>>,
 }
@@ -77,6 +74,11 @@ impl GroupMetrics {
             lag: r.gauges(
                 "chronos_group_lag_offsets",
                 "Number of offsets between what a group committed and the end that consumers see, summed over the topic's partitions.",
+                &["group", "topic"],
+            )?,
+            lag_records: r.gauges(
+                "chronos_group_lag_records",
+                "Number of records that a group has left to read, summed over the topic's partitions. Offsets without a record, such as those of held records, do not count.",
                 &["group", "topic"],
             )?,
             left_out: r.gauge(
@@ -133,15 +135,16 @@ impl GroupMetrics {
         self.members.set(gauge(census.members));
         self.offsets.set(gauge(census.offsets));
         self.left_out.set(gauge(census.left_out));
-        self.set_lags(&census.lags);
+        self.set_lags(census);
     }
 
     /// Sets the lag of each pair. A pair keeps its labels while it exists. If they depended on the order of the groups, series would appear and
     /// disappear.
-    fn set_lags(&self, lags: &BTreeMap<(String, String), i64>) {
+    fn set_lags(&self, Census { lags, gaps, .. }: &Census) {
         let mut labelled = self.labelled.lock();
         labelled.retain(|pair| lags.contains_key(pair));
         self.lag.reset();
+        self.lag_records.reset();
         for (pair, lag) in lags {
             if labelled.len() < LAGS_MAX && !labelled.contains(pair) {
                 labelled.insert(pair.clone());
@@ -152,6 +155,10 @@ impl GroupMetrics {
                 (OTHER, OTHER)
             };
             self.lag.with_label_values(&[group, topic]).add(*lag);
+            let records = lag - gaps.get(pair).unwrap_or(&0);
+            self.lag_records
+                .with_label_values(&[group, topic])
+                .add(records);
         }
     }
 }

@@ -11,8 +11,6 @@ pub(super) enum Deadline {
     PendingJoins(String),
     /// The member must have sent a heartbeat.
     Session(String, String),
-    /// The shard looks for committed offsets that have been kept long enough.
-    Expire,
     /// A deadline of a group with the consumer protocol.
     Consumer(ConsumerDeadline),
     /// The member of a share group must have sent a heartbeat.

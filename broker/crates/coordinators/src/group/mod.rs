@@ -35,6 +35,6 @@ pub use consumer::{
 };
 pub use offsets::{Commit, Committed};
 pub use service::Groups;
-pub use shard::{GroupShard, Listed};
+pub use shard::{DueTimes, GroupShard, Listed, TopicDue};
 pub use share::{STREAM_MEMBER_PREFIX, ShareHeartbeat, is_share_member_id};
 pub use subscriber::Subscriber;

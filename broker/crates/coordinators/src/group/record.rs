@@ -4,11 +4,13 @@
 //! ```text
 //! key    i16 kind: 0, 1 OffsetCommit: group, topic strings, partition i32 | 2 GroupMetadata: group string
 //! value  OffsetCommit  i16 3 | offset i64 | leader epoch i32 | metadata string | commit time i64 | topic id 16 bytes
+//!                      | idle period i64 | last due time i64
 //!        GroupMetadata i16 3 | protocol type string | generation i32 | protocol, leader nullable strings | state since i64
 //!                      | count i32, each member: id string | instance nullable string | client id, host strings
 //!                        | rebalance timeout, session timeout i32 | subscription, assignment bytes
 //! ```
-//! Older versions of the values are read too. The topic id follows Kafka's fields, where readers that do not know it ignore it; it may be missing.
+//! Older versions of the values are read too. The topic id and the two numbers of [`LastDue`] follow Kafka's fields, where readers that do
+//! not know them ignore them. The numbers may be missing, and also the topic id.
 
 use bytes::Bytes;
 use kafka_compat::fields::{FieldReader, FieldWriter};
@@ -51,6 +53,16 @@ pub(super) struct OffsetValue {
     pub(super) expires_ms: i64,
     /// Tells a topic from a later one with the same name; `None` in records of earlier releases.
     pub(super) topic_id: Option<TopicId>,
+    /// It is stored only together with the topic id.
+    pub(super) last_due: Option<LastDue>,
+}
+
+/// The latest due time of the records that were held in a topic when a group stopped reading it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct LastDue {
+    /// Identifies the time without readers for which the due time was found.
+    pub(super) idle_period: i64,
+    pub(super) due_ms: i64,
 }
 
 /// A group of the classic protocol, as it is between two rebalances.
@@ -106,6 +118,9 @@ pub(super) fn offset(
         }
         if let Some(id) = value.topic_id {
             out = out.uuid(id);
+            if let Some(last) = value.last_due {
+                out = out.i64(last.idle_period).i64(last.due_ms);
+            }
         }
         out.finish()
     });
@@ -179,6 +194,13 @@ fn read_offset(value: &mut FieldReader) -> Option<OffsetValue> {
         committed_ms: value.i64()?,
         expires_ms: if version == 1 { value.i64()? } else { -1 },
         topic_id: value.uuid(),
+        last_due: value
+            .i64()
+            .zip(value.i64())
+            .map(|(idle_period, due_ms)| LastDue {
+                idle_period,
+                due_ms,
+            }),
     })
 }
 
@@ -233,6 +255,7 @@ mod tests {
             committed_ms: 1_000,
             expires_ms: -1,
             topic_id: None,
+            last_due: None,
         }
     }
 
@@ -272,7 +295,20 @@ mod tests {
             topic_id: Some(TopicId::from_u128(u128::MAX - 7)),
             ..offset_value()
         };
-        for value in [None, Some(offset_value()), Some(expiring), Some(with_id)] {
+        let with_due = OffsetValue {
+            last_due: Some(LastDue {
+                idle_period: 3,
+                due_ms: 8_000,
+            }),
+            ..with_id.clone()
+        };
+        for value in [
+            None,
+            Some(offset_value()),
+            Some(expiring),
+            Some(with_id),
+            Some(with_due),
+        ] {
             let said = DecodedRecord::Offset {
                 group: "g".into(),
                 topic: "t".into(),

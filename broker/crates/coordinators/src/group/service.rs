@@ -1,7 +1,8 @@
 //! Handles the groups of Kafka's APIs: finds the shard of a group, and converts errors.
 
-use std::sync::Arc;
+use std::{collections::HashSet, sync::Arc};
 
+use futures::future::join_all;
 use kafka_compat::protocol::{
     error::ResponseError as Kafka,
     messages::{JoinGroupResponse, SyncGroupResponse, describe_groups_response::DescribedGroup},
@@ -13,8 +14,8 @@ use telemetry::{Census, GroupMetrics, VisibleEnds};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Commit, Committed, GroupShard, Identity, Images, JoinRequest, Leaving, Listed, SyncRequest,
-    classic::refused_join,
+    Commit, Committed, DueTimes, GroupShard, Identity, Images, JoinRequest, Leaving, Listed,
+    SyncRequest, classic::refused_join,
 };
 use crate::{Coordinator, CoordinatorError, CoordinatorOptions, partition_of, run_for_each};
 
@@ -216,6 +217,35 @@ impl Groups {
             // An error means that the shard is not loaded yet.
             let _ = self.0.read(shard, |shard| shard.count(census, ends));
         }
+    }
+
+    /// Returns the topics whose latest due time [`Self::expire`] needs.
+    pub fn topics_without_due_time(&self) -> HashSet<String> {
+        let shards = 0..self.0.partitions().unwrap_or(0);
+        // An error means that the shard is on another node, or not loaded yet.
+        let topics =
+            shards.flat_map(|shard| self.0.read(shard, GroupShard::topics_without_due_time));
+        topics.flatten().collect()
+    }
+
+    /// Removes the offsets and groups that have expired. A group keeps its offsets if a due time that it needs is missing.
+    pub async fn expire(&self, due_times: &DueTimes) -> Result<(), CoordinatorError> {
+        let shards = (0..self.0.partitions().unwrap_or(0)).map(|shard| async move {
+            loop {
+                match self
+                    .0
+                    .write(shard, |shard, now| shard.expire(due_times, now))
+                    .await
+                {
+                    Ok(false) => {}
+                    Ok(true) | Err(CoordinatorError::NotHere | CoordinatorError::Loading) => {
+                        return Ok(());
+                    }
+                    Err(error) => return Err(error),
+                }
+            }
+        });
+        join_all(shards).await.into_iter().collect()
     }
 
     /// Describes a group and its members.

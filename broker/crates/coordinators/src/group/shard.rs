@@ -1,6 +1,7 @@
 //! The groups of one partition of `__consumer_offsets`.
 
 mod census;
+mod expiry;
 mod offsets;
 
 use std::{collections::HashMap, time::Duration};
@@ -17,6 +18,7 @@ use settings::{GroupConfig, LiveConfig};
 use storage::{control::MarkerKind, units::TimestampMs};
 use tokio::sync::oneshot;
 
+pub use self::expiry::{DueTimes, TopicDue};
 use super::{
     Images,
     classic::{
@@ -33,9 +35,6 @@ use super::{
     transactional_offsets::{GroupPartition, TransactionalOffsets},
 };
 use crate::{Decided, IsGone, KeyValue, Now, Shard};
-
-/// The most records in one batch that remove expired offsets.
-const EXPIRED_MAX: usize = 10_000;
 
 /// Kafka's name of groups of the classic protocol.
 const CLASSIC: &str = "classic";
@@ -306,23 +305,8 @@ impl GroupShard {
             }
             Deadline::Consumer(deadline) => return self.on_consumer_deadline(&deadline, now),
             Deadline::ShareSession(id, member) => return self.on_share_deadline(&id, &member, now),
-            Deadline::Expire => {
-                let mut records = self.expire(now.wall);
-                let is_all = records.len() <= EXPIRED_MAX;
-                records.truncate(EXPIRED_MAX);
-                self.look_again(is_all, now);
-                self.count_expired(&records);
-                return Decided::write(records, ());
-            }
         };
         decided(&id, step.unwrap_or_default(), ())
-    }
-
-    fn look_again(&mut self, is_all: bool, now: Now) {
-        let every = self.config().offsets_check_interval_ms;
-        let every = if is_all { every } else { every.min(1_000) };
-        let at = now.steady.saturating_add(every);
-        self.deadlines.set(Deadline::Expire, at);
     }
 }
 
@@ -411,7 +395,6 @@ impl Shard for GroupShard {
         }
         self.consumers_loaded(now);
         self.shares_loaded(now);
-        self.look_again(true, now);
     }
 
     fn report_load(&self, records: u64, took: Duration) {

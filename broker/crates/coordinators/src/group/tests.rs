@@ -1,5 +1,6 @@
 //! Tests a shard of groups with a simulated clock and log.
 
+mod expiry;
 mod offsets;
 mod static_members;
 mod transactions;
@@ -117,6 +118,12 @@ impl World {
     fn pass(&mut self, ms: i64) {
         let world = (&mut self.now, self.is_disk_full);
         testing::pass(&mut self.shard, &mut self.log, world, ms);
+    }
+
+    /// Lets time pass, and checks then which offsets have expired. The latest due time of all topics is `due`.
+    fn expire_after(&mut self, ms: i64, due: Option<i64>) {
+        self.pass(ms);
+        testing::expire(&mut self.shard, &mut self.log, self.now, |_| due);
     }
 
     fn ask(&mut self, client: &Client, needs_id: bool) -> Receiver<JoinGroupResponse> {

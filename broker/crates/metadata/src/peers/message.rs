@@ -80,6 +80,8 @@ pub enum Kind {
     Subscription = 56,
     /// The schedules and the due records of partitions that another node leads.
     Schedules = 57,
+    /// The latest due times, or the records that groups have left, in partitions that another node leads.
+    GroupPartitions = 58,
 }
 
 impl Kind {
@@ -107,13 +109,14 @@ impl Kind {
             | Self::DeadLetters
             | Self::Subscription => Level::SHARE_GROUPS,
             Self::Schedules => Level::SCHEDULES,
+            Self::GroupPartitions => Level::GROUP_CALLS,
             Self::Drain => Level::DRAINED_LEADERS,
             Self::CompactFetch | Self::CompactAck => Level::COMPACT_FETCHES,
         }
     }
 
     pub(super) fn of(number: u8) -> Option<Self> {
-        const ALL: [Kind; 24] = [
+        const ALL: [Kind; 25] = [
             Kind::Status,
             Kind::Join,
             Kind::AppendEntries,
@@ -138,6 +141,7 @@ impl Kind {
             Kind::DeadLetters,
             Kind::Subscription,
             Kind::Schedules,
+            Kind::GroupPartitions,
         ];
         ALL.into_iter().find(|kind| *kind as u8 == number)
     }

@@ -32,6 +32,7 @@ mod hand;
 pub mod hold_cache;
 pub mod key_index;
 mod key_sweep;
+mod latest_due;
 pub(crate) mod own_unit;
 pub mod read;
 mod records;

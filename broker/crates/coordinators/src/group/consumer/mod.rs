@@ -124,7 +124,7 @@ fn wait(deadlines: &mut TimingWheel<Deadline>, timers: Vec<Timer>, now: Now) {
 pub(super) struct ConsumerGroup {
     pub(super) id: String,
     /// The group epoch. It grows when something changes that the assignment depends on.
-    epoch: i32,
+    pub(super) epoch: i32,
     /// The hash of the topics at that epoch.
     hash: i64,
     /// The group epoch of the present targets; -1 if they were removed.

@@ -98,6 +98,7 @@ impl World {
         let mut image = self.image.lock().unwrap();
         let topic_id = TopicId::from_u128(image.topics.len() as u128 + 1);
         image.apply(Command::CreateTopic {
+            level: metadata::level::Level::FIRST,
             name: name.into(),
             topic_id,
             assignments: vec![vec![1]; partitions],
@@ -118,6 +119,12 @@ impl World {
     pub(in crate::group) fn pass(&mut self, ms: i64) {
         let world = (&mut self.now, self.is_disk_full);
         testing::pass(&mut self.shard, &mut self.log, world, ms);
+    }
+
+    /// Lets time pass, and checks then which offsets have expired. The latest due time of all topics is `due`.
+    fn expire_after(&mut self, ms: i64, due: Option<i64>) {
+        self.pass(ms);
+        testing::expire(&mut self.shard, &mut self.log, self.now, |_| due);
     }
 
     fn ask(
@@ -409,11 +416,28 @@ fn an_empty_group_is_deleted_or_expires() {
     let answers = world.perform(decided).unwrap();
     assert_eq!(answers, [Err(Kafka::GroupSubscribedToTopic)]);
     world.leave(&one, -1).unwrap();
-    world.pass(6 * 86_400_000);
+    world.expire_after(6 * 86_400_000, Some(0));
     assert_eq!(world.state(), "Empty");
-    world.pass(2 * 86_400_000);
+    world.expire_after(2 * 86_400_000, Some(0));
     assert_eq!(world.state(), "Dead");
     assert_eq!(world.restarted().state(), "Dead");
+}
+
+#[test]
+fn a_new_coordinator_keeps_the_due_time_of_an_empty_group() {
+    let day = 86_400_000;
+    let mut world = World::new(&[("t", 1)]);
+    let mut one = Client::new("a", &["t"]);
+    world.beat(&mut one).unwrap();
+    world.commit("a", one.epoch, 0).unwrap();
+    world.leave(&one, -1).unwrap();
+    let due = world.now.wall.0 + 30 * day;
+    world.expire_after(1, Some(due));
+    let mut world = world.restarted();
+    world.expire_after(36 * day, Some(due + 100 * day));
+    assert_eq!(world.state(), "Empty");
+    world.expire_after(day, Some(due + 100 * day));
+    assert_eq!(world.state(), "Dead");
 }
 
 #[test]

@@ -40,8 +40,12 @@ impl GroupShard {
 
     /// Counts the offsets and groups that expired with these records.
     pub(super) fn count_expired(&self, records: &[KeyValue]) {
-        let is_offset =
-            |record: &&KeyValue| matches!(record::read(record), Some(DecodedRecord::Offset { .. }));
+        let is_offset = |record: &&KeyValue| {
+            matches!(
+                record::read(record),
+                Some(DecodedRecord::Offset { value: None, .. })
+            )
+        };
         if let Some(metrics) = self.rebalances.metrics() {
             metrics.expired(records.iter().filter(is_offset).count());
         }

@@ -1,9 +1,8 @@
-//! Commits, deletes and expires the offsets of groups.
+//! Commits and deletes the offsets of groups.
 
 use std::collections::HashMap;
 
 use kafka_compat::protocol::error::ResponseError as Kafka;
-use storage::units::TimestampMs;
 
 use super::{Decision, GroupShard};
 use crate::{
@@ -11,7 +10,7 @@ use crate::{
     group::{
         classic::{CONSUMER, ClassicGroup, Identity, State},
         consumer::ConsumerGroup,
-        offsets::{Commit, Committed, KeptSince},
+        offsets::{Commit, Committed},
         record::{self, OffsetValue},
     },
 };
@@ -161,57 +160,6 @@ impl GroupShard {
         }
         Decided::write(removals(id, &gone), Ok(answers))
     }
-
-    /// Returns the records that remove expired offsets, and groups that are empty without them.
-    pub(super) fn expire(&self, now: TimestampMs) -> Vec<KeyValue> {
-        let retention = self.config().offsets_retention_ms;
-        let mut records = Vec::new();
-        for (id, group) in &self.groups {
-            let since = match (&group.protocol_type, group.state) {
-                (None, _) => KeptSince::Commit,
-                (Some(_), State::Empty) => KeptSince::Empty(group.since.0),
-                (Some(_), State::Stable) => match group.subscribed() {
-                    Some(read) => KeptSince::CommitUnlessRead(read),
-                    None => KeptSince::Used,
-                },
-                (Some(_), _) => KeptSince::Used,
-            };
-            let has_offsets = self.expire_offsets(id, &since, (retention, now), &mut records);
-            if group.state == State::Empty && !has_offsets && group.size() == 0 {
-                records.push(record::group(id, None));
-            }
-        }
-        for group in self.consumers.values() {
-            let since = if group.is_empty() {
-                KeptSince::Empty(group.empty_since.0)
-            } else {
-                let topics = self.offsets.of(&group.id).map(|(topic, _)| topic);
-                let read = topics.filter(|topic| group.reads(topic));
-                KeptSince::CommitUnlessRead(read.cloned().collect())
-            };
-            let id = &group.id;
-            let has_offsets = self.expire_offsets(id, &since, (retention, now), &mut records);
-            if group.is_empty() && !has_offsets {
-                records.extend(group.removal());
-            }
-        }
-        records
-    }
-
-    /// Adds the records that remove the expired offsets of a group. Returns whether the group has offsets that stay.
-    fn expire_offsets(
-        &self,
-        id: &str,
-        since: &KeptSince,
-        (retention_ms, now): (i64, TimestampMs),
-        records: &mut Vec<KeyValue>,
-    ) -> bool {
-        let mut expired = self.offsets.expired(id, since, retention_ms, now.0);
-        expired.retain(|(topic, partition)| !self.is_unstable(id, topic, *partition));
-        records.extend(removals(id, &expired));
-        self.offsets.partitions(id).count() > expired.len()
-            || self.transactional_offsets.has_group(id)
-    }
 }
 
 fn commit_records(group: &str, commits: &[Commit], expires_ms: i64, now: Now) -> Vec<KeyValue> {
@@ -223,6 +171,7 @@ fn commit_records(group: &str, commits: &[Commit], expires_ms: i64, now: Now) ->
             committed_ms: now.wall.0,
             expires_ms,
             topic_id: Some(commit.topic_id),
+            last_due: None,
         };
         record::offset(group, &commit.topic, commit.partition, Some(&value))
     });

@@ -36,12 +36,12 @@ fn offsets_of_unused_groups_expire() {
         world.now.wall.0 += day;
         world.heartbeat(&clients[0], generation).unwrap();
     }
-    world.pass(600_000);
+    world.expire_after(600_000, Some(0));
     assert_eq!(world.state(), "Empty", "its session ended");
     assert_eq!(world.committed(), Some(5));
-    world.pass(6 * day);
+    world.expire_after(6 * day, Some(0));
     assert_eq!(world.committed(), Some(5));
-    world.pass(2 * day);
+    world.expire_after(2 * day, Some(0));
     assert_eq!((world.committed(), world.state().as_str()), (None, "Dead"));
     assert_eq!(world.restarted().state(), "Dead");
 }

@@ -44,6 +44,16 @@ impl World {
 }
 
 #[test]
+fn a_due_time_does_not_replace_the_offset_of_an_open_transaction() {
+    let mut world = World::new();
+    world.commit(&Identity::default(), -1, 5).unwrap();
+    world.send_offset(1, 100);
+    world.expire_after(1, Some(i64::MAX / 2));
+    world.read(Entry::Marker(1, Committed));
+    assert_eq!(world.committed(), Some(100));
+}
+
+#[test]
 fn the_last_offset_in_the_log_wins_whichever_transaction_ends_last() {
     let mut world = World::new();
     let mut log = world.send_offset(1, 100);

@@ -101,12 +101,12 @@ fn offsets_are_kept_from_when_the_last_member_left() {
     }
     world.leave(&one, -1).unwrap();
     world.pass(SESSION_MS);
-    world.pass(6 * DAY_MS);
+    world.expire_after(6 * DAY_MS, Some(0));
     assert_eq!(offset(&world), Some(5));
     // The log does not say when the last member left.
     let mut world = world.restarted();
-    world.pass(6 * DAY_MS);
+    world.expire_after(6 * DAY_MS, Some(0));
     assert_eq!(offset(&world), Some(5));
-    world.pass(2 * DAY_MS);
+    world.expire_after(2 * DAY_MS, Some(0));
     assert_eq!((offset(&world), world.state()), (None, "Dead"));
 }

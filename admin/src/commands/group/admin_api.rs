@@ -1,6 +1,6 @@
-//! Reads the offsets and the failed records of share groups from the admin API.
+//! Reads from the admin API what Kafka's protocol does not have: the progress of share groups, and the records that groups have left.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use anyhow::ensure;
 use output::{Format, escape};
@@ -9,6 +9,7 @@ use proto::admin::v1::{
     group_service_client::GroupServiceClient,
 };
 use serde::Serialize;
+use tokio::time::timeout;
 
 use super::described::Group;
 use crate::{
@@ -19,7 +20,10 @@ use crate::{
     wire::TopicPartition,
 };
 
-/// The offsets of a share group.
+/// How long a command waits for the admin API if it can do without. A firewall may drop the connections to its port.
+const OPTIONAL_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The offsets of a group.
 pub(super) type Offsets = BTreeMap<TopicPartition, pb::GroupOffset>;
 
 /// The failed records of a partition.
@@ -50,7 +54,7 @@ impl Progress {
 }
 
 /// Returns the offsets of the share groups among `groups`, by id. A failure is only a warning, because other brokers have no admin API.
-pub(super) async fn offsets(
+pub(super) async fn share_offsets(
     target: &Target,
     cluster_id: &str,
     groups: &[Group],
@@ -64,7 +68,7 @@ pub(super) async fn offsets(
         return all;
     }
     let mut client = match Box::pin(connect(target, cluster_id)).await {
-        Ok(channel) => GroupServiceClient::new(channel).max_decoding_message_size(usize::MAX),
+        Ok(client) => client,
         Err(error) => {
             output::warn(&format!(
                 "the lag of share groups needs the admin API of ChronosDB: {error:#}"
@@ -73,15 +77,9 @@ pub(super) async fn offsets(
         }
     };
     for group in groups {
-        let group_id = group.id.clone();
-        match client.get_group(pb::GetGroupRequest { group_id }).await {
-            Ok(answer) => {
-                let offsets = answer.into_inner().group.unwrap_or_default().offsets;
-                let offsets = offsets.into_iter().map(|offset| {
-                    let (topic, partition) = (offset.topic.clone(), offset.partition);
-                    (TopicPartition { topic, partition }, offset)
-                });
-                all.insert(group.id.clone(), offsets.collect());
+        match offsets_of(&mut client, group).await {
+            Ok(offsets) => {
+                all.insert(group.id.clone(), offsets);
             }
             Err(status) => {
                 let (id, error) = (escape::line(&group.id), grpc::to_error(status));
@@ -92,6 +90,39 @@ pub(super) async fn offsets(
     all
 }
 
+/// Returns the offsets of the consumer groups among `groups`, by id, as far as there is an admin API.
+pub(super) async fn consumer_offsets(
+    target: &Target,
+    cluster_id: &str,
+    groups: &[Group],
+) -> BTreeMap<String, Offsets> {
+    let mut all = BTreeMap::new();
+    if groups.iter().any(Group::commits)
+        && let Ok(Ok(mut client)) =
+            timeout(OPTIONAL_TIMEOUT, Box::pin(connect(target, cluster_id))).await
+    {
+        for group in groups.iter().filter(|group| group.commits()) {
+            let offsets = offsets_of(&mut client, group).await;
+            all.extend(offsets.map(|offsets| (group.id.clone(), offsets)));
+        }
+    }
+    all
+}
+
+async fn offsets_of(
+    client: &mut GroupServiceClient<Channel>,
+    group: &Group,
+) -> Result<Offsets, tonic::Status> {
+    let group_id = group.id.clone();
+    let answer = client.get_group(pb::GetGroupRequest { group_id }).await?;
+    let offsets = answer.into_inner().group.unwrap_or_default().offsets;
+    let offsets = offsets.into_iter().map(|offset| {
+        let (topic, partition) = (offset.topic.clone(), offset.partition);
+        (TopicPartition { topic, partition }, offset)
+    });
+    Ok(offsets.collect())
+}
+
 /// Returns the sum over all partitions whose lag is known, or `None` if there is no such partition.
 pub(super) fn lag(offsets: &Offsets) -> Option<i64> {
     let known = offsets.values().filter_map(|offset| offset.lag);
@@ -99,7 +130,7 @@ pub(super) fn lag(offsets: &Offsets) -> Option<i64> {
 }
 
 /// Connects to the admin API of this cluster. The default address can be that of a node that runs next to another broker.
-async fn connect(target: &Target, cluster_id: &str) -> anyhow::Result<Channel> {
+async fn connect(target: &Target, cluster_id: &str) -> anyhow::Result<GroupServiceClient<Channel>> {
     let admin = target.admin().await?;
     let channel = grpc::connect(&admin, Some(TIMEOUT)).await?;
     let mut client = ClusterServiceClient::new(channel.clone());
@@ -110,5 +141,5 @@ async fn connect(target: &Target, cluster_id: &str) -> anyhow::Result<Channel> {
             "{admin} belongs to another cluster: give the right address with --admin"
         );
     }
-    Ok(channel)
+    Ok(GroupServiceClient::new(channel).max_decoding_message_size(usize::MAX))
 }

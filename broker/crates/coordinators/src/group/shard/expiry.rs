@@ -1,0 +1,251 @@
+//! Expires the offsets of groups. Source: Apache Kafka, `OffsetMetadataManager`.
+//!
+//! Unlike in Kafka, `offsets.retention.minutes` does not begin before the records are due that were held when the group stopped reading.
+//! The first check after that moment gets the latest due time of each of the group's topics, and stores it with the offsets. So records
+//! that are held later do not keep the group, and a new coordinator knows the time.
+
+use std::collections::{HashMap, HashSet};
+
+use storage::units::{DueTime, TimestampMs, TopicId};
+
+use super::{Decision, GroupShard};
+use crate::{
+    Decided, KeyValue, Now,
+    group::{
+        classic::State,
+        record::{self, LastDue, OffsetValue},
+    },
+};
+
+/// A batch of a check ends with the record that reaches this size.
+const BATCH_BYTES: usize = 512 << 10;
+
+/// The latest due time of a topic's records.
+#[derive(Clone, Copy, Debug)]
+pub struct TopicDue {
+    /// The id of the topic.
+    pub id: TopicId,
+    /// The time; 0 if no record is held.
+    pub due: DueTime,
+}
+
+/// The latest due times of topics.
+#[derive(Clone, Debug)]
+pub struct DueTimes {
+    /// When the leaders of the partitions were asked.
+    pub asked: TimestampMs,
+    /// The topics of which all leaders have answered.
+    pub topics: HashMap<String, TopicDue>,
+}
+
+/// When Kafka's retention time of a group's offsets begins.
+enum KeptSince {
+    /// When the last member left the group, or when the offset was committed, if that was later. `period` is different each time that the
+    /// group becomes empty, and the same for a new coordinator.
+    Empty { since_ms: i64, period: i64 },
+    /// When the offset was committed. Offsets of the topics that the group is subscribed to do not expire.
+    Commit { subscribed: HashSet<String> },
+}
+
+/// An offset that no member reads from.
+struct Idle<'a> {
+    topic: &'a String,
+    partition: i32,
+    value: &'a OffsetValue,
+    since_ms: i64,
+    period: i64,
+}
+
+impl Idle<'_> {
+    /// Returns the due time that an earlier check has found for this period.
+    fn known_due(&self) -> Option<i64> {
+        let last = self.value.last_due;
+        last.filter(|last| last.idle_period == self.period)
+            .map(|last| last.due_ms)
+    }
+}
+
+/// The changes of a check.
+#[derive(Default)]
+struct Changes {
+    records: Vec<KeyValue>,
+    /// The offsets, each with its group, for which no record is due. That is not worth a record in the log.
+    nothing_due: Vec<(String, String, i32, LastDue)>,
+}
+
+impl GroupShard {
+    /// Returns the topics whose latest due time [`Self::expire`] needs.
+    pub fn topics_without_due_time(&self) -> HashSet<String> {
+        let mut topics = HashSet::new();
+        for (id, kept) in self.expiring_groups() {
+            let idle = self.idle_offsets(id, &kept).into_iter();
+            topics.extend(
+                idle.filter(|idle| idle.known_due().is_none())
+                    .map(|idle| idle.topic),
+            );
+        }
+        topics.into_iter().cloned().collect()
+    }
+
+    /// Stores due times, and removes expired offsets and the groups that are empty without them. The reply is false if more is left to do.
+    pub fn expire(&mut self, due_times: &DueTimes, now: Now) -> Decision<bool> {
+        let mut changes = Changes::default();
+        for (id, kept) in self.expiring_groups() {
+            let expired = self.expire_offsets((id, &kept), due_times, now.wall, &mut changes);
+            let has_offsets = self.offsets.partitions(id).count() > expired
+                || self.transactional_offsets.has_group(id);
+            if !has_offsets {
+                changes.records.extend(self.removal_if_empty(id));
+            }
+        }
+        let Changes {
+            mut records,
+            nothing_due,
+        } = changes;
+        for (id, topic, partition, last_due) in nothing_due {
+            if let Some(value) = self.offsets.get_mut(&id, &topic, partition) {
+                value.last_due = Some(last_due);
+            }
+        }
+        let (all, mut bytes) = (records.len(), 0);
+        records.retain(|record| {
+            let has_space = bytes < BATCH_BYTES;
+            bytes += record.key.len() + record.value.as_ref().map_or(0, bytes::Bytes::len);
+            has_space
+        });
+        self.count_expired(&records);
+        let is_done = records.len() == all;
+        Decided::write(records, is_done)
+    }
+
+    /// Returns the groups whose offsets can expire.
+    fn expiring_groups(&self) -> impl Iterator<Item = (&String, KeptSince)> {
+        let classic = self.groups.iter().filter_map(|(id, group)| {
+            let kept = match (&group.protocol_type, group.state) {
+                (None, _) => KeptSince::Commit {
+                    subscribed: HashSet::new(),
+                },
+                (Some(_), State::Empty) => KeptSince::Empty {
+                    since_ms: group.since.0,
+                    period: group.since.0,
+                },
+                (Some(_), State::Stable) => KeptSince::Commit {
+                    subscribed: group.subscribed()?,
+                },
+                (Some(_), _) => return None,
+            };
+            Some((id, kept))
+        });
+        let consumers = self.consumers.iter().map(|(id, group)| {
+            if group.is_empty() {
+                let (since_ms, period) = (group.empty_since.0, group.epoch.into());
+                return (id, KeptSince::Empty { since_ms, period });
+            }
+            let topics = self.offsets.of(id).map(|(topic, _)| topic);
+            let subscribed = topics.filter(|topic| group.reads(topic)).cloned().collect();
+            (id, KeptSince::Commit { subscribed })
+        });
+        classic.chain(consumers)
+    }
+
+    fn idle_offsets(&self, id: &str, kept: &KeptSince) -> Vec<Idle<'_>> {
+        let mut idle = Vec::new();
+        for (topic, of_topic) in self.offsets.of(id) {
+            for (partition, value) in of_topic {
+                let (since_ms, period) = match kept {
+                    KeptSince::Empty { since_ms, period } => {
+                        (value.committed_ms.max(*since_ms), *period)
+                    }
+                    KeptSince::Commit { subscribed } if subscribed.contains(topic) => break,
+                    KeptSince::Commit { .. } => (value.committed_ms, value.committed_ms),
+                };
+                idle.push(Idle {
+                    topic,
+                    partition: *partition,
+                    value,
+                    since_ms,
+                    period,
+                });
+            }
+        }
+        idle
+    }
+
+    /// Adds the changes of a group's offsets. Returns the number of those that have expired.
+    fn expire_offsets(
+        &self,
+        (id, kept): (&str, &KeptSince),
+        due_times: &DueTimes,
+        now: TimestampMs,
+        changes: &mut Changes,
+    ) -> usize {
+        let retention_ms = self.config().offsets_retention_ms;
+        let idle = self.idle_offsets(id, kept);
+        // A group that returns for one record needs all of its offsets. While a due time is not known, it can be any.
+        let due_of = |idle: &Idle<'_>| {
+            let answered = || due_times.topics.get(idle.topic).map(|topic| topic.due.0);
+            idle.known_due().or_else(answered).unwrap_or(i64::MAX)
+        };
+        let due_ms = idle.iter().map(due_of).max().unwrap_or(0);
+        let mut expired = 0;
+        // A record for an offset would replace the one that an open transaction commits.
+        for idle in idle
+            .iter()
+            .filter(|idle| !self.is_unstable(id, idle.topic, idle.partition))
+        {
+            let Idle {
+                topic,
+                partition,
+                value,
+                since_ms,
+                period,
+            } = *idle;
+            let until = match value.expires_ms {
+                set @ 0.. => set,
+                _ => since_ms.max(due_ms).saturating_add(retention_ms),
+            };
+            if now.0 >= until {
+                changes
+                    .records
+                    .push(record::offset(id, topic, partition, None));
+                expired += 1;
+                continue;
+            }
+            // The group may have held records between the question and its last commit.
+            let is_new = idle.known_due().is_none() && since_ms < due_times.asked.0;
+            let Some(answer) = due_times.topics.get(topic).filter(|_| is_new) else {
+                continue;
+            };
+            let last_due = LastDue {
+                idle_period: period,
+                due_ms: answer.due.0,
+            };
+            if last_due.due_ms <= since_ms {
+                changes
+                    .nothing_due
+                    .push((id.to_owned(), topic.clone(), partition, last_due));
+                continue;
+            }
+            let value = OffsetValue {
+                topic_id: value.topic_id.or(Some(answer.id)),
+                last_due: Some(last_due),
+                ..value.clone()
+            };
+            changes
+                .records
+                .push(record::offset(id, topic, partition, Some(&value)));
+        }
+        expired
+    }
+
+    /// Returns the records that remove a group, if it has no members.
+    fn removal_if_empty(&self, id: &str) -> Vec<KeyValue> {
+        match (self.groups.get(id), self.consumers.get(id)) {
+            (Some(group), _) if group.state == State::Empty && group.size() == 0 => {
+                vec![record::group(id, None)]
+            }
+            (_, Some(group)) if group.is_empty() => group.removal(),
+            _ => Vec::new(),
+        }
+    }
+}

@@ -72,12 +72,6 @@ SHARE_GROUPS = [
 
 LISTED = [
     *SHARE_GROUPS,
-    *(Difference("ApiVersions", "*", f"*.ApiKeys.{key}", reason, "{*", "<absent>") for reason, keys in {
-        "there are no delegation tokens": (38, 39, 40, 41),
-        STREAMS: (88, 89),
-        "Kafka's brokers use these APIs for the state of share groups": (83, 84, 85, 86, 87),
-        "voters are chosen automatically, and `chronosctl cluster remove` removes a node": (64, 80, 81),
-    }.items() for key in keys),
     *(Difference("ApiVersions", "*", f"*.{where}.{feature}", reason, "{*", "<absent>") for feature, reason in (
         ("streams.version", STREAMS),
         ("eligible.leader.replicas.version", "there are no eligible leader replicas (KIP-966)")) for where in ("SupportedFeatures", "FinalizedFeatures")),
@@ -112,10 +106,6 @@ LISTED = [
     Difference("Metadata", "zero-id-null-name", "*", UNHANDLED),
     Difference("Metadata", "*", "*.ErrorCode", "an automatically created topic is ready at once, without a second request", "3", "0"),
     *(Difference("IncrementalAlterConfigs", f"operation-{kind}", "*.ErrorCode", UNHANDLED, "-1", "42") for kind in ("unknown", "negative")),
-    *(Difference("IncrementalAlterConfigs", case, "*.ErrorCode", LATER, "0", "40") for case in (
-        "values-of-local-retention-*", "values-of-preallocate", "values-of-remote-log-*",
-        "values-of-segment-index-bytes", "values-of-segment-jitter-ms")),
-    *(Difference("CreateTopics", f"config-{what}", "*", LATER) for what in ("bool", "local-above-total")),
     *(Difference("CreateTopics", f"timeout-{kind}", "*.ErrorCode", "the topic is created, and the response says so", "7", "0") for kind in ("zero", "negative")),
     Difference("CreateTopics", "names-collide-in-one-request", "*", "colliding names are refused within one request, too"),
     *(Difference("DescribeConfigs", "broker-all", f"*.Configs.{name}.*", "addresses and folders differ between the two brokers")
@@ -192,7 +182,7 @@ def page() -> str:
     """A section of COMPAT.md: a row for each API and reason."""
     rows: dict[tuple[str, str], list[str]] = defaultdict(list)
     for one in LISTED:
-        word = f"key {one.path.split('ApiKeys.')[1]}" if "ApiKeys." in one.path else f"{one.case}: `{one.path}`"
+        word = f"{one.case}: `{one.path}`"
         if word not in rows[one.api, one.reason]:
             rows[one.api, one.reason].append(word)
     lines = ["## Accepted differences", "",

@@ -52,9 +52,10 @@ def fields_of(fields: list[schema.Field], message: schema.Message) -> str:
 
 
 def main() -> None:
-    """Prints a row for each API of the table of APIs."""
+    """Prints a row for each API of the table of APIs, and for those of streams groups."""
     print(HEAD)
-    for name in re.findall(r"api!\((\w+),", API_TABLE.read_text()):
+    names = [*re.findall(r"api!\((\w+),", API_TABLE.read_text()), "StreamsGroupHeartbeat", "StreamsGroupDescribe"]
+    for name in sorted(names, key=lambda name: schema.message(f"{name}Request").key):
         message = schema.message(f"{name}Request")
         print(f"    // {name}\n    schema({message.key}, {versions(message.flexible)}, {fields_of(message.fields, message)}),")
     print("];")

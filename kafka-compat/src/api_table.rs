@@ -1,4 +1,7 @@
 //! The table of all Kafka APIs and versions that this broker supports. ApiVersions responses are built from it.
+//!
+//! Some APIs only get the errors of a Kafka that has their feature turned off. They are listed because franz-go's `kversion` (1.22), and so
+//! kcl and kminion, take a broker that lacks any API of Kafka 4.3 for Kafka 3 or earlier. [`crate::streams_groups`] has two more of them.
 
 use kafka_protocol::messages::ApiKey;
 
@@ -74,6 +77,10 @@ pub const APIS: &[Api] = &[
     api!(DescribeLogDirs, 1, 5),
     api!(SaslAuthenticate, 0, 2),
     api!(CreatePartitions, 0, 3),
+    api!(CreateDelegationToken, 1, 3),
+    api!(RenewDelegationToken, 1, 2),
+    api!(ExpireDelegationToken, 1, 2),
+    api!(DescribeDelegationToken, 1, 3),
     api!(DeleteGroups, 0, 2),
     api!(ElectLeaders, 0, 2),
     api!(IncrementalAlterConfigs, 0, 1),
@@ -88,6 +95,7 @@ pub const APIS: &[Api] = &[
     api!(UpdateFeatures, 0, 2),
     api!(DescribeCluster, 0, 2),
     api!(DescribeProducers, 0, 0),
+    api!(UnregisterBroker, 0, 0),
     api!(DescribeTransactions, 0, 0),
     api!(ListTransactions, 0, 2),
     api!(ConsumerGroupHeartbeat, 0, 1),
@@ -98,6 +106,13 @@ pub const APIS: &[Api] = &[
     api!(ShareGroupDescribe, 1, 1),
     api!(ShareFetch, 1, 2),
     api!(ShareAcknowledge, 1, 2),
+    api!(AddRaftVoter, 0, 1),
+    api!(RemoveRaftVoter, 0, 0),
+    api!(InitializeShareGroupState, 0, 0),
+    api!(ReadShareGroupState, 0, 0),
+    api!(WriteShareGroupState, 0, 1),
+    api!(DeleteShareGroupState, 0, 0),
+    api!(ReadShareGroupStateSummary, 0, 1),
     api!(DescribeShareGroupOffsets, 0, 1),
     api!(AlterShareGroupOffsets, 0, 0),
     api!(DeleteShareGroupOffsets, 0, 0),
@@ -120,6 +135,8 @@ pub(crate) fn codec_version(key: ApiKey, version: i16) -> i16 {
         ApiKey::WriteTxnMarkers => version.min(1),
         // v1 adds a field to the response, which its handler encodes.
         ApiKey::DescribeShareGroupOffsets => 0,
+        // v1 adds a field to the request: see `RequestBody::decode_checked`.
+        ApiKey::AddRaftVoter => version.min(0),
         _ => version,
     }
 }

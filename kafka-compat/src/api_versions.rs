@@ -16,6 +16,7 @@ use crate::{
     api_table::{APIS, Api},
     features::{FEATURES, SHARE_VERSION},
     response::Response,
+    streams_groups,
 };
 
 const INVALID_REQUEST: i16 = 42;
@@ -38,8 +39,11 @@ fn body(version: i16, request: &ApiVersionsRequest, has_share_groups: bool) -> A
     let apis = APIS
         .iter()
         .filter(|api| has_share_groups || !api.is_of_share_groups());
+    let streams = streams_groups::KEYS.map(|key| ApiVersion::default().with_api_key(key));
+    let mut apis: Vec<_> = apis.copied().map(row).chain(streams).collect();
+    apis.sort_by_key(|api| api.api_key);
     if version < FEATURES_FROM {
-        return ApiVersionsResponse::default().with_api_keys(apis.copied().map(row).collect());
+        return ApiVersionsResponse::default().with_api_keys(apis);
     }
     let named = is_name(&request.client_software_name) && is_name(&request.client_software_version);
     if !named {
@@ -64,7 +68,7 @@ fn body(version: i16, request: &ApiVersionsRequest, has_share_groups: bool) -> A
             .with_max_version_level(f.max)
     });
     ApiVersionsResponse::default()
-        .with_api_keys(apis.copied().map(row).collect())
+        .with_api_keys(apis)
         .with_supported_features(supported.collect())
         .with_finalized_features_epoch(0)
         .with_finalized_features(finalized.collect())

@@ -18,6 +18,7 @@ use crate::{
     response_writer::{QueuedResponse, ResponseState},
     service::{Reply, Service},
     slots::Slot,
+    streams_groups,
 };
 
 /// The memory that an array element of a request is counted as: its decoded form, and its part of the response.
@@ -40,10 +41,7 @@ pub(crate) async fn dispatch<S: Service>(
     let size = frame.len();
     let header = RequestHeader::take(&mut frame).map_err(|e| e.to_string())?;
     let (version, correlation_id) = (header.version, header.correlation_id);
-    let row = api_table::find(header.api_key)
-        .ok_or_else(|| format!("API key {} is not answered", header.api_key))?;
-    let api = row.key;
-    let queued = |state, request_bytes, memory: Option<Reserved>| {
+    let queued = |api, state, request_bytes, memory: Option<Reserved>| {
         Ok(Some(QueuedResponse {
             api,
             version,
@@ -55,10 +53,16 @@ pub(crate) async fn dispatch<S: Service>(
             permit: None,
         }))
     };
-    let encoded = |response, version| {
+    let encoded_as = |api, response, version| {
         let state = ResponseState::encode(response, api, version, correlation_id)?;
-        queued(state, 0, None)
+        queued(api, state, 0, None)
     };
+    let Some(row) = api_table::find(header.api_key) else {
+        let (api, response) = streams_groups::refuse(&header, frame)?;
+        return encoded_as(api, response, version);
+    };
+    let api = row.key;
+    let encoded = |response, version| encoded_as(api, response, version);
     if !(row.min..=row.max).contains(&version)
         || (row.is_of_share_groups() && !service.has_share_groups())
     {
@@ -110,6 +114,7 @@ pub(crate) async fn dispatch<S: Service>(
             service.call(request).await
         };
         return queued(
+            api,
             ResponseState::Deferred(reply.boxed()),
             request_bytes,
             memory,
@@ -117,7 +122,9 @@ pub(crate) async fn dispatch<S: Service>(
     }
     match service.call(request).await {
         Reply::Now(response) => encoded(response, version),
-        Reply::Later(response) => queued(ResponseState::Later(response), request_bytes, memory),
+        Reply::Later(response) => {
+            queued(api, ResponseState::Later(response), request_bytes, memory)
+        }
         Reply::None => {
             service.on_request_done(api, received.elapsed(), None);
             Ok(None)

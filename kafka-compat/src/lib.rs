@@ -42,8 +42,10 @@ pub mod server;
 pub mod service;
 pub mod share_request;
 pub mod share_response;
+pub mod share_state_request;
 pub mod slots;
 pub mod split;
+pub mod streams_groups;
 mod throttle_time;
 mod walk;
 

@@ -12,7 +12,10 @@ use kafka_protocol::messages::{
     produce_request::{PartitionProduceData, TopicProduceData},
 };
 
-use crate::{fields::FieldReader, guard, request::FEW_ELEMENTS};
+use crate::{
+    fields::FieldReader,
+    guard::{self, FEW_ELEMENTS},
+};
 
 /// The first version with the flexible form, for requests and responses.
 pub(crate) const FLEXIBLE: i16 = 9;

@@ -3,21 +3,21 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kafka_protocol::messages::{ApiKey, RequestKind};
+use kafka_protocol::messages::{AddRaftVoterRequest, ApiKey, RequestKind};
 use thiserror::Error;
 
 use crate::{
-    api_table, guard,
+    api_table,
+    fields::FieldReader,
+    guard::{self, FEW_ELEMENTS},
     header::RequestHeader,
     marker_request::{self, MarkerRequest},
     offset_requests,
     origin::Origin,
     produce_request,
     share_request::{self, ShareRequest},
+    share_state_request::{self, ShareStateRequest},
 };
-
-/// Requests with up to this many array elements are decoded at once. Others wait for memory first.
-pub(crate) const FEW_ELEMENTS: usize = 1000;
 
 /// A decoded request.
 #[derive(Debug)]
@@ -54,6 +54,8 @@ pub enum RequestBody {
     WriteTxnMarkers(MarkerRequest),
     /// A ShareFetch or ShareAcknowledge request: the codec does not have their newest version.
     Share(ShareRequest),
+    /// A request about the state of a share group: the codec does not have their newest versions.
+    ShareState(ShareStateRequest),
     /// Any other request.
     Codec(RequestKind),
 }
@@ -99,6 +101,16 @@ impl RequestBody {
             return share_request::decode(api, version, body)
                 .map(Self::Share)
                 .ok_or_else(cut_off);
+        }
+        if share_state_request::is_one(api) {
+            let request = share_state_request::decode(api, version, body);
+            return request.map(Self::ShareState).ok_or_else(cut_off);
+        }
+        if api == ApiKey::AddRaftVoter {
+            // The codec lacks version 1. The request is refused, so only its first field counts.
+            let id = FieldReader::flexible(body).shared_nullable_string();
+            let request = AddRaftVoterRequest::default().with_cluster_id(id.ok_or_else(cut_off)?);
+            return Ok(Self::Codec(request.into()));
         }
         if let Some(decoded) = offset_requests::decode(api, version, &body) {
             return decoded.map(Self::Codec).ok_or_else(cut_off);

@@ -38,6 +38,8 @@ pub enum ResponseBody {
         /// All other fields.
         rest: Bytes,
     },
+    /// A response without a throttle time, whose newest version the codec lacks.
+    Whole(Bytes),
     /// Any other response.
     Codec(ResponseKind),
 }
@@ -118,6 +120,7 @@ impl Response {
                 head.put_i32(throttle_time_ms);
                 head.put_slice(&rest);
             }
+            ResponseBody::Whole(body) => head.put_slice(&body),
             ResponseBody::Codec(ResponseKind::Produce(body))
                 if produce_response::encode(&body, version, &mut head) => {}
             ResponseBody::Codec(ResponseKind::DescribeLogDirs(body))

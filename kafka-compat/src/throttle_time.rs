@@ -12,7 +12,7 @@ pub(crate) fn field(body: &mut ResponseBody) -> Option<&mut i32> {
                 ResponseBody::Fetch(body) => Some(&mut body.throttle_time_ms),
                 ResponseBody::Encoded { throttle_time_ms, .. } => Some(throttle_time_ms),
                 $(ResponseBody::Codec(ResponseKind::$api(body)) => Some(&mut body.throttle_time_ms),)*
-                ResponseBody::Codec(_) => None,
+                ResponseBody::Codec(_) | ResponseBody::Whole(_) => None,
             }
         };
     }
@@ -25,5 +25,6 @@ pub(crate) fn field(body: &mut ResponseBody) -> Option<&mut i32> {
         AlterUserScramCredentials UpdateFeatures DescribeCluster DescribeProducers DescribeTransactions ListTransactions
         ConsumerGroupHeartbeat ConsumerGroupDescribe ListConfigResources DescribeTopicPartitions
         ShareGroupHeartbeat ShareGroupDescribe AlterShareGroupOffsets DeleteShareGroupOffsets
+        CreateDelegationToken RenewDelegationToken ExpireDelegationToken DescribeDelegationToken UnregisterBroker AddRaftVoter RemoveRaftVoter
     }
 }

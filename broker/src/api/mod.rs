@@ -33,6 +33,7 @@ mod consumer_group_heartbeat;
 pub(crate) mod create_partitions;
 pub(crate) mod create_topics;
 mod dead_letter_config;
+mod delegation_tokens;
 pub(crate) mod delete_groups;
 pub(crate) mod delete_records;
 mod delete_share_group_offsets;
@@ -69,6 +70,7 @@ pub(crate) mod list_offsets;
 mod list_partition_reassignments;
 mod list_transactions;
 mod lookup;
+mod membership;
 mod metadata;
 mod nearest_replica;
 pub(crate) mod offset_commit;
@@ -83,6 +85,7 @@ mod reply;
 mod share_fetch;
 mod share_group_describe;
 mod share_group_heartbeat;
+mod share_group_state;
 mod share_state;
 mod sync_group;
 mod topic_name;
@@ -122,6 +125,9 @@ async fn dispatch(broker: Arc<Broker>, caller: Caller, request: Request) -> Repl
         RequestBody::Codec(body) => body,
         RequestBody::Share(body) => {
             return share_fetch::handle(broker, &caller, (request.api, version), &body);
+        }
+        RequestBody::ShareState(body) => {
+            return share_group_state::handle(&caller, (request.api, version), &body);
         }
         RequestBody::WriteTxnMarkers(body) => {
             return later(write_txn_markers::handle(broker, caller, body));
@@ -269,6 +275,17 @@ async fn dispatch(broker: Arc<Broker>, caller: Caller, request: Request) -> Repl
         }
         RequestKind::AlterUserScramCredentials(body) => {
             now(alter_user_scram_credentials::handle(&broker, &caller, &body).await)
+        }
+        RequestKind::CreateDelegationToken(body) => {
+            now(delegation_tokens::create(&caller, version, &body))
+        }
+        RequestKind::RenewDelegationToken(_) => now(delegation_tokens::renew(&caller)),
+        RequestKind::ExpireDelegationToken(_) => now(delegation_tokens::expire(&caller)),
+        RequestKind::DescribeDelegationToken(_) => now(delegation_tokens::describe(&caller)),
+        RequestKind::UnregisterBroker(body) => now(membership::unregister(&broker, &caller, &body)),
+        RequestKind::AddRaftVoter(body) => now(membership::add_voter(&broker, &caller, &body)),
+        RequestKind::RemoveRaftVoter(body) => {
+            now(membership::remove_voter(&broker, &caller, &body))
         }
         // The connection handles ApiVersions and the login, and closes if an API is not in its table.
         _ => Reply::Close,

@@ -24,6 +24,7 @@ from cases import group_helpers as groups
 from cases import share_helpers as shares
 from cases import txn_helpers as txns
 from cases.acls import quotas
+from cases.features_off import NEW_VOTER, SHARE_STATE, VOTER
 from cases.helpers import fetch_body, produce_body, some
 from cases.quota_changes import PRODUCE, entry
 from cases.security_helpers import (
@@ -52,7 +53,7 @@ from cases.security_helpers import (
 )
 
 TOPIC_REFUSED, GROUP_REFUSED, CLUSTER_REFUSED, TXN_REFUSED = REFUSALS = (29, 30, 31, 53)
-ILLEGAL_SASL_STATE, UNKNOWN_TOPIC_ID = 34, 100
+ILLEGAL_SASL_STATE, DELEGATION_TOKEN_AUTH_DISABLED, UNKNOWN_TOPIC_ID = 34, 61, 100
 KINDS = {TOPIC: "topic", GROUP: "group", TXN: "txn", CLUSTER: "cluster"}
 TOPIC_CONFIG, BROKER_CONFIG, LOGGER_CONFIG, METRICS_CONFIG, GROUP_CONFIG = 2, 4, 8, 16, 32
 Right = tuple[int, int]  # an operation and a kind of resource
@@ -174,7 +175,8 @@ class Open:
 
 
 Expectation = Refused | Hidden | Open
-APIS_WITH_A_ROW: set[str] = set()
+# The refusal of a feature that is off needs no rights: see features_off.py.
+APIS_WITH_A_ROW: set[str] = {"StreamsGroupHeartbeat", "StreamsGroupDescribe"}
 
 
 def trim(t: Talk, answer: Body) -> None:
@@ -356,6 +358,14 @@ row("AlterPartitionReassignments", BY_CLUSTER, [(ALTER, CLUSTER)],
     lambda w: {"Topics": [{"Name": w.topic.name, "Partitions": [{"PartitionIndex": 0, "Replicas": [1]}]}]})
 row("ListPartitionReassignments", BY_CLUSTER, [(DESCRIBE, CLUSTER)], lambda w: {"Topics": [{"Name": w.topic.name, "PartitionIndexes": [0]}]})
 row("UpdateFeatures", BY_CLUSTER, [(ALTER, CLUSTER)], lambda _: {"FeatureUpdates": [{"Feature": "group.version", "MaxVersionLevel": 1}]})
+row("UnregisterBroker", BY_CLUSTER, [(ALTER, CLUSTER)], lambda _: {"BrokerId": 77})
+row("AddRaftVoter", BY_CLUSTER, [(ALTER, CLUSTER)], lambda _: NEW_VOTER)
+row("RemoveRaftVoter", BY_CLUSTER, [(ALTER, CLUSTER)], lambda _: VOTER)
+# With the right, Kafka's response depends on whether another case has used a share group.
+for action in ("Initialize{}", "Read{}", "Write{}", "Delete{}", "Read{}Summary"):
+    row(action.format("ShareGroupState"), BY_CLUSTER, [], lambda _: SHARE_STATE)
+for action in ("Create", "Renew", "Expire", "Describe"):
+    row(f"{action}DelegationToken", Refused(DELEGATION_TOKEN_AUTH_DISABLED), [], lambda _: {})
 
 # Security. A user that is logged in cannot begin another login unless logins expire.
 row("SaslHandshake", Refused(ILLEGAL_SASL_STATE), [], lambda _: {"Mechanism": scram.SHA_256})

@@ -79,6 +79,7 @@ func chosen(client, only string) []scenario {
 	all := append(common, own...)
 	if client == "franz" {
 		all = append(all, consumerProtocolScenarios()...)
+		all = append(all, scenario{"the guessed version is that of Kafka", guessedVersion})
 	}
 	return slices.DeleteFunc(all, func(s scenario) bool {
 		return !strings.Contains(s.name, only)

@@ -75,6 +75,14 @@ pub(super) const REQUESTS: &[Schema] = &[
     schema(36, 2..=LAST, &[field(Bytes, 0..=LAST)]),
     // CreatePartitions
     schema(37, 2..=LAST, &[field(Array(&Struct(&[field(String, 0..=LAST), field(Fixed(4), 0..=LAST), field(Array(&Struct(&[field(Array(&Fixed(4)), 0..=LAST)])), 0..=LAST).nullable(0..=LAST)])), 0..=LAST), field(Fixed(4), 0..=LAST), field(Fixed(1), 0..=LAST)]),
+    // CreateDelegationToken
+    schema(38, 2..=LAST, &[field(String, 3..=LAST).nullable(3..=LAST), field(String, 3..=LAST).nullable(3..=LAST), field(Array(&Struct(&[field(String, 0..=LAST), field(String, 0..=LAST)])), 0..=LAST), field(Fixed(8), 0..=LAST)]),
+    // RenewDelegationToken
+    schema(39, 2..=LAST, &[field(Bytes, 0..=LAST), field(Fixed(8), 0..=LAST)]),
+    // ExpireDelegationToken
+    schema(40, 2..=LAST, &[field(Bytes, 0..=LAST), field(Fixed(8), 0..=LAST)]),
+    // DescribeDelegationToken
+    schema(41, 2..=LAST, &[field(Array(&Struct(&[field(String, 0..=LAST), field(String, 0..=LAST)])), 0..=LAST).nullable(0..=LAST)]),
     // DeleteGroups
     schema(42, 2..=LAST, &[field(Array(&String), 0..=LAST)]),
     // ElectLeaders
@@ -103,6 +111,8 @@ pub(super) const REQUESTS: &[Schema] = &[
     schema(60, 0..=LAST, &[field(Fixed(1), 0..=LAST), field(Fixed(1), 1..=LAST), field(Fixed(1), 2..=LAST)]),
     // DescribeProducers
     schema(61, 0..=LAST, &[field(Array(&Struct(&[field(String, 0..=LAST), field(Array(&Fixed(4)), 0..=LAST)])), 0..=LAST)]),
+    // UnregisterBroker
+    schema(64, 0..=LAST, &[field(Fixed(4), 0..=LAST)]),
     // DescribeTransactions
     schema(65, 0..=LAST, &[field(Array(&String), 0..=LAST)]),
     // ListTransactions
@@ -123,6 +133,24 @@ pub(super) const REQUESTS: &[Schema] = &[
     schema(78, 0..=LAST, &[field(String, 0..=LAST).nullable(0..=LAST), field(String, 0..=LAST).nullable(0..=LAST), field(Fixed(4), 0..=LAST), field(Fixed(4), 0..=LAST), field(Fixed(4), 0..=LAST), field(Fixed(4), 0..=LAST), field(Fixed(4), 1..=LAST), field(Fixed(4), 1..=LAST), field(Fixed(1), 2..=LAST), field(Fixed(1), 2..=LAST), field(Array(&Struct(&[field(Fixed(16), 0..=LAST), field(Array(&Struct(&[field(Fixed(4), 0..=LAST), field(Fixed(4), 0..=0), field(Array(&Struct(&[field(Fixed(8), 0..=LAST), field(Fixed(8), 0..=LAST), field(Array(&Fixed(1)), 0..=LAST)])), 0..=LAST)])), 0..=LAST)])), 0..=LAST), field(Array(&Struct(&[field(Fixed(16), 0..=LAST), field(Array(&Fixed(4)), 0..=LAST)])), 0..=LAST)]),
     // ShareAcknowledge
     schema(79, 0..=LAST, &[field(String, 0..=LAST).nullable(0..=LAST), field(String, 0..=LAST).nullable(0..=LAST), field(Fixed(4), 0..=LAST), field(Fixed(1), 2..=LAST), field(Array(&Struct(&[field(Fixed(16), 0..=LAST), field(Array(&Struct(&[field(Fixed(4), 0..=LAST), field(Array(&Struct(&[field(Fixed(8), 0..=LAST), field(Fixed(8), 0..=LAST), field(Array(&Fixed(1)), 0..=LAST)])), 0..=LAST)])), 0..=LAST)])), 0..=LAST)]),
+    // AddRaftVoter
+    schema(80, 0..=LAST, &[field(String, 0..=LAST).nullable(0..=LAST), field(Fixed(4), 0..=LAST), field(Fixed(4), 0..=LAST), field(Fixed(16), 0..=LAST), field(Array(&Struct(&[field(String, 0..=LAST), field(String, 0..=LAST), field(Fixed(2), 0..=LAST)])), 0..=LAST), field(Fixed(1), 1..=LAST)]),
+    // RemoveRaftVoter
+    schema(81, 0..=LAST, &[field(String, 0..=LAST).nullable(0..=LAST), field(Fixed(4), 0..=LAST), field(Fixed(16), 0..=LAST)]),
+    // InitializeShareGroupState
+    schema(83, 0..=LAST, &[field(String, 0..=LAST), field(Array(&Struct(&[field(Fixed(16), 0..=LAST), field(Array(&Struct(&[field(Fixed(4), 0..=LAST), field(Fixed(4), 0..=LAST), field(Fixed(8), 0..=LAST)])), 0..=LAST)])), 0..=LAST)]),
+    // ReadShareGroupState
+    schema(84, 0..=LAST, &[field(String, 0..=LAST), field(Array(&Struct(&[field(Fixed(16), 0..=LAST), field(Array(&Struct(&[field(Fixed(4), 0..=LAST), field(Fixed(4), 0..=LAST)])), 0..=LAST)])), 0..=LAST)]),
+    // WriteShareGroupState
+    schema(85, 0..=LAST, &[field(String, 0..=LAST), field(Array(&Struct(&[field(Fixed(16), 0..=LAST), field(Array(&Struct(&[field(Fixed(4), 0..=LAST), field(Fixed(4), 0..=LAST), field(Fixed(4), 0..=LAST), field(Fixed(8), 0..=LAST), field(Fixed(4), 1..=LAST), field(Array(&Struct(&[field(Fixed(8), 0..=LAST), field(Fixed(8), 0..=LAST), field(Fixed(1), 0..=LAST), field(Fixed(2), 0..=LAST)])), 0..=LAST)])), 0..=LAST)])), 0..=LAST)]),
+    // DeleteShareGroupState
+    schema(86, 0..=LAST, &[field(String, 0..=LAST), field(Array(&Struct(&[field(Fixed(16), 0..=LAST), field(Array(&Struct(&[field(Fixed(4), 0..=LAST)])), 0..=LAST)])), 0..=LAST)]),
+    // ReadShareGroupStateSummary
+    schema(87, 0..=LAST, &[field(String, 0..=LAST), field(Array(&Struct(&[field(Fixed(16), 0..=LAST), field(Array(&Struct(&[field(Fixed(4), 0..=LAST), field(Fixed(4), 0..=LAST)])), 0..=LAST)])), 0..=LAST)]),
+    // StreamsGroupHeartbeat
+    schema(88, 0..=LAST, &[field(String, 0..=LAST), field(String, 0..=LAST), field(Fixed(4), 0..=LAST), field(Fixed(4), 0..=LAST), field(String, 0..=LAST).nullable(0..=LAST), field(String, 0..=LAST).nullable(0..=LAST), field(Fixed(4), 0..=LAST), field(Struct(&[field(Fixed(4), 0..=LAST), field(Array(&Struct(&[field(String, 0..=LAST), field(Array(&String), 0..=LAST), field(Array(&String), 0..=LAST), field(Array(&Struct(&[field(String, 0..=LAST), field(Fixed(4), 0..=LAST), field(Fixed(2), 0..=LAST), field(Array(&Struct(&[field(String, 0..=LAST), field(String, 0..=LAST)])), 0..=LAST)])), 0..=LAST), field(Array(&String), 0..=LAST), field(Array(&Struct(&[field(String, 0..=LAST), field(Fixed(4), 0..=LAST), field(Fixed(2), 0..=LAST), field(Array(&Struct(&[field(String, 0..=LAST), field(String, 0..=LAST)])), 0..=LAST)])), 0..=LAST), field(Array(&Struct(&[field(Array(&Fixed(2)), 0..=LAST), field(Array(&Fixed(2)), 0..=LAST), field(Array(&Fixed(2)), 0..=LAST)])), 0..=LAST)])), 0..=LAST)]), 0..=LAST).nullable(0..=LAST), field(Array(&Struct(&[field(String, 0..=LAST), field(Array(&Fixed(4)), 0..=LAST)])), 0..=LAST).nullable(0..=LAST), field(Array(&Struct(&[field(String, 0..=LAST), field(Array(&Fixed(4)), 0..=LAST)])), 0..=LAST).nullable(0..=LAST), field(Array(&Struct(&[field(String, 0..=LAST), field(Array(&Fixed(4)), 0..=LAST)])), 0..=LAST).nullable(0..=LAST), field(String, 0..=LAST).nullable(0..=LAST), field(Struct(&[field(String, 0..=LAST), field(Fixed(2), 0..=LAST)]), 0..=LAST).nullable(0..=LAST), field(Array(&Struct(&[field(String, 0..=LAST), field(String, 0..=LAST)])), 0..=LAST).nullable(0..=LAST), field(Array(&Struct(&[field(String, 0..=LAST), field(Fixed(4), 0..=LAST), field(Fixed(8), 0..=LAST)])), 0..=LAST).nullable(0..=LAST), field(Array(&Struct(&[field(String, 0..=LAST), field(Fixed(4), 0..=LAST), field(Fixed(8), 0..=LAST)])), 0..=LAST).nullable(0..=LAST), field(Fixed(1), 0..=LAST)]),
+    // StreamsGroupDescribe
+    schema(89, 0..=LAST, &[field(Array(&String), 0..=LAST), field(Fixed(1), 0..=LAST)]),
     // DescribeShareGroupOffsets
     schema(90, 0..=LAST, &[field(Array(&Struct(&[field(String, 0..=LAST), field(Array(&Struct(&[field(String, 0..=LAST), field(Array(&Fixed(4)), 0..=LAST)])), 0..=LAST).nullable(0..=LAST)])), 0..=LAST)]),
     // AlterShareGroupOffsets

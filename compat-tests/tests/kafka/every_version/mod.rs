@@ -7,6 +7,7 @@
 )]
 
 mod behavior;
+mod features_off;
 mod new_partitions;
 mod share_groups;
 mod share_sessions;
@@ -435,7 +436,8 @@ fn of_the_cluster(broker: &Broker) -> i16 {
             .with_client_software_name(StrBytes::from_static_str("every-version"))
             .with_client_software_version(StrBytes::from_static_str("1"));
         let answer: ApiVersionsResponse = ask(broker, ApiKey::ApiVersions, v, &body);
-        assert_eq!(answer.api_keys.len(), api_table::APIS.len());
+        let listed = api_table::APIS.len() + kafka_compat::streams_groups::KEYS.len();
+        assert_eq!(answer.api_keys.len(), listed);
         asked += 1;
     }
     for v in versions(ApiKey::FindCoordinator) {
@@ -892,6 +894,7 @@ async fn every_version_of_every_api_gets_a_complete_response() {
         + of_configs(&broker)
         + of_the_cluster(&broker)
         + of_security(&broker)
+        + features_off::of_features_off(&broker)
         + of_groups(&broker, topic_id)
         + share_groups::of_share_groups(&broker)
         + transactions::of_transactions(&broker);

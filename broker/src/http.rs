@@ -22,7 +22,7 @@ use partition::Partition;
 use security::acl::{Operation, Resource};
 use serde_json::json;
 use storage::units::TimestampMs;
-use telemetry::{Census, ForwardFacts, ForwardJobFacts, LogFacts, NodeFacts, VisibleEnds};
+use telemetry::{Census, ForwardFacts, ForwardJobFacts, LogFacts, NodeFacts};
 use tokio::{net::TcpListener, task::JoinSet, time::timeout};
 use tokio_util::sync::CancellationToken;
 use tower::ServiceExt;
@@ -34,7 +34,7 @@ use crate::{
         connection::{HEADER_BYTES_MAX, LOGIN_TIMEOUT},
         header_login,
     },
-    diagnostics::{health, report},
+    diagnostics::health,
     for_tests::clock::{self, ClockError, Reading},
     process::build,
 };
@@ -126,7 +126,7 @@ pub async fn report_start(
 }
 
 /// Returns the values of a partition for the metrics. Blocks on the disk.
-fn facts(partition: &Partition, now: TimestampMs) -> LogFacts<'_> {
+fn facts<'a>(image: &metadata::Image, partition: &'a Partition, now: TimestampMs) -> LogFacts<'a> {
     // An error of the timer store is already logged. The next scrape reports these values again.
     let backlog = partition.held().backlog(now, OVERDUE_MAX).ok();
     let since = backlog.and_then(|backlog| backlog.since);
@@ -137,6 +137,7 @@ fn facts(partition: &Partition, now: TimestampMs) -> LogFacts<'_> {
         pinned_bytes: partition.pinned_bytes(),
         held_records: held.records,
         held_bytes: held.bytes,
+        set_aside: health::count_set_aside(image, partition),
         overdue: backlog.map_or(0, |backlog| backlog.due),
         oldest_overdue: Duration::from_millis(u64::try_from(late).unwrap_or(0)),
         is_limited: partition.max_deliveries().is_some(),
@@ -157,15 +158,15 @@ fn job_facts(status: &JobStatus) -> ForwardJobFacts {
 }
 
 /// Returns all metrics in the text format of Prometheus. Blocks on the disk.
-pub fn scrape(broker: &Broker, ends: &VisibleEnds) -> Result<Vec<u8>, prometheus::Error> {
+pub fn scrape(broker: &Broker, groups: &Census) -> Result<Vec<u8>, prometheus::Error> {
     let now = broker.clock.wall();
     let online = broker.registry.online();
     // Other nodes lead the partitions of a node that is cut off, and count their held records.
     let is_leading = broker.registry.lease().is_valid();
     let led = online.iter().filter(|_| is_leading);
-    let logs = led.map(|partition| facts(partition, now));
+    let image = broker.metadata.image();
+    let logs = led.map(|partition| facts(&image, partition, now));
     let replicas = broker.registry.logs();
-    let groups = report::census(broker, Census::default(), ends);
     let uptime_ms = i64::try_from(broker.metrics.uptime().as_millis()).unwrap_or(i64::MAX);
     let is_served = |partition: &&Arc<Partition>| partition.log().is_poisoned().is_none();
     let served = online.iter().filter(is_served).count();
@@ -201,7 +202,7 @@ pub fn scrape(broker: &Broker, ends: &VisibleEnds) -> Result<Vec<u8>, prometheus
         }
     }
     let metrics = &broker.metrics;
-    metrics.scrape(logs, &groups, &broker.dedup.stats(), &node, &forward)
+    metrics.scrape(logs, groups, &broker.dedup.stats(), &node, &forward)
 }
 
 /// Returns the client of a request, or the response that asks for a login.
@@ -281,23 +282,25 @@ async fn advance_clock(
             &"this needs the permission Alter on the cluster",
         );
     }
-    let span = match output::time::span(&span) {
-        Ok(span) => span,
+    let step = match span.parse() {
+        Ok(step) => step,
         Err(why) => return refuse(StatusCode::BAD_REQUEST, &why),
     };
-    match clock::advance(&broker, span).await {
+    match clock::advance(&broker, step).await {
         Ok(reading) => clock_as_json(reading),
         Err(why @ ClockError::NotForTests) => refuse(StatusCode::CONFLICT, &why),
-        Err(why @ (ClockError::TooFar | ClockError::TooManyOccurrences(_))) => {
-            refuse(StatusCode::BAD_REQUEST, &why)
-        }
+        Err(
+            why @ (ClockError::TooFar
+            | ClockError::InThePast(_)
+            | ClockError::TooManyOccurrences(_)),
+        ) => refuse(StatusCode::BAD_REQUEST, &why),
         Err(why) => refuse(StatusCode::INTERNAL_SERVER_ERROR, &why),
     }
 }
 
 async fn metrics(State(broker): State<Arc<Broker>>) -> impl IntoResponse {
-    let ends = report::visible_ends(&broker).await;
-    let read = tokio::task::spawn_blocking(move || scrape(&broker, &ends));
+    let groups = crate::groups::lag::census(&broker).await;
+    let read = tokio::task::spawn_blocking(move || scrape(&broker, &groups));
     let Ok(encoded) = read.await else {
         return (
             StatusCode::SERVICE_UNAVAILABLE,

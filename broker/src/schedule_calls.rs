@@ -16,7 +16,10 @@ use metadata::{
 use partition::{Slot, held::read::Loader};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use settings::topic_config::MAX_DELIVERIES;
-use storage::units::{PartitionKey, TimestampMs, TopicId};
+use storage::{
+    blocking::run_in_place,
+    units::{PartitionKey, TimestampMs, TopicId},
+};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
@@ -143,7 +146,7 @@ async fn search(broker: &Broker, topic: TopicId, partitions: Vec<i32>) -> Result
     found.await.map_err(|error| error.to_string())?
 }
 
-/// Returns the keys of those cancels for partition `index` whose recurring schedules are in other partitions, with these partitions. A leader
+/// Returns the keys of those cancels for partition `index` whose recurring schedules are in other partitions only, with these partitions. A leader
 /// that cannot be asked is left out: nearly all such cancels are for one-time records, and must not depend on other partitions.
 pub(crate) async fn find_elsewhere(
     broker: &Broker,
@@ -183,9 +186,17 @@ pub(crate) async fn find_elsewhere(
         match answer {
             Ok(keys) => found.extend(keys.into_iter().map(|(key, index)| (key.into(), index))),
             Err(why) => {
-                tracing::debug!(topic = %topic.name, why, "cancels are accepted without a search in other partitions")
+                tracing::debug!(topic = %topic.name, why, "cancels are accepted without a search in other partitions");
             }
         }
+    }
+    if let Some(Slot::Online(own)) = broker.registry.get(PartitionKey {
+        topic: topic.id,
+        index,
+    }) && !found.is_empty()
+    {
+        let mut loader = Loader::new(own.held());
+        run_in_place(|| found.retain(|key: &Bytes, _| matches!(loader.load_by_key(key), Ok(None))));
     }
     found
 }
@@ -208,7 +219,7 @@ async fn find_keys(
             let is_sought =
                 |only: Option<usize>| only.is_none_or(|only| usize::try_from(index) == Ok(only));
             for (key, _) in keys.iter().filter(|(_, only)| is_sought(*only)) {
-                let held = loader.load_keyed(key, true).map_err(|e| e.to_string())?;
+                let held = loader.load_by_key(key).map_err(|e| e.to_string())?;
                 if held.is_some_and(|held| held.repeats()) {
                     found.push((key.clone(), index));
                 }

@@ -143,7 +143,7 @@ def records_keep_their_order_and_a_review_holds_only_for_its_records(cluster: Cl
         wait_until("all are delivered", lambda: len(records(cluster, name)) == 40, WAIT_S)
         assert [int(message.value()) for message in records(cluster, name)] == list(range(40))
 
-        page.goto(f"produce?topic={name}&at=%2B400d")
+        page.goto(f"produce?topic={name}&at=%2B4000d")
         click(page, "Review")
         expect(page.get_by_role("alert")).to_contain_text("schedule.max.delay.ms")
         review(page, at="2020-01-31 9:00")

@@ -82,6 +82,9 @@ def a_resent_cancel_leaves_the_new_record(cluster: Cluster, name: str) -> None:
     fail_over(cluster, name)
     assert not any(send(cluster, name, cancel) + send(cluster, name, new))
     assert [row["value"] for row in held(cluster, name)] == ["new"]
+    # The same id may cancel another key.
+    assert not any(send(cluster, name, ("other", {KEY: "l", AFTER: "1h"})) + send(cluster, name, ("", cancel[1] | {KEY: "l"})))
+    assert [row["value"] for row in held(cluster, name)] == ["new"]
     rows(cluster, "dedup", "forget", name, "old")
     assert not any(send(cluster, name, cancel))
     assert not held(cluster, name)
@@ -106,6 +109,8 @@ def a_bad_record_is_set_aside_and_its_neighbors_are_stored(cluster: Cluster, nam
     rows(cluster, "schedule", "reschedule", "-t", name, bad["schedule_id"], "+1s")
     wait_until("the corrected record", lambda: values(cluster, name) == ["before", "after", "bad"], WAIT_S)
     assert header(records(cluster, name)[-1], "set-aside.chronos-deliver-at") == "tomorrow"
+    assert not any(send(cluster, name, ("still bad", {ID: "2", "chronos-deliver-at": "1830000000"})))
+    assert [row["value"] for row in held(cluster, name, "--set-aside")] == ["keyed", "still bad"]
     rows(cluster, "schedule", "cancel", "-t", name, "--set-aside")
     assert [row["value"] for row in held(cluster, name)] == ["held"]
     assert "SET_ASIDE" not in cluster.nodes[0].ctl("cluster", "health").stdout
@@ -122,6 +127,8 @@ def a_cancel_in_another_partition_than_its_schedule_is_refused(cluster: Cluster,
             assert error and error.code() == KafkaError.INVALID_RECORD, error
         for headers in ({AFTER: "1h"}, cancel, cancel):
             assert not any(send(cluster, name, ("once", headers | {KEY: "once"}), partition=partition, key="ann"))
+        for headers in ({AFTER: "1h"}, cancel):
+            assert not any(send(cluster, name, ("once", headers | {KEY: "daily"}), partition=partition, key="ann"))
     assert len(held(cluster, name)) == 1
     assert not any(send(cluster, name, ("", cancel | {KEY: '"daily"'}), partition=schedule["partition"]))
     assert not held(cluster, name)

@@ -6,11 +6,11 @@ use memchr::memmem;
 use siphasher::sip128::{Hasher128, SipHasher13};
 use storage::{
     batch::BatchView,
-    record::{Record, RecordRef},
+    record::{Header, RecordRef, put_header, put_nullable_header},
 };
 
 use crate::{
-    record_headers::{CANCEL, MESSAGE_ID, SET_ASIDE},
+    record_headers::{CANCEL, MESSAGE_ID, RENAMED, SCHEDULE_KEY, SET_ASIDE},
     records::{self, Unreadable},
 };
 
@@ -32,14 +32,6 @@ pub enum IdSet {
 impl IdSet {
     /// All sets.
     pub const ALL: [Self; 3] = [Self::Records, Self::Cancels, Self::SetAside];
-
-    /// Returns the header under which a HOLD frame keeps an id of this set. Releases that know only the ids of records ignore that of a cancel.
-    pub(crate) fn header(self) -> &'static str {
-        match self {
-            Self::Records | Self::SetAside => MESSAGE_ID,
-            Self::Cancels => CANCEL,
-        }
-    }
 }
 
 /// The key of the hash function for message ids.
@@ -56,7 +48,7 @@ impl MessageIdHash {
     }
 
     /// Returns the hash of a message id in a set.
-    pub fn in_set(&self, set: IdSet, id: &[u8]) -> MessageId {
+    fn in_set(&self, set: IdSet, id: &[u8]) -> MessageId {
         let mut key = self.key;
         key[0] ^= set as u8;
         let mut hasher = SipHasher13::new_with_key(&key);
@@ -69,15 +61,37 @@ impl MessageIdHash {
         IdSet::ALL.map(|set| self.in_set(set, id))
     }
 
-    /// Returns the hash of the message id that a record of a HOLD frame has taken.
-    pub fn of_held(&self, record: &Record) -> Option<MessageId> {
-        let value = |name| record.last_header(name)?.as_deref();
-        let set = match (value(CANCEL), value(SET_ASIDE)) {
-            (Some(_), _) => IdSet::Cancels,
-            (None, Some(_)) => IdSet::SetAside,
-            (None, None) => IdSet::Records,
+    /// Returns the hashes that a record of a HOLD frame with these headers takes.
+    ///
+    /// A cancel, or a record that is set aside, has two, and is a duplicate only if both are taken. The first covers its other commands, too:
+    /// a cancel of another key and a correction are no duplicates. The second is that of the id alone, which a user can forget. A cancel has its
+    /// id as the value of [`CANCEL`], so that earlier releases ignore it.
+    pub fn of_held(&self, headers: &[Header]) -> impl Iterator<Item = MessageId> + use<> {
+        let value = |wanted: &str| {
+            headers
+                .iter()
+                .rfind(|(name, _)| name == wanted)?
+                .1
+                .as_deref()
         };
-        Some(self.in_set(set, value(set.header())?))
+        let (set, id) = match (value(CANCEL), value(SET_ASIDE)) {
+            (Some(id), _) => (IdSet::Cancels, Some(id)),
+            (None, Some(_)) => (IdSet::SetAside, value(MESSAGE_ID)),
+            (None, None) => (IdSet::Records, value(MESSAGE_ID)),
+        };
+        let with_commands = id.filter(|_| set != IdSet::Records).map(|id| {
+            let mut bytes = Vec::new();
+            put_header(&mut bytes, MESSAGE_ID.as_bytes(), id);
+            for (name, value) in headers {
+                if name == SCHEDULE_KEY || name.starts_with(RENAMED) {
+                    put_nullable_header(&mut bytes, name, value.as_deref());
+                }
+            }
+            self.in_set(set, &bytes)
+        });
+        with_commands
+            .into_iter()
+            .chain(id.map(|id| self.in_set(set, id)))
     }
 
     /// Returns the hashes of all message ids in a stored batch, each with the offset delta of its record.

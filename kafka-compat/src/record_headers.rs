@@ -29,7 +29,10 @@ use self::{
     repeat::RepeatHeaders,
     values::{check_unit, number, shown, span, text, time, unquoted},
 };
-pub(crate) use self::{names::may_be_chronos_header, set_aside::write_set_aside};
+pub(crate) use self::{
+    names::may_be_chronos_header,
+    set_aside::{RENAMED, set_aside_headers},
+};
 
 /// The prefix of all ChronosDB headers.
 pub const PREFIX: &str = "chronos-";
@@ -417,11 +420,6 @@ impl<'a> ChronosHeaders<'a> {
     /// Returns whether the delivery time is a point in time, and not a delay.
     pub(crate) fn has_fixed_time(&self) -> bool {
         self.deliver_at.is_some()
-    }
-
-    /// Returns whether the record has a cancel, valid or not.
-    pub(crate) fn has_cancel(&self) -> bool {
-        self.cancel.is_some()
     }
 
     fn cancels_by_key(&self) -> bool {

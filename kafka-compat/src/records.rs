@@ -1,6 +1,7 @@
 //! Checks produced records, and refuses what Kafka refuses. Source: Apache Kafka, `ProduceRequest.validateRecords`,
 //! `UnifiedLog`, `LogValidator`.
 
+mod refusal;
 mod stored;
 
 use std::{collections::HashMap, sync::Arc};
@@ -13,27 +14,21 @@ use storage::batch::{
 };
 
 use crate::{
-    compress::{self, Codec},
+    compress::{self, Codec, PLAIN_BYTES_MAX},
     message_ids::{MessageId, MessageIdHash},
     record_headers::{Alias, Arrival, HeaderRules},
     split::{self, Parts},
     walk::{self, Stop},
 };
 
+pub use self::refusal::Refusal;
+use self::refusal::{CORRUPT_MESSAGE, RECORD_LIST_TOO_LARGE, UNSUPPORTED_COMPRESSION_TYPE};
+pub(crate) use self::refusal::{INVALID_RECORD, INVALID_TIMESTAMP, MESSAGE_TOO_LARGE};
 pub use self::stored::{
     Unreadable, cut, decode, first_record_at_or_after, latest_record, offsets, plain, plain_within,
 };
 pub use crate::split::{HeldBatch, MisplacedCancel, Upsert};
 
-pub(crate) const CORRUPT_MESSAGE: i16 = 2;
-pub(crate) const MESSAGE_TOO_LARGE: i16 = 10;
-pub(crate) const INVALID_TIMESTAMP: i16 = 32;
-pub(crate) const UNSUPPORTED_COMPRESSION_TYPE: i16 = 76;
-pub(crate) const INVALID_RECORD: i16 = 87;
-const RECORD_LIST_TOO_LARGE: i16 = 18;
-
-/// The largest size of a decompressed batch.
-const PLAIN_BYTES_MAX: usize = 128 << 20;
 const CODEC_ZSTD: u8 = 4;
 /// Size of the fields that the length of a batch does not count: base offset and length.
 const LOG_OVERHEAD: usize = 12;
@@ -101,40 +96,6 @@ impl RecordRules {
     }
 }
 
-/// The reason why a batch is refused, as in a Produce response.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Refusal {
-    /// The error code of Kafka.
-    pub code: i16,
-    /// The error message for the client.
-    pub message: String,
-    /// The index and the error of each wrong record (KIP-467).
-    pub record_errors: Vec<(i32, String)>,
-    /// Whether the error was found in the content of the batch. Then the response has the log start offset, as in
-    /// Kafka.
-    pub by_log: bool,
-}
-
-impl Refusal {
-    pub(crate) fn whole(code: i16, message: impl Into<String>) -> Self {
-        Self {
-            code,
-            message: message.into(),
-            record_errors: Vec::new(),
-            by_log: false,
-        }
-    }
-
-    pub(crate) fn of_record(code: i16, index: i32, message: String) -> Self {
-        Self {
-            code,
-            record_errors: vec![(index, message.clone())],
-            message,
-            by_log: true,
-        }
-    }
-}
-
 /// A batch that passed the checks.
 #[derive(Debug)]
 pub struct Checked {
@@ -152,8 +113,9 @@ pub struct Checked {
 #[derive(Debug, Default)]
 pub struct MessageIds {
     /// The offset delta and the message id of each record that has one: first those that can be duplicates, then the copies, each in order.
+    /// A record can have [two](MessageIdHash::of_held).
     pub found: Vec<(i32, MessageId)>,
-    /// The number of copies. A copy is always stored, and takes its id if that is free.
+    /// The number of ids of copies. A copy is always stored, and takes its id if that is free.
     pub copies: usize,
     /// The offset deltas of copies that can be duplicates, because the topic obeys copied headers.
     pub obeyed_copies: Vec<i32>,

@@ -10,17 +10,17 @@ use recurrence::Schedule;
 use storage::{
     batch::{BatchHeader, BatchView, HEADER_LEN},
     frame::{Hold, Holds},
-    record::{Record, RecordError, RecordRef, put_header},
+    record::{Header, Record, RecordError, RecordRef, put_header, put_nullable_header},
     units::{DueTime, ScheduleId, TimestampMs},
 };
 
 pub use self::command::MisplacedCancel;
 use self::{command::Command, timing::Timing, visible::VisibleRecords};
 use crate::{
-    message_ids::{IdSet, MessageId},
+    message_ids::{MessageId, MessageIdHash},
     record_headers::{
-        Cancelled, ChronosHeaders, HeaderRefused, REPEAT_STATE, SCHEDULE_KEY, SET_ASIDE_DUE,
-        is_reserved, write_set_aside,
+        CANCEL, Cancelled, ChronosHeaders, HeaderRefused, MESSAGE_ID, REPEAT_STATE, SCHEDULE_KEY,
+        SET_ASIDE_DUE, is_reserved, set_aside_headers,
     },
     records::{
         INVALID_RECORD, INVALID_TIMESTAMP, MESSAGE_TOO_LARGE, MessageIds, RecordRules, Refusal,
@@ -182,17 +182,21 @@ struct Split<'a> {
     headers: Vec<u8>,
     /// The newest record of each schedule key so far; `None` if that record is not held.
     newest: IndexMap<Bytes, Option<Held<'a>>>,
-    /// Cancels with message ids, and held records that later records of the batch replaced.
-    unstored: Vec<Held<'a>>,
+    /// Cancels by key, and held records that later records of the batch replaced. They have only the headers that the log must keep.
+    unstored: Vec<Record>,
     rest: VisibleRecords<'a>,
 }
 
-/// A held record with a schedule key, or a cancel.
+/// A held record with a schedule key.
 struct Held<'a> {
     offset_delta: i32,
     created: i64,
-    message_id: Option<(IdSet, &'a [u8])>,
+    message_id: Option<&'a [u8]>,
     upsert: Option<Upsert>,
+}
+
+fn owned_header(name: &'static str, value: &[u8]) -> Header {
+    (name.into(), Some(Bytes::copy_from_slice(value)))
 }
 
 impl<'a> Split<'a> {
@@ -201,93 +205,82 @@ impl<'a> Split<'a> {
         let rules = self.rules;
         let sent = ChronosHeaders::read(record, &rules.aliases)?;
         let parsed = command::acting(&sent, rules);
-        let command = match command::of(record, &parsed, &self.held.original, rules) {
-            Err(why) if rules.headers.sets_aside => Command::SetAside(why),
-            command => command?,
+        let (timing, key) = match command::of(record, &parsed, &self.held.original, rules) {
+            Ok(Command::Deliver(timing, key)) => (timing, key.map(Bytes::copy_from_slice)),
+            Ok(Command::Cancel(cancelled)) => {
+                self.rest.leave_out(at);
+                return self.cancel(record, &sent, cancelled);
+            }
+            Err(why) if rules.headers.sets_aside => {
+                self.rest.leave_out(at);
+                return self.set_aside(record, &sent, why.to_string());
+            }
+            Err(why) => return Err(why.into()),
         };
-        let message_id = command.message_id(&sent, rules);
-        if self.is_duplicate(record, &sent, message_id) {
+        let message_id = sent.message_id()?;
+        if self.is_duplicate(record, &sent, |hash| message_id.map(|id| hash.of(id))) {
             self.rest.leave_out(at);
             return Ok(());
         }
-        let mut held = Held {
-            offset_delta: record.offset_delta,
-            created: self.created(record),
-            message_id,
-            upsert: None,
+        let (due, recurring) = match timing {
+            Timing::Now => {
+                if let Some(key) = key {
+                    self.set_newest(key, None);
+                }
+                return Ok(self.rest.push((record, at), &sent)?);
+            }
+            Timing::Once(due) => (due, None),
+            Timing::Late(due) => {
+                self.held.late_copies += u64::from(parsed.has_copied_deadline());
+                (due, None)
+            }
+            Timing::Recurring(schedule, first) => (DueTime(first.due), Some((schedule, first))),
         };
-        if let Command::Deliver(Timing::Now, key) = command {
-            if let Some(key) = key {
-                self.set_newest(Bytes::copy_from_slice(key), None);
-            }
-            return Ok(self.rest.push((record, at), &sent)?);
-        }
         self.rest.leave_out(at);
-        match command {
-            Command::Cancel(cancelled) => {
-                self.cancel(record, cancelled);
-                self.unstored.extend(message_id.map(|_| held));
-            }
-            Command::SetAside(why) => {
-                let why = why.to_string();
-                self.headers.clear();
-                let renamed = (message_id.is_some(), &*rules.aliases);
-                let count = write_set_aside(record, &why, renamed, &mut self.headers)?;
-                self.hold(record, Some(count), (SET_ASIDE_DUE, None, false))?;
-                self.held.set_aside.get_or_insert(why);
-            }
-            Command::Deliver(timing, key) => {
-                let key = key.map(Bytes::copy_from_slice);
-                let (due, recurring) = match timing {
-                    Timing::Now => (DueTime(rules.arrival.now_ms), None),
-                    Timing::Once(due) => (due, None),
-                    Timing::Late(due) => {
-                        self.held.late_copies += u64::from(parsed.has_copied_deadline());
-                        (due, None)
-                    }
-                    Timing::Recurring(schedule, first) => {
-                        (DueTime(first.due), Some((schedule, first)))
-                    }
-                };
-                let state = recurring.as_ref().map(|(_, first)| first.state);
-                let count = self.write_held_headers(record, (&sent, &parsed), state)?;
-                self.hold(record, count, (due, key.clone(), state.is_some()))?;
-                let Some(key) = key else { return Ok(()) };
-                held.upsert = recurring.map(|(schedule, first)| Upsert {
-                    offset_delta: record.offset_delta,
-                    begins_anew: self.newest.get(&key).is_some_and(|before| {
-                        let upsert = before.as_ref().and_then(|held| held.upsert.as_ref());
-                        upsert.is_none_or(|upsert| upsert.begins_anew)
-                    }),
-                    key: key.clone(),
-                    schedule,
-                    first,
-                });
-                self.set_newest(key, Some(held));
-            }
+        let state = recurring.as_ref().map(|(_, first)| first.state);
+        let count = self.write_held_headers(record, (&sent, &parsed), state)?;
+        self.hold(record, count, (due, key.clone(), state.is_some()))?;
+        if let Some(key) = key {
+            let upsert = recurring.map(|(schedule, first)| Upsert {
+                offset_delta: record.offset_delta,
+                begins_anew: self.newest.get(&key).is_some_and(|before| {
+                    let upsert = before.as_ref().and_then(|held| held.upsert.as_ref());
+                    upsert.is_none_or(|upsert| upsert.begins_anew)
+                }),
+                key: key.clone(),
+                schedule,
+                first,
+            });
+            let held = Held {
+                offset_delta: record.offset_delta,
+                created: self.created(record),
+                message_id,
+                upsert,
+            };
+            self.set_newest(key, Some(held));
         }
         Ok(())
     }
 
-    /// Notes the message id of a record. Returns whether the record is left out.
-    fn is_duplicate(
+    /// Notes the hashes of a record's message id. Returns whether the record is left out.
+    fn is_duplicate<I: IntoIterator<Item = MessageId>>(
         &mut self,
         record: &RecordRef<'_>,
         sent: &ChronosHeaders<'_>,
-        message_id: Option<(IdSet, &[u8])>,
+        hashes: impl FnOnce(&MessageIdHash) -> I,
     ) -> bool {
-        let (Some(hash), Some((set, id))) = (&self.rules.message_ids, message_id) else {
+        let Some(hash) = &self.rules.message_ids else {
             return false;
         };
-        let found = (record.offset_delta, hash.in_set(set, id));
+        let found = hashes(hash).into_iter().map(|id| (record.offset_delta, id));
         if sent.has_copied_id() {
             if !self.rules.headers.obeys_copies {
-                self.copied_ids.push(found);
+                self.copied_ids.extend(found);
                 return false;
             }
             self.ids.obeyed_copies.push(record.offset_delta);
         }
-        self.ids.found.push(found);
+        self.ids.found.extend(found);
         let is_duplicate = self.left_out.first() == Some(&record.offset_delta);
         if is_duplicate {
             self.left_out.split_off_first();
@@ -295,24 +288,67 @@ impl<'a> Split<'a> {
         is_duplicate
     }
 
-    fn cancel(&mut self, record: &RecordRef<'_>, cancelled: Cancelled<'_>) {
-        match cancelled {
-            Cancelled::Id(id) => self.held.cancels.push(id),
-            Cancelled::Key(key) => {
-                let key = Bytes::copy_from_slice(key);
-                if self.held.misplaced.len() < MISPLACED_MAX {
-                    let misplaced = MisplacedCancel::of(record, &key, self.rules);
-                    self.held.misplaced.extend(misplaced);
-                }
-                self.set_newest(key, None);
+    /// Notes a cancel. One by schedule id needs no message id: if it is sent again, its record is not held.
+    fn cancel(
+        &mut self,
+        record: &RecordRef<'_>,
+        sent: &ChronosHeaders<'_>,
+        cancelled: Cancelled<'_>,
+    ) -> Result<(), Refused> {
+        let key = match cancelled {
+            Cancelled::Id(id) => {
+                self.held.cancels.push(id);
+                return Ok(());
             }
+            Cancelled::Key(key) => Bytes::copy_from_slice(key),
+        };
+        if let Some(id) = sent.message_id()? {
+            let headers = vec![owned_header(CANCEL, id), owned_header(SCHEDULE_KEY, &key)];
+            if self.is_duplicate(record, sent, |hash| hash.of_held(&headers)) {
+                return Ok(());
+            }
+            self.unstored.push(Record {
+                timestamp_delta: self.created(record),
+                offset_delta: record.offset_delta,
+                headers,
+                ..Record::default()
+            });
         }
+        if self.held.misplaced.len() < MISPLACED_MAX {
+            let misplaced = MisplacedCancel::of(record, &key, self.rules);
+            self.held.misplaced.extend(misplaced);
+        }
+        self.set_newest(key, None);
+        Ok(())
+    }
+
+    fn set_aside(
+        &mut self,
+        record: &RecordRef<'_>,
+        sent: &ChronosHeaders<'_>,
+        why: String,
+    ) -> Result<(), Refused> {
+        let headers = set_aside_headers(record, sent, &why, &self.rules.aliases)?;
+        if self.is_duplicate(record, sent, |hash| hash.of_held(&headers)) {
+            return Ok(());
+        }
+        self.headers.clear();
+        for (name, value) in &headers {
+            put_nullable_header(&mut self.headers, name, value.as_deref());
+        }
+        self.held.set_aside.get_or_insert(why);
+        self.hold(record, Some(headers.len()), (SET_ASIDE_DUE, None, false))
     }
 
     /// Notes a record with a schedule key. The last one of the batch counts. The offsets of earlier held ones are never readable.
     fn set_newest(&mut self, key: Bytes, held: Option<Held<'a>>) {
         let before = self.newest.insert(key, held).flatten();
-        self.unstored.extend(before);
+        self.unstored.extend(before.map(|before| Record {
+            timestamp_delta: before.created,
+            offset_delta: before.offset_delta,
+            headers: Vec::from_iter(before.message_id.map(|id| owned_header(MESSAGE_ID, id))),
+            ..Record::default()
+        }));
     }
 
     /// Writes the headers with which a record is held: only those that count, and the state of its schedule. Returns their number; `None` if
@@ -396,16 +432,12 @@ impl<'a> Split<'a> {
         let holds = &mut self.held.holds;
         let places = self.unstored.iter().map(|held| held.offset_delta);
         holds.remove(&places.collect());
-        for held in &self.unstored {
-            let Some((set, id)) = held.message_id else {
-                continue;
-            };
-            holds.push_replaced(&Record {
-                timestamp_delta: held.created,
-                offset_delta: held.offset_delta,
-                headers: vec![(set.header().into(), Some(Bytes::copy_from_slice(id)))],
-                ..Record::default()
-            });
+        for record in self
+            .unstored
+            .iter()
+            .filter(|record| !record.headers.is_empty())
+        {
+            holds.push_replaced(record);
         }
     }
 }

@@ -219,6 +219,21 @@ fn the_count_moves_with_a_running_schedule_and_other_times_follow_an_ended_one()
 }
 
 #[test]
+fn a_later_start_begins_an_ended_schedule_anew() {
+    let starting = |start: i64| Schedule {
+        start: Some(T0 + start),
+        ..counted("0 9 * * *", 1)
+    };
+    let mut key = Key::with(&starting(HOUR));
+    key.run_until(2 * DAY).upsert(&starting(2 * DAY + MINUTE));
+    key.run_until(4 * DAY)
+        .upsert(&starting(6 * DAY))
+        .upsert(&starting(6 * DAY));
+    key.run_until(8 * DAY).upsert(&starting(6 * DAY));
+    assert_eq!(key.run_until(10 * DAY).hours(), (vec![9, 6 * 24 + 9], 0));
+}
+
+#[test]
 fn rules_and_zones_are_compared_by_their_times() {
     let is_same = |one: &str, other: &str| {
         let mut key = Key::with(&counted(one, 1));

@@ -56,9 +56,9 @@ forward pause | job | |
 forward resume | job | |
 forward stop | job | |
 forward run | topics to job prefix all-records config dead-letter-topic at-least-once progress-file until-input-ends | | t --to ADDRESS
-schedule list | topic partition after before key header recurring limit held-twice | | -t t
+schedule list | topic partition after before key header recurring set-aside limit held-twice | after+set-aside before+set-aside held-twice+set-aside recurring+set-aside | -t t
 schedule get | topic partition id schedule-key | id+schedule-key | -t t 1
-schedule cancel | topic partition after before key header recurring ids ids-from schedule-key dry-run all | ids+recurring ids-from+recurring ids+schedule-key ids-from+schedule-key all+schedule-key after+schedule-key before+schedule-key key+schedule-key header+schedule-key recurring+schedule-key after+ids after+ids-from all+ids all+ids-from before+ids before+ids-from header+ids header+ids-from ids+ids-from ids+key ids-from+key | -t t 1
+schedule cancel | topic partition after before key header recurring set-aside ids ids-from schedule-key dry-run all | after+ids after+ids-from after+schedule-key after+set-aside all+ids all+ids-from all+schedule-key before+ids before+ids-from before+schedule-key before+set-aside header+ids header+ids-from header+schedule-key ids+ids-from ids+key ids+recurring ids+schedule-key ids+set-aside ids-from+key ids-from+recurring ids-from+schedule-key ids-from+set-aside key+schedule-key recurring+schedule-key recurring+set-aside schedule-key+set-aside | -t t 1
 schedule reschedule | topic partition id to expected | | -t t 1 +1h
 schedule fire | topic partition id | | -t t 1
 schedule upsert | topic schedule-key zone until count jitter missed start value key header repeat | | -t t -s k --repeat @daily -v v
@@ -101,7 +101,7 @@ quota delete | user default-user client-id default-client-id ip default-ip quota
 config get | names changed | |
 config reload | dry-run | |
 clock show | | |
-clock advance | span | | 3d
+clock advance | step | | 3d
 debug log-level | change for | |
 debug bundle | file | | /nowhere/bundle
 rpc | method request | | TopicService/ListTopics

@@ -19,7 +19,7 @@ use settings::SettingValues;
 use storage::units::{Offset, TopicId};
 use telemetry::{Census, Rates, Usage, VisibleEnds};
 
-use super::health::{self, KeySample, Problem};
+use super::health::{self, HeaderFaults, KeySample, Problem};
 use crate::{Broker, process::build};
 
 /// The request for the visible ends instead of the report.
@@ -73,6 +73,8 @@ pub struct NodeReport {
     pub rates: Option<Rates>,
     /// Whether the node delivers no held records.
     pub deliveries_paused: bool,
+    /// The records that headers have kept from consumers.
+    pub header_faults: HeaderFaults,
 }
 
 /// The reports of nodes, or why a node has sent none.
@@ -107,6 +109,7 @@ pub fn own(broker: &Broker) -> NodeReport {
     own_settings.insert("time zone data".to_owned(), zones);
     NodeReport {
         key_samples: health::sample_keys(&broker.metadata.image(), &all),
+        header_faults: HeaderFaults::of(&broker.metadata.image(), &all),
         rates: Some(all.iter().map(|p| p.metrics.rates()).sum()),
         version: build::VERSION.into(),
         uptime_ms: i64::try_from(broker.metrics.uptime().as_millis()).unwrap_or(i64::MAX),

@@ -169,7 +169,7 @@ async fn every_call_of_the_schedule_service() -> anyhow::Result<()> {
         .message
         .unwrap();
     assert_eq!(there.deliver_time, found.deliver_time);
-    moved.deliver_time.as_mut().unwrap().seconds += 3_000 * 86_400;
+    moved.deliver_time.as_mut().unwrap().seconds += 4_000 * 86_400;
     let too_far = client
         .reschedule_scheduled_message(moved)
         .await

@@ -118,7 +118,7 @@ async fn batches_that_a_broker_refuses_get_kafkas_code_and_change_nothing() {
         bytes
     };
     let header = |name: &str, value: &str| batch(&[(name, value)], Compression::None);
-    let far = (compat_tests::tool::now_ms() + 400 * 86_400_000).to_string();
+    let far = (compat_tests::tool::now_ms() + 4_000 * 86_400_000).to_string();
     let both = batch(
         &[
             ("chronos-deliver-at", "1900000000000"),

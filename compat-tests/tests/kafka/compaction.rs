@@ -198,3 +198,40 @@ async fn offsets_are_found_by_time_after_compaction() {
     .await
     .unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn compaction_keeps_an_ended_schedule() {
+    let broker = Broker::start(&SETTINGS).unwrap();
+    let settings = [
+        ("cleanup.policy", "compact"),
+        ("segment.bytes", "1048576"),
+        ("min.cleanable.dirty.ratio", "0.01"),
+        ("file.delete.delay.ms", "0"),
+    ];
+    client::create_topic(&broker.kafka, "t", &settings)
+        .await
+        .unwrap();
+    let run =
+        |command: &str| compat_tests::ctl::rows(&broker, &command.split(',').collect::<Vec<_>>());
+    run("schedule,upsert,-t,t,-s,once,--repeat,@every 1s,--count,1,--value,v").unwrap();
+    let has_ended = || {
+        let found = run("schedule,get,-t,t,-s,once")?;
+        anyhow::ensure!(found.iter().any(|row| row["state"] == "ended"), "{found:?}");
+        Ok(())
+    };
+    tool::eventually(TIMEOUT, has_ended).await.unwrap();
+    fill(
+        &client::producer(&broker.kafka, TIMEOUT).unwrap(),
+        "t",
+        0..40,
+    )
+    .await;
+    tool::eventually(TIMEOUT, || {
+        let left = segment_bytes(&broker, "t");
+        anyhow::ensure!(left < 3 << 20, "{left} bytes are left");
+        Ok(())
+    })
+    .await
+    .unwrap();
+    has_ended().unwrap();
+}

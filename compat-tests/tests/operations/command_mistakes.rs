@@ -209,7 +209,7 @@ produce nosuch -v v | 1 | there is no topic nosuch
 produce t -v v -p 9 | 1 | topic t has no partition 9: it has 1
 produce t -v v -H chronos-deliver-afetr=1h | 1 | did you mean chronos-deliver-after?
 produce t -v v -H chronos-deliver-at=1800000000 | 1 | seconds
-produce t -v v --deliver-after 400d | 1 | schedule.max.delay.ms
+produce t -v v --deliver-after 4000d | 1 | schedule.max.delay.ms
 produce t -v v --deliver-after -5m | 2 | negative
 produce t v | 2 | give the value with -v
 produce t --file nosuch | 1 | cannot read nosuch

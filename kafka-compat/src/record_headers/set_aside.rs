@@ -1,7 +1,8 @@
-//! Writes the headers of a record that is set aside: it has an invalid header, and is held until an operator decides about it.
+//! Makes the headers of a record that is set aside: it has an invalid header, and is held until an operator decides about it.
 
+use bytes::Bytes;
 use storage::{
-    record::{RecordError, RecordRef, put_header, put_nullable_header},
+    record::{Header, RecordError, RecordRef},
     units::DueTime,
 };
 
@@ -13,16 +14,18 @@ use super::{
 /// The due time of a record that is set aside: the start of the year 9999.
 pub const SET_ASIDE_DUE: DueTime = DueTime(253_370_764_800_000);
 /// The text before the names of its commands. They act neither here nor in a copy of the delivered record.
-const RENAMED: &[u8] = b"set-aside.";
+pub(crate) const RENAMED: &[u8] = b"set-aside.";
 
-/// Writes the headers of a record that is set aside for this reason. Returns their number.
-pub(crate) fn write_set_aside(
+/// Returns the headers of a record that is set aside for this reason. A valid message id stays, unless the record is a cancel: an operator can
+/// deliver it, and its id is often that of another record.
+pub(crate) fn set_aside_headers(
     record: &RecordRef<'_>,
+    sent: &ChronosHeaders<'_>,
     why: &str,
-    (keeps_id, aliases): (bool, &[Alias]),
-    out: &mut Vec<u8>,
-) -> Result<usize, RecordError> {
-    let mut count = 1;
+    aliases: &[Alias],
+) -> Result<Vec<Header>, RecordError> {
+    let keeps_id = sent.cancel.is_none() && sent.message_id().is_ok();
+    let mut headers = Vec::new();
     for header in record.headers() {
         let header = header?;
         let name = header.name;
@@ -33,13 +36,10 @@ pub(crate) fn write_set_aside(
             || aliases.iter().any(|alias| alias.name.as_bytes() == name)
             || matches!(names::classify(name), Name::Misspelled(_))
             || names::may_be_rule(name, header.value);
-        if is_command && !(keeps_id && name == MESSAGE_ID.as_bytes()) {
-            put_nullable_header(out, &[RENAMED, name].concat(), header.value);
-        } else {
-            out.extend_from_slice(header.encoded);
-        }
-        count += 1;
+        let is_renamed = is_command && !(keeps_id && name == MESSAGE_ID.as_bytes());
+        let name = [if is_renamed { RENAMED } else { b"" }, name].concat();
+        headers.push((name.into(), header.value.map(Bytes::copy_from_slice)));
     }
-    put_header(out, SET_ASIDE.as_bytes(), why.as_bytes());
-    Ok(count)
+    headers.push((SET_ASIDE.into(), Some(why.to_owned().into())));
+    Ok(headers)
 }

@@ -8,9 +8,8 @@ use storage::{
     record::{Record, RecordIter, RecordRef},
 };
 
-use super::PLAIN_BYTES_MAX;
 use crate::{
-    compress::{self, CompressError},
+    compress::{self, CompressError, PLAIN_BYTES_MAX},
     walk::{self, Stop},
 };
 

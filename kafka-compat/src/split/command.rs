@@ -5,7 +5,6 @@ use storage::{batch::BatchHeader, record::RecordRef};
 
 use super::timing::{self, Timing};
 use crate::{
-    message_ids::IdSet,
     partitioner::partition_for_key,
     record_headers::{CANCEL, Cancelled, ChronosHeaders, HeaderRefused, SCHEDULE_KEY},
     records::RecordRules,
@@ -17,8 +16,6 @@ pub(super) enum Command<'a> {
     Deliver(Timing, Option<&'a [u8]>),
     /// The record cancels a held one, and is not stored.
     Cancel(Cancelled<'a>),
-    /// The record is held until an operator decides about it.
-    SetAside(HeaderRefused),
 }
 
 /// A cancel by key that is not in the partition of its record key. That is right for a one-time record of the same producer, but a recurring
@@ -92,24 +89,4 @@ pub(super) fn of<'a>(
         refuse_in_transaction(SCHEDULE_KEY)?;
     }
     Ok(Command::Deliver(timing, key))
-}
-
-impl Command<'_> {
-    /// Returns the message id that the record takes, and its set.
-    pub(super) fn message_id<'a>(
-        &self,
-        sent: &ChronosHeaders<'a>,
-        rules: &RecordRules,
-    ) -> Option<(IdSet, &'a [u8])> {
-        let set = match self {
-            Self::Deliver(..) => IdSet::Records,
-            // A copied id is that of a record, and not of this cancel.
-            Self::Cancel(_) if sent.has_copied_id() && !rules.headers.obeys_copies => return None,
-            Self::Cancel(_) => IdSet::Cancels,
-            // A cancel must not count as a duplicate of its record, if both are set aside.
-            Self::SetAside(_) if sent.has_cancel() => return None,
-            Self::SetAside(_) => IdSet::SetAside,
-        };
-        Some((set, sent.message_id().ok()??))
-    }
 }

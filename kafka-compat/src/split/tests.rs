@@ -251,7 +251,7 @@ fn a_new_value_in_a_copy_acts() {
     let cancel = |value| {
         let cancel = copy_of(&STORED_AT_ONCE, &[(CANCEL, value)]);
         let checked = produce(&[cancel], HeaderRules::default()).unwrap();
-        assert_eq!(checked.ids.found, []);
+        assert_eq!(checked.ids.checked(), []);
         let held = checked.held.unwrap();
         (held.keys, held.cancels)
     };
@@ -291,15 +291,16 @@ fn a_cancel_has_an_id_of_its_own() {
         HeaderRules::default(),
     )
     .unwrap();
-    let (of_cancel, of_record) = (HASH.in_set(IdSet::Cancels, b"1"), HASH.of(b"1"));
-    assert_ne!(of_cancel, of_record);
-    assert_eq!(checked.ids.checked(), [(0, of_cancel), (1, of_record)]);
+    let (places, ids): (Vec<_>, Vec<_>) = checked.ids.checked().iter().copied().unzip();
+    assert_eq!(places, [0, 0, 1]);
+    assert_eq!(ids[1..], [1, 0].map(|set| HASH.in_all_sets(b"1")[set]));
+    assert_ne!(ids[1], ids[2]);
     let frame = hold_frame(&checked);
     let stored = frame.replaced_records().chain(frame.records());
-    let stored: Vec<_> = stored
-        .map(|record| HASH.of_held(&record.unwrap()))
-        .collect();
-    assert_eq!(stored, [Some(of_cancel), Some(of_record)]);
+    let stored = stored.flat_map(|record| HASH.of_held(&record.unwrap().headers));
+    assert_eq!(stored.collect::<Vec<_>>(), ids);
+    let of_other_key = accepted(&[(CANCEL, "key"), (SCHEDULE_KEY, "l"), (MESSAGE_ID, "1")]);
+    assert_ne!(of_other_key.ids.found[0].1, ids[0]);
     let rules = RecordRules {
         message_ids: Some(HASH),
         ..rules()
@@ -387,11 +388,9 @@ fn a_record_with_an_invalid_header_is_refused_or_set_aside() {
         let held = frame.record(0).unwrap();
         assert_eq!(value_of(&held, SET_ASIDE), Some(refused.message));
         assert_eq!(value_of(&held, "trace").unwrap(), "t");
-        let id = HASH.in_set(IdSet::SetAside, b"2");
-        assert_eq!(
-            (HASH.of_held(&held), checked.ids.found[1].1),
-            (Some(id), id)
-        );
+        let ids: Vec<_> = HASH.of_held(&held.headers).map(|id| (1, id)).collect();
+        assert_eq!((&checked.ids.found[1..], ids.len()), (&ids[..], 2));
+        assert!(!ids.contains(&(1, HASH.of(b"2"))));
         // Nothing of it acts when it is delivered, or when a consumer copies it then.
         let parsed = ChronosHeaders::of(&held.headers);
         assert!(!parsed.has_time() && !parsed.repeats() && parsed.schedule_key() == Ok(None));

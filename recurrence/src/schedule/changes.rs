@@ -38,7 +38,12 @@ impl Schedule {
         let is_same = self.has_times_of(previous, now.min(old.planned));
         let has_ended = previous.has_ended(old);
         // Three reminders stay three if they move to another hour. After the end, other times are another schedule.
-        if is_same || !has_ended && self.count.is_some() && self.count == previous.count {
+        // So is one with a new start that skips a time.
+        let begins_anew =
+            has_ended && self.start != previous.start && self.postponed_to(now).is_some();
+        if is_same && !begins_anew
+            || !has_ended && self.count.is_some() && self.count == previous.count
+        {
             first.delivered = old.delivered;
         }
         first.last = old.last;

@@ -29,7 +29,7 @@ pub enum ScheduleCommand {
         #[arg(short = 'n', long, default_value_t = 100)]
         limit: usize,
         /// List the schedule keys that are held in several partitions
-        #[arg(long)]
+        #[arg(long, conflicts_with = "set_aside")]
         held_twice: bool,
     },
     /// Show a held record or a recurring schedule

@@ -68,11 +68,11 @@ admin/src/commands/forward/describe.rs: topic partition next_offset end_offset p
 admin/src/commands/forward/run.rs: topics to job all_records exactly_once
 admin/src/commands/group/describe.rs: group type protocol state coordinator assignor members lag
 admin/src/commands/group/describe.rs: group member instance client host epoch partitions assigned
-admin/src/commands/group/describe.rs: group topic partition committed end lag member client host ..progress
+admin/src/commands/group/describe.rs: group topic partition committed end lag records member client host ..progress
 admin/src/commands/group/describe.rs: group topic partition ..progress
 admin/src/commands/group/list.rs: group type protocol state members lag
 admin/src/commands/group/seek.rs: topic partition before after done note
-admin/src/commands/group/share.rs: tries waiting next_try next_try_ms? unsent_dead_letters problem
+admin/src/commands/group/admin_api.rs: tries waiting next_try next_try_ms? unsent_dead_letters problem
 admin/src/commands/produce.rs: topic partition offset held
 admin/src/commands/quota.rs: user client_id ip quota value
 admin/src/commands/replay/estimate.rs: records bytes offsets
@@ -86,7 +86,7 @@ admin/src/commands/schedule/cancel.rs: schedule_id result delivered_offset
 admin/src/commands/schedule/cancel.rs: result records
 admin/src/commands/schedule/cancel.rs: matched cancelled dry_run
 admin/src/commands/schedule/get.rs: name due due_ms due_in created key value headers key_base64? value_base64? headers_base64?
-admin/src/commands/schedule/list.rs: partition schedule_id due due_ms? due_in key value_bytes value key_base64? value_base64? recurring?
+admin/src/commands/schedule/list.rs: partition schedule_id due due_ms? due_in key value_bytes value key_base64? value_base64? recurring? set_aside?
 admin/src/commands/schedule/reschedule.rs: name due due_in
 admin/src/commands/schedule/stats.rs: due_from due_before count
 admin/src/commands/schedule/watch.rs: time pending next_due next_due_in

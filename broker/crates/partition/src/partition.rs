@@ -13,7 +13,6 @@ use parking_lot::RwLock;
 use scheduler::TimerEntry;
 use settings::TopicConfig;
 use storage::{
-    blocking,
     control::Marker,
     frame::{CancelAction, CancelEntry},
     log::{
@@ -28,6 +27,7 @@ use crate::{
     OffsetAndEpoch,
     confirmations::{Confirmation, Confirmations},
     dedup::{Dedup, DedupState, NotAppended, Once, flush::Flushed},
+    header_faults::HeaderFaults,
     held::{
         HeldRecords, HeldState, SettledRecords, accept::Accepted, change_request::Change,
         own_unit::OwnUnit,
@@ -69,6 +69,7 @@ pub struct Partition {
     /// Held records are not copied forward before this time, in milliseconds.
     pub(super) copy_again_at: AtomicI64,
     pub(super) dedup: Dedup,
+    pub(super) header_faults: HeaderFaults,
     /// Its read guards are the permits of share groups.
     pub(super) work: Arc<tokio::sync::RwLock<()>>,
 }
@@ -96,6 +97,7 @@ impl Partition {
             produced_at: AtomicI64::new(i64::MIN),
             copy_again_at: AtomicI64::new(0),
             dedup: Dedup::new(ids),
+            header_faults: HeaderFaults::default(),
             work: Arc::default(),
         }
     }
@@ -257,14 +259,7 @@ impl Partition {
         let cancelled = settled.len();
         let ids: HashSet<_> = settled.iter().map(|entry| entry.key.id).collect();
         replaced.retain(|entry| !ids.contains(&entry.key.id));
-        if !accepted.upserts.is_empty() {
-            held.has_upserts = true;
-            let zones = &self.config().zones;
-            blocking::run_in_place(|| {
-                self.held
-                    .take_over(&held, &mut accepted, &replaced, (zones, now))
-            })?;
-        }
+        let missed = self.plan_upserts(&mut held, &mut accepted, &replaced, now)?;
         settled.extend(replaced);
         let entry = |(at, settled): (usize, &TimerEntry)| CancelEntry {
             id: settled.key.id,
@@ -293,7 +288,9 @@ impl Partition {
             None => append()?,
         };
         if appended.duplicate_of.is_none() {
-            self.metrics.cancelled(settled.len());
+            let pending = settled.iter().filter(|entry| !entry.key.is_ended());
+            self.metrics.cancelled(pending.count());
+            self.metrics.dropped(0, missed);
             if !settled.is_empty() {
                 held.change(&settled, Change::Cancel);
             }
@@ -350,16 +347,16 @@ impl Partition {
     }
 
     /// Appends the marker of a producer's transaction. A commit lets its held records fire when they are due; an abort drops them.
+    /// [`Log::marker_unit`] explains `may_hide`.
     pub fn append_marker(
         &self,
         producer: Producer,
         marker: Marker,
+        may_hide: bool,
         now: TimestampMs,
     ) -> Result<Ended, AppendError> {
-        let unit = Unit {
-            frames: vec![marker.frame(producer.id, producer.epoch, now.0)],
-        };
         let mut held = self.held.lock();
+        let unit = self.log().marker_unit(marker, producer, may_hide, now.0);
         let appended = self.append_as(unit, now, Origin::Marker(marker))?;
         let committed_at = appended.committed_at;
         let arms = held.end_transaction(producer.id, marker.kind, now, committed_at.offset);

@@ -161,6 +161,7 @@ impl World {
         let config = topic_config(settings);
         let index = Arc::new(KeyIndex::open(keys.path().join("keys")).unwrap());
         let held = open_held(&disk, topic, now, &config, Arc::clone(&index))?;
+        held.set_ended_level(true);
         let all_metrics = Arc::new(Metrics::new().unwrap());
         let metrics = all_metrics.topic("t");
         let ids = keys.path().join("message-ids");
@@ -232,7 +233,8 @@ impl World {
             transaction_version: 0,
         };
         let now = self.now();
-        self.partition.append_marker(producer, marker, now).unwrap();
+        let appended = self.partition.append_marker(producer, marker, true, now);
+        appended.unwrap();
         self.fire.watch(&self.partition);
     }
 
@@ -273,6 +275,7 @@ impl World {
             max_message_bytes: 1 << 20,
             segment_bytes: 1 << 30,
             inspect: true,
+            headers: kafka_compat::record_headers::HeaderRules::default(),
             message_ids: self.partition.id_hash(),
             aliases: [].into(),
             arrival: kafka_compat::record_headers::Arrival::at(now.0),
@@ -281,6 +284,7 @@ impl World {
             schedules: Some(records::ScheduleRules {
                 zones: recurrence::Zones::bundled(),
                 checked_partition: None,
+                held_elsewhere: None,
             }),
             log_append_time: false,
             timestamp_before_max_ms: i64::MAX,
@@ -306,7 +310,8 @@ impl World {
                 ids: &ids,
                 stored: &stored,
                 // Duplicates are appended, too; the first record with an id keeps it.
-                duplicates: None,
+                checked: &[],
+                duplicates: &[],
                 producer_id: header.is_transactional().then_some(producer_id),
             };
             let once = (!ids.is_empty()).then_some(&once);

@@ -158,6 +158,8 @@ pub struct LogFacts<'a> {
     pub held_records: u64,
     /// The size of the held records.
     pub held_bytes: u64,
+    /// The number of held records that are set aside.
+    pub set_aside: u64,
     /// Number of held records that are due.
     pub overdue: u64,
     /// How long the first of them has been due.

@@ -240,8 +240,9 @@ impl Partition {
                 recent.take_all(ids, once.stored, once.producer_id, window_ms);
             });
         }
+        let records = once.checked.chunk_by(|(a, _), (b, _)| a == b).count();
         self.metrics
-            .deduplicated(once.checked.len(), found.duplicates.len(), found.expired);
+            .deduplicated(records, found.duplicates.len(), found.expired);
         Ok(appended)
     }
 

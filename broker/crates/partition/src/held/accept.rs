@@ -112,7 +112,7 @@ impl Accepted {
     /// Gives each schedule of the batch the occurrence that `plan` returns for it.
     pub(super) fn plan_upserts(
         &mut self,
-        plan: impl Fn(&Upsert) -> recurrence::Held,
+        mut plan: impl FnMut(&Upsert) -> recurrence::Held,
     ) -> Result<(), RecordError> {
         let Whole::Split { holds, .. } = &mut self.whole else {
             return Ok(());
@@ -217,6 +217,7 @@ pub fn accept(checked: Checked) -> Accepted {
         keys,
         upserts,
         rest,
+        ..
     } = held;
     Accepted {
         whole: Whole::Split {

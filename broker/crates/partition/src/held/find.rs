@@ -148,9 +148,18 @@ impl HeldRecords {
         id: ScheduleId,
         hold_due: Option<DueTime>,
     ) -> Result<Option<TimerEntry>, StoreError> {
-        let mut state = self.lock();
-        let found = state.locate_anywhere(id, hold_due, &RunPlaces::default())?;
+        let found = self.locate_or_ended(id, hold_due)?;
         Ok(found.filter(|entry| !entry.key.is_ended()))
+    }
+
+    /// Returns the timer of a record that the log must keep: a held one, or that of an ended schedule. Blocks on the disk.
+    pub(crate) fn locate_or_ended(
+        &self,
+        id: ScheduleId,
+        hold_due: Option<DueTime>,
+    ) -> Result<Option<TimerEntry>, StoreError> {
+        let mut state = self.lock();
+        state.locate_anywhere(id, hold_due, &RunPlaces::default())
     }
 
     /// Reads the places of many records from the timer files before the partition is locked. Blocks on the disk.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use scheduler::{RunPlaces, TimerEntry, TimerKey};
+use scheduler::{TimerEntry, TimerKey};
 use storage::{
     record::Record,
     units::{DueTime, Offset, ScheduleId, TimestampMs},
@@ -120,9 +120,7 @@ impl<'a> Loader<'a> {
         }
         // Since the timer was looked up, the record may have been copied forward, and its old segment deleted.
         let TimerKey { due, id } = entry.key;
-        let places = RunPlaces::default();
-        let located = self.held.lock().locate_anywhere(id, Some(due), &places)?;
-        match located {
+        match self.held.locate_or_ended(id, Some(due))? {
             Some(now) if now != *entry => self.read(&now),
             _ => Ok(None),
         }

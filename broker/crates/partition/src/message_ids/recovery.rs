@@ -270,22 +270,21 @@ impl<'a> Replay<'a> {
         let replaced = hold.replaced.iter().zip(hold.replaced_records());
         for (entry, record) in held.chain(replaced) {
             let record = record.map_err(|e| RecoveryError::Frame(hold.base_offset, e))?;
-            let Some(id) = self.index.hash().of_held(&record) else {
-                continue;
-            };
             let offset = Offset(entry.id.0);
-            let at_ms = if hold.is_carry {
-                // A copied-forward record was accepted long before this frame was written. The index or the memory may already know its
-                // id, or that the id is free again. If a removed frame may have freed the id, a duplicate is better than a dropped record.
-                let may_be_free = offset < self.removed_forgets_end;
-                if may_be_free || offset < self.recent.covered_to || self.recent.has(id) {
-                    continue;
-                }
-                self.accepted_at(entry.created.0, i64::MIN, appended)
-            } else {
-                at_ms
-            };
-            found.push((id, Taken { offset, at_ms }));
+            for id in self.index.hash().of_held(&record.headers) {
+                let at_ms = if hold.is_carry {
+                    // A copied-forward record was accepted long before this frame was written. The index or the memory may already know its
+                    // id, or that the id is free again. If a removed frame may have freed the id, a duplicate is better than a dropped record.
+                    let may_be_free = offset < self.removed_forgets_end;
+                    if may_be_free || offset < self.recent.covered_to || self.recent.has(id) {
+                        continue;
+                    }
+                    self.accepted_at(entry.created.0, i64::MIN, appended)
+                } else {
+                    at_ms
+                };
+                found.push((id, Taken { offset, at_ms }));
+            }
         }
         self.take(frame, found)
     }

@@ -225,6 +225,7 @@ impl RecentIds {
         // An id may be twice in one batch.
         let mut here =
             HashSet::with_capacity_and_hasher(ids.len(), BuildHasherDefault::<IdBits>::default());
+        let mut previous = None;
         for (at, (delta, id)) in ids.iter().enumerate() {
             let stored = stored.taken.get(at).copied().flatten();
             let (seen, is_past) = self.seen(*id, stored, now_ms, window_ms);
@@ -245,6 +246,10 @@ impl RecentIds {
                 }
                 Seen::Never if !here.insert(*id) => found.duplicates.push((*delta, OF_THIS_BATCH)),
                 Seen::Never => {}
+            }
+            // A record with two ids is a duplicate only if both are taken.
+            if previous.replace(*delta) == Some(*delta) {
+                found.duplicates.pop_if(|(place, _)| place == delta);
             }
         }
         Some(found)

@@ -3,7 +3,9 @@
 use bytes::Bytes;
 use kafka_compat::{
     partitioner::partition_for_key,
-    record_headers::{DELIVER_AFTER, DELIVER_AT, DELIVER_BY, DELIVER_SPREAD, PREFIX, SCHEDULE_KEY},
+    record_headers::{
+        APPLIED, DELIVER_AFTER, DELIVER_AT, DELIVER_BY, DELIVER_SPREAD, PREFIX, SCHEDULE_KEY,
+    },
 };
 use metadata::{JobDeliver, JobSpec};
 use storage::{
@@ -45,9 +47,10 @@ pub(super) fn rewrite(spec: &JobSpec, set: &[Header], replayed: &mut Replayed) {
     let timestamp = replayed.timestamp;
     let (record, is_pending) = (&mut replayed.record, replayed.is_pending);
     let goes = |name: &[u8]| {
-        // A record that was stored at once has kept these headers. Its copy would be dropped, be spread again, or end a schedule.
+        // A record that was stored at once has kept these headers. Its copy would be dropped, be spread again, or end a schedule. The
+        // append says anew which headers have acted.
         if !is_pending
-            && [DELIVER_BY, DELIVER_SPREAD, SCHEDULE_KEY]
+            && [APPLIED, DELIVER_BY, DELIVER_SPREAD, SCHEDULE_KEY]
                 .map(str::as_bytes)
                 .contains(&name)
         {

@@ -13,7 +13,7 @@ use metadata::{
     Image, Topic,
     peers::{Kind, Payload, json},
 };
-use partition::{Slot, held::read::Loader};
+use partition::{Partition, Slot, held::read::Loader};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use settings::topic_config::MAX_DELIVERIES;
 use storage::{
@@ -146,14 +146,18 @@ async fn search(broker: &Broker, topic: TopicId, partitions: Vec<i32>) -> Result
     found.await.map_err(|error| error.to_string())?
 }
 
-/// Returns the keys of those cancels for partition `index` whose recurring schedules are in other partitions only, with these partitions. A leader
+/// Returns the keys of those cancels for the partition `own` whose recurring schedules are in other partitions only, with these partitions. A leader
 /// that cannot be asked is left out: nearly all such cancels are for one-time records, and must not depend on other partitions.
 pub(crate) async fn find_elsewhere(
     broker: &Broker,
     topic: &Topic,
-    index: i32,
-    cancels: &[MisplacedCancel],
+    own: &Partition,
+    mut cancels: Vec<MisplacedCancel>,
 ) -> HashMap<Bytes, i32> {
+    let (index, mut loader) = (own.key.index, Loader::new(own.held()));
+    run_in_place(|| {
+        cancels.retain(|cancel| matches!(loader.load_keyed(&cancel.key, true), Ok(None)));
+    });
     let image = broker.metadata.image();
     let keys: SoughtKeys = cancels
         .iter()
@@ -190,14 +194,6 @@ pub(crate) async fn find_elsewhere(
             }
         }
     }
-    if let Some(Slot::Online(own)) = broker.registry.get(PartitionKey {
-        topic: topic.id,
-        index,
-    }) && !found.is_empty()
-    {
-        let mut loader = Loader::new(own.held());
-        run_in_place(|| found.retain(|key: &Bytes, _| matches!(loader.load_by_key(key), Ok(None))));
-    }
     found
 }
 
@@ -219,7 +215,7 @@ async fn find_keys(
             let is_sought =
                 |only: Option<usize>| only.is_none_or(|only| usize::try_from(index) == Ok(only));
             for (key, _) in keys.iter().filter(|(_, only)| is_sought(*only)) {
-                let held = loader.load_by_key(key).map_err(|e| e.to_string())?;
+                let held = loader.load_keyed(key, true).map_err(|e| e.to_string())?;
                 if held.is_some_and(|held| held.repeats()) {
                     found.push((key.clone(), index));
                 }

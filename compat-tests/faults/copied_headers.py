@@ -9,8 +9,9 @@ from typing import Any
 
 from common import create_topic, header, now_ms, producer, wait_until
 from confluent_kafka import KafkaError
+from confluent_kafka.admin import NewTopic
 from nodes import Cluster
-from schedules import records, rows
+from schedules import records, refusal, rows
 from share_groups import CONNECT_AT_ONCE, run_cases
 from share_worker import WAIT_S
 
@@ -90,6 +91,21 @@ def a_resent_cancel_leaves_the_new_record(cluster: Cluster, name: str) -> None:
     assert not held(cluster, name)
 
 
+def a_resent_cancel_leaves_the_new_record_on_a_replica_that_began_empty(cluster: Cluster, name: str) -> None:
+    """Retention has removed the cancel, and copied the record forward."""
+    topic = NewTopic(name, 1, replica_assignment=[[1]], config={"retention.ms": "500", "segment.ms": "500"})
+    cluster.admin.create_topics([topic])[name].result(WAIT_S)
+    pair = ("", {ID: "cancel", KEY: "k", "chronos-cancel": "key"}), ("new", {ID: "new", KEY: "k", AFTER: "1h"})
+    assert not any(send(cluster, name, *pair))
+    first = next(cluster.node(1).data.glob(f"*/partitions/{name}-0/segments/*.log"))
+    wait_until("the first segment is removed", lambda: not any(send(cluster, name, ("x" * 100_000, {}))) and not first.exists(), WAIT_S)
+    rows(cluster, "cluster", "move", f"{name}-0", "--to", "2")
+    assert not any(send(cluster, name, *pair))
+    assert [row["value"] for row in held(cluster, name)] == ["new"]
+    # Other cases wait until all partitions have three replicas in sync.
+    cluster.delete_topic(name)
+
+
 def a_bad_record_is_set_aside_and_its_neighbors_are_stored(cluster: Cluster, name: str) -> None:
     """The operator delivers one such record, and cancels the others."""
     create_topic(cluster.bootstrap, name, config={"chronos.invalid.headers": "set-aside"})
@@ -100,6 +116,7 @@ def a_bad_record_is_set_aside_and_its_neighbors_are_stored(cluster: Cluster, nam
     fail_over(cluster, name)
     assert not any(send(cluster, name, *batch))
     assert values(cluster, name) == ["before", "after"]
+    assert "61 * * * *" in refusal(cluster, "schedule", "upsert", "-t", name, "-s", "s", "--repeat", "61 * * * *", "-v", "v")
     bad, keyed = held(cluster, name, "--set-aside")
     assert "'tomorrow' is neither" in bad["set_aside"] and "in a transaction" in keyed["set_aside"]
     assert "'tomorrow' is neither" in cluster.nodes[0].ctl("schedule", "list", "-t", name).stdout
@@ -111,6 +128,7 @@ def a_bad_record_is_set_aside_and_its_neighbors_are_stored(cluster: Cluster, nam
     assert header(records(cluster, name)[-1], "set-aside.chronos-deliver-at") == "tomorrow"
     assert not any(send(cluster, name, ("still bad", {ID: "2", "chronos-deliver-at": "1830000000"})))
     assert [row["value"] for row in held(cluster, name, "--set-aside")] == ["keyed", "still bad"]
+    assert [row["matched"] for row in rows(cluster, "schedule", "cancel", "-t", name, "--all", "--dry-run")] == [1]
     rows(cluster, "schedule", "cancel", "-t", name, "--set-aside")
     assert [row["value"] for row in held(cluster, name)] == ["held"]
     assert "SET_ASIDE" not in cluster.nodes[0].ctl("cluster", "health").stdout
@@ -122,7 +140,7 @@ def a_cancel_in_another_partition_than_its_schedule_is_refused(cluster: Cluster,
     [schedule] = rows(cluster, "schedule", "upsert", "-t", name, "-s", "daily", "--repeat", "0 9 1 1 *", "--key", "ann", "--value", "v")
     cancel = {"chronos-cancel": "key"}
     for partition in {0, 1, 2} - {schedule["partition"]}:
-        for key in ("ann", None):
+        for key in ("ann", "daily", None):
             [error] = send(cluster, name, ("", cancel | {KEY: "daily"}), partition=partition, key=key)
             assert error and error.code() == KafkaError.INVALID_RECORD, error
         for headers in ({AFTER: "1h"}, cancel, cancel):
@@ -137,6 +155,7 @@ def a_cancel_in_another_partition_than_its_schedule_is_refused(cluster: Cluster,
 CASES = [
     no_copy_is_dropped_and_a_resend_is,
     a_resent_cancel_leaves_the_new_record,
+    a_resent_cancel_leaves_the_new_record_on_a_replica_that_began_empty,
     a_bad_record_is_set_aside_and_its_neighbors_are_stored,
     a_cancel_in_another_partition_than_its_schedule_is_refused,
 ]
@@ -144,7 +163,7 @@ CASES = [
 
 def main() -> None:
     """Runs the cases on one cluster."""
-    with tempfile.TemporaryDirectory(prefix="copied-headers-") as scratch, Cluster(Path(scratch)) as cluster:
+    with tempfile.TemporaryDirectory(prefix="copied-headers-") as scratch, Cluster(Path(scratch), ["log.retention.check.interval.ms=500"]) as cluster:
         cluster.formed()
         run_cases(cluster, CASES)
 

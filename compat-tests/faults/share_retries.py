@@ -271,6 +271,8 @@ def a_dead_letter_names_its_source_and_has_renamed_headers(cluster: Cluster, nam
         own = {"topic": name, "topic.id": uuid.UUID(worker.topic_id), "partition": 0, "offset": offset, "leader.epoch": sources[0, offset].leader_epoch(),
                "group": name, "delivery.count": 1, "message": "rejected by a member"}
         expected = {"mine": "kept", f"__dlq.source.{renamed}": str(began)} | {f"__dlq.errors.{key}": str(value) for key, value in own.items()}
+        if renamed == "chronos-message-id":
+            expected["__dlq.source.chronos-applied"] = dict(sources[0, offset].headers())["chronos-applied"].decode()
         assert sorted((key, value.decode()) for key, value in letter.headers()) == sorted(expected.items()), letter.headers()
         assert (letter.key(), letter.value()) == (b"key", b"value") and letter.timestamp()[1] >= began
 

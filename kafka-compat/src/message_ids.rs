@@ -63,9 +63,9 @@ impl MessageIdHash {
 
     /// Returns the hashes that a record of a HOLD frame with these headers takes.
     ///
-    /// A cancel, or a record that is set aside, has two, and is a duplicate only if both are taken. The first covers its other commands, too:
-    /// a cancel of another key and a correction are no duplicates. The second is that of the id alone, which a user can forget. A cancel has its
-    /// id as the value of [`CANCEL`], so that earlier releases ignore it.
+    /// A cancel, or a record that is set aside, has two. The first is that of the id alone, which a user can forget. The second covers its other
+    /// commands, too, since a cancel of another key and a correction are no duplicates. The record is a duplicate if the second was taken since
+    /// the first. A cancel has its id as the value of [`CANCEL`], so that earlier releases ignore it.
     pub fn of_held(&self, headers: &[Header]) -> impl Iterator<Item = MessageId> + use<> {
         let value = |wanted: &str| {
             headers
@@ -89,9 +89,9 @@ impl MessageIdHash {
             }
             self.in_set(set, &bytes)
         });
-        with_commands
+        id.map(|id| self.in_set(set, id))
             .into_iter()
-            .chain(id.map(|id| self.in_set(set, id)))
+            .chain(with_commands)
     }
 
     /// Returns the hashes of all message ids in a stored batch, each with the offset delta of its record.

@@ -355,7 +355,10 @@ impl<'a> ChronosHeaders<'a> {
             .or(beside_rule.map(|name| (name, names::OF_REPEAT)));
         wrong.map_or(Ok(()), |(name, meant)| {
             let name = shown(name);
-            let why = format!("header '{name}' is not known: did you mean {meant}?");
+            let mut why = format!("header '{name}' is not known: did you mean {meant}?");
+            if self.repeats() {
+                why.push_str(" A schedule cannot have chronos- headers of its own");
+            }
             Err(HeaderRefused::Malformed(why))
         })
     }

@@ -27,9 +27,6 @@ use crate::{
     },
 };
 
-/// The most cancels of a batch for which other partitions are searched. One is enough to find a producer with another partitioner.
-const MISPLACED_MAX: usize = 1_000;
-
 /// A produced batch that is not appended as it is: some records are held, cancel a held record, or are duplicates.
 #[derive(Debug)]
 pub struct HeldBatch {
@@ -314,10 +311,8 @@ impl<'a> Split<'a> {
                 ..Record::default()
             });
         }
-        if self.held.misplaced.len() < MISPLACED_MAX {
-            let misplaced = MisplacedCancel::of(record, &key, self.rules);
-            self.held.misplaced.extend(misplaced);
-        }
+        let misplaced = MisplacedCancel::of(record, &key, self.held.misplaced.len(), self.rules);
+        self.held.misplaced.extend(misplaced);
         self.set_newest(key, None);
         Ok(())
     }

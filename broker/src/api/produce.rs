@@ -82,6 +82,7 @@ pub(super) async fn handle(
         broker,
         version,
         acks,
+        may_set_aside: true,
         is_upgraded: image.has_schedule_level(),
         deadline: begun + timeout,
     };

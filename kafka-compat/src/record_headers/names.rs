@@ -24,8 +24,10 @@ const KNOWN: [&str; 13] = [
 ];
 /// The headers that a name like `chronos-repeat-timezone` may mean. If it were ignored, the schedule would have other times.
 pub(super) const OF_REPEAT: &str = "chronos-repeat-zone, -until, -count, -jitter or -missed";
-/// The second words of the commands, each with the headers that have it. No other name may continue them.
-const FAMILIES: [(&str, &str); 3] = [
+/// The second words that only commands may have, each with the headers that a name with it probably means.
+const FAMILIES: [(&str, &str); 5] = [
+    ("cancel", CANCEL),
+    ("delay", DELIVER_AFTER),
     ("deliver", "chronos-deliver-at, -after, -spread or -by"),
     ("repeat", OF_REPEAT),
     ("schedule", SCHEDULE_KEY),
@@ -164,7 +166,7 @@ mod tests {
             ("chronos_repeat_timezone", OF_REPEAT),
             ("chronosRepeatTimezone", OF_REPEAT),
             ("CHRONOS.REPEAT.TZ", OF_REPEAT),
-            ("chronos-deliver-within", FAMILIES[0].1),
+            ("chronos-deliver-within", FAMILIES[2].1),
             ("chronos-schedule", SCHEDULE_KEY),
         ] {
             assert!(may_be_chronos_header(typed.as_bytes()), "{typed}");

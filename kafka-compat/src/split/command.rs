@@ -10,6 +10,10 @@ use crate::{
     records::RecordRules,
 };
 
+/// The number of a batch's cancels whose schedules are sought in all partitions, and the most whose schedules are sought at all.
+const SOUGHT_EVERYWHERE: usize = 8;
+const SOUGHT_MAX: usize = 1_000;
+
 /// The effect of a produced record.
 pub(super) enum Command<'a> {
     /// The record is delivered, and replaces the held record with this schedule key.
@@ -18,20 +22,30 @@ pub(super) enum Command<'a> {
     Cancel(Cancelled<'a>),
 }
 
-/// A cancel by key that is not in the partition of its record key. That is right for a one-time record of the same producer, but a recurring
-/// schedule cannot be there.
+/// A cancel by key whose recurring schedule may be in another partition, because its producer has another partitioner or record key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MisplacedCancel {
     /// The schedule key.
     pub key: Bytes,
-    /// The partition of the record key; `None` if the cancel has no record key.
+    /// The only partition to search; `None` for all.
     pub expected: Option<usize>,
 }
 
 impl MisplacedCancel {
-    pub(super) fn of(record: &RecordRef<'_>, key: &Bytes, rules: &RecordRules) -> Option<Self> {
+    /// Returns the search for a cancel, if `earlier` ones of its batch are sought. A few are enough to find a producer with other record keys, so
+    /// later ones are sought only in the partition of their record key.
+    pub(super) fn of(
+        record: &RecordRef<'_>,
+        key: &Bytes,
+        earlier: usize,
+        rules: &RecordRules,
+    ) -> Option<Self> {
         let (index, count) = rules.schedules.as_ref()?.checked_partition?;
-        let expected = record.key().map(|key| partition_for_key(key, count));
+        let expected = match earlier {
+            ..SOUGHT_EVERYWHERE => None,
+            SOUGHT_MAX.. => return None,
+            _ => Some(partition_for_key(record.key()?, count)),
+        };
         (count > 1 && expected != Some(index)).then(|| Self {
             key: key.clone(),
             expected,

@@ -293,14 +293,17 @@ fn a_cancel_has_an_id_of_its_own() {
     .unwrap();
     let (places, ids): (Vec<_>, Vec<_>) = checked.ids.checked().iter().copied().unzip();
     assert_eq!(places, [0, 0, 1]);
-    assert_eq!(ids[1..], [1, 0].map(|set| HASH.in_all_sets(b"1")[set]));
-    assert_ne!(ids[1], ids[2]);
+    assert_eq!(
+        [ids[0], ids[2]],
+        [1, 0].map(|set| HASH.in_all_sets(b"1")[set])
+    );
+    assert_ne!(ids[0], ids[2]);
     let frame = hold_frame(&checked);
     let stored = frame.replaced_records().chain(frame.records());
     let stored = stored.flat_map(|record| HASH.of_held(&record.unwrap().headers));
     assert_eq!(stored.collect::<Vec<_>>(), ids);
     let of_other_key = accepted(&[(CANCEL, "key"), (SCHEDULE_KEY, "l"), (MESSAGE_ID, "1")]);
-    assert_ne!(of_other_key.ids.found[0].1, ids[0]);
+    assert_ne!(of_other_key.ids.found[1].1, ids[1]);
     let rules = RecordRules {
         message_ids: Some(HASH),
         ..rules()

@@ -19,7 +19,8 @@ use crate::{
     time::{duration_ms, millis, spoken, timestamp},
 };
 
-const HAS_ENDED: &str = "the schedule has ended: it has reached its --count or --until; to start it again, cancel it first";
+const HAS_ENDED: &str =
+    "the schedule has ended: it has reached its --count or --until; to count anew, cancel it first";
 
 /// A command that changes the held record of a key.
 #[derive(Clone, Copy)]
@@ -133,6 +134,10 @@ pub(super) async fn upsert(
         partition: Vec::new(),
         schedule_key: args.schedule_key,
     };
+    let record_key = match args.key {
+        Some(given) => Some(given.into_vec().into()),
+        None => stored_record_key(&mut client, &key).await?,
+    };
     let headers = args.header.into_iter().map(|(key, value)| pb::Header {
         key,
         value: Some(value.into()),
@@ -141,7 +146,7 @@ pub(super) async fn upsert(
         topic: key.topic.clone(),
         schedule_key: key.schedule_key.clone().into_vec().into(),
         recurrence: args.times.into_message(args.start),
-        key: args.key.map(|key| key.into_vec().into()),
+        key: record_key,
         partition: None,
         value: Some(args.value.into_vec().into()),
         headers: headers.collect(),
@@ -168,6 +173,22 @@ pub(super) async fn upsert(
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Returns the record key of a stored schedule, if the user may read it. A node of release 0.2.0 does not look for it, and would create the
+/// schedule again in another partition.
+async fn stored_record_key(
+    client: &mut Client,
+    key: &KeyChoice,
+) -> anyhow::Result<Option<bytes::Bytes>> {
+    let found = match client.get_schedule(request!(GetScheduleRequest, key)).await {
+        Err(status) if status.code() == Code::PermissionDenied => return Ok(None),
+        found => found.map_err(grpc::to_error)?.into_inner().schedules,
+    };
+    let first = found
+        .into_iter()
+        .min_by_key(|held| held.recurrence.is_none());
+    Ok(first.and_then(|held| held.message?.key))
 }
 
 pub(super) async fn change(

@@ -37,6 +37,8 @@ pub(super) struct Request<'a> {
     pub(super) broker: &'a Broker,
     pub(super) version: i16,
     pub(super) acks: i16,
+    /// Whether an invalid record may be set aside. A gRPC client sends one record, and gets the reason instead.
+    pub(super) may_set_aside: bool,
     /// Whether the level of the cluster allows schedules.
     pub(super) is_upgraded: bool,
     /// How long the request may wait until a partition is open, or until it is known whether a record is a duplicate.
@@ -50,6 +52,7 @@ impl<'a> Request<'a> {
             broker,
             version: i16::MAX,
             acks: ACKS_ALL,
+            may_set_aside: false,
             is_upgraded: broker.metadata.image().has_schedule_level(),
             deadline: Instant::now() + SYNC_TIMEOUT,
         }
@@ -191,8 +194,7 @@ async fn append_records(
         {
             None => {}
             Some(Err(ProduceError::Misplaced(cancels))) => {
-                let found =
-                    schedule_calls::find_elsewhere(broker, topic, partition.key.index, &cancels);
+                let found = schedule_calls::find_elsewhere(broker, topic, partition, cancels);
                 held_elsewhere = Some(found.await);
             }
             Some(result) => return (now, result),
@@ -274,6 +276,8 @@ fn rules(
     let settings = request.broker.config.get();
     let max_delay_ms = settings.schedule_max_delay_ms;
     let index = partition.key.index;
+    let mut headers = topic.header_rules();
+    headers.sets_aside &= request.may_set_aside;
     RecordRules {
         produce_version: request.version,
         arrival: Arrival {
@@ -287,7 +291,7 @@ fn rules(
                 .then(|| (index.unsigned_abs() as usize, topic.partitions.len())),
             held_elsewhere,
         }),
-        headers: topic.header_rules(),
+        headers,
         message_ids: partition.id_hash(),
         aliases: Arc::clone(&settings.schedule_header_aliases),
         ..config.record_rules(

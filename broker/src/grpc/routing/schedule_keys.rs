@@ -45,8 +45,8 @@ impl Cluster {
         // The search has caught up with a topic that another node has just created.
         let image = self.image();
         let topic = image.topics.get(&request.topic);
-        let count = topic.map_or(1, |topic| topic.partitions.len());
-        let partition = placement::place(&mut request, &stored.schedules, count)?;
+        let rules = topic.map_or((1, true), |topic| placement::rules_of(topic));
+        let partition = placement::place(&mut request, &stored.schedules, rules)?;
         let leader = leader_of(&image, &request.topic, partition).filter(|id| *id >= 0);
         self.ask(leader.unwrap_or(self.own_id()), path, request)
             .await

@@ -38,14 +38,13 @@ pub(super) async fn upsert(
     let topic = image.topics.get(&request.topic);
     let topic =
         topic.ok_or_else(|| topic_not_found(format!("there is no topic '{}'", request.topic)))?;
-    let count = topic.partitions.len();
     // In a cluster, the node that got the call has searched. One of release 0.2.0 has not, but this node lacks the other partitions.
     let stored = if broker.member.is_none() {
         get(broker, placement::search(&request)).await?
     } else {
         Vec::new()
     };
-    let partition = placement::place(&mut request, &stored, count)?;
+    let partition = placement::place(&mut request, &stored, placement::rules_of(topic))?;
     if !lookup::partition(broker, &topic.name, partition)?
         .config()
         .schedule_enable

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kafka_compat::record_headers::SET_ASIDE_DUE;
 use partition::{
     Partition,
     held::{
@@ -58,6 +59,14 @@ impl Filter {
             key: filter.key.clone(),
             header: filter.header.clone(),
         })
+    }
+
+    /// Returns the filter without the records that are set aside, unless it selects only those. Nobody has decided about them yet.
+    pub(super) fn without_set_aside(mut self) -> Self {
+        if self.after < SET_ASIDE_DUE {
+            self.before = self.before.min(SET_ASIDE_DUE);
+        }
+        self
     }
 
     /// Whether the filter needs the content of records, so that they must be read.

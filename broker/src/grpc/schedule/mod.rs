@@ -284,7 +284,8 @@ impl ScheduleService for Service {
         request: Request<pb::BatchCancelScheduledMessagesRequest>,
     ) -> Result<Response<pb::BatchCancelScheduledMessagesResponse>, Status> {
         let request = request.into_inner();
-        let filter = Arc::new(Filter::new(&self.broker, request.filter.as_ref())?);
+        let filter = Filter::new(&self.broker, request.filter.as_ref())?;
+        let filter = Arc::new(filter.without_set_aside());
         if filter.is_recurring {
             let counts = by_key::cancel_matching(&self.broker, filter, request.dry_run).await?;
             return Ok(Response::new(counts));

@@ -1,7 +1,9 @@
 //! Chooses the record key and the partition of an upsert, so that a schedule key does not get a second schedule in another partition.
 
 use kafka_compat::partitioner::partition_for_key;
+use metadata::Topic;
 use proto::admin::v1 as pb;
+use settings::topic_config::PARTITION_CHECK;
 use tonic::Status;
 
 use crate::grpc::errors::invalid;
@@ -17,12 +19,21 @@ pub(in crate::grpc) fn search(upsert: &pb::UpsertScheduleRequest) -> pb::GetSche
     }
 }
 
+/// Returns the number of a topic's partitions, and whether it keeps schedules in the partitions of their record keys.
+pub(in crate::grpc) fn rules_of(topic: &Topic) -> (usize, bool) {
+    let check = topic.configs.get(PARTITION_CHECK);
+    (
+        topic.partitions.len(),
+        check.is_none_or(|value| value.trim().eq_ignore_ascii_case("true")),
+    )
+}
+
 /// Sets the record key and the partition of an upsert, and returns the partition. `stored` has the records of its schedule key, and the topic
-/// has `count` partitions.
+/// has `count` partitions. If it `is_checked`, it refuses a schedule outside the partition of its record key.
 pub(in crate::grpc) fn place(
     upsert: &mut pb::UpsertScheduleRequest,
     stored: &[pb::Schedule],
-    count: usize,
+    (count, is_checked): (usize, bool),
 ) -> Result<i32, Status> {
     let key_of = |held: &pb::Schedule| held.message.as_ref()?.key.clone();
     let fits = |held: &&pb::Schedule| {
@@ -41,7 +52,7 @@ pub(in crate::grpc) fn place(
     let key = upsert.key.take().or_else(|| replaced.and_then(key_of));
     let key = key.unwrap_or_else(|| upsert.schedule_key.clone());
     // A one-time record can lie in a partition in which a schedule is refused. So can an ended schedule, if the topic has grown.
-    let schedule = replaced.filter(|held| held.recurrence.is_some() && !held.ended);
+    let schedule = replaced.filter(|held| held.recurrence.is_some() && !(held.ended && is_checked));
     let of_schedule = schedule.and_then(|held| Some(held.message.as_ref()?.partition));
     let of_key = i32::try_from(partition_for_key(&key, count)).unwrap_or(0);
     let partition = upsert.partition.or(of_schedule).unwrap_or(of_key);
@@ -72,7 +83,7 @@ mod tests {
             key: key.map(Into::into),
             ..Default::default()
         };
-        match place(&mut upsert, stored, count) {
+        match place(&mut upsert, stored, (count, true)) {
             Ok(partition) => format!("{} {partition}", String::from_utf8_lossy(upsert.key())),
             Err(status) => status.message().to_owned(),
         }
@@ -95,6 +106,11 @@ mod tests {
         let ended = [stored("ann", 2, true)];
         assert_eq!(placed(None, &ended, 10), placed(Some("ann"), &[], 10));
         assert_eq!(placed(Some("abc"), &ended, 10), "abc 7");
+        let mut unchecked = pb::UpsertScheduleRequest::default();
+        assert_eq!(
+            place(&mut unchecked, &[stored("abc", 2, true)], (10, false)).unwrap(),
+            2
+        );
         let both = [stored("ann", 2, true), stored("bob", 3, false)];
         assert_eq!(placed(None, &both, 10), "bob 3");
         assert!(placed(Some("ann"), &both, 10).contains("could exist twice"));

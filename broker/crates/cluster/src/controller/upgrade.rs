@@ -7,7 +7,8 @@ use super::Controller;
 use crate::join::bootstrap::registered;
 
 impl Controller {
-    /// Gives a cluster that this node has just formed this node's settings, and the level of the earliest release among this node and its seeds.
+    /// Gives a cluster that this node has just formed this node's settings, and a level: that of this node if it has topics, else that of the earliest
+    /// release among its seeds.
     ///
     /// No node is admitted before the founder has registered, and the founder calls this before each registration. So a kill cannot skip the step, and no
     /// node opens a partition before the metadata has the founder's settings.
@@ -18,7 +19,13 @@ impl Controller {
     ) -> Result<(), String> {
         let image = self.metadata.image();
         let is_alone = self.metadata.is_leader() && self.metadata.members().voters.len() == 1;
-        let level = levels.of_all_releases();
+        // A node that has run alone has used all formats of its release.
+        let has_data = image.topics.values().any(|topic| !topic.internal);
+        let level = if has_data {
+            Level::LATEST
+        } else {
+            levels.of_all_releases()
+        };
         if is_alone && !image.has_members() && image.level < level {
             self.raise_level(level, levels, settings).await?;
         }

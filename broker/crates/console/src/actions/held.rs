@@ -227,6 +227,9 @@ async fn reschedule(visit: &Visit, at: Option<i64>) -> Result<Plan> {
         if held_record::repeats(&record) {
             note = html! { p.notice.warning { "The record is an occurrence of a schedule. It is delivered only once, and later occurrences wait for it." } };
         }
+        if !record.set_aside_reason.is_empty() {
+            note = html! { p.notice.warning { "The record is set aside: " (record.set_aside_reason) ". It is delivered as an ordinary record; its commands do not act." } };
+        }
         let command = time
             .iter()
             .fold(command_for_one(name, &record), Command::argument);
@@ -250,7 +253,7 @@ async fn reschedule(visit: &Visit, at: Option<i64>) -> Result<Plan> {
             time.unwrap_or_default(),
         );
         let command = format!(
-            r#"{list} | jq -r 'select(.recurring | not) | "\(.partition) \(.schedule_id)"' | while read -r p id; do {each} --partition "$p" "$id" {time}; done"#
+            r#"{list} | jq -r 'select(.recurring or .set_aside | not) | "\(.partition) \(.schedule_id)"' | while read -r p id; do {each} --partition "$p" "$id" {time}; done"#
         );
         let described = describe_filter(visit, &filter, len(&selection));
         (selection, described, command)
@@ -275,7 +278,7 @@ async fn reschedule(visit: &Visit, at: Option<i64>) -> Result<Plan> {
     .pin("newest", newest))
 }
 
-/// Returns the one-time records that match a filter, and the number of schedules that do.
+/// Returns the one-time records that match a filter, and the number of schedules that do. Records that are set aside need a decision each.
 async fn select(visit: &Visit, filter: &pb::ScheduleFilter) -> Result<(Selection, usize)> {
     let mut request = pb::ListScheduledMessagesRequest {
         filter: Some(filter.clone()),
@@ -293,7 +296,7 @@ async fn select(visit: &Visit, filter: &pb::ScheduleFilter) -> Result<(Selection
         for record in page.messages {
             if held_record::repeats(&record) {
                 schedules += 1;
-            } else {
+            } else if record.set_aside_reason.is_empty() {
                 selection
                     .entry(record.partition)
                     .or_default()

@@ -420,6 +420,9 @@ fn record_table(visit: &Visit, records: &[pb::ScheduledMessage]) -> Markup {
 }
 
 pub(super) fn due(visit: &Visit, record: &pb::ScheduledMessage) -> Markup {
+    if !record.set_aside_reason.is_empty() {
+        return html! { span title=(record.set_aside_reason) { (badge(Tone::Bad, "set aside")) } };
+    }
     if held_record::is_paused(record) {
         return badge(Tone::Warning, "paused");
     }

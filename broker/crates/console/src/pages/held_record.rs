@@ -120,6 +120,7 @@ fn history(visit: &Visit, held: &pb::ScheduledMessage) -> Markup {
         div.history {
             div.countdown {
                 @if is_paused(held) { strong { "Paused" } }
+                @else if !held.set_aside_reason.is_empty() { strong { "Set aside" } }
                 @else {
                     span.muted { "Time until delivery" }
                     strong role="timer" data-left=(left) { @if left > 0 { (spoken(left)) } @else { "now" } }
@@ -132,7 +133,8 @@ fn history(visit: &Visit, held: &pb::ScheduledMessage) -> Markup {
                 }
                 @if let Some(delay) = header(held, "chronos-deliver-after") { li { strong { "Delay asked for" } (preview(Some(delay))) } }
                 @if let Some(first) = moved_from { li { strong { "Moved from" } (times.show(first)) } }
-                @if !is_paused(held) { li.next { strong { "Due" } (times.show(due)) } }
+                @if !held.set_aside_reason.is_empty() { li.next { strong { "Reason" } (held.set_aside_reason) } }
+                @else if !is_paused(held) { li.next { strong { "Due" } (times.show(due)) } }
                 @if let Some(deadline) = time("chronos-deliver-by") { li.next { strong { "Dropped if later than" } (times.show(deadline)) } }
             }
         }

@@ -4,7 +4,7 @@
 
 use std::{ops::ControlFlow, sync::Arc};
 
-use kafka_compat::message_ids::MessageId;
+use kafka_compat::{message_ids::MessageId, record_headers::SCHEDULE_KEY};
 use storage::{
     batch::BatchView,
     control::Marker,
@@ -270,6 +270,11 @@ impl<'a> Replay<'a> {
         let replaced = hold.replaced.iter().zip(hold.replaced_records());
         for (entry, record) in held.chain(replaced) {
             let record = record.map_err(|e| RecoveryError::Frame(hold.base_offset, e))?;
+            // The id of a cancel before this record is not copied forward. If both are resent, the cancel acts again, so the record must, too.
+            // It replaces itself by its key.
+            if hold.is_carry && matches!(record.last_header(SCHEDULE_KEY), Some(Some(_))) {
+                continue;
+            }
             let offset = Offset(entry.id.0);
             for id in self.index.hash().of_held(&record.headers) {
                 let at_ms = if hold.is_carry {

@@ -225,11 +225,22 @@ impl RecentIds {
         // An id may be twice in one batch.
         let mut here =
             HashSet::with_capacity_and_hasher(ids.len(), BuildHasherDefault::<IdBits>::default());
-        let mut previous = None;
+        let mut previous: Option<(i32, Seen)> = None;
         for (at, (delta, id)) in ids.iter().enumerate() {
             let stored = stored.taken.get(at).copied().flatten();
-            let (seen, is_past) = self.seen(*id, stored, now_ms, window_ms);
-            found.expired += u64::from(is_past);
+            let (mut seen, is_past) = self.seen(*id, stored, now_ms, window_ms);
+            if let Some((_, first)) = previous
+                .replace((*delta, seen))
+                .filter(|(of, _)| of == delta)
+            {
+                // The second hash of a record decides, if it was taken since the first.
+                found.duplicates.pop_if(|(place, _)| place == delta);
+                if !seen.is_since(first) {
+                    seen = Seen::Never;
+                }
+            } else {
+                found.expired += u64::from(is_past);
+            }
             match seen {
                 Seen::Taken(taken) => {
                     found.duplicates.push((*delta, taken.offset));
@@ -247,10 +258,6 @@ impl RecentIds {
                 Seen::Never if !here.insert(*id) => found.duplicates.push((*delta, OF_THIS_BATCH)),
                 Seen::Never => {}
             }
-            // A record with two ids is a duplicate only if both are taken.
-            if previous.replace(*delta) == Some(*delta) {
-                found.duplicates.pop_if(|(place, _)| place == delta);
-            }
         }
         Some(found)
     }
@@ -264,9 +271,14 @@ impl RecentIds {
         producer_id: Option<i64>,
         window_ms: i64,
     ) {
+        let mut previous: Option<(Offset, Seen)> = None;
         for (at, (id, taken)) in appended.into_iter().enumerate() {
             let stored = stored.taken.get(at).copied().flatten();
-            let (seen, _) = self.seen(id, stored, taken.at_ms, window_ms);
+            let (mut seen, _) = self.seen(id, stored, taken.at_ms, window_ms);
+            let first = previous.replace((taken.offset, seen));
+            if first.is_some_and(|(of, first)| of == taken.offset && !seen.is_since(first)) {
+                seen = Seen::Never;
+            }
             let is_first = match seen {
                 Seen::Never => true,
                 // A start may read records that were appended while no ids were kept. A later record may have the id since.

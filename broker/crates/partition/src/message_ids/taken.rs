@@ -30,6 +30,17 @@ pub enum Seen {
     },
 }
 
+impl Seen {
+    /// Returns whether both hashes are taken, and this one not before the other. See `MessageIdHash::of_held`.
+    pub(super) fn is_since(self, other: Self) -> bool {
+        let offset = |seen| match seen {
+            Self::Never => None,
+            Self::Taken(Taken { offset, .. }) | Self::Open { offset, .. } => Some(offset),
+        };
+        offset(other).is_some() && offset(self) >= offset(other)
+    }
+}
+
 impl Taken {
     /// Returns the entry of an id that was forgotten at this time.
     pub fn forgotten(at_ms: i64) -> Self {

@@ -187,3 +187,54 @@ proptest! {
         }
     }
 }
+
+/// Enumerates all histories of five steps with one message id: batches that cancel two keys, forgetting the id, and moves to the index.
+#[test]
+fn a_cancel_is_a_duplicate_if_its_key_was_cancelled_since_its_id_was_forgotten() {
+    const ALONE: MessageId = 9 << 64;
+    const BATCHES: [&[u128]; 5] = [&[1], &[2], &[1, 2], &[2, 1], &[1, 1]];
+    const STEPS: usize = BATCHES.len() + 2;
+    for history in 0..STEPS.pow(5) {
+        let (mut recent, mut index) = (RecentIds::default(), Ids::default());
+        // This state reads only what the log has, as a follower does.
+        let mut follower = RecentIds::default();
+        let (mut cancelled, mut end) = (HashSet::new(), 0);
+        for step in (0..5).map(|at| history / STEPS.pow(at) % STEPS) {
+            let Some(keys) = BATCHES.get(step) else {
+                if step == BATCHES.len() {
+                    recent.forget([ALONE], b"", TimestampMs(0));
+                    follower.forget([ALONE], b"", TimestampMs(0));
+                    cancelled.clear();
+                } else {
+                    let leaving = recent.leave(Offset(end));
+                    index.extend(leaving.ids.iter());
+                    recent.left(Owner(1), leaving.covers_to);
+                }
+                continue;
+            };
+            let places = (0..).zip(*keys);
+            let ids: Vec<_> = (places.clone())
+                .flat_map(|(place, key)| [(place, ALONE), (place, key << 64)])
+                .collect();
+            let stored = Stored {
+                taken: ids.iter().map(|(_, id)| index.get(id).copied()).collect(),
+                generation: recent.generation(),
+            };
+            let expected = places.filter(|(_, key)| !cancelled.insert(**key));
+            let expected: Vec<i32> = expected.map(|(place, _)| place).collect();
+            for (state, stored) in [(&recent, &stored), (&follower, &Stored::default())] {
+                let found = state.look(&ids, stored, None, 0, WINDOW_MS).unwrap();
+                let places: Vec<_> = found.duplicates.iter().map(|(place, _)| *place).collect();
+                assert_eq!(places, expected, "history {history}");
+            }
+            let taken = |(place, id): &(i32, MessageId)| {
+                let offset = Offset(end + i64::from(*place));
+                (*id, Taken { offset, at_ms: 0 })
+            };
+            recent.take_all(ids.iter().map(taken), &stored, None, WINDOW_MS);
+            let in_log = ids.iter().filter(|(place, _)| !expected.contains(place));
+            follower.take_all(in_log.map(taken), &Stored::default(), None, WINDOW_MS);
+            end += 2;
+        }
+    }
+}

@@ -279,11 +279,16 @@ async fn a_job_appends_the_requested_records() {
     for got in &some {
         let n: i64 = got.value.parse().unwrap();
         assert!((100..200).contains(&n) && n % 2 == 0 && got.timestamp >= began);
+        let applied = kafka_compat::record_headers::applied_id(format!("id-{n}").as_bytes());
         assert_eq!(
             got.headers,
             [
                 ("chronos-message-id".to_owned(), format!("id-{n}")),
-                ("replayed".to_owned(), "yes".to_owned())
+                ("replayed".to_owned(), "yes".to_owned()),
+                (
+                    "chronos-applied".to_owned(),
+                    String::from_utf8(applied.into()).unwrap()
+                )
             ]
         );
         // All records with one key must be in the same partition.

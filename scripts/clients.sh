@@ -35,6 +35,10 @@ make_flink() { jars "$ecosystem/flink" "$1"; }
 make_spark() { jars "$ecosystem/spark" "$1"; }
 # Debian's package would start a server when it is installed, so it is only unpacked.
 make_prometheus() { (cd "$1" && apt-get download -qq prometheus && dpkg -x prometheus_*.deb . && rm prometheus_*.deb); }
+make_registry() {
+  python_of "$ecosystem/registry/requirements.txt" "$1"
+  go build -C "$ecosystem/registry" -o "$1/registry" .
+}
 make_go() { go build -C "$suites/go" -o "$1/suite" .; }
 make_buf() {
   cp "$suites"/buf/package*.json "$1"
@@ -72,10 +76,11 @@ if command -v javac > /dev/null && command -v mvn > /dev/null; then compat-tests
 
 if [ "${1:-}" = ecosystem ]; then
   shift
-  (( $# )) || set -- scaling flink spark
+  (( $# )) || set -- scaling schema-registry flink spark
   for name; do
     case $name in
       scaling) prepare prometheus "apt-get dpkg" /etc/debian_version ;;
+      schema-registry) prepare registry "python3 go" "$ecosystem/registry" ;;
       flink | spark) prepare "$name" "javac mvn" "$ecosystem/$name/pom.xml" ;;
     esac
   done

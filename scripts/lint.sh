@@ -15,7 +15,7 @@ if [ "${1:-}" != clients ]; then
 fi
 
 if [ -e "$cache/python/.done" ]; then "$cache/python/bin/mypy" --strict --no-error-summary --cache-dir=/dev/null pytest-chronosdb; fi
-if [ -e "$cache/go/.done" ]; then go -C compat-tests/suites/go vet ./...; go -C bench/workers vet ./...; fi
+if [ -e "$cache/go/.done" ]; then go -C compat-tests/suites/go vet ./...; go -C bench/workers vet ./...; go -C compat-tests/ecosystem/registry vet ./...; fi
 classes=$(mktemp -d); trap 'rm -rf "$classes"' EXIT
 for project in suites/java streams; do
   libraries=$cache/${project##*/}

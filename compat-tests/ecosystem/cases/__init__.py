@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from trial import Trial
 
-from . import flink, mirror_maker, outbox, scaling, spark, spring, streams
+from . import flink, mirror_maker, outbox, scaling, schema_registry, spark, spring, streams
 
 
 @dataclass(frozen=True)
@@ -28,6 +28,7 @@ CASES = {
     "mirror-in": Case("MirrorMaker 2, from Kafka", mirror_maker.version, mirror_maker.run_in, mirror_maker.SHOWS_IN),
     "mirror-out": Case("MirrorMaker 2, to Kafka", mirror_maker.version, mirror_maker.run_out, mirror_maker.SHOWS_OUT),
     "scaling": Case("Prometheus, with the query for KEDA", scaling.version, scaling.run, scaling.SHOWS, runs_with_kafka=False),
+    "schema-registry": Case("Confluent's Avro serializers for Python", schema_registry.version, schema_registry.run, schema_registry.SHOWS),
     "flink": Case("Flink", flink.version, flink.run, flink.SHOWS),
     "spark": Case("Spark", spark.version, spark.run, spark.SHOWS),
 }

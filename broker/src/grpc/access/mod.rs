@@ -8,7 +8,6 @@ mod revocable;
 use std::sync::Arc;
 
 use base64::{Engine, prelude::BASE64_STANDARD};
-use futures::FutureExt;
 use http_body_util::BodyExt;
 use security::acl::{Operation, Resource};
 use tokio::time::{Instant, sleep_until};
@@ -170,7 +169,7 @@ impl LoggedIn {
             return response;
         }
         let revoked = async move { self.revoked(&path, &needs).await };
-        response.map(|body| Revocable::new(body, revoked.boxed()).boxed_unsync())
+        response.map(|body| Revocable::new(body, revoked).boxed_unsync())
     }
 
     /// Waits until the token expires, or the client loses its login or a permission. Returns the error for the client.

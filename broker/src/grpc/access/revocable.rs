@@ -5,17 +5,20 @@ use std::{
     task::{Context, Poll},
 };
 
-use futures::{FutureExt, future::BoxFuture};
+use futures::{FutureExt, future::RemoteHandle};
 use http_body::Frame;
 use tonic::{Status, codegen::http::HeaderMap};
 
 use crate::grpc::data::{Body, Data};
 
 /// A stream, and the future that revokes it; `None` after that has happened.
-pub(super) struct Revocable(Option<(Body, BoxFuture<'static, Status>)>);
+pub(super) struct Revocable(Option<(Body, RemoteHandle<Status>)>);
 
 impl Revocable {
-    pub(super) fn new(body: Body, revoked: BoxFuture<'static, Status>) -> Self {
+    /// Runs `revoked` in a task of its own. A stream that its client does not read is not polled, and would keep its turn among the logins forever.
+    pub(super) fn new(body: Body, revoked: impl Future<Output = Status> + Send + 'static) -> Self {
+        let (task, revoked) = revoked.remote_handle();
+        tokio::spawn(task);
         Self(Some((body, revoked)))
     }
 }
@@ -45,5 +48,29 @@ impl http_body::Body for Revocable {
 
     fn is_end_stream(&self) -> bool {
         self.0.as_ref().is_none_or(|(body, _)| body.is_end_stream())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use tokio::{sync::oneshot, time::timeout};
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_check_runs_without_a_reader_and_ends_with_the_stream() {
+        let ((began, has_begun), (running, has_ended)) =
+            (oneshot::channel(), oneshot::channel::<()>());
+        let stream = Revocable::new(Body::default(), async move {
+            let _running = running;
+            began.send(()).unwrap();
+            std::future::pending().await
+        });
+        let limit = Duration::from_secs(1);
+        assert_eq!(timeout(limit, has_begun).await, Ok(Ok(())));
+        drop(stream);
+        assert!(timeout(limit, has_ended).await.unwrap().is_err());
     }
 }

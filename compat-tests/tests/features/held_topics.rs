@@ -376,8 +376,8 @@ async fn a_group_gets_records_that_are_delivered_after_a_deletion() {
     producer.send(first, TIMEOUT).await.unwrap();
     // A consumer commits the offset behind the last record that it has read.
     let stands_at = Offset::Offset(1);
-    let due = tool::now_ms() + 3_000;
-    client::send_held(&producer, TOPIC, "reminder", due)
+    let due = tool::now_ms() + 86_400_000;
+    let id = client::send_held(&producer, TOPIC, "reminder", due)
         .await
         .unwrap();
     let admin: AdminClient<_> = ClientConfig::new()
@@ -390,6 +390,7 @@ async fn a_group_gets_records_that_are_delivered_after_a_deletion() {
     let deleted = admin.delete_records(&all, &options).await.unwrap();
     let start = deleted.find_partition(TOPIC, 0).unwrap().offset();
     assert_eq!(start, stands_at);
+    ctl::text(&broker, &["schedule", "fire", "-t", TOPIC, &id.to_string()]).unwrap();
     let delivered = || {
         let found = client::read_all(&broker.kafka, TOPIC, TIMEOUT)?;
         ensure!(found.len() == 1, "{found:?}");

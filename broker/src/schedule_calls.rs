@@ -197,7 +197,8 @@ pub(crate) async fn find_elsewhere(
     found
 }
 
-/// Searches partitions that this node leads for the recurring schedules with these keys.
+/// Searches partitions that this node leads for the recurring schedules with these keys. One that has ended is no reason to refuse a
+/// cancel: its key may be in use in another partition since.
 async fn find_keys(
     broker: &Broker,
     topic: TopicId,
@@ -215,7 +216,7 @@ async fn find_keys(
             let is_sought =
                 |only: Option<usize>| only.is_none_or(|only| usize::try_from(index) == Ok(only));
             for (key, _) in keys.iter().filter(|(_, only)| is_sought(*only)) {
-                let held = loader.load_keyed(key, true).map_err(|e| e.to_string())?;
+                let held = loader.load_by_key(key).map_err(|e| e.to_string())?;
                 if held.is_some_and(|held| held.repeats()) {
                     found.push((key.clone(), index));
                 }

@@ -129,6 +129,9 @@ def a_bad_record_is_set_aside_and_its_neighbors_are_stored(cluster: Cluster, nam
     assert not any(send(cluster, name, ("still bad", {ID: "2", "chronos-deliver-at": "1830000000"})))
     assert [row["value"] for row in held(cluster, name, "--set-aside")] == ["keyed", "still bad"]
     assert [row["matched"] for row in rows(cluster, "schedule", "cancel", "-t", name, "--all", "--dry-run")] == [1]
+    for _ in range(2):
+        assert not any(send(cluster, name, ("bad cancel", {ID: "3", "chronos-cancel": "all"})))
+    assert [row["value"] for row in held(cluster, name, "--set-aside")] == ["keyed", "still bad", "bad cancel"]
     rows(cluster, "schedule", "cancel", "-t", name, "--set-aside")
     assert [row["value"] for row in held(cluster, name)] == ["held"]
     assert "SET_ASIDE" not in cluster.nodes[0].ctl("cluster", "health").stdout
@@ -150,6 +153,18 @@ def a_cancel_in_another_partition_than_its_schedule_is_refused(cluster: Cluster,
     assert len(held(cluster, name)) == 1
     assert not any(send(cluster, name, ("", cancel | {KEY: '"daily"'}), partition=schedule["partition"]))
     assert not held(cluster, name)
+    # A resent cancel is a duplicate, also if its key has moved to another partition since.
+    [moved] = rows(cluster, "schedule", "upsert", "-t", name, "-s", "moved", "--repeat", "0 9 1 1 *", "--key", "ann", "--value", "v")
+    resent = ("", cancel | {KEY: "moved", ID: "1"})
+    assert not any(send(cluster, name, resent, partition=moved["partition"], key="ann"))
+    [new] = rows(cluster, "schedule", "upsert", "-t", name, "-s", "moved", "--repeat", "0 9 1 1 *", "--key", "bob", "--value", "v")
+    assert new["partition"] != moved["partition"]
+    assert not any(send(cluster, name, resent, partition=moved["partition"], key="ann"))
+    assert len(held(cluster, name)) == 1
+    # A schedule that has ended is no reason to refuse a cancel.
+    [ended] = rows(cluster, "schedule", "upsert", "-t", name, "-s", "ended", "--repeat", "@every 1s", "--count", "1", "--key", "ann", "--value", "v")
+    wait_until("the schedule has ended", lambda: len(held(cluster, name)) == 1, WAIT_S)
+    assert not any(send(cluster, name, ("", cancel | {KEY: "ended"}), partition=(ended["partition"] + 1) % 3, key="bob"))
 
 
 CASES = [

@@ -67,16 +67,21 @@ impl MessageIdHash {
     /// commands, too, since a cancel of another key and a correction are no duplicates. The record is a duplicate if the second was taken since
     /// the first. A cancel has its id as the value of [`CANCEL`], so that earlier releases ignore it.
     pub fn of_held(&self, headers: &[Header]) -> impl Iterator<Item = MessageId> + use<> {
-        let value = |wanted: &str| {
+        let with_prefix = |prefix: &[u8], wanted: &str| {
+            let is_wanted = |name: &[u8]| name.strip_prefix(prefix) == Some(wanted.as_bytes());
             headers
                 .iter()
-                .rfind(|(name, _)| name == wanted)?
+                .rfind(|(name, _)| is_wanted(name))?
                 .1
                 .as_deref()
         };
+        let value = |wanted| with_prefix(b"", wanted);
         let (set, id) = match (value(CANCEL), value(SET_ASIDE)) {
             (Some(id), _) => (IdSet::Cancels, Some(id)),
-            (None, Some(_)) => (IdSet::SetAside, value(MESSAGE_ID)),
+            (None, Some(_)) => (
+                IdSet::SetAside,
+                value(MESSAGE_ID).or_else(|| with_prefix(RENAMED, MESSAGE_ID)),
+            ),
             (None, None) => (IdSet::Records, value(MESSAGE_ID)),
         };
         let with_commands = id.filter(|_| set != IdSet::Records).map(|id| {

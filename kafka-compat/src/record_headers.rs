@@ -401,7 +401,11 @@ impl<'a> ChronosHeaders<'a> {
 
     /// Returns the message id of the record; `None` if it has none.
     pub fn message_id(&self) -> Result<Option<&'a [u8]>, HeaderRefused> {
-        identifier(self.message_id, MESSAGE_ID)
+        // A serializer of JSON writes an empty id in quotation marks.
+        let id = self
+            .message_id
+            .map(|id| if id == b"\"\"" { b"".as_slice() } else { id });
+        identifier(id, MESSAGE_ID)
     }
 
     /// Returns the schedule key of the record; `None` if it has none.

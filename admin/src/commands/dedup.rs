@@ -130,9 +130,19 @@ pub(super) async fn run(
     let channel = grpc::connect(admin, Some(TIMEOUT)).await?;
     let mut client = DedupServiceClient::new(channel.clone());
     match command {
-        DedupCommand::Check { ids } | DedupCommand::Forget { ids, dry_run: true } => {
-            let rows = in_partitions(&channel, &ids, IdRequest::Check).await?;
+        DedupCommand::Check { ref ids }
+        | DedupCommand::Forget {
+            ref ids,
+            dry_run: true,
+        } => {
+            let rows = in_partitions(&channel, ids, IdRequest::Check).await?;
             output::rows(format, &rows)?;
+            if matches!(command, DedupCommand::Forget { .. }) {
+                output::note(
+                    format,
+                    "a dry run shows only ids of records; forget also frees those of cancels, and of records that are set aside",
+                );
+            }
         }
         DedupCommand::Forget { ids, .. } => {
             return forgotten(

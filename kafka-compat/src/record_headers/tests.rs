@@ -216,6 +216,13 @@ fn a_header_with_a_null_value_is_not_set() {
 }
 
 #[test]
+fn an_empty_id_is_refused_also_in_quotation_marks() {
+    for id in [b"".as_slice(), b"\"\""] {
+        assert!(due(&[(MESSAGE_ID, id)]).unwrap_err().contains("0 bytes"));
+    }
+}
+
+#[test]
 fn malformed_times_are_refused() {
     let refused: [&[(&'static str, &'static [u8])]; 11] = [
         &[(DELIVER_AT, b"tomorrow")],

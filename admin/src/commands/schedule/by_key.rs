@@ -138,6 +138,7 @@ pub(super) async fn upsert(
         Some(given) => Some(given.into_vec().into()),
         None => stored_record_key(&mut client, &key).await?,
     };
+    let has_id = (args.header.iter()).any(|(name, _)| name == crate::record_headers::MESSAGE_ID);
     let headers = args.header.into_iter().map(|(key, value)| pb::Header {
         key,
         value: Some(value.into()),
@@ -156,6 +157,9 @@ pub(super) async fn upsert(
         .await
         .map_err(grpc::to_error)?;
     match client.get_schedule(request!(GetScheduleRequest, key)).await {
+        Ok(found) if found.get_ref().schedules.is_empty() && has_id => output::warn(
+            "the key holds no schedule: it has ended, or the upsert is a duplicate; chronosctl dedup check shows whether its message id was taken earlier",
+        ),
         Ok(found) if found.get_ref().schedules.is_empty() => output::warn(HAS_ENDED),
         Ok(found) => print(format, &found.into_inner().schedules, |row| row)?,
         Err(status) => {

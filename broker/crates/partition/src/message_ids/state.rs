@@ -271,12 +271,14 @@ impl RecentIds {
         producer_id: Option<i64>,
         window_ms: i64,
     ) {
-        let mut previous: Option<(Offset, Seen)> = None;
+        let mut previous: Option<(Offset, MessageId, Seen)> = None;
         for (at, (id, taken)) in appended.into_iter().enumerate() {
             let stored = stored.taken.get(at).copied().flatten();
             let (mut seen, _) = self.seen(id, stored, taken.at_ms, window_ms);
-            let first = previous.replace((taken.offset, seen));
-            if first.is_some_and(|(of, first)| of == taken.offset && !seen.is_since(first)) {
+            let first = previous
+                .replace((taken.offset, id, seen))
+                .filter(|(of, ..)| *of == taken.offset);
+            if first.is_some_and(|(.., first)| !seen.is_since(first)) {
                 seen = Seen::Never;
             }
             let is_first = match seen {
@@ -287,6 +289,12 @@ impl RecentIds {
             };
             if is_first {
                 self.take(id, taken, producer_id);
+                // A second hash counts only while the first does, so the window of the first begins again.
+                if let Some((_, first, Seen::Taken(known))) = first {
+                    let (offset, at_ms) =
+                        (known.offset.min(taken.offset), known.at_ms.max(taken.at_ms));
+                    self.ids.insert(first, Taken { offset, at_ms });
+                }
             }
         }
     }

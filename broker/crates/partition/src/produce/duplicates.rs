@@ -2,7 +2,7 @@
 
 use std::pin::pin;
 
-use kafka_compat::records::{self, Checked, HeldBatch, MessageIds, Refusal};
+use kafka_compat::records::{self, Checked, HeldBatch, MessageIds, MisplacedCancel, Refusal};
 use storage::{batch::BatchView, units::Offset};
 use tokio::time::{Instant, timeout_at};
 
@@ -91,6 +91,30 @@ impl ProducedBatch<'_> {
             }
             is_first = false;
         }
+    }
+
+    /// Returns the cancels of a batch whose schedules are sought in other partitions. A resent cancel is not: its key may have moved since.
+    pub(super) fn misplaced_without_duplicates(
+        &self,
+        ids: &MessageIds,
+        held: &HeldBatch,
+    ) -> Result<Vec<MisplacedCancel>, ProduceError> {
+        while !ids.found.is_empty() {
+            let stored = self.partition.stored_ids(&ids.found)?;
+            let Some(found) = self
+                .partition
+                .look_at(ids.checked(), &stored, None, self.now)
+            else {
+                continue;
+            };
+            if found.duplicates.is_empty() {
+                break;
+            }
+            let places: Vec<i32> = found.duplicates.iter().map(|(place, _)| *place).collect();
+            let rest = records::leave_out(ids, &places, self.rules)?;
+            return Ok(rest.held.map(|held| held.misplaced).unwrap_or_default());
+        }
+        Ok(held.misplaced.clone())
     }
 
     /// Returns the result for a batch that has only duplicates: nothing is appended.

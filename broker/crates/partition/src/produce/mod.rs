@@ -129,7 +129,10 @@ impl ProducedBatch<'_> {
             if !held.misplaced.is_empty()
                 && schedules.is_some_and(|rules| rules.held_elsewhere.is_none())
             {
-                return Err(ProduceError::Misplaced(held.misplaced.clone()));
+                let misplaced = self.misplaced_without_duplicates(&checked.ids, held)?;
+                if !misplaced.is_empty() {
+                    return Err(ProduceError::Misplaced(misplaced));
+                }
             }
             self.partition.count_dropped_copies(held.late_copies);
             if let Some(why) = &held.set_aside {

@@ -188,23 +188,27 @@ proptest! {
     }
 }
 
-/// Enumerates all histories of five steps with one message id: batches that cancel two keys, forgetting the id, and moves to the index.
+/// Enumerates all histories of six steps with one message id: batches that cancel two keys, forgetting the id, moves to the index, and the
+/// passing of two thirds of the window.
 #[test]
-fn a_cancel_is_a_duplicate_if_its_key_was_cancelled_since_its_id_was_forgotten() {
+fn a_cancel_is_a_duplicate_if_its_key_was_cancelled_in_the_window_and_since_a_forget() {
     const ALONE: MessageId = 9 << 64;
     const BATCHES: [&[u128]; 5] = [&[1], &[2], &[1, 2], &[2, 1], &[1, 1]];
-    const STEPS: usize = BATCHES.len() + 2;
-    for history in 0..STEPS.pow(5) {
+    const STEPS: usize = BATCHES.len() + 3;
+    for history in 0..STEPS.pow(6) {
         let (mut recent, mut index) = (RecentIds::default(), Ids::default());
         // This state reads only what the log has, as a follower does.
         let mut follower = RecentIds::default();
-        let (mut cancelled, mut end) = (HashSet::new(), 0);
-        for step in (0..5).map(|at| history / STEPS.pow(at) % STEPS) {
+        let (mut cancelled, mut end, mut at_ms) = (HashMap::new(), 0, 0);
+        for step in (0..6).map(|at| history / STEPS.pow(at) % STEPS) {
             let Some(keys) = BATCHES.get(step) else {
                 if step == BATCHES.len() {
-                    recent.forget([ALONE], b"", TimestampMs(0));
-                    follower.forget([ALONE], b"", TimestampMs(0));
+                    recent.forget([ALONE], b"", TimestampMs(at_ms));
+                    follower.forget([ALONE], b"", TimestampMs(at_ms));
                     cancelled.clear();
+                } else if step == BATCHES.len() + 1 {
+                    at_ms += WINDOW_MS * 2 / 3;
+                    cancelled.retain(|_, at| at_ms - *at < WINDOW_MS);
                 } else {
                     let leaving = recent.leave(Offset(end));
                     index.extend(leaving.ids.iter());
@@ -220,16 +224,20 @@ fn a_cancel_is_a_duplicate_if_its_key_was_cancelled_since_its_id_was_forgotten()
                 taken: ids.iter().map(|(_, id)| index.get(id).copied()).collect(),
                 generation: recent.generation(),
             };
-            let expected = places.filter(|(_, key)| !cancelled.insert(**key));
+            let expected = places.filter(|(_, key)| {
+                let is_duplicate = cancelled.contains_key(*key);
+                cancelled.entry(**key).or_insert(at_ms);
+                is_duplicate
+            });
             let expected: Vec<i32> = expected.map(|(place, _)| place).collect();
             for (state, stored) in [(&recent, &stored), (&follower, &Stored::default())] {
-                let found = state.look(&ids, stored, None, 0, WINDOW_MS).unwrap();
+                let found = state.look(&ids, stored, None, at_ms, WINDOW_MS).unwrap();
                 let places: Vec<_> = found.duplicates.iter().map(|(place, _)| *place).collect();
                 assert_eq!(places, expected, "history {history}");
             }
             let taken = |(place, id): &(i32, MessageId)| {
                 let offset = Offset(end + i64::from(*place));
-                (*id, Taken { offset, at_ms: 0 })
+                (*id, Taken { offset, at_ms })
             };
             recent.take_all(ids.iter().map(taken), &stored, None, WINDOW_MS);
             let in_log = ids.iter().filter(|(place, _)| !expected.contains(place));

@@ -39,7 +39,7 @@ impl Takeover {
 mod tests {
     use super::*;
 
-    /// Trap 4: a record was delivered early, because only the old leader knew that it had to be withheld.
+    /// A record was delivered early, because only the old leader knew that it had to be withheld.
     #[test]
     fn fires_that_were_written_ahead_stay_withheld() {
         let takeover = Takeover::begin(Some(105), 1_000);

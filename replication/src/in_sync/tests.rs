@@ -41,7 +41,7 @@ fn committed_is_what_every_member_has_synced() {
     assert_eq!(replicas.commit_limit(), 105);
 }
 
-/// Trap 7: an acked record was lost while the ISR changed.
+/// An acked record was lost while the ISR changed.
 #[test]
 fn a_proposed_member_counts_before_the_controller_answers() {
     let mut replicas = leader(&[1], 1);
@@ -51,7 +51,7 @@ fn a_proposed_member_counts_before_the_controller_answers() {
     assert_eq!(replicas.commit_limit(), 100);
 }
 
-/// Trap 7, the other way round: a member that is to leave counts until the controller has agreed.
+/// The other way round: a member that is to leave counts until the controller has agreed.
 #[test]
 fn a_leaving_member_counts_until_the_controller_agrees() {
     let mut replicas = leader(&[1, 2, 3], 2);

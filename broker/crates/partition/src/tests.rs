@@ -92,7 +92,7 @@ fn held(world: &World) -> Vec<i64> {
     held.iter().map(|entry| entry.key.id.0).collect()
 }
 
-/// Trap 6a: the timer files lacked a record whose CANCEL was truncated.
+/// The timer files lacked a record whose CANCEL was truncated.
 #[tokio::test]
 async fn a_record_is_held_again_when_its_cancel_is_truncated() {
     let mut world = leading();
@@ -199,7 +199,7 @@ async fn a_follower_removes_only_the_schedule_keys_of_settled_records() {
     );
 }
 
-/// Trap 6b: a record was acknowledged as a duplicate of one that was truncated.
+/// A record was acknowledged as a duplicate of one that was truncated.
 #[tokio::test]
 async fn a_message_id_is_free_when_its_record_is_truncated() {
     let mut world = leading();
@@ -283,7 +283,7 @@ async fn a_leader_that_was_killed_finds_held_records_above_its_high_watermark() 
     assert_eq!(held(&world), [replacement]);
 }
 
-/// Trap 2: a record was acknowledged because another leader had committed other records at its offset.
+/// A record was acknowledged because another leader had committed other records at its offset.
 #[tokio::test]
 async fn a_new_epoch_ends_all_waits() {
     let world = leading();

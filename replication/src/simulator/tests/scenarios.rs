@@ -52,7 +52,7 @@ fn needs_rule(plan: &Plan, mutant: Mutant) {
     );
 }
 
-/// Trap 1: a held record was acked when only the leader had it.
+/// A held record was acked when only the leader had it.
 #[test]
 fn a_held_record_is_acked_when_the_isr_has_synced_it() {
     let plan = plan(
@@ -63,7 +63,7 @@ fn a_held_record_is_acked_when_the_isr_has_synced_it() {
     needs_rule(&plan, Mutant::AckBeforeSync);
 }
 
-/// Trap 2: records of the next leader completed a wait for records that were truncated.
+/// Records of the next leader completed a wait for records that were truncated.
 #[test]
 fn a_deposed_leader_acks_nothing() {
     let cut = |to| Action::Cut(1, to, 4_000);
@@ -79,7 +79,7 @@ fn a_deposed_leader_acks_nothing() {
     needs_rule(&plan, Mutant::WaitOutlivesEpoch);
 }
 
-/// Trap 9: a leader lost its unsynced records, and appended others at the same offsets and in the same epoch. No fetch could find the difference.
+/// A leader lost its unsynced records, and appended others at the same offsets and in the same epoch. No fetch could find the difference.
 #[test]
 fn a_restarted_leader_gets_a_new_epoch() {
     let steps = [
@@ -110,7 +110,7 @@ fn a_leader_without_records_lets_replicas_join() {
     needs_rule(&plan, Mutant::NoEpochEntryAtTakeover);
 }
 
-/// Trap 14, last replica standing: the others fail, then the last one loses its unsynced records.
+/// Last replica standing: the others fail, then the last one loses its unsynced records.
 #[test]
 fn the_last_replica_standing_loses_nothing() {
     let steps = [

@@ -187,7 +187,7 @@ fn a_copied_record_does_not_take_its_message_id_again() {
     }
 }
 
-/// Trap 16: a follower does not look for message ids, so its checkpoint said that there were none.
+/// A follower does not look for message ids, so its checkpoint said that there were none.
 #[test]
 fn a_new_leader_knows_the_ids_that_it_copied() {
     const FOLLOWS: LeaderEpoch = LeaderEpoch(1);

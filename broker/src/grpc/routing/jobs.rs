@@ -7,7 +7,7 @@ use metadata::Image;
 use proto::admin::v1 as pb;
 use tonic::{Status, codegen::http};
 
-use super::{Cluster, call::Call, divided::by_leader, is_moved, replay::Merged, response};
+use super::{Cluster, call::Call, replay::Merged, response};
 use crate::{
     auth::Caller,
     grpc::{data::Body, replay::job_calls},
@@ -20,23 +20,13 @@ impl Cluster {
         let Some(request) = call.decode::<pb::CreateReplayJobRequest>() else {
             return self.respond_here(call).await;
         };
-        let mut attempts = self.attempts();
-        loop {
-            let image = attempts.image();
-            let leaders = by_leader(&image, &request.topic, &request.partitions);
-            let leaders = leaders.unwrap_or_default();
-            let response = if leaders.len() < 2 {
-                let leader = leaders.into_keys().find(|id| *id >= 0);
-                let leader = leader.unwrap_or(self.own_id());
-                self.send(leader, call.request()).await
-            } else {
-                let job = self.create_with_leaders(request.clone(), &image).await;
-                response(job.map(|job| pb::CreateReplayJobResponse { job: Some(job) }))
-            };
-            if !is_moved(&response) || !attempts.again().await {
-                return response;
-            }
-        }
+        let request = &request;
+        let merged = |image| async move {
+            let job = self.create_with_leaders(request.clone(), &image).await;
+            response(job.map(|job| pb::CreateReplayJobResponse { job: Some(job) }))
+        };
+        self.send_or_merge(call, &request.topic, &request.partitions, merged)
+            .await
     }
 
     async fn create_with_leaders(

@@ -37,20 +37,35 @@ impl Cluster {
         let Some(request) = call.decode::<pb::StreamReplayRequest>() else {
             return self.respond_here(call).await;
         };
+        let request = &request;
+        let merged = |image| async move {
+            match Merged::begin(self, request.clone(), &image).await {
+                Ok(merged) => merged.into_response(),
+                Err(status) => status.into_http(),
+            }
+        };
+        self.send_or_merge(call, &request.topic, &request.partitions, merged)
+            .await
+    }
+
+    /// Sends a call to the node that leads all these partitions. If several lead them, `merged` responds. Tries again if a leader has changed.
+    pub(super) async fn send_or_merge<F: Future<Output = http::Response<Body>>>(
+        &self,
+        call: &Call,
+        topic: &str,
+        partitions: &[i32],
+        merged: impl Fn(Arc<Image>) -> F,
+    ) -> http::Response<Body> {
         let mut attempts = self.attempts();
         loop {
             let image = attempts.image();
-            let leaders = by_leader(&image, &request.topic, &request.partitions);
-            let leaders = leaders.unwrap_or_default();
+            let leaders = by_leader(&image, topic, partitions).unwrap_or_default();
             let response = if leaders.len() < 2 {
                 let leader = leaders.into_keys().find(|id| *id >= 0);
                 let leader = leader.unwrap_or(self.own_id());
                 self.send(leader, call.request()).await
             } else {
-                match Merged::begin(self, request.clone(), &image).await {
-                    Ok(merged) => merged.into_response(),
-                    Err(status) => status.into_http(),
-                }
+                merged(image).await
             };
             if !is_moved(&response) || !attempts.again().await {
                 return response;

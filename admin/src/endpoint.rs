@@ -35,6 +35,11 @@ impl fmt::Display for Endpoint {
     }
 }
 
+/// The port of gRPC or HTTP has another protocol than the settings say. The message names the setting.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct OwnProtocolDiffers(String);
+
 impl Endpoint {
     /// Creates an endpoint. The address of Kafka listeners can be a comma-separated list.
     pub fn new(api: Api, address: &str, config: Arc<CommandConfig>) -> Self {
@@ -118,9 +123,9 @@ impl Endpoint {
     fn handshake_failed(&self, error: HandshakeError) -> anyhow::Error {
         let HandshakeError::Refused(why) = error else {
             let advice = self.advice(false, self.protocol().has_sasl());
-            return anyhow!(
+            return self.protocol_differs(format!(
                 "{self} does not speak TLS, or is stopping; if it has no TLS, {advice}"
-            );
+            ));
         };
         let place = self.config.place();
         if why.contains("not valid for name") {
@@ -152,7 +157,8 @@ impl Endpoint {
             .await;
         matches!(handshake, Ok(_) | Err(HandshakeError::Refused(_))).then(|| {
             if self.config.is_given() {
-                anyhow!("{self} requires TLS: {}", self.advice(true, self.protocol().has_sasl()))
+                let advice = self.advice(true, self.protocol().has_sasl());
+self.protocol_differs(format!("{self} requires TLS: {advice}"))
             } else {
                 anyhow!(
                     "{self} requires TLS: give --command-config FILE, with security.protocol=SASL_SSL or SSL in the file"
@@ -184,15 +190,15 @@ impl Endpoint {
     /// Returns the error for a server that requires a login if the settings have none.
     pub fn login_required(&self) -> anyhow::Error {
         let advice = self.advice(self.protocol().has_tls(), true);
-        anyhow!(
+        self.protocol_differs(format!(
             "{self} requires a login: {advice}, with sasl.mechanism, sasl.username and sasl.password"
-        )
+        ))
     }
 
     /// Returns the error for a server that has no logins if the settings have one.
     pub fn login_not_offered(&self) -> anyhow::Error {
         let advice = self.advice(self.protocol().has_tls(), false);
-        anyhow!("{self} does not offer a login: {advice}")
+        self.protocol_differs(format!("{self} does not offer a login: {advice}"))
     }
 
     /// Returns the error for a server that does not accept the login, or the lack of one. `why` is the server's message.
@@ -210,6 +216,14 @@ impl Endpoint {
                 path.display()
             ),
         }
+    }
+
+    /// Returns the error for a message with [advice](Self::advice).
+    fn protocol_differs(&self, message: String) -> anyhow::Error {
+        if self.api == Api::Kafka || !self.config.is_given() {
+            return anyhow!(message);
+        }
+        OwnProtocolDiffers(message).into()
     }
 
     /// Tells the user to set the protocol that has these properties.

@@ -177,13 +177,34 @@ pub fn is_lost(status: &Status) -> bool {
     }
 }
 
+/// An error of the node.
+#[derive(Debug, thiserror::Error)]
+#[error("{message} ({code:?}, {reason})")]
+struct Refusal {
+    message: String,
+    code: Code,
+    reason: String,
+}
+
+/// Returns whether an error of [`to_error`] has this reason.
+pub fn has_reason(error: &anyhow::Error, reason: &str) -> bool {
+    error
+        .downcast_ref::<Refusal>()
+        .is_some_and(|refusal| refusal.reason == reason)
+}
+
 /// Returns the node's error message and its reason, without the text that tonic adds.
 #[expect(clippy::needless_pass_by_value, reason = "for map_err")]
 pub fn to_error(status: Status) -> anyhow::Error {
     let message = status.message();
     let details = status.get_error_details();
     match details.error_info() {
-        Some(info) => anyhow::anyhow!("{message} ({:?}, {})", status.code(), info.reason),
+        Some(info) => Refusal {
+            message: message.to_owned(),
+            code: status.code(),
+            reason: info.reason.clone(),
+        }
+        .into(),
         None if status.source().is_some() => {
             let message = message.trim_end_matches("; is the node running?");
             anyhow::anyhow!("lost the connection to the node ({message}); is the node running?")

@@ -126,7 +126,7 @@ impl Target {
             let found = side.cluster_id(&endpoint).await;
             let found = found.map_err(|error| {
                 // The default is right if only its protocol differs.
-                if error.to_string().contains("admin.security.protocol") {
+                if error.is::<crate::endpoint::OwnProtocolDiffers>() {
                     return error;
                 }
                 error.context(format!("give {option}, because its default does not work"))

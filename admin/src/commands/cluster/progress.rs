@@ -165,7 +165,7 @@ async fn check_result(client: &mut Client, begun: &[pb::Reassignment]) -> anyhow
         ""
     };
     let partitions = match leaders::list(client, topic.to_owned()).await {
-        Err(error) if error.to_string().ends_with("TOPIC_NOT_FOUND)") => return Err(error),
+        Err(error) if grpc::has_reason(&error, "TOPIC_NOT_FOUND") => return Err(error),
         // A user who may move replicas need not be allowed to list them.
         listed => listed.unwrap_or_default(),
     };

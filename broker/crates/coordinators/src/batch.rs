@@ -34,9 +34,9 @@ pub(super) fn encode(records: &[KeyValue], producer: Option<Producer>, now_ms: i
     }
 }
 
-/// Returns the records of a batch without those that have no key; `None` if a record cannot be read.
-pub(super) fn decode(batch: &BatchView) -> Option<Vec<KeyValue>> {
-    let plain = kafka_compat::records::plain(batch).ok()?;
+/// Returns the records of a batch without those that have no key.
+pub(super) fn decode(batch: &BatchView) -> Result<Vec<KeyValue>, String> {
+    let plain = kafka_compat::records::plain(batch).map_err(|error| error.to_string())?;
     let records = RecordIter::new(plain, batch.header.records_count);
     let said = |record: Record| {
         let key = record.key?;
@@ -45,6 +45,8 @@ pub(super) fn decode(batch: &BatchView) -> Option<Vec<KeyValue>> {
             value: record.value,
         })
     };
-    let records: Vec<_> = records.collect::<Result<_, _>>().ok()?;
-    Some(records.into_iter().filter_map(said).collect())
+    let records: Vec<_> = records
+        .collect::<Result<_, _>>()
+        .map_err(|error| error.to_string())?;
+    Ok(records.into_iter().filter_map(said).collect())
 }

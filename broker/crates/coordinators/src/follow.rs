@@ -213,10 +213,9 @@ impl<S: Shard> Coordinator<S> {
                 if let Some(marker) = Marker::read(batch) {
                     shard.on_marker(producer_id, marker.kind);
                 }
-                return true;
+                return Ok(());
             }
-            let said = batch::decode(batch);
-            for record in said.iter().flatten() {
+            for record in &batch::decode(batch)? {
                 if batch.header.is_transactional() {
                     shard.replay_in_transaction(producer_id, record);
                 } else {
@@ -224,7 +223,7 @@ impl<S: Shard> Coordinator<S> {
                 }
                 records += 1;
             }
-            said.is_some()
+            Ok(())
         });
         match read {
             Ok(Read::Stopped) => true,

@@ -19,11 +19,11 @@ pub(super) enum Read {
     Stopped,
 }
 
-/// Calls `each` with all visible batches of a log. It is an error if `each` returns false. Blocks on the disk.
+/// Calls `each` with all visible batches of a log. It stops at the first error. Blocks on the disk.
 pub(super) fn for_each_batch(
     log: &Log,
     stopped: &CancellationToken,
-    each: &mut dyn FnMut(&BatchView) -> bool,
+    each: &mut dyn FnMut(&BatchView) -> Result<(), String>,
 ) -> Result<Read, String> {
     let mut from = log.offsets().log_start;
     loop {
@@ -49,12 +49,9 @@ pub(super) fn for_each_batch(
             if !batch.verify_crc() {
                 return Err(format!("the batch at {} is damaged", header.base_offset));
             }
-            if !each(&batch) {
-                return Err(format!(
-                    "the batch at {} cannot be read",
-                    header.base_offset
-                ));
-            }
+            each(&batch).map_err(|why| {
+                format!("the batch at {} cannot be read: {why}", header.base_offset)
+            })?;
             from = Offset(header.last_offset() + 1);
         }
     }
@@ -100,14 +97,14 @@ mod tests {
         let mut batches = 0;
         let all = for_each_batch(&log, &stopped, &mut |_| {
             batches += 1;
-            true
+            Ok(())
         });
         assert_eq!((all, batches), (Ok(Read::All), 3));
         batches = 0;
         let part = for_each_batch(&log, &stopped, &mut |_| {
             batches += 1;
             stopped.cancel();
-            true
+            Ok(())
         });
         assert_eq!((part, batches), (Ok(Read::Stopped), 1));
     }

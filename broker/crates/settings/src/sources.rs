@@ -96,9 +96,13 @@ impl Loaded {
     fn errors_of_file(mut self) -> Vec<ConfigError> {
         let mut errors = Vec::new();
         while let Err(error) = Config::new(self.clone())
-            && let ConfigError::Invalid { key, why, .. } = &error
+            && let ConfigError::Invalid { key, .. } = &error
         {
-            let (key, value) = if why.contains(LISTEN_ANYWHERE) {
+            let mut exposed = self.clone();
+            exposed.replace(LISTEN_ANYWHERE, "true".to_owned());
+            let remains =
+                Config::new(exposed).is_err_and(|other| other.to_string() == error.to_string());
+            let (key, value) = if !remains && key != LISTEN_ANYWHERE {
                 (LISTEN_ANYWHERE, "true".to_owned())
             } else if key == "advertised.listeners" {
                 let listeners = self.text("listeners").replace("//0.0.0.0:", "//:");

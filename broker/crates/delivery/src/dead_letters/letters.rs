@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use anyhow::Context;
 use kafka_compat::{
     compress::{Codec, compress},
     record_headers::{Alias, PREFIX},
@@ -52,19 +53,23 @@ pub(super) struct Template {
 }
 
 impl Template {
-    /// Returns the dead letters of all records if they `are_planned`, or else of the first ones that fit a batch; `None` if the log cannot be read.
-    /// Blocks on the disk.
-    pub(super) fn read(&self, records: &[ParkedRecord], are_planned: bool) -> Option<Letters> {
+    /// Returns the dead letters of all records if they `are_planned`, or else of the first ones that fit a batch. Blocks on the disk.
+    pub(super) fn read(
+        &self,
+        records: &[ParkedRecord],
+        are_planned: bool,
+    ) -> anyhow::Result<Letters> {
         let (mut letters, mut bytes, mut codec) = (Letters::default(), 0, 0);
         let (mut reader, mut records) = (Reader::of_all(&self.source), records.iter().peekable());
         'batch: while let Some(first) = records.peek() {
-            let found = reader.next(first.offset).ok()??;
+            let found = reader
+                .next(first.offset)?
+                .with_context(|| format!("the log ends before offset {}", first.offset))?;
             let plain = found
                 .batch
                 .as_ref()
                 .map(records::plain)
-                .transpose()
-                .ok()?
+                .transpose()?
                 .unwrap_or_default();
             let header = found.batch.map(|batch| batch.header);
             let mut stored = RecordRef::all(&plain).peekable();
@@ -75,8 +80,7 @@ impl Template {
                         .as_ref()
                         .is_ok_and(|next| i64::from(next.offset_delta) > delta)
                 }) {
-                    source =
-                        Some(record.ok()?).filter(|record| i64::from(record.offset_delta) == delta);
+                    source = Some(record?).filter(|record| i64::from(record.offset_delta) == delta);
                 }
                 // The log still has an aborted record that is removed for the group.
                 let source = source
@@ -97,10 +101,15 @@ impl Template {
             }
         }
         if codec != 0 {
-            (letters.codec, letters.records) =
-                (codec, compress(Codec::of(codec)?, &letters.records).ok()?);
+            (letters.codec, letters.records) = (
+                codec,
+                compress(
+                    Codec::of(codec).context("the codec is unknown")?,
+                    &letters.records,
+                )?,
+            );
         }
-        Some(letters)
+        Ok(letters)
     }
 
     /// Adds a dead letter. `source` is the record with its leader epoch, if the log has it.
@@ -109,17 +118,17 @@ impl Template {
         parked: &ParkedRecord,
         source: Option<(RecordRef<'_>, i32)>,
         letters: &mut Letters,
-    ) -> Option<()> {
+    ) -> anyhow::Result<()> {
         let mut empty = Vec::new();
         let record = if let Some((record, _)) = source.filter(|_| self.content == Content::Whole) {
             record
         } else {
             Record::default().encode(&mut empty);
-            RecordRef::read(&empty).ok()?
+            RecordRef::read(&empty)?
         };
         let (mut headers, mut count) = (Vec::new(), 0);
         for header in record.headers() {
-            let header = header.ok()?;
+            let header = header?;
             if header.name.starts_with(OWN_HEADERS) {
                 continue;
             }
@@ -152,7 +161,11 @@ impl Template {
             ("__dlq.errors.delivery.count", parked.failures.to_string()),
             (
                 "__dlq.errors.message",
-                self.message(parked.given_up?, parked.text.as_deref(), source.is_some()),
+                self.message(
+                    parked.given_up.context("the record is not given up")?,
+                    parked.text.as_deref(),
+                    source.is_some(),
+                ),
             ),
         ];
         for (name, value) in &own {
@@ -165,7 +178,7 @@ impl Template {
             &mut letters.records,
         );
         letters.count += 1;
-        Some(())
+        Ok(())
     }
 
     fn message(&self, reason: Reason, text: Option<&String>, has_source: bool) -> String {

@@ -1,6 +1,6 @@
 //! Sends the dead letters of a share partition, one batch at a time.
 
-use std::{convert::Infallible, sync::Arc};
+use std::{convert::Infallible, fmt::Display, sync::Arc};
 
 use metadata::Topic;
 use settings::share_groups::dead_letter_topic;
@@ -186,13 +186,14 @@ impl<'a> Sender<'a> {
         content: Content,
         are_planned: bool,
     ) -> Result<Letters, Failure> {
-        let unreadable = || {
-            Failure::Unknown(
-                "the source records cannot be read; see the log of their leader".into(),
-            )
+        let unreadable = |why: &dyn Display| {
+            Failure::Unknown(format!("the source records cannot be read: {why:#}"))
         };
         let template = Template {
-            source: self.share.source().ok_or_else(unreadable)?,
+            source: self
+                .share
+                .source()
+                .ok_or_else(|| unreadable(&"another node leads"))?,
             group: Arc::clone(&self.share.group),
             aliases: Arc::clone(&self.context.config.get().schedule_header_aliases),
             content,
@@ -200,9 +201,8 @@ impl<'a> Sender<'a> {
         let records = records.to_vec();
         spawn_blocking(move || template.read(&records, are_planned))
             .await
-            .ok()
-            .flatten()
-            .ok_or_else(unreadable)
+            .map_err(|error| unreadable(&error))?
+            .map_err(|error| unreadable(&error))
     }
 
     async fn call(

@@ -1,6 +1,11 @@
 //! Reads the metadata, and proposes changes to Raft.
 
-use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    path::Path,
+    sync::{Arc, atomic::AtomicU64},
+    time::Duration,
+};
 
 use openraft::{Config, Raft, SnapshotPolicy, async_runtime::watch::WatchReceiver};
 use settings::ClusterTimeouts;
@@ -71,6 +76,8 @@ pub struct Metadata {
     dir: Arc<Path>,
     settings: Arc<Mutex<()>>,
     pub(super) save_times: SaveTimes,
+    /// The last term whose controller has begun to hand over.
+    pub(super) handed_over_in: Arc<AtomicU64>,
 }
 
 impl Metadata {
@@ -176,6 +183,7 @@ impl Metadata {
             dir: dir.into(),
             settings: Arc::default(),
             save_times,
+            handed_over_in: Arc::default(),
         };
         Ok((metadata, store))
     }
@@ -298,7 +306,7 @@ fn raft_config(timeouts: Option<ClusterTimeouts>) -> Result<Config, MetadataErro
     let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     let config = if let Some(timeouts) = timeouts {
         Config {
-            // openraft waits only this long for the answer to a heartbeat. `Metadata::send_heartbeats` sends them more often.
+            // openraft takes its timeouts for calls from this. `Metadata::send_heartbeats` sends heartbeats more often.
             heartbeat_interval: millis(timeouts.round_trip_max()),
             election_timeout_min: millis(timeouts.election),
             election_timeout_max: millis(timeouts.lease()),

@@ -13,6 +13,7 @@
 mod access;
 mod cluster_change;
 mod command;
+mod elections;
 mod error;
 mod forward_job;
 mod handle;

@@ -159,6 +159,7 @@ impl Metadata {
         let Some((target, _)) = others.max_by_key(|(_, matching)| *matching) else {
             return false;
         };
+        self.note_hand_over();
         if self.raft.trigger().transfer_leader(target).await.is_ok() {
             // If it takes longer, the others elect a leader by themselves.
             let _ = tokio::time::timeout(timeout, self.leader_is_replaced(metrics.id)).await;

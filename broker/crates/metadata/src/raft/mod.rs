@@ -2,6 +2,7 @@
 pub(crate) mod hard_state;
 pub(crate) mod log_store;
 pub(crate) mod log_writer;
+mod messages;
 pub(crate) mod network;
 pub(crate) mod state_machine;
 pub(crate) mod stopped;

@@ -5,10 +5,11 @@ use std::{fmt::Display, future::Future, sync::Arc, time::Duration};
 use bytes::Bytes;
 use openraft::{
     OptionalSend, RaftNetworkFactory, RaftNetworkV2,
+    async_runtime::watch::WatchReceiver,
     errors::{RPCError, ReplicationClosed, StreamingError, Unreachable},
     network::{Backoff, RPCOption},
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+        AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
         TransferLeaderResponse, VoteRequest, VoteResponse,
     },
 };
@@ -18,7 +19,10 @@ use serde::{
 };
 use tokio::sync::watch;
 
-use super::types::{NodeId, RaftNode, Snapshot, SnapshotMeta, Types, Vote};
+use super::{
+    messages::{AppendResponse, VoteCall},
+    types::{NodeId, RaftNode, Snapshot, SnapshotMeta, Types, Vote},
+};
 use crate::{
     handle::Metadata,
     image::Image,
@@ -120,17 +124,22 @@ impl RaftNetworkV2<Types> for RaftPeer {
         &mut self,
         rpc: AppendEntriesRequest<Types>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
         let purpose = if rpc.entries.is_empty() {
             Purpose::Raft
         } else {
             Purpose::RaftEntries
         };
-        // openraft suggests the timeout of a heartbeat, which it enforces by itself. Entries must also be synced.
+        // openraft suggests the timeout of a heartbeat, but entries must also be synced.
         let peers = self.network.peers.as_ref();
         let timeout = peers.map_or(option.hard_ttl(), |peers| peers.timeouts().request());
-        self.call_json((purpose, Kind::AppendEntries), &rpc, timeout)
-            .await
+        let response: AppendResponse = self
+            .call_json((purpose, Kind::AppendEntries), &rpc, timeout)
+            .await?;
+        let result = response.into_result(rpc.prev_log_id, rpc.last_log_id());
+        Ok(result.ok_or_else(|| {
+            Unreachable::from_string("the node reports a conflict before the first entry")
+        })?)
     }
 
     async fn vote(
@@ -138,8 +147,12 @@ impl RaftNetworkV2<Types> for RaftPeer {
         rpc: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        self.call_json((Purpose::Raft, Kind::Vote), &rpc, option.hard_ttl())
-            .await
+        self.call_json(
+            (Purpose::Raft, Kind::Vote),
+            &VoteCall::from(rpc),
+            option.hard_ttl(),
+        )
+        .await
     }
 
     async fn pre_vote(
@@ -147,8 +160,12 @@ impl RaftNetworkV2<Types> for RaftPeer {
         rpc: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        self.call_json((Purpose::Raft, Kind::PreVote), &rpc, option.hard_ttl())
-            .await
+        self.call_json(
+            (Purpose::Raft, Kind::PreVote),
+            &VoteCall::from(rpc),
+            option.hard_ttl(),
+        )
+        .await
     }
 
     async fn full_snapshot(
@@ -192,11 +209,15 @@ impl Metadata {
         match kind {
             Kind::AppendEntries => {
                 let request = self.parse_entries(&payload).await?;
-                reply(raft.append_entries(request).await)
+                reply(raft.append_entries(request).await.map(AppendResponse::from))
             }
-            Kind::Vote => reply(raft.vote(self.parse(&payload)?).await),
-            Kind::PreVote => reply(raft.pre_vote(self.parse(&payload)?).await),
-            Kind::TransferLeader => reply(raft.handle_transfer_leader(self.parse(&payload)?).await),
+            Kind::Vote => reply(raft.vote(self.parse_vote(&payload)?).await),
+            Kind::PreVote => reply(raft.pre_vote(self.parse_vote(&payload)?).await),
+            Kind::TransferLeader => {
+                let request = self.parse(&payload)?;
+                self.note_hand_over();
+                reply(raft.handle_transfer_leader(request).await)
+            }
             Kind::Snapshot => {
                 let (head, data): ((NodeId, (Vote, SnapshotMeta)), Bytes) = split_head(payload)?;
                 let (vote, meta) = self.check_target(head)?;
@@ -213,6 +234,11 @@ impl Metadata {
     fn parse<T: DeserializeOwned>(&self, payload: &[u8]) -> Result<T, String> {
         let request = serde_json::from_slice(payload).map_err(|error| error.to_string())?;
         self.check_target(request)
+    }
+
+    fn parse_vote(&self, payload: &[u8]) -> Result<VoteRequest<Types>, String> {
+        let own = self.raft.metrics().borrow_watched().vote;
+        Ok(self.parse::<VoteCall>(payload)?.into_request(own))
     }
 
     /// Parses a call that has entries. If they cannot be read, the metadata log ends, and with it the process: its metadata would stand still for good.
@@ -251,7 +277,7 @@ mod tests {
 
     use super::*;
 
-    /// Nodes of two releases exchange these messages. openraft 0.10.2 has other types for the answer to `AppendEntries` and for the flag of a transfer.
+    /// Nodes of two releases exchange these messages.
     #[test]
     fn the_json_of_messages_does_not_change() {
         let vote = json!({"leader_id": {"term": 2, "node_id": 1}, "committed": true});
@@ -265,9 +291,9 @@ mod tests {
             json!("Conflict"),
             json!({"HigherVote": vote}),
         ] {
-            assert_stored_form::<AppendEntriesResponse<Types>>(&answer);
+            assert_stored_form::<AppendResponse>(&answer);
         }
-        assert_stored_form::<VoteRequest<Types>>(
+        assert_stored_form::<VoteCall>(
             &json!({"vote": vote, "last_log_id": log_id, "leadership_transfer": true}),
         );
         assert_stored_form::<VoteResponse<Types>>(

@@ -6,7 +6,6 @@ use cluster::ClusterMember;
 use coordinators::{group::Groups, transaction::Transactions};
 use delivery::{Sessions, SharePartitions, StateStore};
 use jobs::{forward::ForwardJobs, replay::job::ReplayJobs};
-use kafka_compat::error_log::ErrorLog;
 use metadata::{Command, Image, Metadata, MetadataError, Outcome, ProducerIds};
 use partition::{Registry, firing::fire_loop::FireHandle, message_ids::MessageIdIndex};
 use scheduler::Clock;
@@ -18,7 +17,6 @@ use tokio::time::timeout;
 use crate::{
     api::{FetchSessions, in_flight::InFlight},
     auth::{Auth, Caller},
-    diagnostics::health::FailedTasks,
     for_tests::ForTests,
 };
 
@@ -78,10 +76,6 @@ pub struct Broker {
     pub dedup: Arc<MessageIdIndex>,
     /// The metrics of this node.
     pub metrics: Arc<Metrics>,
-    /// The background tasks that failed.
-    pub failed_tasks: FailedTasks,
-    /// Logs why records are refused.
-    pub error_log: ErrorLog,
 }
 
 impl Broker {

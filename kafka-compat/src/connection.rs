@@ -37,6 +37,7 @@ use tracing::debug;
 
 use crate::{
     dispatch::{NO_MEMORY, dispatch},
+    error_log,
     frame::{self, FrameError},
     header,
     idle::Idle,
@@ -132,11 +133,7 @@ async fn accept(
     service: &impl Service,
     shared: &Shared,
 ) -> Option<(Stream, Session)> {
-    let Shared {
-        listener,
-        error_log,
-        ..
-    } = shared;
+    let listener = &shared.listener;
     match listener.accept(socket, peer).await {
         Ok((stream, session)) => {
             if session.mechanism == tls::MECHANISM {
@@ -145,7 +142,7 @@ async fn accept(
             Some((stream, session))
         }
         Err(error) => {
-            error_log.handshake_failed(listener, peer, &error);
+            error_log::handshake_failed(listener, peer, &error);
             if let HandshakeError::Refused(why) = &error {
                 let session = Session::anonymous(&listener.name, peer.ip());
                 service.on_login(&session, LoginEvent::Failed(&LoginError::public(why)));
@@ -167,7 +164,7 @@ async fn read_requests<S: Service>(
     idle: &Idle,
 ) -> Option<String> {
     let log = |why: &str| {
-        shared.error_log.closed(&shared.listener.name, peer, why);
+        error_log::closed(&shared.listener.name, peer, why);
         None
     };
     let mut input = Input {

@@ -62,6 +62,7 @@ pub(crate) async fn dispatch<S: Service>(
         return encoded_as(api, response, version);
     };
     let api = row.key;
+    tracing::debug!(?api, version, correlation_id, client_id = ?header.client_id, address = %origin.session.address, "request received");
     let encoded = |response, version| encoded_as(api, response, version);
     if !(row.min..=row.max).contains(&version)
         || (row.is_of_share_groups() && !service.has_share_groups())

@@ -108,7 +108,9 @@ impl<'a, S: Service> ResponseQueue<'a, S> {
             return Ok(Some(pending));
         }
         let took = pending.received.elapsed();
-        self.service.on_request_done(pending.api, took, *error);
+        let (api, correlation_id) = (pending.api, pending.correlation_id);
+        tracing::debug!(?api, correlation_id, error, ?took, "response sent");
+        self.service.on_request_done(api, took, *error);
         Ok(None)
     }
 

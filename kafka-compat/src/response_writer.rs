@@ -88,6 +88,7 @@ impl ResponseState {
 /// An encoded response, with the values that are reported to the metrics after it is sent.
 struct EncodedResponse {
     api: ApiKey,
+    correlation_id: i32,
     received: Instant,
     error: Option<i16>,
     chunks: Vec<Chunk>,
@@ -148,6 +149,7 @@ impl QueuedResponse {
 
     fn with(&mut self, chunks: Vec<Chunk>, error: Option<i16>) -> EncodedResponse {
         EncodedResponse {
+            correlation_id: self.correlation_id,
             api: self.api,
             received: self.received,
             error,
@@ -266,6 +268,7 @@ pub(crate) async fn write_responses<S: Service>(
         idle.note_read(now);
         for response in responses {
             let took = now.duration_since(response.received);
+            debug!(api = ?response.api, correlation_id = response.correlation_id, error = response.error, ?took, "response sent");
             service.on_request_done(response.api, took, response.error);
         }
         if let Some(why) = failed {
@@ -397,6 +400,7 @@ pub(crate) mod tests {
         };
         let mut got = vec![0; slice.len];
         let mut responses = [EncodedResponse {
+            correlation_id: 0,
             api: ApiKey::Fetch,
             received: Instant::now(),
             error: None,

@@ -15,8 +15,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
 use crate::{
-    connection,
-    error_log::ErrorLog,
+    connection, error_log,
     service::Service,
     slots::{SlotLimits, Slots},
 };
@@ -36,7 +35,6 @@ pub async fn serve<S: Service>(
         let shared = Shared {
             listener,
             slots: Arc::clone(&slots),
-            error_log: ErrorLog::default(),
         };
         accept(port, Arc::new(shared), &service, &open, shutdown.clone())
     });
@@ -60,7 +58,7 @@ async fn accept<S: Service>(
         let counted = match open.count(service, ip, &shared.slots) {
             Ok(counted) => counted,
             Err(why) => {
-                shared.error_log.closed(&shared.listener.name, peer, &why);
+                error_log::closed(&shared.listener.name, peer, &why);
                 continue;
             }
         };
@@ -104,7 +102,6 @@ pub(crate) struct Shared {
     pub(crate) listener: Listener,
     /// The connections of all listeners.
     pub(crate) slots: Arc<Slots>,
-    pub(crate) error_log: ErrorLog,
 }
 
 impl Shared {
@@ -114,7 +111,7 @@ impl Shared {
             "max.connections or max.connections.per.ip is reached, or {}",
             self.slots.why_full()
         );
-        self.error_log.closed(&self.listener.name, peer, &why);
+        error_log::closed(&self.listener.name, peer, &why);
     }
 }
 

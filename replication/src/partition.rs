@@ -104,6 +104,27 @@ impl PartitionState {
         self.live_isr(nodes).len() >= self.min_isr()
     }
 
+    /// Asserts the rules that each decision of the controller keeps. `before` is the state from which it was made.
+    pub fn assert_follows(&self, before: &Self, nodes: &Nodes) {
+        let is_new_epoch = self.leader_epoch > before.leader_epoch;
+        assert!(
+            self.partition_epoch > before.partition_epoch
+                && (is_new_epoch
+                    || (self.leader, self.leader_epoch) == (before.leader, before.leader_epoch)),
+            "a change lacks its epoch: from {before:?} to {self:?}"
+        );
+        assert!(
+            self.leader
+                .is_none_or(|node| self.live_isr(nodes).contains(&node)),
+            "the leader is no live member of the ISR: {self:?}"
+        );
+        let mut joined = self.isr.iter().filter(|node| !before.isr.contains(node));
+        assert!(
+            joined.all(|node| self.replicas.contains(node) && self.is_available(nodes, *node)),
+            "a replica that is not available joins the ISR: from {before:?} to {self:?}"
+        );
+    }
+
     /// Replaces the ISR.
     pub fn set_isr(&mut self, isr: Vec<NodeId>) {
         self.survivor.take_if(|survivor| isr != [*survivor]);

@@ -17,5 +17,6 @@ pub mod record;
 pub mod sealed;
 #[cfg(any(test, feature = "crash-disk"))]
 pub mod stored_form;
+pub mod tasks;
 pub mod units;
 pub mod varint;

@@ -2,7 +2,7 @@
 
 use std::{net::SocketAddr, sync::Arc};
 
-use kafka_compat::{error_log::ErrorLog, server::next_connection, slots::Slots};
+use kafka_compat::{error_log, server::next_connection, slots::Slots};
 use security::{
     Listener,
     tls::{HandshakeError, Stream},
@@ -28,15 +28,13 @@ pub struct Acceptor {
 #[derive(Debug)]
 pub(super) struct Port {
     listener: Listener,
-    log: ErrorLog,
     slots: Arc<Slots>,
 }
 
 impl Port {
     /// Logs that a connection is closed because the port has too many.
     pub(super) fn log_full(&self, peer: SocketAddr) {
-        self.log
-            .closed(&self.listener.name, peer, &self.slots.why_full());
+        error_log::closed(&self.listener.name, peer, &self.slots.why_full());
     }
 }
 
@@ -45,7 +43,6 @@ impl Acceptor {
     pub fn new(socket: TcpListener, listener: &Listener) -> Self {
         let port = Arc::new(Port {
             listener: listener.clone(),
-            log: ErrorLog::default(),
             slots: Slots::new(Capacity::of_process().admin_connections()),
         });
         let (sender, accepted) = mpsc::channel(1);
@@ -72,6 +69,7 @@ async fn accept(
     port: Arc<Port>,
     accepted: mpsc::Sender<(Stream, Connection)>,
 ) {
+    let _watched = storage::tasks::watch("accepting connections of gRPC or HTTP");
     let mut handshakes = JoinSet::new();
     loop {
         let (socket, peer) = next_connection(&socket, &port.listener.name).await;
@@ -84,7 +82,7 @@ async fn accept(
         let _ = socket.set_nodelay(true);
         let (port, accepted) = (Arc::clone(&port), accepted.clone());
         handshakes.spawn(async move {
-            let Port { listener, log, .. } = &*port;
+            let listener = &port.listener;
             let handshake = tokio::select! {
                 handshake = listener.accept(socket, peer) => handshake,
                 () = slot.evicted() => return port.log_full(peer),
@@ -96,8 +94,8 @@ async fn accept(
                         .send((stream, Connection::new(session, peer, slot, port)))
                         .await;
                 }
-                Err(HandshakeError::NotTls) => log.closed(&listener.name, peer, NOT_TLS),
-                Err(error) => log.handshake_failed(listener, peer, &error),
+                Err(HandshakeError::NotTls) => error_log::closed(&listener.name, peer, NOT_TLS),
+                Err(error) => error_log::handshake_failed(listener, peer, &error),
             }
         });
     }

@@ -8,12 +8,9 @@ mod held_twice;
 mod links;
 mod placement;
 
-use std::{fmt, panic::AssertUnwindSafe, sync::Arc};
+use std::fmt;
 
-use futures::FutureExt;
-use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use tracing::error;
 
 pub use self::{
     agreement::check_upgrade,
@@ -196,32 +193,12 @@ fn problem(reason: Reason, subject: impl Into<String>, message: impl Into<String
     }
 }
 
-/// The background tasks that failed. All clones share one list.
-#[derive(Clone, Debug, Default)]
-pub struct FailedTasks(Arc<Mutex<Vec<&'static str>>>);
-
-impl FailedTasks {
-    /// Runs `task` to its end, and records a panic. `name` says what the task does: "delivering held records".
-    pub async fn watch(self, name: &'static str, task: impl Future<Output = ()>) {
-        if AssertUnwindSafe(task).catch_unwind().await.is_err() {
-            self.add(name);
-        }
-    }
-
-    /// Records that the task failed.
-    pub fn add(&self, name: &'static str) {
-        error!(task = name, "a background task failed; restart the node");
-        self.0.lock().push(name);
-    }
-
-    fn problems(&self) -> Vec<Problem> {
-        let failed = self.0.lock();
-        let problem = |name: &&str| {
-            let why = format!("{name} ended with an internal error; restart the node");
-            problem(Reason::TaskFailed, "", why)
-        };
-        failed.iter().map(problem).collect()
-    }
+fn failed_tasks() -> Vec<Problem> {
+    let problem = |name| {
+        let why = format!("{name} ended with an internal error; restart the node");
+        problem(Reason::TaskFailed, "", why)
+    };
+    storage::tasks::failed().into_iter().map(problem).collect()
 }
 
 /// Returns whether the metadata log has a leader that can commit changes, as far as this node can tell.
@@ -249,7 +226,7 @@ fn of_member(broker: &Broker, member: &ClusterMember) -> Option<Problem> {
 
 /// Returns the problems because of which `/readyz` reports that the node is not ready.
 pub fn not_ready_because(broker: &Broker) -> Vec<Problem> {
-    let mut found = broker.failed_tasks.problems();
+    let mut found = failed_tasks();
     if let Some(member) = &broker.member {
         found.extend(of_member(broker, member));
     } else if !has_metadata_leader(broker) {
@@ -316,13 +293,12 @@ mod tests {
 
     #[tokio::test]
     async fn a_task_that_panics_is_a_problem_and_one_that_ends_is_none() {
-        let failed = FailedTasks::default();
-        failed.clone().watch("compacting logs", async {}).await;
-        assert_eq!(failed.problems(), []);
+        storage::tasks::watched("compacting logs", async {}).await;
+        assert_eq!(failed_tasks(), []);
         let name = "delivering held records";
-        let task = async { panic!("on purpose") };
-        failed.clone().watch(name, task).await;
-        let problems = failed.problems();
+        let task = storage::tasks::watched(name, async { panic!("on purpose") });
+        assert!(tokio::spawn(task).await.is_err());
+        let problems = failed_tasks();
         assert_eq!(problems.len(), 1);
         assert!(problems[0].to_string().contains(name), "{problems:?}");
         assert_eq!(problems[0].reason.gravity(), Gravity::Unhealthy);

@@ -126,6 +126,7 @@ impl Drop for Call {
     fn drop(&mut self) {
         let code = format!("{:?}", self.code);
         let took = self.took.unwrap_or_else(|| self.started.elapsed());
+        tracing::debug!(method = self.method, code, ?took, "call ended");
         self.metrics.done(&self.method, &code, took);
     }
 }

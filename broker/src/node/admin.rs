@@ -51,6 +51,7 @@ impl AdminThreads {
         let local = Arc::default();
         let console = console::routes(&broker, Arc::clone(&local), runtime.handle().clone());
         let serving = async move {
+            let _watched = storage::tasks::watch("serving the gRPC API");
             if let Err(error) = grpc::serve(listener, broker, local, port, stopped).await {
                 error!(%error, "the gRPC server stopped; restart the node");
             }

@@ -66,7 +66,8 @@ pub(super) async fn run(
     let (reports, removed) = watch::channel(Vec::new());
     // Other nodes may still have folders of the topic.
     let broker = replicas.as_ref().map(|_| registry.node_id());
-    tokio::spawn(report_removed(metadata.clone(), broker, removed));
+    let report = report_removed(metadata.clone(), broker, removed);
+    tokio::spawn(storage::tasks::watched("reporting deleted topics", report));
     loop {
         match reconcile(&registry, &metadata, replicas.as_ref()).await {
             Ok(removed) => {

@@ -27,7 +27,6 @@ use jobs::{
     forward::{ForwardJobs, NodeAddresses},
     replay::job::{self, ReplayJobs},
 };
-use kafka_compat::error_log::ErrorLog;
 use metadata::{CONSUMER_OFFSETS, Metadata, TRANSACTION_STATE};
 use partition::{
     BUSY_LOG_BYTES, Registry, UNSYNCED_BYTES,
@@ -167,8 +166,6 @@ impl Node {
             forward_jobs,
             dedup,
             metrics,
-            failed_tasks: tasks.failed(),
-            error_log: ErrorLog::default(),
             demand: parking_lot::Mutex::default(),
         });
         membership::set_call_handler(member.as_ref(), &broker);
@@ -178,7 +175,7 @@ impl Node {
         maintain(&mut tasks, &broker, addresses, &stopped);
         let partitions = Arc::clone(&registry);
         let follow = follow::run(partitions, metadata.clone(), live, replicas.clone());
-        let reconcile = tokio::spawn(tasks.failed().watch("opening partitions", follow));
+        let reconcile = tokio::spawn(storage::tasks::watched("opening partitions", follow));
         membership::take_part(&broker, &data_dir, &mut tasks, stopped);
         Ok(Self {
             kafka: at.kafka,

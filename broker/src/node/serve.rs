@@ -10,7 +10,7 @@ use replication::takeover::FIRE_AHEAD_MS_MAX;
 use scheduler::Clock;
 use settings::LiveConfig;
 use storage::data_dir::DataDir;
-use tokio::{net::TcpListener, task::JoinError};
+use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -94,7 +94,7 @@ impl Ports<TcpListener> {
         if let Some((serving, console)) =
             admin.serve(self.grpc, Arc::clone(broker), stopped.clone())
         {
-            tasks.spawn("serving the gRPC API", serving.map(pass_on_panic));
+            tasks.spawn("serving the gRPC API", serving.map(drop));
             let serve_http = http::serve(self.http, Arc::clone(broker), console, stopped.clone());
             tasks.spawn("serving metrics and health", serve_http);
         }
@@ -109,15 +109,6 @@ impl Ports<TcpListener> {
         );
         tasks.spawn("serving Kafka clients", serve_clients);
         Ok(admin)
-    }
-}
-
-/// Repeats the panic of a task in the caller, which is watched.
-fn pass_on_panic(ended: Result<(), JoinError>) {
-    if let Err(error) = ended
-        && let Ok(panic) = error.try_into_panic()
-    {
-        std::panic::resume_unwind(panic);
     }
 }
 

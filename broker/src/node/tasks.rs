@@ -2,16 +2,16 @@
 
 use std::io;
 
+use storage::tasks::watched;
 use tokio::{sync::oneshot, task::JoinSet};
 
-use crate::{diagnostics::health::FailedTasks, process::allocator};
+use crate::process::allocator;
 
 /// The running background tasks. They end by themselves when the node stops. The name of a task says what it does:
 /// "delivering held records".
 #[derive(Debug, Default)]
 pub(super) struct Tasks {
     running: JoinSet<()>,
-    failed: FailedTasks,
 }
 
 impl Tasks {
@@ -21,7 +21,7 @@ impl Tasks {
         name: &'static str,
         task: impl Future<Output = ()> + Send + 'static,
     ) {
-        self.running.spawn(self.failed.clone().watch(name, task));
+        self.running.spawn(watched(name, task));
     }
 
     /// Runs a task on a thread of its own, which is called `thread`.
@@ -36,11 +36,10 @@ impl Tasks {
             .on_thread_park(allocator::return_unused_memory)
             .build()?;
         let (sender, ended) = oneshot::channel::<()>();
-        let watched = self.failed.clone().watch(name, task);
         std::thread::Builder::new()
             .name(thread.into())
             .spawn(move || {
-                runtime.block_on(watched);
+                runtime.block_on(watched(name, task));
                 drop(sender);
             })?;
         self.running.spawn(async move {
@@ -48,11 +47,6 @@ impl Tasks {
             let _ = ended.await;
         });
         Ok(())
-    }
-
-    /// Returns the list of failed tasks. Later failures are added to it.
-    pub(super) fn failed(&self) -> FailedTasks {
-        self.failed.clone()
     }
 
     /// Waits until all tasks have ended.

@@ -60,7 +60,7 @@ fn run_node(config: &LiveConfig, for_tests: Option<&Arc<ForTests>>) -> anyhow::R
         let waits_for = WaitReason::default();
         tokio::spawn(service_manager::report_status(waits_for.subscribe()));
         let node = tokio::select! {
-            node = Node::start(config.clone(), loggers, waits_for, for_tests.cloned()) => node?,
+            node = Node::start(config.clone(), loggers.clone(), waits_for, for_tests.cloned()) => node?,
             () = first(&mut terminate, &mut interrupt), if config.get().cluster.is_some() => {
                 tracing::info!("stopped while starting; the next start continues");
                 return Ok(());
@@ -115,6 +115,7 @@ fn run_node(config: &LiveConfig, for_tests: Option<&Arc<ForTests>>) -> anyhow::R
     });
     // Threads that still use the key-value store would crash when the process ends. A start that was interrupted may read logs for long.
     runtime.shutdown_timeout(SHUTDOWN_MAX);
+    loggers.flush();
     ended
 }
 

@@ -20,7 +20,6 @@ use tokio_util::sync::CancellationToken;
 
 use super::*;
 use crate::{
-    error_log::ErrorLog,
     limits::Limits,
     request::Request,
     response::Response,
@@ -110,7 +109,6 @@ async fn connect(service: Recorder) -> (TcpStream, JoinHandle<()>) {
             without_login: 1,
             memory: usize::MAX,
         }),
-        error_log: ErrorLog::default(),
         listener: security::Listener::plaintext("PLAINTEXT"),
     };
     let served = tokio::spawn(async move {

@@ -92,6 +92,16 @@ impl Offsets {
             || self.log_start != old.log_start
     }
 
+    /// Asserts that nothing committed is taken back, nothing deleted returns, and no earlier leader appends again.
+    pub(super) fn assert_follows(&self, old: &Self) {
+        assert!(
+            self.high_watermark >= old.high_watermark
+                && self.log_start >= old.log_start
+                && self.epoch >= old.epoch,
+            "offsets go back from {old:?} to {self:?}"
+        );
+    }
+
     fn check(&self) {
         assert!(
             self.log_start <= self.visible_stable

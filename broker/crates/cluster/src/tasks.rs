@@ -1,7 +1,6 @@
 //! The tasks of this node as a member of a cluster, from its start to its stop.
 
 use std::{
-    panic::resume_unwind,
     path::Path,
     sync::{Arc, atomic::Ordering::SeqCst},
     time::Duration,
@@ -13,6 +12,7 @@ use metadata::{
 };
 use partition::Registry;
 use settings::ClusterConfig;
+use storage::tasks::watched;
 use tokio::{net::TcpListener, task::JoinSet, time::timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info};
@@ -51,7 +51,8 @@ impl ClusterMember {
             waits_for,
         ));
         info!(address = member.address, listen = %own.listen, "listening for other nodes");
-        tokio::spawn(moved_nodes::run(Arc::clone(&member), stopped.clone()));
+        let find = moved_nodes::run(Arc::clone(&member), stopped.clone());
+        tokio::spawn(watched("finding nodes at new addresses", find));
         let handler = Arc::clone(&member);
         tokio::spawn(peers::serve(listener, identity, handler, stopped));
         Ok(member)
@@ -72,20 +73,15 @@ impl ClusterMember {
         // This waits for logs whose disk is slow or hangs. The controller and the heartbeats must go on meanwhile. Dropping the set ends it.
         let mut isr_changes = JoinSet::new();
         let (member, metadata, stop) = (Arc::clone(&self), state.metadata.clone(), stopped.clone());
-        isr_changes.spawn(async move { member.change_isrs(&metadata, stop).await });
+        let change = async move { member.change_isrs(&metadata, stop).await };
+        isr_changes.spawn(watched("changing the replicas in sync", change));
         let stop = stopped.clone();
         let tasks = async {
             tokio::join!(
                 state.controller.run(stopped.clone()),
                 heartbeats::run(&self, &state.metadata, stopped.clone()),
                 self.stay_ready(&state.metadata, &registry, lacking, stopped.clone()),
-                async {
-                    if let Some(Err(error)) = isr_changes.join_next().await
-                        && let Ok(panic) = error.try_into_panic()
-                    {
-                        resume_unwind(panic);
-                    }
-                },
+                isr_changes.join_next(),
                 log_reports::run(&self, &state.metadata, &registry, stopped.clone()),
                 end_with_metadata(&state.metadata, stopped),
             )
@@ -98,6 +94,7 @@ impl ClusterMember {
         tokio::select! {
             _ = tasks => {}
             () = too_long => {}
+            () = state.metadata.log_elections() => {}
             () = self.renew_lease(&state.metadata, &registry) => {}
             () = state.metadata.send_heartbeats(self.config.timeouts.heartbeat_interval) => {}
         }

@@ -422,6 +422,7 @@ impl<S: Shard> Coordinator<S> {
     ) {
         let this = Arc::clone(self);
         tokio::spawn(async move {
+            let _watched = storage::tasks::watch("continuing after a coordinator's commit");
             let committed = hosted.partition.committed(end).await.is_ok();
             let mut shard = blocking::lock_in_place(&hosted.shard);
             if let Some(shard) = shard.as_mut() {

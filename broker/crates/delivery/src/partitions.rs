@@ -113,6 +113,7 @@ impl SharePartitions {
     }
 
     async fn run(self: Arc<Self>, share: Arc<SharePartition>) {
+        let _watched = storage::tasks::watch("storing the progress of a share group");
         let writer = Writer {
             share: &share,
             is_used: &|| Arc::strong_count(&share) > OWN_REFERENCES,

@@ -17,6 +17,7 @@ use crate::{
         change_request::{Change, ChangeRequest, ChangeResult, Outcome, PreparedChange},
         settled::{self, Settled},
     },
+    held_log,
 };
 
 /// The most records of a partition that may be rescheduled: their due times are kept in memory, 48 bytes each.
@@ -221,10 +222,14 @@ impl Partition {
         };
         let appended = self.append_own(unit, now).map_err(HeldError::Append)?;
         held.change(found, request.change);
-        match request.change {
-            Change::Cancel => self.metrics.cancelled(found.len()),
-            Change::MoveTo(_) | Change::Now(_) => self.metrics.rescheduled(found.len()),
-        }
+        let change = if request.change == Change::Cancel {
+            self.metrics.cancelled(found.len());
+            "cancelled"
+        } else {
+            self.metrics.rescheduled(found.len());
+            "rescheduled"
+        };
+        held_log::log(&self.topic, self.key.index, found, change);
         Ok(appended.committed_at.offset)
     }
 }

@@ -27,6 +27,7 @@ mod ended_schedules;
 pub mod firing;
 mod header_faults;
 pub mod held;
+mod held_log;
 mod huge_pages;
 mod leadership;
 mod lease;

@@ -32,6 +32,7 @@ use crate::{
         HeldRecords, HeldState, SettledRecords, accept::Accepted, change_request::Change,
         own_unit::OwnUnit,
     },
+    held_log,
     leadership::{AppendedUnit, Leadership},
     offset_and_epoch::{has_replicas, reached, replicas_lag},
 };
@@ -295,6 +296,13 @@ impl Partition {
                 held.change(&settled, Change::Cancel);
             }
             let new = new.at(appended.unit_base);
+            held_log::log(
+                &self.topic,
+                self.key.index,
+                &settled,
+                "cancelled or replaced",
+            );
+            held_log::log(&self.topic, self.key.index, &new.timers, "held");
             if original.is_transactional() {
                 held.hold_in_transaction(original.producer_id, new.timers);
             } else {
@@ -341,6 +349,12 @@ impl Partition {
         let noted = noted.unwrap_or_default();
         let appended = self.leadership.append(unit, noted, now, Origin::CLIENT)?;
         let new = new.at(appended.unit_base);
+        held_log::log(
+            &self.topic,
+            self.key.index,
+            &new.timers,
+            "held as the next occurrence, or copied",
+        );
         held.hold(appended.committed_at.offset, new.timers);
         self.held.remember_keys(held, new.keys);
         Ok(appended)

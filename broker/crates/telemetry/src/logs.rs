@@ -8,13 +8,14 @@ use tracing_subscriber::{
     EnvFilter, Registry, layer::SubscriberExt, reload, util::SubscriberInitExt,
 };
 
-use crate::recent_lines::RecentLines;
+use crate::{
+    panics,
+    recent_lines::RecentLines,
+    repeats::{AUDIT, Repeats},
+};
 
 /// The log levels as Kafka names them.
 pub const LEVELS: [&str; 6] = ["FATAL", "ERROR", "WARN", "INFO", "DEBUG", "TRACE"];
-
-/// The logger of the audit log. Its level changes only if it is named.
-pub const AUDIT: &str = "audit";
 
 /// The loggers and their default levels.
 const LOGGERS: [(&str, &str); 8] = [
@@ -40,6 +41,7 @@ struct Inner {
     /// The task that waits until the first temporary level ends.
     expiring: Mutex<Option<AbortHandle>>,
     recent: RecentLines,
+    repeats: Repeats,
 }
 
 /// The level of a logger.
@@ -73,20 +75,29 @@ impl Loggers {
         let levels = parse_levels(&variable);
         let filter = first_filter(&variable, &levels);
         let (filter, handle) = reload::Layer::new(filter);
-        let recent = RecentLines::default();
+        let (recent, repeats) = (RecentLines::default(), Repeats::default());
         let lines = tracing_subscriber::fmt::layer().with_writer(recent.clone());
-        let registry = tracing_subscriber::registry().with(filter);
+        let registry = tracing_subscriber::registry()
+            .with(filter)
+            .with(repeats.clone());
         if json {
             registry.with(lines.json()).init();
         } else {
             registry.with(lines.with_ansi(false)).init();
         }
+        panics::set_hook();
         Self(Arc::new(Inner {
             levels: Mutex::new(levels),
             filter: handle,
             expiring: Mutex::default(),
             recent,
+            repeats,
         }))
+    }
+
+    /// Writes the counts of the lines that were left out, before the process ends.
+    pub fn flush(&self) {
+        self.0.repeats.flush();
     }
 
     /// Returns the last log lines.

@@ -6,7 +6,7 @@ use metadata::{Image, JobState, Quorum, ReplayJob};
 use parking_lot::Mutex;
 use prometheus::{GaugeVec, IntCounter, IntGauge, IntGaugeVec};
 
-use crate::{register::Register, replica_metrics::ReplicaMetrics};
+use crate::{panics, register::Register, replica_metrics::ReplicaMetrics};
 
 /// The states of replay jobs.
 const STATES: [&str; 5] = ["running", "paused", "completed", "cancelled", "failed"];
@@ -51,6 +51,7 @@ pub(super) struct NodeMetrics {
     job_progress: GaugeVec,
     job_records: IntCounter,
     job_bytes: IntCounter,
+    panics: IntCounter,
     /// Records and bytes of each job that the counters include.
     counted: Mutex<HashMap<String, (u64, u64)>>,
 }
@@ -107,6 +108,10 @@ impl NodeMetrics {
                 "chronos_replay_bytes_total",
                 "Bytes of the keys and values that the replay jobs of the whole cluster appended.",
             )?,
+            panics: r.counter(
+                "chronos_panics_total",
+                "Panics of the node. Each is a bug, and has a line in the log.",
+            )?,
             counted: Mutex::default(),
         })
     }
@@ -141,11 +146,14 @@ impl NodeMetrics {
             let progress = self.job_progress.with_label_values(&[job.id.as_str()]);
             progress.set(job.share_done());
         }
-        self.count_progress(facts.jobs, facts.started_ms);
+        self.update_counters(facts.jobs, facts.started_ms);
     }
 
-    fn count_progress(&self, jobs: &[ReplayJob], started_ms: i64) {
+    fn update_counters(&self, jobs: &[ReplayJob], started_ms: i64) {
         let mut counted = self.counted.lock();
+        // The lock keeps two scrapes from adding the same panics.
+        self.panics
+            .inc_by(panics::count().saturating_sub(self.panics.get()));
         for job in jobs {
             let now = (job.progress.records, job.progress.bytes);
             // Progress from before the node started is not counted again.

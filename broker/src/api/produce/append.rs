@@ -155,7 +155,7 @@ pub(super) async fn append(
             }
             let outcome = refused_by(&partition, index, refused);
             if let Some(why) = outcome.reason() {
-                broker.error_log.refused(&topic.name, index, why);
+                kafka_compat::error_log::refused(&topic.name, index, why);
             }
             outcome
         }

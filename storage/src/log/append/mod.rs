@@ -103,6 +103,7 @@ impl Log {
             now_ms,
         );
         let mark = writer.end();
+        tracing::debug!(log = %self.dir.display(), offset = base.0, log_end = writer.state.log_end.0, bytes = len, epoch = epoch.0, "appended");
         let appended = Appended::New {
             base_offset: base,
             next_offset: writer.state.log_end,

@@ -184,6 +184,7 @@ pub(super) fn start(queue: Arc<Queue>, options: JournalOptions) -> io::Result<Jo
     std::thread::Builder::new()
         .name("journal".into())
         .spawn(move || {
+            let _watched = crate::tasks::watch("writing the journal");
             let file_bytes_max = options.bytes_max / 2;
             if let Some(journal) = journal_of(&queue, options) {
                 JournalWriter::new(queue, journal, file_bytes_max).run();

@@ -251,6 +251,7 @@ impl Log {
             *committed = end;
             self.update_offsets(writer, &committed)
         };
+        tracing::debug!(log = %self.dir.display(), high_watermark = end.high_watermark.0, "committed");
         self.notify_watchers(wake);
     }
 
@@ -279,6 +280,7 @@ impl Log {
         };
         let mut wake = false;
         self.offsets.send_if_modified(|old| {
+            offsets.assert_follows(old);
             wake = offsets.wakes(old);
             *old = Offsets {
                 closed: old.closed,

@@ -262,6 +262,7 @@ pub(super) enum Work {
 }
 
 fn run(queue: &Queue) {
+    let _watched = crate::tasks::watch("syncing appends");
     while let Some(work) = next(queue) {
         work.run(queue);
     }

@@ -112,7 +112,7 @@ impl Log {
         }
         self.message_ids.truncated(cut.log_end);
         self.publish(&mut writer);
-        tracing::info!(log = %self.dir.display(), from = log_end.0, to = cut.log_end.0, "log truncated");
+        tracing::debug!(log = %self.dir.display(), from = log_end.0, to = cut.log_end.0, "log truncated");
         Ok(self.offsets())
     }
 

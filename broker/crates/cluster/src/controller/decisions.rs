@@ -283,6 +283,7 @@ impl<'a> Draft<'a> {
         isr_change::complete_reassignment(&mut partition, &self.nodes);
         election::elect(&mut partition, &self.nodes, self.last_choice);
         if partition.partition_epoch != before.partition_epoch {
+            partition.assert_follows(&self.image.rules(topic, before), &self.nodes);
             let change = PartitionChange {
                 topic_id: id.0,
                 partition: id.1,

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use metadata::{Image, MetadataError, NO_MAJORITY, RaftNode};
 use tracing::{info, warn};
 
-use super::{Controller, decisions::Draft, voters};
+use super::{Controller, change_log::Cause, decisions::Draft, voters};
 use crate::{control::ControlResponse, join::admission};
 
 impl Controller {
@@ -61,7 +61,8 @@ impl Controller {
             }
         };
         info!(node, "a node is removed from the cluster");
-        self.decide_from(remove).await.into()
+        let why = format!("an operator has removed node {node}");
+        self.decide_from(Cause::Event(&why), remove).await.into()
     }
 
     /// Brings the addresses and the votes up to date with the nodes that are alive.

@@ -4,6 +4,7 @@
 //! before, so that no decision is made from outdated metadata.
 
 mod candidates;
+mod change_log;
 pub(crate) mod decisions;
 mod draining;
 mod membership;
@@ -26,7 +27,13 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
-use self::{candidates::Candidates, decisions::Draft, draining::Postponed, silence::Verdict};
+use self::{
+    candidates::Candidates,
+    change_log::{Cause, Changes},
+    decisions::Draft,
+    draining::Postponed,
+    silence::Verdict,
+};
 use crate::{
     control::{ControlRequest, ControlResponse},
     layout,
@@ -136,7 +143,7 @@ impl Controller {
                         .map(|(id, proposal)| draft.change_isr(*id, proposal));
                     results.collect()
                 };
-                match self.decide(change).await {
+                match self.decide(Cause::Progress, change).await {
                     Ok((version, results)) => ControlResponse::IsrChanged { version, results },
                     Err(response) => response,
                 }
@@ -147,7 +154,12 @@ impl Controller {
                         draft.hand_over(*id, *epoch, *target);
                     }
                 };
-                self.decide(hand_over).await.into()
+                self.decide(
+                    Cause::Event("the leader stops, or a client has asked for an election"),
+                    hand_over,
+                )
+                .await
+                .into()
             }
             ControlRequest::Reassign(moves) => {
                 let reassign = |draft: &mut Draft<'_>| {
@@ -155,21 +167,15 @@ impl Controller {
                         draft.reassign(*id, to.as_deref());
                     }
                 };
-                self.decide(reassign).await.into()
+                self.decide(
+                    Cause::Event("a client has begun or cancelled a move"),
+                    reassign,
+                )
+                .await
+                .into()
             }
             ControlRequest::SetDrained { node, drained } => {
-                let set = |draft: &mut Draft<'_>| draft.set_drained(node, drained);
-                if let Err(response) = self.decide(set).await {
-                    return response;
-                }
-                if drained {
-                    self.move_leaders_from_last_choices().await.into()
-                } else {
-                    let lead_again = |draft: &mut Draft<'_>| {
-                        draft.prefer_first_replicas();
-                    };
-                    self.decide(lead_again).await.into()
-                }
+                self.set_drained(node, drained).await.into()
             }
             ControlRequest::Remove(node) => self.remove(node).await,
             ControlRequest::SetOffline { node, partitions } => {
@@ -178,7 +184,8 @@ impl Controller {
                         draft.set_offline(*id, node, *offline);
                     }
                 };
-                self.decide(set).await.into()
+                let why = format!("node {node} has reported whether its logs can continue");
+                self.decide(Cause::Event(&why), set).await.into()
             }
             ControlRequest::SetLackingIds {
                 node,
@@ -186,7 +193,8 @@ impl Controller {
                 expired,
             } => {
                 let set = |draft: &mut Draft<'_>| draft.set_lacking_ids(node, &lacking, &expired);
-                self.decide(set).await.into()
+                let why = format!("node {node} has reported which message ids it lacks");
+                self.decide(Cause::Event(&why), set).await.into()
             }
             ControlRequest::ReportLogs { broker_epoch, logs } => {
                 self.candidates.lock().report(broker_epoch, &logs);
@@ -199,6 +207,25 @@ impl Controller {
         }
     }
 
+    /// Lets other nodes lead the partitions of a node, or lets it lead them again.
+    async fn set_drained(&self, node: i32, drained: bool) -> Result<(u64, ()), ControlResponse> {
+        let why = format!(
+            "an operator has {} node {node}",
+            if drained { "drained" } else { "resumed" }
+        );
+        let cause = Cause::Event(&why);
+        self.decide(cause, |draft| draft.set_drained(node, drained))
+            .await?;
+        if drained {
+            self.move_leaders_from_last_choices().await
+        } else {
+            let lead_again = |draft: &mut Draft<'_>| {
+                draft.prefer_first_replicas();
+            };
+            self.decide(cause, lead_again).await
+        }
+    }
+
     /// Elects leaders for partitions whose replicas in sync are all lost, if that is allowed or no better log can return.
     async fn elect_unclean(&self) -> ControlResponse {
         let elect = |draft: &mut Draft<'_>, image: &Image| {
@@ -208,7 +235,8 @@ impl Controller {
                 .filter_map(|(id, logs)| Some((id, draft.elect_unclean(id, &logs)?)));
             elected.collect::<Vec<_>>()
         };
-        match self.decide_from(elect).await {
+        let cause = Cause::Event("no replica in sync is left, so the best other log is elected");
+        match self.decide_from(cause, elect).await {
             Ok((version, elected)) => {
                 let image = self.metadata.image();
                 for ((topic, partition), CandidateLog { node, log_end, .. }) in elected {
@@ -238,7 +266,9 @@ impl Controller {
             draft.resign_leaderships(&fenced);
             fenced
         };
-        match self.decide(fence).await {
+        let named = telemetry::first_few(nodes.iter().map(i32::to_string));
+        let event = format!("node {named} is lost: {why}");
+        match self.decide(Cause::Event(&event), fence).await {
             Ok((version, fenced)) => {
                 for node in fenced {
                     warn!(node, why, "a node is lost; other nodes lead its partitions");
@@ -249,16 +279,18 @@ impl Controller {
         }
     }
 
-    /// Makes one decision, and returns when the metadata has it.
+    /// Makes one decision, and returns when the metadata has it. Its changes are logged with their `cause`.
     async fn decide<T>(
         &self,
+        cause: Cause<'_>,
         decide: impl FnOnce(&mut Draft<'_>) -> T,
     ) -> Result<(u64, T), ControlResponse> {
-        self.decide_from(|draft, _| decide(draft)).await
+        self.decide_from(cause, |draft, _| decide(draft)).await
     }
 
     async fn decide_from<T>(
         &self,
+        cause: Cause<'_>,
         decide: impl FnOnce(&mut Draft<'_>, &Image) -> T,
     ) -> Result<(u64, T), ControlResponse> {
         let mut deciding = self.deciding.lock().await;
@@ -278,11 +310,13 @@ impl Controller {
         let mut change = draft.finish();
         Box::pin(self.drain_leaders(&image, &mut change)).await;
         if !change.is_empty() {
+            let changes = Changes::of(&image, &change);
             self.propose(change).await.map_err(|error| {
                 // The change can still take effect under the next controller.
                 *deciding = None;
                 ControlResponse::NotAgreed(error.to_string())
             })?;
+            changes.log(cause);
         }
         Ok((self.metadata.image().version, result))
     }
@@ -373,7 +407,9 @@ impl Controller {
         if nodes.is_empty() {
             return Ok((self.metadata.image().version, ()));
         }
-        self.decide(|draft| draft.move_leaders_away(&nodes)).await
+        let why = "the leader is drained, its clock is wrong, or its disk is full or hangs";
+        self.decide(Cause::Event(why), |draft| draft.move_leaders_away(&nodes))
+            .await
     }
 
     /// Lets the first replica of each partition lead, so that a node that has returned does its share again. Gives internal topics as many replicas as the
@@ -389,7 +425,8 @@ impl Controller {
                 draft.reassign(*id, Some(to));
             }
         };
-        if let Err(response) = self.decide(balance).await {
+        let why = "balancing: the first replica leads, and internal topics get all their replicas";
+        if let Err(response) = self.decide(Cause::Event(why), balance).await {
             warn!(?response, "the leaders could not be balanced now");
         }
     }

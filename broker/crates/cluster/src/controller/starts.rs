@@ -9,6 +9,7 @@ use tracing::info;
 
 use super::{
     Controller,
+    change_log::Cause,
     decisions::{Draft, PartitionId},
 };
 use crate::{
@@ -61,7 +62,8 @@ impl Controller {
             draft.resign_leaderships(&BTreeSet::from([id]));
             Ok(broker_epoch)
         };
-        match self.decide_from(register).await {
+        let why = format!("node {id} has started, and is not ready yet");
+        match self.decide_from(Cause::Event(&why), register).await {
             Ok((version, Ok(broker_epoch))) => {
                 self.on_heartbeat(id, broker_epoch, false);
                 info!(node = id, "a node has registered");
@@ -86,7 +88,12 @@ impl Controller {
             return ControlResponse::NotAgreed(format!("the controller cannot call node {node}"));
         }
         let ready = |draft: &mut Draft<'_>, image: &Image| {
-            if draft.nodes().get(&node).map(|n| n.broker_epoch) == Some(broker_epoch) {
+            let start = draft
+                .nodes()
+                .get(&node)
+                .filter(|n| n.broker_epoch == broker_epoch);
+            let was_fenced = start.map(|start| start.fenced);
+            if was_fenced.is_some() {
                 draft.leave_isr(node, Some(&admission::may_leave_isr(image, node, damaged)));
                 // An empty ISR would wait for all replicas, and could elect one that lacks more.
                 let has_others =
@@ -97,9 +104,18 @@ impl Controller {
                 draft.set_fenced(node, false);
                 draft.elect_for(node);
             }
+            was_fenced
         };
         self.on_heartbeat(node, broker_epoch, false);
-        let decided = self.decide_from(ready).await;
+        let why = if damaged.is_empty() && maybe_shorter.is_empty() && cut_short.is_empty() {
+            format!("node {node} is ready")
+        } else {
+            format!("node {node} is ready, but some of its logs may lack records")
+        };
+        let decided = self.decide_from(Cause::Event(&why), ready).await;
+        if let Ok((_, Some(true))) = decided {
+            info!(node, "a node is ready, and can lead");
+        }
         if decided.is_ok() {
             // Nodes that report to be ready must survive the loss of this one. If this takes too long, `run` completes it.
             let _ = timeout(session, self.change_voters()).await;

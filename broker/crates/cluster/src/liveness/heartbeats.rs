@@ -47,7 +47,10 @@ pub(crate) async fn run(
                     address,
                     broker_epoch,
                 };
-                tasks.spawn(async move { beat(&member, &metadata, &target).await });
+                tasks.spawn(async move {
+                    let _watched = storage::tasks::watch("sending heartbeats");
+                    beat(&member, &metadata, &target).await;
+                });
             }
             known = others;
         }

@@ -287,6 +287,8 @@ impl ReplicaFetcher {
         let decision = self
             .follower
             .respond(response, &offsets, &epochs, unclean_epoch);
+        debug!(%topic, partition = index, log_end = offsets.log_end, bytes = units.len(), high_watermark = response.high_watermark,
+            step = ?decision.step, "fetched from the leader");
         match decision.step {
             Step::Ignore => {}
             Step::Append if can_continue => {
@@ -313,14 +315,21 @@ impl ReplicaFetcher {
                         leader,
                     )?;
                 }
-                self.start_anew(leader, drops_ids)?;
+                let why = if is_lost {
+                    "an unclean election may have given up records of this replica"
+                } else if decision.step == Step::Append {
+                    "the leader has compacted records that this replica lacks"
+                } else {
+                    "the leader does not keep the records that follow those of this replica"
+                };
+                self.start_anew(leader, drops_ids, why)?;
             }
             Step::Truncate(to) => {
                 let truncated = blocking::run_in_place(|| -> anyhow::Result<_> {
                     self.registry.forget_lost(&self.replica, Offset(to))?;
                     Ok(log.truncate(Offset(to), self.registry.now().0)?)
                 })?;
-                info!(%topic, partition = index, from = offsets.log_end, to = truncated.log_end.0,
+                info!(%topic, partition = index, from = offsets.log_end, to = truncated.log_end.0, leader = self.replica.leader, epoch = epoch.0,
                     "removed records that the new leader does not have");
             }
             Step::Diverged => {
@@ -385,14 +394,19 @@ impl ReplicaFetcher {
     }
 
     /// Replaces the log by an empty one. `drops_ids` says that its message ids may not count any more.
-    fn start_anew(&mut self, leader: &LogDescription, drops_ids: bool) -> anyhow::Result<()> {
+    fn start_anew(
+        &mut self,
+        leader: &LogDescription,
+        drops_ids: bool,
+        why: &str,
+    ) -> anyhow::Result<()> {
         let replica = &self.replica;
         let new = blocking::run_in_place(|| -> anyhow::Result<_> {
             self.registry.forget_log(replica, drops_ids)?;
             Ok(replica.log.start_anew(leader, self.registry.now().0)?)
         })?;
         new.begin_epoch(replica.epoch, Role::Follower)?;
-        info!(topic = %replica.topic, partition = replica.key.index, first = leader.first_kept.0,
+        info!(topic = %replica.topic, partition = replica.key.index, first = leader.first_kept.0, why,
             "copying the whole log from the leader");
         self.replica = self.registry.replace_log(replica, &new);
         self.follower.start_anew();

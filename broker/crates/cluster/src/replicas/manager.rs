@@ -182,6 +182,7 @@ impl ReplicaManager {
                 before.task.abort();
             }
             let task = tokio::spawn(async move {
+                let _watched = storage::tasks::watch("copying a partition from its leader");
                 // Two tasks must not change the same log.
                 stop(before.into_iter().collect()).await;
                 fetcher.run().await;
@@ -233,6 +234,7 @@ impl ReplicaManager {
             if let Some(until) = new.withholds_until() {
                 let new = Arc::clone(&new);
                 tokio::spawn(async move {
+                    let _watched = storage::tasks::watch("releasing withheld records");
                     tokio::time::sleep_until(until).await;
                     new.release_withheld();
                 });

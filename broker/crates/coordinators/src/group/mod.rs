@@ -16,6 +16,7 @@ mod by_partition;
 mod classic;
 mod consumer;
 mod deadline;
+mod member_log;
 mod offsets;
 mod rebalances;
 mod record;

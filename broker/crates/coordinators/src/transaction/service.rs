@@ -263,6 +263,7 @@ impl Transactions {
     /// Writes the markers of an ended transaction, and then that it is complete. Repeats both until they succeed, or until another leader epoch
     /// of the shard begins, whose leader finishes the transaction.
     async fn finish(self, ending: Ending, stopped: CancellationToken) {
+        let _watched = storage::tasks::watch("ending a transaction");
         let Ok(shard) = self.shard(&ending.id) else {
             return;
         };

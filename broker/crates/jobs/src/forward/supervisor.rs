@@ -141,7 +141,10 @@ impl ForwardJobs {
                         created_ms: job.created_ms,
                         options: job.options.clone(),
                         stop,
-                        task: tasks.spawn(supervise),
+                        task: tasks.spawn(storage::tasks::watched(
+                            "supervising a forward job",
+                            supervise,
+                        )),
                     }
                 });
             }

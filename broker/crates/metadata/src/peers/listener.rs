@@ -3,7 +3,7 @@
 use std::{future::Future, sync::Arc};
 
 use bytes::Bytes;
-use kafka_compat::{error_log::ErrorLog, server::next_connection};
+use kafka_compat::{error_log, server::next_connection};
 use security::tls::{self, Stream, WriteHalf};
 use tokio::{
     net::{TcpListener, TcpStream},
@@ -59,7 +59,7 @@ pub async fn serve<H: Handler>(
     stopped: CancellationToken,
 ) {
     let handshakes = Arc::new(Semaphore::new(HANDSHAKES_MAX));
-    let error_log = Arc::new(ErrorLog::default());
+    let _watched = storage::tasks::watch("listening for other nodes");
     loop {
         let (stream, address) = tokio::select! {
             biased;
@@ -71,12 +71,10 @@ pub async fn serve<H: Handler>(
             continue;
         };
         let (identity, handler) = (Arc::clone(&identity), Arc::clone(&handler));
-        let error_log = Arc::clone(&error_log);
         let stopped = stopped.clone();
         tokio::spawn(async move {
             let serve = async {
-                let Some((hello, reader, writer)) = greet(stream, &identity, &error_log).await
-                else {
+                let Some((hello, reader, writer)) = greet(stream, &identity).await else {
                     return;
                 };
                 drop(permit);
@@ -102,11 +100,7 @@ pub async fn serve<H: Handler>(
 
 type ReadHalf = Reader<tls::ReadHalf>;
 
-async fn greet(
-    socket: TcpStream,
-    identity: &Identity,
-    error_log: &ErrorLog,
-) -> Option<(Hello, ReadHalf, WriteHalf)> {
+async fn greet(socket: TcpStream, identity: &Identity) -> Option<(Hello, ReadHalf, WriteHalf)> {
     let address = socket.peer_addr().ok()?;
     let greeted = async {
         let stream = identity.transport.accept(socket).await?;
@@ -120,7 +114,7 @@ async fn greet(
     match timeout(identity.transport.timeouts.request(), greeted).await {
         Ok(Ok(greeted)) => Some(greeted),
         Ok(Err(HandshakeError::Refused(why))) => {
-            error_log.closed(LISTENER, address, &why);
+            error_log::closed(LISTENER, address, &why);
             None
         }
         Ok(Err(HandshakeError::Io(_))) | Err(_) => None,

@@ -9,6 +9,7 @@ use super::{
     AfterCommit, ClassicContext, ClassicGroup, Identity, Member, State, Step, refused_join,
 };
 use crate::group::deadline::Deadline;
+use crate::group::member_log;
 
 /// The session timeout of a member until it gets its first response. Until then it cannot send heartbeats, so a member that is gone looks
 /// the same.
@@ -163,6 +164,14 @@ impl ClassicGroup {
             State::Empty => answered(tell, refused_join(Kafka::UnknownMemberId, &id)),
             // A leader joins again to compute a new assignment.
             _ => {
+                if !self.is(State::PreparingRebalance) {
+                    let why = if is_same {
+                        "its leader has joined again"
+                    } else {
+                        "a member has joined again with another subscription or other partitions"
+                    };
+                    member_log::rebalances(&self.id, Some(&id), why);
+                }
                 self.update(&id, request, tell);
                 self.changed(context)
             }
@@ -196,6 +205,7 @@ impl ClassicGroup {
         if self.members.is_empty() {
             self.protocol_type = Some(request.protocol_type.clone());
         }
+        member_log::joined(&self.id, &id, &request.client_id, &request.client_host);
         self.add(Member {
             id,
             instance: request.who.instance.clone(),
@@ -228,6 +238,8 @@ impl ClassicGroup {
     ) -> Step {
         let leader_before = self.leader.clone().unwrap_or_default();
         let protocol_before = self.protocol.clone();
+        member_log::removed(&self.id, old, member_log::REPLACED);
+        member_log::joined(&self.id, new, &request.client_id, &request.client_host);
         self.replace(old, new, context);
         self.update(new, request, tell);
         self.renew_session(new, context);

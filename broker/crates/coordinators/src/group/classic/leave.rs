@@ -3,6 +3,7 @@
 use kafka_compat::protocol::error::ResponseError as Kafka;
 
 use super::{ClassicContext, ClassicGroup, Identity, State, Step, refused_join};
+use crate::group::member_log;
 
 /// A member that leaves.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -49,7 +50,7 @@ impl ClassicGroup {
         if let Some(member) = self.members.get_mut(&id) {
             member.answer_join(refused_join(Kafka::UnknownMemberId, ""));
         }
-        self.remove(&id, context);
+        self.remove(&id, member_log::LEAVES, context);
         Ok(())
     }
 }

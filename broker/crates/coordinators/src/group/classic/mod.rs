@@ -249,7 +249,7 @@ impl ClassicGroup {
         }
     }
 
-    fn remove(&mut self, id: &str, context: &mut ClassicContext<'_>) {
+    fn remove(&mut self, id: &str, why: &str, context: &mut ClassicContext<'_>) {
         context
             .deadlines
             .cancel(&Deadline::Session(self.id.clone(), id.to_owned()));
@@ -258,6 +258,7 @@ impl ClassicGroup {
         let Some(member) = self.members.shift_remove(id) else {
             return;
         };
+        super::member_log::removed(&self.id, id, why);
         self.supported.remove(&member.protocols);
         if let Some(instance) = &member.instance {
             self.instances.remove(instance);

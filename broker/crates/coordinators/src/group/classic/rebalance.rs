@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use kafka_compat::protocol::{error::ResponseError as Kafka, messages::SyncGroupResponse};
 
 use super::{ClassicContext, ClassicGroup, State, Step, refused_join};
-use crate::group::deadline::Deadline;
+use crate::group::{deadline::Deadline, member_log};
 
 /// The shortest further wait for static members. Clients choose the rebalance timeout, and with 0 the deadline would be over again and again.
 const WAIT_AGAIN_MS_MIN: i64 = 1_000;
@@ -91,7 +91,7 @@ impl ClassicGroup {
         let late = late.filter(|m| m.instance.is_none());
         let late: Vec<_> = late.map(|m| m.id.clone()).collect();
         for id in late {
-            self.remove(&id, context);
+            self.remove(&id, member_log::NO_JOIN, context);
         }
         if !self.elect_joined_leader() && !self.members.is_empty() {
             // No member joined. Their sessions will end.
@@ -100,6 +100,7 @@ impl ClassicGroup {
             return Step::default();
         }
         self.generation = self.generation.checked_add(1).unwrap_or(1);
+        member_log::rebalanced(&self.id, self.generation, self.members.len());
         self.pending_syncs.clear();
         if self.members.is_empty() {
             self.protocol = None;
@@ -190,7 +191,7 @@ impl ClassicGroup {
             return Step::default();
         }
         for id in std::mem::take(&mut self.pending_syncs) {
-            self.remove(&id, context);
+            self.remove(&id, member_log::NO_SYNC, context);
         }
         self.prepare_rebalance(context)
     }
@@ -230,12 +231,7 @@ impl ClassicGroup {
             return Step::default();
         }
         member.answer_join(refused_join(Kafka::UnknownMemberId, ""));
-        self.gone(id, context)
-    }
-
-    /// Removes a member. The others share its partitions.
-    pub(super) fn gone(&mut self, id: &str, context: &mut ClassicContext<'_>) -> Step {
-        self.remove(id, context);
+        self.remove(id, member_log::SILENT, context);
         match self.state {
             State::Empty => Step::default(),
             _ => self.changed(context),

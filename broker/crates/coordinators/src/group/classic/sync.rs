@@ -8,6 +8,7 @@ use tokio::sync::oneshot;
 
 use super::{AfterCommit, ClassicContext, ClassicGroup, Identity, State, Step, text};
 use crate::group::deadline::Deadline;
+use crate::group::member_log;
 
 /// A SyncGroup request.
 #[derive(Clone, Debug)]
@@ -107,6 +108,7 @@ impl ClassicGroup {
         }
         if !committed {
             self.answer_syncs(Kafka::NotCoordinator, context);
+            member_log::rebalances(&self.id, None, "the assignment could not be stored");
             return self.prepare_rebalance(context);
         }
         for member in self.members.values_mut() {

@@ -106,6 +106,7 @@ impl ConsumerGroup {
             is_current,
             ..
         } = self.assigned(changed, Some(&owned), context)?;
+        self.log_if_new(&updated);
         let key = || (self.id.clone(), updated.id.clone());
         let of = |deadline: fn(String, String) -> ConsumerDeadline| deadline(key().0, key().1);
         timers.push(Timer::Cancel(of(ConsumerDeadline::Join)));

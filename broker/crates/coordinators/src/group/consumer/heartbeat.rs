@@ -13,6 +13,7 @@ use super::{
     record,
 };
 use crate::KeyValue;
+use crate::group::member_log;
 
 /// A ConsumerGroupHeartbeat request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -137,6 +138,7 @@ impl ConsumerGroup {
             is_current,
             ..
         } = self.assigned(changed, owned, context)?;
+        self.log_if_new(&updated);
         timers.push(Timer::Set(
             ConsumerDeadline::Session(self.id.clone(), updated.id.clone()),
             i64::from(context.config.session_timeout_ms),
@@ -163,6 +165,17 @@ impl ConsumerGroup {
             },
             is_current,
         })
+    }
+
+    /// Logs a member that the group does not have yet, and the static member that it replaces.
+    pub(super) fn log_if_new(&self, member: &Member) {
+        if !self.members.contains_key(&member.id) {
+            let instance = member.instance.as_deref();
+            if let Some(old) = instance.and_then(|instance| self.static_member(instance)) {
+                member_log::removed(&self.id, &old.id, member_log::REPLACED);
+            }
+            member_log::joined(&self.id, &member.id, &member.client_id, &member.client_host);
+        }
     }
 
     pub(super) fn refuse_if_full(

@@ -16,6 +16,7 @@ use super::{
     leave::{Leave, left},
     wait,
 };
+use crate::group::member_log;
 use crate::{
     Decided, KeyValue, Now,
     group::{
@@ -187,7 +188,7 @@ impl GroupShard {
             Leave::ForGood(member) => {
                 let gone = [member.id.clone()];
                 let answer = left(&request.member, request.epoch);
-                Ok(self.fence(id, &gone, Ok(answer), now))
+                Ok(self.fence(id, &gone, member_log::LEAVES, Ok(answer), now))
             }
         }
     }
@@ -216,7 +217,14 @@ impl GroupShard {
     }
 
     /// Removes members. The group may become a classic one.
-    fn fence<R>(&mut self, id: &str, gone: &[String], reply: R, now: Now) -> Decision<R> {
+    fn fence<R>(
+        &mut self,
+        id: &str,
+        gone: &[String],
+        why: &str,
+        reply: R,
+        now: Now,
+    ) -> Decision<R> {
         let image = self.images.now();
         let config = self.config_of(id, &image);
         let context = context(&image, &config, now);
@@ -227,6 +235,9 @@ impl GroupShard {
         let gone: Vec<&Member> = gone.collect();
         if gone.is_empty() {
             return Decided::reply(reply);
+        }
+        for member in &gone {
+            member_log::removed(id, &member.id, why);
         }
         if group.downgrades_without(&gone, context, config.max_size) {
             let downgrade = group.downgrade(&gone, None, true, context);
@@ -346,7 +357,7 @@ impl GroupShard {
         };
         let (answers, gone) = group.classic_leaving(leaving);
         let gone: Vec<String> = gone.into_iter().map(|member| member.id.clone()).collect();
-        self.fence(id, &gone, Ok(answers), now)
+        self.fence(id, &gone, member_log::LEAVES, Ok(answers), now)
     }
 
     /// Deletes a group without members, and its committed offsets.
@@ -384,8 +395,14 @@ impl GroupShard {
                 |topic: &str| subscriber.is_none_or(|subscriber| subscriber.sees_topic(topic));
             return Decided::write(group.resolve(context(&image, &config, now), is_visible), ());
         }
+        let why = match deadline {
+            ConsumerDeadline::Revoke(..) => member_log::NOT_REVOKED,
+            ConsumerDeadline::Join(..) => member_log::NO_JOIN,
+            ConsumerDeadline::Sync(..) => member_log::NO_SYNC,
+            _ => member_log::SILENT,
+        };
         match group.late(deadline).map(|member| member.id.clone()) {
-            Some(late) => self.fence(id, &[late], (), now),
+            Some(late) => self.fence(id, &[late], why, (), now),
             None => Decided::reply(()),
         }
     }

@@ -8,6 +8,7 @@ use kafka_compat::protocol::{
 use settings::share_groups::ShareGroupConfig;
 
 use super::{Change, Current, Member, ShareGroup, Subscription, record};
+use crate::group::member_log;
 use crate::{
     Decided, KeyValue, Now,
     group::{
@@ -205,6 +206,7 @@ impl GroupShard {
             assignment: None,
         };
         if request.epoch == LEAVES {
+            member_log::removed(id, &request.member, member_log::LEAVES);
             return Ok((group.without(id, &request.member), response));
         }
         let Member {
@@ -217,6 +219,14 @@ impl GroupShard {
                 current.epoch, request.epoch
             );
             return Err(Refused::new(Kafka::FencedMemberEpoch, why));
+        }
+        if !group.members.contains_key(&request.member) {
+            member_log::joined(
+                id,
+                &request.member,
+                &request.client_id,
+                &request.client_host,
+            );
         }
         let subscription = Subscription {
             rack: request.rack.as_ref().or(old.rack.as_ref()).cloned(),
@@ -280,6 +290,7 @@ impl GroupShard {
         let Some(records) = group.map(|group| group.without(id, member)) else {
             return Decided::reply(());
         };
+        member_log::removed(id, member, member_log::SILENT);
         // The write can fail.
         self.renew_share_session(id, member, now);
         Decided::write(records, ())

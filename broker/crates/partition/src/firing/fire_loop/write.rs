@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use replication::takeover::FIRE_AHEAD_MS_MAX;
 use scheduler::{TimerEntry, TimerKey};
 use storage::{
     log::{AppendError, Noted},
@@ -17,6 +18,7 @@ use crate::{
         fired_ahead::FiredFrame,
     },
     held::hold_cache::HoldError,
+    held_log,
     offset_and_epoch::has_replicas,
 };
 
@@ -149,6 +151,11 @@ impl FireLoop {
         self.record_bytes = plain_bytes.max(own.hold_bytes()) / (fired.len() + dropped.len());
         let mut dues: Vec<_> = fired.iter().map(|entry| entry.key.due).collect();
         let ahead = dues.last().map_or(0, |last| last.0 - now.0);
+        // The next leader withholds the end of the log only for this long.
+        assert!(
+            ahead <= FIRE_AHEAD_MS_MAX,
+            "a record is fired {ahead} ms early"
+        );
         let shown_in = (ahead > 0).then(|| Duration::from_millis(ahead.unsigned_abs()));
         let noted = Noted {
             copied: &copied,
@@ -168,6 +175,8 @@ impl FireLoop {
                 return Err(error);
             }
         };
+        held_log::log(&partition.topic, partition.key.index, &fired, "fired");
+        held_log::log(&partition.topic, partition.key.index, &dropped, "dropped");
         turn.tokens -= fired.len();
         turn.settled
             .extend(fired.iter().chain(&dropped).map(|entry| entry.key));

@@ -1,5 +1,5 @@
 //! Runs a `chronosdb` process. It can be killed and started again with the same ports and folder, and is killed when
-//! dropped.
+//! dropped. A panic in its log then fails the test.
 
 use std::{
     fs::File,
@@ -30,6 +30,8 @@ pub struct Broker {
 }
 
 const CONFIG: &str = "chronos.toml";
+/// How many lines of a log are shown from a panic on.
+const PANIC_LINES: usize = 20;
 
 /// Returns the path of the binary under test: `CHRONOSDB_BIN`, or the one that cargo has built.
 pub fn binary() -> anyhow::Result<PathBuf> {
@@ -44,6 +46,26 @@ pub fn binary() -> anyhow::Result<PathBuf> {
         .map(|folder| folder.join("chronosdb"))
         .find(|path| path.exists())
         .context("there is no chronosdb beside the test: build the workspace")
+}
+
+fn read_log(path: &Path) -> String {
+    String::from_utf8_lossy(&std::fs::read(path).unwrap_or_default()).into_owned()
+}
+
+/// Fails the test if the log of a node reports a panic. If the test has failed already, only prints the panic.
+#[expect(
+    clippy::print_stderr,
+    reason = "a second panic would abort the process"
+)]
+pub fn assert_no_panic(log: &Path) {
+    let log = read_log(log);
+    let from_panic = log.lines().skip_while(|line| !line.contains("panicked"));
+    let report = from_panic.take(PANIC_LINES).collect::<Vec<_>>().join("\n");
+    if !std::thread::panicking() {
+        assert!(report.is_empty(), "a node has panicked:\n{report}");
+    } else if !report.is_empty() {
+        eprintln!("a node has panicked:\n{report}");
+    }
 }
 
 impl Broker {
@@ -222,7 +244,7 @@ impl Broker {
 
     /// Returns everything that the node has logged.
     pub fn log(&self) -> String {
-        std::fs::read_to_string(self.log_path()).unwrap_or_default()
+        read_log(&self.log_path())
     }
 
     /// Returns the resident memory in bytes.
@@ -271,5 +293,6 @@ impl Drop for Broker {
     fn drop(&mut self) {
         // A failed test already has an error of its own.
         let _ = self.kill();
+        assert_no_panic(&self.log_path());
     }
 }

@@ -5,7 +5,7 @@ use std::{
     process::{Child, Command, Stdio},
 };
 
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 
 use crate::tool;
 
@@ -14,17 +14,9 @@ use crate::tool;
 pub struct FailingCalls(Child);
 
 impl FailingCalls {
-    /// Lets `call` fail with `error`, for example `EIO`. Returns `None` if `strace` cannot be used here. In CI that is
-    /// an error.
-    pub fn attach(pid: u32, call: &str, error: &str) -> anyhow::Result<Option<Self>> {
-        match Self::start(pid, call, error) {
-            Ok(strace) => Ok(Some(strace)),
-            Err(why) if std::env::var_os("CI").is_none() || !tool::is_root() => {
-                print_skipped(&why);
-                Ok(None)
-            }
-            Err(why) => Err(why),
-        }
+    /// Lets `call` fail with `error`, for example `EIO`. If `strace` cannot be used here, skips the test and returns `None`.
+    pub fn attach(pid: u32, call: &str, error: &str) -> Option<Self> {
+        tool::or_skip(Self::start(pid, call, error).context("strace cannot be used here"))
     }
 
     fn start(pid: u32, call: &str, error: &str) -> anyhow::Result<Self> {
@@ -41,11 +33,6 @@ impl FailingCalls {
         ensure!(said.contains("attached"), "strace: {said}");
         Ok(Self(strace))
     }
-}
-
-#[expect(clippy::print_stdout, reason = "a step that is skipped says so")]
-fn print_skipped(why: &anyhow::Error) {
-    println!("skipped: strace cannot be used here: {why:#}");
 }
 
 impl Drop for FailingCalls {

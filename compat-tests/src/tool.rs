@@ -11,6 +11,24 @@ use std::{
 use anyhow::{Context, ensure};
 use tokio::time::Instant;
 
+/// Prints why the calling test is skipped. If `CI` is set, it fails the test instead.
+#[track_caller]
+#[expect(clippy::print_stdout, reason = "a test says why it is skipped")]
+pub fn skip(why: &str) {
+    let is_ci = std::env::var_os("CI").is_some_and(|value| !value.is_empty());
+    assert!(!is_ci, "{why}; CI is set, so no test may be skipped");
+    println!("skipped: {why}");
+}
+
+/// Returns what a test needs. If it is missing, calls [`skip`] and returns `None`.
+#[track_caller]
+pub fn or_skip<T>(needed: anyhow::Result<T>) -> Option<T> {
+    if let Err(why) = &needed {
+        skip(&format!("{why:#}"));
+    }
+    needed.ok()
+}
+
 /// Returns whether a program is installed.
 pub fn is_there(program: &str) -> bool {
     Command::new(program)
@@ -72,8 +90,7 @@ pub fn buf() -> anyhow::Result<PathBuf> {
     clients("buf/node_modules/.bin/buf")
 }
 
-/// Returns the path of a file that `scripts/clients.sh` has installed. If it is missing, the test fails in CI and is
-/// skipped elsewhere.
+/// Returns the path of a file that `scripts/clients.sh` has installed.
 pub fn clients(path: &str) -> anyhow::Result<PathBuf> {
     let cache = std::env::var_os("XDG_CACHE_HOME").map_or_else(
         || PathBuf::from(std::env::var_os("HOME").unwrap_or_default()).join(".cache"),

@@ -35,17 +35,9 @@ impl SmallDisk {
         Ok(Self(dir))
     }
 
-    /// Mounts a file system. Returns `None` if the user may not mount.
+    /// Mounts a file system. If the user may not mount, skips the test and returns `None`.
     fn or_skip() -> Option<Self> {
-        let mounted = Self::mount().ok();
-        if mounted.is_none() {
-            assert!(
-                std::env::var_os("CI").is_none() || !tool::is_root(),
-                "mounting failed"
-            );
-            println!("skipped: mounting a small file system needs root");
-        }
-        mounted
+        tool::or_skip(Self::mount())
     }
 
     fn path(&self) -> &Path {

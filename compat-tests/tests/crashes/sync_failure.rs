@@ -23,7 +23,7 @@ async fn a_failed_sync_stops_the_acks_and_loses_nothing_acked() {
     for i in 0..50 {
         assert!(send(format!("acked {i}")).await);
     }
-    let strace = FailingCalls::attach(broker.pid(), "fdatasync", "EIO").unwrap();
+    let strace = FailingCalls::attach(broker.pid(), "fdatasync", "EIO");
     let Some(strace) = strace else {
         return;
     };

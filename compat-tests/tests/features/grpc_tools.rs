@@ -1,6 +1,5 @@
 //! Calls every method of the gRPC API with two tools that know only its description: buf and `chronosctl rpc`. The
 //! proto files must pass buf's lint, and must not break released ones.
-#![expect(clippy::print_stdout, reason = "a test says what it skips")]
 #![expect(
     clippy::unwrap_used,
     clippy::indexing_slicing,
@@ -27,13 +26,8 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Runs buf in `proto/`. If it is missing, the test fails in CI and is skipped elsewhere.
 fn buf(args: &[&str]) -> anyhow::Result<Option<String>> {
-    let buf = match tool::buf() {
-        Ok(buf) => buf,
-        Err(why) => {
-            assert!(std::env::var_os("CI").is_none(), "{why}");
-            println!("skipped: {why}");
-            return Ok(None);
-        }
+    let Some(buf) = tool::or_skip(tool::buf()) else {
+        return Ok(None);
     };
     let proto = Path::new(env!("CARGO_MANIFEST_DIR")).join("../proto");
     let mut command = Command::new(buf);
@@ -122,9 +116,7 @@ impl Caller<'_> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn buf_calls_every_method_through_reflection() {
-    if let Err(why) = tool::buf() {
-        assert!(std::env::var_os("CI").is_none(), "{why}");
-        println!("skipped: {why}");
+    if tool::or_skip(tool::buf()).is_none() {
         return;
     }
     every_method(Tool::Buf).await;

@@ -62,18 +62,6 @@ fn without_layout(code: &str) -> String {
     words.replace(",}", "}")
 }
 
-/// Returns the folder with the libraries of a client. If it is missing, the test fails in CI and is skipped elsewhere.
-fn libraries(found: anyhow::Result<PathBuf>) -> Option<PathBuf> {
-    match found {
-        Ok(path) => Some(path),
-        Err(why) => {
-            assert!(std::env::var_os("CI").is_none(), "{why}");
-            println!("skipped: {why}");
-            None
-        }
-    }
-}
-
 /// Runs a program with the node's address and a topic. Its output must be the one in the guide.
 async fn prints_what_the_guide_says(make: impl FnOnce(&Path) -> Command) {
     let broker = Broker::start(&[]).unwrap();
@@ -98,7 +86,7 @@ async fn prints_what_the_guide_says(make: impl FnOnce(&Path) -> Command) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn python() {
-    let Some(python) = libraries(tool::python()) else {
+    let Some(python) = tool::or_skip(tool::python()) else {
         return;
     };
     prints_what_the_guide_says(|folder| {
@@ -113,7 +101,7 @@ async fn python() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn node() {
-    let Some(modules) = libraries(tool::clients("node/node_modules")) else {
+    let Some(modules) = tool::or_skip(tool::clients("node/node_modules")) else {
         return;
     };
     prints_what_the_guide_says(|folder| {
@@ -131,7 +119,7 @@ async fn node() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn java() {
-    let Some(jars) = libraries(tool::clients("java/deps")) else {
+    let Some(jars) = tool::or_skip(tool::clients("java/deps")) else {
         return;
     };
     prints_what_the_guide_says(|folder| {
@@ -150,7 +138,7 @@ async fn java() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn go() {
-    if libraries(tool::clients("go/suite")).is_none() {
+    if tool::or_skip(tool::clients("go/suite")).is_none() {
         return;
     }
     prints_what_the_guide_says(|folder| {
@@ -178,8 +166,7 @@ async fn go() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn kcat() {
     if !tool::is_there("kcat") {
-        assert!(std::env::var_os("CI").is_none(), "there is no kcat");
-        println!("skipped: there is no kcat");
+        tool::skip("there is no kcat");
         return;
     }
     prints_what_the_guide_says(|folder| {
@@ -260,12 +247,12 @@ fn the_rust_page_has_the_test_that_is_run() {
 
 /// Runs a script of `compat-tests/for_tests`, if these libraries of clients are installed.
 fn run_script(name: &str, needed: &[&str]) {
-    let Some(python) = libraries(tool::python()) else {
+    let Some(python) = tool::or_skip(tool::python()) else {
         return;
     };
     if needed
         .iter()
-        .any(|path| libraries(tool::clients(path)).is_none())
+        .any(|path| tool::or_skip(tool::clients(path)).is_none())
     {
         return;
     }

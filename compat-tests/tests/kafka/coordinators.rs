@@ -155,7 +155,7 @@ async fn a_new_topic_keeps_its_offsets_if_old_ones_cannot_be_removed() {
         .unwrap();
     }
     assert_eq!(commit(&mut stream, healthy, "other", 7), 0);
-    let strace = FailingCalls::attach(broker.pid(), "fdatasync", "EIO").unwrap();
+    let strace = FailingCalls::attach(broker.pid(), "fdatasync", "EIO");
     let Some(strace) = strace else {
         return;
     };

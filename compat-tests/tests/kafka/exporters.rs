@@ -1,6 +1,5 @@
 //! Runs monitoring tools for Kafka without changes: an exporter for Prometheus that reads `__consumer_offsets`, and
 //! kafkatop, which uses the admin APIs.
-#![expect(clippy::print_stdout, reason = "a test says what it skips")]
 
 use std::{
     fs::File,
@@ -29,14 +28,7 @@ const PARTITIONS: [(usize, i64); 3] = [(3, 1), (5, 5), (7, 3)];
 /// Returns a program that `scripts/clients.sh` has installed for `exporters/`. If it is missing, the test fails in CI
 /// and is skipped elsewhere.
 fn installed(program: &str) -> Option<PathBuf> {
-    match tool::clients(&format!("exporters/bin/{program}")) {
-        Ok(found) => Some(found),
-        Err(why) => {
-            assert!(std::env::var_os("CI").is_none(), "{why}");
-            println!("skipped: {why}");
-            None
-        }
-    }
+    tool::or_skip(tool::clients(&format!("exporters/bin/{program}")))
 }
 
 /// Starts a node with a topic of three partitions, and a group that has read a part of each.

@@ -41,7 +41,7 @@ fn consume(broker: &Broker, topic: &str) -> String {
 fn skip() -> bool {
     let skip = !tool::is_there("kcat") && Command::new("kcat").arg("-V").output().is_err();
     if skip {
-        assert!(std::env::var_os("CI").is_none(), "kcat is missing");
+        tool::skip("kcat is missing");
     }
     skip
 }

@@ -4,35 +4,17 @@
 #![expect(clippy::print_stdout, reason = "counts and seeds are the result")]
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
-use std::path::PathBuf;
 use std::process::Command;
 
-use compat_tests::cluster::Broker;
+use compat_tests::{cluster::Broker, tool};
 
 fn setting(name: &str, otherwise: &str) -> String {
     std::env::var(name).unwrap_or_else(|_| otherwise.to_owned())
 }
 
-/// Returns the folder in which `scripts/clients.sh` has built the Java suite.
-fn java() -> PathBuf {
-    let cache = std::env::var_os("XDG_CACHE_HOME").map_or_else(
-        || PathBuf::from(std::env::var_os("HOME").unwrap()).join(".cache"),
-        PathBuf::from,
-    );
-    cache.join("chronosdb/clients/java")
-}
-
 /// Returns whether the program succeeded and its output; `None` without Java.
 fn run(protocol: &str, seconds: &str, more: &[&str]) -> Option<(bool, String)> {
-    let java = java();
-    if !java.join(".done").exists() {
-        assert!(
-            std::env::var_os("CI").is_none(),
-            "the Java suite is not there: see scripts/clients.sh"
-        );
-        println!("skipped: the Java suite is not there");
-        return None;
-    }
+    let java = tool::or_skip(tool::clients("java"))?;
     let broker = Broker::start(&[
         "group.initial.rebalance.delay.ms=0",
         "group.min.session.timeout.ms=1000",

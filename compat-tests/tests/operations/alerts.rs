@@ -1,7 +1,7 @@
 //! Tests the alert rules in `deploy/` with Prometheus' own tool. Each alert must have a case in which it fires, a case
 //! in which it is silent, and a description of what to do. The test `metrics.rs` checks that the broker has all metrics
 //! that the rules and the dashboard use.
-#![expect(clippy::print_stdout, reason = "a test says what it skips")]
+#![expect(clippy::print_stdout, reason = "promtool says what it has checked")]
 
 use std::{
     collections::BTreeSet,
@@ -28,9 +28,7 @@ fn promtool(args: &[&str]) -> anyhow::Result<()> {
         tool::clients("promtool")
     };
     let Ok(promtool) = found else {
-        let why = "promtool is missing: run scripts/packages.sh tests";
-        assert!(std::env::var_os("CI").is_none(), "{why}");
-        println!("skipped: {why}");
+        tool::skip("promtool is missing: run scripts/packages.sh tests");
         return Ok(());
     };
     let mut command = Command::new(promtool);

@@ -1,9 +1,5 @@
 //! Runs `chronosctl group` and `chronosctl txn` as a user or a script does.
-#![expect(
-    clippy::unwrap_used,
-    clippy::print_stderr,
-    reason = "a test that cannot go on has failed; a skipped test prints why"
-)]
+#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 use std::time::Duration;
 
@@ -287,18 +283,11 @@ async fn held_records_are_no_lag_but_their_offsets_count() {
     assert!(page.contains(reported), "{page}");
 }
 
-/// If the broker has no transactions, the command must name the missing API.
 #[tokio::test]
 async fn an_open_transaction_is_listed_described_and_aborted() {
     let broker = Broker::start(&SETTINGS).unwrap();
     client::create_topic(&broker.kafka, "t", &[]).await.unwrap();
-    let asked = ctl::run(&broker, &["txn", "list"]).unwrap();
-    if !asked.status.success() {
-        let said = String::from_utf8_lossy(&asked.stderr);
-        assert!(said.contains("does not offer ListTransactions"), "{said}");
-        eprintln!("SKIPPED: this broker does not advertise ListTransactions");
-        return;
-    }
+    ctl::text(&broker, &["txn", "list"]).unwrap();
     let producer: BaseProducer = ClientConfig::new()
         .set("bootstrap.servers", &broker.kafka)
         .set("transactional.id", "pay-1")

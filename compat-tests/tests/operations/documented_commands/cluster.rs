@@ -33,7 +33,7 @@ async fn the_tutorial() {
 #[expect(clippy::indexing_slicing, reason = "there are three nodes")]
 async fn check(path: &str) {
     if !tool::is_there("kcat") {
-        assert!(std::env::var_os("CI").is_none(), "there is no kcat");
+        tool::skip("there is no kcat");
         return;
     }
     let mut cluster = Nodes::start(&[]).unwrap();

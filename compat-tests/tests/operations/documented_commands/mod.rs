@@ -1,5 +1,5 @@
 //! Runs the commands of the `console` blocks in the documentation, in order, and compares their output with the page.
-#![expect(clippy::print_stdout, reason = "a test says what it skips")]
+#![expect(clippy::print_stdout, reason = "a test prints each command")]
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 mod cluster;
@@ -216,8 +216,7 @@ fn check_examples(shell: &Shell, page: &str) {
 /// Runs the commands of a page after `before`, which creates the topics and records that the page assumes.
 fn check(path: &str, before: &[&str]) {
     if !tool::is_there("kcat") {
-        assert!(std::env::var_os("CI").is_none(), "there is no kcat");
-        println!("skipped: there is no kcat");
+        tool::skip("there is no kcat");
         return;
     }
     let shell = Shell::start();
@@ -279,9 +278,7 @@ async fn the_page_on_forwarding() {
 
 #[test]
 fn the_page_on_grpc() {
-    if let Err(missing) = tool::buf() {
-        assert!(std::env::var_os("CI").is_none(), "{missing}");
-        println!("skipped: {missing}");
+    if tool::or_skip(tool::buf()).is_none() {
         return;
     }
     let before = [

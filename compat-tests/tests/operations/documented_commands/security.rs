@@ -8,7 +8,10 @@ use std::{
     process::{Child, Command, Stdio},
 };
 
-use compat_tests::{cluster::binary, tool};
+use compat_tests::{
+    cluster::{assert_no_panic, binary},
+    tool,
+};
 use tempfile::TempDir;
 
 use super::{ADDRESSES, Example, examples, page};
@@ -102,6 +105,7 @@ impl Drop for SecureNode {
         // A failed test already has an error of its own.
         let _ = self.child.kill();
         let _ = self.child.wait();
+        assert_no_panic(&self.folder.join("chronosdb.log"));
     }
 }
 
@@ -128,8 +132,7 @@ fn the_page_on_security() {
             .into_iter()
             .all(is_prepared)
     {
-        assert!(std::env::var_os("CI").is_none(), "a client is missing");
-        println!("skipped: a client is missing: run scripts/clients.sh");
+        tool::skip("a client is missing: run scripts/clients.sh");
         return;
     }
     let page = page("docs/security.md");

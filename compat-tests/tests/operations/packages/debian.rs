@@ -32,8 +32,7 @@ async fn boot() -> Option<(Debian, TempDir)> {
     match Debian::boot(folder.path()).await {
         Ok(debian) => Some((debian, folder)),
         Err(error) => {
-            // Some machines do not allow containers.
-            println!("skipped: systemd does not boot here: {error:#}");
+            tool::skip(&format!("systemd does not boot here: {error:#}"));
             None
         }
     }

@@ -37,7 +37,7 @@ impl Podman {
         if version.contains("chronosdb 0") {
             return Some(podman);
         }
-        println!("skipped: containers do not run here: {version}");
+        tool::skip(&format!("containers do not run here: {version}"));
         None
     }
 

@@ -2,7 +2,7 @@
 //! Debian, the image in podman. Each must then answer the README's kcat commands. The files are built from the binaries
 //! under test.
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
-#![expect(clippy::print_stdout, reason = "a test says what it skips")]
+#![expect(clippy::print_stdout, reason = "the script says what it has built")]
 
 mod archive;
 mod booted;
@@ -86,7 +86,6 @@ fn can_run(programs: &[&str]) -> bool {
     } else {
         return true;
     };
-    assert!(std::env::var_os("CI").is_none(), "{why}");
-    println!("skipped: {why}");
+    tool::skip(&why);
     false
 }

@@ -10,9 +10,15 @@ LOG ?= memory
 CASES ?=
 SEED ?=
 MINUTES ?= 10
+WORKERS ?= $(shell nproc)
 timed = @$(ENV) scripts/timed.sh '$(1)' $(2)
-test_links = $(call timed,links and disks,env CHRONOSDB_BIN="$${CARGO_TARGET_DIR:-target}/release/chronosdb" python3 -B compat-tests/faults/links_and_disks.py $(foreach case,$(CASES),'$(case)'))
-test_upgrade = $(call timed,upgrade,env CHRONOSDB_BIN="$${CARGO_TARGET_DIR:-target}/release/chronosdb" python3 -B compat-tests/faults/upgrade.py "$$(scripts/released.sh)")
+# Runs a command with the release build as the node under test.
+with_release = env CHRONOSDB_BIN="$$(realpath "$${CARGO_TARGET_DIR:-target}")/release/chronosdb"
+# The long targets print what their tests have counted. Both commands fail if they select no test.
+long_pytest = scripts/python.sh -m pytest --capture=no --timeout=7200 -m ''
+long_nextest = cargo-nextest nextest run --locked --workspace --profile long --no-capture
+test_links = $(call timed,links and disks,$(with_release) scripts/python.sh -m cluster.links_and_disks $(foreach case,$(CASES),'$(case)'))
+test_upgrade = $(call timed,upgrade,$(with_release) $(long_pytest) compat-tests/cluster/test_upgrade.py)
 
 help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  make \1\t\2/p' $(MAKEFILE_LIST) | expand -t 18
@@ -61,7 +67,9 @@ test: verify ## everything that must hold: verify, unit, property, black-box, cl
 	$(call timed,linters of client suites,scripts/lint.sh clients)
 	$(call timed,build of tests,cargo build --workspace --all-targets --locked)
 	$(call timed,unit and property tests,cargo-nextest nextest run --locked --workspace -E 'not package(compat-tests)')
-	$(call timed,black-box client and fault tests,cargo-nextest nextest run --locked --workspace -E 'package(compat-tests)')
+	$(call timed,black-box tests in Rust,cargo-nextest nextest run --locked --workspace -E 'package(compat-tests)')
+	$(call timed,black-box tests in Python,scripts/python.sh -m pytest compat-tests -m 'not long and not alone' --numprocesses=$(WORKERS) --maxschedchunk=1 --verbose --durations=10)
+	$(call timed,black-box tests that need the whole machine,scripts/python.sh -m pytest compat-tests -m 'not long and alone' --verbose --durations=3)
 
 simulate: ## SEEDS=N LOG=memory|stored: histories of simulated clusters: steps, faults of each kind, invariants checked, violations
 	$(call timed,simulate,cargo run --config profile.dev.package.storage.opt-level=2 --locked --quiet --package replication --example simulate -- log=$(LOG) seeds=$(SEEDS))
@@ -74,11 +82,12 @@ soak: build ## the same fault tests with long rounds (an hour or so)
 test-cluster: build ## KILLS=100: nodes of a cluster are killed, paused and cut off under load: acked records lost, doubled or early = 0; then test-links, test-upgrade, all clients and tools
 	@scripts/packages.sh tests
 	@$(ENV) scripts/clients.sh
-	$(call timed,test-cluster,env CHRONOS_CLUSTER_KILLS=$(KILLS) CHRONOSDB_BIN="$$(realpath "$${CARGO_TARGET_DIR:-target}")/release/chronosdb" cargo test --locked --workspace --test cluster -- three_nodes:: --nocapture)
-	$(call timed,faults of a cluster,env CHRONOSDB_BIN="$${CARGO_TARGET_DIR:-target}/release/chronosdb" python3 -B compat-tests/faults/nemesis.py)
+	$(call timed,test-cluster,$(with_release) CHRONOS_CLUSTER_KILLS=$(KILLS) $(long_nextest) --test cluster three_nodes::)
+	$(call timed,faults of a cluster,$(with_release) $(long_pytest) compat-tests/cluster/test_faults.py compat-tests/torture)
 	$(test_links)
+	@$(ENV) scripts/released.sh > /dev/null
 	$(test_upgrade)
-	$(call timed,clients of a cluster,env CHRONOS_CLUSTER_ALL=1 CHRONOSDB_BIN="$$(realpath "$${CARGO_TARGET_DIR:-target}")/release/chronosdb" cargo test --locked --workspace --test cluster -- clients:: --nocapture --test-threads 1)
+	$(call timed,clients of a cluster,$(with_release) $(long_pytest) -k three_nodes compat-tests/suites compat-tests/tools compat-tests/streams)
 
 test-links: build ## CASES=...: three nodes on slow links, with slow disks and behind a firewall: times to create a topic and to fail over, and what health says
 	@scripts/packages.sh tests
@@ -88,12 +97,13 @@ test-links: build ## CASES=...: three nodes on slow links, with slow disks and b
 test-upgrade: build ## three nodes of the last release are upgraded under load, one goes back and forth, and the upgrade is finished: errors at clients = 0
 	@scripts/packages.sh tests
 	@$(ENV) scripts/clients.sh
+	@$(ENV) scripts/released.sh > /dev/null
 	$(test_upgrade)
 
 test-ecosystem: build ## CASES=...: the guides for Streams, Spring, Debezium, MirrorMaker, Flink and others with Apache Kafka, one node and three: program, version, result
 	@scripts/packages.sh tests
 	@$(ENV) scripts/clients.sh ecosystem $(CASES)
-	$(call timed,test-ecosystem,env CHRONOSDB_BIN="$${CHRONOSDB_BIN:-$${CARGO_TARGET_DIR:-target}/release/chronosdb}" python3 -B compat-tests/ecosystem/run.py $(CASES))
+	$(call timed,test-ecosystem,env CHRONOSDB_BIN="$${CHRONOSDB_BIN:-$${CARGO_TARGET_DIR:-target}/release/chronosdb}" scripts/python.sh -m ecosystem.run $(CASES))
 
 test-chart: build ## CASES=...: the Helm chart on a Kubernetes API server, its pods in podman, and the compose file of a cluster; needs root and micromamba
 	@scripts/packages.sh chart
@@ -107,12 +117,13 @@ test-containers: build ## CASES=...: the image with Testcontainers for Java, Pyt
 torture: build ## SEED=N MINUTES=10: all features at once on three to five nodes under random faults; then each replica leads: anomalies = 0
 	@scripts/packages.sh tests
 	@$(ENV) scripts/clients.sh
-	$(call timed,torture,env CHRONOSDB_BIN="$${CARGO_TARGET_DIR:-target}/release/chronosdb" python3 -B compat-tests/faults/torture.py --minutes $(MINUTES) $(if $(SEED),--seed $(SEED)))
+	$(call timed,torture,$(with_release) scripts/python.sh -m torture.run --minutes $(MINUTES) $(if $(SEED),--seed $(SEED)))
 
 forward-soak: build ## a million held records forwarded to Apache Kafka, while it and the node are killed ten times each; then three nodes as the source
 	@scripts/packages.sh tests
 	@$(ENV) scripts/clients.sh
-	$(call timed,forward-soak,env CHRONOS_FORWARD_RECORDS=1000000 CHRONOS_FORWARD_NODE_KILLS=10 CHRONOS_FORWARD_ROUNDS=10 CHRONOSDB_BIN="$$(realpath "$${CARGO_TARGET_DIR:-target}")/release/chronosdb" cargo test --locked --workspace --test features --test cluster -- forward_held:: forwarding:: --nocapture)
+	$(call timed,forward-soak,$(with_release) CHRONOS_FORWARD_RECORDS=1000000 CHRONOS_FORWARD_NODE_KILLS=10 CHRONOS_FORWARD_ROUNDS=10 $(long_nextest) --test features forward_held::)
+	$(call timed,forward-soak of a cluster,$(with_release) CHRONOS_FORWARD_ROUNDS=10 $(long_pytest) compat-tests/forwarding)
 
 bench-forward: build-dist ## forwarding to Apache Kafka, and MirrorMaker 2 beside it: lateness, rate, CPU
 	@scripts/packages.sh tests
@@ -121,12 +132,13 @@ bench-forward: build-dist ## forwarding to Apache Kafka, and MirrorMaker 2 besid
 chaos-single: build ## kill -9 of the broker under groups, transactions, a copier, zombies and late requests: anomalies = 0
 	@scripts/packages.sh tests
 	@$(ENV) scripts/clients.sh
-	$(call timed,chaos-single,env CHRONOSDB_BIN="$${CARGO_TARGET_DIR:-target}/release/chronosdb" python3 -B compat-tests/faults/chaos_single.py)
+	$(call timed,chaos-single,$(with_release) CHRONOS_CHAOS_ROUNDS=60 $(long_pytest) compat-tests/crashes/test_kills.py)
 
 oracle: packages ## the same requests to Apache Kafka 4.3.1 and to us: cases, agreed, listed differences, unlisted
 	@scripts/packages.sh tests
+	@$(ENV) scripts/clients.sh python
 	$(call timed,build,cargo build --locked --package broker)
-	$(call timed,oracle,env CHRONOSDB_BIN="$${CARGO_TARGET_DIR:-target}/debug/chronosdb" python3 -B compat-tests/oracle/oracle.py)
+	$(call timed,oracle,env CHRONOSDB_BIN="$${CARGO_TARGET_DIR:-target}/debug/chronosdb" scripts/python.sh -m oracle.run)
 
 docs: packages ## make the reference pages of docs/ anew from what they describe
 	$(call timed,build,cargo build --locked --package broker --package admin)
@@ -135,7 +147,7 @@ docs: packages ## make the reference pages of docs/ anew from what they describe
 screenshots: build ## a picture of each page of the console with made-up data, light, dark and narrow, in target/screenshots
 	@scripts/packages.sh tests
 	@$(ENV) scripts/clients.sh
-	$(call timed,screenshots,env CHRONOSDB_BIN="$${CARGO_TARGET_DIR:-target}/release/chronosdb" python3 -B compat-tests/faults/console_screenshots.py target/screenshots)
+	$(call timed,screenshots,$(with_release) scripts/python.sh -m console.screenshots target/screenshots)
 
 bench: build-dist ## us and Apache Kafka 4.3.1 in turn, three rounds: rates, latencies, CPU, memory and their ratios
 	@scripts/packages.sh tests

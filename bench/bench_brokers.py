@@ -14,10 +14,9 @@ import time
 import urllib.request
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
-sys.path.insert(0, str(ROOT / "compat-tests/oracle"))
-sys.path.append(str(ROOT / "compat-tests/faults"))
-from batch import Record, batch  # noqa: E402 (the path comes first)
-from node_command import node_command  # noqa: E402
+sys.path.append(str(ROOT / "compat-tests"))
+from harness.node import node_command  # noqa: E402
+from harness.wire.batch import Record, batch  # noqa: E402 (the path comes first)
 
 KAFKA_PEER = ROOT / "compat-tests/peers/kafka-peer"
 START_SECONDS = 120

@@ -10,4 +10,5 @@ target=${CARGO_TARGET_DIR:-target}
 export CHRONOSDB_BIN=${CHRONOSDB_BIN:-$target/dist/chronosdb} CHRONOSCTL_BIN=${CHRONOSCTL_BIN:-$target/dist/chronosctl}
 export RESULTS=${RESULTS:-$target/bench-cluster-results.jsonl} PYTHONDONTWRITEBYTECODE=1 ROUNDS=${ROUNDS:-1} WARM_MB=${WARM_MB:-1000}
 if [ "${1:-}" = table ]; then exec python3 bench/bench_table.py "${2:-$RESULTS}"; fi
-exec python3 bench/bench_cluster.py "$@"
+# This Python has the client libraries.
+exec "${XDG_CACHE_HOME:-$HOME/.cache}/chronosdb/clients/python/bin/python" bench/bench_cluster.py "$@"

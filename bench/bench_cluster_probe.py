@@ -12,10 +12,15 @@ from typing import Any
 from bench_brokers import Failed
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
-sys.path.insert(0, str(ROOT / "compat-tests/faults"))
-import common  # noqa: E402 (the path comes first)
-from common import AdminClient, TopicPartition, consumer, producer  # noqa: E402
-from confluent_kafka import KafkaException  # noqa: E402
+sys.path.append(str(ROOT / "compat-tests"))
+from confluent_kafka import KafkaException, TopicPartition  # noqa: E402
+from confluent_kafka.admin import AdminClient  # noqa: E402
+
+from harness import waiting  # noqa: E402 (the path comes first)
+from harness.clients import consumer, producer  # noqa: E402
+from harness.processes import clean_up_on_sigterm  # noqa: E402
+
+clean_up_on_sigterm()
 
 # How long a client waits for a response. A paused node gives none.
 IMPATIENT = {"socket.timeout.ms": 1000, "request.timeout.ms": 1000}
@@ -28,7 +33,7 @@ Events = list[list[tuple[float, float]]]
 def wait_until(what: str, condition: Callable[[], Any], pause: float = 0.02) -> Any:
     """Returns the first true result of the condition."""
     try:
-        return common.wait_until(what, condition, TIMEOUT_S, pause)
+        return waiting.wait_until(what, condition, TIMEOUT_S, pause)
     except TimeoutError as error:
         raise Failed(str(error)) from error
 

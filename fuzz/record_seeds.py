@@ -12,10 +12,12 @@ import tempfile
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
-sys.path.insert(0, str(HERE.parent / "compat-tests/faults"))
+sys.path.insert(0, str(HERE.parent / "compat-tests"))
 
 import schema_seeds  # noqa: E402
-from recorder import Recorder  # noqa: E402
+
+from harness.node import Node  # noqa: E402
+from harness.recorder import Recorder  # noqa: E402
 
 SEED_MAX = 4_096
 CLIENTS = ["confluent-kafka", "kafka-python", "aiokafka", "kcat", "kafka-clients", "franz-go", "sarama", "kafkajs"]
@@ -40,14 +42,12 @@ def batches(folder):
 
 def record(clients):
     """What these clients send, and what the node keeps of it."""
-    from common import Broker  # only here: it wants the clients to be installed
-
     with tempfile.TemporaryDirectory() as scratch:
         scratch = Path(scratch)
         for client in clients:
             recorder = Recorder(0)
             settings = [f"advertised.listeners=PLAINTEXT://127.0.0.1:{recorder.port}"]
-            broker = Broker(scratch / client, scratch / f"{client}.log", settings).start()
+            broker = Node(scratch / client, scratch / f"{client}.log", settings).start()
             try:
                 recorder.target = broker.port
                 recorder.start()

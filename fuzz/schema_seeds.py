@@ -1,16 +1,16 @@
 """One request of each API that the broker answers, with every field filled, in its newest version and its oldest: made from Kafka's own
-schemas (compat-tests/oracle), for clients send a third of the APIs, and few of the fields."""
+schemas (compat-tests/harness/wire), for clients send a third of the APIs, and few of the fields."""
 
 import re
 import sys
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
-sys.path.insert(0, str(HERE.parent / "compat-tests/oracle"))
+sys.path.insert(0, str(HERE.parent / "compat-tests"))
 
-import codec  # noqa: E402
-from batch import Record, batch  # noqa: E402
-from schema import within  # noqa: E402
+from harness.wire import codec  # noqa: E402
+from harness.wire.batch import Record, batch  # noqa: E402
+from harness.wire.schema import within  # noqa: E402
 
 TABLE = HERE.parent / "kafka-compat/src/api_table.rs"
 SOME = {"bool": True, "float64": 0.5, "uuid": "0123456789abcdef0123456789abcdef", "bytes": b"bytes",

@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
-# clients.sh [ecosystem [CASE ...]]: prepares the client suites outside of the checkout: a Python environment, the Java
+# clients.sh [python | ecosystem [CASE ...]]: prepares the client suites outside of the checkout: a Python environment, the Java
 # classes and jars for the clients, Kafka Streams and Spring, the Go program, Node's modules, buf, Kafka Connect with
 # Debezium, and monitoring tools. Each is stored under a hash of its sources. If a tool is missing, its name is printed:
 # tests that need it are skipped, or fail in CI.
+# With `python`, it prepares only the Python environment.
 # With `ecosystem`, it prepares what these cases of `make test-ecosystem` need, or all cases. A missing tool is an error.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -68,6 +69,7 @@ prepare() { # prepare NAME TOOLS FILE...: what make_NAME makes of these files
 }
 
 prepare python python3 "$suites/python/requirements.txt"
+if [ "${1:-}" = python ]; then exit 0; fi
 prepare streams "javac mvn" "$streams/pom.xml" "$streams/src"
 prepare spring "javac mvn" "$ecosystem/spring/pom.xml"
 prepare outbox "java mvn" "$outbox/pom.xml"

@@ -7,10 +7,10 @@ from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from common import Broker, answers, free_port
-from nodes import READY_S, SETTINGS, Cluster
-
-from broker import start_kafka
+from harness.clients import answers
+from harness.cluster import READY_S, SETTINGS, Cluster
+from harness.node import Node
+from oracle.broker import start_kafka
 
 
 @dataclass(frozen=True)
@@ -18,7 +18,7 @@ class Brokers:
     """Running brokers. Apache Kafka has no `nodes`."""
 
     bootstrap: str
-    nodes: list[Broker] = field(default_factory=list)
+    nodes: list[Node] = field(default_factory=list)
 
     @property
     def is_kafka(self) -> bool:
@@ -41,8 +41,7 @@ def kafka(_scratch: Path) -> Iterator[Brokers]:
 @contextmanager
 def one_node(scratch: Path) -> Iterator[Brokers]:
     """Runs a single node."""
-    node = Broker(scratch / "data", scratch / "node.log", SETTINGS)
-    node.grpc = f"127.0.0.1:{free_port()}"
+    node = Node(scratch / "data", scratch / "node.log", SETTINGS)
     try:
         node.launch().wait_ready(READY_S)
         yield Brokers(node.kafka, [node])

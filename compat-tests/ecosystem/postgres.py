@@ -7,8 +7,9 @@ import signal
 import tempfile
 from pathlib import Path
 
-from common import free_port, run
-from trial import Failed, Trial
+from ecosystem.trial import Failed, Trial
+from harness.addresses import free_port
+from harness.processes import run
 
 NOBODY = 65_534
 

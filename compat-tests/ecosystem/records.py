@@ -6,10 +6,13 @@ import re
 import urllib.request
 from collections.abc import Iterable, Sequence
 
-from brokers import Brokers
-from common import Consumer, NewTopic, TopicPartition, admin, consumer, drain, header, now_ms, producer
-from confluent_kafka import OFFSET_BEGINNING, Message
-from trial import TIMEOUT_S, Failed, Trial, expect
+from confluent_kafka import OFFSET_BEGINNING, Consumer, Message, TopicPartition
+from confluent_kafka.admin import NewTopic
+
+from ecosystem.brokers import Brokers
+from ecosystem.trial import TIMEOUT_S, Failed, Trial, expect
+from harness.clients import admin, consumer, drain, header, producer
+from harness.waiting import now_ms
 
 DAY_MS = 86_400_000
 Record = tuple[str, str, dict[str, str]]

@@ -1,7 +1,6 @@
-#!/usr/bin/env python3
 """Runs the guides of docs/frameworks and the outbox guide with the real programs, and prints a table: program, version, result.
 
-    run.py [CASE ...] [--brokers kafka,one-node,three-nodes] [--logs DIR]
+    scripts/python.sh -m ecosystem.run [CASE ...] [--brokers kafka,one-node,three-nodes] [--logs DIR]
 
 Each case runs against Apache Kafka, one node and three nodes in turn, and must have the same output with all. A case whose program is missing fails.
 With --logs, the logs of a run that fails are kept in a folder.
@@ -18,10 +17,10 @@ import traceback
 from contextlib import ExitStack
 from pathlib import Path
 
-sys.path += [str(Path(__file__).resolve().parents[1] / folder) for folder in ("faults", "oracle", "streams")]
-from brokers import BROKERS  # noqa: E402
-from cases import CASES, Case  # noqa: E402
-from trial import Failed, Trial, expect  # noqa: E402
+from ecosystem.brokers import BROKERS
+from ecosystem.cases import CASES, Case
+from ecosystem.trial import Failed, Trial, expect
+from harness.processes import clean_up_on_sigterm
 
 
 def run_once(name: str, brokers: str, logs: Path | None) -> object:
@@ -78,4 +77,5 @@ def main() -> None:
 
 
 if __name__ == "__main__":
+    clean_up_on_sigterm()
     main()

@@ -13,13 +13,14 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, TypeVar
 
-from brokers import Brokers
-from common import Process, binary, run
 from confluent_kafka import KafkaException
+
+from ecosystem.brokers import Brokers
+from harness.environment import INSTALLED, binary
+from harness.processes import Process, run
 
 T = TypeVar("T")
 
-INSTALLED = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "chronosdb/clients"
 # A JVM needs minutes to start on a small machine that has other work.
 TIMEOUT_S = 300
 JVM_OPTIONS = ["-Xmx600m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]

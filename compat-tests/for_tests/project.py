@@ -26,7 +26,7 @@ class Project:
         self.folder, self.python = folder, python
         self.temporary = folder / "tmp"
         self.temporary.mkdir(exist_ok=True)
-        self.variables = {name: value for name, value in os.environ.items() if not name.startswith("CHRONOS")}
+        self.variables = {name: value for name, value in os.environ.items() if not name.startswith(("CHRONOS", "PYTEST_"))}
         self.variables |= {"PATH": f"{BINARY.parent}:{os.environ['PATH']}:/usr/local/go/bin", "PYTHONPATH": str(folder / "site"), "TMPDIR": str(self.temporary)}
 
     def write(self, name: str, text: str) -> Path:

@@ -1,105 +1,29 @@
-"""The two brokers, and raw connections to them.
-
-Why raw: a client library hides what the oracle looks for (a closed connection, a tag too many, an answer that should not come).
-"""
+"""Starts the two brokers that are compared, and connects to them."""
 
 from __future__ import annotations
 
-import contextlib
 import os
-import queue
-import random
 import re
 import shutil
 import signal
-import socket
-import struct
 import subprocess
-import sys
 import tempfile
 import threading
 import time
 from pathlib import Path
 from typing import Any
 
-import codec
-import scram
-
-HERE = Path(__file__).resolve().parent
-ROOT = HERE.parent.parent
-sys.path.append(str(HERE.parent / "faults"))
-from node_command import ANY_PORT, node_command  # noqa: E402
+from harness.addresses import free_port
+from harness.environment import COMPAT_TESTS
+from harness.node import DidNotStart, Node
+from harness.wire import codec
+from harness.wire.connection import Closed, Connection, Silent
 
 WAIT = 60.0
 # In memory if possible: thousands of small topics are made, and what is asked here does not hang on the disk.
 FOLDERS = "/dev/shm" if os.access("/dev/shm", os.W_OK) else None
 # The listeners that a broker with security has beside PLAINTEXT. Logins on the second one expire.
 SASL, EXPIRING = SASL_LISTENERS = ("SASL", "EXPIRING")
-
-
-class Closed(Exception):
-    """The broker closed the connection instead of answering."""
-
-
-class Silent(Exception):
-    """The broker neither answered nor closed within the time."""
-
-
-class Connection:
-    """Frames over one socket."""
-
-    def __init__(self, host: str, port: int, timeout: float = 15.0) -> None:
-        self.socket = socket.create_connection((host, port), timeout=timeout)
-        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-
-    def send(self, frame: bytes) -> None:
-        """One frame, its length in front."""
-        self.send_raw(struct.pack(">i", len(frame)) + frame)
-
-    def send_raw(self, data: bytes) -> None:
-        """Bytes as they are."""
-        try:
-            self.socket.sendall(data)
-        except OSError as error:
-            raise Closed(str(error)) from error
-
-    def _take(self, count: int) -> bytes:
-        data = bytearray()
-        while len(data) < count:
-            try:
-                part = self.socket.recv(count - len(data))
-            except TimeoutError as error:
-                raise Silent from error
-            except OSError as error:
-                raise Closed(str(error)) from error
-            if not part:
-                raise Closed(f"after {len(data)} bytes" if data else "")
-            data += part
-        return bytes(data)
-
-    def receive(self) -> bytes:
-        """The next frame, without its length."""
-        return self._take(struct.unpack(">i", self._take(4))[0])
-
-    def ask(self, api: str, version: int, body: dict[str, Any]) -> dict[str, Any]:
-        """Sends a request that is not compared, and returns the response."""
-        self.send(codec.request(api, version, body, 1))
-        return codec.response(api, version, self.receive())[1]
-
-    def log_in(self, user: str) -> None:
-        """Logs in with SCRAM-SHA-256; raises `Closed` if that fails."""
-        client = scram.Client(user)
-        self.ask("SaslHandshake", 1, {"Mechanism": client.mechanism})
-        answer = self.ask("SaslAuthenticate", 2, {"AuthBytes": client.first()})
-        if not answer["ErrorCode"]:
-            answer = self.ask("SaslAuthenticate", 2, {"AuthBytes": client.final(answer["AuthBytes"])})
-        if answer["ErrorCode"]:
-            raise Closed(answer["ErrorMessage"])
-
-    def close(self) -> None:
-        """Closes; never fails."""
-        with contextlib.suppress(OSError):
-            self.socket.close()
 
 
 class Broker:
@@ -159,17 +83,6 @@ class Broker:
             shutil.rmtree(self.folder, ignore_errors=True)
 
 
-def _free_ports() -> int:
-    """A port that is free together with the next three, which Kafka's controller and SASL listeners take. Below the range from which
-    the system gives ports away: Kafka binds seconds later, and until then nobody else may be given them."""
-    while True:
-        port = random.randrange(20_000, 32_000, 4)
-        with contextlib.ExitStack() as sockets, contextlib.suppress(OSError):
-            for one in range(port, port + 4):
-                sockets.enter_context(socket.socket()).bind(("127.0.0.1", one))
-            return port
-
-
 def _sasl_ports(port: int) -> dict[str, int]:
     """Returns the ports of a Kafka's SASL listeners: they follow the controller's."""
     return {name: port + 2 + i for i, name in enumerate(SASL_LISTENERS)}
@@ -183,11 +96,12 @@ def _listeners(ports: dict[str, int]) -> dict[str, str]:
 
 def start_kafka(settings: dict[str, str], sasl: bool = False) -> Broker:
     """A real Kafka, by `peers/kafka-peer`, which becomes the Java process itself (exec)."""
-    folder, port = tempfile.mkdtemp(prefix="oracle-kafka-", dir=FOLDERS), _free_ports()
+    # The controller and the SASL listeners take the next three ports.
+    folder, port = tempfile.mkdtemp(prefix="oracle-kafka-", dir=FOLDERS), free_port(4)
     if sasl:
         ports = {"PLAINTEXT": port, **_sasl_ports(port)}
         settings = {**settings, **_listeners({**ports, "CONTROLLER": port + 1}), "advertised.listeners": _listeners(ports)["listeners"]}
-    command = ["nice", "-n", "5", str(ROOT / "compat-tests/peers/kafka-peer"), "start", f"{folder}/d", str(port), "512m"]
+    command = ["nice", "-n", "5", str(COMPAT_TESTS / "peers/kafka-peer"), "start", f"{folder}/d", str(port), "512m"]
     command += [f"{k}={v}" for k, v in settings.items()]
     with open(f"{folder}/log", "wb") as log:
         # The compiler that starts quickly: a run is over before the other one has paid for itself.
@@ -202,29 +116,18 @@ def start_chronos(settings: dict[str, str], sasl: bool = False) -> Broker:
     """ChronosDB, from `CHRONOSDB_BIN` or the debug build; it names its port in its ready line."""
     folder = tempfile.mkdtemp(prefix="oracle-chronos-", dir=FOLDERS)
     listeners = _listeners(dict.fromkeys(("PLAINTEXT", *SASL_LISTENERS), 0)) if sasl else {}
-    words = (f"{key}={value}" for key, value in {**settings, **listeners}.items())
-    command = ["nice", "-n", "5", *node_command(f"{folder}/d", None if sasl else ANY_PORT, words)]
-    with open(f"{folder}/log", "wb") as log:
-        process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=log, start_new_session=True)
-    lines: queue.Queue[bytes] = queue.Queue()
-
-    def pump() -> None:
-        assert process.stdout
-        for line in process.stdout:
-            lines.put(line)
-
-    threading.Thread(target=pump, daemon=True).start()
-    end = time.monotonic() + WAIT
-    while time.monotonic() < end and process.poll() is None:
-        with contextlib.suppress(queue.Empty):
-            line = lines.get(timeout=0.1).decode()
-            if line.startswith("ready "):
-                host, port = line.split("kafka=")[1].split()[0].rsplit(":", 1)
-                broker = Broker("chronos", host, int(port), process, folder)
-                broker.sasl_ports = {name: int(at) for name, at in re.findall(r"(\w+)://[^,]+:(\d+)", line) if name in SASL_LISTENERS}
-                return broker
-    process.kill()
-    raise SystemExit(f"chronosdb does not come up; see {folder}/log")
+    node = Node(f"{folder}/d", f"{folder}/log", (f"{key}={value}" for key, value in {**settings, **listeners}.items()), ["nice", "-n", "5"])
+    if sasl:
+        node.kafka = None
+    try:
+        line = node.launch().wait_ready(WAIT).ready_line
+    except DidNotStart:
+        shutil.rmtree(folder)
+        raise
+    host, port = line.split("kafka=")[1].split()[0].rsplit(":", 1)
+    broker = Broker("chronos", host, int(port), node.process, folder)
+    broker.sasl_ports = {name: int(at) for name, at in re.findall(r"(\w+)://[^,]+:(\d+)", line) if name in SASL_LISTENERS}
+    return broker
 
 
 def at(name: str, address: str, sasl: bool = False) -> Broker:

@@ -12,11 +12,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
-import batch
-import codec
-import schema
-import scram
-from talk import GIVEN, UNKNOWN_ID, ZERO_ID, Step, Talk
+from harness.wire import batch, codec, schema, scram
+from oracle.talk import GIVEN, UNKNOWN_ID, ZERO_ID, Step, Talk
 
 Change = Callable[[Any, Talk], Any]
 

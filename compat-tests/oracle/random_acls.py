@@ -14,10 +14,11 @@ import subprocess
 import sys
 import time
 
-import schema
-import scram
-from cases.permissions import CLUSTER_REFUSED, TOPIC_REFUSED, creating
-from cases.security_helpers import (
+from harness.environment import COMPAT_TESTS
+from harness.wire import schema, scram
+from oracle import broker as brokers
+from oracle.cases.permissions import CLUSTER_REFUSED, TOPIC_REFUSED, creating
+from oracle.cases.security_helpers import (
     ALL,
     ALLOW,
     CLUSTER,
@@ -37,8 +38,6 @@ from cases.security_helpers import (
     codes,
     matching,
 )
-
-import broker as brokers
 
 USER = "alice"
 # Names that are prefixes of each other, so that the ACLs of a set overlap.
@@ -72,7 +71,7 @@ def as_text(one: Body) -> str:
 
 def kafkas_decisions(sets: list[list[Body]], if_no_acl: str) -> list[Decisions]:
     """Returns what Kafka's broker would show of its authorizer's decisions."""
-    peers = brokers.ROOT / "compat-tests/peers"
+    peers = COMPAT_TESTS / "peers"
     command = [str(peers / "kafka-peer"), "run", str(peers / "AclDecisions.java"), USER, if_no_acl, *(f"{kind}:{name}" for kind, name in RESOURCES)]
     text = "".join(" ".join(map(as_text, acls)) + "\n" for acls in sets)
     found = []

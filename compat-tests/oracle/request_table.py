@@ -1,12 +1,14 @@
-#!/usr/bin/env python3
-"""Prints kafka-compat/src/schema/table.rs: the types and versions of the fields of each supported request, from Kafka's jar."""
+"""Prints kafka-compat/src/schema/table.rs: the types and versions of the fields of each supported request, from Kafka's jar.
+
+    scripts/python.sh -m oracle.request_table
+"""
 
 from __future__ import annotations
 
 import re
 from pathlib import Path
 
-import schema
+from harness.wire import schema
 
 API_TABLE = Path(__file__).resolve().parents[2] / "kafka-compat/src/api_table.rs"
 FIXED = {"bool": 1, "int8": 1, "int16": 2, "uint16": 2, "int32": 4, "uint32": 4, "int64": 8, "float64": 8, "uuid": 16}

@@ -14,9 +14,9 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
-import codec
-
-from broker import Broker, Closed, Connection, Silent
+from harness.wire import codec
+from harness.wire.connection import Closed, Connection, Silent
+from oracle.broker import Broker
 
 ZERO_ID = "0" * 32
 UNKNOWN_ID = "0123456789abcdef0123456789abcdef"

@@ -1,4 +1,4 @@
-"""Defines what `matrix.py` asks of a client's program.
+"""Defines what `test_clients.py` asks of a client's program.
 
 The program reads cases from its standard input, one in each line, and runs all of them at the same time. In a case, it sends the
 held record "held" and then the records "0", "1", … to the topic. Meanwhile it consumes the topic in the group of the same name until

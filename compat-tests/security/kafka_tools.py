@@ -1,12 +1,9 @@
 """Runs Kafka's own `kafka-configs` and `kafka-acls` over SASL_SSL."""
 
-import importlib
 from argparse import Namespace
 
-from secure_node import SecureNode, expect, password_of
-
-tools = importlib.import_module("kafka-tools")
-tools.CLASSES["kafka-acls"] = tools.TOOLS + "AclCommand"
+from security.secure_node import SecureNode, expect, password_of
+from tools import kafka_tools as tools
 
 
 def run_tool(node: SecureNode, command: str, *has: str, user: str = "admin", code: int = 0, lacks: tuple[str, ...] = ()) -> None:

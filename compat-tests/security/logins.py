@@ -6,13 +6,12 @@ import sys
 from dataclasses import replace
 from pathlib import Path
 
-from cases import Case
-from identity_provider import CLIENT_ID, CLIENT_SECRET, IdentityProvider
-from secure_node import PASSWORD_MECHANISMS, TIMEOUT_S, SecureNode, expect
-
-# isort: split
 from confluent_kafka import ConsumerGroupTopicPartitions
-from run import CACHE, CLIENTS, GO
+
+from security.cases import Case
+from security.identity_provider import CLIENT_ID, CLIENT_SECRET, IdentityProvider
+from security.secure_node import PASSWORD_MECHANISMS, TIMEOUT_S, SecureNode, expect
+from suites.run import CACHE, CLIENTS, GO
 
 HERE = Path(__file__).resolve().parent
 JAVA = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", f"{CACHE}/java/classes:{CACHE}/java/deps/*"]

@@ -3,9 +3,9 @@
 import statistics
 import time
 
-from kafka_tools import run_tool
-from logins import judge_exchange, run_cases
-from secure_node import SecureNode, expect, read, send
+from security.kafka_tools import run_tool
+from security.logins import judge_exchange, run_cases
+from security.secure_node import SecureNode, expect, read, send
 
 SETTINGS = {"quota.window.num": 2}
 PRODUCER_QUOTA, RECORD_BYTES = 100_000, 10_000
@@ -13,12 +13,6 @@ CONSUMER_QUOTA, BATCH_BYTES = 10_000, 15_000
 # A rate is measured over this many records, which take four seconds at the quota.
 SPAN = 40
 ATTEMPTS = 3
-
-
-def set_quotas(node: SecureNode) -> None:
-    """Gives each user its own producer quota, and one user a consumer quota."""
-    run_tool(node, f"kafka-configs --alter --entity-type users --entity-default --add-config producer_byte_rate={PRODUCER_QUOTA}")
-    run_tool(node, f"kafka-configs --alter --entity-type users --entity-name slow --add-config consumer_byte_rate={CONSUMER_QUOTA}")
 
 
 def settled_rate(node: SecureNode, client: str, topic: str) -> float:
@@ -31,6 +25,7 @@ def settled_rate(node: SecureNode, client: str, topic: str) -> float:
 
 
 def producer_settles(node: SecureNode, client: str) -> str:
+    run_tool(node, f"kafka-configs --alter --entity-type users --entity-default --add-config producer_byte_rate={PRODUCER_QUOTA}")
     node.add_user(client)
     node.allow(client, client)
     # A slow machine can keep a producer below its quota, but never above it. So only a low rate is measured again.
@@ -42,7 +37,8 @@ def producer_settles(node: SecureNode, client: str) -> str:
     return f"{share:.0%} of the quota"
 
 
-def consumer_goes_on(node: SecureNode) -> str:
+def consumer_continues(node: SecureNode) -> str:
+    run_tool(node, f"kafka-configs --alter --entity-type users --entity-name slow --add-config consumer_byte_rate={CONSUMER_QUOTA}")
     node.add_user("slow")
     node.allow("slow", "slow")
     node.create_topics("slow")

@@ -1,18 +1,19 @@
 """Starts a node with TLS, logins and ACLs, and administers it as its first user."""
 
 import os
-import select
 import ssl
-import sys
 from base64 import b64encode
 from http.client import HTTPSConnection
 from pathlib import Path
 
-sys.path[:0] = [str(Path(__file__).resolve().parents[1] / folder) for folder in ("faults", "suites", "tools")]
-from cases import Case  # noqa: E402
-from common import READY_S, REPOSITORY, Broker, DidNotStart, read_all, run, send_all  # noqa: E402
-from confluent_kafka import Message, admin  # noqa: E402
-from prometheus_client.parser import text_string_to_metric_families  # noqa: E402
+from confluent_kafka import Message, admin
+from prometheus_client.parser import text_string_to_metric_families
+
+from harness.clients import read_all, send_all
+from harness.environment import REPOSITORY
+from harness.node import Node
+from harness.processes import run
+from security.cases import Case
 
 PROTOCOLS = ["SASL_SSL", "SASL_PLAINTEXT", "SSL", "PLAINTEXT"]
 PASSWORD_MECHANISMS = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"]
@@ -40,7 +41,7 @@ def read(case: Case, topic: str) -> list[Message]:
     return list(read_all(case.address, topic, seconds=TIMEOUT_S, **settings).values())
 
 
-class SecureNode(Broker):
+class SecureNode(Node):
     """Has a listener for each protocol, and more SASL_SSL listeners by name. It runs while it is used as a context."""
 
     def __init__(self, folder: Path, settings: dict[str, object], more_listeners: tuple[str, ...] = ()) -> None:
@@ -61,19 +62,14 @@ class SecureNode(Broker):
         super().__init__(folder / "data", folder / "chronosdb.log", [f"{name}={value}" for name, value in (common | settings).items()])
         self.kafka, self.http = ",".join(f"{name}://127.0.0.1:0" for name in listeners), "127.0.0.1:0"
 
-    def __enter__(self) -> "SecureNode":
-        stdout = self.launch().process.stdout
-        line = stdout.readline().decode() if select.select([stdout], [], [], READY_S)[0] else ""
+    def accepts_ready_line(self) -> bool:
+        line = self.ready_line
         if " listeners=" not in line:
-            self.kill()
-            raise DidNotStart(f"it printed {line!r}\n{self.log_tail()}")
+            return False
         self.addresses = dict(listener.split("://") for listener in line.split(" listeners=")[1].strip().split(","))
         self.http = line.split(" http=")[1].split()[0]
         self.admin = admin.AdminClient(self.login("admin").librdkafka_settings() | {"log_level": 0})
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self.kill()
+        return True
 
     def make_certificates(self) -> None:
         """Makes or replaces the certificates of the node and the client."""

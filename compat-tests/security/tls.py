@@ -9,13 +9,13 @@ import subprocess
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
-from identity_provider import openssl
-from logins import JAVA
-from secure_node import TIMEOUT_S, SecureNode, expect, read, send
-
-# isort: split
-from common import consumer, producer, wait_until
 from confluent_kafka import TopicPartition
+
+from harness.clients import consumer, producer
+from harness.waiting import wait_until
+from security.identity_provider import openssl
+from security.logins import JAVA
+from security.secure_node import TIMEOUT_S, SecureNode, expect, read, send
 
 ODD_SUBJECT = r'/DC=org/C=DE/L=Köln/O=Smith, "Jones" \+ Sons; <Ltd>/OU=#1=a\\b +UID=u7/serialNumber=42/CN= Zoë 名/emailAddress=zoe@example.org'
 

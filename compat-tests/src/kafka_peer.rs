@@ -3,7 +3,6 @@
 use std::{
     fs::File,
     net::TcpListener,
-    os::unix::process::CommandExt,
     process::{Child, Command, Stdio},
     sync::atomic::{AtomicU16, Ordering},
     time::Duration,
@@ -65,8 +64,7 @@ impl KafkaPeer {
             .env("JAVA_TOOL_OPTIONS", "-XX:TieredStopAtLevel=1")
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
-            .stderr(log)
-            .process_group(0);
+            .stderr(log);
         self.child = Some(command.spawn().context("starting kafka-peer")?);
         let client: BaseConsumer = ClientConfig::new()
             .set("bootstrap.servers", self.address())

@@ -7,6 +7,5 @@ pub mod failing_calls;
 pub mod kafka_peer;
 pub mod ledger;
 pub mod nodes;
-pub mod suites;
 pub mod tool;
 pub mod wire;

@@ -71,20 +71,6 @@ pub fn python() -> anyhow::Result<PathBuf> {
     clients("python/bin/python")
 }
 
-/// Runs a Python program of the folder `faults` with the node of this build, and prints its output.
-#[expect(
-    clippy::print_stdout,
-    reason = "the output has what a test has measured"
-)]
-pub fn run_program(name: &str, args: &[&str]) -> anyhow::Result<()> {
-    let program = format!("{}/faults/{name}", env!("CARGO_MANIFEST_DIR"));
-    let mut command = Command::new(python()?);
-    command.args(["-B", &program]).args(args);
-    command.env("CHRONOSDB_BIN", crate::cluster::binary()?);
-    println!("{}", run(&mut command)?);
-    Ok(())
-}
-
 /// Returns the program buf that `scripts/clients.sh` has installed.
 pub fn buf() -> anyhow::Result<PathBuf> {
     clients("buf/node_modules/.bin/buf")

@@ -1,34 +1,33 @@
-#!/usr/bin/env python3
 """Kafka Streams under exactly_once_v2 against `kill -9` of itself and of the broker.
-
-    word_count.py [--rounds 1] [--lines 1500] [--store rocksdb|memory] [--seed N] [--verbose] [--cluster | --bootstrap HOST:PORT -- COMMAND ...]
 
 Streams has the settings of docs/frameworks/streams.md. Lines are written all the while, each with a message id that Streams copies to its words.
 In each round, once new totals are seen, Streams and the broker are killed, in random order and with
-random pauses, and started again. COMMAND starts a broker that listens on HOST:PORT, again and again on the same data; without it, the
-binary that the fault drivers take is used. With --cluster, three nodes run, of which each round kills another one.
+random pauses, and started again. In a cluster, each round kills another node.
 
 Promises: the input has what was sent, once; a read_committed consumer sees of every word the totals 1, 2, 3 ... up to the number of its
 occurrences, each once and in order; no transaction stays open.
 """
 
-import argparse
-import os
 import random
-import sys
-import tempfile
 import threading
 import time
 import uuid
 from collections import Counter, defaultdict
 from pathlib import Path
 
-sys.path[:0] = [str(Path(__file__).resolve().parents[1] / folder) for folder in ("faults", "ecosystem")]
-from common import Process, TopicPartition, answers, consumer, create_topic, drain, own_broker, own_cluster, producer, skip, wait_until  # noqa: E402
-from guide import ADDRESS, Guide  # noqa: E402
+from confluent_kafka import TopicPartition
+
+from ecosystem.guide import ADDRESS, Guide
+from harness.clients import answers, consumer, create_topic, drain, producer
+from harness.environment import INSTALLED, SEED
+from harness.node import Node
+from harness.processes import Process
+from harness.waiting import wait_until
 
 INPUT, OUTPUT, PARTITIONS = "lines", "totals", 4
-CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "chronosdb/clients/streams"
+CACHE = INSTALLED / "streams"
+# The lines of each round.
+LINES = 1500
 WORDS = [a + b for a in ("al", "be", "ga", "de", "ep") for b in ("pha", "ta", "mma", "lta", "silon", "mega")]
 # What a slow machine may take for anything that must happen.
 TIMEOUT_S = 90
@@ -137,52 +136,23 @@ def streams_command(bootstrap: str, scratch: Path, store: str) -> list[str]:
     return [*java, "-cp", f"{CACHE}/classes:{CACHE}/deps/*", "WordCount", str(settings), str(scratch / "state"), store, INPUT, OUTPUT]
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    parser.add_argument("--rounds", type=int, default=1)
-    parser.add_argument("--lines", type=int, default=1500, help="in each round")
-    parser.add_argument("--store", choices=["rocksdb", "memory"], default="rocksdb")
-    parser.add_argument("--seed", type=int, default=None)
-    parser.add_argument("--verbose", action="store_true")
-    parser.add_argument("--cluster", action="store_true", help="three nodes")
-    parser.add_argument("--bootstrap")
-    parser.add_argument("command", nargs="*")
-    options = parser.parse_args()
-    if not (CACHE / "classes/WordCount.class").exists():
-        skip("no Kafka Streams: run scripts/clients.sh, with Java and Maven")
-    seed = options.seed if options.seed is not None else random.randrange(1 << 30)
-    rng = random.Random(seed)
-    print(f"seed {seed} rounds {options.rounds} lines {options.lines} a round, store {options.store}", flush=True)
-    started = time.monotonic()
-
-    with tempfile.TemporaryDirectory(prefix="word-count-") as scratch:
-        scratch = Path(scratch)
-        commands, bootstrap = [options.command], options.bootstrap
-        if options.cluster:
-            commands, bootstrap = own_cluster(scratch / "data")
-        elif not options.command:
-            command, bootstrap = own_broker(scratch / "data")
-            commands = [command]
-        brokers = [Process("broker", command, scratch / f"broker-{number}.log") for number, command in enumerate(commands, 1)]
-        streams = Process("streams", streams_command(bootstrap, scratch, options.store), scratch / "streams.log")
-        try:
-            good = run(options, rng, bootstrap, brokers, streams, started)
-        except Exception as error:
-            print(f"{type(error).__name__}: {error}\nstreams:\n{streams.tail(40)}", flush=True)
-            for broker in brokers:
-                print(f"{broker.log.name}:\n{broker.tail()}", flush=True)
-            good = False
-        finally:
-            for process in (streams, *brokers):
-                process.kill()
-    print("ok" if good else f"BROKEN seed {seed}")
-    sys.exit(not good)
+def count_words(brokers: list[Node], scratch: Path, store: str, count: int) -> None:
+    """Runs `count` rounds against running nodes, and checks the promises."""
+    bootstrap = ",".join(broker.kafka for broker in brokers)
+    streams = Process("streams", streams_command(bootstrap, scratch, store), scratch / "streams.log")
+    print(f"seed {SEED} rounds {count} lines {LINES} a round, store {store}", flush=True)
+    try:
+        run(count, bootstrap, brokers, streams)
+    except Exception:
+        if streams.log.exists():
+            print(f"streams:\n{streams.tail(40)}")
+        raise
+    finally:
+        streams.kill()
 
 
-def run(options, rng, bootstrap, brokers, streams, started):
-    for broker in brokers:
-        broker.start()
-    answers(bootstrap, TIMEOUT_S)
+def run(count, bootstrap, brokers, streams):
+    rng, started = random.Random(SEED), time.monotonic()
     for topic in (INPUT, OUTPUT):
         create_topic(bootstrap, topic, PARTITIONS)
     streams.start()
@@ -190,23 +160,22 @@ def run(options, rng, bootstrap, brokers, streams, started):
     lines.start()
     totals.start()
     kills, by_themselves, rounds = Counter(), Counter(), []
-    for number in range(1, options.rounds + 1):
+    for number in range(1, count + 1):
         began, before = time.monotonic(), totals.count
-        lines.more(options.lines, 8)
+        lines.more(LINES, 8)
         wait_until("new totals", lambda: totals.count > before, TIMEOUT_S)
         time.sleep(rng.uniform(0, 2))
-        victims = rng.sample([brokers[number % len(brokers)], streams], 2)
-        for victim in victims:
-            (kills if victim.kill() else by_themselves)[victim.name] += 1
+        broker = brokers[number % len(brokers)]
+        victims = rng.sample([("broker", broker, broker.launch), ("streams", streams, streams.start)], 2)
+        for name, victim, start in victims:
+            (kills if victim.kill() else by_themselves)[name] += 1
             time.sleep(rng.choice([0, rng.uniform(0, 0.3), rng.uniform(0, 2)]))
             if rng.random() < 0.5:
-                victim.start()
-        for victim in victims:
-            if victim.process.poll() is not None:
-                victim.start()
+                start()
+        for _, victim, start in victims:
+            if not victim.running():
+                start()
         rounds.append(time.monotonic() - began)
-        if options.verbose:
-            print(f"round {number}: {rounds[-1]:.0f} s, first {victims[0].name}, lines {lines.lines}, totals {totals.count}", flush=True)
 
     answers(bootstrap, TIMEOUT_S)
     lines.finish()
@@ -236,7 +205,6 @@ def run(options, rng, bootstrap, brokers, streams, started):
     wrong = {"input": [] if written == lines.sent else [f"sent {lines.sent - written} more, {written - lines.sent} less than written"]}
     wrong |= {"followed": differences(totals.seen, lines.sent), "read again": differences(again, lines.sent)}
     wrong |= {"transaction open": opened}
-    wrong["panics"] = [line for broker in brokers for line in broker.log.read_text(errors="replace").splitlines() if "panicked" in line]
     for what, found in wrong.items():
         for line in found[:5]:
             print(f"{what}: {line}")
@@ -246,15 +214,11 @@ def run(options, rng, bootstrap, brokers, streams, started):
     c.close()
     replaced = streams.log.read_text(errors="replace").count("replaced: ")
     print(
-        f"rounds {options.rounds} kills: streams {kills['streams']} broker {kills['broker']}, ended by itself: streams {by_themselves['streams']} "
+        f"rounds {count} kills: streams {kills['streams']} broker {kills['broker']}, ended by itself: streams {by_themselves['streams']} "
         f"broker {by_themselves['broker']}, threads replaced {replaced}, slowest round {max(rounds, default=0):.0f} s"
     )
     print(
         f"lines {lines.lines} words {expected} totals {sum(map(len, again.values()))} words that differ {len(wrong['read again'])} "
         f"open {len(opened)} purged {purged}, {time.monotonic() - started:.0f} s"
     )
-    return not any(wrong.values()) and not by_themselves["broker"]
-
-
-if __name__ == "__main__":
-    main()
+    assert not any(wrong.values()) and not by_themselves["broker"]

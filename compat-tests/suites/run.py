@@ -73,7 +73,7 @@ def main():
     for client in options.clients or CLIENTS:
         if not (CACHE / CLIENTS[client][0] / ".done").exists():
             print(f"skipped: {client} is not there: see scripts/clients.sh")
-            if options.clients:
+            if options.clients or os.environ.get("CI"):
                 return 3
             continue
         results[client] = run(client, options.bootstrap, options.only)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from trial import Trial
+from ecosystem.trial import Trial
 
 from . import flink, mirror_maker, outbox, scaling, schema_registry, spark, spring, streams
 

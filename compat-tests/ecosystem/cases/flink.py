@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import records
-from common import Process
-from guide import ADDRESS, Guide
-from trial import Trial, installed, jar_version, java
+from ecosystem import records
+from ecosystem.guide import ADDRESS, Guide
+from ecosystem.trial import Trial, installed, jar_version, java
+from harness.processes import Process
 
 ORDERS = [f"order-{number}" for number in range(40)]
 SHOWS = f"{len(ORDERS)} records into an exactly-once sink of held records, with kill -9 and a restore: each once"

@@ -5,11 +5,15 @@ from __future__ import annotations
 from functools import cache
 from pathlib import Path
 
-import records
-from brokers import Brokers, kafka
-from common import REPOSITORY, ConfigResource, admin, run
-from guide import ADDRESS, Guide
-from trial import TIMEOUT_S, Trial, expect, jar_version, java
+from confluent_kafka.admin import ConfigResource
+
+from ecosystem import records
+from ecosystem.brokers import Brokers, kafka
+from ecosystem.guide import ADDRESS, Guide
+from ecosystem.trial import TIMEOUT_S, Trial, expect, jar_version, java
+from harness.clients import admin
+from harness.environment import REPOSITORY
+from harness.processes import run
 
 ORDERS = [f"order-{number}" for number in range(40)]
 COMPACTED = {"cleanup.policy": "compact", "retention.ms": "-1", "segment.jitter.ms": "60000"}

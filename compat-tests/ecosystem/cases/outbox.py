@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import re
 
-import records
-from guide import ADDRESS, Guide
-from postgres import Postgres, programs
-from trial import Trial, expect, installed, jar_version, java
+from ecosystem import records
+from ecosystem.guide import ADDRESS, Guide
+from ecosystem.postgres import Postgres, programs
+from ecosystem.trial import Trial, expect, installed, jar_version, java
 
 SHOWS = "a malformed time in row 50 of 100: 99 arrive, one is listed with its reason and can be delivered; none twice after kill -9"
 ROWS = sorted(f"row-{number}" for number in range(1, 101))

@@ -7,11 +7,11 @@ import re
 import urllib.parse
 import urllib.request
 
-import records
-from common import free_port
-from common import run as output_of
-from guide import Guide
-from trial import Failed, Trial, installed
+from ecosystem import records
+from ecosystem.guide import Guide
+from ecosystem.trial import Failed, Trial, installed
+from harness.addresses import free_port
+from harness.processes import run as output_of
 
 HELD = 1000
 SHOWS = f"0 with {HELD} held records, 1 when one behind them is due, 0 when it is read"

@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
-import common
-import records
-from guide import ADDRESS, Guide
-from trial import Trial, expect, installed
+from ecosystem import records
+from ecosystem.guide import ADDRESS, Guide
+from ecosystem.trial import Trial, expect, installed
+from harness import processes
+from harness.clients import header
 
 SHOWS = "a record that was held with the first version of its schema is read with the second"
 
 
 def version() -> str:
     """Returns the version of the serializers."""
-    return common.run(installed("registry/bin/python"), "-c", "import confluent_kafka; print(confluent_kafka.__version__)").strip()
+    return processes.run(installed("registry/bin/python"), "-c", "import confluent_kafka; print(confluent_kafka.__version__)").strip()
 
 
 def run(trial: Trial) -> object:
@@ -22,6 +23,6 @@ def run(trial: Trial) -> object:
     guide = Guide("frameworks/schema-registry.md", {ADDRESS: brokers.bootstrap, "http://127.0.0.1:8081": registry.tail()})
     records.create(brokers, "reminders", 2)
     trial.run("program", ["sh", "-c", '"$0" "$1" > output', installed("registry/bin/python"), trial.write("reminders.py", guide.block("python"))])
-    was_held = [bool(common.header(record, "chronos-due-at")) for record in records.read(brokers, "reminders")]
+    was_held = [bool(header(record, "chronos-due-at")) for record in records.read(brokers, "reminders")]
     expect("whether each record was held", was_held, [not brokers.is_kafka])
     return expect("the output", (trial.scratch / "output").read_text(), guide.block("text"))

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import records
-from guide import ADDRESS, Guide
-from trial import Trial, installed, jar_version, java
+from ecosystem import records
+from ecosystem.guide import ADDRESS, Guide
+from ecosystem.trial import Trial, installed, jar_version, java
 
 ORDERS = [f"order-{number}" for number in range(40)]
 SHOWS = f"{len(ORDERS)} records with copied headers become held records, each once; ChronosDB stores nothing of a repeated batch"

@@ -5,9 +5,9 @@ from __future__ import annotations
 import re
 from collections import Counter
 
-import records
-from guide import ADDRESS, Guide
-from trial import Trial, expect, installed, jar_version, java
+from ecosystem import records
+from ecosystem.guide import ADDRESS, Guide
+from ecosystem.trial import Trial, expect, installed, jar_version, java
 
 ATTEMPTS = 4
 # Each half has each kind of input record.

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections import defaultdict
 
-import records
-import word_count
-from guide import ADDRESS, Guide
-from trial import Trial, expect, installed, jar_version, java
+from ecosystem import records
+from ecosystem.guide import ADDRESS, Guide
+from ecosystem.trial import Trial, expect, installed, jar_version, java
+from streams import word_count
 
 LINES = 8
 SHOWS = f'{LINES} times "to be or not to be" with message ids: to={2 * LINES} be={2 * LINES} or={LINES} not={LINES}; each held output once'

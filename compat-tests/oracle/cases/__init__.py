@@ -8,7 +8,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
-from talk import Talk
+from oracle.talk import Talk
 
 Run = Callable[[Talk], None]
 
@@ -62,5 +62,5 @@ def spoiled(api: str, make: Callable[[Talk], dict[str, Any]], trim: Callable[[Ta
 def load() -> list[Case]:
     """Every case there is."""
     for module in sorted(m.name for m in pkgutil.iter_modules(__path__)):
-        importlib.import_module(f"cases.{module}")
+        importlib.import_module(f"{__name__}.{module}")
     return REGISTRY

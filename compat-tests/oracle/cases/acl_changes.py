@@ -4,10 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from talk import Talk
-
-from cases import add, case
-from cases.security_helpers import (
+from oracle.cases import add, case
+from oracle.cases.security_helpers import (
     ALL,
     ALLOW,
     ANY,
@@ -31,6 +29,7 @@ from cases.security_helpers import (
     principal,
     settle,
 )
+from oracle.talk import Talk
 
 SHOW, CREATE, DELETE = "DescribeAcls", "CreateAcls", "DeleteAcls"
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from cases import simple, spoiled
-from cases.security_helpers import READ, TOPIC, acl, matching
+from oracle.cases import simple, spoiled
+from oracle.cases.security_helpers import READ, TOPIC, acl, matching
 
 SHOW, CREATE, DELETE = "DescribeAcls", "CreateAcls", "DeleteAcls"
 

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from talk import Talk
-
-from cases import add, case, simple, spoiled
-from cases.txn_helpers import Txn, adding, describe, group, offsets_adding, topics_of, txn
+from oracle.cases import add, case, simple, spoiled
+from oracle.cases.txn_helpers import Txn, adding, describe, group, offsets_adding, topics_of, txn
+from oracle.talk import Talk
 
 PARTITIONS, OFFSETS = "AddPartitionsToTxn", "AddOffsetsToTxn"
 CLIENTS, BROKERS = (0, 3), (4, 5)

@@ -5,10 +5,9 @@ from __future__ import annotations
 import struct
 from collections.abc import Callable
 
-import codec
-from talk import Talk
-
-from cases import add, case, simple, spoiled
+from harness.wire import codec
+from oracle.cases import add, case, simple, spoiled
+from oracle.talk import Talk
 
 API = "ApiVersions"
 

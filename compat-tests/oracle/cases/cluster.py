@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from talk import Talk, Topic
-
-from cases import case, simple, spoiled
+from oracle.cases import case, simple, spoiled
+from oracle.talk import Talk, Topic
 
 CLUSTER, TOPICS, QUORUM, FEATURES = "DescribeCluster", "DescribeTopicPartitions", "DescribeQuorum", "UpdateFeatures"
 INIT = "InitProducerId"

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from talk import Talk, Topic
-
-from cases import add, case, simple, spoiled
+from oracle.cases import add, case, simple, spoiled
+from oracle.talk import Talk, Topic
 
 SHOW, SET, CHANGE, LIST = "DescribeConfigs", "AlterConfigs", "IncrementalAlterConfigs", "ListConfigResources"
 TOPIC, BROKER, LOGGER, METRICS, GROUP = 2, 4, 8, 16, 32

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from talk import Talk
-
-from cases import case, simple, spoiled
-from cases import group_helpers as classic
-from cases.consumer_group_helpers import Consumer, describing, new, one, settled, stable
-from cases.group_helpers import committed, group, offset
+from oracle.cases import case, simple, spoiled
+from oracle.cases import group_helpers as classic
+from oracle.cases.consumer_group_helpers import Consumer, describing, new, one, settled, stable
+from oracle.cases.group_helpers import committed, group, offset
+from oracle.talk import Talk
 
 API = "ConsumerGroupDescribe"
 

@@ -7,12 +7,11 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from talk import UNKNOWN_ID, ZERO_ID, Talk, Topic
-
-from cases import add, case, spoiled
-from cases import group_helpers as classic
-from cases.consumer_group_helpers import Consumer, beating, describe, describing, joining, new, one, settled, stable
-from cases.group_helpers import NOBODY, committed, committing, group, offset, reading
+from oracle.cases import add, case, spoiled
+from oracle.cases import group_helpers as classic
+from oracle.cases.consumer_group_helpers import Consumer, beating, describe, describing, joining, new, one, settled, stable
+from oracle.cases.group_helpers import NOBODY, committed, committing, group, offset, reading
+from oracle.talk import UNKNOWN_ID, ZERO_ID, Talk, Topic
 
 API = "ConsumerGroupHeartbeat"
 spoiled(API, lambda t: joining("", "m"))

@@ -9,9 +9,8 @@ import time
 from collections.abc import Iterable
 from typing import Any
 
-from talk import Stop, Talk, Topic
-
-from cases.group_helpers import group
+from oracle.cases.group_helpers import group
+from oracle.talk import Stop, Talk, Topic
 
 API = "ConsumerGroupHeartbeat"
 Parts = Iterable[tuple[Topic, list[int]]]

@@ -5,10 +5,9 @@ from __future__ import annotations
 import time
 from typing import Any
 
-from talk import Stop, Talk, Topic
-
-from cases import case
-from cases.group_helpers import Member, group, subscription
+from oracle.cases import case
+from oracle.cases.group_helpers import Member, group, subscription
+from oracle.talk import Stop, Talk, Topic
 
 API = "ConsumerGroupHeartbeat"
 

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from talk import Talk
-
-from cases import case, simple, spoiled
-from cases.group_helpers import Member, committed, group, offset, promised, reading, rebalancing, stable
+from oracle.cases import case, simple, spoiled
+from oracle.cases.group_helpers import Member, committed, group, offset, promised, reading, rebalancing, stable
+from oracle.talk import Talk
 
 API = "DeleteGroups"
 

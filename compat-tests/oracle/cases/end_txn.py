@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from talk import Talk
-
-from cases import add, case, simple, spoiled
-from cases.txn_helpers import Txn, describe, ending, initing, look, plain, txn
+from oracle.cases import add, case, simple, spoiled
+from oracle.cases.txn_helpers import Txn, describe, ending, initing, look, plain, txn
+from oracle.talk import Talk
 
 API = "EndTxn"
 OLDER, NEWER = (0, 4), (5, 5)

@@ -5,10 +5,9 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 
-from talk import Stop, Talk
-
-from cases import add, case, simple, spoiled
-from cases.security_helpers import Body, codes, user
+from oracle.cases import add, case, simple, spoiled
+from oracle.cases.security_helpers import Body, codes, user
+from oracle.talk import Stop, Talk
 
 UNSUPPORTED_VERSION = 35
 SOME_ID = "0123456789abcdef0123456789abcdef"

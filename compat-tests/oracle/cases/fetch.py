@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import batch
-from batch import Record
-from talk import UNKNOWN_ID, ZERO_ID, Talk, Topic
-
-from cases import case, simple, spoiled
-from cases.helpers import deleted, fetch_body, filled, some
+from harness.wire import batch
+from harness.wire.batch import Record
+from oracle.cases import case, simple, spoiled
+from oracle.cases.helpers import deleted, fetch_body, filled, some
+from oracle.talk import UNKNOWN_ID, ZERO_ID, Talk, Topic
 
 API = "Fetch"
 NONE = {"SessionEpoch": -1}

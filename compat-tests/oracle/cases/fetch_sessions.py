@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from talk import Talk, Topic
-
-from cases import case
-from cases.helpers import deleted, fetch_body, filled, some
+from oracle.cases import case
+from oracle.cases.helpers import deleted, fetch_body, filled, some
+from oracle.talk import Talk, Topic
 
 API = "Fetch"
 SINCE = (7, 18)

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from talk import Talk
-
-from cases import add, case, simple, spoiled
-from cases.group_helpers import find, group
+from oracle.cases import add, case, simple, spoiled
+from oracle.cases.group_helpers import find, group
+from oracle.talk import Talk
 
 API = "FindCoordinator"
 

@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from talk import Stop, Talk, Topic
+from oracle.talk import Stop, Talk, Topic
 
 NOT_YET = (14, 15, 16)  # COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE, NOT_COORDINATOR
 MEMBER_ID_REQUIRED = 79

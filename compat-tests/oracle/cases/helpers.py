@@ -5,8 +5,8 @@ from __future__ import annotations
 import time
 from typing import Any
 
-from batch import Record, batch
-from talk import Talk, Topic
+from harness.wire.batch import Record, batch
+from oracle.talk import Talk, Topic
 
 
 def produce_body(topic: Topic, records: bytes | None, acks: int = -1, partition: int = 0, txn: str | None = None) -> dict[str, Any]:

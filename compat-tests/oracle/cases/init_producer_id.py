@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from talk import Talk
-
-from cases import add, case, simple
-from cases.helpers import produce_body
-from cases.txn_helpers import Txn, adding, describe, ending, initing, look, offsets_adding, records, txn
+from oracle.cases import add, case, simple
+from oracle.cases.helpers import produce_body
+from oracle.cases.txn_helpers import Txn, adding, describe, ending, initing, look, offsets_adding, records, txn
+from oracle.talk import Talk
 
 API = "InitProducerId"
 RECOVERY, TWO_PHASE = (3, 6), (6, 6)

@@ -4,24 +4,10 @@ from __future__ import annotations
 
 import time
 
-import codec
-from talk import Talk
-
-from cases import case, simple, spoiled
-from cases.group_helpers import (
-    HANDSHAKE,
-    NOBODY,
-    Member,
-    await_members,
-    await_state,
-    group,
-    joined_pair,
-    joining,
-    pair,
-    rebalancing,
-    stable,
-    subscription,
-)
+from harness.wire import codec
+from oracle.cases import case, simple, spoiled
+from oracle.cases.group_helpers import HANDSHAKE, NOBODY, Member, await_members, await_state, group, joined_pair, joining, pair, rebalancing, stable, subscription
+from oracle.talk import Talk
 
 API = "JoinGroup"
 RANGE, ROBIN = ("range", subscription("x", "y")), ("roundrobin", subscription("z"))

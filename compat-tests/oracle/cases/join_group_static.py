@@ -2,23 +2,9 @@
 
 from __future__ import annotations
 
-from talk import Talk
-
-from cases import case, simple
-from cases.group_helpers import (
-    NOBODY,
-    ONE_PROTOCOL,
-    Member,
-    await_state,
-    beating,
-    group,
-    joining,
-    leaving,
-    pair,
-    stable,
-    subscription,
-    syncing,
-)
+from oracle.cases import case, simple
+from oracle.cases.group_helpers import NOBODY, ONE_PROTOCOL, Member, await_state, beating, group, joining, leaving, pair, stable, subscription, syncing
+from oracle.talk import Talk
 
 API = "JoinGroup"
 SINCE = (5, 9)

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from talk import Talk
-
-from cases import case, simple, spoiled
-from cases.group_helpers import NOBODY, Member, await_state, committed, group, leaving, offset, pair, promised, rebalancing, stable
+from oracle.cases import case, simple, spoiled
+from oracle.cases.group_helpers import NOBODY, Member, await_state, committed, group, leaving, offset, pair, promised, rebalancing, stable
+from oracle.talk import Talk
 
 API = "LeaveGroup"
 SEVERAL = (3, 5)  # versions in which several may leave, by instance, too

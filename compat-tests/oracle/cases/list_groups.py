@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from talk import Talk
-
-from cases import add, case, spoiled
-from cases.group_helpers import Member, committed, group, offset, promised, rebalancing, stable
+from oracle.cases import add, case, spoiled
+from oracle.cases.group_helpers import Member, committed, group, offset, promised, rebalancing, stable
+from oracle.talk import Talk
 
 API = "ListGroups"
 

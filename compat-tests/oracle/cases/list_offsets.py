@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import batch
-from batch import Record
-from talk import Talk, Topic
-
-from cases import case, simple, spoiled
-from cases.helpers import some
+from harness.wire import batch
+from harness.wire.batch import Record
+from oracle.cases import case, simple, spoiled
+from oracle.cases.helpers import some
+from oracle.talk import Talk, Topic
 
 API = "ListOffsets"
 

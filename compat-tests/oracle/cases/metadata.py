@@ -1,8 +1,7 @@
 """Metadata 0-13."""
 
-from talk import UNKNOWN_ID, ZERO_ID, Talk
-
-from cases import case, simple, spoiled
+from oracle.cases import case, simple, spoiled
+from oracle.talk import UNKNOWN_ID, ZERO_ID, Talk
 
 API = "Metadata"
 

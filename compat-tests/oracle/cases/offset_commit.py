@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from talk import ZERO_ID, Talk, Topic
-
-from cases import add, case, simple, spoiled
-from cases.group_helpers import NOBODY, Member, committed, committing, group, offset, reading, rebalancing, stable
+from oracle.cases import add, case, simple, spoiled
+from oracle.cases.group_helpers import NOBODY, Member, committed, committing, group, offset, reading, rebalancing, stable
+from oracle.talk import ZERO_ID, Talk, Topic
 
 API = "OffsetCommit"
 

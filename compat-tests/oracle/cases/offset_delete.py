@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from talk import Talk, Topic
-
-from cases import add, case, simple, spoiled
-from cases.group_helpers import Member, committed, group, offset, reading, rebalancing, stable, subscription
+from oracle.cases import add, case, simple, spoiled
+from oracle.cases.group_helpers import Member, committed, group, offset, reading, rebalancing, stable, subscription
+from oracle.talk import Talk, Topic
 
 API = "OffsetDelete"
 

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from talk import ZERO_ID, Stop, Talk, Topic
-
-from cases import add, case, simple, spoiled
-from cases.group_helpers import NOBODY, committed, group, offset, promised, reading, stable
+from oracle.cases import add, case, simple, spoiled
+from oracle.cases.group_helpers import NOBODY, committed, group, offset, promised, reading, stable
+from oracle.talk import ZERO_ID, Stop, Talk, Topic
 
 API = "OffsetFetch"
 BY_NAME, SEVERAL, BY_ID = (1, 9), (8, 10), (10, 10)

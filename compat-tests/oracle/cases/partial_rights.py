@@ -4,15 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from talk import Stop, Talk, Topic
-
-from cases import add, case
-from cases import consumer_group_helpers as consumers
-from cases import group_helpers as groups
-from cases import txn_helpers as txns
-from cases.helpers import fetch_body, produce_body, some
-from cases.permissions import GROUP_CONFIG, KINDS, TOPIC_CONFIG, creating, epoch_end, listing_offsets, trim
-from cases.security_helpers import (
+from oracle.cases import add, case
+from oracle.cases import consumer_group_helpers as consumers
+from oracle.cases import group_helpers as groups
+from oracle.cases import txn_helpers as txns
+from oracle.cases.helpers import fetch_body, produce_body, some
+from oracle.cases.permissions import GROUP_CONFIG, KINDS, TOPIC_CONFIG, creating, epoch_end, listing_offsets, trim
+from oracle.cases.security_helpers import (
     ALL,
     ALTER,
     ALTER_CONFIGS,
@@ -37,6 +35,7 @@ from cases.security_helpers import (
     until,
     user,
 )
+from oracle.talk import Stop, Talk, Topic
 
 SECURE = {"secure": True, "ends_only": True}
 

@@ -5,12 +5,11 @@ from __future__ import annotations
 
 from typing import Any
 
-import batch
-from batch import Record
-from talk import Talk, Topic
-
-from cases import add, case, simple, spoiled
-from cases.helpers import fetch_body, filled, produce_body, some
+from harness.wire import batch
+from harness.wire.batch import Record
+from oracle.cases import add, case, simple, spoiled
+from oracle.cases.helpers import fetch_body, filled, produce_body, some
+from oracle.talk import Talk, Topic
 
 TRIM, EPOCH, DIRS, MOVE = "DeleteRecords", "OffsetForLeaderEpoch", "DescribeLogDirs", "AlterReplicaLogDirs"
 ELECT, REASSIGN, REASSIGNING, PRODUCERS = "ElectLeaders", "AlterPartitionReassignments", "ListPartitionReassignments", "DescribeProducers"

@@ -15,19 +15,17 @@ import functools
 from collections.abc import Callable
 from dataclasses import dataclass
 
-import scram
-from talk import Stop, Talk, Topic
-
-from cases import add, case
-from cases import consumer_group_helpers as consumers
-from cases import group_helpers as groups
-from cases import share_helpers as shares
-from cases import txn_helpers as txns
-from cases.acls import quotas
-from cases.features_off import NEW_VOTER, SHARE_STATE, VOTER
-from cases.helpers import fetch_body, produce_body, some
-from cases.quota_changes import PRODUCE, entry
-from cases.security_helpers import (
+from harness.wire import scram
+from oracle.cases import add, case
+from oracle.cases import consumer_group_helpers as consumers
+from oracle.cases import group_helpers as groups
+from oracle.cases import share_helpers as shares
+from oracle.cases import txn_helpers as txns
+from oracle.cases.acls import quotas
+from oracle.cases.features_off import NEW_VOTER, SHARE_STATE, VOTER
+from oracle.cases.helpers import fetch_body, produce_body, some
+from oracle.cases.quota_changes import PRODUCE, entry
+from oracle.cases.security_helpers import (
     ALL,
     ALTER,
     ALTER_CONFIGS,
@@ -51,6 +49,7 @@ from cases.security_helpers import (
     on_own,
     user,
 )
+from oracle.talk import Stop, Talk, Topic
 
 TOPIC_REFUSED, GROUP_REFUSED, CLUSTER_REFUSED, TXN_REFUSED = REFUSALS = (29, 30, 31, 53)
 ILLEGAL_SASL_STATE, DELEGATION_TOKEN_AUTH_DISABLED, UNKNOWN_TOPIC_ID = 34, 61, 100

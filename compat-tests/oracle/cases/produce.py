@@ -5,12 +5,11 @@ from __future__ import annotations
 import random
 from collections.abc import Callable
 
-import batch
-from batch import Record
-from talk import ZERO_ID, Talk, Topic
-
-from cases import add, case, simple, spoiled
-from cases.helpers import fetch_body, produce_body, some
+from harness.wire import batch
+from harness.wire.batch import Record
+from oracle.cases import add, case, simple, spoiled
+from oracle.cases.helpers import fetch_body, produce_body, some
+from oracle.talk import ZERO_ID, Talk, Topic
 
 API = "Produce"
 

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import batch
-from batch import Record
-from talk import Talk, Topic
-
-from cases import case
-from cases.helpers import fetch_body, produce_body
+from harness.wire import batch
+from harness.wire.batch import Record
+from oracle.cases import case
+from oracle.cases.helpers import fetch_body, produce_body
+from oracle.talk import Talk, Topic
 
 API = "Produce"
 LAST = 2**31 - 1

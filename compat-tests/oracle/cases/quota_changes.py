@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from talk import Talk
-
-from cases import add, case, simple, spoiled
-from cases.acls import quotas
-from cases.security_helpers import Body, settle, succeed
+from oracle.cases import add, case, simple, spoiled
+from oracle.cases.acls import quotas
+from oracle.cases.security_helpers import Body, settle, succeed
+from oracle.talk import Talk
 
 ALTER, SHOW = "AlterClientQuotas", "DescribeClientQuotas"
 USER, CLIENT, IP = "user", "client-id", "ip"

@@ -6,14 +6,13 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-import mask
-import scram
-from scram import SHA_256, SHA_512
-from talk import Stop, Talk
-
-from broker import EXPIRING, SASL
-from cases import add, case, simple, spoiled
-from cases.security_helpers import DESCRIBE, TOPIC, acl, add_user, settle, succeed, user
+from harness.wire import scram
+from harness.wire.scram import SHA_256, SHA_512
+from oracle import mask
+from oracle.broker import EXPIRING, SASL
+from oracle.cases import add, case, simple, spoiled
+from oracle.cases.security_helpers import DESCRIBE, TOPIC, acl, add_user, settle, succeed, user
+from oracle.talk import Stop, Talk
 
 HANDSHAKE, AUTHENTICATE = "SaslHandshake", "SaslAuthenticate"
 PLAIN = "PLAIN"

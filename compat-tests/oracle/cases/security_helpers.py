@@ -9,10 +9,9 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-import scram
-from talk import Stop, Talk
-
-from broker import SASL
+from harness.wire import scram
+from oracle.broker import SASL
+from oracle.talk import Stop, Talk
 
 ANY = 1  # in every field of a filter
 TOPIC, GROUP, CLUSTER, TXN, TOKEN, USER = range(2, 8)

@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from typing import Any
 
-from talk import Talk
-
-from cases import add, case, simple
-from cases.helpers import deleted, some
-from cases.share_helpers import ACCEPT, GAP, REJECT, RELEASE, RENEW, Ack, configured, fetching, worker
-from cases.txn_helpers import Txn
+from oracle.cases import add, case, simple
+from oracle.cases.helpers import deleted, some
+from oracle.cases.share_helpers import ACCEPT, GAP, REJECT, RELEASE, RENEW, Ack, configured, fetching, worker
+from oracle.cases.txn_helpers import Txn
+from oracle.talk import Talk
 
 FETCH, ACK = "ShareFetch", "ShareAcknowledge"
 V2 = (2, 2)

@@ -5,12 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from talk import Talk, Topic
-
-from cases import add, case, simple
-from cases import consumer_group_helpers as consumers
-from cases.group_helpers import group
-from cases.share_helpers import ACCEPT, beating, resetting, setting, worker
+from oracle.cases import add, case, simple
+from oracle.cases import consumer_group_helpers as consumers
+from oracle.cases.group_helpers import group
+from oracle.cases.share_helpers import ACCEPT, beating, resetting, setting, worker
+from oracle.talk import Talk, Topic
 
 BEAT, DESCRIBE = "ShareGroupHeartbeat", "ShareGroupDescribe"
 OFFSETS, ALTER, DELETE = "DescribeShareGroupOffsets", "AlterShareGroupOffsets", "DeleteShareGroupOffsets"

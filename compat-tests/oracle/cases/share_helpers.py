@@ -6,10 +6,9 @@ import time
 from collections.abc import Iterable
 from typing import Any
 
-from talk import Stop, Talk, Topic
-
-from cases.group_helpers import group
-from cases.helpers import some
+from oracle.cases.group_helpers import group
+from oracle.cases.helpers import some
+from oracle.talk import Stop, Talk, Topic
 
 GAP, ACCEPT, RELEASE, REJECT, RENEW = range(5)
 Ack = tuple[int, ...]  # first offset, last offset, types

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from talk import Talk
-
-from cases import add, case, simple, spoiled
-from cases.group_helpers import NOBODY, Member, await_state, group, joined_pair, pair, rebalancing, stable, syncing
+from oracle.cases import add, case, simple, spoiled
+from oracle.cases.group_helpers import NOBODY, Member, await_state, group, joined_pair, pair, rebalancing, stable, syncing
+from oracle.talk import Talk
 
 API = "SyncGroup"
 

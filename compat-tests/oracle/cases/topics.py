@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from talk import UNKNOWN_ID, ZERO_ID, Talk
-
-from cases import case, simple, spoiled
-from cases.helpers import gone
+from oracle.cases import case, simple, spoiled
+from oracle.cases.helpers import gone
+from oracle.talk import UNKNOWN_ID, ZERO_ID, Talk
 
 CREATE, DELETE, GROW = "CreateTopics", "DeleteTopics", "CreatePartitions"
 

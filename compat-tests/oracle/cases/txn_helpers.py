@@ -11,12 +11,11 @@ import time
 from collections.abc import Callable, Iterable
 from typing import Any
 
-import batch
-from batch import Record
-from talk import Stop, Talk, Topic
-
-from cases.group_helpers import await_coordinator
-from cases.helpers import fetch_body, produce_body
+from harness.wire import batch
+from harness.wire.batch import Record
+from oracle.cases.group_helpers import await_coordinator
+from oracle.cases.helpers import fetch_body, produce_body
+from oracle.talk import Stop, Talk, Topic
 
 NOT_YET = (14, 15, 16, 51)  # as for groups; and CONCURRENT_TRANSACTIONS: the markers of the last one are on their way
 # The last versions of the older protocol.

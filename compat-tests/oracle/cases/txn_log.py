@@ -4,13 +4,12 @@ from __future__ import annotations
 
 from typing import Any
 
-import batch
-from batch import Record
-from talk import Talk, Topic
-
-from cases import add, case
-from cases.helpers import fetch_body, produce_body
-from cases.txn_helpers import COMMITTED, UNCOMMITTED, Txn, describe, look, plain, records
+from harness.wire import batch
+from harness.wire.batch import Record
+from oracle.cases import add, case
+from oracle.cases.helpers import fetch_body, produce_body
+from oracle.cases.txn_helpers import COMMITTED, UNCOMMITTED, Txn, describe, look, plain, records
+from oracle.talk import Talk, Topic
 
 PRODUCE, FETCH, LIST = "Produce", "Fetch", "ListOffsets"
 IMPLICIT = 12  # the first version of Produce that adds its partitions to the transaction

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 from typing import Any
 
-from talk import Talk, Topic
-
-from cases import add, case, simple, spoiled
-from cases.group_helpers import NOBODY, Member, committed, committing, offset, reading, stable
-from cases.txn_helpers import Txn, at, describe, group, offsets_adding, offsets_committing, patiently, txn
+from oracle.cases import add, case, simple, spoiled
+from oracle.cases.group_helpers import NOBODY, Member, committed, committing, offset, reading, stable
+from oracle.cases.txn_helpers import Txn, at, describe, group, offsets_adding, offsets_committing, patiently, txn
+from oracle.talk import Talk, Topic
 
 API, FETCH = "TxnOffsetCommit", "OffsetFetch"
 MEMBERS = (3, 5)

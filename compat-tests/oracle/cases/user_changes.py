@@ -4,11 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from scram import SHA_256, SHA_512, upsertion
-from talk import Talk
-
-from cases import add, case, simple, spoiled
-from cases.security_helpers import Body, add_user, settle
+from harness.wire.scram import SHA_256, SHA_512, upsertion
+from oracle.cases import add, case, simple, spoiled
+from oracle.cases.security_helpers import Body, add_user, settle
+from oracle.talk import Talk
 
 ALTER, SHOW = "AlterUserScramCredentials", "DescribeUserScramCredentials"
 

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 from typing import Any
 
-from talk import Talk, Topic
-
-from cases import add, case, simple, spoiled
-from cases.helpers import fetch_body, produce_body
-from cases.txn_helpers import COMMITTED, Txn, look, plain, records, txn
+from oracle.cases import add, case, simple, spoiled
+from oracle.cases.helpers import fetch_body, produce_body
+from oracle.cases.txn_helpers import COMMITTED, Txn, look, plain, records, txn
+from oracle.talk import Talk, Topic
 
 API = "WriteTxnMarkers"
 PRODUCERS = "DescribeProducers"

@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// runShareWorker runs a share consumer that faults/share_clients.py controls.
+// runShareWorker runs a share consumer that share_groups/clients.py controls.
 func runShareWorker(bootstrap, name string) {
 	acks := map[string]kgo.AckStatus{"ACCEPT": kgo.AckAccept, "RELEASE": kgo.AckRelease}
 	report := kgo.ShareAckCallback(func(_ *kgo.Client, results kgo.ShareAckResults) {

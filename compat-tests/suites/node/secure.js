@@ -1,4 +1,4 @@
-// Runs the cases of ../../security/matrix.py. ../../security/cases.py describes them, and the lines that are read and printed.
+// Runs the cases of ../../security/test_clients.py. ../../security/cases.py describes them, and the lines that are read and printed.
 'use strict'
 
 const { readFileSync } = require('fs')

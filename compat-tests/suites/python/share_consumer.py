@@ -1,4 +1,4 @@
-"""A share consumer that faults/share_clients.py controls: share_consumer.py BOOTSTRAP NAME"""
+"""A share consumer that share_groups/clients.py controls: share_consumer.py BOOTSTRAP NAME"""
 
 import sys
 

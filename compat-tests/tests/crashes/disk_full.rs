@@ -1,13 +1,12 @@
 //! Fills the disk. Clients must get errors, readers must continue, and held records and replay jobs must wait. When
 //! there is free space again, everything must continue by itself.
-#![expect(clippy::print_stdout, reason = "a step that is skipped says so")]
 
 use std::{fs, path::Path, process::Command, time::Duration};
 
 use bytes::Bytes;
 use compat_tests::{
     client,
-    cluster::{self, Broker},
+    cluster::Broker,
     ctl, tool,
     wire::{Reaction, frame, send},
 };
@@ -187,18 +186,6 @@ async fn metadata_changes_on_a_full_disk_get_a_retriable_error() {
 
     fs::remove_file(ballast).unwrap();
     assert_eq!((init().error_code, wanted()), (0, Some(0)));
-}
-
-/// Fills the disk a few pages later in each round, while groups, transactions, held records, topics, compaction and
-/// retention are active.
-#[test]
-fn the_node_recovers_from_any_write_that_fails_on_a_full_disk() {
-    let rounds = tool::setting("CHRONOS_FULL_DISK_ROUNDS", 12).to_string();
-    let program = concat!(env!("CARGO_MANIFEST_DIR"), "/faults/full_disk.py");
-    let mut command = Command::new(tool::python().unwrap());
-    command.args(["-B", program, "--rounds", &rounds]);
-    command.env("CHRONOSDB_BIN", cluster::binary().unwrap());
-    println!("{}", tool::run(&mut command).unwrap());
 }
 
 /// A start must write to the metadata. The previous run has reserved space for that.

@@ -148,7 +148,7 @@ async fn every_method(tool: Tool) {
     assert_eq!(*caller.called.borrow(), all_methods(&broker));
 }
 
-/// The behavior of this service is tested in `faults/subscriptions.py`.
+/// The behavior of this service is tested in `share_groups/test_subscriptions.py`.
 fn delivery(caller: &Caller<'_>) {
     let missing = json!({"groupId": "workers", "topic": "missing"});
     caller.refused("DeliveryService/Subscribe", missing, "TOPIC_NOT_FOUND");
@@ -410,7 +410,7 @@ async fn held(caller: &Caller<'_>) {
     assert_eq!(first["pending"], "4", "{first}");
 }
 
-/// The behavior of recurring schedules is tested in `faults/schedules.py`.
+/// The behavior of recurring schedules is tested in `held_records/test_schedules.py`.
 fn schedules(caller: &Caller<'_>) {
     let rule = json!({"rule": "0 9 * * *", "zone": "Asia/Tokyo"});
     let preview = json!({"recurrence": rule, "createTime": "2027-01-01T05:00:00Z", "limit": 1});

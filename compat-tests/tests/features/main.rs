@@ -2,7 +2,6 @@
 
 mod dead_letters;
 mod dedup;
-mod for_tests;
 mod forward;
 mod forward_held;
 mod forward_jobs;

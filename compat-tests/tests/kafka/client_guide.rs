@@ -1,6 +1,4 @@
-//! Runs the program on each page of the client guide (`docs/clients`), and compares its output with the page. Runs the tests of
-//! `docs/testing.md`, too.
-#![expect(clippy::print_stdout, reason = "a test says what it skips")]
+//! Runs the program on each page of the client guide (`docs/clients`), and compares its output with the page.
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 mod reminder;
@@ -243,35 +241,4 @@ fn the_rust_page_has_the_test_that_is_run() {
     let test = test.replace("super::built(\"chronosdb\")", "\"chronosdb\"");
     let test = test.replace("super::built(\"chronosctl\")", "\"chronosctl\"");
     assert_eq!(without_layout(&test), without_layout(&on_page));
-}
-
-/// Runs a script of `compat-tests/for_tests`, if these libraries of clients are installed.
-fn run_script(name: &str, needed: &[&str]) {
-    let Some(python) = tool::or_skip(tool::python()) else {
-        return;
-    };
-    if needed
-        .iter()
-        .any(|path| tool::or_skip(tool::clients(path)).is_none())
-    {
-        return;
-    }
-    let script = format!("{}/for_tests/{name}", env!("CARGO_MANIFEST_DIR"));
-    let mut command = Command::new(python);
-    command.args(["-B", &script]);
-    command.env("CHRONOSDB_BIN", binary().unwrap());
-    println!("{}", tool::run(&mut command).unwrap());
-}
-
-#[test]
-fn the_tests_of_the_manual_get_their_reminder() {
-    run_script(
-        "examples.py",
-        &["java/deps", "go/suite", "node/node_modules"],
-    );
-}
-
-#[test]
-fn the_pytest_plugin_works_and_leaves_nothing_behind() {
-    run_script("plugin.py", &[]);
 }

@@ -1,5 +1,7 @@
 //! Checks that COMPAT.md lists exactly the versions in the table of APIs, and that the tests named in it exist.
 
+use std::path::Path;
+
 use kafka_compat::api_table::APIS;
 
 #[test]
@@ -29,14 +31,14 @@ fn the_page_lists_the_versions_of_the_table() {
 #[test]
 fn the_tests_that_the_page_names_exist() {
     let page = include_str!("../../COMPAT.md");
-    let tests = concat!(env!("CARGO_MANIFEST_DIR"), "/tests");
-    let named: Vec<&str> = page
-        .split('`')
-        .filter_map(|word| word.strip_prefix("tests/")?.strip_suffix(".rs"))
-        .collect();
+    let is_test = |word: &&str| {
+        let extension = Path::new(word).extension();
+        word.contains('/') && extension.is_some_and(|ending| ending == "rs" || ending == "py")
+    };
+    let named: Vec<&str> = page.split('`').skip(1).step_by(2).filter(is_test).collect();
     assert!(named.len() > 5);
     for name in named {
-        let path = std::path::Path::new(tests).join(format!("{name}.rs"));
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(name);
         assert!(path.exists(), "{name}");
     }
 }

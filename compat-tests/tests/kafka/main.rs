@@ -1,7 +1,6 @@
 //! Kafka's protocol and its clients: a node behaves as Apache Kafka does.
 
 mod bad_input;
-mod beside_kafka;
 mod client_guide;
 mod compaction;
 mod compat_page;
@@ -9,11 +8,8 @@ mod connections;
 mod coordinators;
 mod every_version;
 mod exporters;
-mod frameworks;
 mod kcat;
 mod rebalance;
 mod resent_batches;
-mod streams;
-mod suites;
 mod topic_settings;
 mod transactions;

@@ -1,5 +1,4 @@
 //! TLS, logins, ACLs and limits.
 
-mod clients;
 mod commands;
 mod node;

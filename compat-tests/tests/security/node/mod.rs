@@ -1,4 +1,4 @@
-//! Checks nodes with logins and ACLs: their start, gRPC and HTTP, and a cluster. `secure_clients` checks Kafka's clients.
+//! Checks nodes with logins and ACLs: their start, gRPC and HTTP, and a cluster. `security/test_clients.py` checks Kafka's clients.
 #![expect(
     clippy::unwrap_used,
     clippy::panic,

@@ -175,12 +175,3 @@ fn metrics_need_a_permission_and_health_checks_do_not() {
         assert!(metrics.contains(line), "{line}");
     }
 }
-
-#[test]
-fn no_client_that_exceeds_a_limit_disturbs_a_producer() {
-    let program = concat!(env!("CARGO_MANIFEST_DIR"), "/faults/floods.py");
-    let mut command = std::process::Command::new(compat_tests::tool::python().unwrap());
-    command.args(["-B", program]);
-    command.env("CHRONOSDB_BIN", compat_tests::cluster::binary().unwrap());
-    compat_tests::tool::run(&mut command).unwrap();
-}

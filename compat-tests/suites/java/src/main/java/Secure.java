@@ -20,7 +20,7 @@ import org.apache.kafka.common.security.oauthbearer.OAuthBearerTokenCallback;
 import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
-/** Runs the cases of `security/matrix.py`. `security/cases.py` describes them, and the lines that are read and printed. */
+/** Runs the cases of `security/test_clients.py`. `security/cases.py` describes them, and the lines that are read and printed. */
 public final class Secure {
     private final Map<String, String> fields = new HashMap<>();
 

@@ -7,7 +7,7 @@ import org.apache.kafka.clients.consumer.AcknowledgeType;
 import org.apache.kafka.clients.consumer.KafkaShareConsumer;
 import org.apache.kafka.common.serialization.StringDeserializer;
 
-/** A share consumer that faults/share_clients.py controls: `ShareWorker BOOTSTRAP NAME`. */
+/** A share consumer that share_groups/clients.py controls: `ShareWorker BOOTSTRAP NAME`. */
 public final class ShareWorker {
     private ShareWorker() {}
 

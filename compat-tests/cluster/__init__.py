@@ -1,0 +1,1 @@
+"""Tests of clusters: maintenance, faults, slow links and upgrades."""

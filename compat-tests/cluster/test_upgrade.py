@@ -1,0 +1,285 @@
+"""Upgrades three nodes of the last release under load, node by node, and checks that clients get no error and lose and double nothing.
+
+scripts/released.sh builds the last release once. The load and its checks are those of nemesis.py,
+and the share groups, schedules and forward job of `make torture`.
+
+While both releases run, each hands the controller's role over to the other, and sends it a snapshot. One node goes back and is upgraded again.
+`finish-upgrade` is refused while an old node is there. Afterwards the old binary is refused.
+upgrade_headers.py checks what `finish-upgrade` changes.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import random
+import re
+import subprocess
+import time
+import urllib.request
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+
+from cluster import upgrade_headers
+from cluster.loads import FlushedTransactions, Records
+from cluster.nemesis import PARTS, run_parts
+from cluster.scenarios import Run
+from harness import probes
+from harness.cluster import Cluster
+from harness.environment import REPOSITORY, binary
+from harness.needs import need_kafka
+from harness.node import Node
+from harness.probes import CHANGE_S, PARTITIONS, Acks
+from harness.waiting import wait_until
+from torture.loads.forward_jobs import ForwardJob
+from torture.loads.schedules import Schedules
+from torture.loads.share_groups import ShareGroups
+from torture.world import World
+
+# A snapshot is made every 500 entries, and the last 100 entries before it are kept.
+ENTRIES_FOR_SNAPSHOT = 650
+# openraft logs this line at a level that is off by default.
+LOG_LEVELS, SNAPSHOT_INSTALLED = "info,openraft=error,openraft::core::sm::worker=info", "Done install complete snapshot"
+# On a busy machine, a node can stop before its hand-over is complete.
+HAND_OVER_ATTEMPTS = 4
+# A refusal must say that it is about releases.
+REASON = re.compile(r"\b(level|release|upgrade|version)", re.IGNORECASE)
+# The load counts these errors of transactional producers and continues, because it is made for crashes.
+CLIENT_ERRORS = ("had to abort", "producers replaced")
+# The topics for copies, by when they are created.
+OF_LAST_RELEASE, BEFORE_FINISH, AFTER_FINISH = "of-last-release", "before-finish", "after-finish"
+
+
+class KeptSchedules(Schedules):
+    """Schedules in a topic that removes nothing."""
+
+    name = "schedules"
+
+
+class Upgrade:
+    """An upgrade under way."""
+
+    def __init__(self, run: Run, old: str) -> None:
+        self.run, self.cluster, self.acks = run, run.cluster, Acks(run.cluster)
+        self.old, self.new = old, binary()
+        self.began, self.topics = time.monotonic(), 0
+
+    def say(self, text: str) -> None:
+        """Prints a step."""
+        print(f"{time.monotonic() - self.began:4.0f} s  {text}", flush=True)
+
+    def name(self, node: Node) -> str:
+        """Returns a node with its release, for people."""
+        return f"{'old' if node.binary == self.old else 'new'} node {node.number}"
+
+    def stop(self, node: Node) -> None:
+        """Stops a node with SIGTERM."""
+        with self.run.fault():
+            status = node.stop(60)
+        assert status == 0, f"{self.name(node)} has stopped with status {status}"
+
+    def start(self, node: Node) -> None:
+        """Starts a node, and waits until it is in sync and clients get acks."""
+        self.run.bring_back(node)
+        self.run.records.resumed()
+
+    def create_topics(self) -> None:
+        """Creates a topic through each node, and produces to it."""
+        for node in self.cluster.nodes:
+            self.topics += 1
+            topic = f"created-{self.topics}"
+            probes.create_topic(node, topic, is_spread=True)
+            for partition in PARTITIONS:
+                self.acks.wait(self.cluster.nodes, topic, partition, CHANGE_S)
+
+    def restart_with(self, node: Node, program: str) -> None:
+        """Replaces the binary of a node as the manual says."""
+        wait_until(f"can-stop allows to stop {self.name(node)}", lambda: node.ctl("cluster", "can-stop", str(node.number)).returncode == 0, CHANGE_S, 0.5)
+        self.stop(node)
+        node.binary = program
+        self.start(node)
+        self.create_topics()
+        self.say(f"node {node.number} {'has gone back' if program == self.old else 'is upgraded'}")
+
+    def add_entries(self, node: Node, count: int) -> None:
+        """Appends entries to the metadata log."""
+
+        def add_one(_: int) -> None:
+            change = {"Key": "producer_byte_rate", "Value": self.run.rng.randrange(1, 1 << 30), "Remove": False}
+            entry = {"Entity": [{"EntityType": "client-id", "EntityName": "unused"}], "Ops": [change]}
+            response = probes.ask(node, "AlterClientQuotas", 0, {"Entries": [entry], "ValidateOnly": False}, CHANGE_S)
+            assert response and not response["Entries"][0]["ErrorCode"], f"{self.name(node)} does not change a quota: {response}"
+
+        # Entries that arrive together share their syncs.
+        with ThreadPoolExecutor(16) as pool:
+            list(pool.map(add_one, range(count)))
+
+    def restart_controller(self, heir: Node) -> bool:
+        """Restarts the controller. Returns whether `heir` had taken over when it ended, and so without an election after its end."""
+        controller = self.cluster.controller()
+        if controller is heir:
+            return False
+        (third,) = self.cluster.others(controller, heir)
+        # The controller hands over to the node with the longest log.
+        self.cluster.cut((controller.number, third.number, "raft"))
+        self.add_entries(controller, 1)
+        self.stop(controller)
+        metrics = urllib.request.urlopen(f"http://{heir.http}/metrics", timeout=10).read().decode()
+        self.cluster.cut()
+        self.start(controller)
+        return "\nchronos_raft_is_leader 1\n" in metrics
+
+    def hand_over(self, giver: Node, heir: Node) -> None:
+        """Makes `giver` the controller, and lets it hand over to `heir`."""
+        what = f"{self.name(giver)} hands over to {self.name(heir)}"
+        for attempt in range(1, HAND_OVER_ATTEMPTS + 1):
+            self.restart_controller(giver)
+            if self.cluster.controller() is giver and self.restart_controller(heir) and self.cluster.controller() is heir:
+                self.create_topics()
+                self.say(what + (f", in attempt {attempt}" if attempt > 1 else ""))
+                return
+        raise AssertionError(f"in none of {HAND_OVER_ATTEMPTS} attempts: {what}")
+
+    def send_snapshot(self, sender: Node, receiver: Node) -> None:
+        """Stops a node until it lacks more entries than the log of the controller, `sender`, keeps."""
+        what = f"{self.name(sender)} sends a snapshot to {self.name(receiver)}"
+        self.stop(receiver)
+        mark, topic = len(receiver.log()), f"in-snapshot-{receiver.number}"
+        probes.create_topic(sender, topic, is_spread=False, replicas=2)
+        self.add_entries(sender, ENTRIES_FOR_SNAPSHOT)
+        receiver.start()
+        assert receiver.log_since(mark, SNAPSHOT_INSTALLED), f"no snapshot was installed: {what}"
+        assert self.cluster.controller() is sender, f"the controller has changed while {what}"
+        assert probes.leader(receiver, topic, 0), f"a topic is missing after {what}"
+        quotas = [node.rows("quota", "list") for node in (sender, receiver)]
+        assert quotas[0] and quotas[0] == quotas[1], f"the quotas differ after {what}: {quotas}"
+        self.cluster.delete_topic(topic)
+        self.cluster.in_sync()
+        self.say(what)
+
+    def finish_is_refused(self) -> None:
+        """Expects that no node finishes the upgrade, and that the new ones name an old node."""
+        old = [node.number for node in self.cluster.nodes if node.binary == self.old]
+        for node in self.cluster.nodes:
+            done = node.ctl("cluster", "finish-upgrade")
+            said = (done.stdout + done.stderr).strip()
+            assert done.returncode == 1 and REASON.search(said), f"finish-upgrade on {self.name(node)} ends with {done.returncode}: {said}"
+            assert node.binary == self.old or any(re.search(rf"\b{number}\b", said) for number in old), f"finish-upgrade names no old node: {said}"
+            self.say(f"finish-upgrade on {self.name(node)}, with {self.name(self.cluster.controller())} as controller, is refused: {said}")
+        self.new_level_is_unused(OF_LAST_RELEASE)
+
+    def new_level_is_unused(self, topic: str) -> None:
+        """Expects that each node treats a topic as the last release does."""
+        for node in self.cluster.nodes:
+            upgrade_headers.expect_settings_refused(node, topic, is_new=node.binary == self.new)
+        upgrade_headers.expect_copies(self.cluster, {topic: 1})
+        self.say(f"all nodes refuse the new settings, and {topic} drops copies")
+
+    def new_level_is_used(self) -> None:
+        """Expects that only a new topic keeps copies, until the setting of an old one is changed."""
+        first, second, third = self.cluster.nodes
+        probes.create_topic(first, AFTER_FINISH, is_spread=True)
+        upgrade_headers.expect_copies(self.cluster, {OF_LAST_RELEASE: 1, BEFORE_FINISH: 1, AFTER_FINISH: 2})
+        named = {problem["subject"] for problem in probes.health(first)[1] if problem["reason"] == "COPIES_DROPPED"}
+        assert named == {OF_LAST_RELEASE, BEFORE_FINISH}, f"health names these topics that drop copies: {named}"
+        upgrade_headers.expect_settings_accepted(second, OF_LAST_RELEASE)
+        upgrade_headers.expect_settings_accepted(third, BEFORE_FINISH)
+        upgrade_headers.expect_copies(self.cluster, {OF_LAST_RELEASE: 2, BEFORE_FINISH: 2})
+        self.say("a new topic keeps copies; old ones drop them, and health names them, until their setting is changed")
+
+    def finish(self) -> None:
+        """Finishes the upgrade."""
+        node = self.cluster.nodes[0]
+        self.say(f"health before finish-upgrade: {' '.join(node.ctl('cluster', 'health', '-o', 'wide').stdout.split())}")
+        done = node.ctl("cluster", "finish-upgrade")
+        assert done.returncode == 0, f"finish-upgrade fails: {done.stdout}{done.stderr}"
+        self.create_topics()
+        self.say(f"finish-upgrade: {(done.stdout + done.stderr).strip()}")
+
+    def old_is_refused(self, node: Node, folder: Path, what: str) -> None:
+        """Starts the old binary in place of a stopped node. It must say why it does not serve, while the others continue."""
+        own, mark = node.data, len(node.log())
+        node.binary, node.data = self.old, folder
+        node.launch()
+
+        def reasons() -> list[str]:
+            assert not node.is_ready(), f"the old binary is ready with {what}"
+            return [line for line in node.log_since(mark, r"^(?!\S+ +INFO )") if REASON.search(line)]
+
+        reason = wait_until(f"the old binary with {what} says why it is refused", reasons, CHANGE_S, 0.2)[0]
+        # A node that waits tries again, and must not get in then.
+        for _ in range(3):
+            time.sleep(1)
+            self.add_entries(self.cluster.others(node)[0], 1)
+            self.run.records.resumed()
+            reasons()
+        self.say(f"the old binary with {what} {'waits' if node.running() else 'ends'}: {reason}")
+        node.kill()
+        node.binary, node.data = self.new, own
+
+    def steps(self) -> None:
+        """Runs the upgrade."""
+        first, second, third = self.cluster.nodes
+        probes.create_topic(first, OF_LAST_RELEASE, is_spread=True)
+        self.restart_with(first, self.new)
+        self.hand_over(second, first)
+        self.finish_is_refused()
+        self.send_snapshot(first, third)
+        self.hand_over(first, second)
+        self.finish_is_refused()
+        self.send_snapshot(second, first)
+        self.restart_with(second, self.new)
+        self.restart_with(third, self.new)
+
+        self.restart_with(first, self.old)
+        self.finish_is_refused()
+        self.hand_over(third, first)
+        self.restart_with(first, self.new)
+        probes.create_topic(first, BEFORE_FINISH, is_spread=True)
+        self.new_level_is_unused(BEFORE_FINISH)
+        self.finish()
+        self.new_level_is_used()
+
+        self.stop(third)
+        self.old_is_refused(third, third.data, "its folder")
+        self.old_is_refused(third, self.cluster.scratch / "empty", "an empty folder")
+        self.start(third)
+        self.create_topics()
+        wait_until("health says healthy", lambda: probes.health(first)[0] == "healthy", CHANGE_S, 0.5)
+        self.say("node 3 is back with the new binary, and the cluster is healthy")
+
+
+def upgrade(cluster: Cluster, old: str, resources: contextlib.ExitStack) -> list[str]:
+    """Upgrades a running cluster under load. Returns what went wrong."""
+    cluster.formed()
+    rng = random.Random()
+    run = Run(cluster, Records(cluster.bootstrap, rng), rng, 1)
+    upgrading = Upgrade(run, old)
+    world = World(cluster, rng, resources)
+    loads = [load(world) for load in (ShareGroups, KeptSchedules, ForwardJob)]
+    parts = [PARTS["groups"], FlushedTransactions, PARTS["copier"], *(lambda *_, load=load: load for load in loads)]
+    wrong = run_parts(run, lambda _: upgrading.steps(), parts) or upgrading.acks.lost()
+    if not wrong:
+        for load in loads:
+            load.probe(cluster.leader(load.name).number)
+            load.finish()
+            wrong += load.anomalies
+    for part in run.parts:
+        print(f"{part.name}: {', '.join(f'{what} {n}' for what, n in sorted(part.counts.items()))}")
+        wrong += [f"{part.name}: {error} {part.counts[error]}" for error in CLIENT_ERRORS if part.counts[error]]
+    return wrong
+
+
+@pytest.mark.long
+@pytest.mark.alone
+def test_an_upgrade_under_load_gives_clients_no_error(scratch: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    need_kafka()
+    released = subprocess.check_output([REPOSITORY / "scripts/released.sh"], text=True).strip()
+    old = f"{released}/chronosdb"
+    monkeypatch.setenv("RUST_LOG", LOG_LEVELS)
+    cluster = Cluster(scratch, cuttable=True)
+    for node in cluster.nodes:
+        node.binary = old
+    with cluster, contextlib.ExitStack() as resources:
+        assert not upgrade(cluster, old, resources)

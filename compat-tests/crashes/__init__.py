@@ -1,0 +1,1 @@
+"""Tests of one node under kills, failing disks and power losses."""

@@ -1,0 +1,1 @@
+"""The code that all Python tests share: nodes, clusters, links, disks and clients."""

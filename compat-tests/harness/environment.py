@@ -1,0 +1,37 @@
+"""The programs under test, the installed clients, and the variables that change a run."""
+
+from __future__ import annotations
+
+import os
+import random
+import sys
+from pathlib import Path
+
+REPOSITORY = Path(__file__).resolve().parents[2]
+COMPAT_TESTS = REPOSITORY / "compat-tests"
+# scripts/clients.sh fills this folder.
+INSTALLED = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "chronosdb/clients"
+# In CI, a test fails where it would be skipped.
+IS_CI = bool(os.environ.get("CI"))
+
+
+def setting(name: str, default: int) -> int:
+    """Returns a number from an environment variable. With it, the same test can run for a short or a long time."""
+    return int(os.environ.get(name) or default)
+
+
+# A seed repeats the random choices of a test, but not its timing.
+SEED = setting("CHRONOS_SEED", random.randrange(1 << 30))
+
+
+def binary() -> str:
+    """Returns the path of the node: CHRONOSDB_BIN, or the debug build of this repository."""
+    path = Path(os.environ.get("CHRONOSDB_BIN") or REPOSITORY / os.environ.get("CARGO_TARGET_DIR", "target") / "debug/chronosdb")
+    if not path.exists():
+        sys.exit(f"there is no {path}; build it, or set CHRONOSDB_BIN")
+    return str(path.absolute())
+
+
+def chronosctl() -> str:
+    """Returns the path of the chronosctl beside the node."""
+    return str(Path(binary()).with_name("chronosctl"))

@@ -1,0 +1,1 @@
+"""Kafka's wire protocol, for requests that no client library would send."""

@@ -1,0 +1,1 @@
+"""Tests of held records, schedules and their headers."""

@@ -1,0 +1,1 @@
+"""Tests with clients that exceed limits or send malformed requests."""

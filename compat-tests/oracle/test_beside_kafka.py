@@ -1,0 +1,40 @@
+"""Compares the node with Apache Kafka. Each difference must be listed with its reason in differences.py and COMPAT.md."""
+
+import pytest
+
+from harness.environment import COMPAT_TESTS, REPOSITORY
+from harness.needs import need_kafka
+from oracle import differences, request_table, run
+
+
+def compare(*arguments: str) -> None:
+    need_kafka()
+    assert run.main(list(arguments)) == 0
+
+
+@pytest.mark.takes(seconds=240)
+def test_all_differences_to_kafka_are_listed() -> None:
+    """Compares all cases in every version that both brokers support."""
+    compare("--part", "open")
+
+
+@pytest.mark.takes(seconds=95)
+def test_all_differences_to_kafka_with_security_are_listed() -> None:
+    """Compares logins, ACLs, quotas and users, and the rights that each API needs."""
+    compare("--part", "secure")
+
+
+@pytest.mark.takes(seconds=15)
+def test_random_acls_are_validated_as_by_kafka() -> None:
+    """Compares only some of the sets that `make oracle` compares."""
+    compare("--part", "acls", "--acl-sets", "500")
+
+
+def test_the_page_lists_the_differences_that_were_found() -> None:
+    assert (COMPAT_TESTS / "COMPAT.md").read_text().endswith(differences.page() + "\n")
+
+
+def test_the_table_of_request_fields_is_that_of_kafkas_jar(capsys: pytest.CaptureFixture[str]) -> None:
+    need_kafka()
+    request_table.main()
+    assert capsys.readouterr().out == (REPOSITORY / "kafka-compat/src/schema/table.rs").read_text()

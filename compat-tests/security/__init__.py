@@ -1,0 +1,1 @@
+"""Tests of TLS, logins and quotas with real clients."""

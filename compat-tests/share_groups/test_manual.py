@@ -1,0 +1,42 @@
+"""Runs the workers of docs/delivery.md."""
+
+from __future__ import annotations
+
+import os
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from harness.clients import create_topic, send_all
+from harness.cluster import Cluster
+from harness.environment import INSTALLED, REPOSITORY
+from harness.needs import need_clients
+from harness.waiting import WAIT_S, wait_until
+
+ENVIRONMENT = {**os.environ, "NODE_PATH": f"{INSTALLED}/node/node_modules", "PATH": f"{os.environ['PATH']}:/usr/local/go/bin"}
+# The programs that run a source file. Go's is compiled first.
+COMMANDS = {"python": [sys.executable, "-u"], "java": ["java", "-cp", f"{INSTALLED}/java/deps/*"], "js": ["node"], "go": []}
+
+
+@pytest.mark.parametrize("language", COMMANDS)
+def test_the_worker_of_the_manual_accepts_a_record(cluster: Cluster, language: str, scratch: Path) -> None:
+    need_clients("node" if language == "js" else language)
+    node = cluster.nodes[0]
+    create_topic(cluster.bootstrap, "mails")
+    send_all(cluster.bootstrap, "mails", ["hello"], timeout_s=WAIT_S)
+    [source] = re.findall(rf"```{language}\n(.*?)```", (REPOSITORY / "docs/delivery.md").read_text(), re.DOTALL)
+    program = scratch / f"Worker.{language}"
+    program.write_text(source.replace("127.0.0.1:9092", node.kafka).replace("127.0.0.1:9095", node.grpc).replace("mailers", language))
+    if language == "go":
+        subprocess.run(["go", "build", "-o", scratch / "worker", program], cwd=REPOSITORY / "compat-tests/suites/go", env=ENVIRONMENT, check=True)
+        program = scratch / "worker"
+    node.ctl("group", "setup", language, "--from", "earliest").check_returncode()
+    with subprocess.Popen([*COMMANDS[language], program], cwd=REPOSITORY, env=ENVIRONMENT, stdout=subprocess.PIPE, text=True) as worker:
+        try:
+            wait_until(f"{language} accepts the record", lambda: [row["lag"] for row in node.rows("group", "describe", language)] == [0], WAIT_S, 0.2)
+        finally:
+            worker.kill()
+        assert worker.communicate()[0].count("hello") == 1

@@ -1,0 +1,1 @@
+"""Tests with Kafka's command-line tools."""

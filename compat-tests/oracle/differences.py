@@ -13,7 +13,10 @@ from dataclasses import dataclass, replace
 
 @dataclass
 class Difference:
-    """`api`, `case` and `path` are patterns (`[` is itself); `kafka` and `chronos` are patterns of the values."""
+    """`api`, `case` and `path` are patterns (`[` is itself); `kafka` and `chronos` are patterns of the values.
+
+    No pattern excuses an error code: `kafka` and `chronos` must name both codes, or `codes` must have the pair.
+    """
 
     api: str
     case: str
@@ -22,10 +25,13 @@ class Difference:
     kafka: str = "*"
     chronos: str = "*"
     secure: bool = False  # occurs between the brokers with security
+    codes: tuple[tuple[int, int], ...] = ()
     seen: int = 0
 
     def fits(self, api: str, case: str, path: str, kafka: str, chronos: str) -> bool:
         """Whether a difference is this one."""
+        if path.endswith("ErrorCode") and (kafka, chronos) not in [(self.kafka, self.chronos), *((str(a), str(b)) for a, b in self.codes)]:
+            return False
         pairs = [(api, self.api), (case, self.case), (path, self.path), (kafka, self.kafka), (chronos, self.chronos)]
         return all(fnmatch.fnmatchcase(value, pattern.replace("[", "[[]")) for value, pattern in pairs)
 
@@ -50,24 +56,34 @@ SHARE_GROUPS = [
     Difference("*", "*", "*.Configs.errors.deadletterqueue.*", "a setting of Kafka 4.4", "<absent>"),
     Difference("DescribeConfigs", "broker-all", "*.Configs.share.coordinator.state.topic.segment.bytes.Value",
                "the topic is compacted, and small segments shorten a failover", "'104857600'", "'16777216'"),
-    Difference("*Share*", "*", "*.StartOffset", STORED, "*", "?"),
+    Difference("Share*", "*", "*.StartOffset", STORED, "-1", "0"),
+    # Kafka has the start offset from before the last acknowledgement.
+    *(Difference(api, case, "*.StartOffset", STORED, str(before), str(after)) for api, case, before, after in (
+        ("Share*", "accept", 0, 6), ("Share*", "closing", 0, 6), ("Share*", "reject", 0, 3), ("DescribeShareGroupOffsets", "without-members", 0, 6),
+        ("ShareAcknowledge", "each-its-own", 0, 1), ("ShareAcknowledge", "twice", 1, 2), ("ShareFetch", "until-the-limit", 0, 1),
+        ("ShareFetch", "from-the-latest", 6, 7))),
     Difference("Share*", "*", "*.Lag", STORED, "-1", "6"),
     *(Difference(api, case, "6.Responses*Records*", RESET, "<absent>") for api, case in (
         ("*ShareGroupOffsets", "without-members"), ("ShareGroupHeartbeat", "deleted-group"))),
-    *(Difference("ShareFetch", case, "*.ErrorCode", UNHANDLED) for case in ("unknown-mode", "unknown-topic", "never-joined", "deleted-topic")),
-    Difference("DescribeShareGroupOffsets", "empty-group-id", "*.Error*", UNHANDLED),
-    Difference("ShareFetch", "record-limit", "2.*.AcquiredRecords*", "adjacent offsets with the same delivery count are one range"),
+    *(Difference("ShareFetch", case, "*.ErrorCode", UNHANDLED, "-1", code) for case, code in (
+        ("unknown-mode", "42"), ("unknown-topic", "0"), ("never-joined", "3"), ("deleted-topic", "0"))),
+    Difference("ShareFetch", "deleted-topic", "3.ErrorCode", "the session continues; Kafka refuses its next epoch after the handler has failed", "123", "0"),
+    Difference("DescribeShareGroupOffsets", "empty-group-id", "*.Error*", UNHANDLED, codes=((-1, 24),)),
+    *(Difference("ShareFetch", "record-limit", f"2.*.AcquiredRecords{path}", "adjacent offsets with the same delivery count are one range", kafka, chronos)
+      for path, kafka, chronos in (("[0].LastOffset", "2", "5"), ("[1]", "{'FirstOffset': 3, 'LastOffset': 5,*", "<absent>"))),
     Difference("ShareFetch", "full-window", "*.Responses[0]", "only unfinished records count towards share.partition.max.record.locks"),
     *(Difference("Share*", case, "*.Records*", "a retry is cut out of its batch") for case in ("suspects", "each-its-own")),
     Difference("ShareFetch", "closed-session", "*.DeliveryCount", "records that a closing consumer has not acknowledged do not count as delivered", "2", "1"),
     Difference("ShareFetch", "read-committed", "*Records*", "markers are not acquired, and batches without an acquired record are not sent"),
     *(Difference("Share*", case, "*.Responses[0]", "a partition without records or acknowledgements gets a result, too", "<absent>") for case in ("no-records", "nothing")),
-    *(Difference("ShareAcknowledge", "gap", path, "each acquired offset has a record, so a gap counts as a release") for path in ("3.*.Lag", "4.Responses[0]")),
-    Difference("ShareAcknowledge", "touching-ranges", "2.*.Error*", "ranges that overlap are an invalid request"),
-    *(Difference("ShareGroup*", case, "*Epoch", "a member gets its assignment with the same heartbeat (ADR 18)", secure=case == "needed-rights")
-      for case in ("leave", "assigned", "needed-rights")),
+    *(Difference("ShareAcknowledge", "gap", path, "each acquired offset has a record, so a gap counts as a release", kafka, chronos)
+      for path, kafka, chronos in (("3.*.Lag", "0", "6"), ("4.Responses[0]", "<absent>", "{*"))),
+    Difference("ShareAcknowledge", "touching-ranges", "2.*.Error*", "ranges that overlap are an invalid request", codes=((121, 42),)),
+    *(Difference("ShareGroup*", case, "*Epoch", "a member gets its assignment with the same heartbeat (ADR 18)", kafka, chronos, secure=case == "needed-rights")
+      for case, kafka, chronos in (("leave", "2", "3"), ("assigned", "3", "2"), ("needed-rights", "3", "2"), ("needed-rights", "4", "3"))),
     Difference("ShareFetch", "*", "missing.ErrorCode", UNHANDLED, "-1", "0", secure=True),
-    Difference("AlterShareGroupOffsets", "all-but-3-topic", "*.TopicId", "a client does not learn the id of a topic that it may not read", secure=True),
+    Difference("AlterShareGroupOffsets", "all-but-3-topic", "*.TopicId", "a client does not learn the id of a topic that it may not read", "'<id of *", f"'{32 * '0'}'",
+               secure=True),
 ]
 
 LISTED = [
@@ -103,19 +119,22 @@ LISTED = [
     *(Difference(api, case, "*", ONCE, "{*", "<absent>") for api, case in (
         ("DescribeConfigs", "topic-twice"), ("DescribeGroups", "same-twice"), ("ConsumerGroupDescribe", "same-unknown-twice"),
         ("ConsumerGroupDescribe", "stable-group"), ("OffsetFetch", "same-partition-twice"), ("DescribeTransactions", "ids-out-of-the-ordinary"))),
-    Difference("Metadata", "zero-id-null-name", "*", UNHANDLED),
-    Difference("Metadata", "*", "*.ErrorCode", "an automatically created topic is ready at once, without a second request", "3", "0"),
+    Difference("Metadata", "zero-id-null-name", "*", UNHANDLED, codes=((-1, 0), (-1, 100))),
+    *(Difference("Metadata", case, "*.ErrorCode", "an automatically created topic is ready at once, without a second request", "3", "0")
+      for case in ("auto-creation", "unknown-topic", "one-known-one-not", "body-with-bytes-left-over", "body-with-unknown-tag")),
     *(Difference("IncrementalAlterConfigs", f"operation-{kind}", "*.ErrorCode", UNHANDLED, "-1", "42") for kind in ("unknown", "negative")),
     *(Difference("CreateTopics", f"timeout-{kind}", "*.ErrorCode", "the topic is created, and the response says so", "7", "0") for kind in ("zero", "negative")),
-    Difference("CreateTopics", "names-collide-in-one-request", "*", "colliding names are refused within one request, too"),
-    *(Difference("DescribeConfigs", "broker-all", f"*.Configs.{name}.*", "addresses and folders differ between the two brokers")
-      for name in ("listeners", "advertised.listeners", "log.dirs")),
+    Difference("CreateTopics", "names-collide-in-one-request", "*.Error*", "colliding names are refused within one request, too", codes=((0, 17),)),
+    *(Difference("DescribeConfigs", "broker-all", f"*.Configs.{field}", "addresses and folders differ between the two brokers")
+      for field in ("listeners.Value", "advertised.listeners.Value", "advertised.listeners.ConfigSource", "log.dirs.Value")),
     *(Difference("DescribeConfigs", "broker-all", f"*.Configs.{name}.Value", "a text without a default is empty", "None", "''")
       for name in ("broker.rack", "replica.selector.class", "sasl.oauthbearer.*", "ssl.*")),
-    Difference("DescribeConfigs", "broker-all", "*.Configs.listener.security.protocol.map.*", "Kafka needs an entry for the listener of its controller"),
+    *(Difference("DescribeConfigs", "broker-all", f"*.Configs.listener.security.protocol.map.{field}", "Kafka needs an entry for the listener of its controller")
+      for field in ("Value", "ConfigSource")),
     Difference("DescribeConfigs", "broker-all", "*.Configs.sasl.enabled.mechanisms.Value", "there is no Kerberos", "'GSSAPI'"),
     Difference("DescribeConfigs", "broker-all", "*.Configs.ssl.*store.type.Value", "keys and certificates are PEM only", "'JKS'", "'PEM'"),
-    Difference("DescribeConfigs", "broker-all", "*.Configs.sasl.*.ConfigType", "a list is described as a text", "7", "2"),
+    *(Difference("DescribeConfigs", "broker-all", f"*.Configs.{name}.ConfigType", "a list is described as a text", "7", "2")
+      for name in ("sasl.*", "listeners", "advertised.listeners", "log.dirs")),
     *(Difference("DescribeConfigs", "broker-all", f"*.Configs.ssl.*certificate*.{field}", "certificates are public, so they are shown", kafka, chronos)
       for field, kafka, chronos in (("IsSensitive", "True", "False"), ("ConfigType", "9", "2"))),
     Difference("DescribeConfigs", "broker-all", "*.Configs.replica.lag.time.max.ms.Value", "a lagging replica delays producers for a shorter time", "'30000'", "'10000'"),
@@ -136,7 +155,8 @@ BOTH = "one request may change both mechanisms of a user"
 LISTED += [replace(one, secure=True) for one in (
     Difference("SaslAuthenticate", "scram-unknown-user*", "failed-at",
                "an unknown user fails at the second message, like a wrong password: a stranger does not learn which users exist", "1", "2"),
-    *(Difference("SaslAuthenticate", "plain-with-a-scram-user", path, "PLAIN checks the passwords of the SCRAM users; Kafka has a list in its settings")
+    *(Difference("SaslAuthenticate", "plain-with-a-scram-user", path, "PLAIN checks the passwords of the SCRAM users; Kafka has a list in its settings",
+                 codes=((58, 0),))
       for path in ("2.*", "probe 3")),
     Difference("SaslAuthenticate", "order-versions-twice", "2", "ApiVersions may be repeated a few times before a login", "'closed'", "{'ErrorCode': 0}"),
     Difference("SaslAuthenticate", "order-handshake-twice", "2", OUT_OF_ORDER, "{*'ErrorCode': 34*", "'closed'"),
@@ -145,22 +165,23 @@ LISTED += [replace(one, secure=True) for one in (
     Difference("SaslAuthenticate", "reauth-other-mechanism", "last", TOLD_WHY, "'closed'", "58"),
     Difference("SaslAuthenticate", "reauth-unknown-mechanism", "2", TOLD_WHY, "'closed'", "{'ErrorCode': 33,*"),
     Difference("DescribeAcls", "filter-*-unknown", "1", "a filter with the code UNKNOWN finds nothing; Kafka closes the connection", "'closed'", "*'Resources': {}}"),
-    *(Difference("CreateAcls", case, "*", ONE_ACL) for case in ("create-*-any", "create-*-unknown", "create-pattern-match")),
+    *(Difference("CreateAcls", case, "*", ONE_ACL, codes=((-1, 0), (-1, 42))) for case in ("create-*-any", "create-*-unknown", "create-pattern-match")),
     Difference("DeleteAcls", "delete-*-unknown", "*", ONE_ACL),
     Difference("DescribeGroups", "wildcard-and-a-name-with-a-star", "*.ErrorCode",
                "an ACL for `*` applies to every name; Kafka skips it for longer names that begin with a star, even if it denies", "0", "30"),
     Difference("DescribeCluster", "host-in-another-spelling", "*.ClusterAuthorizedOperations",
                "the host of an ACL is compared as an address, so every IPv6 spelling counts; Kafka compares text", "0", "256"),
-    *(Difference("AlterClientQuotas", case, "*", FINITE) for case in ("request_percentage-infinite", "entity-value-not-a-number")),
+    *(Difference("AlterClientQuotas", case, "*", FINITE, codes=((0, 42),)) for case in ("request_percentage-infinite", "entity-value-not-a-number")),
     Difference("AlterClientQuotas", "entity-twice", "2.Entries.*", "an entity that is refused is not changed; Kafka applies its first entry", "{*", "<absent>"),
-    Difference("AlterClientQuotas", "entity-address-as-host-name", "*", "a quota for an `ip` takes an address: the node resolves no names"),
-    Difference("AlterUserScramCredentials", "both-mechanisms*", "*", BOTH),
+    Difference("AlterClientQuotas", "entity-address-as-host-name", "*.Error*", "a quota for an `ip` takes an address: the node resolves no names", codes=((0, 42),)),
+    Difference("AlterUserScramCredentials", "both-mechanisms*", "*", BOTH, codes=((92, 0), (91, 0))),
     *(Difference("AlterUserScramCredentials", "password-empty", f"1.*.{field}", UNHANDLED, kafka, chronos)
       for field, kafka, chronos in (("ErrorCode", "-1", "93"), ("ErrorMessage", "None", "'*"))),
     *(Difference("AlterConfigs", "needed-rights-all-brokers", f"*.{field}", ELR, kafka, chronos)
       for field, kafka, chronos in (("ErrorCode", "40", "0"), ("ErrorMessage", "'*ELR*", "None"))),
     Difference("UpdateFeatures", "needed-rights", "*.ErrorMessage", "a result without an error has no message", "'NONE'", "None"),
-    Difference("Fetch", "unknown-id-behind-a-forbidden-topic", "1.Responses[?].*", "refused topics keep the order of the request; Kafka lists unknown ids first"),
+    Difference("Fetch", "unknown-id-behind-a-forbidden-topic", "1.Responses[?].*", "refused topics keep the order of the request; Kafka lists unknown ids first",
+               codes=((100, 29), (29, 100))),
 )]
 
 

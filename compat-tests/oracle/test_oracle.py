@@ -6,7 +6,7 @@ import pytest
 
 from harness.needs import need_kafka
 from harness.wire import batch, codec, schema
-from oracle import cases, compare, run
+from oracle import cases, compare, differences, run
 
 
 def test_every_message_is_encoded_and_decoded() -> None:
@@ -56,3 +56,18 @@ def test_versions_with_the_same_counts_share_a_line() -> None:
     case, diff = cases.Case("Fetch", "one", lambda _: None), compare.Diff(("1",), "0", "1")
     results = [run.Result(case, 4), run.Result(case, 5, diffs=[diff]), run.Result(case, 6)]
     assert run.by_version(results) == ["  v4,6 each: cases 1 agreed 1 listed 0 unlisted 0", "  v5: cases 1 agreed 0 listed 0 unlisted 1"]
+
+
+@pytest.mark.parametrize(
+    ("api", "case", "path", "kafka", "chronos"),
+    [
+        ("ShareFetch", "accept", "3.Groups[0].Topics[0].Partitions[0].StartOffset", "7", "0"),
+        ("ShareFetch", "accept", "3.Groups[0].Topics[0].Partitions[0].StartOffset", "0", "5"),
+        ("ShareFetch", "unknown-topic", "1.ErrorCode", "100", "0"),
+        ("CreateAcls", "create-pattern-match", "1.Results[0].ErrorCode", "-1", "31"),
+        ("Metadata", "name-249", "1.Topics.~.t.ErrorCode", "3", "0"),
+        ("DescribeConfigs", "broker-all", "1.Results.4/1.Configs.log.dirs.IsSensitive", "False", "True"),
+    ],
+)
+def test_a_reason_excuses_only_what_it_explains(api: str, case: str, path: str, kafka: str, chronos: str) -> None:
+    assert not [listed for listed in differences.LISTED if listed.fits(api, case, path, kafka, chronos)]

@@ -8,6 +8,7 @@ SEEDS ?= 10000
 KILLS ?= 100
 LOG ?= memory
 CASES ?=
+BASE ?=
 SEED ?=
 MINUTES ?= 10
 WORKERS ?= $(shell nproc)
@@ -60,6 +61,11 @@ verify: packages ## format, linters, documentation, layering; changes nothing
 	$(call timed,circles of imports,scripts/import_circles.py)
 	$(call timed,linters of scripts,scripts/lint.sh)
 	$(call timed,messages in the manual,python3 -B scripts/check_messages.py)
+
+check: packages ## BASE=COMMIT: linters and unit tests for what has changed, and quick black-box tests without Java or containers
+	@scripts/packages.sh tools
+	@$(ENV) scripts/clients.sh python
+	$(call timed,check,env WORKERS=$(WORKERS) scripts/check.sh $(BASE))
 
 test: verify ## everything that must hold: verify, unit, property, black-box, client and fault tests
 	@scripts/packages.sh tests
@@ -189,4 +195,4 @@ fix: ## format, and let clippy fix what it can
 clean: ## remove what was built here; RocksDB's build outside the checkout stays
 	cargo clean
 
-.PHONY: help packages build build-dist dist run cluster cluster-node secure demo verify test test-cluster test-links test-upgrade test-ecosystem test-chart test-containers torture simulate soak oracle docs screenshots forward-soak bench bench-forward bench-held bench-native bench-groups bench-cluster bench-cost bench-delivery fuzz-smoke fuzz fix clean chaos-single
+.PHONY: help packages build build-dist dist run cluster cluster-node secure demo verify check test test-cluster test-links test-upgrade test-ecosystem test-chart test-containers torture simulate soak oracle docs screenshots forward-soak bench bench-forward bench-held bench-native bench-groups bench-cluster bench-cost bench-delivery fuzz-smoke fuzz fix clean chaos-single

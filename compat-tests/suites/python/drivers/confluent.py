@@ -111,7 +111,15 @@ class Member(members.Member):
         return poll(self.consumer, seconds)
 
     def commit(self, offsets):
-        commit(self.consumer, self.topic, {p: Committed(offset) for p, offset in offsets.items()})
+        try:
+            commit(self.consumer, self.topic, {p: Committed(offset) for p, offset in offsets.items()})
+        except Refused as refused:
+            # If a heartbeat was fenced first, librdkafka sends no commit. It names the broker's error only in the next poll.
+            if refused.code == ck.KafkaError._FATAL:
+                fenced = ck.KafkaError(ck.KafkaError.FENCED_INSTANCE_ID)
+                if any(message.error() and fenced.str() in message.error().str() for message in self.consumer.consume(1, TIMEOUT_S)):
+                    raise Refused(fenced.code(), fenced.str()) from refused
+            raise
 
     def commit_position(self):
         with refusing():

@@ -30,6 +30,8 @@ def load(bootstrap: str, topic: str, acked: list[bytes], done: threading.Event) 
     assert p.flush(WAIT_S) == 0
 
 
+# On a busy machine, the delays of the links grow until the nodes miss heartbeats.
+@pytest.mark.alone
 @pytest.mark.cluster(["cluster.session.timeout.ms=6000"], speed=Speed(round_trip_ms=20))
 def test_a_move_of_the_leader_loses_and_doubles_no_record(cluster: Cluster) -> None:
     for topic in TOPICS:

@@ -20,6 +20,8 @@ SLOW, TOPIC = "slow", "orders"
 WAIT_S = 60
 
 
+# On a busy machine, the delays of the links grow until the nodes miss heartbeats.
+@pytest.mark.alone
 # A leader waits for its records for half of the session timeout.
 @pytest.mark.cluster(["cluster.session.timeout.ms=6000"], speed=Speed(round_trip_ms=100))
 def test_a_node_that_is_elected_while_it_stops_loses_no_record(cluster: Cluster) -> None:

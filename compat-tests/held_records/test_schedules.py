@@ -136,6 +136,8 @@ def test_any_node_changes_a_schedule_by_its_key(cluster: Cluster, name: str) -> 
     cluster.new_leader(name, stored["partition"], leader)
     cluster.start_all()
     cluster.in_sync()
+    # Otherwise the node leads again within 30 s, and a command that meets this change fails.
+    rows(cluster, "cluster", "drain", leader.number)
     assert [(row["state"], row["value"]) for row in rows(cluster, "schedule", "get", *key)] == [("paused", "new")]
     rows(cluster, "schedule", "trigger", *key)
     [copy] = wait_until("the copy is delivered", lambda: records(cluster, name, 3), WAIT_S)

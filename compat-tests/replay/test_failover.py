@@ -14,6 +14,8 @@ RECORDS = 100
 WAIT_S = 60
 
 
+# On a busy machine, the delays of the links grow until the nodes miss heartbeats.
+@pytest.mark.alone
 @pytest.mark.cluster(speed=Speed(round_trip_ms=100))
 def test_a_replay_on_a_new_leader_has_all_acked_records(cluster: Cluster) -> None:
     cluster.admin.create_topics([NewTopic(TOPIC, 1, replica_assignment=[[1, 2, 3]])])[TOPIC].result(WAIT_S)

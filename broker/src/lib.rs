@@ -36,6 +36,7 @@
 //! | `auth::listeners` | 1 | reading certificates and token keys again | a timer, reloads | shutdown |
 //! | `retention::run` | 1 | removing expired records | a timer | shutdown |
 //! | `groups::expiry` | 1 | removing expired offsets and groups | a timer | shutdown |
+//! | `log-counts` thread (in `telemetry`) | 1 while log lines are left out | writing their counts | a timer | when all are written |
 //! | `node::checkpoints` | 1 | checkpoints of logs | a timer | shutdown |
 //! | `node::sync_busy_logs` | 1 | syncing logs for which no client waits | a timer | shutdown |
 

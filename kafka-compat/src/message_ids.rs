@@ -10,7 +10,7 @@ use storage::{
 };
 
 use crate::{
-    record_headers::{CANCEL, MESSAGE_ID, RENAMED, SCHEDULE_KEY, SET_ASIDE},
+    record_headers::{CANCEL, MESSAGE_ID, RENAMED, SCHEDULE_KEY, SET_ASIDE, valid_id},
     records::{self, Unreadable},
 };
 
@@ -78,10 +78,11 @@ impl MessageIdHash {
         let value = |wanted| with_prefix(b"", wanted);
         let (set, id) = match (value(CANCEL), value(SET_ASIDE)) {
             (Some(id), _) => (IdSet::Cancels, Some(id)),
-            (None, Some(_)) => (
-                IdSet::SetAside,
-                value(MESSAGE_ID).or_else(|| with_prefix(RENAMED, MESSAGE_ID)),
-            ),
+            (None, Some(_)) => {
+                // The id of a cancel is renamed. So is an invalid id, which unrelated records can have.
+                let of_cancel = with_prefix(RENAMED, MESSAGE_ID).filter(|id| valid_id(id).is_ok());
+                (IdSet::SetAside, value(MESSAGE_ID).or(of_cancel))
+            }
             (None, None) => (IdSet::Records, value(MESSAGE_ID)),
         };
         let with_commands = id.filter(|_| set != IdSet::Records).map(|id| {
@@ -122,5 +123,26 @@ impl MessageIdHash {
             found.extend(id.map(|id| (record.offset_delta, self.of(id))));
         }
         Ok(found)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use super::*;
+
+    #[test]
+    fn a_record_that_is_set_aside_takes_only_a_valid_id() {
+        let hashes = |id: &[u8]| {
+            let renamed = [RENAMED, MESSAGE_ID.as_bytes()].concat();
+            let headers = [
+                (renamed.into(), Some(Bytes::copy_from_slice(id))),
+                (SET_ASIDE.into(), Some("why".into())),
+            ];
+            MessageIdHash { key: [0; 16] }.of_held(&headers).count()
+        };
+        let ids: [&[u8]; 4] = [b"cancel-1", b"", b"\"\"", &[b'x'; 257]];
+        assert_eq!(ids.map(hashes), [2, 0, 0, 0]);
     }
 }

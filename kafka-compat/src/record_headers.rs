@@ -401,11 +401,7 @@ impl<'a> ChronosHeaders<'a> {
 
     /// Returns the message id of the record; `None` if it has none.
     pub fn message_id(&self) -> Result<Option<&'a [u8]>, HeaderRefused> {
-        // A serializer of JSON writes an empty id in quotation marks.
-        let id = self
-            .message_id
-            .map(|id| if id == b"\"\"" { b"".as_slice() } else { id });
-        identifier(id, MESSAGE_ID)
+        self.message_id.map(valid_id).transpose()
     }
 
     /// Returns the schedule key of the record; `None` if it has none.
@@ -482,6 +478,11 @@ fn identifier<'a>(id: Option<&'a [u8]>, name: &str) -> Result<Option<&'a [u8]>, 
     }
     let why = format!("header {name} has {len} bytes; allowed sizes: 1 to {ID_LEN_MAX}");
     Err(HeaderRefused::Malformed(why))
+}
+
+/// Checks a message id. A serializer of JSON writes an empty one in quotation marks.
+pub(crate) fn valid_id(id: &[u8]) -> Result<&[u8], HeaderRefused> {
+    identifier(Some(if id == b"\"\"" { b"" } else { id }), MESSAGE_ID).map(|_| id)
 }
 
 #[cfg(test)]

@@ -21,7 +21,7 @@ from crashes.test_full_disk import ROOMY
 from harness.clients import create_topic, read_all, send_all
 from harness.cluster import NODES, PURPOSES, Cluster
 from harness.disks import SmallDisk, Volume
-from harness.loads import Part
+from harness.loads import Part, during_fault
 from harness.node import Node
 from harness.waiting import now_ms, wait_until
 
@@ -39,16 +39,9 @@ class Run:
     parts: list[Part] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
 
-    @contextlib.contextmanager
-    def fault(self) -> Iterator[None]:
-        """Tells the clients that nodes may not respond meanwhile."""
-        for part in self.parts:
-            part.round()
-        try:
-            yield
-        finally:
-            for part in self.parts:
-                part.back()
+    def fault(self) -> contextlib.AbstractContextManager[None]:
+        """Surrounds a fault of the nodes."""
+        return during_fault(self.parts)
 
     def survive(self, what: str) -> None:
         """Waits until records are acked again, and notes how long that took."""

@@ -96,6 +96,18 @@ class Part:
         """Checks, with a broker that stays."""
 
 
+@contextlib.contextmanager
+def during_fault(parts):
+    """Lets the clients know that nodes may not respond meanwhile."""
+    for part in parts:
+        part.round()
+    try:
+        yield
+    finally:
+        for part in parts:
+            part.back()
+
+
 def read_topic(bootstrap, topic, partitions, **settings):
     """All of a topic in order: {partition: [(offset, value)]}."""
     c = consumer(bootstrap, **settings)

@@ -12,7 +12,7 @@ from datetime import datetime
 from typing import Any
 
 from harness.cluster import Cluster
-from harness.loads import TIMEOUT_S, Part
+from harness.loads import TIMEOUT_S, Part, during_fault
 
 NODES_MAX = 5
 # A leader that is lost has acked records for a moment before, and serves for a moment after it is fenced.
@@ -48,13 +48,8 @@ class World:
     def planned(self, what: str) -> Iterator[None]:
         """Surrounds a fault that must cost no record, whatever the acks are."""
         self.step(what)
-        for part in self.parts:
-            part.round()
-        try:
+        with during_fault(self.parts):
             yield
-        finally:
-            for part in self.parts:
-                part.back()
 
     @contextlib.contextmanager
     def unplanned(self, what: str) -> Iterator[None]:

@@ -158,7 +158,7 @@ impl Endpoint {
         matches!(handshake, Ok(_) | Err(HandshakeError::Refused(_))).then(|| {
             if self.config.is_given() {
                 let advice = self.advice(true, self.protocol().has_sasl());
-self.protocol_differs(format!("{self} requires TLS: {advice}"))
+                self.protocol_differs(format!("{self} requires TLS: {advice}"))
             } else {
                 anyhow!(
                     "{self} requires TLS: give --command-config FILE, with security.protocol=SASL_SSL or SSL in the file"

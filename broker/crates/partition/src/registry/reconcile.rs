@@ -144,7 +144,9 @@ impl Registry {
         }
         self.note_damaged(&work);
         for_each_parallel(OPEN_THREADS, &work, |missing| self.open_missing(missing));
-        self.log_leaderships(&work);
+        if self.options.is_member {
+            self.log_leaderships(&work);
+        }
         work.dedup_by_key(|missing| missing.topic.id);
         for missing in &work {
             self.record_created(missing.topic);
@@ -155,18 +157,13 @@ impl Registry {
     fn log_leaderships(&self, work: &[Missing<'_>]) {
         let is_led =
             |missing: &&Missing<'_>| matches!(self.get(missing.key), Some(Slot::Online(_)));
-        let count = work.iter().filter(is_led).count();
-        if self.options.is_member && count > 0 {
-            let named = work.iter().filter(is_led).map(
-                |Missing {
-                     topic, key, epoch, ..
-                 }| { format!("{}-{} (epoch {})", topic.name, key.index, epoch.0) },
-            );
-            info!(
-                count,
-                partitions = telemetry::first_few(named),
-                "this node leads"
-            );
+        let led: Vec<_> = work.iter().filter(is_led).collect();
+        if !led.is_empty() {
+            let name = |of: &&Missing<'_>| {
+                format!("{}-{} (epoch {})", of.topic.name, of.key.index, of.epoch.0)
+            };
+            let partitions = telemetry::first_few(led.iter().map(name));
+            info!(count = led.len(), partitions, "this node leads");
         }
     }
 

@@ -1,36 +1,14 @@
-//! The record headers that `chronosctl` sets and reads. The names are those of `kafka-compat/src/record_headers.rs`. That crate is not a dependency
-//! here, because it would bring the broker's storage into the client.
+//! The record headers that `chronosctl` sets and reads.
 
 use std::{ffi::CStr, ptr, slice};
 
+pub use common::headers::*;
 use rdkafka::{
     Message, bindings,
     message::{self, BorrowedHeaders, BorrowedMessage, OwnedHeaders},
     types::RDKafkaRespErr,
 };
 
-/// The time at which the record is delivered.
-pub const DELIVER_AT: &str = "chronos-deliver-at";
-/// The delay after which the record is delivered.
-pub const DELIVER_AFTER: &str = "chronos-deliver-after";
-/// The span after its time within which the record is delivered.
-pub const DELIVER_SPREAD: &str = "chronos-deliver-spread";
-/// The time after which the record is dropped instead of delivered.
-pub const DELIVER_BY: &str = "chronos-deliver-by";
-/// The held record to cancel.
-pub const CANCEL: &str = "chronos-cancel";
-/// The rule of a recurring schedule.
-pub const REPEAT: &str = "chronos-repeat";
-/// The number of deliveries of a recurring schedule.
-pub const REPEAT_COUNT: &str = "chronos-repeat-count";
-/// The key by which a held record is replaced and cancelled.
-pub const SCHEDULE_KEY: &str = "chronos-schedule-key";
-/// The message id: of all records with the same id, the first is stored.
-pub const MESSAGE_ID: &str = "chronos-message-id";
-/// The time at which a delivered record was due. The broker sets it.
-pub const DUE_AT: &str = "chronos-due-at";
-/// The schedule id of a delivered record. The broker sets it.
-pub const SCHEDULE_ID: &str = "chronos-schedule-id";
 /// The delivery time for the etf1 scheduler, in seconds.
 pub const SCHEDULER_EPOCH: &str = "scheduler-epoch";
 /// The topic to which the etf1 scheduler delivers the record.

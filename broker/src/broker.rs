@@ -54,8 +54,6 @@ pub struct Broker {
     pub demand: parking_lot::Mutex<std::collections::HashMap<storage::units::TopicId, u64>>,
     /// The consumer groups.
     pub groups: Groups,
-    /// The stored progress of share groups.
-    pub share_state: StateStore,
     /// The share partitions that this node leads.
     pub shares: Arc<SharePartitions>,
     /// The members of share groups that fetch from this node.
@@ -79,6 +77,11 @@ pub struct Broker {
 }
 
 impl Broker {
+    /// Returns the stored progress of share groups.
+    pub fn share_state(&self) -> &StateStore {
+        &self.shares.context.store
+    }
+
     /// Returns the id of the node that decides about the cluster, as clients see it.
     pub(crate) fn controller(&self, image: &Image) -> i32 {
         if !image.has_members() {

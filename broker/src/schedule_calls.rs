@@ -95,7 +95,7 @@ pub(crate) async fn has_schedules(broker: &Broker, topic: TopicId) -> Result<boo
         let answers = leaders(found).into_iter().map(async |node| {
             let led = (0..)
                 .zip(&found.partitions)
-                .filter(|(_, p)| p.leader == node);
+                .filter(|(_, p)| p.leader == Some(node));
             let led = led.map(|(index, _)| index).collect();
             if node == broker.node_id || !image.has_members() {
                 return search(broker, topic, led).await;
@@ -108,7 +108,7 @@ pub(crate) async fn has_schedules(broker: &Broker, topic: TopicId) -> Result<boo
             )
             .await
         });
-        let answers = match found.partitions.iter().position(|p| p.leader < 0) {
+        let answers = match found.partitions.iter().position(|p| p.leader.is_none()) {
             Some(index) => Err(format!("partition {index} has no leader")),
             None => try_join_all(answers).await,
         };
@@ -167,7 +167,10 @@ pub(crate) async fn find_elsewhere(
     let mut by_leader: HashMap<i32, Vec<i32>> = HashMap::new();
     for (other, (at, partition)) in (0..).zip(topic.partitions.iter().enumerate()) {
         if other != index && (expected.contains(&None) || expected.contains(&Some(at))) {
-            by_leader.entry(partition.leader).or_default().push(other);
+            by_leader
+                .entry(partition.leader_id())
+                .or_default()
+                .push(other);
         }
     }
     let answers = by_leader.into_iter().map(async |(node, led)| {
@@ -252,7 +255,7 @@ pub(crate) async fn share_limits(broker: Arc<Broker>, stopped: CancellationToken
 fn limited_topics(image: &Image, node: i32) -> Vec<(Arc<Topic>, u64)> {
     let limited = image.topics.values().filter_map(|topic| {
         let rate: u64 = topic.configs.get(MAX_DELIVERIES)?.trim().parse().ok()?;
-        let leads = topic.partitions.iter().any(|p| p.leader == node);
+        let leads = topic.partitions.iter().any(|p| p.leader == Some(node));
         // While deliveries are paused, the demand is counted for the moment when they continue.
         leads.then(|| (Arc::clone(topic), rate.clamp(1, DEMAND_MAX)))
     });
@@ -260,7 +263,10 @@ fn limited_topics(image: &Image, node: i32) -> Vec<(Arc<Topic>, u64)> {
 }
 
 fn leaders(topic: &Topic) -> BTreeSet<i32> {
-    let all = topic.partitions.iter().map(|partition| partition.leader);
+    let all = topic
+        .partitions
+        .iter()
+        .map(metadata::PartitionState::leader_id);
     all.filter(|node| *node >= 0).collect()
 }
 

@@ -20,6 +20,7 @@ use std::{
 };
 
 use bytes::BytesMut;
+use common::Reservation;
 use futures::FutureExt;
 use kafka_protocol::messages::ApiKey;
 use security::{
@@ -42,7 +43,6 @@ use crate::{
     header,
     idle::Idle,
     login::{ConnectionLogin, Route},
-    memory::Reserved,
     response_queue::{ResponseQueue, WriterEnded},
     response_writer::write_responses,
     server::Shared,
@@ -280,7 +280,7 @@ async fn reserve_frame(
     slot: &Slot,
     login: &mut ConnectionLogin<'_>,
     wait_max: Duration,
-) -> Result<Option<Reserved>, Elapsed> {
+) -> Result<Option<Reservation>, Elapsed> {
     let (Some(memory), Some(bytes)) = (slot.memory(), memory_of(buffer)) else {
         return Ok(None);
     };
@@ -289,7 +289,7 @@ async fn reserve_frame(
     let reserved = timeout(wait_max, memory.reserve(bytes)).await?;
     // The last read needs space behind the frame. A buffer that grows would take twice the counted memory, and more while it is copied.
     buffer.reserve(frame::missing(buffer) + READ_BYTES_MAX);
-    Ok(reserved)
+    Ok(Some(reserved))
 }
 
 /// Waits for a read. Fails at the deadline of the login, or if a frame that has memory of the port stalls.

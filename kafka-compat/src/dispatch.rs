@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use common::Reservation;
 use futures::FutureExt;
 use kafka_protocol::messages::{ApiKey, RequestKind};
 use storage::blocking::run_in_place;
@@ -12,7 +13,6 @@ use crate::{
     api_table,
     api_versions::{api_versions, unsupported},
     header::RequestHeader,
-    memory::Reserved,
     origin::{EXPIRY_GRACE, Origin},
     request::{Request, RequestBody},
     response_writer::{QueuedResponse, ResponseState},
@@ -41,7 +41,7 @@ pub(crate) async fn dispatch<S: Service>(
     let size = frame.len();
     let header = RequestHeader::take(&mut frame).map_err(|e| e.to_string())?;
     let (version, correlation_id) = (header.version, header.correlation_id);
-    let queued = |api, state, request_bytes, memory: Option<Reserved>| {
+    let queued = |api, state, request_bytes, memory: Option<Reservation>| {
         Ok(Some(QueuedResponse {
             api,
             version,
@@ -50,7 +50,7 @@ pub(crate) async fn dispatch<S: Service>(
             request_bytes,
             memory: Vec::from_iter(memory),
             state,
-            permit: None,
+            of_connection: None,
         }))
     };
     let encoded_as = |api, response, version| {
@@ -140,18 +140,18 @@ async fn reserve(
     slot: &Slot,
     elements: usize,
     wait_max: Duration,
-) -> Result<Option<Reserved>, String> {
+) -> Result<Option<Reservation>, String> {
     let Some(budgets) = slot.budgets() else {
         return Ok(None);
     };
-    let elements_max = budgets.decoded.max() as usize / ELEMENT_BYTES;
+    let elements_max = budgets.decoded.max() / ELEMENT_BYTES;
     if elements > elements_max {
         return Err(format!(
             "the request has more than {elements_max} elements; send smaller ones, or give the node more memory (docs/limits.md)"
         ));
     }
     let reserved = timeout(wait_max, budgets.decoded.reserve(elements * ELEMENT_BYTES)).await;
-    reserved.map_err(|_late| NO_MEMORY.to_owned())
+    reserved.map(Some).map_err(|_late| NO_MEMORY.to_owned())
 }
 
 fn maybe_slow<T>(is_slow: bool, work: impl FnOnce() -> T) -> T {

@@ -23,7 +23,7 @@ pub mod limits;
 mod log_dirs_response;
 mod login;
 pub mod marker_request;
-pub mod memory;
+mod memory;
 pub mod message_ids;
 mod offset_requests;
 pub mod origin;

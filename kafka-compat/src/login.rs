@@ -182,7 +182,7 @@ impl<'a> ConnectionLogin<'a> {
             received,
             request_bytes: 0,
             state: ResponseState::Encoded(chunks, error),
-            permit: None,
+            of_connection: None,
             memory: Vec::new(),
         };
         if let State::Exchanging {

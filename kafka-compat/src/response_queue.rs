@@ -12,13 +12,14 @@ use std::{
 };
 
 use bytes::Buf;
+use common::MemoryBudget;
 use kafka_protocol::messages::ApiKey;
 use rustix::net::SendFlags;
 use storage::log::Chunk;
 use tokio::{
     io::Interest,
     net::TcpStream,
-    sync::{Notify, Semaphore, mpsc},
+    sync::{Notify, mpsc},
 };
 
 use crate::{
@@ -30,7 +31,7 @@ use crate::{
 const IN_FLIGHT_MAX: usize = 64;
 /// The most bytes in the queue of a connection: encoded responses, and requests that are not handled yet. A larger item
 /// waits until the queue is empty.
-const WAITING_BYTES_MAX: u32 = 1 << 20;
+const WAITING_BYTES_MAX: usize = 1 << 20;
 /// Smaller requests are not counted in bytes, because [`IN_FLIGHT_MAX`] limits their number.
 const SMALL_REQUEST: usize = 4 * 1024;
 
@@ -40,8 +41,7 @@ pub(crate) struct ResponseQueue<'a, S> {
     service: &'a S,
     queue: mpsc::Sender<QueuedResponse>,
     progress: Arc<Progress>,
-    /// The unused part of [`WAITING_BYTES_MAX`].
-    free: Arc<Semaphore>,
+    waiting: MemoryBudget,
 }
 
 /// The writer of the connection has ended.
@@ -57,7 +57,7 @@ impl<'a, S: Service> ResponseQueue<'a, S> {
             service,
             queue,
             progress: Arc::clone(&progress),
-            free: Arc::new(Semaphore::new(WAITING_BYTES_MAX as usize)),
+            waiting: MemoryBudget::new(WAITING_BYTES_MAX),
         };
         (responses, pending, progress)
     }
@@ -122,11 +122,7 @@ impl<'a, S: Service> ResponseQueue<'a, S> {
         };
         let is_handled = matches!(pending.state, ResponseState::Encoded(..));
         if is_handled || bytes >= SMALL_REQUEST {
-            let bytes = u32::try_from(bytes)
-                .unwrap_or(u32::MAX)
-                .min(WAITING_BYTES_MAX);
-            let permit = Arc::clone(&self.free).acquire_many_owned(bytes).await;
-            pending.permit = Some(permit.map_err(|_closed| WriterEnded)?);
+            pending.of_connection = Some(self.waiting.reserve(bytes).await);
         }
         self.progress.add((!is_handled).then_some(pending.api));
         self.queue.send(pending).await.map_err(|_ended| WriterEnded)

@@ -2,6 +2,7 @@
 
 use std::{future::Future, io, pin::Pin, sync::Arc, time::Duration};
 
+use common::Reservation;
 use futures::FutureExt;
 use kafka_protocol::messages::ApiKey;
 use rustix::net::SendFlags;
@@ -9,7 +10,7 @@ use security::tls::WriteHalf;
 use storage::log::{Chunk, FileSlice};
 use tokio::{
     net::tcp::OwnedWriteHalf,
-    sync::{OwnedSemaphorePermit, mpsc},
+    sync::mpsc,
     time::{Instant, timeout},
 };
 use tracing::{debug, warn};
@@ -18,7 +19,6 @@ use crate::{
     cold_read,
     encrypted::EncryptedWriter,
     idle::{Client, Idle},
-    memory::Reserved,
     response::Response,
     response_queue::Progress,
     send_file::{Pipe, send_file},
@@ -54,10 +54,10 @@ pub(crate) struct QueuedResponse {
     /// The memory that the request takes until its response is encoded, as the connection counts it.
     pub(crate) request_bytes: usize,
     /// The memory of the port that a large request has, or later its large response.
-    pub(crate) memory: Vec<Reserved>,
+    pub(crate) memory: Vec<Reservation>,
     pub(crate) state: ResponseState,
     /// The bytes that this response takes of the connection's limit.
-    pub(crate) permit: Option<OwnedSemaphorePermit>,
+    pub(crate) of_connection: Option<Reservation>,
 }
 
 pub(crate) enum ResponseState {
@@ -93,8 +93,8 @@ struct EncodedResponse {
     error: Option<i16>,
     chunks: Vec<Chunk>,
     /// Releases the bytes of the connection's limit when the response is sent.
-    _permit: Option<OwnedSemaphorePermit>,
-    _memory: Vec<Reserved>,
+    _of_connection: Option<Reservation>,
+    _memory: Vec<Reservation>,
 }
 
 impl QueuedResponse {
@@ -108,7 +108,7 @@ impl QueuedResponse {
         let bytes = bytes_in_memory(chunks);
         if let Some(budgets) = slot.budgets().filter(|_| bytes > LARGE_RESPONSE_BYTES) {
             let memory = &budgets.responses;
-            self.memory.push(memory.try_reserve(bytes).ok_or_else(|| {
+            self.memory.push(memory.try_reserve_up_to_all(bytes).ok_or_else(|| {
                 format!(
                     "a user may have {} bytes of large responses that it has not read, and all users twice as much; close the clients that do not read",
                     memory.max()
@@ -154,7 +154,7 @@ impl QueuedResponse {
             received: self.received,
             error,
             chunks,
-            _permit: self.permit.take(),
+            _of_connection: self.of_connection.take(),
             _memory: std::mem::take(&mut self.memory),
         }
     }
@@ -405,7 +405,7 @@ pub(crate) mod tests {
             received: Instant::now(),
             error: None,
             chunks: vec![Chunk::File(slice)],
-            _permit: None,
+            _of_connection: None,
             _memory: Vec::new(),
         }];
         let mut pipe = Pipe::default();

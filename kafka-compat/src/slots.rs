@@ -13,6 +13,7 @@ use std::{
     time::Duration,
 };
 
+use common::MemoryBudget;
 use parking_lot::Mutex;
 use security::Session;
 use tokio::{
@@ -20,7 +21,7 @@ use tokio::{
     time::Instant,
 };
 
-use crate::memory::{Budgets, ClientMemory, PortMemory};
+use crate::memory::Budgets;
 
 /// How long a new connection keeps its slot without a login.
 const LOGIN_GRACE: Duration = Duration::from_secs(3);
@@ -44,7 +45,7 @@ pub struct Slots {
     taken: Mutex<Taken>,
     /// Lets one listener at a time take a slot, so that none takes the slot that another one has freed.
     turn: tokio::sync::Mutex<()>,
-    memory: Budgets<PortMemory>,
+    memory: Budgets,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -67,7 +68,7 @@ struct Taken {
     /// The connections of each client, oldest first.
     by_client: HashMap<Client, BTreeMap<u64, Open>>,
     /// The memory of each client that has a login and a connection.
-    memory: HashMap<Client, Budgets<ClientMemory>>,
+    memory: HashMap<Client, Budgets>,
     without_login: usize,
     next_id: u64,
 }
@@ -189,7 +190,7 @@ pub struct Slot {
     id: u64,
     client: Mutex<Client>,
     evicted: Arc<Notify>,
-    memory: OnceLock<Budgets<ClientMemory>>,
+    memory: OnceLock<Budgets>,
     _permit: OwnedSemaphorePermit,
 }
 
@@ -214,11 +215,11 @@ impl Slot {
     }
 
     /// Returns the memory that the connection shares with the others of its user; `None` before the login.
-    pub fn memory(&self) -> Option<&ClientMemory> {
+    pub fn memory(&self) -> Option<&MemoryBudget> {
         self.budgets().map(|budgets| &budgets.received)
     }
 
-    pub(crate) fn budgets(&self) -> Option<&Budgets<ClientMemory>> {
+    pub(crate) fn budgets(&self) -> Option<&Budgets> {
         self.memory.get()
     }
 

@@ -3,13 +3,13 @@
 use serde::{Deserialize, Serialize};
 
 use crate::mutant::Mutant;
-use crate::partition::{Nodes, PartitionState, is_live};
+use crate::partition::{ConfiguredPartition, Nodes, is_live};
 use crate::{LeaderEpoch, Millis, NodeId, Offset};
 
 /// Elects a leader if the partition needs one. Nodes in `last_choice` lead only if no other node can: for example, their clock is wrong.
 ///
 /// Returns whether the leader epoch has changed.
-pub fn elect(partition: &mut PartitionState, nodes: &Nodes, last_choice: &[NodeId]) -> bool {
+pub fn elect(partition: &mut ConfiguredPartition, nodes: &Nodes, last_choice: &[NodeId]) -> bool {
     let leader = choose(partition, nodes, last_choice);
     if leader == partition.leader {
         return false;
@@ -18,11 +18,15 @@ pub fn elect(partition: &mut PartitionState, nodes: &Nodes, last_choice: &[NodeI
     true
 }
 
-fn can_lead(partition: &PartitionState, nodes: &Nodes, node: NodeId) -> bool {
+fn can_lead(partition: &ConfiguredPartition, nodes: &Nodes, node: NodeId) -> bool {
     partition.isr.contains(&node) && partition.is_available(nodes, node)
 }
 
-fn choose(partition: &PartitionState, nodes: &Nodes, last_choice: &[NodeId]) -> Option<NodeId> {
+fn choose(
+    partition: &ConfiguredPartition,
+    nodes: &Nodes,
+    last_choice: &[NodeId],
+) -> Option<NodeId> {
     let leader = partition.leader.filter(|n| can_lead(partition, nodes, *n));
     let elected = leader.or_else(|| best(partition, nodes, last_choice));
     if Mutant::ElectDeadLeader.is_on() {
@@ -33,20 +37,24 @@ fn choose(partition: &PartitionState, nodes: &Nodes, last_choice: &[NodeId]) -> 
 
 /// Returns the live member of the ISR that should lead next: one that is not in `last_choice`, then one that lacks the fewest message ids, then the
 /// first replica.
-pub fn best(partition: &PartitionState, nodes: &Nodes, last_choice: &[NodeId]) -> Option<NodeId> {
+pub fn best(
+    partition: &ConfiguredPartition,
+    nodes: &Nodes,
+    last_choice: &[NodeId],
+) -> Option<NodeId> {
     let replicas = partition.replicas.iter().copied();
     let candidates = replicas.filter(|n| can_lead(partition, nodes, *n));
     candidates.min_by_key(|n| rank(partition, *n, last_choice))
 }
 
 /// Orders the replicas as leaders. The lowest is the best.
-fn rank(partition: &PartitionState, node: NodeId, last_choice: &[NodeId]) -> impl Ord + use<> {
+fn rank(partition: &ConfiguredPartition, node: NodeId, last_choice: &[NodeId]) -> impl Ord + use<> {
     let lacks_ids_to = partition.lacking_ids.get(&node).copied();
     (last_choice.contains(&node), lacks_ids_to)
 }
 
 /// Lets the [`best`] replica lead, if it is the first replica or a better choice than the leader, and is not in `last_choice`.
-pub fn improve_leader(partition: &mut PartitionState, nodes: &Nodes, last_choice: &[NodeId]) {
+pub fn improve_leader(partition: &mut ConfiguredPartition, nodes: &Nodes, last_choice: &[NodeId]) {
     let best = best(partition, nodes, last_choice).filter(|n| !last_choice.contains(n));
     let (Some(best), Some(leader)) = (best, partition.leader) else {
         return;
@@ -57,14 +65,19 @@ pub fn improve_leader(partition: &mut PartitionState, nodes: &Nodes, last_choice
     }
 }
 
-fn lead(partition: &mut PartitionState, leader: Option<NodeId>) {
+fn lead(partition: &mut ConfiguredPartition, leader: Option<NodeId>) {
     partition.leader = leader;
     partition.leader_epoch += 1;
     partition.partition_epoch += 1;
 }
 
 /// Takes a fenced node out of the leadership, and out of the ISR if that stays large enough. Does nothing if `nodes` has the node as live.
-pub fn fence(partition: &mut PartitionState, nodes: &Nodes, node: NodeId, last_choice: &[NodeId]) {
+pub fn fence(
+    partition: &mut ConfiguredPartition,
+    nodes: &Nodes,
+    node: NodeId,
+    last_choice: &[NodeId],
+) {
     if is_live(nodes, node) {
         return;
     }
@@ -76,7 +89,7 @@ pub fn fence(partition: &mut PartitionState, nodes: &Nodes, node: NodeId, last_c
 
 /// Notes that the log of a live node cannot continue, or can again. A leader gives the partition up at once.
 pub fn set_offline(
-    partition: &mut PartitionState,
+    partition: &mut ConfiguredPartition,
     nodes: &Nodes,
     node: NodeId,
     offline: bool,
@@ -97,7 +110,7 @@ pub fn set_offline(
 
 /// Removes a replica that lost records from the ISR, whatever remains of it.
 pub fn remove_damaged(
-    partition: &mut PartitionState,
+    partition: &mut ConfiguredPartition,
     nodes: &Nodes,
     node: NodeId,
     last_choice: &[NodeId],
@@ -112,7 +125,7 @@ pub fn remove_damaged(
 /// Takes a fenced replica out of the ISR that may have lost unsynced records. The last member stays, because an empty ISR would wait for
 /// all replicas, and could elect a part of a copy. Its next epoch counts as an unclean one.
 pub fn distrust(
-    partition: &mut PartitionState,
+    partition: &mut ConfiguredPartition,
     nodes: &Nodes,
     node: NodeId,
     last_choice: &[NodeId],
@@ -126,7 +139,7 @@ pub fn distrust(
 }
 
 /// Makes `target` the leader, if it is a live member of the ISR. Returns whether it did.
-pub fn hand_over(partition: &mut PartitionState, nodes: &Nodes, target: NodeId) -> bool {
+pub fn hand_over(partition: &mut ConfiguredPartition, nodes: &Nodes, target: NodeId) -> bool {
     let can_lead = can_lead(partition, nodes, target);
     if can_lead && partition.leader != Some(target) {
         lead(partition, Some(target));
@@ -141,7 +154,7 @@ pub const fn last_choice_until(appended_by: Millis, dedup_window_ms: Millis) -> 
 }
 
 /// Notes that a replica lacks the message ids of records that were appended at a wall time or before. An earlier time does not replace a later one.
-pub fn lack_ids(partition: &mut PartitionState, node: NodeId, appended_by: Millis) {
+pub fn lack_ids(partition: &mut ConfiguredPartition, node: NodeId, appended_by: Millis) {
     if partition.replicas.contains(&node) && partition.lacking_ids.get(&node) < Some(&appended_by) {
         partition.lacking_ids.insert(node, appended_by);
         partition.partition_epoch += 1;
@@ -149,7 +162,7 @@ pub fn lack_ids(partition: &mut PartitionState, node: NodeId, appended_by: Milli
 }
 
 /// Notes that the message ids of records that were appended at a wall time or before have expired on a replica.
-pub fn expire_ids(partition: &mut PartitionState, node: NodeId, appended_by: Millis) {
+pub fn expire_ids(partition: &mut ConfiguredPartition, node: NodeId, appended_by: Millis) {
     let lacking = partition.lacking_ids.get(&node);
     if lacking.is_some_and(|at| *at <= appended_by) {
         partition.lacking_ids.remove(&node);
@@ -174,7 +187,7 @@ pub struct CandidateLog {
 /// alive, no better log can appear, so that a partition never waits for an operator after a power loss of all its nodes. After a recovery, it always waits for the log of the survivor.
 /// Returns the log that was chosen; what is above its end may be lost.
 pub fn elect_unclean(
-    partition: &mut PartitionState,
+    partition: &mut ConfiguredPartition,
     nodes: &Nodes,
     logs: &[CandidateLog],
     allowed: bool,
@@ -211,7 +224,7 @@ mod tests {
 
     #[test]
     fn a_live_member_of_the_isr_takes_over() {
-        let mut partition = PartitionState::new(&[1, 2, 3], 2);
+        let mut partition = ConfiguredPartition::new(&[1, 2, 3], 2);
         fence(&mut partition, &nodes(3, &[1]), 1, &[]);
         assert_eq!((partition.leader, partition.leader_epoch), (Some(2), 1));
         assert_eq!(partition.isr, [2, 3]);
@@ -219,7 +232,7 @@ mod tests {
 
     #[test]
     fn last_replica_standing_is_never_alone_in_the_isr() {
-        let mut partition = PartitionState::new(&[1, 2, 3], 2);
+        let mut partition = ConfiguredPartition::new(&[1, 2, 3], 2);
         fence(&mut partition, &nodes(3, &[3]), 3, &[]);
         fence(&mut partition, &nodes(3, &[2, 3]), 2, &[]);
         assert_eq!(partition.isr, [1, 2], "2 has every committed record");
@@ -234,7 +247,7 @@ mod tests {
 
     #[test]
     fn a_leader_whose_log_cannot_continue_gives_the_partition_up() {
-        let (mut partition, nodes) = (PartitionState::new(&[1, 2], 2), nodes(2, &[]));
+        let (mut partition, nodes) = (ConfiguredPartition::new(&[1, 2], 2), nodes(2, &[]));
         set_offline(&mut partition, &nodes, 1, true, &[]);
         assert_eq!((partition.leader, partition.leader_epoch), (Some(2), 1));
         assert!(!partition.can_commit(&nodes));
@@ -245,14 +258,14 @@ mod tests {
 
     #[test]
     fn a_dead_node_is_not_elected() {
-        let mut partition = PartitionState::new(&[1, 2], 2);
+        let mut partition = ConfiguredPartition::new(&[1, 2], 2);
         fence(&mut partition, &nodes(2, &[1, 2]), 1, &[]);
         assert_eq!(partition.leader, None);
     }
 
     #[test]
     fn a_node_with_a_wrong_clock_leads_only_if_no_other_can() {
-        let mut partition = PartitionState::new(&[1, 2, 3], 2);
+        let mut partition = ConfiguredPartition::new(&[1, 2, 3], 2);
         fence(&mut partition, &nodes(3, &[1]), 1, &[2]);
         assert_eq!(partition.leader, Some(3));
         fence(&mut partition, &nodes(3, &[1, 3]), 3, &[2]);
@@ -261,7 +274,7 @@ mod tests {
 
     #[test]
     fn a_replica_that_lacks_message_ids_leads_only_if_no_other_can() {
-        let mut partition = PartitionState::new(&[1, 2, 3], 2);
+        let mut partition = ConfiguredPartition::new(&[1, 2, 3], 2);
         lack_ids(&mut partition, 2, 5_000);
         fence(&mut partition, &nodes(3, &[1]), 1, &[]);
         assert_eq!(partition.leader, Some(3));
@@ -273,7 +286,7 @@ mod tests {
 
     #[test]
     fn the_first_replica_leads_again_when_the_ids_that_it_lacks_have_expired() {
-        let (mut partition, nodes) = (PartitionState::new(&[1, 2], 2), nodes(2, &[]));
+        let (mut partition, nodes) = (ConfiguredPartition::new(&[1, 2], 2), nodes(2, &[]));
         lack_ids(&mut partition, 1, 5_000);
         lack_ids(&mut partition, 1, 4_000);
         for (expired, leader) in [(4_999, 2), (5_000, 1)] {
@@ -285,13 +298,13 @@ mod tests {
 
     #[test]
     fn the_last_member_never_leads_cleanly_after_a_power_loss() {
-        let mut partition = PartitionState::new(&[1, 2], 2);
+        let mut partition = ConfiguredPartition::new(&[1, 2], 2);
         for node in [2, 1] {
             fence(&mut partition, &nodes(2, &[1, 2]), node, &[]);
             distrust(&mut partition, &nodes(2, &[1, 2]), node, &[]);
         }
         elect(&mut partition, &nodes(2, &[]), &[]);
-        assert_eq!((partition.leader, partition.isr), (Some(1), vec![1]));
+        assert_eq!((partition.leader, &partition.isr), (Some(1), &vec![1]));
         assert_eq!(partition.unclean_epoch, Some(partition.leader_epoch));
     }
 
@@ -303,7 +316,7 @@ mod tests {
             log_end,
         };
         let logs = [log(2, 3, 90), log(3, 4, 50), log(4, 4, 60)];
-        let mut partition = PartitionState::new(&[1, 2, 3, 4], 2);
+        let mut partition = ConfiguredPartition::new(&[1, 2, 3, 4], 2);
         partition.isr = vec![1];
         let mut elect =
             |fenced, allowed| elect_unclean(&mut partition, &nodes(4, fenced), &logs, allowed);
@@ -316,7 +329,7 @@ mod tests {
 
     #[test]
     fn an_empty_node_does_not_win_while_the_survivor_of_a_recovery_is_away() {
-        let mut partition = PartitionState::new(&[1, 2, 3], 2);
+        let mut partition = ConfiguredPartition::new(&[1, 2, 3], 2);
         (partition.isr, partition.leader, partition.survivor) = (vec![], None, Some(1));
         let logs = [(1, 0, 15), (2, -1, 0)].map(|(node, last_epoch, log_end)| CandidateLog {
             node,
@@ -342,7 +355,7 @@ mod tests {
 
     #[test]
     fn a_partition_that_a_recovery_has_given_up_waits_for_no_replica() {
-        let mut partition = PartitionState::new(&[1, 2], 2);
+        let mut partition = ConfiguredPartition::new(&[1, 2], 2);
         (partition.isr, partition.leader) = (vec![], None);
         partition.unclean_epoch = Some(partition.leader_epoch);
         let empty = CandidateLog {
@@ -362,7 +375,7 @@ mod tests {
 
     #[test]
     fn after_a_power_loss_of_all_replicas_the_longest_log_leads() {
-        let mut partition = PartitionState::new(&[1, 2], 2);
+        let mut partition = ConfiguredPartition::new(&[1, 2], 2);
         for node in [1, 2] {
             remove_damaged(&mut partition, &nodes(2, &[1, 2]), node, &[]);
         }

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::epochs::{EpochEnd, EpochHistory};
 use crate::log::Offsets;
-use crate::partition::{Nodes, PartitionState};
+use crate::partition::{ConfiguredPartition, Nodes};
 use crate::{BrokerEpoch, LeaderEpoch, NodeId, Offset};
 
 /// A follower asks for units from its log end on.
@@ -85,7 +85,7 @@ pub enum FetchRefusal {
 /// Validates a fetch. Only one that leads to [`FetchOutcome::Append`] counts as progress of the replica.
 pub fn validate(
     request: &FetchRequest,
-    partition: &PartitionState,
+    partition: &ConfiguredPartition,
     nodes: &Nodes,
     epochs: &EpochHistory,
     log: &Offsets,
@@ -153,7 +153,7 @@ pub(crate) mod tests {
 
     fn validate_with(
         request: &FetchRequest,
-        partition: &PartitionState,
+        partition: &ConfiguredPartition,
     ) -> Result<FetchOutcome, FetchRefusal> {
         let mut epochs = EpochHistory::default();
         epochs.begin(3, 0);
@@ -162,7 +162,7 @@ pub(crate) mod tests {
     }
 
     fn validate_in_epoch_5(request: &FetchRequest) -> Result<FetchOutcome, FetchRefusal> {
-        validate_with(request, &PartitionState::new(&[1, 2], 2))
+        validate_with(request, &ConfiguredPartition::new(&[1, 2], 2))
     }
 
     #[test]
@@ -211,7 +211,7 @@ pub(crate) mod tests {
             first_kept: 20,
             ..LOG
         };
-        let partition = PartitionState::new(&[1, 2], 2);
+        let partition = ConfiguredPartition::new(&[1, 2], 2);
         let validated = |last_epoch| {
             let request = FetchRequest {
                 last_epoch: Some(last_epoch),
@@ -240,7 +240,7 @@ pub(crate) mod tests {
     /// in sync without the records from 50 to 100.
     #[test]
     fn an_empty_log_begins_at_the_first_kept_offset() {
-        let mut partition = PartitionState::new(&[1, 2], 1);
+        let mut partition = ConfiguredPartition::new(&[1, 2], 1);
         partition.isr = vec![1];
         for (offset, expected) in [
             (20, FetchOutcome::Append),

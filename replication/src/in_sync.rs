@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::fetch::{Ack, FetchRequest};
 use crate::isr_change::{IsrProposal, IsrRefusal};
 use crate::mutant::Mutant;
-use crate::partition::{Nodes, PartitionState};
+use crate::partition::{ConfiguredPartition, Nodes};
 use crate::{BrokerEpoch, Millis, NodeId, Offset};
 
 /// A replica is about to join the ISR if it lags by at most this part of `replica.lag.time.max.ms`.
@@ -52,7 +52,7 @@ impl Progress {
 pub struct InSyncReplicas {
     leader: NodeId,
     lag_ms_max: Millis,
-    partition: PartitionState,
+    partition: ConfiguredPartition,
     /// The ISR and all members that were proposed in this partition epoch. A late copy of a proposal may still be accepted.
     counted: Vec<NodeId>,
     /// The replicas that are about to join. Commits wait for them, as in Kafka: under steady load, one that is slower than the members would
@@ -79,7 +79,7 @@ impl InSyncReplicas {
     /// Begins to lead. `lag_ms_max` is the setting `replica.lag.time.max.ms`; members of the ISR have this time for their first fetches.
     pub fn new(
         leader: NodeId,
-        partition: &PartitionState,
+        partition: &ConfiguredPartition,
         lag_ms_max: Millis,
         now: Millis,
     ) -> Self {
@@ -100,7 +100,7 @@ impl InSyncReplicas {
     }
 
     /// Applies newer metadata of the same leader epoch. This also answers a proposal.
-    pub fn update(&mut self, partition: &PartitionState) {
+    pub fn update(&mut self, partition: &ConfiguredPartition) {
         if partition.partition_epoch > self.partition.partition_epoch {
             self.partition = partition.clone();
             self.counted.clone_from(&partition.isr);

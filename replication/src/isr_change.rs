@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::partition::{Nodes, PartitionState, Reassignment};
+use crate::partition::{ConfiguredPartition, Nodes, Reassignment};
 use crate::{BrokerEpoch, LeaderEpoch, NodeId, PartitionEpoch};
 
 /// An ISR that a leader proposes.
@@ -35,7 +35,7 @@ pub enum IsrRefusal {
 
 /// Applies `proposal` to the partition. The partition epoch rises even if the ISR stays the same.
 pub fn change_isr(
-    partition: &mut PartitionState,
+    partition: &mut ConfiguredPartition,
     nodes: &Nodes,
     proposal: &IsrProposal,
 ) -> Result<(), IsrRefusal> {
@@ -46,7 +46,7 @@ pub fn change_isr(
 }
 
 fn check(
-    partition: &PartitionState,
+    partition: &ConfiguredPartition,
     nodes: &Nodes,
     proposal: &IsrProposal,
 ) -> Result<(), IsrRefusal> {
@@ -80,7 +80,7 @@ fn check(
 }
 
 /// Starts to move the partition to `to`. Until all of them are in sync, the old replicas stay.
-pub fn reassign(partition: &mut PartitionState, to: &[NodeId]) {
+pub fn reassign(partition: &mut ConfiguredPartition, to: &[NodeId]) {
     let from = match partition.reassignment.take() {
         Some(earlier) => earlier.from,
         None => partition.replicas.clone(),
@@ -96,7 +96,7 @@ pub fn reassign(partition: &mut PartitionState, to: &[NodeId]) {
 }
 
 /// Returns to the replicas before the reassignment: at once, or as soon as enough of them are in sync again.
-pub fn cancel_reassignment(partition: &mut PartitionState, nodes: &Nodes) {
+pub fn cancel_reassignment(partition: &mut ConfiguredPartition, nodes: &Nodes) {
     let Some(Reassignment { from, .. }) = partition.reassignment.clone() else {
         return;
     };
@@ -110,7 +110,7 @@ pub fn cancel_reassignment(partition: &mut PartitionState, nodes: &Nodes) {
 
 /// Drops the old replicas once all new ones are in sync; after a cancellation, once enough of the earlier ones are. Returns whether it did; the caller then
 /// elects a leader.
-pub fn complete_reassignment(partition: &mut PartitionState, nodes: &Nodes) -> bool {
+pub fn complete_reassignment(partition: &mut ConfiguredPartition, nodes: &Nodes) -> bool {
     let is_done = partition.reassignment.as_ref().is_some_and(|r| {
         let in_sync = in_sync_of(partition, nodes, &r.to);
         // A cancellation or a new order keeps the replicas that the partition had, of which one may be dead for good.
@@ -126,7 +126,7 @@ pub fn complete_reassignment(partition: &mut PartitionState, nodes: &Nodes) -> b
 
 /// Returns how many of the `kept` replicas are in sync. The ISR can have dead members, whose disks may be gone: they replace no other
 /// member, and count only beside a live one.
-fn in_sync_of(partition: &PartitionState, nodes: &Nodes, kept: &[NodeId]) -> usize {
+fn in_sync_of(partition: &ConfiguredPartition, nodes: &Nodes, kept: &[NodeId]) -> usize {
     let live = partition.live_isr(nodes);
     let drops_member = partition.isr.iter().any(|n| !kept.contains(n));
     let members = if drops_member || live.is_empty() {
@@ -139,7 +139,7 @@ fn in_sync_of(partition: &PartitionState, nodes: &Nodes, kept: &[NodeId]) -> usi
 
 /// Changes the replicas. If one leaves, the leader epoch rises: were the replica added again with an empty log, its earlier fetches must not count.
 /// Its mark of lacking ids stays until it expires, because the node may miss both moves and keep its log.
-fn move_to(partition: &mut PartitionState, replicas: Vec<NodeId>) {
+fn move_to(partition: &mut ConfiguredPartition, replicas: Vec<NodeId>) {
     let leaves = |n: &NodeId| !replicas.contains(n);
     partition.leader_epoch += LeaderEpoch::from(partition.replicas.iter().any(leaves));
     partition.isr.retain(|n| replicas.contains(n));
@@ -165,9 +165,9 @@ mod tests {
     }
 
     fn validate(
-        partition: &PartitionState,
+        partition: &ConfiguredPartition,
         proposal: &IsrProposal,
-    ) -> Result<PartitionState, IsrRefusal> {
+    ) -> Result<ConfiguredPartition, IsrRefusal> {
         let mut changed = partition.clone();
         change_isr(&mut changed, &nodes(4, &[4]), proposal)?;
         Ok(changed)
@@ -175,7 +175,7 @@ mod tests {
 
     #[test]
     fn a_partition_with_one_replica_does_not_wait_for_the_survivor_of_a_recovery() {
-        let mut partition = PartitionState::new(&[1, 2, 3], 2);
+        let mut partition = ConfiguredPartition::new(&[1, 2, 3], 2);
         (partition.isr, partition.survivor) = (vec![1], Some(1));
         move_to(&mut partition, vec![1, 2]);
         assert_eq!(partition.survivor, Some(1));
@@ -185,7 +185,7 @@ mod tests {
 
     #[test]
     fn a_replica_that_is_moved_away_and_back_still_lacks_its_ids() {
-        let mut partition = PartitionState::new(&[1, 2, 3], 2);
+        let mut partition = ConfiguredPartition::new(&[1, 2, 3], 2);
         crate::election::lack_ids(&mut partition, 3, 5_000);
         reassign(&mut partition, &[1, 2]);
         assert!(complete_reassignment(&mut partition, &nodes(3, &[])));
@@ -195,7 +195,7 @@ mod tests {
 
     #[test]
     fn a_repeated_proposal_is_refused() {
-        let partition = PartitionState::new(&[1, 2, 3], 2);
+        let partition = ConfiguredPartition::new(&[1, 2, 3], 2);
         let changed = validate(&partition, &proposal(&[1, 2])).unwrap();
         assert_eq!(changed.isr, [1, 2]);
         let repeated = validate(&changed, &proposal(&[1, 2]));
@@ -204,7 +204,7 @@ mod tests {
 
     #[test]
     fn a_leader_that_knows_more_than_the_controller_is_told_so() {
-        let partition = PartitionState::new(&[1, 2, 3], 2);
+        let partition = ConfiguredPartition::new(&[1, 2, 3], 2);
         let ahead = IsrProposal {
             partition_epoch: 7,
             ..proposal(&[1, 2])
@@ -214,7 +214,7 @@ mod tests {
 
     #[test]
     fn isr_never_shrinks_below_the_minimum() {
-        let mut partition = PartitionState::new(&[1, 2, 3], 2);
+        let mut partition = ConfiguredPartition::new(&[1, 2, 3], 2);
         let small = validate(&partition, &proposal(&[1]));
         assert_eq!(small, Err(IsrRefusal::InvalidIsr));
         partition.isr = vec![1];
@@ -225,7 +225,7 @@ mod tests {
 
     #[test]
     fn a_fenced_or_restarted_replica_does_not_join() {
-        let mut partition = PartitionState::new(&[1, 2, 3, 4], 2);
+        let mut partition = ConfiguredPartition::new(&[1, 2, 3, 4], 2);
         partition.isr = vec![1, 2];
         let fenced = validate(&partition, &proposal(&[1, 2, 4]));
         assert_eq!(fenced, Err(IsrRefusal::IneligibleReplica));
@@ -237,7 +237,7 @@ mod tests {
 
     #[test]
     fn old_replicas_stay_until_the_new_ones_are_in_sync() {
-        let mut partition = PartitionState::new(&[1, 2], 2);
+        let mut partition = ConfiguredPartition::new(&[1, 2], 2);
         reassign(&mut partition, &[2, 3]);
         assert_eq!(partition.replicas, [1, 2, 3]);
         assert!(!complete_reassignment(&mut partition, &nodes(4, &[])));
@@ -245,14 +245,14 @@ mod tests {
         assert!(complete_reassignment(&mut partition, &nodes(4, &[])));
         assert_eq!(partition.leader_epoch, 1, "1 may return with an empty log");
         assert_eq!(
-            (partition.replicas, partition.isr),
+            (partition.state.replicas, partition.state.isr),
             (vec![2, 3], vec![2, 3])
         );
     }
 
     #[test]
     fn a_dead_member_of_the_isr_does_not_replace_a_live_one() {
-        let (mut partition, without_2) = (PartitionState::new(&[1, 2], 2), nodes(3, &[2]));
+        let (mut partition, without_2) = (ConfiguredPartition::new(&[1, 2], 2), nodes(3, &[2]));
         reassign(&mut partition, &[2]);
         assert!(!complete_reassignment(&mut partition, &without_2));
         assert!(
@@ -273,7 +273,7 @@ mod tests {
 
     #[test]
     fn a_new_order_does_not_wait_for_a_dead_replica() {
-        let mut partition = PartitionState::new(&[1, 2, 3], 2);
+        let mut partition = ConfiguredPartition::new(&[1, 2, 3], 2);
         partition.isr = vec![1, 2];
         reassign(&mut partition, &[2, 1, 3]);
         assert!(complete_reassignment(&mut partition, &nodes(3, &[3])));
@@ -281,7 +281,7 @@ mod tests {
 
     #[test]
     fn a_partition_that_gets_more_replicas_takes_writes_meanwhile() {
-        let mut partition = PartitionState::new(&[1], 2);
+        let mut partition = ConfiguredPartition::new(&[1], 2);
         reassign(&mut partition, &[1, 2, 3]);
         assert!(partition.can_commit(&nodes(3, &[])));
         partition.isr = vec![1, 2, 3];
@@ -291,7 +291,7 @@ mod tests {
 
     #[test]
     fn a_cancelled_reassignment_keeps_enough_replicas() {
-        let mut partition = PartitionState::new(&[1, 2], 2);
+        let mut partition = ConfiguredPartition::new(&[1, 2], 2);
         reassign(&mut partition, &[3, 4]);
         partition.isr = vec![1, 3];
         cancel_reassignment(&mut partition, &nodes(4, &[]));
@@ -299,7 +299,7 @@ mod tests {
         partition.isr = vec![1, 2, 3];
         assert!(complete_reassignment(&mut partition, &nodes(4, &[])));
         assert_eq!(
-            (partition.replicas, partition.isr),
+            (partition.state.replicas, partition.state.isr),
             (vec![1, 2], vec![1, 2])
         );
     }
@@ -307,7 +307,7 @@ mod tests {
     /// The log of 1 failed, so the partition moved to 3. If 1 gets a replica again, it has a new log.
     #[test]
     fn a_replica_that_left_is_not_offline_when_it_returns() {
-        let mut partition = PartitionState::new(&[1, 2], 1);
+        let mut partition = ConfiguredPartition::new(&[1, 2], 1);
         partition.offline = vec![1];
         partition.isr = vec![2, 3];
         reassign(&mut partition, &[2, 3]);
@@ -318,7 +318,7 @@ mod tests {
 
     #[test]
     fn a_cancelled_reassignment_does_not_wait_for_a_dead_replica() {
-        let mut partition = PartitionState::new(&[1, 2, 3], 2);
+        let mut partition = ConfiguredPartition::new(&[1, 2, 3], 2);
         reassign(&mut partition, &[4]);
         partition.isr = vec![1, 4];
         cancel_reassignment(&mut partition, &nodes(4, &[]));
@@ -326,7 +326,7 @@ mod tests {
         partition.isr = vec![1, 4, 2];
         assert!(complete_reassignment(&mut partition, &nodes(4, &[])));
         assert_eq!(
-            (partition.replicas, partition.isr),
+            (partition.state.replicas, partition.state.isr),
             (vec![1, 2, 3], vec![1, 2])
         );
     }

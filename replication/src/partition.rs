@@ -1,6 +1,11 @@
 //! The metadata of a partition and of the nodes.
 
-use std::collections::BTreeMap;
+use std::{
+    collections::BTreeMap,
+    ops::{Deref, DerefMut},
+};
+
+use serde::{Deserialize, Serialize};
 
 use crate::{BrokerEpoch, LeaderEpoch, Millis, NodeId, PartitionEpoch};
 
@@ -23,8 +28,9 @@ pub fn is_live(nodes: &Nodes, node: NodeId) -> bool {
     nodes.get(&node).is_some_and(|state| !state.fenced)
 }
 
-/// A move of a partition to other replicas.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// A move of a partition to other replicas. It is stored as a pair.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "[Vec<NodeId>; 2]", into = "[Vec<NodeId>; 2]")]
 pub struct Reassignment {
     /// The replicas before the move.
     pub from: Vec<NodeId>,
@@ -32,48 +38,109 @@ pub struct Reassignment {
     pub to: Vec<NodeId>,
 }
 
-/// A partition in the metadata.
-#[derive(Clone, Debug, PartialEq, Eq)]
+impl From<[Vec<NodeId>; 2]> for Reassignment {
+    fn from([from, to]: [Vec<NodeId>; 2]) -> Self {
+        Self { from, to }
+    }
+}
+
+impl From<Reassignment> for [Vec<NodeId>; 2] {
+    fn from(Reassignment { from, to }: Reassignment) -> Self {
+        [from, to]
+    }
+}
+
+/// The id that Kafka's protocol and the stored metadata have in the place of a leader.
+const NO_LEADER: NodeId = -1;
+
+/// A partition, as the metadata stores it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionState {
+    /// The leader, if there is one.
+    #[serde(with = "stored_leader")]
+    pub leader: Option<NodeId>,
+    /// Rises with each change of the leader.
+    pub leader_epoch: LeaderEpoch,
     /// Nodes that have a copy. The first one is the preferred leader.
     pub replicas: Vec<NodeId>,
     /// Replicas that have every committed record, dead ones included.
     pub isr: Vec<NodeId>,
-    /// Replicas whose log cannot continue: a sync has failed, the disk is full, or the log does not open.
-    pub offline: Vec<NodeId>,
-    /// Replicas that lack message ids of removed records, each with the wall time by which these records were appended.
-    pub lacking_ids: BTreeMap<NodeId, Millis>,
-    /// The leader, if there is one.
-    pub leader: Option<NodeId>,
-    /// Rises with each change of the leader.
-    pub leader_epoch: LeaderEpoch,
     /// Rises with each change of this partition.
+    #[serde(default, skip_serializing_if = "is_zero")]
     pub partition_epoch: PartitionEpoch,
-    /// The setting `min.insync.replicas`.
-    pub min_insync_replicas: usize,
+    /// Replicas whose log cannot continue: a sync has failed, the disk is full, or the log does not open.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub offline: Vec<NodeId>,
+    /// The nodes that lack message ids of removed records, each with the wall time by which these records were appended. A node stays here when its
+    /// replica is moved away: it may miss that, and get the replica back.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub lacking_ids: BTreeMap<NodeId, Millis>,
     /// The reassignment under way.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reassignment: Option<Reassignment>,
     /// The epoch of the last unclean election. Logs of earlier epochs may have lost committed records.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unclean_epoch: Option<LeaderEpoch>,
     /// The node from which the cluster was recovered, until another replica is in sync. The others have begun empty.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub survivor: Option<NodeId>,
 }
 
-impl PartitionState {
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde calls it so")]
+fn is_zero(number: &i32) -> bool {
+    *number == 0
+}
+
+mod stored_leader {
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+    use super::{NO_LEADER, NodeId};
+
+    #[expect(
+        clippy::ref_option,
+        clippy::trivially_copy_pass_by_ref,
+        reason = "serde calls it so"
+    )]
+    pub(super) fn serialize<S: Serializer>(id: &Option<NodeId>, to: S) -> Result<S::Ok, S::Error> {
+        id.unwrap_or(NO_LEADER).serialize(to)
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(
+        from: D,
+    ) -> Result<Option<NodeId>, D::Error> {
+        NodeId::deserialize(from).map(|id| (id >= 0).then_some(id))
+    }
+}
+
+/// A partition together with the setting of its topic that the rules of replication need.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ConfiguredPartition {
+    /// The partition.
+    pub state: PartitionState,
+    /// The setting `min.insync.replicas`.
+    pub min_insync_replicas: usize,
+}
+
+impl Deref for ConfiguredPartition {
+    type Target = PartitionState;
+
+    fn deref(&self) -> &PartitionState {
+        &self.state
+    }
+}
+
+impl DerefMut for ConfiguredPartition {
+    fn deref_mut(&mut self) -> &mut PartitionState {
+        &mut self.state
+    }
+}
+
+impl ConfiguredPartition {
     /// Returns a partition whose replicas are all in sync. The first one leads.
     pub fn new(replicas: &[NodeId], min_insync_replicas: usize) -> Self {
         Self {
-            replicas: replicas.to_vec(),
-            isr: replicas.to_vec(),
-            offline: vec![],
-            lacking_ids: BTreeMap::new(),
-            leader: replicas.first().copied(),
-            leader_epoch: 0,
-            partition_epoch: 0,
+            state: PartitionState::new(replicas.to_vec()),
             min_insync_replicas,
-            reassignment: None,
-            unclean_epoch: None,
-            survivor: None,
         }
     }
 
@@ -81,11 +148,60 @@ impl PartitionState {
     ///
     /// Replicas that a reassignment adds do not count before it is complete: a partition that grows from one replica to three takes writes meanwhile.
     pub fn min_isr(&self) -> usize {
-        let replicas = match &self.reassignment {
-            Some(reassignment) => reassignment.from.len(),
-            None => self.replicas.len(),
-        };
-        self.min_insync_replicas.min(replicas).max(1)
+        self.min_insync_replicas.min(self.replica_count()).max(1)
+    }
+
+    /// Returns whether what is appended can be committed soon. If not, acks=all is refused at once, and nothing is fired: it could not become visible.
+    pub fn can_commit(&self, nodes: &Nodes) -> bool {
+        self.live_isr(nodes).len() >= self.min_isr()
+    }
+
+    /// Removes `node` from the ISR, if the ISR stays large enough. Returns whether it did.
+    pub fn shrink_isr(&mut self, node: NodeId) -> bool {
+        let removed = self.isr.contains(&node) && self.isr.len() > self.min_isr();
+        if removed {
+            self.isr.retain(|n| *n != node);
+        }
+        removed
+    }
+}
+
+impl PartitionState {
+    /// Returns a partition whose replicas are all in sync. The first one leads.
+    pub fn new(replicas: Vec<NodeId>) -> Self {
+        Self {
+            leader: replicas.first().copied(),
+            isr: replicas.clone(),
+            replicas,
+            ..Self::default()
+        }
+    }
+
+    /// Returns the leader as clients see it: -1 if there is none.
+    pub fn leader_id(&self) -> NodeId {
+        self.leader.unwrap_or(NO_LEADER)
+    }
+
+    /// Returns the replicas; during a move, those before the move.
+    pub fn replicas_before_move(&self) -> &[NodeId] {
+        let moved = self.reassignment.as_ref();
+        moved.map_or(&self.replicas, |moved| &moved.from)
+    }
+
+    /// Returns the number of replicas; during a move, that before the move.
+    pub fn replica_count(&self) -> usize {
+        self.replicas_before_move().len()
+    }
+
+    /// Returns the replicas that lack message ids.
+    pub fn replicas_lacking_ids(&self) -> impl Iterator<Item = NodeId> {
+        let marked = self.lacking_ids.keys().copied();
+        marked.filter(|node| self.replicas.contains(node))
+    }
+
+    /// Returns whether the replica of a node lacks message ids that the leader has.
+    pub fn lacks_ids_of_leader(&self, node: NodeId) -> bool {
+        self.lacking_ids.get(&node) > self.lacking_ids.get(&self.leader_id())
     }
 
     /// Returns whether the replica of `node` can take records.
@@ -97,11 +213,6 @@ impl PartitionState {
     pub fn live_isr(&self, nodes: &Nodes) -> Vec<NodeId> {
         let live = self.isr.iter().filter(|n| self.is_available(nodes, **n));
         live.copied().collect()
-    }
-
-    /// Returns whether what is appended can be committed soon. If not, acks=all is refused at once, and nothing is fired: it could not become visible.
-    pub fn can_commit(&self, nodes: &Nodes) -> bool {
-        self.live_isr(nodes).len() >= self.min_isr()
     }
 
     /// Asserts the rules that each decision of the controller keeps. `before` is the state from which it was made.
@@ -130,15 +241,6 @@ impl PartitionState {
         self.survivor.take_if(|survivor| isr != [*survivor]);
         self.isr = isr;
     }
-
-    /// Removes `node` from the ISR, if the ISR stays large enough. Returns whether it did.
-    pub fn shrink_isr(&mut self, node: NodeId) -> bool {
-        let removed = self.isr.contains(&node) && self.isr.len() > self.min_isr();
-        if removed {
-            self.isr.retain(|n| *n != node);
-        }
-        removed
-    }
 }
 
 #[cfg(test)]
@@ -157,7 +259,7 @@ pub(crate) mod tests {
 
     #[test]
     fn isr_keeps_the_minimum_with_dead_members() {
-        let mut partition = PartitionState::new(&[1, 2, 3], 2);
+        let mut partition = ConfiguredPartition::new(&[1, 2, 3], 2);
         assert!(partition.shrink_isr(3));
         assert!(!partition.shrink_isr(2));
         assert_eq!(partition.isr, [1, 2]);
@@ -166,9 +268,9 @@ pub(crate) mod tests {
 
     #[test]
     fn below_the_minimum_nothing_is_accepted_or_fired() {
-        let partition = PartitionState::new(&[1, 2, 3], 2);
+        let partition = ConfiguredPartition::new(&[1, 2, 3], 2);
         assert!(partition.can_commit(&nodes(3, &[2])));
         assert!(!partition.can_commit(&nodes(3, &[2, 3])));
-        assert!(PartitionState::new(&[1], 2).can_commit(&nodes(3, &[2, 3])));
+        assert!(ConfiguredPartition::new(&[1], 2).can_commit(&nodes(3, &[2, 3])));
     }
 }

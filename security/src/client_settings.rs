@@ -65,8 +65,7 @@ pub fn check_name(name: &str) -> Result<(), String> {
 
 /// Returns the start of a mistyped `KEY=VALUE` for a message. The rest can be a secret.
 pub fn name_only(text: &str) -> String {
-    let is_in_names = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
-    match text.split_once(|c| !is_in_names(c)) {
+    match text.split_once(|c| !common::is_name_char(c)) {
         Some((name, _)) => format!("{name}…"),
         None => text.to_owned(),
     }

@@ -24,8 +24,7 @@ pub fn parse(bytes: &[u8]) -> anyhow::Result<Properties> {
         }
         let (key, value) = line.split_once(['=', ':']).unwrap_or_default();
         let (key, mut value) = (key.trim(), value.trim().to_owned());
-        let is_name = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
-        if key.is_empty() || !key.chars().all(is_name) {
+        if key.is_empty() || !key.chars().all(common::is_name_char) {
             bail!(
                 "line {number} is not NAME=VALUE; a value continues in the next line only after a backslash"
             );

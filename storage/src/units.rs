@@ -63,11 +63,6 @@ number! {
     DueTime(i64)
 }
 
-impl ScheduleId {
-    /// The name of the header with the schedule id of a delivered record. It must not change, since existing logs have it.
-    pub const HEADER: &'static str = "chronos-schedule-id";
-}
-
 impl Offset {
     /// Returns this offset plus `count`.
     #[must_use]

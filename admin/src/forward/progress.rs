@@ -68,9 +68,8 @@ impl fmt::Display for Job {
 impl Job {
     /// Creates a job of a source cluster. Fails if the name would be ambiguous in keys.
     pub fn new(cluster: &str, name: &str) -> anyhow::Result<Self> {
-        let is_allowed = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
         ensure!(
-            (1..=100).contains(&name.len()) && name.chars().all(is_allowed),
+            (1..=100).contains(&name.len()) && name.chars().all(common::is_name_char),
             "'{name}' is not a job name: use up to 100 letters, digits, '.', '_' and '-'"
         );
         Ok(Self {

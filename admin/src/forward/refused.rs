@@ -2,13 +2,13 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use common::Retry;
 use tokio::time::Instant;
 
 use crate::wire::TopicPartition;
 
-/// The pause before the second attempt. It doubles with each further attempt.
-const PAUSE_MIN: Duration = Duration::from_secs(10);
-const PAUSE_MAX: Duration = Duration::from_mins(1);
+/// The pauses before a refused record is tried again.
+const RETRY: Retry = Retry::doubling(Duration::from_secs(10), Duration::from_mins(1));
 /// Attempts within this time are made together.
 const TOGETHER: Duration = Duration::from_secs(5);
 
@@ -20,7 +20,7 @@ pub(super) struct RefusedRecords(BTreeMap<TopicPartition, RefusedRecord>);
 struct RefusedRecord {
     offset: i64,
     cause: String,
-    pause: Duration,
+    retry: Retry,
     /// When to try the record again; absent while that happens.
     retry_at: Option<Instant>,
 }
@@ -35,13 +35,13 @@ impl RefusedRecords {
         now: Instant,
     ) -> bool {
         let known = self.0.get(place).filter(|known| known.offset == offset);
-        let pause = known.map_or(PAUSE_MIN, |known| (known.pause * 2).min(PAUSE_MAX));
+        let mut retry = known.map_or(RETRY, |known| known.retry);
         let is_new = known.is_none_or(|known| known.cause != cause);
         let refused = RefusedRecord {
             offset,
             cause: cause.to_owned(),
-            pause,
-            retry_at: Some(now + pause),
+            retry_at: Some(now + retry.next_pause()),
+            retry,
         };
         self.0.insert(place.clone(), refused);
         is_new

@@ -1,12 +1,9 @@
 //! Decides which records are forwarded, to which topic and partition.
 
 use super::progress;
-use crate::{
-    record_headers::{
-        DELIVER_AFTER, DELIVER_AT, DELIVER_SPREAD, Header, SCHEDULE_ID, SCHEDULER_EPOCH,
-        SCHEDULER_TARGET_KEY, SCHEDULER_TARGET_TOPIC, TARGET_TOPIC,
-    },
-    wire,
+use crate::record_headers::{
+    DELIVER_AFTER, DELIVER_AT, DELIVER_SPREAD, Header, SCHEDULE_ID, SCHEDULER_EPOCH,
+    SCHEDULER_TARGET_KEY, SCHEDULER_TARGET_TOPIC, TARGET_TOPIC,
 };
 
 /// Kafka refuses records for these topics, and a transaction with one never ends.
@@ -106,7 +103,7 @@ fn check_topic(name: &str) -> Result<(), String> {
             "{name} is an internal topic of Kafka; choose another target topic"
         ))
     } else if !(1..=249).contains(&name.len())
-        || !name.chars().all(wire::is_in_topic_names)
+        || !name.chars().all(common::is_name_char)
         || [".", ".."].contains(&name)
     {
         // The name can come from a header of any size.

@@ -7,6 +7,7 @@ use std::{
 };
 
 use anyhow::{Context, bail};
+use common::Retry;
 use kafka_protocol::{
     error::ResponseError as Kafka,
     messages::{
@@ -16,10 +17,7 @@ use kafka_protocol::{
     protocol::Request,
 };
 use security::acl::{Operation, Resource};
-use tokio::{
-    task::JoinSet,
-    time::{Instant, sleep},
-};
+use tokio::task::JoinSet;
 use uuid::Uuid;
 
 use super::{CLIENT_ID, Code, Connection, denied, text, topic};
@@ -29,8 +27,8 @@ use crate::{
     kafka::TIMEOUT,
 };
 
-/// The pause between two requests while a coordinator is not ready.
-const AGAIN_AFTER: Duration = Duration::from_millis(100);
+/// The pauses between requests while a broker is not ready.
+const RETRY: Retry = Retry::every(Duration::from_millis(100));
 
 /// How long a broker may take to create a topic. Until then, Apache Kafka returns `UNKNOWN_TOPIC_OR_PARTITION`.
 const CREATION_TIMEOUT: Duration = Duration::from_millis(800);
@@ -171,7 +169,7 @@ impl Cluster {
 
     /// Returns the ids of all brokers, to which connections are open. A broker that was lost a moment ago is left out as soon as the others know it.
     pub async fn live_brokers(&mut self) -> anyhow::Result<Vec<i32>> {
-        let until = Instant::now() + LOSS_TIMEOUT;
+        let mut retry = RETRY.within(LOSS_TIMEOUT);
         loop {
             let mut failure = None;
             let ids = self.brokers();
@@ -180,8 +178,8 @@ impl Cluster {
             }
             match failure {
                 None => return Ok(ids),
-                Some(failure) if ids.len() == 1 || Instant::now() >= until => return Err(failure),
-                Some(_) => sleep(AGAIN_AFTER).await,
+                Some(failure) if ids.len() == 1 || !retry.pause().await => return Err(failure),
+                Some(_) => {}
             }
             self.brokers = addresses(&self.metadata(Some(&BTreeSet::new())).await?);
         }
@@ -271,7 +269,7 @@ impl Cluster {
     pub async fn find_or_create(&mut self, name: &str) -> anyhow::Result<usize> {
         let request = metadata_of(Some(&BTreeSet::from([name.to_owned()])))
             .with_allow_auto_topic_creation(true);
-        let until = Instant::now() + CREATION_TIMEOUT;
+        let mut retry = RETRY.within(CREATION_TIMEOUT);
         loop {
             let answer = self.any().await?.ask_up_to(&request, METADATA_MAX).await?;
             let topic = answer
@@ -282,10 +280,7 @@ impl Cluster {
             match code.error() {
                 None => return Ok(topic.partitions.len()),
                 Some(Kafka::UnknownTopicOrPartition | Kafka::LeaderNotAvailable)
-                    if Instant::now() < until =>
-                {
-                    sleep(AGAIN_AFTER).await;
-                }
+                    if retry.pause().await => {}
                 Some(Kafka::UnknownTopicOrPartition) => bail!(
                     "there is no topic {name}, and the broker does not create it: run chronosctl topic create {name}"
                 ),
@@ -347,11 +342,11 @@ impl Cluster {
                 CoordinatorKind::Group => 0,
                 CoordinatorKind::Transaction => 1,
             });
-        let until = Instant::now() + TIMEOUT;
+        let mut retry = RETRY.within(TIMEOUT);
         loop {
             let answer = self.any().await?.ask_up_to(&request, 3).await?;
             let code = Code(answer.error_code);
-            if !code.is_coordinator_on_its_way() || Instant::now() > until {
+            if !code.is_coordinator_on_its_way() || !retry.pause().await {
                 let resource = match kind {
                     CoordinatorKind::Group => Resource::group(key),
                     CoordinatorKind::Transaction => Resource::transactional_id(key),
@@ -360,7 +355,6 @@ impl Cluster {
                     .with_context(|| format!("cannot find the coordinator of {key}"))?;
                 return Ok(answer.node_id.0);
             }
-            sleep(AGAIN_AFTER).await;
         }
     }
 
@@ -371,15 +365,14 @@ impl Cluster {
         (request, at_most): (&R, i16),
         code: impl Fn(&R::Response) -> Code,
     ) -> anyhow::Result<R::Response> {
-        let until = Instant::now() + TIMEOUT;
+        let mut retry = RETRY.within(TIMEOUT);
         loop {
             let coordinator = self.coordinator(kind, key).await?;
             let connection = self.broker(coordinator).await?;
             let answer = connection.ask_up_to(request, at_most).await?;
-            if !code(&answer).is_coordinator_on_its_way() || Instant::now() > until {
+            if !code(&answer).is_coordinator_on_its_way() || !retry.pause().await {
                 return Ok(answer);
             }
-            sleep(AGAIN_AFTER).await;
         }
     }
 }

@@ -27,11 +27,6 @@ pub fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
 
-/// Returns whether topic names can have this character.
-pub fn is_in_topic_names(c: char) -> bool {
-    c.is_ascii_alphanumeric() || "._-".contains(c)
-}
-
 /// Converts a topic name to the codec's type.
 pub fn topic(name: &str) -> TopicName {
     TopicName(text(name))

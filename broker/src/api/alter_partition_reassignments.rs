@@ -141,7 +141,7 @@ fn check(
     };
     let replicas: Vec<i32> = replicas.iter().map(|id| id.0).collect();
     let before = partition.reassignment.as_ref();
-    let before = before.map_or(&partition.replicas, |(_, to)| to).len();
+    let before = before.map_or(&partition.replicas, |moved| &moved.to).len();
     if let Some(why) = refuse_replicas(image, &replicas, replicas.len()) {
         return Err((Kafka::InvalidReplicaAssignment, Some(why)));
     }

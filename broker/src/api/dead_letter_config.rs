@@ -65,7 +65,7 @@ async fn check_topic(
         )
     })?;
     match check_dead_letter_topic(name, &image, &config) {
-        Ok(topic) if broker.share_state.is_known_to_read(group, topic.id).await => {
+        Ok(topic) if broker.share_state().is_known_to_read(group, topic.id).await => {
             invalid(format!(
                 "the group reads the topic {name}, so it cannot get its dead letters; name another topic"
             ))

@@ -81,7 +81,7 @@ async fn describe(
 ) -> Result<BTreeMap<String, TopicOffsets>, Kafka> {
     caller.check(Operation::Describe, Resource::group(&request.group_id))?;
     group_id::refuse_empty(&request.group_id)?;
-    let lags = broker.share_state.lag(&request.group_id).await?;
+    let lags = broker.share_state().lag(&request.group_id).await?;
     let (image, mut topics) = (broker.metadata.image(), BTreeMap::<_, TopicOffsets>::new());
     let Some(wanted) = &request.topics else {
         for (key, lag) in lags {

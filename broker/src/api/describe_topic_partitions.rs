@@ -146,7 +146,7 @@ fn describe(
             let offline = p.replicas.iter().copied().filter(|id| !is_available(id));
             DescribeTopicPartitionsResponsePartition::default()
                 .with_partition_index(index)
-                .with_leader_id(BrokerId(p.leader))
+                .with_leader_id(BrokerId(p.leader_id()))
                 .with_leader_epoch(p.leader_epoch)
                 .with_replica_nodes(p.replicas.iter().copied().map(BrokerId).collect())
                 .with_isr_nodes(in_sync.map(BrokerId).collect())

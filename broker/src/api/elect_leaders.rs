@@ -59,7 +59,7 @@ pub(super) async fn handle(
     let after = broker.metadata.image();
     for ((topic, index), result) in &mut results {
         if let Ok(election) = result
-            && find(&after, topic, *index).map(|p| p.leader) != Some(election.leader)
+            && find(&after, topic, *index).and_then(|p| p.leader) != Some(election.leader)
         {
             *result = Err(refused(Kafka::PreferredLeaderNotAvailable));
         }
@@ -141,9 +141,11 @@ fn decide(image: &Image, kind: i8, (name, index): (&str, i32)) -> Result<Electio
     };
     let first = partition.replicas.first().copied();
     match first {
-        _ if kind == UNCLEAN && partition.leader >= 0 => Err(refused(Kafka::ElectionNotNeeded)),
+        _ if kind == UNCLEAN && partition.leader.is_some() => {
+            Err(refused(Kafka::ElectionNotNeeded))
+        }
         _ if kind == UNCLEAN => Err(refused(Kafka::EligibleLeadersNotAvailable)),
-        Some(first) if first == partition.leader => Err(refused(Kafka::ElectionNotNeeded)),
+        Some(first) if first == partition.leader_id() => Err(refused(Kafka::ElectionNotNeeded)),
         Some(leader)
             if partition.isr.contains(&leader)
                 && image.is_available(partition, leader)

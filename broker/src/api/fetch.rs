@@ -345,7 +345,7 @@ fn failed(
     if hint && version >= LEADER_HINTS {
         let index = usize::try_from(asked.index).ok();
         let known = index.and_then(|i| topic.partitions.get(i));
-        body.current_leader = known.map(|p| (p.leader, p.leader_epoch));
+        body.current_leader = known.map(|p| (p.leader_id(), p.leader_epoch));
     }
     body
 }

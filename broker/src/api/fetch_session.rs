@@ -6,10 +6,10 @@
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
-    sync::Arc,
     time::Duration,
 };
 
+use common::{MemoryBudget, Reservation};
 use kafka_compat::{
     fetch_response::FetchPartitionBody,
     protocol::{
@@ -20,10 +20,7 @@ use kafka_compat::{
 use metadata::Image;
 use parking_lot::Mutex;
 use storage::units::TopicId;
-use tokio::{
-    sync::{OwnedSemaphorePermit, Semaphore},
-    time::Instant,
-};
+use tokio::time::Instant;
 
 use super::{error_code::Kafka, lookup};
 
@@ -94,7 +91,7 @@ enum Kind {
 pub(super) struct FetchPlan {
     kind: Kind,
     pub(super) partitions: Vec<FetchedPartition>,
-    _memory: Option<OwnedSemaphorePermit>,
+    _memory: Option<Reservation>,
 }
 
 impl FetchPlan {
@@ -113,7 +110,7 @@ pub struct FetchSessions {
     all: Mutex<HashMap<i32, Session>>,
     bytes_max: usize,
     /// Limits the copies that running fetches have of their sessions. Small requests can make many of them.
-    copies: Arc<Semaphore>,
+    copies: MemoryBudget,
 }
 
 impl FetchSessions {
@@ -122,7 +119,7 @@ impl FetchSessions {
         Self {
             all: Mutex::default(),
             bytes_max,
-            copies: Arc::new(Semaphore::new(bytes_max.min(Semaphore::MAX_PERMITS))),
+            copies: MemoryBudget::new(bytes_max),
         }
     }
 
@@ -174,8 +171,7 @@ impl FetchSessions {
                 _memory: None,
             });
         }
-        let bytes = u32::try_from(session.bytes).unwrap_or(u32::MAX);
-        let Ok(memory) = Arc::clone(&self.copies).try_acquire_many_owned(bytes) else {
+        let Some(memory) = self.copies.try_reserve(session.bytes) else {
             sessions.remove(&id);
             return Err(Kafka::FetchSessionIdNotFound);
         };

@@ -49,7 +49,7 @@ pub(crate) async fn ensure_share_state(broker: &Broker) -> Result<(), Refused> {
     }
     let partitions = broker.config.get().groups.share.topic_partitions;
     let made = ensure(broker, SHARE_GROUP_STATE, partitions, Vec::new()).await?;
-    wait_if(made, broker.share_state.loaded()).await;
+    wait_if(made, broker.share_state().loaded()).await;
     Ok(())
 }
 

@@ -57,7 +57,7 @@ pub(super) fn handle(
 }
 
 fn describe(index: i32, state: &PartitionState) -> Option<OngoingPartitionReassignment> {
-    let (from, to) = state.reassignment.as_ref()?;
+    let metadata::Reassignment { from, to } = state.reassignment.as_ref()?;
     let without = |all: &[i32], others: &[i32]| {
         let rest = all.iter().filter(|id| !others.contains(id));
         rest.copied().map(BrokerId).collect()

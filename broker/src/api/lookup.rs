@@ -72,8 +72,8 @@ pub(super) fn partition(
     }
     // The metadata changes first. While the node opens many partitions, this one stays in its earlier epoch for a long time.
     let is_current = |partition: &Partition| {
-        let is_leader =
-            known.leader == broker.node_id && known.leader_epoch <= partition.leader_epoch().0;
+        let is_leader = known.leader == Some(broker.node_id)
+            && known.leader_epoch <= partition.leader_epoch().0;
         partition.leads() && (is_leader || broker.member.is_none())
     };
     match broker.registry.get(PartitionKey {

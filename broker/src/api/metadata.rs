@@ -205,14 +205,14 @@ fn describe(image: &Image, topic: &Topic, ask: &Ask<'_>) -> MetadataResponseTopi
     let partitions = (0i32..).zip(&topic.partitions).map(|(index, p)| {
         let lacks_listener = image
             .brokers
-            .get(&p.leader)
+            .get(&p.leader_id())
             .is_some_and(|leader| leader.address(ask.caller.listener()).is_none());
         let (error, leader) = if lacks_listener && ask.version >= KNOWS_LISTENERS {
             (Kafka::ListenerNotFound.code(), -1)
-        } else if lacks_listener || p.leader < 0 {
+        } else if lacks_listener || p.leader.is_none() {
             (Kafka::LeaderNotAvailable.code(), -1)
         } else {
-            (0, p.leader)
+            (0, p.leader_id())
         };
         let is_available = |id: &i32| image.is_available(p, *id);
         let offline = p.replicas.iter().copied().filter(|id| !is_available(id));

@@ -31,7 +31,7 @@ pub(super) fn preferred(
             .filter(|broker| broker.rack.as_deref() == Some(rack))
     };
     // Followers of earlier releases would send the consumer back.
-    if image.level < Level::MAINTENANCE || in_rack(partition.leader).is_some() {
+    if image.level < Level::MAINTENANCE || in_rack(partition.leader_id()).is_some() {
         return None;
     }
     let can_serve = |node: &i32| {
@@ -43,7 +43,7 @@ pub(super) fn preferred(
 
 /// Returns the leader, if this follower must send its consumers back. After an error without a new leader epoch, franz-go would stay here.
 pub(super) fn back_to_leader(image: &Image, partition: &PartitionState, node: i32) -> Option<i32> {
-    (!may_serve(image, partition, node)).then_some(partition.leader)
+    (!may_serve(image, partition, node)).then_some(partition.leader_id())
 }
 
 /// Returns the replica of this node, if it follows the current leader. As in Kafka, its rack does not matter: if the replica in its rack
@@ -53,7 +53,7 @@ pub(super) fn follower(broker: &Broker, image: &Image, key: PartitionKey) -> Opt
     let Some(Slot::Following(replica)) = broker.registry.get(key) else {
         return None;
     };
-    let follows = partition.leader >= 0 && replica.epoch.0 == partition.leader_epoch;
+    let follows = partition.leader.is_some() && replica.epoch.0 == partition.leader_epoch;
     (follows && broker.registry.lease().is_valid()).then_some(replica)
 }
 

@@ -68,7 +68,7 @@ async fn heartbeat(
     // After an error the member keeps its earlier epoch, so its next heartbeat gets the assignment again.
     if !keys.is_empty() {
         broker
-            .share_state
+            .share_state()
             .initialize(&heartbeat.group, keys)
             .await?;
     }

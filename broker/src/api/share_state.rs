@@ -26,7 +26,7 @@ pub(super) async fn change(
     group_id::refuse_empty(group)?;
     internal_topics::ensure_share_state(broker).await?;
     broker
-        .share_state
+        .share_state()
         .change(&broker.groups, group, change)
         .await
 }

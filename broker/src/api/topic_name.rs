@@ -17,10 +17,7 @@ pub(super) fn refuse(name: &str) -> Option<String> {
             "Topic name is invalid: the length of '{name}' is longer than the max allowed length {NAME_LEN_MAX}"
         ));
     }
-    if !name
-        .bytes()
-        .all(|b| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'_' | b'-'))
-    {
+    if !name.chars().all(common::is_name_char) {
         return Some(format!(
             "Topic name is invalid: '{name}' contains one or more characters other than ASCII alphanumerics, '.', '_' and '-'"
         ));

@@ -25,7 +25,7 @@ pub fn refusal(
     let to = to.or(partition
         .reassignment
         .as_ref()
-        .map(|(from, _)| from.as_slice()))?;
+        .map(|moved| moved.from.as_slice()))?;
     let fault = |node: &i32| {
         let fault = if !image.is_live(*node) {
             "is lost"
@@ -61,7 +61,7 @@ mod tests {
     fn refused(from: &[i32], isr: &[i32], to: Option<&[i32]>) -> Option<String> {
         let partition = PartitionState {
             isr: isr.to_vec(),
-            reassignment: Some((from.to_vec(), vec![1, 2, 3])),
+            reassignment: Some([from.to_vec(), vec![1, 2, 3]].into()),
             ..PartitionState::new(vec![1, 2, 3])
         };
         let topic = Topic {

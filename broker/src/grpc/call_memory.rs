@@ -1,18 +1,14 @@
 //! Limits the memory of open calls: requests, and responses that the client has not read. Each connection has a little of its own. After a login,
 //! it can also use its user's part of the memory of the port.
 
-use std::sync::Arc;
-
 use bytes::Buf;
+use common::{MemoryBudget, Reservation};
 use futures::stream;
 use http_body::{Body as _, Frame};
 use http_body_util::{BodyExt, StreamBody};
-use tokio::sync::Semaphore;
 use tonic::{Status, codegen::http};
 
-use super::{
-    data::Body, encoded::STREAM_REPLAY, errors::exhausted, field_limits, reservation::Reservation,
-};
+use super::{data::Body, encoded::STREAM_REPLAY, errors::exhausted, field_limits};
 use crate::auth::{Connection, connection::OpenCall};
 
 /// The bytes that a connection always may have, as on Kafka's port before a login.
@@ -28,14 +24,14 @@ const REPLAY_STREAM_BYTES: usize = 1 << 20;
 #[derive(Clone, Debug)]
 pub(super) struct CallMemory {
     connection: Connection,
-    own: Arc<Semaphore>,
+    own: MemoryBudget,
 }
 
 impl CallMemory {
     pub(super) fn new(connection: Connection) -> Self {
         Self {
             connection,
-            own: Arc::new(Semaphore::new(CONNECTION_BYTES)),
+            own: MemoryBudget::new(CONNECTION_BYTES),
         }
     }
 
@@ -105,20 +101,15 @@ impl CallMemory {
     /// Returns the most bytes that the calls of the client can have.
     pub(super) fn max(&self) -> usize {
         let of_user = self.connection.slot().memory();
-        of_user.map_or(CONNECTION_BYTES, |memory| memory.max() as usize)
+        of_user.map_or(CONNECTION_BYTES, MemoryBudget::max)
     }
 
     /// Reserves memory, or fails at once.
     pub(super) fn reserve(&self, bytes: usize) -> Result<Reservation, Status> {
-        let permits = u32::try_from(bytes).unwrap_or(u32::MAX);
-        if let Ok(permit) = Arc::clone(&self.own).try_acquire_many_owned(permits) {
-            return Ok(Reservation::OfConnection { _permit: permit });
-        }
         let of_user = self.connection.slot().memory();
-        if let Some(reserved) = of_user.and_then(|memory| memory.try_reserve(bytes)) {
-            return Ok(Reservation::OfUser {
-                _reserved: reserved,
-            });
+        let own = self.own.try_reserve(bytes);
+        if let Some(reserved) = own.or_else(|| of_user?.try_reserve_up_to_all(bytes)) {
+            return Ok(reserved);
         }
         let limit = match of_user {
             Some(memory) => format!(

@@ -105,7 +105,7 @@ impl ClusterService for Service {
             partitions.map(|(partition, state)| pb::PartitionLeader {
                 topic: topic.name.clone(),
                 partition,
-                leader: state.leader,
+                leader: state.leader_id(),
                 leader_epoch: state.leader_epoch,
                 replicas: state.replicas.clone(),
                 in_sync_replicas: image.live_isr(state),

@@ -22,6 +22,7 @@ use std::{
 };
 
 use bytes::{Buf, Bytes};
+use common::Reservation;
 use http_body_util::combinators::UnsyncBoxBody;
 use kafka_compat::send_file::{self, PIPE_FROM};
 use parking_lot::Mutex;
@@ -41,8 +42,6 @@ use tokio::{
     time::Instant,
 };
 use tracing::warn;
-
-use super::reservation::Reservation;
 
 /// The body of a response.
 pub(super) type Body = UnsyncBoxBody<Data, tonic::Status>;

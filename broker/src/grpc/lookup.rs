@@ -50,7 +50,7 @@ fn led_offline(broker: &Broker) -> usize {
     let image = broker.metadata.image();
     let led = image.topics.values().flat_map(|topic| {
         let partitions = (0i32..).zip(&topic.partitions);
-        let led = partitions.filter(|(_, state)| state.leader == broker.node_id);
+        let led = partitions.filter(|(_, state)| state.leader == Some(broker.node_id));
         led.map(|(index, _)| PartitionKey {
             topic: topic.id,
             index,
@@ -102,7 +102,7 @@ pub(super) fn partitions(
         // A node that runs alone leads all partitions.
         broker.member.as_ref()?;
         let state = found.partitions.get(usize::try_from(index).ok()?);
-        state.map(|state| state.leader)
+        state.map(metadata::PartitionState::leader_id)
     };
     let open = |index: i32| {
         let key = PartitionKey {

@@ -5,7 +5,7 @@
 //! | [`server`], [`starting`], [`data`], [`encoded`] | connections, also while the node starts; responses that are already encoded, or parts of log files that the kernel sends |
 //! | [`local`] | calls of the console, which need no connection |
 //! | [`access`] | logins, and the permissions that each method needs |
-//! | [`call_memory`], [`reservation`], [`field_limits`] | limits of all calls together, and of each field |
+//! | [`call_memory`], [`field_limits`] | limits of all calls together, and of each field |
 //! | [`measured`], [`deadline`], [`throttle`] | for all calls: metrics, the client's deadline, and pauses while Kafka clients need the CPU |
 //! | [`topic`], [`produce`], [`group`], [`group_lags`], [`partition_offsets`], [`kafka`] | topics and groups: they call the handlers of [`crate::api`], so that both APIs have the same rules |
 //! | [`self::delivery`], [`delivery_token`], [`share_group`] | work queues |
@@ -44,7 +44,6 @@ mod pages;
 mod partition_offsets;
 mod produce;
 mod replay;
-mod reservation;
 mod routing;
 mod schedule;
 mod server;

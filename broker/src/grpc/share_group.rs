@@ -38,7 +38,7 @@ pub(super) async fn describe(
         }
     });
     let lags = broker
-        .share_state
+        .share_state()
         .lag(id)
         .await
         .map_err(|code| error_status(code, None))?;

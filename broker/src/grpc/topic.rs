@@ -117,7 +117,7 @@ impl Service {
     fn leads(&self, topic: &Topic, index: i32) -> bool {
         let state = usize::try_from(index).ok();
         let state = state.and_then(|index| topic.partitions.get(index));
-        self.broker.member.is_none() || state.is_some_and(|p| p.leader == self.broker.node_id)
+        self.broker.member.is_none() || state.is_some_and(|p| p.leader == Some(self.broker.node_id))
     }
 
     fn slot(&self, topic: &Topic, index: i32) -> Option<Slot> {
@@ -133,7 +133,7 @@ impl Service {
         let message = pb::Partition {
             topic: topic.name.clone(),
             partition: index,
-            leader: state.leader,
+            leader: state.leader_id(),
             leader_epoch: state.leader_epoch,
             replicas: state.replicas.clone(),
             in_sync_replicas: self.broker.metadata.image().live_isr(state),
@@ -168,7 +168,7 @@ impl Service {
             Some(Slot::Following(replica)) => {
                 let offsets = replica.log.offsets();
                 pb::Partition {
-                    online: state.leader >= 0,
+                    online: state.leader.is_some(),
                     log_start_offset: offsets.log_start.0,
                     end_offset: offsets.visible_end.0,
                     high_watermark: offsets.high_watermark.0,
@@ -179,7 +179,7 @@ impl Service {
                 }
             }
             None if !state.replicas.contains(&self.broker.node_id) => pb::Partition {
-                online: state.leader >= 0,
+                online: state.leader.is_some(),
                 ..message
             },
             None => pb::Partition {

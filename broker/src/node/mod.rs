@@ -155,7 +155,6 @@ impl Node {
             registry: Arc::clone(&registry),
             groups: groups.clone(),
             fire,
-            share_state: shares.context.store.clone(),
             share_sessions: Sessions::new(Arc::clone(&shares)),
             shares,
             transactions,

@@ -190,7 +190,7 @@ async fn a_large_request_waits_until_the_one_before_it_is_handled() {
         received: Instant::now(),
         request_bytes,
         state: ResponseState::Later(Box::pin(pending())),
-        permit: None,
+        of_connection: None,
         memory: Vec::new(),
     };
     queue.push(waits(20 << 20)).await.unwrap();

@@ -20,7 +20,7 @@ fn fetch_of(node: NodeId, acked_end: Offset) -> FetchRequest {
 
 /// Returns the view of leader 1 with replicas 1, 2 and 3, of which `isr` are in sync.
 fn leader(isr: &[NodeId], min_isr: usize) -> InSyncReplicas {
-    let mut partition = PartitionState::new(&[1, 2, 3], min_isr);
+    let mut partition = ConfiguredPartition::new(&[1, 2, 3], min_isr);
     partition.isr = isr.to_vec();
     InSyncReplicas::new(1, &partition, LAG_MS_MAX, 0)
 }
@@ -60,7 +60,7 @@ fn a_leaving_member_counts_until_the_controller_agrees() {
     replicas.fetched(&fetch_of(3, 90), 110, late);
     assert_eq!(members(replicas.propose(&nodes(3, &[]), LOG, late)), [1, 2]);
     assert_eq!(replicas.commit_limit(), 90);
-    let mut agreed = PartitionState::new(&[1, 2, 3], 2);
+    let mut agreed = ConfiguredPartition::new(&[1, 2, 3], 2);
     (agreed.isr, agreed.partition_epoch) = (vec![1, 2], 1);
     replicas.update(&agreed);
     assert_eq!(replicas.commit_limit(), 110);

@@ -6,7 +6,7 @@ use super::random::Random;
 use super::simulated_log::SimulatedLog;
 use super::world::{Event, Machine, TICK_MS, World};
 use crate::isr_change;
-use crate::partition::PartitionState;
+use crate::partition::ConfiguredPartition;
 use crate::{Millis, NodeId};
 
 impl<L: SimulatedLog> World<L> {
@@ -164,7 +164,7 @@ impl<L: SimulatedLog> World<L> {
                 self.controller.hand_over(&mut self.env, *target);
             }
             Action::Reassign(to) => {
-                let change = |p: &mut PartitionState| isr_change::reassign(p, to);
+                let change = |p: &mut ConfiguredPartition| isr_change::reassign(p, to);
                 self.controller
                     .change(&mut self.env, |image, _| change(&mut image.partition));
             }

@@ -8,7 +8,7 @@ use super::message::{CONTROLLER, Heartbeat, Image, Message};
 use crate::election::{self, CandidateLog};
 use crate::fencing::Fencing;
 use crate::isr_change::{self, IsrProposal};
-use crate::partition::{Nodes, PartitionState, is_live};
+use crate::partition::{ConfiguredPartition, Nodes, is_live};
 use crate::registration::{self, Registration, RegistrationRefusal};
 use crate::{BrokerEpoch, Millis, NodeId};
 
@@ -32,7 +32,7 @@ pub(super) struct Controller {
 }
 
 impl Controller {
-    pub(super) fn new(nodes: Nodes, partition: PartitionState, unclean: bool) -> Self {
+    pub(super) fn new(nodes: Nodes, partition: ConfiguredPartition, unclean: bool) -> Self {
         let fencing = Fencing::new(nodes.keys().copied(), 0);
         Self {
             image: Rc::new(Image {

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use crate::election::CandidateLog;
 use crate::fetch::{Ack, FetchRequest, FetchResponse};
 use crate::isr_change::{IsrProposal, IsrRefusal};
-use crate::partition::{Nodes, PartitionState};
+use crate::partition::{ConfiguredPartition, Nodes};
 use crate::registration::Registration;
 use crate::{BrokerEpoch, Millis, NodeId, Offset};
 
@@ -22,7 +22,7 @@ pub(super) struct Image {
     /// The nodes.
     pub nodes: Nodes,
     /// The only partition.
-    pub partition: PartitionState,
+    pub partition: ConfiguredPartition,
 }
 
 impl Image {

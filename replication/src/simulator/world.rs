@@ -14,7 +14,7 @@ use super::node::{Disk, Node, Part};
 use super::plan::{Action, Plan, Step};
 use super::random::Random;
 use super::simulated_log::SimulatedLog;
-use crate::partition::{NodeState, PartitionState};
+use crate::partition::{ConfiguredPartition, NodeState};
 
 use crate::{Millis, NodeId};
 
@@ -116,7 +116,7 @@ impl<L: SimulatedLog> World<L> {
             fenced: false,
         };
         let nodes: BTreeMap<_, _> = (1..=plan.nodes).map(|id| (id, state(id))).collect();
-        let partition = PartitionState::new(&plan.replicas, plan.min_isr);
+        let partition = ConfiguredPartition::new(&plan.replicas, plan.min_isr);
         let mut world = Self {
             env: Env {
                 now: 0,

@@ -9,8 +9,6 @@ use security::acl::{
     WILDCARD,
 };
 
-use crate::wire;
-
 const RESOURCE_OPTIONS: &str = "--topic, --group, --transactional-id or --cluster";
 
 /// A command about ACLs.
@@ -212,7 +210,7 @@ impl AclArgs {
             ensure!(
                 kind != ResourceType::Topic
                     || name == WILDCARD
-                    || name.chars().all(wire::is_in_topic_names),
+                    || name.chars().all(common::is_name_char),
                 "{name:?} matches no topic: names have letters, digits, '.', '_' and '-'; give --topic for each topic"
             );
             let operations = self.operations(kind);

@@ -4,9 +4,9 @@ use std::{process::ExitCode, time::Duration};
 
 use anyhow::Context;
 use clap::Args;
+use common::Retry;
 use output::Format;
 use proto::admin::v1 as pb;
-use tokio::time::{Instant, sleep};
 
 use super::{Client, client, describe, get, jobs};
 use crate::{
@@ -136,9 +136,8 @@ async fn wait_while(
     mut job: pb::ForwardJob,
     lacks_report: impl Fn(&pb::ForwardJob) -> bool,
 ) -> anyhow::Result<pb::ForwardJob> {
-    let until = Instant::now() + REPORT_TIMEOUT;
-    while lacks_report(&job) && Instant::now() < until {
-        sleep(PAUSE).await;
+    let mut retry = Retry::every(PAUSE).within(REPORT_TIMEOUT);
+    while lacks_report(&job) && retry.pause().await {
         job = get(client, &job.job_id).await?;
     }
     Ok(job)

@@ -6,7 +6,9 @@ use clap::Args;
 use proto::admin::v1 as pb;
 
 use crate::{
-    record_headers::{REPEAT, REPEAT_COUNT},
+    record_headers::{
+        REPEAT, REPEAT_COUNT, REPEAT_JITTER, REPEAT_MISSED, REPEAT_UNTIL, REPEAT_ZONE,
+    },
     time::{When, span, timestamp},
 };
 
@@ -43,17 +45,14 @@ impl Repeat {
     pub fn headers(&self) -> impl Iterator<Item = (&'static str, String)> {
         let all = [
             (REPEAT, self.rule.clone()),
-            ("chronos-repeat-zone", self.zone.clone()),
-            (
-                "chronos-repeat-until",
-                self.until.map(|at| at.ms().to_string()),
-            ),
+            (REPEAT_ZONE, self.zone.clone()),
+            (REPEAT_UNTIL, self.until.map(|at| at.ms().to_string())),
             (REPEAT_COUNT, self.count.map(|count| count.to_string())),
             (
-                "chronos-repeat-jitter",
+                REPEAT_JITTER,
                 self.jitter.map(|span| span.as_millis().to_string()),
             ),
-            ("chronos-repeat-missed", self.missed.clone()),
+            (REPEAT_MISSED, self.missed.clone()),
         ];
         all.into_iter()
             .filter_map(|(name, value)| Some((name, value?)))

@@ -13,6 +13,7 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
+use common::Retry;
 use futures::FutureExt;
 use proto::admin::v1 as pb;
 use rustix::{
@@ -135,16 +136,15 @@ impl Job {
             .subscribe()
             .wait_for(|state| *state != State::Stopping)
             .await?;
-        let lock_end = Instant::now() + self.lock_duration();
+        let mut retry = Retry::every(RETRY_AFTER).within(self.lock_duration());
         while let Err(status) = self.answer(code, reason.clone()).await {
-            if !grpc::is_lost(&status) || Instant::now() >= lock_end {
+            if !grpc::is_lost(&status) || !retry.pause().await {
                 self.warn(&format!(
                     "the record may come again: {}",
                     grpc::to_error(status)
                 ));
                 break;
             }
-            sleep(RETRY_AFTER).await;
         }
         ended.map(drop)
     }

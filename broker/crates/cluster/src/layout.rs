@@ -19,7 +19,7 @@ pub type Moves = Vec<(PartitionId, Vec<i32>)>;
 /// Returns the replicas that a partition has after the change under way.
 pub fn planned_replicas(partition: &PartitionState) -> &[i32] {
     let moved = partition.reassignment.as_ref();
-    moved.map_or(&partition.replicas, |(_, to)| to)
+    moved.map_or(&partition.replicas, |moved| &moved.to)
 }
 
 /// Returns how many replicas a partition can have: three, or as many as there are nodes that can take one.
@@ -93,7 +93,7 @@ pub fn advice_on_nodes(image: &Image, except: Option<i32>) -> String {
 pub fn first_without_leader(image: &Image, node: i32) -> Option<String> {
     image.topics.values().find_map(|topic| {
         let mut partitions = topic.partitions.iter();
-        let index = partitions.position(|p| p.leader < 0 && p.replicas.contains(&node))?;
+        let index = partitions.position(|p| p.leader.is_none() && p.replicas.contains(&node))?;
         Some(format!("{}-{index}", topic.name))
     })
 }

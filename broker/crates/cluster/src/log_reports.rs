@@ -94,7 +94,7 @@ fn ends(image: &Image, registry: &Registry) -> Option<ControlRequest> {
     for replica in registry.following() {
         let state = image.partition((replica.key.topic, replica.key.index));
         let is_current = |epoch: i32| epoch == replica.epoch.0;
-        if state.is_some_and(|state| state.leader < 0 && is_current(state.leader_epoch))
+        if state.is_some_and(|state| state.leader.is_none() && is_current(state.leader_epoch))
             && !replica.log.offsets().poisoned
         {
             let last_epoch = replica.log.leader_epochs().last().map_or(-1, |(e, _)| e.0);

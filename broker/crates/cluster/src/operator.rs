@@ -79,8 +79,9 @@ fn led_by_others(image: &Image) -> Vec<(PartitionId, i32, i32)> {
     for topic in image.topics.values() {
         for (index, partition) in (0i32..).zip(&topic.partitions) {
             let first = partition.replicas.first().copied();
-            let can_lead =
-                |node: &i32| *node != partition.leader && image.live_isr(partition).contains(node);
+            let can_lead = |node: &i32| {
+                *node != partition.leader_id() && image.live_isr(partition).contains(node)
+            };
             let has_ids = |node: &i32| !partition.lacks_ids_of_leader(*node);
             if let Some(first) = first.filter(can_lead).filter(has_ids).filter(is_open) {
                 found.push(((topic.id, index), partition.leader_epoch, first));

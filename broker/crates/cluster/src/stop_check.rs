@@ -29,10 +29,12 @@ pub fn obstacles(
         for (index, partition) in (0i32..).zip(&topic.partitions) {
             let rules = image.rules(topic, partition);
             let live = rules.live_isr(&nodes);
-            let is_needed_after_move = partition.reassignment.as_ref().is_some_and(|(_, to)| {
-                to.contains(&node)
-                    && to.len() <= image.min_insync_replicas(&topic.configs, to.len())
-            });
+            let is_needed_after_move = partition.reassignment.as_ref().is_some_and(
+                |metadata::Reassignment { to, .. }| {
+                    to.contains(&node)
+                        && to.len() <= image.min_insync_replicas(&topic.configs, to.len())
+                },
+            );
             if is_needed_after_move && image.is_live(node) {
                 found.push(Obstacle {
                     subject: format!("{}-{index}", topic.name),
@@ -145,7 +147,7 @@ mod tests {
         let mut image = image(0, vec![1]);
         let topic = std::sync::Arc::make_mut(image.topics.get_mut("t").unwrap());
         topic.partitions[0].replicas = vec![1, 3];
-        topic.partitions[0].reassignment = Some((vec![1], vec![3]));
+        topic.partitions[0].reassignment = Some([vec![1], vec![3]].into());
         assert_eq!(subjects(&image, 3), ["t-0"]);
         assert_eq!(subjects(&image, 2), [""; 0]);
     }

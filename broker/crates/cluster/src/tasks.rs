@@ -158,7 +158,9 @@ impl ClusterMember {
             let states = partitions
                 .iter()
                 .filter_map(|(id, ..)| image.partition(*id));
-            let kept = states.filter(|state| state.leader == self.node_id).count();
+            let kept = states
+                .filter(|state| state.leader == Some(self.node_id))
+                .count();
             let moved = partitions.len() - kept;
             info!(moved, kept, "handed partitions over to other nodes");
         }

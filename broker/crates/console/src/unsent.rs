@@ -1,28 +1,26 @@
 //! Limits the memory of large responses that browsers have not read yet.
 
-use std::sync::Arc;
-
 use axum::{
     body::{Body, HttpBody, to_bytes},
     http::StatusCode,
     response::{IntoResponse, Response},
 };
 use bytes::Bytes;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use common::{MemoryBudget, Reservation};
 
 /// The most bytes of all large responses.
-const BYTES_MAX: u32 = 64 << 20;
+const BYTES_MAX: usize = 64 << 20;
 /// Smaller responses are not counted, so that ordinary pages always work.
-const LARGE_BYTES: u32 = 128 << 10;
+const LARGE_BYTES: usize = 128 << 10;
 
 /// The bytes that large responses may still take.
 #[derive(Debug)]
-pub(crate) struct Unsent(Arc<Semaphore>);
+pub(crate) struct Unsent(MemoryBudget);
 
 /// A body that is counted until it is dropped.
 struct Counted {
     bytes: Bytes,
-    _permit: OwnedSemaphorePermit,
+    _reserved: Reservation,
 }
 
 impl AsRef<[u8]> for Counted {
@@ -33,24 +31,24 @@ impl AsRef<[u8]> for Counted {
 
 impl Unsent {
     pub(crate) fn new() -> Self {
-        Self(Arc::new(Semaphore::new(BYTES_MAX as usize)))
+        Self(MemoryBudget::new(BYTES_MAX))
     }
 
     /// Counts a response until it is sent. Returns a refusal instead if it does not fit.
     pub(crate) async fn count(&self, response: Response) -> Response {
-        let size = u32::try_from(response.body().size_hint().lower()).unwrap_or(BYTES_MAX);
+        let size = usize::try_from(response.body().size_hint().lower()).unwrap_or(BYTES_MAX);
         if size < LARGE_BYTES {
             return response;
         }
         let (head, body) = response.into_parts();
-        let permit = Arc::clone(&self.0).try_acquire_many_owned(size.min(BYTES_MAX));
-        let (Ok(permit), Ok(bytes)) = (permit, to_bytes(body, usize::MAX).await) else {
+        let reserved = self.0.try_reserve_up_to_all(size);
+        let (Some(reserved), Ok(bytes)) = (reserved, to_bytes(body, usize::MAX).await) else {
             let why = "too many large pages are being sent; try again\n";
             return (StatusCode::SERVICE_UNAVAILABLE, why).into_response();
         };
         let counted = Counted {
             bytes,
-            _permit: permit,
+            _reserved: reserved,
         };
         Response::from_parts(head, Body::from(Bytes::from_owner(counted)))
     }

@@ -44,7 +44,7 @@ impl DeliveryContext {
             .get(SHARE_GROUP_STATE)
             .filter(|topic| topic.internal);
         let shards = topic.map_or(&[][..], |topic| &topic.partitions);
-        let leaders = shards.iter().map(|shard| shard.leader);
+        let leaders = shards.iter().map(metadata::PartitionState::leader_id);
         let others: BTreeSet<_> = leaders
             .filter(|node| *node >= 0 && *node != self.store.registry.node_id())
             .collect();

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use common::Retry;
 use kafka_compat::protocol::error::ResponseError as Kafka;
 use storage::{blocking, units::TimestampMs};
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
 use crate::{
     reader::Reader,
@@ -13,9 +14,8 @@ use crate::{
     window::Window,
 };
 
-/// The first pause before a call is repeated. Each further one is twice as long.
-pub(crate) const RETRY_AFTER: Duration = Duration::from_millis(50);
-pub(crate) const RETRY_AFTER_MAX: Duration = Duration::from_secs(1);
+/// The pauses before a call is repeated.
+pub(crate) const RETRY: Retry = Retry::doubling(Duration::from_millis(50), Duration::from_secs(1));
 /// After this time without a write, the writer checks whether the window is still used, and whether a user has reset it.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -174,7 +174,7 @@ impl Writer<'_> {
 
     /// Repeats a call until the shard has decided, or another node leads the partition.
     async fn call(&self, operation: &Operation) -> Result<Response, Kafka> {
-        let mut pause = RETRY_AFTER;
+        let mut retry = RETRY;
         loop {
             match self
                 .share
@@ -184,8 +184,7 @@ impl Writer<'_> {
                 .await
             {
                 Err(Kafka::CoordinatorLoadInProgress | Kafka::CoordinatorNotAvailable) => {
-                    sleep(pause).await;
-                    pause = RETRY_AFTER_MAX.min(pause * 2);
+                    retry.pause().await;
                 }
                 decided => return decided,
             }

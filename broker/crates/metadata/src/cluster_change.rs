@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use replication::partition::{NodeState, Nodes, PartitionState as Rules};
+use replication::partition::{ConfiguredPartition, NodeState, Nodes, PartitionState};
 use security::Protocol;
 use serde::{Deserialize, Serialize};
 use storage::units::TopicId;
@@ -13,12 +13,14 @@ use storage::units::TopicId;
 use crate::{
     image::{Image, Topic},
     outcome::Outcome,
-    partition_state::PartitionState,
 };
 
 /// The host and the port that clients of each listener connect to, by the name of the listener. It is empty for a broker whose only
 /// listener is `PLAINTEXT`.
 pub type Endpoints = BTreeMap<String, (String, u16)>;
+
+/// The number of replicas that a topic gets.
+pub const REPLICAS: usize = 3;
 
 /// A broker.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -186,7 +188,7 @@ impl Image {
             let mut state = PartitionState::new(replicas);
             if state.replicas.iter().any(is_live) {
                 state.isr.retain(is_live);
-                state.leader = state.isr.first().copied().unwrap_or(-1);
+                state.leader = state.isr.first().copied();
             }
             state
         };
@@ -195,7 +197,7 @@ impl Image {
 
     /// Returns the members of the ISR that are alive, as clients see the ISR.
     pub fn live_isr(&self, partition: &PartitionState) -> Vec<i32> {
-        partition.rules(1).live_isr(&self.nodes())
+        partition.live_isr(&self.nodes())
     }
 
     /// Returns whether a broker can take records of a partition of which it has a replica.
@@ -210,8 +212,12 @@ impl Image {
     }
 
     /// Returns a partition of a topic for the rules of replication.
-    pub fn rules(&self, topic: &Topic, partition: &PartitionState) -> Rules {
-        partition.rules(self.min_insync_replicas(&topic.configs, partition.replica_count()))
+    pub fn rules(&self, topic: &Topic, partition: &PartitionState) -> ConfiguredPartition {
+        ConfiguredPartition {
+            state: partition.clone(),
+            min_insync_replicas: self
+                .min_insync_replicas(&topic.configs, partition.replica_count()),
+        }
     }
 }
 
@@ -252,6 +258,24 @@ mod tests {
     use crate::Command;
 
     #[test]
+    fn partitions_are_stored_as_earlier_releases_store_them() {
+        let alone = r#"{"leader":1,"leader_epoch":0,"replicas":[1],"isr":[1]}"#;
+        let moving = r#"{"leader":-1,"leader_epoch":0,"replicas":[1,2],"isr":[1,2],"reassignment":[[1],[2]]}"#;
+        let without_leader = PartitionState {
+            leader: None,
+            reassignment: Some([vec![1], vec![2]].into()),
+            ..PartitionState::new(vec![1, 2])
+        };
+        for (json, state) in [
+            (alone, PartitionState::new(vec![1])),
+            (moving, without_leader),
+        ] {
+            assert_eq!(serde_json::to_string(&state).unwrap(), json);
+            assert_eq!(serde_json::from_str::<PartitionState>(json).unwrap(), state);
+        }
+    }
+
+    #[test]
     fn a_change_of_a_partition_that_has_changed_meanwhile_is_ignored() {
         let mut image = Image::default();
         let topic_id = TopicId::from_u128(1);
@@ -264,7 +288,7 @@ mod tests {
         });
         let change = |from_epoch, leader| {
             let mut state = PartitionState::new(vec![1, 2]);
-            state.leader = leader;
+            state.leader = Some(leader);
             state.partition_epoch = from_epoch + 1;
             let change = PartitionChange {
                 topic_id,
@@ -279,8 +303,8 @@ mod tests {
         };
         image.apply(change(0, 2));
         image.apply(change(0, 1));
-        assert_eq!(image.topics["t"].partitions[0].leader, 2);
+        assert_eq!(image.topics["t"].partitions[0].leader, Some(2));
         image.apply(change(1, 1));
-        assert_eq!(image.topics["t"].partitions[0].leader, 1);
+        assert_eq!(image.topics["t"].partitions[0].leader, Some(1));
     }
 }

@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use kafka_compat::record_headers::HeaderRules;
+use replication::partition::PartitionState;
 use serde::{Deserialize, Serialize};
 use settings::topic_config::{COPIED_HEADERS, INVALID_HEADERS};
 use storage::units::{PartitionKey, TopicId};
@@ -15,7 +16,6 @@ use crate::{
     internal_topics::{SHARE_GROUP_STATE, is_internal},
     level::{Level, LevelTooLow},
     outcome::Outcome,
-    partition_state::PartitionState,
     replay_job::ReplayJob,
     shared_settings::SharedSettings,
 };
@@ -105,9 +105,7 @@ impl Topic {
 impl Image {
     /// Returns the id of the node that leads a partition.
     pub fn leader_of(&self, key: PartitionKey) -> Option<i32> {
-        let topic = self.topic_by_id(key.topic)?;
-        let partition = topic.partitions.get(usize::try_from(key.index).ok()?)?;
-        (partition.leader >= 0).then_some(partition.leader)
+        self.partition((key.topic, key.index))?.leader
     }
 
     /// Returns the topic with this id.

@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use common::Retry;
 use openraft::{
     async_runtime::watch::WatchReceiver,
     errors::{ClientWriteError, ForwardToLeader, RaftError},
 };
 use serde::{Deserialize, Serialize};
 use settings::SettingValues;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
 use crate::{
     command::Command,
@@ -49,8 +50,8 @@ impl Metadata {
         peers: &Peers,
         command: Command,
     ) -> Result<Outcome, MetadataError> {
-        let started = Instant::now();
         let limit = peers.timeouts().request() * REQUESTS_PER_COMMAND;
+        let mut retry = Retry::every(RETRY_AFTER).within(limit);
         loop {
             let refused = match timeout(limit, self.propose_here(command.clone())).await {
                 Ok(Err(Refused::NotLeader)) => self.propose_to_leader(&command, limit).await,
@@ -66,7 +67,7 @@ impl Metadata {
                     })?;
                     return Ok(outcome);
                 }
-                Err(Refused::NotLeader) if started.elapsed() < limit => sleep(RETRY_AFTER).await,
+                Err(Refused::NotLeader) if retry.pause().await => {}
                 Err(Refused::NotLeader) => return Err(not_agreed(NO_MAJORITY)),
                 Err(Refused::NotAgreed(why)) => return Err(not_agreed(why)),
             }

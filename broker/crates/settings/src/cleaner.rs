@@ -16,7 +16,7 @@ pub struct CleanerConfig {
     /// `log.cleaner.dedupe.buffer.size`
     pub dedupe_buffer_bytes: usize,
     /// `log.cleaner.io.max.bytes.per.second`
-    pub bytes_per_second: f64,
+    pub bytes_per_second: u64,
 }
 
 impl CleanerConfig {
@@ -25,7 +25,12 @@ impl CleanerConfig {
             enabled: l.flag("log.cleaner.enable")?,
             backoff: l.millis("log.cleaner.backoff.ms")?,
             dedupe_buffer_bytes: l.number("log.cleaner.dedupe.buffer.size")?,
-            bytes_per_second: l.number("log.cleaner.io.max.bytes.per.second")?,
+            #[expect(
+                clippy::cast_possible_truncation,
+                clippy::cast_sign_loss,
+                reason = "the cast saturates, and Kafka's default is the largest number"
+            )]
+            bytes_per_second: l.number::<f64>("log.cleaner.io.max.bytes.per.second")? as u64,
         })
     }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use common::is_name_char;
 use security::{
     client_settings::{check_name, is_secret},
     secret::is_reference,
@@ -27,10 +28,6 @@ pub struct InvalidOption {
     pub field: &'static str,
     /// The reason, without secrets.
     pub why: String,
-}
-
-fn is_name_char(c: char) -> bool {
-    c.is_ascii_alphanumeric() || "._-".contains(c)
 }
 
 fn check_topic(pattern: &str) -> Result<(), String> {

@@ -63,9 +63,9 @@ impl Counts {
                     i64::from(partition.replicas_lacking_ids().any(|id| id == node));
                 let rules = image.rules(topic, partition);
                 let in_sync = rules.live_isr(&nodes);
-                if !in_sync.contains(&partition.leader) {
+                if !in_sync.contains(&partition.leader_id()) {
                     counts.without_leader += 1;
-                } else if partition.leader == node {
+                } else if partition.leader == Some(node) {
                     counts.under_replicated += i64::from(in_sync.len() < partition.replica_count());
                     counts.under_min_isr += i64::from(in_sync.len() < rules.min_isr());
                 }

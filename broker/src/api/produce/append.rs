@@ -212,7 +212,14 @@ pub(super) async fn led_partition(
     index: i32,
 ) -> Result<Arc<Partition>, Kafka> {
     let find = || lookup::partition(broker, topic, index, lookup::NO_EPOCH);
-    let leader = || Some(topic.partitions.get(usize::try_from(index).ok()?)?.leader);
+    let leader = || {
+        Some(
+            topic
+                .partitions
+                .get(usize::try_from(index).ok()?)?
+                .leader_id(),
+        )
+    };
     match find() {
         Err(Kafka::NotLeaderOrFollower) if leader() == Some(broker.node_id) => {
             let topic = topic.id;

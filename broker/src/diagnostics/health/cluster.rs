@@ -200,7 +200,7 @@ impl Cluster<'_> {
         let rules = self.image.rules(topic, partition);
         let live = rules.live_isr(self.nodes);
         let name = format!("{}-{index}", topic.name);
-        if !live.contains(&partition.leader) {
+        if !live.contains(&partition.leader_id()) {
             let why = match list(&partition.isr) {
                 _ if let Some(node) = partition.survivor => format!(
                     "it has no leader, and since the recovery only node {node} has its records. Start that node. If its log is too short, allow unclean elections until it leads, which keeps the rest. Only if the log does not open, also start the node without the folder of the partition, which gives up all records"

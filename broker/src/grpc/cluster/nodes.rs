@@ -67,8 +67,8 @@ fn count(image: &Image) -> BTreeMap<i32, Counts> {
     let mut counts: BTreeMap<i32, Counts> = BTreeMap::new();
     let nodes = image.nodes();
     for partition in image.topics.values().flat_map(|topic| &topic.partitions) {
-        counts.entry(partition.leader).or_default().leaders += 1;
-        let in_sync = partition.rules(1).live_isr(&nodes);
+        counts.entry(partition.leader_id()).or_default().leaders += 1;
+        let in_sync = partition.live_isr(&nodes);
         for node in &partition.replicas {
             let count = counts.entry(*node).or_default();
             count.replicas += 1;

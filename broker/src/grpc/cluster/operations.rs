@@ -7,10 +7,11 @@ use cluster::{
     layout::{self, Moves},
     stop_check,
 };
+use common::Retry;
 use metadata::{Command, Image, NO_MAJORITY};
 use proto::admin::v1::{self as pb, plan_moves_request::Operation};
 use settings::MIN_INSYNC;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, timeout_at};
 use tonic::{Code, Status};
 
 use super::{
@@ -41,7 +42,7 @@ pub(super) async fn member(broker: &Broker) -> Result<&Arc<ClusterMember>, Statu
         status(Code::FailedPrecondition, "RUNS_ALONE", why)
     };
     let member = broker.member.as_ref().ok_or_else(alone)?;
-    let until = Instant::now() + ELECTION_MAX;
+    let mut retry = Retry::every(RETRY_AFTER).within(ELECTION_MAX);
     loop {
         // A controller without a majority would answer itself, or never.
         let mut why = String::new();
@@ -52,10 +53,9 @@ pub(super) async fn member(broker: &Broker) -> Result<&Arc<ClusterMember>, Statu
                 Err(_) => {}
             }
         }
-        if Instant::now() >= until {
+        if !retry.pause().await {
             return Err(not_agreed(format!("{NO_MAJORITY}{why}")));
         }
-        sleep(RETRY_AFTER).await;
     }
 }
 
@@ -246,7 +246,7 @@ fn led_by(image: &Image, node: i32) -> Vec<String> {
     let mut led = Vec::new();
     for topic in image.topics.values() {
         for (index, partition) in topic.partitions.iter().enumerate() {
-            if partition.leader == node {
+            if partition.leader == Some(node) {
                 led.push(format!("{}-{index}", topic.name));
             }
         }

@@ -156,7 +156,11 @@ fn replicate(image: &Image, names: &[String]) -> Result<Moves, Status> {
     }
     let mut moves = layout::replicate(image, topics.into_iter());
     // Without a leader, such a move could neither end nor be cancelled.
-    moves.retain(|(id, _)| image.partition(*id).is_some_and(|state| state.leader >= 0));
+    moves.retain(|(id, _)| {
+        image
+            .partition(*id)
+            .is_some_and(|state| state.leader.is_some())
+    });
     Ok(moves)
 }
 

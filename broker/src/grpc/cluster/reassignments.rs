@@ -41,7 +41,7 @@ pub(super) fn under_way(
     let mut found = Vec::new();
     for topic in image.topics.values() {
         for (index, partition) in (0i32..).zip(&topic.partitions) {
-            let Some((from, to)) = partition
+            let Some(metadata::Reassignment { from, to }) = partition
                 .reassignment
                 .as_ref()
                 .filter(|_| wanted((topic.id, index)))
@@ -54,10 +54,10 @@ pub(super) fn under_way(
             let copy = |node: i32| pb::ReplicaCopy {
                 node_id: node,
                 records_behind: lacks(node).map(|replica| replica.records),
-                waits_for: if is_damaged(reports, partition.leader, &topic.name, index) {
+                waits_for: if is_damaged(reports, partition.leader_id(), &topic.name, index) {
                     format!(
                         "the log on node {} is damaged; drain that node",
-                        partition.leader
+                        partition.leader_id()
                     )
                 } else {
                     waits_for(image, reports, partition, node)
@@ -96,7 +96,7 @@ pub(super) fn waits_for(
     };
     if !image.is_live(node) {
         format!("node {node} is lost")
-    } else if partition.leader < 0 {
+    } else if partition.leader.is_none() {
         "the partition has no leader".to_owned()
     } else if reports
         .get(&node)

@@ -6,6 +6,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use common::Reservation;
 use delivery::{InFlight, Locked, Subscriber};
 use kafka_compat::records;
 use prost::Message;
@@ -17,8 +18,7 @@ use storage::{
 use tonic::{Code, Status};
 
 use crate::grpc::{
-    RESPONSE_BYTES_MAX, call_memory::CallMemory, conversions, delivery_token::Token,
-    errors::status, reservation::Reservation,
+    RESPONSE_BYTES_MAX, call_memory::CallMemory, conversions, delivery_token::Token, errors::status,
 };
 
 /// The size of a response, unless its only record is larger. By default, gRPC clients take 4 MiB.

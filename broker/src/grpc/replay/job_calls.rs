@@ -45,9 +45,8 @@ pub(crate) async fn create(
     request: pb::CreateReplayJobRequest,
     found: Option<Vec<JobSpan>>,
 ) -> Result<pb::ReplayJob, Status> {
-    let allowed = |b: u8| b.is_ascii_alphanumeric() || b"._-".contains(&b);
     let id = &request.job_id;
-    if !(1..=ID_MAX).contains(&id.len()) || !id.bytes().all(allowed) {
+    if !(1..=ID_MAX).contains(&id.len()) || !id.chars().all(common::is_name_char) {
         let why = format!("must have 1 to {ID_MAX} characters of a-z, A-Z, 0-9, '.', '_' and '-'");
         return Err(invalid("job_id", why));
     }

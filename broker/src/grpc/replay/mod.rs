@@ -8,8 +8,9 @@ mod streaming;
 
 use std::{sync::Arc, time::Duration};
 
+use common::MemoryBudget;
 use futures::stream;
-use jobs::replay::{Form, ReplayMemory, plan::Plan};
+use jobs::replay::{Form, plan::Plan};
 use metadata::JobState;
 use prost::Message;
 use proto::admin::v1::{self as pb, replay_service_server::ReplayService};
@@ -37,7 +38,7 @@ pub(super) struct Service {
     /// Streams read in turns, on half of the cores. More at the same time would not be faster, and would evict data of producers from the CPU caches.
     turns: Arc<Semaphore>,
     throttle: Arc<ReplayThrottle>,
-    memory: ReplayMemory,
+    memory: MemoryBudget,
 }
 
 impl Service {
@@ -48,7 +49,7 @@ impl Service {
             stopped,
             turns: Arc::new(Semaphore::new((cores / 2).max(1))),
             throttle: Arc::new(ReplayThrottle::new(port)),
-            memory: ReplayMemory::new(Capacity::of_process().replay_bytes()),
+            memory: MemoryBudget::new(Capacity::of_process().replay_bytes()),
         }
     }
 }

@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::{Buf, Bytes, BytesMut};
+use common::Reservation;
 use http_body_util::{BodyExt, Full, combinators::UnsyncBoxBody};
 use prost::Message;
 use tokio::time::timeout;
@@ -15,7 +16,6 @@ use crate::grpc::{
     call_memory::CallMemory,
     encoded::{HEAD_LEN, REQUEST_BYTES_MAX, not_compressed},
     field_limits,
-    reservation::Reservation,
 };
 
 /// How long a client may take to send its request.

@@ -53,6 +53,41 @@ pub(super) trait Divided: Message + Default + Clone + 'static {
     ) -> Result<Self::Response, Status>;
 }
 
+/// Implements the accessors of [`Divided`] for the fields `topic` and `partitions` of the `request` itself, or of its `filter`.
+macro_rules! partitions_in {
+    (request) => {
+        fn topic(&self) -> &str {
+            &self.topic
+        }
+
+        fn partitions(&self) -> &[i32] {
+            &self.partitions
+        }
+
+        fn set_partitions(&mut self, partitions: Vec<i32>) {
+            self.partitions = partitions;
+        }
+    };
+    (filter) => {
+        fn topic(&self) -> &str {
+            self.filter.as_ref().map_or("", |filter| &filter.topic)
+        }
+
+        fn partitions(&self) -> &[i32] {
+            self.filter
+                .as_ref()
+                .map_or(&[], |filter| &filter.partitions)
+        }
+
+        fn set_partitions(&mut self, partitions: Vec<i32>) {
+            if let Some(filter) = &mut self.filter {
+                filter.partitions = partitions;
+            }
+        }
+    };
+}
+pub(super) use partitions_in;
+
 /// The responses to parts of a request, and what is left. A part is not repeated: a second cancel would find nothing, and count nothing.
 #[derive(Debug)]
 pub(super) struct Progress<Q: Divided> {
@@ -79,12 +114,18 @@ pub(super) fn by_leader(image: &Image, topic: &str, only: &[i32]) -> Option<ByLe
     let mut leaders = ByLeader::new();
     if only.is_empty() {
         for (index, partition) in (0..).zip(partitions) {
-            leaders.entry(partition.leader).or_default().push(index);
+            leaders
+                .entry(partition.leader_id())
+                .or_default()
+                .push(index);
         }
     }
     for index in only {
         let partition = partitions.get(usize::try_from(*index).ok()?)?;
-        leaders.entry(partition.leader).or_default().push(*index);
+        leaders
+            .entry(partition.leader_id())
+            .or_default()
+            .push(*index);
     }
     Some(leaders)
 }
@@ -94,13 +135,20 @@ pub(super) fn all_leaders(image: &Image) -> (Vec<i32>, i32) {
     let partitions = image.topics.values().flat_map(|topic| &topic.partitions);
     let mut counts = BTreeMap::new();
     for partition in partitions {
-        *counts.entry(partition.leader).or_insert(0i32) += 1;
+        *counts.entry(partition.leader_id()).or_insert(0i32) += 1;
     }
     let leaderless = counts.remove(&-1).unwrap_or(0);
     (counts.into_keys().collect(), leaderless)
 }
 
 impl Cluster {
+    /// Returns the node that can respond about these partitions alone; `None` if several lead them. Without a leader, this node returns the error.
+    pub(super) fn only_leader(&self, image: &Image, topic: &str, only: &[i32]) -> Option<i32> {
+        let leaders = by_leader(image, topic, only).unwrap_or_default();
+        let leader = leaders.keys().copied().find(|id| *id >= 0);
+        (leaders.len() < 2).then(|| leader.unwrap_or(self.own_id()))
+    }
+
     /// Responds to a call about several partitions.
     pub(super) async fn divide<Q: Divided>(&self, call: &Call) -> http::Response<Body> {
         let Some(request) = call.decode::<Q>() else {
@@ -117,17 +165,9 @@ impl Cluster {
         let mut progress = Progress::default();
         loop {
             let image = attempts.image();
-            let leaders =
-                (!topic.is_empty()).then(|| by_leader(&image, topic, request.partitions()));
-            let response = match leaders.map(Option::unwrap_or_default) {
-                // Without a leader, this node returns the error.
-                Some(leaders)
-                    if leaders.len() < 2 && progress.left.is_none() && !request.is_checked() =>
-                {
-                    let leader = leaders.into_keys().find(|id| *id >= 0);
-                    let leader = leader.unwrap_or(self.own_id());
-                    self.send(leader, call.request()).await
-                }
+            let is_whole = !topic.is_empty() && progress.left.is_none() && !request.is_checked();
+            let response = match self.only_leader(&image, topic, request.partitions()) {
+                Some(leader) if is_whole => self.send(leader, call.request()).await,
                 _ => response(
                     self.merged(call.path(), &request, &image, &mut progress)
                         .await,
@@ -210,17 +250,7 @@ pub(super) fn no_leader(topic: &str, index: i32) -> Status {
 impl Divided for pb::LookupMessageIdRequest {
     type Response = pb::LookupMessageIdResponse;
 
-    fn topic(&self) -> &str {
-        &self.topic
-    }
-
-    fn partitions(&self) -> &[i32] {
-        &self.partitions
-    }
-
-    fn set_partitions(&mut self, partitions: Vec<i32>) {
-        self.partitions = partitions;
-    }
+    partitions_in!(request);
 
     fn merge(
         &self,
@@ -236,17 +266,7 @@ impl Divided for pb::LookupMessageIdRequest {
 impl Divided for pb::GetDedupStatsRequest {
     type Response = pb::GetDedupStatsResponse;
 
-    fn topic(&self) -> &str {
-        &self.topic
-    }
-
-    fn partitions(&self) -> &[i32] {
-        &self.partitions
-    }
-
-    fn set_partitions(&mut self, partitions: Vec<i32>) {
-        self.partitions = partitions;
-    }
+    partitions_in!(request);
 
     fn merge(
         &self,
@@ -295,17 +315,7 @@ impl Divided for pb::GetDedupStatsRequest {
 impl Divided for pb::ListOffsetsForTimesRequest {
     type Response = pb::ListOffsetsForTimesResponse;
 
-    fn topic(&self) -> &str {
-        &self.topic
-    }
-
-    fn partitions(&self) -> &[i32] {
-        &self.partitions
-    }
-
-    fn set_partitions(&mut self, partitions: Vec<i32>) {
-        self.partitions = partitions;
-    }
+    partitions_in!(request);
 
     fn merge(
         &self,
@@ -324,17 +334,7 @@ impl Divided for pb::ListOffsetsForTimesRequest {
 impl Divided for pb::EstimateReplayRequest {
     type Response = pb::EstimateReplayResponse;
 
-    fn topic(&self) -> &str {
-        &self.topic
-    }
-
-    fn partitions(&self) -> &[i32] {
-        &self.partitions
-    }
-
-    fn set_partitions(&mut self, partitions: Vec<i32>) {
-        self.partitions = partitions;
-    }
+    partitions_in!(request);
 
     fn part(&self, partitions: &[i32], others: &[i32]) -> Result<Self, Status> {
         let mut part = self.clone();

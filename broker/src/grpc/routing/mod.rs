@@ -366,7 +366,7 @@ fn is_moved(response: &http::Response<Body>) -> bool {
 fn leader_of(image: &Image, topic: &str, index: i32) -> Option<i32> {
     let partitions = &image.topics.get(topic)?.partitions;
     let partition = partitions.get(usize::try_from(index).ok()?)?;
-    Some(partition.leader)
+    Some(partition.leader_id())
 }
 
 /// Returns a response with a single message.

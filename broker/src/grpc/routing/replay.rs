@@ -59,13 +59,9 @@ impl Cluster {
         let mut attempts = self.attempts();
         loop {
             let image = attempts.image();
-            let leaders = by_leader(&image, topic, partitions).unwrap_or_default();
-            let response = if leaders.len() < 2 {
-                let leader = leaders.into_keys().find(|id| *id >= 0);
-                let leader = leader.unwrap_or(self.own_id());
-                self.send(leader, call.request()).await
-            } else {
-                merged(image).await
+            let response = match self.only_leader(&image, topic, partitions) {
+                Some(leader) => self.send(leader, call.request()).await,
+                None => merged(image).await,
             };
             if !is_moved(&response) || !attempts.again().await {
                 return response;

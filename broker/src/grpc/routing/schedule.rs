@@ -12,7 +12,7 @@ use tonic::{Status, codegen::http};
 use super::{
     Cluster,
     call::Call,
-    divided::{Divided, Progress},
+    divided::{Divided, Progress, partitions_in},
     encode, response,
 };
 use crate::grpc::{
@@ -61,21 +61,7 @@ impl Cluster {
 impl Divided for pb::ListScheduledMessagesRequest {
     type Response = pb::ListScheduledMessagesResponse;
 
-    fn topic(&self) -> &str {
-        self.filter.as_ref().map_or("", |filter| &filter.topic)
-    }
-
-    fn partitions(&self) -> &[i32] {
-        self.filter
-            .as_ref()
-            .map_or(&[], |filter| &filter.partitions)
-    }
-
-    fn set_partitions(&mut self, partitions: Vec<i32>) {
-        if let Some(filter) = &mut self.filter {
-            filter.partitions = partitions;
-        }
-    }
+    partitions_in!(filter);
 
     fn is_large(&self) -> bool {
         self.with_values
@@ -161,21 +147,7 @@ fn position_of(message: &pb::ScheduledMessage) -> Position {
 impl Divided for pb::BatchCancelScheduledMessagesRequest {
     type Response = pb::BatchCancelScheduledMessagesResponse;
 
-    fn topic(&self) -> &str {
-        self.filter.as_ref().map_or("", |filter| &filter.topic)
-    }
-
-    fn partitions(&self) -> &[i32] {
-        self.filter
-            .as_ref()
-            .map_or(&[], |filter| &filter.partitions)
-    }
-
-    fn set_partitions(&mut self, partitions: Vec<i32>) {
-        if let Some(filter) = &mut self.filter {
-            filter.partitions = partitions;
-        }
-    }
+    partitions_in!(filter);
 
     fn merge(
         &self,
@@ -194,17 +166,7 @@ impl Divided for pb::BatchCancelScheduledMessagesRequest {
 impl Divided for pb::GetScheduleStatsRequest {
     type Response = pb::GetScheduleStatsResponse;
 
-    fn topic(&self) -> &str {
-        &self.topic
-    }
-
-    fn partitions(&self) -> &[i32] {
-        &self.partitions
-    }
-
-    fn set_partitions(&mut self, partitions: Vec<i32>) {
-        self.partitions = partitions;
-    }
+    partitions_in!(request);
 
     fn is_checked(&self) -> bool {
         self.start_time.is_some()
@@ -265,17 +227,7 @@ fn longer(
 impl Divided for pb::WatchScheduleRequest {
     type Response = pb::WatchScheduleResponse;
 
-    fn topic(&self) -> &str {
-        &self.topic
-    }
-
-    fn partitions(&self) -> &[i32] {
-        &self.partitions
-    }
-
-    fn set_partitions(&mut self, partitions: Vec<i32>) {
-        self.partitions = partitions;
-    }
+    partitions_in!(request);
 
     fn merge(
         &self,

@@ -7,7 +7,7 @@ use tonic::{Status, codegen::http};
 use super::{
     Cluster,
     call::Call,
-    divided::{Divided, Progress},
+    divided::{Divided, Progress, partitions_in},
     leader_of, response,
     schedule::{merge_pages, token_for},
 };
@@ -59,17 +59,7 @@ macro_rules! searches_key {
         impl Divided for pb::$request {
             type Response = pb::$response;
 
-            fn topic(&self) -> &str {
-                &self.topic
-            }
-
-            fn partitions(&self) -> &[i32] {
-                &self.partitions
-            }
-
-            fn set_partitions(&mut self, partitions: Vec<i32>) {
-                self.partitions = partitions;
-            }
+            partitions_in!(request);
 
             fn merge(&self, parts: Vec<(Self, Self::Response)>, _: i32) -> Result<Self::Response, Status> {
                 let mut schedules: Vec<_> = parts.into_iter().flat_map(|(_, part)| part.schedules).collect();
@@ -91,21 +81,7 @@ searches_key!(
 impl Divided for pb::ListSchedulesRequest {
     type Response = pb::ListSchedulesResponse;
 
-    fn topic(&self) -> &str {
-        self.filter.as_ref().map_or("", |filter| &filter.topic)
-    }
-
-    fn partitions(&self) -> &[i32] {
-        self.filter
-            .as_ref()
-            .map_or(&[], |filter| &filter.partitions)
-    }
-
-    fn set_partitions(&mut self, partitions: Vec<i32>) {
-        if let Some(filter) = &mut self.filter {
-            filter.partitions = partitions;
-        }
-    }
+    partitions_in!(filter);
 
     fn part(&self, partitions: &[i32], _others: &[i32]) -> Result<Self, Status> {
         let mut part = self.clone();

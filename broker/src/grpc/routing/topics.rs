@@ -207,6 +207,6 @@ fn led_by(image: &Image, topic: &pb::Topic, node: i32) -> i32 {
     let led = partitions
         .into_iter()
         .flatten()
-        .filter(|p| p.leader == node);
+        .filter(|p| p.leader == Some(node));
     i32::try_from(led.count()).unwrap_or(i32::MAX)
 }

@@ -391,7 +391,7 @@ fn hold_followed_by(hold: &BatchView, following: &[&BatchView]) -> io::Result<Ba
 /// Returns the schedule id in the headers of a delivered record; `None` if there is none.
 fn schedule_id(record: &RecordRef<'_>) -> Option<ScheduleId> {
     let headers = record.headers().filter_map(Result::ok);
-    let named = headers.filter(|header| header.name == ScheduleId::HEADER.as_bytes());
+    let named = headers.filter(|header| header.name == common::headers::SCHEDULE_ID.as_bytes());
     let value = named.last()?.value?;
     std::str::from_utf8(value)
         .ok()?

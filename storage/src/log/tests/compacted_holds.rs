@@ -75,7 +75,10 @@ pub(super) fn fired(records: &[(i64, String, Option<String>)]) -> Unit {
             offset_delta: delta,
             key: Some(Bytes::from(key.clone())),
             value: value.clone().map(Bytes::from),
-            headers: vec![(ScheduleId::HEADER.into(), Some(id.to_string().into()))],
+            headers: vec![(
+                common::headers::SCHEDULE_ID.into(),
+                Some(id.to_string().into()),
+            )],
             ..Record::default()
         }
         .encode(&mut body);

@@ -546,7 +546,7 @@ fn delivered(id: i64, key: &str, value: Option<&str>) -> Unit {
         .unwrap()
         .unwrap();
     record.headers = vec![(
-        Bytes::from_static(ScheduleId::HEADER.as_bytes()),
+        Bytes::from_static(common::headers::SCHEDULE_ID.as_bytes()),
         Some(Bytes::from(id.to_string())),
     )];
     record.encode(&mut body);

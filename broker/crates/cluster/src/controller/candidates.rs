@@ -37,18 +37,17 @@ impl Candidates {
             reports.retain(|node, (broker_epoch, _)| {
                 nodes.get(node).map(|n| n.broker_epoch) == Some(*broker_epoch)
             });
-            state.is_some_and(|state| state.leader < 0 && state.leader_epoch == *epoch)
+            state.is_some_and(|state| state.leader.is_none() && state.leader_epoch == *epoch)
         });
         let mut complete = Vec::new();
         for (partition, (_, reports)) in &self.0 {
             let Some(state) = image.partition(*partition) else {
                 continue;
             };
-            let rules = state.rules(1);
-            let live = rules
+            let live = state
                 .replicas
                 .iter()
-                .filter(|n| rules.is_available(&nodes, **n));
+                .filter(|n| state.is_available(&nodes, **n));
             if live.into_iter().all(|node| reports.contains_key(node)) {
                 let logs = reports.values().map(|(_, log)| *log);
                 complete.push((*partition, logs.collect()));
@@ -78,7 +77,7 @@ mod tests {
             configs: BTreeMap::default(),
         });
         let state = PartitionState {
-            leader: -1,
+            leader: None,
             leader_epoch: 4,
             isr: vec![1],
             partition_epoch: 9,

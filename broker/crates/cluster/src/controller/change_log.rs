@@ -127,7 +127,7 @@ fn differences(before: &PartitionState, after: &PartitionState) -> Vec<Change> {
         changes.push(Change::Replicas { from, to });
     }
     if before.leader != after.leader {
-        let (from, to) = (before.leader, after.leader);
+        let (from, to) = (before.leader_id(), after.leader_id());
         changes.push(Change::Leader { from, to });
     }
     changes

@@ -6,7 +6,7 @@ use metadata::{Broker, ClusterChange, Image, Member, PartitionChange, PartitionS
 use replication::{
     election::{self, CandidateLog},
     isr_change::{self, IsrProposal, IsrRefusal},
-    partition::{Nodes, PartitionState as Rules},
+    partition::{ConfiguredPartition, Nodes},
 };
 use storage::units::TopicId;
 
@@ -243,7 +243,7 @@ impl<'a> Draft<'a> {
     fn each_with(
         &mut self,
         nodes: &BTreeSet<i32>,
-        rule: impl Fn(PartitionId, &mut Rules, &Nodes, &[i32]),
+        rule: impl Fn(PartitionId, &mut ConfiguredPartition, &Nodes, &[i32]),
     ) {
         let image = self.image;
         for topic in image.topics.values() {
@@ -258,7 +258,11 @@ impl<'a> Draft<'a> {
         }
     }
 
-    fn one(&mut self, id: PartitionId, rule: impl FnOnce(&mut Rules, &Nodes, &[i32])) {
+    fn one(
+        &mut self,
+        id: PartitionId,
+        rule: impl FnOnce(&mut ConfiguredPartition, &Nodes, &[i32]),
+    ) {
         let image = self.image;
         let topic = image.topic_by_id(id.0);
         let index = usize::try_from(id.1).unwrap_or(usize::MAX);
@@ -274,7 +278,7 @@ impl<'a> Draft<'a> {
         topic: &Topic,
         id: PartitionId,
         stored: &PartitionState,
-        rule: impl FnOnce(&mut Rules, &Nodes, &[i32]),
+        rule: impl FnOnce(&mut ConfiguredPartition, &Nodes, &[i32]),
     ) {
         let drafted = self.partitions.get(&id).map(|change| &change.state);
         let before = drafted.unwrap_or(stored);
@@ -288,7 +292,7 @@ impl<'a> Draft<'a> {
                 topic_id: id.0,
                 partition: id.1,
                 from_epoch: stored.partition_epoch,
-                state: partition.into(),
+                state: partition.state,
             };
             self.partitions.insert(id, change);
         }
@@ -325,7 +329,7 @@ mod tests {
 
     fn leaders(image: &Image) -> Vec<i32> {
         let partitions = image.topics.values().flat_map(|t| &t.partitions);
-        partitions.map(|partition| partition.leader).collect()
+        partitions.map(PartitionState::leader_id).collect()
     }
 
     fn fence(image: &mut Image, node: i32, fenced: bool) {

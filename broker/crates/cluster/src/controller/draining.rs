@@ -146,16 +146,13 @@ fn ending_epochs(image: &Image, change: &ClusterChange) -> BTreeMap<i32, Vec<Lea
     for change in &change.partitions {
         if let Some(before) = image.partition((change.topic_id, change.partition))
             && before.leader_epoch != change.state.leader_epoch
-            && !is_fenced(before.leader)
+            && let Some(leader) = before.leader.filter(|node| !is_fenced(*node))
         {
-            ending
-                .entry(before.leader)
-                .or_default()
-                .push(LeaderEpochOf {
-                    topic: change.topic_id,
-                    partition: change.partition,
-                    epoch: before.leader_epoch,
-                });
+            ending.entry(leader).or_default().push(LeaderEpochOf {
+                topic: change.topic_id,
+                partition: change.partition,
+                epoch: before.leader_epoch,
+            });
         }
     }
     ending

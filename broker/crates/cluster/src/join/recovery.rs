@@ -195,7 +195,7 @@ fn recovered(mut image: Image, node: i32) -> Image {
 }
 
 fn keep_only(partition: &mut PartitionState, node: i32) {
-    partition.leader = -1;
+    partition.leader = None;
     partition.leader_epoch = partition.leader_epoch.saturating_add(EPOCH_STEP);
     partition.partition_epoch += 1;
     partition.isr = partition

@@ -15,7 +15,7 @@ use replication::{
     fetch::{self, Ack, FetchOutcome, FetchRefusal, FetchRequest, FetchResponse},
     in_sync::{InSyncReplicas, LeaderLog, ReportedStart},
     isr_change::{IsrProposal, IsrRefusal},
-    partition::{Nodes, PartitionState},
+    partition::{ConfiguredPartition, Nodes},
     takeover::Takeover,
 };
 use storage::{
@@ -81,7 +81,7 @@ impl LedPartition {
     pub(super) fn new(
         node: i32,
         partition: Arc<Partition>,
-        rules: &PartitionState,
+        rules: &ConfiguredPartition,
         lag_max: Duration,
         started: Instant,
     ) -> Self {
@@ -135,7 +135,7 @@ impl LedPartition {
     }
 
     /// Applies the new replicas and in-sync replicas of the partition.
-    pub(super) fn update(&self, rules: &PartitionState) {
+    pub(super) fn update(&self, rules: &ConfiguredPartition) {
         let mut state = self.state();
         state.replicas.update(rules);
         self.limit(&state);
@@ -155,7 +155,7 @@ impl LedPartition {
         &self,
         request: &FetchRequest,
         known: KnownOffsets,
-        rules: &PartitionState,
+        rules: &ConfiguredPartition,
         nodes: &Nodes,
     ) -> Result<FetchOutcome, FetchRefusal> {
         let log = self.partition.log();
@@ -358,7 +358,7 @@ impl LedPartition {
     }
 
     /// Returns the replicas that lack records, each with their number.
-    pub(super) fn behind(&self, rules: &PartitionState) -> Vec<(i32, i64)> {
+    pub(super) fn behind(&self, rules: &ConfiguredPartition) -> Vec<(i32, i64)> {
         let state = self.state();
         let log_end = self.partition.offsets().log_end.0;
         let others = rules.replicas.iter().copied();

@@ -17,7 +17,7 @@ use replication::{
     election,
     follower::Follower,
     isr_change::IsrProposal,
-    partition::{Nodes, PartitionState as Rules},
+    partition::{ConfiguredPartition, Nodes},
 };
 use settings::{ClusterConfig, ClusterTimeouts, LiveConfig};
 use storage::{
@@ -264,7 +264,9 @@ impl ReplicaManager {
         let mut moving = Vec::new();
         for topic in image.topics.values() {
             let partitions = (0i32..).zip(&topic.partitions);
-            for (partition, state) in partitions.filter(|(_, state)| state.leader == self.node) {
+            for (partition, state) in
+                partitions.filter(|(_, state)| state.leader == Some(self.node))
+            {
                 let mut rules = image.rules(topic, state);
                 rules.isr.retain(|node| *node != self.node);
                 let epoch = LeaderEpochOf {
@@ -459,7 +461,7 @@ fn partition_of(image: &Image, key: PartitionKey) -> Option<&PartitionState> {
     image.partition((key.topic, key.index))
 }
 
-fn rules_of(image: &Image, key: PartitionKey) -> Option<Rules> {
+fn rules_of(image: &Image, key: PartitionKey) -> Option<ConfiguredPartition> {
     let topic = image.topic_by_id(key.topic)?;
     let state = partition_of(image, key)?;
     Some(image.rules(topic, state))

@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use common::RateLimit;
 use metadata::Image;
 use parking_lot::Mutex;
 use settings::{
@@ -33,43 +34,34 @@ pub(super) enum Side {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Rates([Option<u64>; 2]);
 
-/// The bytes that were counted against one limit.
+/// The responses that were counted against one limit.
 #[derive(Clone, Copy, Debug)]
-struct Pace {
-    rate: u64,
-    /// When the bytes so far are within the limit.
-    free_at: Instant,
+struct Counted {
+    limit: RateLimit,
     /// The size of the largest recent response. A batch is sent whole, so replicas with small ones need larger responses to get their share.
     largest: usize,
 }
 
 /// Counts `bytes` against a limit. Returns the time until they are within it. Another rate begins without the bytes of the last one.
-fn take(pace: &mut Option<Pace>, rate: u64, bytes: usize, now: Instant) -> Duration {
-    let oldest = now.checked_sub(CREDIT_MAX).unwrap_or(now);
-    let from = pace
-        .filter(|pace| pace.rate == rate)
-        .map_or(now, |pace| pace.free_at.max(oldest));
-    let nanos = (bytes as u64).saturating_mul(1_000_000_000) / rate.max(1);
-    let free_at = from + Duration::from_nanos(nanos);
-    let earlier = pace.map_or(0, |pace| pace.largest);
+fn take(counted: &mut Option<Counted>, rate: u64, bytes: usize, now: Instant) -> Duration {
+    let now = now.into_std();
+    let known = counted.map(|counted| counted.limit);
+    let known = known.filter(|limit| limit.per_second() == rate.max(1));
+    let mut limit = known.unwrap_or_else(|| RateLimit::new(rate, CREDIT_MAX, now));
+    let pause = limit.take(bytes as u64, now);
+    let earlier = counted.map_or(0, |counted| counted.largest);
     let largest = bytes.max(earlier - bytes.min(earlier) / 4);
-    *pace = Some(Pace {
-        rate,
-        free_at,
-        largest,
-    });
-    free_at.saturating_duration_since(now)
+    *counted = Some(Counted { limit, largest });
+    pause
 }
 
 /// Returns the size of the next response. It grows with the unused time, so that a long round trip does not lower the rate.
-fn response_bytes(pace: Option<Pace>, rate: u64, now: Instant) -> usize {
-    let unused = pace.map_or(Duration::ZERO, |pace| {
-        now.saturating_duration_since(pace.free_at)
-    });
-    let bytes = u128::from(rate) * unused.clamp(RESPONSE_TIME, CREDIT_MAX).as_millis() / 1_000;
+fn response_bytes(counted: Option<Counted>, rate: u64, now: Instant) -> usize {
+    let credit = counted.map_or(Duration::ZERO, |c| c.limit.credit(now.into_std()));
+    let bytes = u128::from(rate) * credit.max(RESPONSE_TIME).as_millis() / 1_000;
     usize::try_from(bytes)
         .unwrap_or(usize::MAX)
-        .max(pace.map_or(0, |pace| pace.largest / 2))
+        .max(counted.map_or(0, |counted| counted.largest / 2))
         .max(RESPONSE_BYTES_MIN)
 }
 
@@ -78,7 +70,7 @@ fn response_bytes(pace: Option<Pace>, rate: u64, now: Instant) -> usize {
 pub(super) struct Throttle {
     side: Side,
     config: LiveConfig,
-    paces: Mutex<[Option<Pace>; 2]>,
+    all_counted: Mutex<[Option<Counted>; 2]>,
 }
 
 impl Throttle {
@@ -86,7 +78,7 @@ impl Throttle {
         Self {
             side,
             config,
-            paces: Mutex::default(),
+            all_counted: Mutex::default(),
         }
     }
 
@@ -112,10 +104,10 @@ impl Throttle {
     /// Returns the most bytes of a response, if there is a limit.
     pub(super) fn response_bytes(&self, rates: Rates) -> Option<usize> {
         rates.0.iter().flatten().next()?;
-        let (paces, now) = (*self.paces.lock(), Instant::now());
-        let sizes = paces.into_iter().zip(rates.0);
+        let (all_counted, now) = (*self.all_counted.lock(), Instant::now());
+        let sizes = all_counted.into_iter().zip(rates.0);
         sizes
-            .filter_map(|(pace, rate)| Some(response_bytes(pace, rate?, now)))
+            .filter_map(|(counted, rate)| Some(response_bytes(counted, rate?, now)))
             .min()
     }
 
@@ -124,9 +116,9 @@ impl Throttle {
         if rates.0 == [None; 2] {
             return Duration::ZERO;
         }
-        let (mut paces, now) = (self.paces.lock(), Instant::now());
-        let pauses = paces.iter_mut().zip(rates.0);
-        let pauses = pauses.filter_map(|(pace, rate)| Some(take(pace, rate?, bytes, now)));
+        let (mut all_counted, now) = (self.all_counted.lock(), Instant::now());
+        let pauses = all_counted.iter_mut().zip(rates.0);
+        let pauses = pauses.filter_map(|(counted, rate)| Some(take(counted, rate?, bytes, now)));
         pauses.max().unwrap_or_default()
     }
 }
@@ -140,12 +132,12 @@ mod tests {
     #[test]
     fn round_trips_do_not_lower_the_rate() {
         for round_trip_ms in [0, 4, 60, 200] {
-            let (began, mut pace, mut copied) = (Instant::now(), None, 0);
+            let (began, mut counted, mut copied) = (Instant::now(), None, 0);
             let mut now = began;
             while now - began < 60_000 * MS {
-                let bytes = response_bytes(pace, 2_000_000, now);
+                let bytes = response_bytes(counted, 2_000_000, now);
                 now += round_trip_ms * MS;
-                now += take(&mut pace, 2_000_000, bytes, now);
+                now += take(&mut counted, 2_000_000, bytes, now);
                 copied += bytes;
             }
             assert!(
@@ -157,11 +149,11 @@ mod tests {
 
     #[test]
     fn responses_are_large_only_beside_large_batches() {
-        let (now, mut pace) = (Instant::now(), None);
-        take(&mut pace, 1_000_000, 900_000, now);
+        let (now, mut counted) = (Instant::now(), None);
+        take(&mut counted, 1_000_000, 900_000, now);
         let mut next = || {
-            let bytes = response_bytes(pace, 1_000_000, now);
-            take(&mut pace, 1_000_000, bytes, now);
+            let bytes = response_bytes(counted, 1_000_000, now);
+            take(&mut counted, 1_000_000, bytes, now);
             bytes
         };
         assert_eq!(next(), 450_000);
@@ -173,8 +165,8 @@ mod tests {
 
     #[test]
     fn partitions_share_a_limit_until_it_changes_and_idle_time_is_not_saved_up() {
-        let (now, mut pace) = (Instant::now(), None);
-        let mut pause = |rate, after_ms: u32| take(&mut pace, rate, 1_000, now + after_ms * MS);
+        let (now, mut counted) = (Instant::now(), None);
+        let mut pause = |rate, after_ms: u32| take(&mut counted, rate, 1_000, now + after_ms * MS);
         assert_eq!([pause(1_000, 0), pause(1_000, 0)], [1_000 * MS, 2_000 * MS]);
         assert_eq!(pause(1_000, 60_000), 500 * MS);
         assert_eq!(pause(10_000, 60_000), 100 * MS);

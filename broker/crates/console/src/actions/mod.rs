@@ -20,6 +20,7 @@ use maud::{Markup, html};
 use proto::admin::v1 as pb;
 
 use self::plan::{Done, Plan};
+use self::schedules::Change;
 use crate::{
     Error, Link, Outcomes, Page, Params, Result, Section, Visit, link::own_link, outcomes::Outcome,
     view::parts,
@@ -39,12 +40,12 @@ pub(crate) struct Action {
 /// Returns the action at a path.
 pub(crate) fn find(path: &str) -> Option<Action> {
     macro_rules! action {
-        ($section:ident, $title:literal, $form:expr, $plan:path) => {
+        ($section:ident, $title:literal, $form:expr, $plan:path $(, $change:expr)?) => {
             Action {
                 section: Section::$section,
                 title: $title,
                 form: $form,
-                plan: |visit| $plan(visit).boxed(),
+                plan: |visit| $plan(visit $(, $change)?).boxed(),
             }
         };
     }
@@ -63,10 +64,34 @@ pub(crate) fn find(path: &str) -> Option<Action> {
             held::move_to
         ),
         "deliver" => action!(Held, "Deliver held records now", None, held::deliver),
-        "pause" => action!(Schedules, "Pause a schedule", None, schedules::change),
-        "resume" => action!(Schedules, "Resume a schedule", None, schedules::change),
-        "trigger" => action!(Schedules, "Trigger a schedule", None, schedules::change),
-        "cancel-schedule" => action!(Schedules, "Cancel a schedule", None, schedules::change),
+        "pause" => action!(
+            Schedules,
+            "Pause a schedule",
+            None,
+            schedules::change,
+            Change::Pause
+        ),
+        "resume" => action!(
+            Schedules,
+            "Resume a schedule",
+            None,
+            schedules::change,
+            Change::Resume
+        ),
+        "trigger" => action!(
+            Schedules,
+            "Trigger a schedule",
+            None,
+            schedules::change,
+            Change::Trigger
+        ),
+        "cancel-schedule" => action!(
+            Schedules,
+            "Cancel a schedule",
+            None,
+            schedules::change,
+            Change::Cancel
+        ),
         "create-topic" => action!(
             Topics,
             "Create a topic",

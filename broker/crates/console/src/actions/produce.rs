@@ -1,6 +1,10 @@
 //! Produces a record for now, for later or repeatedly: a new one, or an edited copy.
 
 use bytes::Bytes;
+use common::headers::{
+    CANCEL, DELIVER_AFTER, DELIVER_AT, DELIVER_BY, DELIVER_SPREAD, MESSAGE_ID, PREFIX, REPEAT,
+    REPEAT_STATE, REPEAT_ZONE, SCHEDULE_KEY,
+};
 use maud::{Markup, html};
 use proto::{admin::v1 as pb, time::millis};
 
@@ -23,19 +27,13 @@ const EDITED_BYTES_MAX: usize = 256_000;
 /// The longest value that the command has. A longer one is taken from a file.
 const COMMAND_VALUE_MAX: usize = 4_000;
 const FORMS: [(&str, &str); 2] = [("text", "Text"), ("hex", "Hex")];
-const DELIVER_AT: &str = "chronos-deliver-at";
 /// The headers whose effect a dry run does not show.
-const DECIDING_HEADERS: [&str; 4] = [
-    "chronos-cancel",
-    "chronos-deliver-by",
-    "chronos-deliver-spread",
-    "chronos-message-id",
-];
+const DECIDING_HEADERS: [&str; 4] = [CANCEL, DELIVER_BY, DELIVER_SPREAD, MESSAGE_ID];
 /// The fields of a schedule, which are also options of `chronosctl produce`, and their headers.
 const SCHEDULE_FIELDS: [(&str, &str); 3] = [
-    ("repeat", "chronos-repeat"),
-    ("zone", "chronos-repeat-zone"),
-    ("schedule-key", "chronos-schedule-key"),
+    ("repeat", REPEAT),
+    ("zone", REPEAT_ZONE),
+    ("schedule-key", SCHEDULE_KEY),
 ];
 
 pub(super) fn form(visit: &Visit) -> Markup {
@@ -103,20 +101,16 @@ pub(super) async fn fill_from_source(visit: &mut Visit) -> Result<()> {
         );
     }
     let (mut lines, mut left_out) = (Vec::new(), Vec::new());
-    for header in headers
-        .iter()
-        .filter(|header| header.key != "chronos-repeat-state")
-    {
+    for header in headers.iter().filter(|header| header.key != REPEAT_STATE) {
         let value = header
             .value
             .as_deref()
             .and_then(|value| editable(value, &['\t']));
         // With these headers, a copy would be held, dropped as a duplicate, or taken for a dead letter.
         // A schedule that has begun would wait for its first delay again.
-        let is_of_node = header.key == "chronos-message-id"
-            || has_begun && header.key == "chronos-deliver-after"
-            || !is_schedule
-                && (header.key.starts_with("chronos-") || header.key.starts_with("__dlq."));
+        let is_of_node = header.key == MESSAGE_ID
+            || has_begun && header.key == DELIVER_AFTER
+            || !is_schedule && (header.key.starts_with(PREFIX) || header.key.starts_with("__dlq."));
         let is_name = editable(header.key.as_bytes(), &[])
             .is_some_and(|key| !key.is_empty() && !key.contains('='));
         match (
@@ -200,7 +194,7 @@ pub(super) async fn plan(visit: &Visit) -> Result<Plan> {
     };
     let typed = request.headers.clone();
     let has_header = |name: &str| typed.iter().any(|header| header.key == name);
-    let has_id = has_header("chronos-message-id");
+    let has_id = has_header(MESSAGE_ID);
     let own = SCHEDULE_FIELDS
         .iter()
         .filter_map(|(field, name)| Some(header(name, params.optional(field)?)));
@@ -218,7 +212,7 @@ pub(super) async fn plan(visit: &Visit) -> Result<Plan> {
     let first = deliver_times.first().map(|first| millis(Some(first)));
     let (later, is_schedule) = (
         first.filter(|first| *first > times.now),
-        first.is_some() && (repeats || has_header("chronos-repeat")),
+        first.is_some() && (repeats || has_header(REPEAT)),
     );
     let when = html! {
         @if ended { p.notice.warning { "Its last time has passed. It ends the schedule with this key, and plans no delivery." } }

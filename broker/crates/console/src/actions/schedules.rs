@@ -11,8 +11,17 @@ use crate::{
     view::{parts::topic_link, payload::preview},
 };
 
-/// Plans the change that the path names.
-pub(super) async fn change(visit: &Visit) -> Result<Plan> {
+/// A change of a schedule.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Change {
+    Pause,
+    Resume,
+    Trigger,
+    Cancel,
+}
+
+/// Plans a change.
+pub(super) async fn change(visit: &Visit, change: Change) -> Result<Plan> {
     let found = schedules::find(visit).await?;
     let partitions: Vec<_> = found
         .iter()
@@ -22,23 +31,23 @@ pub(super) async fn change(visit: &Visit) -> Result<Plan> {
         visit.params.required("topic")?,
         visit.params.optional("schedule-key").unwrap_or_default(),
     );
-    let (name, verb, effect) = match visit.link.path() {
-        "pause" => (
+    let (name, verb, effect) = match change {
+        Change::Pause => (
             "schedule pause",
             "Pause",
             "Nothing is delivered until it is resumed. An upsert keeps the pause.",
         ),
-        "resume" => (
+        Change::Resume => (
             "schedule resume",
             "Resume",
             "Occurrences during the pause are left out.",
         ),
-        "trigger" => (
+        Change::Trigger => (
             "schedule trigger",
             "Trigger",
             "This delivers 1 record now. The times and the count of the schedule stay.",
         ),
-        _ => (
+        Change::Cancel => (
             "schedule cancel",
             "Cancel",
             "This cancels 1 held record, and the schedule never delivers again.",
@@ -71,20 +80,20 @@ pub(super) async fn change(visit: &Visit) -> Result<Plan> {
                         .schedules
                 };
             }
-            let (before, done) = match verb {
-                "Pause" => (
+            let (before, done) = match change {
+                Change::Pause => (
                     call!(pause_schedule, PauseScheduleRequest),
                     Done::new("The schedule is paused."),
                 ),
-                "Resume" => (
+                Change::Resume => (
                     call!(resume_schedule, ResumeScheduleRequest),
                     Done::new("The schedule is resumed."),
                 ),
-                "Trigger" => (
+                Change::Trigger => (
                     call!(trigger_schedule, TriggerScheduleRequest),
                     Done::new("A copy of the record is due now."),
                 ),
-                _ => (
+                Change::Cancel => (
                     call!(cancel_schedule, CancelScheduleRequest),
                     Done::new("The schedule is cancelled.").on(list.clone()),
                 ),
@@ -96,5 +105,5 @@ pub(super) async fn change(visit: &Visit) -> Result<Plan> {
             })
         },
     );
-    Ok(plan.destructive(verb == "Cancel"))
+    Ok(plan.destructive(change == Change::Cancel))
 }

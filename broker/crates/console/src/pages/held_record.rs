@@ -1,5 +1,8 @@
 //! One held record, with its countdown and its history.
 
+use common::headers::{
+    DELIVER_AFTER, DELIVER_AT, DELIVER_BY, DELIVER_SPREAD, REPEAT_STATE, SCHEDULE_KEY,
+};
 use maud::{Markup, html};
 use output::time::{When, spoken};
 use proto::{admin::v1 as pb, time::millis};
@@ -46,7 +49,7 @@ fn header<'a>(record: &'a pb::ScheduledMessage, name: &str) -> Option<&'a [u8]> 
 }
 
 pub(crate) fn repeats(record: &pb::ScheduledMessage) -> bool {
-    header(record, "chronos-repeat-state").is_some()
+    header(record, REPEAT_STATE).is_some()
 }
 
 pub(crate) fn is_paused(record: &pb::ScheduledMessage) -> bool {
@@ -112,9 +115,9 @@ fn history(visit: &Visit, held: &pb::ScheduledMessage) -> Markup {
         Ok(When::At(ms)) => Some(ms),
         _ => None,
     };
-    let is_exact = !repeats(held) && header(held, "chronos-deliver-spread").is_none();
+    let is_exact = !repeats(held) && header(held, DELIVER_SPREAD).is_none();
     // The node rounds a fraction of a millisecond up.
-    let moved_from = time("chronos-deliver-at").filter(|first| is_exact && first.abs_diff(due) > 1);
+    let moved_from = time(DELIVER_AT).filter(|first| is_exact && first.abs_diff(due) > 1);
     let left = due - times.now;
     html! {
         div.history {
@@ -128,14 +131,14 @@ fn history(visit: &Visit, held: &pb::ScheduledMessage) -> Markup {
             }
             ol {
                 li { strong { "Produced" } (times.show_relative(millis(held.create_time.as_ref()))) }
-                @if let Some(key) = header(held, "chronos-schedule-key").filter(|_| repeats(held)) {
+                @if let Some(key) = header(held, SCHEDULE_KEY).filter(|_| repeats(held)) {
                     li { strong { "Occurrence of" } a href=(schedules::address("schedule", &held.topic, key)) { (preview(Some(key))) } }
                 }
-                @if let Some(delay) = header(held, "chronos-deliver-after") { li { strong { "Delay asked for" } (preview(Some(delay))) } }
+                @if let Some(delay) = header(held, DELIVER_AFTER) { li { strong { "Delay asked for" } (preview(Some(delay))) } }
                 @if let Some(first) = moved_from { li { strong { "Moved from" } (times.show(first)) } }
                 @if !held.set_aside_reason.is_empty() { li.next { strong { "Reason" } (held.set_aside_reason) } }
                 @else if !is_paused(held) { li.next { strong { "Due" } (times.show(due)) } }
-                @if let Some(deadline) = time("chronos-deliver-by") { li.next { strong { "Dropped if later than" } (times.show(deadline)) } }
+                @if let Some(deadline) = time(DELIVER_BY) { li.next { strong { "Dropped if later than" } (times.show(deadline)) } }
             }
         }
     }

@@ -5,7 +5,7 @@ use std::{convert::Infallible, fmt::Display, sync::Arc};
 use metadata::Topic;
 use settings::share_groups::dead_letter_topic;
 use storage::units::PartitionKey;
-use tokio::{task::spawn_blocking, time::sleep};
+use tokio::task::spawn_blocking;
 use tracing::warn;
 
 use super::{
@@ -18,7 +18,7 @@ use crate::{
     share_partition::SharePartition,
     state::{ParkedRecord, Plan, Reason},
     window::Window,
-    writer::{RETRY_AFTER, RETRY_AFTER_MAX},
+    writer::RETRY,
 };
 
 /// A producer id is replaced at this sequence, so that sequences never wrap.
@@ -42,7 +42,7 @@ impl<'a> Sender<'a> {
 
     /// Runs until it is dropped.
     pub(crate) async fn run(mut self) -> Infallible {
-        let (share, mut pause) = (self.share, RETRY_AFTER);
+        let (share, mut retry) = (self.share, RETRY);
         let mut stored = share.stored.subscribe();
         loop {
             let next = self.with_window(|window| window.next_dead_letters(RECORDS_MAX));
@@ -53,7 +53,7 @@ impl<'a> Sender<'a> {
             };
             let why = match self.send(plan, records).await {
                 Ok(()) => {
-                    pause = RETRY_AFTER;
+                    retry = RETRY;
                     continue;
                 }
                 Err(Failure::Unknown(why) | Failure::Refused(why)) => why,
@@ -63,7 +63,7 @@ impl<'a> Sender<'a> {
                 }
             };
             // A leader election ends before the longest pause, so it is not reported.
-            if pause == RETRY_AFTER_MAX
+            if retry.is_at_max()
                 && self.with_window(|window| window.set_problem(&why)) == Some(true)
             {
                 warn!(
@@ -74,8 +74,7 @@ impl<'a> Sender<'a> {
                     "dead letters wait"
                 );
             }
-            sleep(pause).await;
-            pause = RETRY_AFTER_MAX.min(pause * 2);
+            retry.pause().await;
         }
     }
 

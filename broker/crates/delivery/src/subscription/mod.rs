@@ -169,7 +169,7 @@ impl Subscription {
         Some(
             partitions
                 .iter()
-                .map(|partition| partition.leader)
+                .map(metadata::PartitionState::leader_id)
                 .filter(|node| *node >= 0)
                 .collect(),
         )

@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use common::Retry;
 use metadata::ForwardJob;
 use settings::{Config, ForwardOptions, join_address};
 use storage::data_dir::DataDir;
@@ -24,9 +25,9 @@ use super::{
     progress::Live,
 };
 
-/// The first pause before a worker is started again. Each further one is twice as long.
-const PAUSE_MIN: Duration = Duration::from_secs(1);
+/// The longest pause before a worker is started again. A worker that has run for longer begins with the shortest one.
 const PAUSE_MAX: Duration = Duration::from_mins(1);
+const RESTART: Retry = Retry::doubling(Duration::from_secs(1), PAUSE_MAX);
 /// The interval at which progress is saved in the metadata.
 const SAVE_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -206,7 +207,7 @@ impl ForwardJobs {
             progress_file,
         };
         Live::of(&mut self.live.lock(), &job);
-        let mut pause = PAUSE_MIN;
+        let mut retry = RESTART;
         loop {
             let started = Instant::now();
             let Some(why) = command.run(&stop).await else {
@@ -214,8 +215,9 @@ impl ForwardJobs {
                 return job.id.clone();
             };
             if started.elapsed() > PAUSE_MAX {
-                pause = PAUSE_MIN;
+                retry = RESTART;
             }
+            let pause = retry.next_pause();
             warn!(job = job.id, why, again_in = ?pause, "a forward worker ended");
             self.end_worker(&job, Some(why));
             tokio::select! {
@@ -225,7 +227,6 @@ impl ForwardJobs {
                 }
                 () = sleep(pause) => {}
             }
-            pause = (pause * 2).min(PAUSE_MAX);
         }
     }
 

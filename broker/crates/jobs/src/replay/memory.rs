@@ -1,30 +1,21 @@
 //! Limits the records that all replay streams have read and not sent. A merged stream has a batch of each partition, and batches grow when they
 //! are decompressed.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
+use common::{MemoryBudget, Reservation};
 use kafka_compat::records;
 use storage::batch::BatchView;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::error::ReplayError;
 
 /// The bytes that each stream may have, whatever the others take.
 const OWN_BYTES: usize = 4 << 20;
 
-/// The memory that all streams share. All clones have the same state.
-#[derive(Clone, Debug)]
-pub struct ReplayMemory {
-    free: Arc<Semaphore>,
-    bytes_max: usize,
-}
-
-/// The part of the memory that one stream has.
+/// The part of the memory of all streams that one stream has.
 #[derive(Debug)]
 pub(super) struct Share {
-    of: ReplayMemory,
-    permit: Option<OwnedSemaphorePermit>,
+    of: MemoryBudget,
+    reserved: Reservation,
     /// The bytes that the stream had after its last response.
     bytes: usize,
 }
@@ -32,37 +23,26 @@ pub(super) struct Share {
 impl Default for Share {
     /// Returns a part of a memory that nothing else takes.
     fn default() -> Self {
-        ReplayMemory::new(usize::MAX).share()
-    }
-}
-
-impl ReplayMemory {
-    /// Returns a memory of `bytes_max` bytes.
-    pub fn new(bytes_max: usize) -> Self {
-        let bytes_max = bytes_max.min(u32::MAX as usize);
-        Self {
-            free: Arc::new(Semaphore::new(bytes_max)),
-            bytes_max,
-        }
-    }
-
-    /// Returns the empty part of a new stream.
-    pub(super) fn share(&self) -> Share {
-        Share {
-            of: self.clone(),
-            permit: None,
-            bytes: 0,
-        }
+        Self::of(&MemoryBudget::new(usize::MAX))
     }
 }
 
 impl Share {
+    /// Returns the empty part of a new stream.
+    pub(super) fn of(all: &MemoryBudget) -> Self {
+        Self {
+            of: all.clone(),
+            reserved: Reservation::default(),
+            bytes: 0,
+        }
+    }
+
     /// Returns a part for a response, which can outlive its stream; `None` if the response is small.
     pub(super) fn of_response(&self, bytes: usize) -> Result<Option<Self>, ReplayError> {
         if bytes <= OWN_BYTES {
             return Ok(None);
         }
-        let mut share = self.of.share();
+        let mut share = Self::of(&self.of);
         share.set(bytes)?;
         Ok(Some(share))
     }
@@ -87,7 +67,7 @@ impl Share {
 
     /// Takes `bytes` more until the next [`Self::set`]. Of several calls, the largest counts. Fails if they are not free.
     pub(super) fn expect(&mut self, bytes: usize) -> Result<(), ReplayError> {
-        self.resize((self.bytes + bytes).max(OWN_BYTES + self.counted()))
+        self.resize((self.bytes + bytes).max(OWN_BYTES + self.reserved.bytes()))
     }
 
     /// Notes that the stream has `bytes` now. Fails if they are not free.
@@ -96,27 +76,10 @@ impl Share {
         self.resize(bytes)
     }
 
-    fn counted(&self) -> usize {
-        self.permit
-            .as_ref()
-            .map_or(0, OwnedSemaphorePermit::num_permits)
-    }
-
     fn resize(&mut self, bytes: usize) -> Result<(), ReplayError> {
-        let (wanted, counted) = (bytes.saturating_sub(OWN_BYTES), self.counted());
-        if let Some(permit) = self.permit.as_mut().filter(|_| wanted < counted) {
-            drop(permit.split(counted - wanted));
-        } else if wanted > counted {
-            let more = u32::try_from(wanted - counted).ok();
-            let more =
-                more.and_then(|more| Arc::clone(&self.of.free).try_acquire_many_owned(more).ok());
-            let mut more = more.ok_or(ReplayError::Memory(self.of.bytes_max))?;
-            if let Some(permit) = self.permit.take() {
-                more.merge(permit);
-            }
-            self.permit = Some(more);
-        }
-        Ok(())
+        let counted = bytes.saturating_sub(OWN_BYTES);
+        let fits = self.of.try_resize(&mut self.reserved, counted);
+        fits.then_some(()).ok_or(ReplayError::Memory(self.of.max()))
     }
 }
 
@@ -126,8 +89,8 @@ mod tests {
 
     #[test]
     fn streams_share_the_memory_above_their_own() {
-        let memory = ReplayMemory::new(100);
-        let (mut first, mut second) = (memory.share(), memory.share());
+        let memory = MemoryBudget::new(100);
+        let (mut first, mut second) = (Share::of(&memory), Share::of(&memory));
         first.set(OWN_BYTES + 60).unwrap();
         first.set(OWN_BYTES + 100).unwrap();
         second.set(OWN_BYTES).unwrap();

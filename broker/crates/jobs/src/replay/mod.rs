@@ -43,7 +43,6 @@ use self::{
 };
 pub use self::{
     error::ReplayError,
-    memory::ReplayMemory,
     message::Message,
     plan::{Form, Plan, Span},
     replayed::Replayed,
@@ -194,9 +193,9 @@ impl Replay {
 
     /// Makes the replay fail if its records do not fit into `memory`.
     #[must_use]
-    pub fn within(self, memory: &ReplayMemory) -> Self {
+    pub fn within(self, memory: &common::MemoryBudget) -> Self {
         Self {
-            memory: memory.share(),
+            memory: memory::Share::of(memory),
             ..self
         }
     }

@@ -11,6 +11,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use common::Retry;
 use kafka_compat::{
     compress::{self, Codec},
     records,
@@ -42,19 +43,17 @@ struct Failed(HashMap<PartitionKey, Failure>);
 
 #[derive(Clone, Copy, Debug)]
 struct Failure {
-    in_a_row: u32,
+    retry: Retry,
     paused_until: Instant,
 }
 
 impl Failed {
     fn failed(&mut self, log: PartitionKey, backoff: Duration, now: Instant) {
         let failure = self.0.entry(log).or_insert(Failure {
-            in_a_row: 0,
+            retry: Retry::doubling(backoff.saturating_mul(2), PAUSE_MAX),
             paused_until: now,
         });
-        failure.in_a_row = failure.in_a_row.saturating_add(1);
-        let doubled = 2u32.saturating_pow(failure.in_a_row);
-        failure.paused_until = now + backoff.saturating_mul(doubled).min(PAUSE_MAX);
+        failure.paused_until = now + failure.retry.next_pause();
     }
 
     fn is_paused(&self, log: &PartitionKey, now: Instant) -> bool {

@@ -48,8 +48,7 @@ pub async fn run(
 
 /// Reads all partitions once. Returns false if the node stops.
 fn pass(registry: &Registry, bytes_per_second: u64, stopped: &CancellationToken) -> bool {
-    #[expect(clippy::cast_precision_loss, reason = "a rate")]
-    let mut pace = Pace::new(bytes_per_second as f64);
+    let mut pace = Pace::new(bytes_per_second);
     // A pass can take days. It must not keep the files of topics that are deleted meanwhile.
     let logs = registry.logs().into_iter();
     let logs: Vec<_> = logs

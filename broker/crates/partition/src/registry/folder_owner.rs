@@ -137,7 +137,7 @@ mod tests {
     #[test]
     fn a_folder_of_a_deleted_topic_has_an_owner_until_it_is_removed() {
         let partition = PartitionState {
-            leader: 1,
+            leader: Some(1),
             leader_epoch: 0,
             replicas: vec![1],
             isr: vec![1],

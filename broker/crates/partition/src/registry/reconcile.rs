@@ -202,7 +202,7 @@ impl Registry {
                 }
                 continue;
             }
-            let leader = (replica.leader >= 0).then_some(replica.leader);
+            let leader = replica.leader;
             let leads = !self.options.is_member || leader == Some(self.options.node_id);
             let lost = match self.get(key) {
                 Some(Slot::Online(partition))

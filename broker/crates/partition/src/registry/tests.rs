@@ -90,7 +90,7 @@ fn change(image: &mut Image, replicas: &[i32], isr: &[i32]) {
         partition: 0,
         from_epoch: before.partition_epoch,
         state: PartitionState {
-            leader: -1,
+            leader: None,
             leader_epoch: before.leader_epoch + 1,
             partition_epoch: before.partition_epoch + 1,
             isr: isr.to_vec(),

@@ -3,6 +3,7 @@
 
 use std::time::{Duration, Instant};
 
+use common::RateLimit;
 use metadata::JobSpec;
 use partition::background::pace;
 
@@ -13,39 +14,35 @@ const ROUND: Duration = Duration::from_millis(100);
 
 /// Limits the speed of a job.
 pub(super) struct Paced {
-    begun: Instant,
-    records_per_second: u64,
-    bytes_per_second: u64,
+    records: Option<RateLimit>,
+    bytes: Option<RateLimit>,
     speed_milli: u64,
     /// The timestamp of the first record, and the time at which it was read.
     since: Option<(i64, Instant)>,
-    records: u64,
-    bytes: u64,
 }
 
 impl Paced {
     pub(super) fn new(spec: &JobSpec, begun: Instant) -> Self {
+        // A job makes up for any time that it has lost.
+        let limit = |rate| (rate > 0).then(|| RateLimit::new(rate, Duration::MAX, begun));
         Self {
-            begun,
-            records_per_second: spec.records_per_second,
-            bytes_per_second: spec.bytes_per_second,
+            records: limit(spec.records_per_second),
+            bytes: limit(spec.bytes_per_second),
             speed_milli: spec.speed_milli,
             since: None,
-            records: 0,
-            bytes: 0,
         }
     }
 
     /// Returns the limits for the next round.
     pub(super) fn limits(&self) -> RoundLimits {
         let rounds = 1_000 / u64::try_from(ROUND.as_millis()).unwrap_or(1).max(1);
-        let of_round = |per_second: u64| match per_second {
-            0 => usize::MAX,
-            limit => usize::try_from((limit / rounds).max(1)).unwrap_or(usize::MAX),
+        let of_round = |limit: Option<RateLimit>| {
+            let amount = limit.map_or(u64::MAX, |limit| limit.per_second() / rounds);
+            usize::try_from(amount.max(1)).unwrap_or(usize::MAX)
         };
         RoundLimits {
-            records: of_round(self.records_per_second),
-            bytes: of_round(self.bytes_per_second),
+            records: of_round(self.records),
+            bytes: of_round(self.bytes),
         }
     }
 
@@ -68,15 +65,11 @@ impl Paced {
 
     /// Returns how long to wait after a round.
     pub(super) fn after(&mut self, round: &Round) -> Duration {
-        self.records += round.records;
-        self.bytes += round.bytes;
-        let due = |done: u64, per_second: u64| match per_second {
-            0 => Duration::ZERO,
-            limit => Duration::from_millis(done.saturating_mul(1_000) / limit),
+        let take = |limit: &mut Option<RateLimit>, amount| {
+            let limit = limit.as_mut();
+            limit.map_or(Duration::ZERO, |limit| limit.take(amount, pace::now()))
         };
-        let due =
-            due(self.records, self.records_per_second).max(due(self.bytes, self.bytes_per_second));
-        let rest = due.saturating_sub(self.begun.elapsed());
+        let rest = take(&mut self.records, round.records).max(take(&mut self.bytes, round.bytes));
         let Some(next) = round.not_before else {
             return rest;
         };

@@ -1,0 +1,17 @@
+//! The mechanisms and names that several crates need, so that each exists once. This crate uses no other crate of the workspace.
+
+pub mod headers;
+mod memory;
+mod rate_limit;
+mod retry;
+
+pub use self::{
+    memory::{MemoryBudget, Reservation},
+    rate_limit::RateLimit,
+    retry::Retry,
+};
+
+/// Returns whether the name of a topic, a job or a setting may have this character.
+pub fn is_name_char(c: char) -> bool {
+    c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-')
+}

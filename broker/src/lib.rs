@@ -26,7 +26,7 @@
 //! | `delivery::writer` | per share group and partition in use | loading and storing the window (a mutex) | acknowledgements, locks | unused, fenced, shutdown |
 //! | `delivery::sessions` | per share session | releasing its locks | its end | closed, replaced, client disconnects |
 //! | `background::compaction` | 1 | compacting logs | a timer | shutdown |
-//! | `background::scrub` | 1 | finding damage in logs | a timer | shutdown |
+//! | `background::scrub` | 1, and 1 more in a cluster | finding damage in logs | a timer | shutdown |
 //! | `background::zones` | 1 | planning schedules again with other zone data | a timer | shutdown |
 //! | `schedule_calls::share_limits` | 1 in a cluster | this node's shares of the topics' limits of deliveries | a timer, metadata images | shutdown |
 //! | `replay::job` | 1, and 1 for each running job | the progress of a job | metadata images | shutdown |

@@ -4,22 +4,22 @@ use serde::{Deserialize, Serialize};
 
 use crate::mutant::Mutant;
 use crate::partition::{ConfiguredPartition, Nodes, is_live};
-use crate::{LeaderEpoch, Millis, NodeId, Offset};
+use crate::{LeaderEpoch, Millis, NodeId, Offset, repair};
 
-/// Elects a leader if the partition needs one. Nodes in `last_choice` lead only if no other node can: for example, their clock is wrong.
-///
-/// Returns whether the leader epoch has changed.
-pub fn elect(partition: &mut ConfiguredPartition, nodes: &Nodes, last_choice: &[NodeId]) -> bool {
+/// Elects a leader if the partition needs one, or if its log is damaged. Then takes damaged replicas out of the ISR that it can spare. Nodes in
+/// `last_choice` lead only if no other node can: for example, their clock is wrong.
+pub fn elect(partition: &mut ConfiguredPartition, nodes: &Nodes, last_choice: &[NodeId]) {
     let leader = choose(partition, nodes, last_choice);
-    if leader == partition.leader {
-        return false;
+    if leader != partition.leader {
+        partition.lead(leader);
     }
-    lead(partition, leader);
-    true
+    repair::release_damaged(partition, nodes);
 }
 
 fn can_lead(partition: &ConfiguredPartition, nodes: &Nodes, node: NodeId) -> bool {
-    partition.isr.contains(&node) && partition.is_available(nodes, node)
+    partition.isr.contains(&node)
+        && partition.is_available(nodes, node)
+        && !partition.is_catching_up(node)
 }
 
 fn choose(
@@ -28,15 +28,19 @@ fn choose(
     last_choice: &[NodeId],
 ) -> Option<NodeId> {
     let leader = partition.leader.filter(|n| can_lead(partition, nodes, *n));
-    let elected = leader.or_else(|| best(partition, nodes, last_choice));
+    let is_undamaged = |node: &NodeId| !partition.damaged.contains(node);
+    let best = || best(partition, nodes, last_choice);
+    let undamaged = leader.filter(is_undamaged);
+    let undamaged = undamaged.or_else(|| best().filter(is_undamaged));
+    let elected = undamaged.or(leader).or_else(best);
     if Mutant::ElectDeadLeader.is_on() {
         return elected.or(partition.leader);
     }
     elected
 }
 
-/// Returns the live member of the ISR that should lead next: one that is not in `last_choice`, then one that lacks the fewest message ids, then the
-/// first replica.
+/// Returns the live member of the ISR that should lead next: one that is not damaged, then one that is not in `last_choice`, then one that lacks the
+/// fewest message ids, then the first replica.
 pub fn best(
     partition: &ConfiguredPartition,
     nodes: &Nodes,
@@ -48,9 +52,14 @@ pub fn best(
 }
 
 /// Orders the replicas as leaders. The lowest is the best.
-fn rank(partition: &ConfiguredPartition, node: NodeId, last_choice: &[NodeId]) -> impl Ord + use<> {
+pub(crate) fn rank(
+    partition: &ConfiguredPartition,
+    node: NodeId,
+    last_choice: &[NodeId],
+) -> impl Ord + use<> {
     let lacks_ids_to = partition.lacking_ids.get(&node).copied();
-    (last_choice.contains(&node), lacks_ids_to)
+    let is_damaged = partition.damaged.contains(&node);
+    (is_damaged, last_choice.contains(&node), lacks_ids_to)
 }
 
 /// Lets the [`best`] replica lead, if it is the first replica or a better choice than the leader, and is not in `last_choice`.
@@ -63,12 +72,6 @@ pub fn improve_leader(partition: &mut ConfiguredPartition, nodes: &Nodes, last_c
     if is_better || partition.replicas.first() == Some(&best) {
         hand_over(partition, nodes, best);
     }
-}
-
-fn lead(partition: &mut ConfiguredPartition, leader: Option<NodeId>) {
-    partition.leader = leader;
-    partition.leader_epoch += 1;
-    partition.partition_epoch += 1;
 }
 
 /// Takes a fenced node out of the leadership, and out of the ISR if that stays large enough. Does nothing if `nodes` has the node as live.
@@ -108,15 +111,16 @@ pub fn set_offline(
     elect(partition, nodes, last_choice);
 }
 
-/// Removes a replica that lost records from the ISR, whatever remains of it.
-pub fn remove_damaged(
+/// Removes a replica that lost records from the ISR, whatever remains of it. If what is left of its log is damaged, it reports that again.
+pub fn remove_lost(
     partition: &mut ConfiguredPartition,
     nodes: &Nodes,
     node: NodeId,
     last_choice: &[NodeId],
 ) {
-    if partition.isr.contains(&node) {
-        partition.isr.retain(|n| *n != node);
+    if partition.isr.contains(&node) || partition.damaged.contains(&node) {
+        partition.remove_from_isr(node);
+        partition.damaged.retain(|n| *n != node);
         partition.partition_epoch += 1;
     }
     elect(partition, nodes, last_choice);
@@ -131,7 +135,7 @@ pub fn distrust(
     last_choice: &[NodeId],
 ) {
     if partition.isr != [node] {
-        remove_damaged(partition, nodes, node, last_choice);
+        remove_lost(partition, nodes, node, last_choice);
     } else if partition.leader.is_none() {
         partition.unclean_epoch = Some(partition.leader_epoch + 1);
         partition.partition_epoch += 1;
@@ -142,7 +146,7 @@ pub fn distrust(
 pub fn hand_over(partition: &mut ConfiguredPartition, nodes: &Nodes, target: NodeId) -> bool {
     let can_lead = can_lead(partition, nodes, target);
     if can_lead && partition.leader != Some(target) {
-        lead(partition, Some(target));
+        partition.lead(Some(target));
     }
     can_lead
 }
@@ -171,7 +175,8 @@ pub fn expire_ids(partition: &mut ConfiguredPartition, node: NodeId, appended_by
 }
 
 /// The end of a replica's log, as the replica reports it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct CandidateLog {
     /// The replica.
     pub node: NodeId,
@@ -179,11 +184,17 @@ pub struct CandidateLog {
     pub last_epoch: LeaderEpoch,
     /// Its log end offset.
     pub log_end: Offset,
+    /// The high watermark that it knows.
+    pub high_watermark: Offset,
+    /// Whether a start has removed something from its end.
+    pub is_cut: bool,
+    /// Whether a power loss may have taken records that it had acked without a sync.
+    pub lost_unsynced: bool,
 }
 
 /// Elects a replica that may lack committed records: the one with the highest last epoch, among those the longest log. It becomes the only member of the ISR.
 ///
-/// Does nothing while a member of the ISR is alive, nor while one may come back, unless unclean elections are `allowed`. Once the ISR is empty and every replica is
+/// Does nothing while a member of the ISR can lead, nor while one may come back, unless unclean elections are `allowed`. Once the ISR is empty and every replica is
 /// alive, no better log can appear, so that a partition never waits for an operator after a power loss of all its nodes. After a recovery, it always waits for the log of the survivor.
 /// Returns the log that was chosen; what is above its end may be lost.
 pub fn elect_unclean(
@@ -201,7 +212,7 @@ pub fn elect_unclean(
     let lacks_survivor = partition
         .survivor
         .is_some_and(|survivor| !has_log(&survivor));
-    if !partition.live_isr(nodes).is_empty() || may_improve && !allowed || lacks_survivor {
+    if best(partition, nodes, &[]).is_some() || may_improve && !allowed || lacks_survivor {
         return None;
     }
     let can_lead = |log: &&CandidateLog| {
@@ -212,7 +223,8 @@ pub fn elect_unclean(
         .filter(can_lead)
         .max_by_key(|log| (log.last_epoch, log.log_end))?;
     partition.set_isr(vec![best.node]);
-    lead(partition, Some(best.node));
+    partition.unproven.clear();
+    partition.lead(Some(best.node));
     partition.unclean_epoch = Some(partition.leader_epoch);
     Some(best)
 }
@@ -236,7 +248,7 @@ mod tests {
         fence(&mut partition, &nodes(3, &[3]), 3, &[]);
         fence(&mut partition, &nodes(3, &[2, 3]), 2, &[]);
         assert_eq!(partition.isr, [1, 2], "2 has every committed record");
-        remove_damaged(&mut partition, &nodes(3, &[1, 2, 3]), 1, &[]);
+        remove_lost(&mut partition, &nodes(3, &[1, 2, 3]), 1, &[]);
         assert_eq!(
             (partition.leader, partition.isr.as_slice()),
             (None, [2].as_slice())
@@ -314,6 +326,7 @@ mod tests {
             node,
             last_epoch,
             log_end,
+            ..CandidateLog::default()
         };
         let logs = [log(2, 3, 90), log(3, 4, 50), log(4, 4, 60)];
         let mut partition = ConfiguredPartition::new(&[1, 2, 3, 4], 2);
@@ -335,6 +348,7 @@ mod tests {
             node,
             last_epoch,
             log_end,
+            ..CandidateLog::default()
         });
         assert_eq!(
             elect_unclean(&mut partition, &nodes(3, &[1]), &logs, true),
@@ -362,11 +376,12 @@ mod tests {
             node: 2,
             last_epoch: -1,
             log_end: 0,
+            ..CandidateLog::default()
         };
         let chosen = elect_unclean(&mut partition, &nodes(2, &[1]), &[empty], false);
         assert_eq!(chosen, Some(empty));
         // A later loss waits for all replicas again.
-        remove_damaged(&mut partition, &nodes(2, &[1]), 2, &[]);
+        remove_lost(&mut partition, &nodes(2, &[1]), 2, &[]);
         assert_eq!(
             elect_unclean(&mut partition, &nodes(2, &[1]), &[empty], false),
             None
@@ -377,12 +392,13 @@ mod tests {
     fn after_a_power_loss_of_all_replicas_the_longest_log_leads() {
         let mut partition = ConfiguredPartition::new(&[1, 2], 2);
         for node in [1, 2] {
-            remove_damaged(&mut partition, &nodes(2, &[1, 2]), node, &[]);
+            remove_lost(&mut partition, &nodes(2, &[1, 2]), node, &[]);
         }
         let log = |node, log_end| CandidateLog {
             node,
             last_epoch: 0,
             log_end,
+            ..CandidateLog::default()
         };
         let logs = [log(1, 90), log(2, 95)];
         assert_eq!(

@@ -6,6 +6,7 @@ use crate::fetch::{Ack, FetchRequest};
 use crate::isr_change::{IsrProposal, IsrRefusal};
 use crate::mutant::Mutant;
 use crate::partition::{ConfiguredPartition, Nodes};
+use crate::repair::must_replace;
 use crate::{BrokerEpoch, Millis, NodeId, Offset};
 
 /// A replica is about to join the ISR if it lags by at most this part of `replica.lag.time.max.ms`.
@@ -248,8 +249,11 @@ impl InSyncReplicas {
 
     /// Returns whether [`Self::propose`] would propose another ISR, or change [`Self::commit_limit`].
     pub fn wants_change(&self, nodes: &Nodes, log: LeaderLog, now: Millis) -> bool {
-        (self.proposed.is_none() && self.next_isr(nodes, log, now) != self.partition.isr)
-            || self.next_joining(nodes, log, now) != self.joining
+        let differs = || {
+            self.next_isr(nodes, log, now) != self.partition.isr
+                || !self.proven(nodes, log).is_empty()
+        };
+        self.proposed.is_none() && differs() || self.next_joining(nodes, log, now) != self.joining
     }
 
     /// Proposes another ISR if replicas have caught up or fallen behind, and no proposal is under way.
@@ -260,8 +264,8 @@ impl InSyncReplicas {
         if self.proposed.is_some() {
             return None;
         }
-        let isr = self.next_isr(nodes, log, now);
-        if isr == self.partition.isr {
+        let (isr, proven) = (self.next_isr(nodes, log, now), self.proven(nodes, log));
+        if isr == self.partition.isr && proven.is_empty() {
             return None;
         }
         for node in &isr {
@@ -269,11 +273,11 @@ impl InSyncReplicas {
                 self.progress.entry(*node).or_default().caught_up_at = Some(now);
             }
         }
-        self.propose_isr(&isr, nodes);
+        self.propose_isr(&isr, proven, nodes);
         self.proposed.as_ref()
     }
 
-    fn propose_isr(&mut self, isr: &[NodeId], nodes: &Nodes) {
+    fn propose_isr(&mut self, isr: &[NodeId], proven: Vec<NodeId>, nodes: &Nodes) {
         let broker_epoch = |node: &NodeId| nodes.get(node).map_or(0, |n| n.broker_epoch);
         for node in isr {
             if !self.counted.contains(node) {
@@ -285,6 +289,7 @@ impl InSyncReplicas {
             leader_epoch: self.partition.leader_epoch,
             partition_epoch: self.partition.partition_epoch,
             isr: isr.iter().map(|n| (*n, broker_epoch(n))).collect(),
+            proven,
         });
     }
 
@@ -299,20 +304,24 @@ impl InSyncReplicas {
         );
         if is_ineligible && self.proposed.as_ref() == Some(proposal) {
             let isr = self.partition.isr.clone();
-            self.propose_isr(&isr, nodes);
+            self.propose_isr(&isr, Vec::new(), nodes);
         }
     }
 
     fn next_isr(&self, nodes: &Nodes, log: LeaderLog, now: Millis) -> Vec<NodeId> {
         let mut isr = self.partition.isr.clone();
         for node in &self.partition.replicas {
-            let has_committed = self.acked_end(*node) >= log.high_watermark;
-            if !isr.contains(node) && has_committed && self.is_eligible(*node, nodes, log) {
+            if !isr.contains(node)
+                && self.has_caught_up(*node, nodes, log)
+                && !self.is_spared(*node, nodes, log, now)
+            {
                 isr.push(*node);
             }
         }
         while isr.len() > self.partition.min_isr() {
-            let behind = isr.iter().filter(|n| self.is_behind(**n, nodes, log, now));
+            let behind = isr.iter().filter(|n| {
+                self.is_behind(**n, nodes, log, now) || self.is_spared(**n, nodes, log, now)
+            });
             let Some(last) = behind.min_by_key(|n| self.acked_end(**n)).copied() else {
                 break;
             };
@@ -321,12 +330,24 @@ impl InSyncReplicas {
         isr
     }
 
+    /// Returns the unproven members that have caught up.
+    fn proven(&self, nodes: &Nodes, log: LeaderLog) -> Vec<NodeId> {
+        let unproven = self.partition.unproven.iter().copied();
+        let proven = unproven.filter(|node| self.has_caught_up(*node, nodes, log));
+        proven.collect()
+    }
+
+    fn has_caught_up(&self, node: NodeId, nodes: &Nodes, log: LeaderLog) -> bool {
+        self.acked_end(node) >= log.high_watermark && self.is_eligible(node, nodes, log)
+    }
+
     fn next_joining(&self, nodes: &Nodes, log: LeaderLog, now: Millis) -> Vec<NodeId> {
         let is_joining = |node: &NodeId| {
             let caught_up_at = self.progress.get(node).and_then(|p| p.caught_up_at);
             !self.partition.isr.contains(node)
                 && caught_up_at.is_some_and(|at| now - at <= self.lag_ms_max / JOINING_LAG_PART)
                 && self.is_eligible(*node, nodes, log)
+                && !self.is_spared(*node, nodes, log, now)
         };
         let replicas = self.partition.replicas.iter().copied();
         replicas.filter(is_joining).collect()
@@ -348,7 +369,20 @@ impl InSyncReplicas {
                 .epoch_start
                 .is_some_and(|start| progress.acked_end >= start);
         let has_deleted = progress.log_start.offset >= log.log_start || progress.log_start.is_own;
-        self.partition.is_available(nodes, node) && is_this_start && has_epoch_start && has_deleted
+        self.partition.is_available(nodes, node)
+            && !must_replace(&self.partition, node)
+            && is_this_start
+            && has_epoch_start
+            && has_deleted
+    }
+
+    /// Returns whether a follower stays out of the ISR because its disk would delay each commit, and enough other members keep up.
+    fn is_spared(&self, node: NodeId, nodes: &Nodes, log: LeaderLog, now: Millis) -> bool {
+        let others = self.partition.isr.iter().filter(|n| **n != node);
+        let keeping_up = others.filter(|n| !self.is_behind(**n, nodes, log, now));
+        node != self.leader
+            && nodes.get(&node).is_some_and(|n| n.has_slow_disk)
+            && keeping_up.count() >= self.partition.min_isr()
     }
 
     fn is_behind(&self, node: NodeId, nodes: &Nodes, log: LeaderLog, now: Millis) -> bool {

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::partition::{ConfiguredPartition, Nodes, Reassignment};
+use crate::repair::must_replace;
 use crate::{BrokerEpoch, LeaderEpoch, NodeId, PartitionEpoch};
 
 /// An ISR that a leader proposes.
@@ -16,6 +17,9 @@ pub struct IsrProposal {
     pub partition_epoch: PartitionEpoch,
     /// The members, each with the broker epoch of its last fetch.
     pub isr: Vec<(NodeId, BrokerEpoch)>,
+    /// The unproven members that have caught up.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub proven: Vec<NodeId>,
 }
 
 /// Why a proposal is refused.
@@ -29,7 +33,7 @@ pub enum IsrRefusal {
     StalePartitionEpoch,
     /// A member is no replica, the leader is missing, or the ISR would become too small.
     InvalidIsr,
-    /// A new member is fenced, or has restarted since its last fetch.
+    /// A new or proven member is fenced, or has restarted since its last fetch; or a new one must replace its log.
     IneligibleReplica,
 }
 
@@ -40,7 +44,13 @@ pub fn change_isr(
     proposal: &IsrProposal,
 ) -> Result<(), IsrRefusal> {
     check(partition, nodes, proposal)?;
-    partition.set_isr(proposal.isr.iter().map(|(node, _)| *node).collect());
+    let isr: Vec<_> = proposal.isr.iter().map(|(node, _)| *node).collect();
+    if !proposal.proven.is_empty() || isr.iter().any(|node| !partition.isr.contains(node)) {
+        // Another log agrees with the leader's now.
+        let is_proven = |node: &NodeId| *node == proposal.leader || proposal.proven.contains(node);
+        partition.unproven.retain(|node| !is_proven(node));
+    }
+    partition.set_isr(isr);
     partition.partition_epoch += 1;
     Ok(())
 }
@@ -70,8 +80,12 @@ fn check(
     }
     let is_eligible = |(node, broker_epoch): &(NodeId, BrokerEpoch)| {
         let known = nodes.get(node).map(|n| n.broker_epoch);
-        partition.isr.contains(node)
-            || partition.is_available(nodes, *node) && known == Some(*broker_epoch)
+        let is_this_start = partition.is_available(nodes, *node) && known == Some(*broker_epoch);
+        if partition.isr.contains(node) {
+            is_this_start || !proposal.proven.contains(node)
+        } else {
+            is_this_start && !must_replace(partition, *node)
+        }
     };
     if !proposal.isr.iter().all(is_eligible) {
         return Err(IsrRefusal::IneligibleReplica);
@@ -125,7 +139,7 @@ pub fn complete_reassignment(partition: &mut ConfiguredPartition, nodes: &Nodes)
 }
 
 /// Returns how many of the `kept` replicas are in sync. The ISR can have dead members, whose disks may be gone: they replace no other
-/// member, and count only beside a live one.
+/// member, and count only beside a live one. Unproven and damaged ones replace no member either.
 fn in_sync_of(partition: &ConfiguredPartition, nodes: &Nodes, kept: &[NodeId]) -> usize {
     let live = partition.live_isr(nodes);
     let drops_member = partition.isr.iter().any(|n| !kept.contains(n));
@@ -134,7 +148,8 @@ fn in_sync_of(partition: &ConfiguredPartition, nodes: &Nodes, kept: &[NodeId]) -
     } else {
         &partition.isr
     };
-    kept.iter().filter(|n| members.contains(n)).count()
+    let counts = |n: &&NodeId| members.contains(n) && (!drops_member || partition.is_intact(**n));
+    kept.iter().filter(counts).count()
 }
 
 /// Changes the replicas. If one leaves, the leader epoch rises: were the replica added again with an empty log, its earlier fetches must not count.
@@ -144,6 +159,8 @@ fn move_to(partition: &mut ConfiguredPartition, replicas: Vec<NodeId>) {
     partition.leader_epoch += LeaderEpoch::from(partition.replicas.iter().any(leaves));
     partition.isr.retain(|n| replicas.contains(n));
     partition.offline.retain(|n| replicas.contains(n));
+    partition.unproven.retain(|n| replicas.contains(n));
+    partition.damaged.retain(|n| replicas.contains(n));
     // No second replica will ever join the survivor of a recovery in the ISR.
     partition.survivor.take_if(|_| replicas.len() == 1);
     partition.replicas = replicas;
@@ -161,6 +178,7 @@ mod tests {
             leader_epoch: 0,
             partition_epoch: 0,
             isr: isr.iter().map(|n| (*n, 100 + i64::from(*n))).collect(),
+            proven: vec![],
         }
     }
 
@@ -233,6 +251,30 @@ mod tests {
         restarted.isr[2].1 = 7;
         let restarted = validate(&partition, &restarted);
         assert_eq!(restarted, Err(IsrRefusal::IneligibleReplica));
+    }
+
+    #[test]
+    fn only_the_current_start_of_a_member_is_proven() {
+        let mut partition = ConfiguredPartition::new(&[1, 2], 2);
+        partition.unproven = vec![2];
+        let mut proof = IsrProposal {
+            proven: vec![2],
+            ..proposal(&[1, 2])
+        };
+        assert!(validate(&partition, &proof).unwrap().is_intact(2));
+        proof.isr[1].1 = 7;
+        let restarted = validate(&partition, &proof);
+        assert_eq!(restarted, Err(IsrRefusal::IneligibleReplica));
+    }
+
+    #[test]
+    fn a_move_keeps_the_only_intact_replica() {
+        let (mut unproven, nodes) = (ConfiguredPartition::new(&[1, 2], 2), nodes(2, &[]));
+        reassign(&mut unproven, &[2]);
+        let mut damaged = unproven.clone();
+        (unproven.unproven, damaged.damaged) = (vec![2], vec![2]);
+        assert!(!complete_reassignment(&mut unproven, &nodes));
+        assert!(!complete_reassignment(&mut damaged, &nodes));
     }
 
     #[test]

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`partition`] | what the metadata says about a partition, and whether it takes writes |
 //! | [`isr_change`], [`election`], [`registration`], [`fencing`] | the controller's part: ISR, leaders, restarted and lost nodes |
+//! | [`comparison`], [`repair`] | which log leads after restarts, and how a damaged one is replaced |
 //! | [`in_sync`] | the leader's part: which replicas are in sync, and so how far its log may commit |
 //! | [`fetch`], [`follower`], [`epochs`] | a fetch between replicas, and where two logs diverge |
 //! | [`takeover`], [`clocks`] | when a held record may be delivered |
@@ -12,6 +13,7 @@
 //! The node runs each of these rules. With the feature `simulator`, the module `simulator` runs them in whole clusters, from a seed.
 
 pub mod clocks;
+pub mod comparison;
 pub mod election;
 pub mod epochs;
 pub mod fencing;
@@ -23,6 +25,7 @@ pub mod log;
 pub mod mutant;
 pub mod partition;
 pub mod registration;
+pub mod repair;
 #[cfg(feature = "simulator")]
 pub mod simulator;
 pub mod takeover;

@@ -21,11 +21,13 @@ pub enum Mutant {
     WaitOutlivesEpoch,
     /// The result of a sync is believed although the log was truncated meanwhile.
     SyncOutlivesTruncation,
+    /// A restarted member of the ISR is believed to have all its records.
+    LeadWithoutComparison,
 }
 
 impl Mutant {
     /// All mutants.
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 10] = [
         Self::CommitWithoutProposedIsr,
         Self::JoinBeforeEpochStart,
         Self::HighWatermarkOfDivergingResponse,
@@ -35,6 +37,7 @@ impl Mutant {
         Self::ElectDeadLeader,
         Self::WaitOutlivesEpoch,
         Self::SyncOutlivesTruncation,
+        Self::LeadWithoutComparison,
     ];
 
     /// Returns whether the simulator has switched this bug on for the current thread.

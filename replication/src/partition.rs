@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{BrokerEpoch, LeaderEpoch, Millis, NodeId, PartitionEpoch};
 
-/// A node as the metadata knows it.
+/// A node, as far as the rules depend on it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeState {
     /// The node's last start that has registered.
@@ -18,6 +18,8 @@ pub struct NodeState {
     pub broker_epoch: BrokerEpoch,
     /// A fenced node leads nothing and joins no ISR.
     pub fenced: bool,
+    /// Whether its disk is far slower than the others. The metadata does not have this; a leader knows it from heartbeats.
+    pub has_slow_disk: bool,
 }
 
 /// All registered nodes.
@@ -84,6 +86,12 @@ pub struct PartitionState {
     /// The node from which the cluster was recovered, until another replica is in sync. The others have begun empty.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub survivor: Option<NodeId>,
+    /// Members of the ISR that have restarted, and may have lost records without knowing it; see [`crate::comparison`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unproven: Vec<NodeId>,
+    /// Replicas whose log is damaged, until they have replaced it; see [`crate::repair`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub damaged: Vec<NodeId>,
 }
 
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde calls it so")]
@@ -156,11 +164,12 @@ impl ConfiguredPartition {
         self.live_isr(nodes).len() >= self.min_isr()
     }
 
-    /// Removes `node` from the ISR, if the ISR stays large enough. Returns whether it did.
+    /// Removes `node` from the ISR, if the ISR stays large enough and keeps an intact member. Returns whether it did.
     pub fn shrink_isr(&mut self, node: NodeId) -> bool {
-        let removed = self.isr.contains(&node) && self.isr.len() > self.min_isr();
+        let keeps_intact = self.isr.iter().any(|n| *n != node && self.is_intact(*n));
+        let removed = self.isr.contains(&node) && self.isr.len() > self.min_isr() && keeps_intact;
         if removed {
-            self.isr.retain(|n| *n != node);
+            self.remove_from_isr(node);
         }
         removed
     }
@@ -209,7 +218,24 @@ impl PartitionState {
         is_live(nodes, node) && !self.offline.contains(&node)
     }
 
-    /// Returns the members of the ISR that are alive. Metadata responses list these.
+    /// Returns whether the replica of `node` is known to have every committed record, and can read them.
+    pub fn is_intact(&self, node: NodeId) -> bool {
+        self.isr.contains(&node) && !self.unproven.contains(&node) && !self.damaged.contains(&node)
+    }
+
+    /// Returns whether a member of the ISR must still catch up after its restart.
+    pub fn is_catching_up(&self, node: NodeId) -> bool {
+        self.unproven.contains(&node) && self.leader != Some(node)
+    }
+
+    /// Returns the replicas that clients and operators see as in sync: the live members of the ISR that have caught up.
+    pub fn in_sync(&self, nodes: &Nodes) -> Vec<NodeId> {
+        let mut live = self.live_isr(nodes);
+        live.retain(|node| !self.is_catching_up(*node));
+        live
+    }
+
+    /// Returns the members of the ISR that are alive.
     pub fn live_isr(&self, nodes: &Nodes) -> Vec<NodeId> {
         let live = self.isr.iter().filter(|n| self.is_available(nodes, **n));
         live.copied().collect()
@@ -229,6 +255,10 @@ impl PartitionState {
                 .is_none_or(|node| self.live_isr(nodes).contains(&node)),
             "the leader is no live member of the ISR: {self:?}"
         );
+        assert!(
+            self.unproven.iter().all(|node| self.isr.contains(node)),
+            "a replica outside the ISR is marked as unproven: {self:?}"
+        );
         let mut joined = self.isr.iter().filter(|node| !before.isr.contains(node));
         assert!(
             joined.all(|node| self.replicas.contains(node) && self.is_available(nodes, *node)),
@@ -239,7 +269,21 @@ impl PartitionState {
     /// Replaces the ISR.
     pub fn set_isr(&mut self, isr: Vec<NodeId>) {
         self.survivor.take_if(|survivor| isr != [*survivor]);
+        self.unproven.retain(|node| isr.contains(node));
         self.isr = isr;
+    }
+
+    /// Removes `node` from the ISR, whatever remains of it.
+    pub fn remove_from_isr(&mut self, node: NodeId) {
+        self.isr.retain(|n| *n != node);
+        self.unproven.retain(|n| *n != node);
+    }
+
+    /// Begins a leader epoch.
+    pub(crate) fn lead(&mut self, leader: Option<NodeId>) {
+        self.leader = leader;
+        self.leader_epoch += 1;
+        self.partition_epoch += 1;
     }
 }
 
@@ -253,6 +297,7 @@ pub(crate) mod tests {
             start: 1,
             broker_epoch: 100 + i64::from(id),
             fenced: fenced.contains(&id),
+            has_slow_disk: false,
         };
         (1..=count).map(|id| (id, state(id))).collect()
     }

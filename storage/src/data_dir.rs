@@ -242,7 +242,12 @@ fn check_node_file(path: &Path, bytes: &[u8], node_id: i32) -> Result<NodeFile, 
         path: path.to_path_buf(),
         why,
     };
-    let node: NodeFile = serde_json::from_slice(bytes).map_err(|e| foreign(e.to_string()))?;
+    let damaged = |error| {
+        foreign(format!(
+            "{error}; the file is damaged: restore it, or let a node of a cluster join again with an empty data folder"
+        ))
+    };
+    let node: NodeFile = serde_json::from_slice(bytes).map_err(damaged)?;
     if !(FIRST_FORMAT..=FORMAT).contains(&node.format) {
         return Err(foreign(format!(
             "the folder has format {}, and this release reads {FIRST_FORMAT} to {FORMAT}; start the node with the release that has written it, or a later one",

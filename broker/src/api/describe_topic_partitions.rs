@@ -143,6 +143,7 @@ fn describe(
         .map(|(index, p)| {
             let is_available = |id: &i32| image.is_available(p, *id);
             let in_sync = p.isr.iter().copied().filter(is_available);
+            let in_sync = in_sync.filter(|node| !p.is_catching_up(*node));
             let offline = p.replicas.iter().copied().filter(|id| !is_available(id));
             DescribeTopicPartitionsResponsePartition::default()
                 .with_partition_index(index)

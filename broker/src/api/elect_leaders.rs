@@ -147,7 +147,7 @@ fn decide(image: &Image, kind: i8, (name, index): (&str, i32)) -> Result<Electio
         _ if kind == UNCLEAN => Err(refused(Kafka::EligibleLeadersNotAvailable)),
         Some(first) if first == partition.leader_id() => Err(refused(Kafka::ElectionNotNeeded)),
         Some(leader)
-            if partition.isr.contains(&leader)
+            if partition.is_intact(leader)
                 && image.is_available(partition, leader)
                 && !partition.lacks_ids_of_leader(leader) =>
         {

@@ -222,6 +222,7 @@ fn describe(image: &Image, topic: &Topic, ask: &Ask<'_>) -> MetadataResponseTopi
             Vec::new()
         };
         let in_sync = p.isr.iter().copied().filter(is_available);
+        let in_sync = in_sync.filter(|node| !p.is_catching_up(*node));
         MetadataResponsePartition::default()
             .with_error_code(error)
             .with_offline_replicas(offline)

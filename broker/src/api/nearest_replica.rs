@@ -14,7 +14,7 @@ use crate::Broker;
 /// Returns whether a follower has all committed records, as far as the metadata says, and is not drained.
 fn may_serve(image: &Image, partition: &PartitionState, node: i32) -> bool {
     let is_open = image.open_brokers().any(|(id, _)| id == node);
-    is_open && partition.isr.contains(&node) && !partition.offline.contains(&node)
+    is_open && partition.is_intact(node) && !partition.offline.contains(&node)
 }
 
 /// Returns the follower to which the leader sends a consumer of this rack and listener; `None` if the leader is as near.

@@ -2,6 +2,7 @@
 
 mod agreement;
 mod cluster;
+mod damage;
 mod few_replicas;
 mod header_faults;
 mod held_twice;
@@ -56,7 +57,7 @@ pub enum Reason {
     NoLeader,
     /// A background task of the node failed.
     TaskFailed,
-    /// A log has bytes that do not match their checksum.
+    /// A log is damaged, or is copied again because it was.
     Damaged,
     /// The disk is nearly full.
     DiskLow,
@@ -233,9 +234,16 @@ pub fn not_ready_because(broker: &Broker) -> Vec<Problem> {
         let why = "the metadata log has no leader; restart the node";
         found.push(problem(Reason::NoLeader, "", why));
     }
-    for offline in broker.registry.offline() {
-        let Offline { partition, why } = offline;
-        found.push(problem(Reason::PartitionOffline, partition, why));
+    let image = broker.metadata.image();
+    for Offline {
+        key,
+        partition,
+        why,
+    } in broker.registry.offline()
+    {
+        if !damage::is_served_elsewhere(broker, &image, key) {
+            found.push(problem(Reason::PartitionOffline, partition, why));
+        }
     }
     found
 }
@@ -245,13 +253,7 @@ pub fn problems(broker: &Broker) -> Vec<Problem> {
     let mut found = not_ready_because(broker);
     found.extend(broker.registry.disk_bytes().and_then(disk));
     let now_ms = broker.clock.wall();
-    for (log, topic, index) in broker.registry.logs() {
-        let damaged = log.damaged();
-        if damaged > 0 {
-            let why = format!("the log has {damaged} damaged places, found by their checksums");
-            found.push(problem(Reason::Damaged, format!("{topic}-{index}"), why));
-        }
-    }
+    found.extend(damage::problems(broker));
     for partition in broker.registry.online() {
         if let Some(late_ms) = late(&partition, now_ms) {
             let name = format!("{}-{}", partition.topic, partition.key.index);

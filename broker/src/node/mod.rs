@@ -347,6 +347,8 @@ fn maintain(
     tasks.spawn("syncing logs", sync_busy_logs(registry(), stopped()));
     if registry().is_member() {
         tasks.spawn("preparing to lead", prepare::run(registry(), stopped()));
+        let suspects = scrub::run_for_suspects(registry(), stopped());
+        tasks.spawn("searching suspect segments for damage", suspects);
     }
     let compact = compaction::run(registry(), live.clone(), Arc::clone(&metrics), stopped());
     tasks.spawn("compacting logs", compact);

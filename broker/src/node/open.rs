@@ -4,7 +4,7 @@ use std::{net::SocketAddr, sync::Arc};
 
 use anyhow::Context;
 use cluster::{ClientAddress, ClusterMember, replicas::ReplicaManager};
-use metadata::{Metadata, MetadataOptions, level::Level};
+use metadata::{Image, Metadata, MetadataOptions, PartitionState, level::Level};
 use partition::{
     Registry, RegistryOptions, firing::fire_loop::FireHandle, held::key_index::KeyIndex,
     message_ids::MessageIdIndex,
@@ -17,12 +17,12 @@ use storage::{
         RealDisk,
         filesystem_sync::{FileSystem, FilesystemSync},
     },
-    journal::Journal,
+    journal::{self, Journal},
     log::{JournalOptions, Syncer, SyncerOptions},
 };
 use telemetry::Metrics;
 use tokio::runtime::Handle;
-use tracing::info;
+use tracing::{info, warn};
 
 use super::shared::Shared;
 
@@ -71,14 +71,12 @@ pub(super) async fn open(
         };
         Metadata::open(data_dir.path(), options).await?
     };
-    let syncer = start_syncer(data_dir, &metrics, config.flush_journal_bytes)?;
+    let journal = open_journal(data_dir, &metadata.image(), config.node_id)?;
+    let syncer = start_syncer(data_dir, journal, &metrics, config.flush_journal_bytes)?;
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let fire = FireHandle::new(cores.min(FIRE_LOOPS_MAX));
     let index = data_dir.path().join("index");
-    let keys = KeyIndex::open_in(data_dir).context(
-        "cannot open the index of schedule keys; to build it again from the logs, delete `index/keys`, `index/kv.initialised` and the \
-         folder `timers` of each partition",
-    )?;
+    let keys = KeyIndex::open_in(data_dir).context("cannot open the index of schedule keys")?;
     let ids = index.join("message-ids");
     let dedup = MessageIdIndex::open(&ids, Arc::clone(clock), Arc::clone(&metrics))?;
     let dedup = Arc::new(dedup);
@@ -121,14 +119,22 @@ pub(super) async fn open(
     })
 }
 
-/// Starts the threads that sync all logs. Before that, it completes the segments with data that only the journal has.
-fn start_syncer(
-    data_dir: &DataDir,
-    metrics: &Arc<Metrics>,
-    journal_bytes: u64,
-) -> anyhow::Result<Syncer> {
-    let disk = Arc::new(RealDisk);
-    let (journal, recovery) = Journal::open(&*disk, data_dir.path())?;
+/// Completes the segments with data that only the journal has. Gives up a damaged journal if each log of the node will be compared with another one.
+fn open_journal(data_dir: &DataDir, image: &Image, node: i32) -> anyhow::Result<Option<Journal>> {
+    let partitions = || image.topics.values().flat_map(|topic| &topic.partitions);
+    let is_believed = |p: &PartitionState| {
+        p.isr == [node] || p.isr.contains(&node) && !p.unproven.contains(&node)
+    };
+    let (journal, recovery) = match Journal::open(&RealDisk, data_dir.path()) {
+        Err(error)
+            if error.is_damage() && image.has_members() && !partitions().any(is_believed) =>
+        {
+            warn!(why = %error, "the journal is moved aside; the other replicas have its records");
+            journal::damaged::move_aside(&RealDisk, data_dir.path())?;
+            return Ok(None);
+        }
+        opened => opened?,
+    };
     if recovery.rounds > 0 {
         info!(
             rounds = recovery.rounds,
@@ -139,6 +145,17 @@ fn start_syncer(
             "journal replayed"
         );
     }
+    Ok(journal)
+}
+
+/// Starts the threads that sync all logs.
+fn start_syncer(
+    data_dir: &DataDir,
+    journal: Option<Journal>,
+    metrics: &Arc<Metrics>,
+    journal_bytes: u64,
+) -> anyhow::Result<Syncer> {
+    let disk = Arc::new(RealDisk);
     let journal = match journal {
         Some(unwanted) if journal_bytes == 0 => {
             unwanted.remove(&*disk)?;

@@ -265,3 +265,20 @@ fn an_idle_member_that_does_not_confirm_the_leader_leaves() {
     assert!(propose(LAG_MS_MAX).is_empty());
     assert_eq!(propose(LAG_MS_MAX + 1), [1, 2]);
 }
+
+#[test]
+fn a_follower_with_a_slow_disk_is_in_sync_only_while_it_is_needed() {
+    let next = |isr: &[NodeId], min_isr, fenced: &[NodeId]| {
+        let (mut replicas, mut nodes) = (leader(isr, min_isr), nodes(3, fenced));
+        nodes.get_mut(&3).unwrap().has_slow_disk = true;
+        for node in [2, 3] {
+            replicas.fetched(&fetch_of(node, 200), 200, 0);
+        }
+        let proposed = members(replicas.propose(&nodes, LOG, 0));
+        (proposed, replicas.is_joining(3))
+    };
+    assert_eq!(next(&[1, 2, 3], 2, &[]), (vec![1, 2], false));
+    assert_eq!(next(&[1, 2], 2, &[]), (vec![], false));
+    assert_eq!(next(&[1, 2, 3], 3, &[]), (vec![], false));
+    assert_eq!(next(&[1, 2], 2, &[2]), (vec![1, 3], true));
+}

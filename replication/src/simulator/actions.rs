@@ -95,6 +95,28 @@ impl<L: SimulatedLog> World<L> {
         }
     }
 
+    /// Kills all nodes. The `victim` loses records above its checkpoint, unless the cluster has not recovered from such a loss yet.
+    fn lose_tail(&mut self, victim: NodeId, down: Millis, step: &Step) {
+        let mut random = Random::new(self.plan.seed, u64::from(step.number) << 32);
+        let is_only_loss = !self.env.checker.has_open_loss(&self.controller.image);
+        for node in 1..=self.plan.nodes {
+            let loses = node == victim && is_only_loss;
+            self.env.stats.count(if loses {
+                "tails lost"
+            } else {
+                "processes killed"
+            });
+            self.crashed(node, loses);
+            let down = down + random.range(0, 300);
+            self.stop(node, down, |machine| {
+                let disk = &mut machine.node.disk;
+                if let Some(log) = disk.log.as_mut().filter(|_| loses) {
+                    log.lose_tail(disk.checkpoint.end);
+                }
+            });
+        }
+    }
+
     pub(super) fn step(&mut self, step: &Step) {
         let now = self.env.now;
         self.env
@@ -116,6 +138,13 @@ impl<L: SimulatedLog> World<L> {
                 self.stop(node, time, |machine| {
                     machine.node.disk = machine.copy.take().unwrap_or_else(Disk::empty);
                 });
+            }
+            Action::LoseTail(node, time) => self.lose_tail(node, time, step),
+            Action::FindDamage(node) => {
+                self.env.stats.count("damaged logs");
+                if let Some(machine) = self.machines.get_mut(&node) {
+                    machine.node.disk.is_log_damaged = machine.node.disk.log.is_some();
+                }
             }
             Action::Pause(node, time) => {
                 self.env.stats.count("pauses");

@@ -331,6 +331,11 @@ impl Checker {
         self.damaged.retain(|n, lost| *n != node || start <= *lost);
     }
 
+    /// Returns whether a member of the ISR may still lack records that it has lost.
+    pub(super) fn has_open_loss(&self, image: &Image) -> bool {
+        !self.damaged.is_empty() || self.has_lost && !image.partition.unproven.is_empty()
+    }
+
     /// Compares the metadata with a replica's log.
     pub(super) fn check_replica<L: SimulatedLog>(
         &mut self,
@@ -343,7 +348,9 @@ impl Checker {
             let is_available = partition.is_available(&image.nodes, node);
             self.check("a leader is alive", is_available, || format!("node {node}"));
         }
-        let is_member = partition.isr.contains(&node) && !self.damaged.contains_key(&node);
+        let may_lack =
+            self.damaged.contains_key(&node) || self.has_lost && partition.unproven.contains(&node);
+        let is_member = partition.isr.contains(&node) && !may_lack;
         if is_member && !self.awaits_unclean_leader {
             let (end, own) = (self.end(), log.map_or(0, L::promised_end));
             let detail = || format!("node {node} has {own} of {end}, ISR {:?}", partition.isr);

@@ -140,9 +140,12 @@ impl Clients {
 /// Returns whether everything is as it should be without faults.
 pub(super) fn is_healthy(image: &Image) -> bool {
     let partition = &image.partition;
+    // No move deletes a replica while all are damaged.
+    let is_all_damaged = partition.isr.iter().all(|n| partition.damaged.contains(n));
     partition.leader.is_some()
-        && partition.reassignment.is_none()
+        && (partition.reassignment.is_none() || is_all_damaged)
         && partition.offline.is_empty()
+        && partition.unproven.is_empty()
         && partition.isr.len() == partition.replicas.len()
         && image.nodes.keys().all(|node| is_live(&image.nodes, *node))
 }

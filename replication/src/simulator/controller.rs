@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use super::env::Env;
-use super::message::{CONTROLLER, Heartbeat, Image, Message};
+use super::message::{CONTROLLER, Heartbeat, Image, KnownLoss, Message};
+use crate::comparison::{self, Outcome, Reports};
 use crate::election::{self, CandidateLog};
 use crate::fencing::Fencing;
 use crate::isr_change::{self, IsrProposal};
 use crate::partition::{ConfiguredPartition, Nodes, is_live};
 use crate::registration::{self, Registration, RegistrationRefusal};
-use crate::{BrokerEpoch, Millis, NodeId};
+use crate::{BrokerEpoch, LeaderEpoch, Millis, NodeId, repair};
 
 /// The default of `cluster.session.timeout.ms`.
 const SESSION_TIMEOUT_MS: Millis = 2_000;
@@ -25,7 +26,8 @@ pub(super) struct Controller {
     /// Whether unclean elections are allowed.
     pub(super) unclean: bool,
     fencing: Fencing,
-    logs: BTreeMap<NodeId, CandidateLog>,
+    /// The log of each node, with the leader epoch in which it was reported.
+    logs: BTreeMap<NodeId, (LeaderEpoch, CandidateLog)>,
     last_choice: Vec<NodeId>,
     broker_epochs: BrokerEpoch,
     without_leader_since: Millis,
@@ -78,8 +80,8 @@ impl Controller {
             let fenced: Vec<_> = fenced.map(|(id, _)| id).collect();
             let p = &image.partition;
             format!(
-                "metadata {}: leader {:?} epoch {}, ISR {:?} of {:?} epoch {}, fenced {fenced:?}",
-                image.version, p.leader, p.leader_epoch, p.isr, p.replicas, p.partition_epoch
+                "metadata {}: leader {:?} epoch {}, ISR {:?} of {:?} epoch {}, unproven {:?}, damaged {:?}, fenced {fenced:?}",
+                image.version, p.leader, p.leader_epoch, p.isr, p.replicas, p.partition_epoch, p.unproven, p.damaged
             )
         });
         self.image = Rc::new(image);
@@ -90,7 +92,7 @@ impl Controller {
 
     pub(super) fn receive<S>(&mut self, env: &mut Env<S>, from: NodeId, message: Message<S>) {
         match message {
-            Message::Register(registration, damaged) => self.register(env, &registration, damaged),
+            Message::Register(registration, loss) => self.register(env, &registration, loss),
             Message::Heartbeat(heartbeat) => self.heartbeat(env, &heartbeat),
             Message::Refused(node, broker_epoch)
                 if self.fencing.refused(node, broker_epoch, from) =>
@@ -102,9 +104,10 @@ impl Controller {
         }
     }
 
-    fn register<S>(&mut self, env: &mut Env<S>, registration: &Registration, damaged: bool) {
+    fn register<S>(&mut self, env: &mut Env<S>, registration: &Registration, loss: KnownLoss) {
         let node = registration.node;
         let mut nodes = self.image.nodes.clone();
+        let damaged = loss.log || loss.unsynced && self.image.partition.isr == [node];
         self.broker_epochs += 1;
         let refusal = match registration::register(&mut nodes, registration, self.broker_epochs) {
             Ok(is_empty) => Ok(damaged || is_empty),
@@ -129,9 +132,9 @@ impl Controller {
         self.change(env, |image, last_choice| {
             image.nodes = nodes;
             if damaged {
-                election::remove_damaged(&mut image.partition, &image.nodes, node, last_choice);
+                election::remove_lost(&mut image.partition, &image.nodes, node, last_choice);
             }
-            election::fence(&mut image.partition, &image.nodes, node, last_choice);
+            comparison::mark_unproven(&mut image.partition, node);
         });
         env.checker.registered(node, registration.start);
     }
@@ -144,7 +147,13 @@ impl Controller {
             return;
         }
         self.fencing.on_heartbeat(node, broker_epoch, env.now);
-        self.logs.extend(heartbeat.log.map(|log| (node, log)));
+        let log = heartbeat.log.map(|log| (heartbeat.leader_epoch, log));
+        self.logs.extend(log.map(|log| (node, log)));
+        if let Some(report) = heartbeat.repair {
+            self.change(env, |image, _| {
+                repair::apply_report(&mut image.partition, node, report);
+            });
+        }
         self.last_choice.retain(|n| *n != node);
         if heartbeat.clock_is_off {
             self.last_choice.push(node);
@@ -213,20 +222,27 @@ impl Controller {
         for node in self.fencing.silent(env.now, SESSION_TIMEOUT_MS) {
             self.fence(env, node);
         }
-        let may_wait = env.now - self.without_leader_since < UNCLEAN_AFTER_MS;
-        let is_led = self.image.partition.leader.is_some();
-        if is_led || may_wait {
+        if self.image.partition.leader.is_some() {
             return;
         }
-        let (logs, allowed) = (
-            self.logs.values().copied().collect::<Vec<_>>(),
-            self.unclean,
-        );
         let (mut partition, nodes) = (self.image.partition.clone(), &self.image.nodes);
-        if election::elect_unclean(&mut partition, nodes, &logs, allowed).is_some() {
-            env.stats.count("unclean elections");
-            env.checker.elected_unclean(partition.leader_epoch);
-            self.change(env, |image, _| image.partition = partition);
+        let current = self.logs.values();
+        let current = current.filter(|(epoch, _)| *epoch == partition.leader_epoch);
+        let logs: Vec<_> = current.map(|(_, log)| *log).collect();
+        let waited_ms = env.now - self.without_leader_since;
+        let reports = Reports {
+            logs: &logs,
+            has_waited: waited_ms >= comparison::WAIT_MS,
+            allows_unclean: self.unclean && waited_ms >= UNCLEAN_AFTER_MS,
+        };
+        match comparison::elect_by_logs(&mut partition, nodes, reports, &self.last_choice) {
+            None => return,
+            Some((_, Outcome::Unclean)) => {
+                env.stats.count("unclean elections");
+                env.checker.elected_unclean(partition.leader_epoch);
+            }
+            Some(_) => env.stats.count("comparisons"),
         }
+        self.change(env, |image, _| image.partition = partition);
     }
 }

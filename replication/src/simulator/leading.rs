@@ -316,6 +316,7 @@ impl<L: SimulatedLog> Node<L> {
             let Offsets { log_end, epoch, .. } = log.offsets();
             leading.withheld.push_back((log_end, due));
             log.limit_commit(epoch, leading.commit_limit(env.now));
+            env.checker.committed(self.id, env.now, log);
             append(
                 log,
                 &mut process.derived,

@@ -282,6 +282,10 @@ impl SimulatedLog for MemoryLog {
         self.cut(cut.max(lost));
     }
 
+    fn lose_tail(&mut self, to: Offset) {
+        self.cut(to);
+    }
+
     fn promised_end(&self) -> Offset {
         if !self.acks_after_sync {
             return self.offsets.log_end;

@@ -7,7 +7,8 @@ use crate::fetch::{Ack, FetchRequest, FetchResponse};
 use crate::isr_change::{IsrProposal, IsrRefusal};
 use crate::partition::{ConfiguredPartition, Nodes};
 use crate::registration::Registration;
-use crate::{BrokerEpoch, Millis, NodeId, Offset};
+use crate::repair::Report;
+use crate::{BrokerEpoch, LeaderEpoch, Millis, NodeId, Offset};
 
 /// The address of the controller.
 pub(super) const CONTROLLER: NodeId = 0;
@@ -96,6 +97,15 @@ pub(super) struct Ticket {
     pub answer: Answer,
 }
 
+/// The losses that a node notices at its start.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct KnownLoss {
+    /// Its log is missing, or ends before its checkpoint.
+    pub log: bool,
+    /// A power loss may have taken records that it had acked without a sync.
+    pub unsynced: bool,
+}
+
 /// What a node reports of itself to the controller.
 #[derive(Clone, Debug)]
 pub(super) struct Heartbeat {
@@ -107,6 +117,10 @@ pub(super) struct Heartbeat {
     pub version: u64,
     /// The end of the node's log.
     pub log: Option<CandidateLog>,
+    /// The leader epoch that the node follows or leads.
+    pub leader_epoch: LeaderEpoch,
+    /// What the controller must learn about damage.
+    pub repair: Option<Report>,
     /// Whether its log cannot continue.
     pub log_failed: bool,
     /// Whether its clock is too far off for a leader.
@@ -116,8 +130,8 @@ pub(super) struct Heartbeat {
 /// A message. `S` is a slice of a log.
 #[derive(Clone, Debug)]
 pub(super) enum Message<S> {
-    /// A node has started; the flag tells whether committed records may be missing.
-    Register(Registration, bool),
+    /// A node has started, and says what it knows to have lost.
+    Register(Registration, KnownLoss),
     /// The controller refuses a start: this disk must not be used.
     RestoredCopy(u64),
     /// A heartbeat.

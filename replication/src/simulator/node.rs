@@ -7,13 +7,14 @@ use super::env::Env;
 use super::following::Following;
 use super::leading::Leading;
 use super::log::Role;
-use super::message::{CLIENTS, CONTROLLER, Heartbeat, Image, Message, Ticket};
+use super::message::{CLIENTS, CONTROLLER, Heartbeat, Image, KnownLoss, Message, Ticket};
 use super::simulated_log::SimulatedLog;
 use super::waits::{Committed, Waits};
 use crate::clocks::{Clocks, Now};
 use crate::election::CandidateLog;
 use crate::in_sync::InSyncReplicas;
 use crate::registration::Registration;
+use crate::repair::{self, Condition};
 use crate::{BrokerEpoch, LeaderEpoch, Millis, NodeId};
 
 const HEARTBEAT_MS: Millis = 400;
@@ -29,8 +30,10 @@ pub(super) struct Disk<L> {
     pub(super) log: Option<L>,
     pub(super) checkpoint: Checkpoint,
     pub(super) after_power_loss: bool,
-    /// Whether committed records may be missing, and the cluster may not know it yet.
-    damaged: bool,
+    /// What the cluster may not know yet.
+    loss: KnownLoss,
+    /// Whether the node has found damage in its log. It finds it again after each start.
+    pub(super) is_log_damaged: bool,
 }
 
 /// The node's part in the partition.
@@ -53,7 +56,8 @@ pub(super) struct Process {
     earlier: Vec<u64>,
     /// The node's start in the metadata.
     known: Option<u64>,
-    damaged: bool,
+    /// Whether the log is new since the replica was marked as damaged.
+    is_replaced: bool,
     pub(super) broker_epoch: Option<BrokerEpoch>,
     pub(super) image: Option<Rc<Image>>,
     pub(super) clocks: Clocks,
@@ -108,12 +112,13 @@ impl<L: SimulatedLog> Node<L> {
         let earlier = disk.starts.clone();
         disk.starts.push(start);
         let lost_power = std::mem::take(&mut disk.after_power_loss);
-        disk.damaged |= disk.log.is_none() || lost_power && !self.settings.acks_after_sync;
+        disk.loss.log |= disk.log.is_none();
+        disk.loss.unsynced |= lost_power && !self.settings.acks_after_sync;
         let mut derived = Derived::default();
         if let Some(log) = &mut disk.log {
             log.open(disk.checkpoint.end);
             let log_end = log.offsets().log_end;
-            disk.damaged |= log_end < disk.checkpoint.end;
+            disk.loss.log |= log_end < disk.checkpoint.end;
             // A crash can come between a new start of the log and of what is derived from it.
             let kept = log.offsets().first_kept..=log_end;
             if !kept.contains(&disk.checkpoint.end) {
@@ -129,7 +134,7 @@ impl<L: SimulatedLog> Node<L> {
             start,
             earlier,
             known: None,
-            damaged: disk.damaged,
+            is_replaced: false,
             broker_epoch: None,
             image: None,
             clocks: Clocks::new(1_000),
@@ -140,7 +145,7 @@ impl<L: SimulatedLog> Node<L> {
             next_checkpoint: env.now + CHECKPOINT_MS,
             log_ends: std::collections::VecDeque::new(),
         });
-        env.note(|| format!("node {} starts, damaged: {}", self.id, self.disk.damaged));
+        env.note(|| format!("node {} starts, {:?}", self.id, self.disk.loss));
         self.tick(env);
     }
 
@@ -214,13 +219,17 @@ impl<L: SimulatedLog> Node<L> {
             return;
         };
         self.disk.starts = vec![process.start];
-        self.disk.damaged = false;
+        self.disk.loss.log = false;
+        self.disk.loss.unsynced &= image.partition.unproven.contains(&self.id);
         process.broker_epoch = Some(own.broker_epoch);
         process.image = Some(Rc::clone(image));
         let partition = &image.partition;
-        if !partition.replicas.contains(&self.id) {
+        let must_replace = repair::must_replace(partition, self.id);
+        process.is_replaced =
+            must_replace || process.is_replaced && partition.damaged.contains(&self.id);
+        if must_replace || !partition.replicas.contains(&self.id) {
             self.leave_epoch(env, partition.leader_epoch);
-            self.disk.log = None;
+            (self.disk.log, self.disk.is_log_damaged) = (None, false);
             return;
         }
         let log = self.disk.log.get_or_insert_with(|| {
@@ -315,7 +324,7 @@ impl<L: SimulatedLog> Node<L> {
             env.send(
                 self.id,
                 CONTROLLER,
-                Message::Register(registration, process.damaged),
+                Message::Register(registration, self.disk.loss),
             );
             return;
         };
@@ -326,14 +335,24 @@ impl<L: SimulatedLog> Node<L> {
                 node: self.id,
                 last_epoch,
                 log_end,
+                high_watermark: log.offsets().high_watermark,
+                is_cut: false,
+                lost_unsynced: self.disk.loss.unsynced,
             }
         });
+        let condition = match (self.disk.is_log_damaged, process.is_replaced) {
+            (true, _) => Condition::Damaged,
+            (false, true) => Condition::Replaced,
+            (false, false) => Condition::Unknown,
+        };
         let median = process.clocks.median(image.live_peers(self.id), now);
         let heartbeat = Heartbeat {
             node: self.id,
             broker_epoch,
             version: image.version,
             log,
+            leader_epoch: image.partition.leader_epoch,
+            repair: repair::next_report(&image.partition, self.id, condition),
             log_failed: self.log_failed,
             clock_is_off: median.is_some_and(|median| process.clocks.is_off(median, now)),
         };
@@ -381,7 +400,8 @@ impl<L: SimulatedLog> Disk<L> {
             checkpoint: self.checkpoint.clone(),
             starts: self.starts.clone(),
             after_power_loss: self.after_power_loss,
-            damaged: self.damaged,
+            loss: self.loss,
+            is_log_damaged: self.is_log_damaged,
         }
     }
 }
@@ -394,7 +414,8 @@ impl<L> Disk<L> {
             log: None,
             checkpoint: Checkpoint::default(),
             after_power_loss: false,
-            damaged: false,
+            loss: KnownLoss::default(),
+            is_log_damaged: false,
         }
     }
 }

@@ -35,6 +35,10 @@ pub enum Action {
     LoseDisk(NodeId, Millis),
     /// A node starts from an old copy of its disk.
     RestoreDisk(NodeId, Millis),
+    /// All nodes are killed, and one of them loses the end of its log without a trace.
+    LoseTail(NodeId, Millis),
+    /// A node finds damage in its log.
+    FindDamage(NodeId),
     /// The node with the wrong clock gets another time.
     SetClock(Millis),
     /// The controller makes a node the leader.
@@ -143,7 +147,27 @@ impl Plan {
             let at = plan.end;
             plan.steps.push(Step { number, at, action });
         }
+        plan.add_damage();
         plan
+    }
+
+    /// Replaces faults of some histories by damage. A loss without a trace is survived only while a second replica has the records.
+    fn add_damage(&mut self) {
+        let is_silent = self.seed.is_multiple_of(4) && self.acks_after_sync && !self.unclean;
+        if is_silent {
+            self.min_isr = 2;
+        }
+        for step in &mut self.steps {
+            step.action = match step.action.clone() {
+                Action::LoseDisk(node, time) | Action::RestoreDisk(node, time) if is_silent => {
+                    Action::LoseTail(node, time)
+                }
+                Action::SetMinIsr(1) if is_silent => Action::SetMinIsr(2),
+                Action::Reassign(to) if is_silent && to.len() == 1 => Action::CancelReassignment,
+                Action::FillDisk(node, _) if self.seed % 4 == 1 => Action::FindDamage(node),
+                other => other,
+            };
+        }
     }
 
     fn fault(&self, random: &mut Random) -> Action {

@@ -12,6 +12,8 @@ pub trait SimulatedLog: Log {
     fn open(&mut self, recorded_high_watermark: Offset);
     /// Loses some of what was not synced.
     fn lose_power(&mut self, random: &mut Random);
+    /// Loses the units from `to` on, though they were synced. Does nothing if the log cannot do that.
+    fn lose_tail(&mut self, _to: Offset) {}
     /// Returns the end of what the log may report as synced.
     fn promised_end(&self) -> Offset;
     /// Copies the log with its disk.

@@ -39,6 +39,16 @@ pub enum JournalError {
     },
 }
 
+impl JournalError {
+    /// Returns whether a file is damaged or unreadable for good, so that trying again does not help.
+    pub fn is_damage(&self) -> bool {
+        match self {
+            Self::Unreadable { .. } | Self::Segment { .. } => true,
+            Self::Io { source, .. } => crate::disk::is_of_place(source),
+        }
+    }
+}
+
 pub(super) fn io_at(path: &std::path::Path) -> impl FnOnce(io::Error) -> JournalError {
     let path = path.to_path_buf();
     move |source| JournalError::Io { path, source }

@@ -39,6 +39,7 @@
 //! (`log/truncate.rs`).
 
 mod copied;
+pub mod damaged;
 mod error;
 mod file;
 mod format;

@@ -82,6 +82,17 @@ pub enum KvError {
     },
 }
 
+impl KvError {
+    /// Returns whether stored bytes have a wrong checksum.
+    pub fn is_damage(&self) -> bool {
+        match self {
+            Self::Store { source, .. } => source.kind() == rocksdb::ErrorKind::Corruption,
+            Self::Damaged { .. } | Self::DamagedLog { .. } | Self::Lost(_) => true,
+            Self::Io { .. } => false,
+        }
+    }
+}
+
 /// An open store.
 #[derive(Debug)]
 pub struct Kv {
@@ -127,6 +138,18 @@ impl Kv {
     /// Whether a store was ever created in `path`, even if it does not exist any more.
     pub fn was_made(path: &Path) -> bool {
         path.join("CURRENT").exists() || path.with_file_name(MARKER).exists()
+    }
+
+    /// Removes a store that is not open, so that a new one can be created.
+    pub fn destroy(path: &Path) -> std::io::Result<()> {
+        if path.exists() {
+            std::fs::remove_dir_all(path)?;
+        }
+        let marker = path.with_file_name(MARKER);
+        if marker.exists() {
+            std::fs::remove_file(marker)?;
+        }
+        Ok(())
     }
 
     /// Opens the store in `path`, or creates it if there never was one.

@@ -91,7 +91,7 @@ fn cut_log(log: PathBuf, durability: Durability) -> Result<(), KvError> {
     file.sync_all().map_err(failed)?;
     tracing::warn!(
         log = %log.display(), at, bytes = bytes.len() - at,
-        "a crash tore the last writes, which were never acked; they are cut off"
+        "the last writes are torn or damaged; they are cut off"
     );
     Ok(())
 }

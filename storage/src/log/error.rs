@@ -113,7 +113,7 @@ pub enum ReadError {
 
 impl ReadError {
     /// Returns whether the bytes are damaged or unreadable for good, so that trying again does not help.
-    pub(super) fn is_damage(&self) -> bool {
+    pub fn is_damage(&self) -> bool {
         match self {
             Self::Corrupt { .. } => true,
             Self::Io(cause) => is_of_place(cause),
@@ -161,6 +161,17 @@ pub enum OpenError {
         /// The cause.
         source: io::Error,
     },
+}
+
+impl OpenError {
+    /// Returns whether the files are damaged or unreadable for good, so that trying again does not help.
+    pub fn is_damage(&self) -> bool {
+        match self {
+            Self::Corrupt { .. } | Self::UnknownFormat { .. } => true,
+            Self::Io { source, .. } => is_of_place(source),
+            Self::WrongTopicId { .. } => false,
+        }
+    }
 }
 
 /// Makes the error for damage in a segment.

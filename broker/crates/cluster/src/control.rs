@@ -7,6 +7,7 @@ use replication::{
     election::CandidateLog,
     isr_change::{IsrProposal, IsrRefusal},
     registration::{Registration, RegistrationRefusal},
+    repair,
 };
 use serde::{Deserialize, Serialize};
 
@@ -23,11 +24,12 @@ pub(super) enum ControlRequest {
         node: i32,
         /// The broker epoch of the node (KIP-380).
         broker_epoch: i64,
-        /// Partitions whose log may lack committed records.
-        damaged: BTreeSet<PartitionId>,
+        /// Partitions whose folder is lost.
+        #[serde(rename = "damaged")]
+        lost: BTreeSet<PartitionId>,
         /// Partitions of which a power loss may have taken the newest records. The last replica in sync stays: no other has more.
         maybe_shorter: BTreeSet<PartitionId>,
-        /// Partitions whose damaged last batch was cut off. The last replica in sync stays, and other replicas keep what it lacks.
+        /// Partitions whose damaged last batch was cut off. This counts only below [`Level::REPAIRS`], where no logs are compared.
         #[serde(default)]
         cut_short: BTreeSet<PartitionId>,
     },
@@ -71,6 +73,13 @@ pub(super) enum ControlRequest {
         /// The partitions whose ids have expired, each with the same time.
         expired: Vec<(PartitionId, i64)>,
     },
+    /// Replicas of a node are damaged, or have replaced their logs.
+    ReportDamage {
+        /// The node.
+        node: i32,
+        /// The partitions.
+        reports: Vec<(PartitionId, repair::Report)>,
+    },
     /// The logs that a node has of partitions without a leader.
     ReportLogs {
         /// The start of the node.
@@ -98,6 +107,7 @@ impl ControlRequest {
             | Self::ReportLogs { .. }
             | Self::DescribeQuorum => Level::FIRST,
             Self::SetLackingIds { .. } => Level::LACKING_IDS,
+            Self::ReportDamage { .. } => Level::REPAIRS,
         }
     }
 }
@@ -167,7 +177,7 @@ pub(super) struct Heartbeat {
     pub(super) broker_epoch: i64,
     /// The time of its clock, in milliseconds.
     pub(super) wall_ms: i64,
-    /// Whether it leads only if no other node can: its clock is too far from those of the others, its disk is full, or it is stuck.
+    /// Whether it leads only if no other node can: its clock is too far from those of the others, its disk is full, or it is stuck or impaired.
     #[serde(rename = "clock_is_off")]
     pub(super) leads_last: bool,
 }

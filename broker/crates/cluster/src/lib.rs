@@ -39,7 +39,7 @@ pub use join::member_file::is_member;
 pub use join::recovery::{Recovery, Remains};
 pub use join::unjoined_nodes::UnjoinedNode;
 pub use join::waiting::WaitReason;
-pub use liveness::link_report::LinkReport;
 pub use liveness::{Excluded, NotServing};
+pub use liveness::{impairment::Impairment, link_report::LinkReport};
 pub use member::ClusterMember;
 pub use replicas::ReplicaBehind;

@@ -1,13 +1,17 @@
-//! Tells the controller which logs of this node cannot continue or lack message ids, and how long those are whose partition has no leader.
+//! Tells the controller which logs of this node cannot continue, are damaged or lack message ids, and how long those are whose partition has no leader.
 
 use std::{
+    cell::LazyCell,
     sync::{Arc, atomic::Ordering::Relaxed},
     time::Duration,
 };
 
-use metadata::{Image, Metadata};
+use metadata::{Image, Metadata, level::Level};
 use partition::Registry;
-use replication::election::{CandidateLog, last_choice_until};
+use replication::{
+    election::{CandidateLog, last_choice_until},
+    repair,
+};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -17,6 +21,8 @@ use crate::{
 
 /// The interval at which the logs are searched.
 const SEARCH_EVERY: Duration = Duration::from_secs(1);
+/// The shortest interval. A change of the partitions is reported this soon, since an election or a repair may wait for it.
+const SEARCH_EVERY_MIN: Duration = Duration::from_millis(50);
 
 /// Reports until the node stops. If the controller does not take a report, the next round sends it again.
 pub(super) async fn run(
@@ -25,17 +31,24 @@ pub(super) async fn run(
     registry: &Arc<Registry>,
     stopped: CancellationToken,
 ) {
+    let mut reconciled = registry.watch();
+    reconciled.mark_changed();
     loop {
+        let next_round = async {
+            tokio::time::sleep(SEARCH_EVERY_MIN).await;
+            let _ = tokio::time::timeout(SEARCH_EVERY, reconciled.changed()).await;
+        };
         tokio::select! {
             biased;
             () = stopped.cancelled() => return,
-            () = tokio::time::sleep(SEARCH_EVERY) => {}
+            () = next_round => {}
         }
         let image = metadata.image();
         let requests = [
             failed_logs(&image, registry),
+            damage(&image, registry),
             lacking_ids(&image, registry),
-            ends(&image, registry),
+            ends(member, &image, registry),
         ];
         for request in requests.into_iter().flatten() {
             member.control(request).await;
@@ -58,6 +71,24 @@ pub(super) fn failed_logs(image: &Image, registry: &Registry) -> Option<ControlR
         }
     }
     (!partitions.is_empty()).then_some(ControlRequest::SetOffline { node, partitions })
+}
+
+/// Returns a request for the replicas that are damaged, and for those whose log was replaced.
+fn damage(image: &Image, registry: &Registry) -> Option<ControlRequest> {
+    let node = registry.node_id();
+    let reports = registry
+        .conditions()
+        .into_iter()
+        .filter_map(|(key, condition)| {
+            let id = (key.topic, key.index);
+            Some((
+                id,
+                repair::next_report(image.partition(id)?, node, condition)?,
+            ))
+        });
+    let reports: Vec<_> = reports.collect();
+    let has_news = !reports.is_empty() && image.level >= Level::REPAIRS;
+    has_news.then_some(ControlRequest::ReportDamage { node, reports })
 }
 
 /// Returns a request for the replicas that are about to lack message ids, and for those whose lacking ids have expired.
@@ -85,12 +116,18 @@ fn lacking_ids(image: &Image, registry: &Registry) -> Option<ControlRequest> {
     })
 }
 
-/// Returns a request with the ends of the logs whose partition has no leader. The controller may elect one that is not in sync.
-fn ends(image: &Image, registry: &Registry) -> Option<ControlRequest> {
+/// Returns a request with the ends of the logs whose partition has no leader. The controller compares them.
+fn ends(member: &ClusterMember, image: &Image, registry: &Registry) -> Option<ControlRequest> {
     let node = registry.node_id();
     let broker = image.brokers.get(&node)?;
     let broker_epoch = broker.member.as_ref()?.broker_epoch;
     let mut logs = Vec::new();
+    let losses = LazyCell::new(|| {
+        (
+            member.lost_unsynced(image, registry),
+            registry.has_lost_journal(),
+        )
+    });
     for replica in registry.following() {
         let state = image.partition((replica.key.topic, replica.key.index));
         let is_current = |epoch: i32| epoch == replica.epoch.0;
@@ -98,6 +135,7 @@ fn ends(image: &Image, registry: &Registry) -> Option<ControlRequest> {
             && !replica.log.offsets().poisoned
         {
             let last_epoch = replica.log.leader_epochs().last().map_or(-1, |(e, _)| e.0);
+            let (lost_unsynced, has_lost_journal) = &*losses;
             logs.push(ReportedLog {
                 partition: (replica.key.topic, replica.key.index),
                 leader_epoch: replica.epoch.0,
@@ -105,6 +143,9 @@ fn ends(image: &Image, registry: &Registry) -> Option<ControlRequest> {
                     node,
                     last_epoch,
                     log_end: replica.log.offsets().log_end.0,
+                    high_watermark: replica.log.offsets().high_watermark.0,
+                    is_cut: *has_lost_journal || replica.log.ends_at_cut(),
+                    lost_unsynced: lost_unsynced.contains(&(replica.key.topic, replica.key.index)),
                 },
             });
         }

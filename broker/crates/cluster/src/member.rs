@@ -35,7 +35,9 @@ use crate::{
         refused_starts::RefusedStarts,
         waiting::WaitReason,
     },
-    liveness::{HeartbeatAnswer, Liveness, lost_nodes::LostNodes, stall::Stall},
+    liveness::{
+        HeartbeatAnswer, Liveness, impairment::Impaired, lost_nodes::LostNodes, stall::Stall,
+    },
     replicas::ReplicaManager,
 };
 
@@ -52,6 +54,7 @@ pub struct ClusterMember {
     clock: Arc<ClusterClock>,
     lost_nodes: LostNodes,
     pub(super) liveness: Arc<Mutex<Liveness>>,
+    pub(super) impaired: Mutex<Impaired>,
     pub(super) disk_stall: Mutex<Stall>,
     pub(super) metadata_stall: Mutex<Stall>,
     /// Notified when another node has answered a heartbeat.
@@ -117,6 +120,7 @@ impl ClusterMember {
             clock,
             lost_nodes: LostNodes::default(),
             liveness,
+            impaired: Mutex::default(),
             disk_stall: Mutex::default(),
             metadata_stall: Mutex::default(),
             answered: Notify::new(),
@@ -323,6 +327,7 @@ impl ClusterMember {
             } = *heartbeat;
             if node != self.node_id {
                 self.clock.on_heartbeat(node, wall_ms);
+                self.liveness.lock().on_heartbeat(node, Instant::now());
                 self.refused_starts.forget(node);
             }
             state

@@ -22,7 +22,7 @@ const START_MAX: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub(super) struct IncompleteLogs {
     /// Their folders are missing.
-    damaged: watch::Receiver<BTreeSet<PartitionId>>,
+    lost: watch::Receiver<BTreeSet<PartitionId>>,
     /// They were not synced when the machine lost power.
     maybe_shorter: BTreeSet<PartitionId>,
     /// Their damaged last batch was cut off.
@@ -31,11 +31,11 @@ pub(super) struct IncompleteLogs {
 
 impl IncompleteLogs {
     /// Returns the partitions whose folder is missing, and whose ISR has the node.
-    fn damaged_in_isr(&mut self, image: &Image, node: i32) -> BTreeSet<PartitionId> {
+    fn lost_in_isr(&mut self, image: &Image, node: i32) -> BTreeSet<PartitionId> {
         let is_in_isr =
             |id: &PartitionId| image.partition(*id).is_some_and(|p| p.isr.contains(&node));
-        let damaged = self.damaged.borrow_and_update();
-        damaged.iter().copied().filter(is_in_isr).collect()
+        let lost = self.lost.borrow_and_update();
+        lost.iter().copied().filter(is_in_isr).collect()
     }
 }
 
@@ -53,18 +53,31 @@ impl ClusterMember {
 
     /// Returns the partitions whose log may lack committed records.
     pub(super) fn find_lacking(&self, registry: &Registry) -> IncompleteLogs {
-        let lost_power = {
-            let file = self.file.lock();
-            file.as_ref()
-                .is_some_and(|file| file.content.may_lack_records)
-        };
         IncompleteLogs {
-            damaged: registry.damaged(),
+            lost: registry.lost(),
             maybe_shorter: match self.metadata() {
-                Ok(metadata) if lost_power => registry.synced_late(&metadata.image()),
-                _ => BTreeSet::new(),
+                Ok(metadata) => self.lost_unsynced(&metadata.image(), registry),
+                Err(_) => BTreeSet::new(),
             },
             cut_short: registry.cut_short(),
+        }
+    }
+
+    /// Returns the partitions of which a power loss may have taken records that were acked without a sync.
+    pub(super) fn lost_unsynced(
+        &self,
+        image: &Image,
+        registry: &Registry,
+    ) -> BTreeSet<PartitionId> {
+        if self
+            .file
+            .lock()
+            .as_ref()
+            .is_some_and(|file| file.content.may_lack_records)
+        {
+            registry.synced_late(image)
+        } else {
+            BTreeSet::new()
         }
     }
 
@@ -78,14 +91,20 @@ impl ClusterMember {
         stopped: CancellationToken,
     ) {
         let mut images = metadata.watch();
+        let mut is_proven = false;
         loop {
-            let (broker_epoch, damaged) = {
+            let (broker_epoch, lost) = {
                 let image = images.borrow_and_update().clone();
-                let damaged = lacking.damaged_in_isr(&image, self.node_id);
+                if !is_proven && image.is_live(self.node_id) && !has_unproven(&image, self.node_id)
+                {
+                    is_proven = true;
+                    self.forget_losses(registry);
+                }
+                let lost = lacking.lost_in_isr(&image, self.node_id);
                 let broker = image.brokers.get(&self.node_id);
                 let member = broker.and_then(|broker| broker.member.as_ref());
-                let member = member.filter(|member| member.fenced || !damaged.is_empty());
-                (member.map(|member| member.broker_epoch), damaged)
+                let member = member.filter(|member| member.fenced || !lost.is_empty());
+                (member.map(|member| member.broker_epoch), lost)
             };
             let Some(broker_epoch) = broker_epoch else {
                 self.has_started.send_replace(true);
@@ -93,14 +112,14 @@ impl ClusterMember {
                     biased;
                     () = stopped.cancelled() => return,
                     changed = images.changed() => if changed.is_err() { return },
-                    Ok(()) = lacking.damaged.changed() => {}
+                    Ok(()) = lacking.lost.changed() => {}
                 }
                 continue;
             };
             let request = ControlRequest::Ready {
                 node: self.node_id,
                 broker_epoch,
-                damaged,
+                lost,
                 maybe_shorter: lacking.maybe_shorter.clone(),
                 cut_short: lacking.cut_short.clone(),
             };
@@ -111,7 +130,6 @@ impl ClusterMember {
             };
             if has_reported && let ControlResponse::Done { version } = self.control(request).await {
                 metadata.applied(version).await;
-                self.note_ready();
                 // If the node is fenced later, its logs are as they were.
                 lacking.maybe_shorter.clear();
                 lacking.cut_short.clear();
@@ -125,7 +143,11 @@ impl ClusterMember {
         }
     }
 
-    fn note_ready(&self) {
+    /// Forgets the signs of lost records, when the controller knows of them and no comparison needs them any more.
+    fn forget_losses(&self, registry: &Registry) {
+        if let Err(error) = registry.forget_lost_journal() {
+            warn!(%error, "the folder journal.damaged cannot be removed");
+        }
         if let Some(file) = self.file.lock().as_mut()
             && file.content.may_lack_records
         {
@@ -135,4 +157,9 @@ impl ClusterMember {
             }
         }
     }
+}
+
+fn has_unproven(image: &Image, node: i32) -> bool {
+    let mut partitions = image.topics.values().flat_map(|topic| &topic.partitions);
+    partitions.any(|partition| partition.unproven.contains(&node))
 }

@@ -13,8 +13,8 @@ pub struct Obstacle {
     pub message: String,
 }
 
-/// Returns the reasons not to stop a node. A partition that does not work already is none. `impaired` are the nodes that could not help to elect a
-/// controller, because their links are blocked or too slow.
+/// Returns the reasons not to stop a node. A partition that does not work already is none. `impaired` are the nodes that could not take over,
+/// because a link is blocked or too slow, or a disk is too slow or full.
 pub fn obstacles(
     image: &Image,
     members: &Members,
@@ -28,7 +28,7 @@ pub fn obstacles(
     for topic in image.topics.values() {
         for (index, partition) in (0i32..).zip(&topic.partitions) {
             let rules = image.rules(topic, partition);
-            let live = rules.live_isr(&nodes);
+            let live = rules.in_sync(&nodes);
             let is_needed_after_move = partition.reassignment.as_ref().is_some_and(
                 |metadata::Reassignment { to, .. }| {
                     to.contains(&node)
@@ -45,15 +45,26 @@ pub fn obstacles(
             if !live.contains(&node) {
                 continue;
             }
-            let (left, needed) = (live.len() - 1, rules.min_isr());
+            let keeping_up = live.iter().filter(|n| **n != node && !impaired.contains(n));
+            let (left, needed) = (keeping_up.count(), rules.min_isr());
             let name = &topic.name;
             let message = if partition.replicas.len() == 1 {
                 format!(
                     "it is on this node only; run chronosctl cluster replicate {name}, if there are other nodes"
                 )
-            } else if left == 0 {
+            } else if live.len() == 1 {
                 "no other replica is in sync".to_owned()
-            } else if left < needed && live.len() >= needed {
+            } else if live
+                .iter()
+                .all(|other| *other == node || partition.damaged.contains(other))
+            {
+                "the other replicas in sync are damaged".to_owned()
+            } else if left < needed && live.len() > needed {
+                format!(
+                    "replicas that keep up would be {left}, and min.insync.replicas is {needed}; chronosctl cluster health says why"
+                )
+            } else if live.len() == needed {
+                let left = needed - 1;
                 format!("replicas in sync would be {left}, and min.insync.replicas is {needed}")
             } else {
                 continue;
@@ -136,9 +147,9 @@ mod tests {
     }
 
     #[test]
-    fn a_voter_that_lags_does_not_count_for_the_majority() {
+    fn a_node_that_lags_counts_neither_for_the_majority_nor_as_in_sync() {
         let image = image(0, vec![1, 2, 3]);
-        assert_eq!(subjects_with(&image, &[3].into(), 2), [""]);
+        assert_eq!(subjects_with(&image, &[3].into(), 2), ["", "t-0"]);
         assert_eq!(subjects_with(&image, &[3].into(), 3), [""; 0]);
     }
 

@@ -26,13 +26,23 @@ pub(super) fn for_each_batch(
     each: &mut dyn FnMut(&BatchView) -> Result<(), String>,
 ) -> Result<Read, String> {
     let mut from = log.offsets().log_start;
+    read_from(log, &mut from, stopped, each).inspect_err(|_| log.suspect(from))
+}
+
+/// Does the work of [`for_each_batch`]. Afterwards, `from` is the offset behind the last batch that was read.
+fn read_from(
+    log: &Log,
+    from: &mut Offset,
+    stopped: &CancellationToken,
+    each: &mut dyn FnMut(&BatchView) -> Result<(), String>,
+) -> Result<Read, String> {
     loop {
         // Groups can take many seconds to load, and the node's stop waits for this thread.
         if stopped.is_cancelled() {
             return Ok(Read::Stopped);
         }
         let read = log
-            .read(from, LOAD_BYTES, ReadUpTo::Visible, true)
+            .read(*from, LOAD_BYTES, ReadUpTo::Visible, true)
             .map_err(|e| e.to_string())?;
         let mut left = read.to_bytes().map_err(|e| e.to_string())?;
         if left.is_empty() {
@@ -52,7 +62,7 @@ pub(super) fn for_each_batch(
             each(&batch).map_err(|why| {
                 format!("the batch at {} cannot be read: {why}", header.base_offset)
             })?;
-            from = Offset(header.last_offset() + 1);
+            *from = Offset(header.last_offset() + 1);
         }
     }
 }

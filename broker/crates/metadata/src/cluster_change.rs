@@ -145,6 +145,7 @@ impl Image {
                 start: member.map_or(0, |member| member.start),
                 broker_epoch: member.map_or(0, |member| member.broker_epoch),
                 fenced: member.is_some_and(|member| member.fenced),
+                has_slow_disk: false,
             }
         };
         let brokers = self.brokers.iter();
@@ -195,9 +196,9 @@ impl Image {
         assignments.into_iter().map(new).collect()
     }
 
-    /// Returns the members of the ISR that are alive, as clients see the ISR.
+    /// Returns the replicas that clients see as in sync.
     pub fn live_isr(&self, partition: &PartitionState) -> Vec<i32> {
-        partition.live_isr(&self.nodes())
+        partition.in_sync(&self.nodes())
     }
 
     /// Returns whether a broker can take records of a partition of which it has a replica.

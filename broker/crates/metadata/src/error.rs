@@ -38,6 +38,11 @@ pub enum MetadataError {
         "{0} has partitions, but its metadata (kv/ and raft/) is gone; restore it, nothing was changed"
     )]
     Forgotten(PathBuf),
+    /// The node would wait for the votes of nodes that it does not call.
+    #[error(
+        "the metadata is that of a cluster, but cluster.json is gone; let the node join again with an empty data folder"
+    )]
+    OfCluster,
     /// Raft did not confirm the change: it may or may not take effect.
     #[error("the metadata change was not agreed: {0}")]
     NotAgreed(String),

@@ -263,6 +263,8 @@ impl Metadata {
         if !self.raft.is_initialized().await.map_err(not_agreed)? {
             let voters = BTreeMap::from([(id, node)]);
             self.raft.initialize(voters).await.map_err(not_agreed)?;
+        } else if self.raft.voter_ids().any(|voter| voter != id) {
+            return Err(MetadataError::OfCluster);
         } else if !self.raft.is_leader() {
             // There is no other voter that could be the leader, so the election does not have to wait for a timeout.
             self.raft.trigger().elect(false).await.map_err(not_agreed)?;

@@ -48,6 +48,8 @@ impl Level {
     pub const HIDDEN_TRANSACTIONS: Self = Self(3);
     /// The coordinators of groups ask the leaders of partitions for due times, and for the records that groups have left.
     pub const GROUP_CALLS: Self = Self(3);
+    /// The metadata marks replicas that are unproven or damaged, and nodes report damage.
+    pub const REPAIRS: Self = Self(3);
     /// The level of this release.
     pub const LATEST: Self = Self::COPIED_HEADERS;
 

@@ -163,7 +163,7 @@ impl Metadata {
             Kind::ShareState | Kind::ParkingGroups => Purpose::ShareGroups,
             _ => Purpose::Control,
         };
-        let peer = peers.get(address, purpose);
+        let peer = peers.get((id, address), purpose);
         peer.call(kind, payload, patience).await
     }
 
@@ -207,7 +207,7 @@ impl Metadata {
             return Err(none());
         };
         let address = self.network.address(id, &node);
-        let leader = peers.get(&address, Purpose::Control);
+        let leader = peers.get((node.broker_id(id), &address), Purpose::Control);
         let replaced = async {
             self.leader_is_replaced(id).await;
             // A leader that has handed over still answers the calls that it has.

@@ -189,6 +189,8 @@ pub struct Metrics {
     journal_bytes: IntCounter,
     log_bytes: IntGauge,
     damaged: IntGauge,
+    repairing: IntGauge,
+    repairs: IntCounter,
     compaction: CompactionMetrics,
     shares: ShareMetrics,
     groups: GroupMetrics,
@@ -280,6 +282,14 @@ impl Metrics {
             damaged: r.gauge(
                 "chronos_log_damaged_places",
                 "Damaged places that a search found in segments.",
+            )?,
+            repairing: r.gauge(
+                "chronos_cluster_replicas_repairing",
+                "Replicas of this node that were damaged, and are copied again.",
+            )?,
+            repairs: r.counter(
+                "chronos_cluster_replica_repairs_total",
+                "Damaged replicas that this node has begun to copy again.",
             )?,
             compaction: CompactionMetrics::new(&r)?, shares: ShareMetrics::new(&r)?,
             groups: GroupMetrics::new(&r)?,
@@ -405,6 +415,16 @@ security: SecurityMetrics::new(&r)?,
     /// Returns the metrics of message ids.
     pub fn dedup(&self) -> &DedupMetrics {
         &self.dedup
+    }
+
+    /// Counts a damaged replica that is copied again.
+    pub fn count_repair(&self) {
+        self.repairs.inc();
+    }
+
+    /// Sets the number of replicas that are copied again.
+    pub fn set_repairs(&self, under_way: usize) {
+        self.repairing.set(under_way.try_into().unwrap_or(i64::MAX));
     }
 
     /// Counts a finished search of all logs for damage.

@@ -62,7 +62,7 @@ impl Counts {
                 counts.lacking_ids +=
                     i64::from(partition.replicas_lacking_ids().any(|id| id == node));
                 let rules = image.rules(topic, partition);
-                let in_sync = rules.live_isr(&nodes);
+                let in_sync = rules.in_sync(&nodes);
                 if !in_sync.contains(&partition.leader_id()) {
                     counts.without_leader += 1;
                 } else if partition.leader == Some(node) {

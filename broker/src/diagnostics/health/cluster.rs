@@ -198,12 +198,16 @@ struct Cluster<'a> {
 impl Cluster<'_> {
     fn problems(&self, topic: &Topic, index: i32, partition: &PartitionState) -> Vec<Problem> {
         let rules = self.image.rules(topic, partition);
-        let live = rules.live_isr(self.nodes);
+        let live = rules.in_sync(self.nodes);
         let name = format!("{}-{index}", topic.name);
         if !live.contains(&partition.leader_id()) {
             let why = match list(&partition.isr) {
                 _ if let Some(node) = partition.survivor => format!(
                     "it has no leader, and since the recovery only node {node} has its records. Start that node. If its log is too short, allow unclean elections until it leads, which keeps the rest. Only if the log does not open, also start the node without the folder of the partition, which gives up all records"
+                ),
+                _ if let [node] = partition.live_isr(self.nodes)[..] => format!(
+                    "it has no leader until the log of node {node} was compared with that of another replica in sync ({}); start one. After 30 s, node {node} leads without that, unless its log shows a loss",
+                    list(&partition.isr.iter().copied().filter(|other| *other != node).collect::<Vec<_>>())
                 ),
                 isr if isr.is_empty() => "it has no leader, and no replica has all records. Start the nodes of its replicas. If a recovery has found none of them, move it to live nodes".into(),
                 isr => format!(
@@ -213,6 +217,13 @@ impl Cluster<'_> {
             return vec![problem(Reason::PartitionOffline, name, why)];
         }
         let mut found = Vec::new();
+        if partition.unproven.contains(&partition.leader_id()) {
+            let why = "it leads with a log that was not compared after its start, because no other replica in sync has returned";
+            found.push(Problem {
+                node: partition.leader,
+                ..problem(Reason::NotInSync, name.as_str(), why)
+            });
+        }
         if live.len() < rules.min_isr() {
             let why = format!(
                 "{} in sync, but min.insync.replicas is {}: producers with acks=all are refused, and held records wait",

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cluster::LinkReport;
+use cluster::{Impairment, LinkReport};
 use metadata::Image;
 
 use super::{Problem, Reason, problem};
@@ -48,6 +48,17 @@ pub fn problems_of_links(
             );
             found.push(of_node(Reason::TooSlow, *node, why));
         }
+    }
+    let impaired: BTreeMap<_, _> = links.values().flat_map(|links| &links.impaired).collect();
+    for (node, why) in impaired.into_iter().filter(|(node, _)| counts(node)) {
+        let (reason, advice) = match why {
+            Impairment::LargePacketsLost => (Reason::LinkBlocked, "check the MTU of its network"),
+            Impairment::SlowDisk(_) => (Reason::TooSlow, "check the disk"),
+            // The report of the caller has this link.
+            Impairment::NotCallableBy(_) => continue,
+        };
+        let why = format!("{why}, so other nodes lead if they can; {advice}");
+        found.push(of_node(reason, *node, why));
     }
     for node in lagging.iter().filter(|node| counts(node)) {
         let is_unexplained = found.iter().all(|problem| problem.node != Some(*node));

@@ -68,7 +68,7 @@ fn count(image: &Image) -> BTreeMap<i32, Counts> {
     let nodes = image.nodes();
     for partition in image.topics.values().flat_map(|topic| &topic.partitions) {
         counts.entry(partition.leader_id()).or_default().leaders += 1;
-        let in_sync = partition.live_isr(&nodes);
+        let in_sync = partition.in_sync(&nodes);
         for node in &partition.replicas {
             let count = counts.entry(*node).or_default();
             count.replicas += 1;

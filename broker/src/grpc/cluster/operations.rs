@@ -197,7 +197,13 @@ pub(super) async fn check_stop(
     );
     let links = health::problems_of_links(&image, &reports, &lagging, Some(node));
     let impaired = links.iter().filter_map(|problem| problem.node);
-    let impaired = impaired.chain(lagging).collect();
+    let full = reports
+        .iter()
+        .filter(|(_, report)| report.as_ref().is_ok_and(|report| report.links.lacks_space));
+    let impaired = impaired
+        .chain(lagging)
+        .chain(full.map(|(id, _)| *id))
+        .collect();
     let obstacles = stop_check::obstacles(&image, &broker.metadata.members(), &impaired, node);
     let to_proto = |obstacle: stop_check::Obstacle| pb::StopObstacle {
         subject: obstacle.subject,

@@ -48,8 +48,8 @@ pub(in crate::grpc) struct Nodes {
     pub(super) broker: Arc<Broker>,
     /// Becomes true when this node stops.
     pub(super) stopped: CancellationToken,
-    /// The connections, by address. Replay streams have connections of their own, since their clients may read slowly.
-    channels: Mutex<HashMap<String, Channel>>,
+    /// The connections, by node and address. Replay streams have connections of their own, since their clients may read slowly.
+    channels: Mutex<HashMap<(i32, String), Channel>>,
     /// Limits the connections of replay streams.
     replay_connections: Arc<Semaphore>,
     /// Limits the large pages that are merged at the same time.
@@ -134,21 +134,21 @@ impl Nodes {
         let address = &image.brokers.get(&node)?.member.as_ref()?.address;
         let peers = self.broker.member.as_ref()?.peers();
         if is_new {
-            return Some(connect(peers, address));
+            return Some(connect(peers, node, address));
         }
         let mut channels = self.channels.lock();
-        let channel = channels.entry(address.clone());
-        let channel = channel.or_insert_with(|| connect(peers, address));
+        let channel = channels.entry((node, address.clone()));
+        let channel = channel.or_insert_with(|| connect(peers, node, address));
         Some(channel.clone())
     }
 }
 
 /// Returns a connection that is opened by its first call, and again after it broke.
-fn connect(peers: &Arc<Peers>, address: &str) -> Channel {
+fn connect(peers: &Arc<Peers>, node: i32, address: &str) -> Channel {
     let (peers, to) = (Arc::clone(peers), address.to_owned());
     let connect = tower::service_fn(move |_uri| {
         let (peers, to) = (Arc::clone(&peers), to.clone());
-        async move { peers.connect_grpc(&to).await.map(TokioIo::new) }
+        async move { peers.connect_grpc(node, &to).await.map(TokioIo::new) }
     });
     // The name is never looked up: `connect` knows the address.
     Endpoint::from_static("http://node")

@@ -110,6 +110,25 @@ fn a_leader_without_records_lets_replicas_join() {
     needs_rule(&plan, Mutant::NoEpochEntryAtTakeover);
 }
 
+/// All nodes went down, and one lost a synced record. It led next, and the others dropped the record, too.
+#[test]
+fn a_log_that_has_lost_its_end_does_not_lead() {
+    let history = |victim| {
+        plan(
+            &[1, 2, 3],
+            8,
+            &[(1_250, RECORD), (1_400, Action::LoseTail(victim, 100))],
+        )
+    };
+    let violates = |victim, mutant| {
+        run::<MemoryLog>(&history(victim), mutant, false)
+            .violation
+            .is_some()
+    };
+    assert!((1..=3).all(|victim| !violates(victim, None)));
+    assert!((1..=3).any(|victim| violates(victim, Some(Mutant::LeadWithoutComparison))));
+}
+
 /// Last replica standing: the others fail, then the last one loses its unsynced records.
 #[test]
 fn the_last_replica_standing_loses_nothing() {

@@ -236,6 +236,7 @@ impl Log {
             file,
             index: RwLock::new(out.index),
             damages: RwLock::default(),
+            is_suspect: false.into(),
         })))
     }
 }

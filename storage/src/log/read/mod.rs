@@ -86,7 +86,7 @@ impl StoredFrame {
         }
         let segment = self.segment.upgrade().ok_or(io::ErrorKind::NotFound)?;
         let at = self.position + (HEADER_LEN + from) as u64;
-        segment.file.read_exact_at(buf, at)
+        segment.read_exact_at(buf, at)
     }
 }
 
@@ -370,7 +370,7 @@ pub(super) fn header_at(segment: &Segment, position: u64) -> Result<BatchHeader,
         return Err(misfit());
     }
     let mut bytes = [0; HEADER_LEN];
-    segment.file.read_exact_at(&mut bytes, position)?;
+    segment.read_exact_at(&mut bytes, position)?;
     let header =
         BatchHeader::parse(&bytes).map_err(|e| corrupt(segment, position, e.to_string()))?;
     let fits = position + header.total_len() as u64 <= size
@@ -386,7 +386,7 @@ pub(super) fn load(
     header: &BatchHeader,
 ) -> Result<BatchView, ReadError> {
     let mut bytes = vec![0; header.total_len()];
-    segment.file.read_exact_at(&mut bytes, position)?;
+    segment.read_exact_at(&mut bytes, position)?;
     let batch =
         BatchView::parse(bytes.into()).map_err(|e| corrupt(segment, position, e.to_string()))?;
     if batch.verify_crc() {
@@ -401,6 +401,7 @@ pub(super) fn load(
 }
 
 pub(super) fn corrupt(segment: &Segment, position: u64, why: String) -> ReadError {
+    segment.suspect();
     ReadError::Corrupt {
         segment: segment.path.clone(),
         position,

@@ -1,22 +1,27 @@
-//! Searches a log for damage: reads all batches, and verifies their checksums and that their offsets follow one another.
+//! Searches a log for damage: reads all batches, and verifies their checksums, their offsets and their leader epochs.
 //!
-//! Damaged ranges are kept in memory. Reads of them fail, and reads around them work. Nothing is changed on the disk, so that an operator can
-//! repair the log or restore a copy.
+//! Only a scrub declares an open log damaged. A reader that fails makes its segment suspect, and that one can be searched at once.
+//! Damaged ranges are kept in memory. Reads of them fail, and reads around them work. Nothing is changed on the disk.
 
 use std::{
     ops::ControlFlow,
-    sync::{Arc, Weak},
+    sync::{Arc, Weak, atomic::Ordering::Relaxed},
 };
+
+use bytes::Bytes;
 
 use super::{corrupt, header_at, limit, load};
 use crate::{
     batch::{BatchHeader, HEADER_LEN},
+    frame::UnitHead,
     log::{
         log::Log,
         segment::{
-            SEGMENT_HEADER_LEN,
+            SEGMENT_HEADER_LEN, SegmentHeader,
             open::{Damage, Segment},
+            scan::Scanner,
         },
+        state::leader_epochs::LeaderEpochs,
     },
     units::Offset,
 };
@@ -37,16 +42,101 @@ impl Log {
     /// keeps the ranges that were known of it.
     pub fn scrub(&self, pace: &mut dyn FnMut(usize) -> ControlFlow<()>) -> Vec<FoundDamage> {
         let committed = self.committed();
+        self.scrub_where(&|segment| limit(segment, &committed), pace)
+    }
+
+    /// Returns whether a read has failed since the last [`Self::scrub_suspects`].
+    pub fn is_suspect(&self) -> bool {
+        let segments = self.segments.read();
+        segments.iter().any(|s| s.is_suspect.load(Relaxed))
+    }
+
+    /// Works like [`Self::scrub`] for the segments in which a read has failed, but also reads what is not committed.
+    pub fn scrub_suspects(
+        &self,
+        pace: &mut dyn FnMut(usize) -> ControlFlow<()>,
+    ) -> Vec<FoundDamage> {
+        let end = |s: &Segment| {
+            s.is_suspect
+                .swap(false, Relaxed)
+                .then(|| s.index.read().size)
+        };
+        self.scrub_where(&end, pace)
+    }
+
+    /// Notes that bytes of the unit with this offset could not be read, or made no sense.
+    pub fn suspect(&self, offset: Offset) {
+        if let Some(segment) = self.segments_from(offset).first() {
+            segment.suspect();
+        }
+    }
+
+    /// Returns whether the units that [`Self::read_for_replica`] has returned for `from` are valid.
+    pub fn are_valid(&self, from: Offset, units: Bytes) -> bool {
+        let first = BatchHeader::parse(&units).map_or(from, |h| from.min(Offset(h.base_offset)));
+        let epochs = self.epochs_to_verify();
+        let mut scanner = Scanner::of_bytes(units, first);
+        std::iter::from_fn(|| scanner.next_unit()).all(|unit| {
+            unit.is_ok_and(|unit| {
+                unit.frames
+                    .iter()
+                    .all(|f| epochs.contradict(&f.header).is_none())
+            })
+        })
+    }
+
+    /// Returns the number of known damaged ranges.
+    pub fn damaged(&self) -> usize {
+        let segments = self.segments.read();
+        segments.iter().map(|s| s.damages.read().len()).sum()
+    }
+
+    /// Returns the first known damage.
+    pub fn first_damage(&self) -> Option<Damage> {
+        let segments = self.segments.read();
+        segments
+            .iter()
+            .find_map(|s| s.damages.read().first().cloned())
+    }
+
+    /// Returns the leader epochs that the batches must have; none on a single node, which compares its log with no other.
+    fn epochs_to_verify(&self) -> LeaderEpochs {
+        let writer = self.writer();
+        let epochs = writer.epoch.map(|_| writer.state.epochs.clone());
+        epochs.unwrap_or_default()
+    }
+
+    /// Reads each segment for which `end` returns a position, up to there.
+    fn scrub_where(
+        &self,
+        end: &dyn Fn(&Segment) -> Option<u64>,
+        pace: &mut dyn FnMut(usize) -> ControlFlow<()>,
+    ) -> Vec<FoundDamage> {
         // A pass can take hours. Segments that are deleted meanwhile must free their space.
         let segments: Vec<_> = self.segments.read().iter().map(Arc::downgrade).collect();
         let mut found = Vec::new();
         for segment in segments.iter().filter_map(Weak::upgrade) {
-            let Some(limit) = limit(&segment, &committed) else {
+            let Some(end) = end(&segment) else { continue };
+            let epochs = self.epochs_to_verify();
+            let ControlFlow::Continue(mut damages) = scrub_segment(&segment, end, &epochs, pace)
+            else {
                 break;
             };
-            let ControlFlow::Continue(damages) = scrub_segment(&segment, limit, pace) else {
-                break;
-            };
+            // Truncation, retention and compaction change files under this lock, and replace their segments.
+            let _unchanged = self.checkpointing.lock();
+            damages.splice(0..0, self.damage_of_file(&segment));
+            let is_current = self
+                .segments
+                .read()
+                .iter()
+                .any(|s| Arc::ptr_eq(s, &segment));
+            if !is_current || self.offsets().closed {
+                continue;
+            }
+            if !damages.is_empty() {
+                // The reads of the scrub itself have failed.
+                segment.is_suspect.store(false, Relaxed);
+            }
             let mut known = segment.damages.write();
             let new = damages.iter().filter(|damage| !known.contains(damage));
             found.extend(new.map(|damage| FoundDamage {
@@ -58,16 +148,28 @@ impl Log {
         found
     }
 
-    /// Returns the number of known damaged ranges.
-    pub fn damaged(&self) -> usize {
-        let segments = self.segments.read();
-        segments.iter().map(|s| s.damages.read().len()).sum()
+    /// Returns damage that only the next start would meet: the open file has lost its name, or its header.
+    fn damage_of_file(&self, segment: &Segment) -> Option<Damage> {
+        let mut header = [0; SEGMENT_HEADER_LEN];
+        let why = match segment.file.read_exact_at(&mut header, 0) {
+            _ if !self.disk.exists(&segment.path) => "the file was removed".to_owned(),
+            Err(cause) => cause.to_string(),
+            Ok(()) => SegmentHeader::parse(&header).err()?,
+        };
+        Some(Damage {
+            start: 0,
+            end: SEGMENT_HEADER_LEN as u64,
+            first: segment.first_offset,
+            last: segment.index.read().next_offset.plus(-1),
+            why: format!("{}: {why}", segment.path.display()),
+        })
     }
 }
 
 fn scrub_segment(
     segment: &Segment,
     limit: u64,
+    epochs: &LeaderEpochs,
     pace: &mut dyn FnMut(usize) -> ControlFlow<()>,
 ) -> ControlFlow<(), Vec<Damage>> {
     let mut damages: Vec<Damage> = Vec::new();
@@ -75,21 +177,30 @@ fn scrub_segment(
     let mut next = segment.first_offset;
     // First offset of the current unit, whose frames share its offsets.
     let mut unit = next;
+    // The frames that the unit's HOLD has announced.
+    let mut following = 0_u16;
     while position < limit {
         let header = header_at(segment, position);
         pace(header.as_ref().map_or(HEADER_LEN, BatchHeader::total_len))?;
         let batch = header.and_then(|header| {
-            load(segment, position, &header)?;
-            // The checksum does not cover the base offset. The frames behind a HOLD have offsets of the HOLD.
-            let base = Offset(header.base_offset);
-            if base == next || (unit..next).contains(&base) {
-                return Ok(header);
+            let batch = load(segment, position, &header)?;
+            // The checksum covers neither the epoch nor the base offset.
+            if let Some(why) = epochs.contradict(&header) {
+                return Err(corrupt(segment, position, why));
             }
-            let why = format!("it starts at offset {base}, {next} follows");
-            Err(corrupt(segment, position, why))
+            let base = Offset(header.base_offset);
+            let expected = if following > 0 { unit } else { next };
+            // Behind damage, the beginning of a unit may be unknown.
+            if base != expected && (damages.is_empty() || !(unit..next).contains(&base)) {
+                let why = format!("it starts at offset {base}, {expected} follows");
+                return Err(corrupt(segment, position, why));
+            }
+            let head = UnitHead::parse(&header, &batch.records()).ok().flatten();
+            Ok((header, head))
         });
         match batch {
-            Ok(header) => {
+            Ok((header, head)) => {
+                following = head.map_or(following.saturating_sub(1), |h| h.following_frames);
                 position += header.total_len() as u64;
                 next = next.max(Offset(header.last_offset() + 1));
                 let base = Offset(header.base_offset);
@@ -109,7 +220,7 @@ fn scrub_segment(
                 });
                 position = end;
                 next = next.max(last);
-                unit = next;
+                (unit, following) = (next, 0);
             }
         }
     }

@@ -85,7 +85,10 @@ impl Log {
             while let Some(unit) = scanner.next_unit() {
                 let unit = match unit {
                     Ok(unit) => unit,
-                    Err(ScanStop::Io(source)) => return Err(ReadError::Io(source)),
+                    Err(ScanStop::Io(source)) => {
+                        segment.suspect();
+                        return Err(ReadError::Io(source));
+                    }
                     Err(ScanStop::Bad(why)) => {
                         return Err(corrupt(segment, scanner.position(), why));
                     }

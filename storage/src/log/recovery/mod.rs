@@ -7,8 +7,8 @@
 //!   order, so a power loss can leave this. Only the last segment can have a torn tail, since each one is synced before the next one is
 //!   created.
 //! - Zeros that an append wrote behind itself are removed without a log message (`preallocation.rs`).
-//! - Any other invalid unit is damage: before something valid, below the checkpoint, or a valid batch in the wrong place. Then the log stays
-//!   closed, and nothing is changed.
+//! - Any other invalid unit is damage: before something valid, below the checkpoint, or a valid batch in the wrong place; on a replica,
+//!   also a leader epoch that falls. Then the log stays closed, and nothing is changed.
 //! - Derived files are ignored if they describe offsets that the log does not have.
 
 pub(super) mod checkpoint_file;
@@ -308,6 +308,7 @@ pub(super) fn read_segments(
             file: Arc::clone(&file.file),
             index: RwLock::new(index),
             damages: RwLock::default(),
+            is_suspect: false.into(),
         });
         if !last && i + 1 >= known_count {
             recovered.unindexed.push(Arc::clone(&segment));
@@ -378,6 +379,9 @@ fn scan(
     while let Some(unit) = scanner.next_unit() {
         match unit {
             Ok(unit) => {
+                if is_replica && let Some(why) = state.epochs.refuse(&unit.frames) {
+                    return Err(corrupt(&file.path, unit.position, why));
+                }
                 // Marks behind the last one may be lost.
                 let base = state.log_end.max(expected);
                 let appended_ms =

@@ -2,7 +2,7 @@
 
 use std::{
     io::{self, IoSlice},
-    path::Path,
+    path::{Path, PathBuf},
 };
 
 use tracing::warn;
@@ -13,7 +13,7 @@ use crate::{
     disk::{Disk, OpenMode},
     log::{
         commit::failed_sync,
-        log::LogOptions,
+        log::{Log, LogOptions},
         segment::{
             files::SegmentFile,
             scan::{Scanner, has_lost_sector, valid_batch_after},
@@ -22,7 +22,7 @@ use crate::{
     units::Offset,
 };
 
-/// Larger torn tails are not kept.
+/// Of a larger torn tail, only an empty file is kept.
 const CUT_KEPT_MAX: u64 = 16 << 20;
 
 /// Returns why the invalid unit that stopped the scan is damage; `None` if it is a torn tail.
@@ -59,14 +59,14 @@ pub(super) fn cut(
     report: &mut RecoveryReport,
 ) -> io::Result<()> {
     let bytes = file.len - at;
-    if bytes <= CUT_KEPT_MAX {
-        let mut tail = vec![0; usize::try_from(bytes).unwrap_or(0)];
-        file.file.read_exact_at(&mut tail, at)?;
-        let kept = options.dir.join(format!("meta/cut-{:020}.bytes", next.0));
-        // The bytes are kept for an operator. If that fails, as on a full disk, the log opens all the same.
-        if let Err(cause) = keep(&*options.disk, &kept, &tail) {
-            warn!(file = %kept.display(), %cause, "the torn tail could not be kept");
-        }
+    let kept_bytes = if bytes <= CUT_KEPT_MAX { bytes } else { 0 };
+    let tail = file
+        .file
+        .read_vec(usize::try_from(kept_bytes).unwrap_or(0), at)?;
+    let kept = kept_path(&options.dir, next);
+    // If that fails, as on a full disk, the log opens all the same.
+    if let Err(cause) = keep(&*options.disk, &kept, &tail) {
+        warn!(file = %kept.display(), %cause, "the torn tail could not be kept");
     }
     file.file.set_len(at)?;
     failed_sync::sync(&*file.file, &*options.disk, &options.dir)?;
@@ -76,8 +76,22 @@ pub(super) fn cut(
     Ok(())
 }
 
+impl Log {
+    /// Returns whether this start or an earlier one has cut a tail at the current log end. It may have had committed records.
+    pub fn ends_at_cut(&self) -> bool {
+        self.disk
+            .exists(&kept_path(&self.dir, self.offsets().log_end))
+    }
+}
+
+fn kept_path(log: &Path, end: Offset) -> PathBuf {
+    log.join(format!("meta/cut-{:020}.bytes", end.0))
+}
+
+/// Writes the bytes for an operator. Only the file's name is made durable: it shows the cut to later starts.
 fn keep(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> io::Result<()> {
     let file = disk.open(path, OpenMode::Create)?;
+    path.parent().map_or(Ok(()), |meta| disk.sync_dir(meta))?;
     file.set_len(0)?;
     file.write_all_at(&mut [IoSlice::new(bytes)], 0)
 }

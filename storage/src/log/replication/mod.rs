@@ -7,4 +7,5 @@ mod read;
 pub(super) mod role;
 mod start_anew;
 pub(super) mod truncate;
+mod truncated;
 pub(super) mod unit_ends;

@@ -129,7 +129,7 @@ fn unit_at(segment: &Segment, position: u64) -> Result<StoredUnit, ReadError> {
         let len = head.len().min(header.total_len() - HEADER_LEN);
         let (head, _) = head.split_at_mut(len);
         let body = position + HEADER_LEN as u64;
-        segment.file.read_exact_at(head, body)?;
+        segment.read_exact_at(head, body)?;
         let head = UnitHead::parse(&header, head)
             .map_err(|error| corrupt(segment, position, error.to_string()))?;
         end += head.map_or(0, |head| u64::from(head.following_bytes));

@@ -102,11 +102,19 @@ impl Log {
         if cut.log_end < high_watermark {
             return Err(out_of_range);
         }
+        let removed = segments.get(cut.segment..).unwrap_or_default();
+        // Nothing depends on the copy, and the truncation may be what makes room for it.
+        if let Err(cause) = self.keep_truncated(removed, cut.position, cut.log_end, now_ms) {
+            tracing::warn!(log = %self.dir.display(), %cause, "the records that a truncation removes cannot be kept");
+        }
         let truncated = self
             .cut_files(&mut writer, &segments, &cut)
             .map_err(TruncateError::from)
             .and_then(|()| self.read_again(&mut writer, &segments, &cut, now_ms));
         if let Err(cause) = truncated {
+            if matches!(&cause, TruncateError::Open(error) if error.is_damage()) {
+                segments.iter().for_each(|segment| segment.suspect());
+            }
             self.poison(&mut writer, format!("truncating to offset {to}: {cause}"));
             return Err(cause);
         }

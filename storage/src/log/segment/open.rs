@@ -1,11 +1,21 @@
 //! The segments of an open log.
 
-use std::{path::PathBuf, sync::Arc};
+use std::{
+    io,
+    path::PathBuf,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+};
 
 use parking_lot::RwLock;
 
 use super::index::SegmentIndex;
-use crate::{disk::DiskFile, units::Offset};
+use crate::{
+    disk::{DiskFile, is_of_place},
+    units::Offset,
+};
 
 /// A damaged part of a segment.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,9 +44,25 @@ pub(crate) struct Segment {
     pub(crate) index: RwLock<SegmentIndex>,
     /// Damage that a scrub found, by position.
     pub(crate) damages: RwLock<Vec<Damage>>,
+    /// Whether a read has failed since the last scrub. That proves no damage: a reader can meet a truncation.
+    pub(crate) is_suspect: AtomicBool,
 }
 
 impl Segment {
+    /// Asks for a scrub of this segment.
+    pub(crate) fn suspect(&self) {
+        self.is_suspect.store(true, Relaxed);
+    }
+
+    /// Fills `buf` from a position. A bad sector, or a file that ends before, makes the segment suspect.
+    pub(crate) fn read_exact_at(&self, buf: &mut [u8], position: u64) -> io::Result<()> {
+        let read = self.file.read_exact_at(buf, position);
+        if read.as_ref().is_err_and(is_of_place) {
+            self.suspect();
+        }
+        read
+    }
+
     /// Returns the damage at a position.
     pub(crate) fn damage_at(&self, position: u64) -> Option<Damage> {
         let damages = self.damages.read();

@@ -142,5 +142,6 @@ pub(crate) fn create_segment(
         file,
         index: RwLock::new(SegmentIndex::empty(header.first_offset)),
         damages: RwLock::default(),
+        is_suspect: false.into(),
     }))
 }

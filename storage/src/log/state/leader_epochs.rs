@@ -2,7 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::units::{LeaderEpoch, Offset};
+use crate::{
+    batch::{BatchHeader, BatchView},
+    units::{LeaderEpoch, Offset},
+};
 
 /// Leader epochs in order, each with its first offset.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -14,6 +17,29 @@ impl LeaderEpochs {
         if self.0.last().is_none_or(|(last, _)| *last < epoch) {
             self.0.push((epoch, offset));
         }
+    }
+
+    /// Returns why the frames of a unit cannot follow. Their checksums leave the epoch out, so that only its order shows damage.
+    pub(crate) fn refuse(&self, frames: &[BatchView]) -> Option<String> {
+        let mut epochs = frames.iter().map(|frame| frame.header.leader_epoch);
+        let (first, latest) = (epochs.next()?, self.latest());
+        if first < latest.0.max(0) {
+            return Some(format!("leader epoch {first} follows {latest}"));
+        }
+        let other = epochs.find(|epoch| *epoch != first)?;
+        Some(format!("a unit has the leader epochs {first} and {other}"))
+    }
+
+    /// Returns why a stored batch does not fit these epochs. A frame that compaction has merged can span several.
+    pub(crate) fn contradict(&self, header: &BatchHeader) -> Option<String> {
+        let at = |offset: i64| {
+            let begun = self.0.partition_point(|(_, start)| start.0 <= offset);
+            Some(self.0.get(begun.checked_sub(1)?)?.0.0)
+        };
+        let (first, last) = (at(header.base_offset)?, at(header.last_offset())?);
+        let epoch = header.leader_epoch;
+        (!(first..=last).contains(&epoch))
+            .then(|| format!("it has leader epoch {epoch}, and was appended in {last}"))
     }
 
     /// Returns the leader epochs.

@@ -372,7 +372,7 @@ fn damage_in_the_last_segment_keeps_the_log_closed_unless_a_sector_is_missing() 
     let (log, report) = try_open(&disk, at_once()).unwrap();
     assert_eq!(visible_records(&log, 0).len(), 0);
     assert_eq!(report.cut_bytes, 4 * batch as u64);
-    assert!(!report.cut_damage);
+    assert!(!report.cut_damage && log.ends_at_cut());
 }
 
 /// A folder that belongs to another topic, or another partition of the topic.

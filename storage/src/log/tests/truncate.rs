@@ -318,3 +318,41 @@ fn what_is_committed_is_not_truncated() {
     // Offset 7 is in a unit that begins at 6.
     assert_eq!(log.truncate(Offset(7), NOW_MS).unwrap().log_end, Offset(6));
 }
+
+#[test]
+fn what_a_truncation_removes_is_kept_for_a_week() {
+    let ([leader, ..], disk) = (leaders(DIVERGENCES[0]), empty_disk());
+    let mut replica = Replica::open(&disk, SEGMENT_BYTES[0], 0).unwrap();
+    let epoch = LeaderEpoch(1);
+    replica.log.begin_epoch(epoch, Role::Follower).unwrap();
+    replica.copy(&leader, epoch, &mut Known::default()).unwrap();
+    let kept = || -> Vec<Vec<u8>> {
+        let meta = dir().join("meta");
+        let names = disk.list(&meta).unwrap().into_iter().map(|(name, _)| name);
+        let names = names.filter(|name| name.starts_with("truncated-"));
+        names
+            .map(|name| crate::disk::read_all(&disk, &meta.join(name)).unwrap())
+            .collect()
+    };
+    let end = replica.log.truncate(Offset(3), NOW_MS).unwrap().log_end;
+    let [bytes] = kept().try_into().unwrap();
+    replica
+        .log
+        .append_copied(bytes.into(), &LogDescription::default(), epoch, NOW_MS)
+        .unwrap();
+    assert_eq!(
+        (end, replica.log.offsets().log_end),
+        (Offset(3), leader.offsets().log_end)
+    );
+    let day_ms = 24 * 60 * 60 * 1000;
+    replica
+        .log
+        .remove_old_truncated(NOW_MS + 6 * day_ms)
+        .unwrap();
+    assert_eq!(kept().len(), 1);
+    replica
+        .log
+        .remove_old_truncated(NOW_MS + 8 * day_ms)
+        .unwrap();
+    assert_eq!(kept().len(), 0);
+}

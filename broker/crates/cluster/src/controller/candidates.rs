@@ -1,15 +1,34 @@
 //! The logs of partitions without a leader, as their nodes have reported them to the controller.
 
-use std::collections::{BTreeMap, HashMap};
+use std::{
+    collections::{BTreeMap, HashMap},
+    time::Duration,
+};
 
 use metadata::Image;
-use replication::election::CandidateLog;
+use replication::{comparison::WAIT_MS, election::CandidateLog};
+use tokio::time::Instant;
 
 use super::decisions::PartitionId;
 use crate::control::ReportedLog;
 
-/// A reported log, and the start of its node.
-type Report = (i64, CandidateLog);
+#[derive(Debug)]
+struct Report {
+    /// The start of the node.
+    broker_epoch: i64,
+    log: CandidateLog,
+    /// When this start first reported the log.
+    since: Instant,
+}
+
+/// The logs of a partition without a leader.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Leaderless {
+    pub(super) partition: PartitionId,
+    pub(super) logs: Vec<CandidateLog>,
+    /// Whether a live member of the ISR has waited long enough for a second one.
+    pub(super) has_waited: bool,
+}
 
 /// The reports by partition and node.
 #[derive(Debug, Default)]
@@ -17,25 +36,32 @@ pub(super) struct Candidates(HashMap<PartitionId, (i32, BTreeMap<i32, Report>)>)
 
 impl Candidates {
     /// Notes the logs that a node has in this start.
-    pub(super) fn report(&mut self, broker_epoch: i64, logs: &[ReportedLog]) {
+    pub(super) fn report(&mut self, broker_epoch: i64, logs: &[ReportedLog], now: Instant) {
         for reported in logs {
             let (epoch, of_partition) = self.0.entry(reported.partition).or_default();
             if *epoch != reported.leader_epoch {
                 *epoch = reported.leader_epoch;
                 of_partition.clear();
             }
-            of_partition.insert(reported.log.node, (broker_epoch, reported.log));
+            let earlier = of_partition.get(&reported.log.node);
+            let earlier = earlier.filter(|earlier| earlier.broker_epoch == broker_epoch);
+            let report = Report {
+                broker_epoch,
+                log: reported.log,
+                since: earlier.map_or(now, |earlier| earlier.since),
+            };
+            of_partition.insert(reported.log.node, report);
         }
     }
 
     /// Returns the logs of each partition that has no leader, once all live replicas have reported theirs. Forgets all others, and those of earlier starts: a log
     /// can be shorter after a start.
-    pub(super) fn leaderless(&mut self, image: &Image) -> Vec<(PartitionId, Vec<CandidateLog>)> {
+    pub(super) fn leaderless(&mut self, image: &Image, now: Instant) -> Vec<Leaderless> {
         let nodes = image.nodes();
         self.0.retain(|partition, (epoch, reports)| {
             let state = image.partition(*partition);
-            reports.retain(|node, (broker_epoch, _)| {
-                nodes.get(node).map(|n| n.broker_epoch) == Some(*broker_epoch)
+            reports.retain(|node, report| {
+                nodes.get(node).map(|n| n.broker_epoch) == Some(report.broker_epoch)
             });
             state.is_some_and(|state| state.leader.is_none() && state.leader_epoch == *epoch)
         });
@@ -49,8 +75,16 @@ impl Candidates {
                 .iter()
                 .filter(|n| state.is_available(&nodes, **n));
             if live.into_iter().all(|node| reports.contains_key(node)) {
-                let logs = reports.values().map(|(_, log)| *log);
-                complete.push((*partition, logs.collect()));
+                let members = state.live_isr(&nodes);
+                let since = members
+                    .iter()
+                    .filter_map(|node| Some(reports.get(node)?.since));
+                let wait = Duration::from_millis(WAIT_MS.unsigned_abs());
+                complete.push(Leaderless {
+                    partition: *partition,
+                    logs: reports.values().map(|report| report.log).collect(),
+                    has_waited: since.min().is_some_and(|since| now >= since + wait),
+                });
             }
         }
         complete
@@ -103,25 +137,30 @@ mod tests {
                 node,
                 last_epoch: 3,
                 log_end,
+                ..CandidateLog::default()
             },
         }]
     }
 
     #[test]
     fn logs_count_when_all_live_replicas_have_reported_theirs() {
-        let image = image();
+        let (image, now) = (image(), Instant::now());
         let mut candidates = Candidates::default();
-        candidates.report(2, &reported(2, 4, 10));
-        assert_eq!(candidates.leaderless(&image), []);
-        candidates.report(2, &reported(3, 4, 20));
-        assert_eq!(candidates.leaderless(&image), [], "from an earlier start");
-        candidates.report(3, &reported(3, 4, 20));
-        let ends = |found: Vec<(PartitionId, Vec<CandidateLog>)>| -> Vec<i64> {
-            let logs = found.into_iter().flat_map(|(_, logs)| logs);
+        candidates.report(2, &reported(2, 4, 10), now);
+        assert_eq!(candidates.leaderless(&image, now), []);
+        candidates.report(2, &reported(3, 4, 20), now);
+        assert_eq!(
+            candidates.leaderless(&image, now),
+            [],
+            "from an earlier start"
+        );
+        candidates.report(3, &reported(3, 4, 20), now);
+        let ends = |found: Vec<Leaderless>| -> Vec<i64> {
+            let logs = found.into_iter().flat_map(|found| found.logs);
             logs.map(|log| log.log_end).collect()
         };
-        assert_eq!(ends(candidates.leaderless(&image)), [10, 20]);
-        candidates.report(3, &reported(3, 5, 20));
-        assert_eq!(candidates.leaderless(&image), [], "another epoch");
+        assert_eq!(ends(candidates.leaderless(&image, now)), [10, 20]);
+        candidates.report(3, &reported(3, 5, 20), now);
+        assert_eq!(candidates.leaderless(&image, now), [], "another epoch");
     }
 }

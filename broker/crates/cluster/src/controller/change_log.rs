@@ -17,6 +17,7 @@ pub(super) enum Cause<'a> {
 /// One difference between two states of a partition. They are logged in this order.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Change {
+    Damaged(i32),
     Offline(i32),
     Online(i32),
     LeftIsr(i32),
@@ -65,6 +66,7 @@ impl<'a> Changes<'a> {
                 .map(|(topic, index, epoch)| format!("{topic}-{index} (epoch {epoch})"));
             let (count, partitions) = (all.len(), telemetry::first_few(named));
             match change {
+                Change::Damaged(node) => warn!(node, why, count, partitions, "replica is damaged"),
                 Change::Offline(node) => warn!(node, why, count, partitions, "replica is offline"),
                 Change::Online(node) => info!(node, why, count, partitions, "replica is online"),
                 Change::LeftIsr(node) => {
@@ -96,7 +98,7 @@ impl Change {
             (Cause::Event(why), _) => why,
             (Cause::Progress, Self::JoinedIsr(_)) => "it has caught up with the leader",
             (Cause::Progress, Self::LeftIsr(_)) => {
-                "it is lost, offline, or behind the leader for longer than replica.lag.time.max.ms"
+                "it is lost, restarted, offline, damaged, or behind the leader for longer than replica.lag.time.max.ms"
             }
             (Cause::Progress, _) => "the new replicas of a move are in sync",
         }
@@ -117,6 +119,7 @@ fn differences(before: &PartitionState, after: &PartitionState) -> Vec<Change> {
             Change::Offline as fn(_) -> _,
         ),
         (&before.offline, &after.offline, Change::Online),
+        (&after.damaged, &before.damaged, Change::Damaged),
         (&before.isr, &after.isr, Change::LeftIsr),
         (&after.isr, &before.isr, Change::JoinedIsr),
     ] {

@@ -2,11 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use metadata::{Broker, ClusterChange, Image, Member, PartitionChange, PartitionState, Topic};
+use metadata::{
+    Broker, ClusterChange, Image, Member, PartitionChange, PartitionState, Topic, level::Level,
+};
 use replication::{
+    comparison::{self, Outcome, Reports},
     election::{self, CandidateLog},
     isr_change::{self, IsrProposal, IsrRefusal},
     partition::{ConfiguredPartition, Nodes},
+    repair,
 };
 use storage::units::TopicId;
 
@@ -114,22 +118,48 @@ impl<'a> Draft<'a> {
             &BTreeSet::from([node]),
             |id, partition, all, last_choice| {
                 if damaged.is_none_or(|damaged| damaged.contains(&id)) {
-                    election::remove_damaged(partition, all, node, last_choice);
+                    election::remove_lost(partition, all, node, last_choice);
                 }
             },
         );
     }
 
-    /// Notes that the logs of a node may have lost unsynced records.
-    pub(super) fn distrust(&mut self, node: i32, partitions: &BTreeSet<PartitionId>) {
+    /// Takes a node that has started out of its leaderships, and marks it as unproven. It stays in each ISR: the leader may be gone, too, and a
+    /// live one removes it.
+    pub(super) fn restart(&mut self, node: i32) {
+        let has_marks = self.image.level >= Level::REPAIRS;
+        self.each_with(&BTreeSet::from([node]), |_, partition, _, _| {
+            if has_marks {
+                comparison::mark_unproven(partition, node);
+            }
+        });
+    }
+
+    /// Handles the losses of a node that no comparison will find: it is the only member of the ISR, or the level has no marks. `maybe_shorter` logs
+    /// may lack unsynced records, and a start has cut a damaged batch off those that are `cut_short`.
+    pub(super) fn distrust(
+        &mut self,
+        node: i32,
+        maybe_shorter: &BTreeSet<PartitionId>,
+        cut_short: &BTreeSet<PartitionId>,
+    ) {
         self.each_with(
             &BTreeSet::from([node]),
             |id, partition, all, last_choice| {
-                if partitions.contains(&id) {
+                // An empty ISR would wait for all replicas, and could elect one that lacks more.
+                let is_cut = cut_short.contains(&id) && partition.isr != [node];
+                if (is_cut || maybe_shorter.contains(&id)) && !partition.unproven.contains(&node) {
                     election::distrust(partition, all, node, last_choice);
                 }
             },
         );
+    }
+
+    /// Notes that a replica is damaged, or has replaced its log.
+    pub(super) fn report_damage(&mut self, id: PartitionId, node: i32, report: repair::Report) {
+        self.one(id, |partition, _, _| {
+            repair::apply_report(partition, node, report);
+        });
     }
 
     /// Elects leaders for partitions without one, since a node has returned.
@@ -192,23 +222,28 @@ impl<'a> Draft<'a> {
         leads
     }
 
-    /// Elects the best of these logs, though it may lack committed records. Returns it if that is allowed, or if no better one can return.
-    pub(super) fn elect_unclean(
+    /// Elects a leader from these logs, if they allow it. `has_waited` means that a member has waited long enough for a second one.
+    pub(super) fn elect_by_logs(
         &mut self,
         id: PartitionId,
         logs: &[CandidateLog],
-    ) -> Option<CandidateLog> {
+        has_waited: bool,
+    ) -> Option<(CandidateLog, Outcome)> {
         let image = self.image;
         let topic = image.topic_by_id(id.0)?;
         let earlier = image.partition(id)?.replicas_before_move();
         let mut elected = None;
-        self.one(id, |partition, nodes, _| {
+        self.one(id, |partition, nodes, last_choice| {
             // A fenced node can report its log, too.
             let has_earlier = earlier.iter().any(|node| {
                 partition.is_available(nodes, *node) && logs.iter().any(|log| log.node == *node)
             });
-            let allowed = image.allows_unclean_elections(&topic.configs, has_earlier);
-            elected = election::elect_unclean(partition, nodes, logs, allowed);
+            let reports = Reports {
+                logs,
+                has_waited,
+                allows_unclean: image.allows_unclean_elections(&topic.configs, has_earlier),
+            };
+            elected = comparison::elect_by_logs(partition, nodes, reports, last_choice);
         });
         elected
     }
@@ -304,6 +339,7 @@ const NEW_NODE: replication::partition::NodeState = replication::partition::Node
     start: 0,
     broker_epoch: 0,
     fenced: true,
+    has_slow_disk: false,
 };
 
 #[cfg(test)]
@@ -317,7 +353,7 @@ mod tests {
         let mut image = Image::of_three_nodes(&[]);
         for (id, assignments) in [(1, vec![vec![1, 2, 3], vec![2, 3, 1]]), (2, vec![vec![1]])] {
             image.apply(Command::CreateTopic {
-                level: metadata::level::Level::FIRST,
+                level: Level::FIRST,
                 name: format!("t{id}"),
                 topic_id: TopicId::from_u128(id),
                 assignments,
@@ -368,8 +404,9 @@ mod tests {
             node,
             last_epoch: 0,
             log_end,
+            ..CandidateLog::default()
         });
-        assert_eq!(Draft::new(&image, &[]).elect_unclean(id, &logs), None);
+        assert_eq!(Draft::new(&image, &[]).elect_by_logs(id, &logs, true), None);
     }
 
     #[test]

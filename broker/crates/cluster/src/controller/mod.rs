@@ -7,6 +7,7 @@ mod candidates;
 mod change_log;
 pub(crate) mod decisions;
 mod draining;
+mod logs;
 mod membership;
 mod silence;
 mod starts;
@@ -21,7 +22,7 @@ use std::{
 
 use metadata::{ClusterChange, Command, Image, Metadata, MetadataError};
 use parking_lot::Mutex;
-use replication::{election::CandidateLog, fencing::Fencing};
+use replication::fencing::Fencing;
 use settings::ClusterTimeouts;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -115,11 +116,11 @@ impl Controller {
             ControlRequest::Ready {
                 node,
                 broker_epoch,
-                damaged,
+                lost,
                 maybe_shorter,
                 cut_short,
             } => {
-                self.unfence(node, broker_epoch, &damaged, &maybe_shorter, &cut_short)
+                self.unfence(node, broker_epoch, &lost, &maybe_shorter, &cut_short)
                     .await
             }
             ControlRequest::Refuses {
@@ -197,8 +198,10 @@ impl Controller {
                 self.decide(Cause::Event(&why), set).await.into()
             }
             ControlRequest::ReportLogs { broker_epoch, logs } => {
-                self.candidates.lock().report(broker_epoch, &logs);
-                self.elect_unclean().await
+                self.compare_logs(broker_epoch, &logs).await
+            }
+            ControlRequest::ReportDamage { node, reports } => {
+                self.note_damage(node, &reports).await
             }
             ControlRequest::DescribeQuorum if self.metadata.is_leader() => {
                 ControlResponse::Quorum(self.metadata.quorum(), self.metadata.quorum_replicas())
@@ -223,35 +226,6 @@ impl Controller {
                 draft.prefer_first_replicas();
             };
             self.decide(cause, lead_again).await
-        }
-    }
-
-    /// Elects leaders for partitions whose replicas in sync are all lost, if that is allowed or no better log can return.
-    async fn elect_unclean(&self) -> ControlResponse {
-        let elect = |draft: &mut Draft<'_>, image: &Image| {
-            let leaderless = self.candidates.lock().leaderless(image);
-            let elected = leaderless
-                .into_iter()
-                .filter_map(|(id, logs)| Some((id, draft.elect_unclean(id, &logs)?)));
-            elected.collect::<Vec<_>>()
-        };
-        let cause = Cause::Event("no replica in sync is left, so the best other log is elected");
-        match self.decide_from(cause, elect).await {
-            Ok((version, elected)) => {
-                let image = self.metadata.image();
-                for ((topic, partition), CandidateLog { node, log_end, .. }) in elected {
-                    let topic = image.topic_by_id(topic).map_or("", |topic| &topic.name);
-                    warn!(
-                        topic,
-                        partition,
-                        node,
-                        log_end,
-                        "a replica leads that was not in sync; records that only the lost replicas had are gone, held ones included"
-                    );
-                }
-                ControlResponse::Done { version }
-            }
-            Err(response) => response,
         }
     }
 
@@ -321,7 +295,7 @@ impl Controller {
         Ok((self.metadata.image().version, result))
     }
 
-    /// Returns the nodes that lead only if no other can: their clock is wrong, their disk is full, or they are drained.
+    /// Returns the nodes that lead only if no other can: they say so in their heartbeats, or are drained.
     fn last_choices(&self, image: &Image) -> BTreeSet<i32> {
         let mut nodes = self.last_choice.lock().clone();
         nodes.extend(image.drained_nodes());
@@ -398,7 +372,7 @@ impl Controller {
         let last_choice = self.last_choice.lock();
         let mut live = image.live_brokers().map(|(id, _)| id);
         (last_choice.contains(&own) && live.any(|id| !last_choice.contains(&id)))
-            .then_some("the clock of this node is wrong or its disk is full or hangs")
+            .then_some("the clock, the disk or a link of this node does not work well")
     }
 
     /// Lets other nodes lead the partitions of those that should not lead.
@@ -407,7 +381,7 @@ impl Controller {
         if nodes.is_empty() {
             return Ok((self.metadata.image().version, ()));
         }
-        let why = "the leader is drained, its clock is wrong, or its disk is full or hangs";
+        let why = "the leader is drained, or its clock, its disk or a link does not work well";
         self.decide(Cause::Event(why), |draft| draft.move_leaders_away(&nodes))
             .await
     }

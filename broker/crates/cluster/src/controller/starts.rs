@@ -59,7 +59,7 @@ impl Controller {
             if is_empty && !ran_alone {
                 draft.leave_isr(id, None);
             }
-            draft.resign_leaderships(&BTreeSet::from([id]));
+            draft.restart(id);
             Ok(broker_epoch)
         };
         let why = format!("node {id} has started, and is not ready yet");
@@ -78,7 +78,7 @@ impl Controller {
         &self,
         node: i32,
         broker_epoch: i64,
-        damaged: &BTreeSet<PartitionId>,
+        lost: &BTreeSet<PartitionId>,
         maybe_shorter: &BTreeSet<PartitionId>,
         cut_short: &BTreeSet<PartitionId>,
     ) -> ControlResponse {
@@ -94,20 +94,15 @@ impl Controller {
                 .filter(|n| n.broker_epoch == broker_epoch);
             let was_fenced = start.map(|start| start.fenced);
             if was_fenced.is_some() {
-                draft.leave_isr(node, Some(&admission::may_leave_isr(image, node, damaged)));
-                // An empty ISR would wait for all replicas, and could elect one that lacks more.
-                let has_others =
-                    |id: &PartitionId| image.partition(*id).is_some_and(|p| p.isr != [node]);
-                let cut_short = cut_short.iter().copied().filter(has_others).collect();
-                draft.leave_isr(node, Some(&cut_short));
-                draft.distrust(node, maybe_shorter);
+                draft.leave_isr(node, Some(&admission::may_leave_isr(image, node, lost)));
+                draft.distrust(node, maybe_shorter, cut_short);
                 draft.set_fenced(node, false);
                 draft.elect_for(node);
             }
             was_fenced
         };
         self.on_heartbeat(node, broker_epoch, false);
-        let why = if damaged.is_empty() && maybe_shorter.is_empty() && cut_short.is_empty() {
+        let why = if lost.is_empty() && maybe_shorter.is_empty() && cut_short.is_empty() {
             format!("node {node} is ready")
         } else {
             format!("node {node} is ready, but some of its logs may lack records")

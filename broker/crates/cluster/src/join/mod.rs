@@ -41,6 +41,8 @@ use self::{
 };
 use crate::member::ClusterMember;
 
+/// The advice for a member whose own files cannot be opened.
+const JOIN_AGAIN: &str = "the metadata of this node cannot be opened; if it is damaged and the other nodes work, start this one with an empty data folder";
 /// The log message of a node that cannot take part in a cluster yet.
 const WAITING: &str = "waiting for the other nodes";
 /// The folders and files of a node that has no data of users.
@@ -93,7 +95,7 @@ pub(super) async fn open(
     member: &ClusterMember,
     dir: &Path,
 ) -> anyhow::Result<(Metadata, MemberFile)> {
-    if let Some(mut file) = MemberFile::open(dir)? {
+    if let Some(mut file) = MemberFile::open(dir).context(JOIN_AGAIN)? {
         member.awaited_nodes.load(dir)?;
         let metadata = continue_membership(member, dir, &mut file).await?;
         return Ok((metadata, file));
@@ -229,7 +231,8 @@ async fn continue_membership(
         waiting.report(why);
         waiting.pause().await;
     }
-    let metadata = Metadata::open_member(dir, options(member, content.raft_id)).await?;
+    let opened = Metadata::open_member(dir, options(member, content.raft_id)).await;
+    let metadata = opened.context(JOIN_AGAIN)?;
     member.set_member(content.cluster.clone(), &metadata);
     Ok(metadata)
 }

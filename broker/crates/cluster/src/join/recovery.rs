@@ -210,6 +210,8 @@ fn keep_only(partition: &mut PartitionState, node: i32) {
         partition.unclean_epoch = Some(partition.leader_epoch);
     }
     partition.offline.clear();
+    partition.unproven.clear();
+    partition.damaged.clear();
     partition.lacking_ids.retain(|id, _| *id == node);
 }
 

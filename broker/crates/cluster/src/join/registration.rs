@@ -169,7 +169,7 @@ impl ClusterMember {
         addresses.remove(&self.address);
         for address in addresses {
             let Ok(payload) = json(&request) else { break };
-            let peer = self.peers().get(&address, Purpose::Control);
+            let peer = self.peers().any_at(&address, Purpose::Control);
             let answer = peer
                 .call(Kind::Control, payload, self.config.timeouts.session)
                 .await;

@@ -26,7 +26,7 @@ pub(super) async fn ask_at(
     address: &str,
     refusal: &str,
 ) -> Result<Status, CallError> {
-    let peer = peers.get(address, Purpose::Control);
+    let peer = peers.any_at(address, Purpose::Control);
     let refusal = refusal.as_bytes().to_vec();
     let answer = peer
         .call(Kind::Status, refusal, peers.timeouts().session)

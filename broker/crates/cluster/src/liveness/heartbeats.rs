@@ -2,6 +2,7 @@
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
+use bytes::Bytes;
 use metadata::{
     Metadata,
     peers::{CallError, Kind, Purpose, json},
@@ -20,6 +21,10 @@ use crate::{
 const INTERVAL: Duration = Duration::from_millis(500);
 /// The interval while a node refuses connections, until it is fenced.
 const REFUSED_INTERVAL: Duration = Duration::from_millis(50);
+/// The interval of large calls.
+const LARGE_INTERVAL: Duration = Duration::from_secs(2);
+/// Their size, which is more than a jumbo frame.
+const LARGE_BYTES: usize = 10_000;
 
 /// Sends heartbeats to all other nodes until this node stops.
 pub(crate) async fn run(
@@ -49,7 +54,10 @@ pub(crate) async fn run(
                 };
                 tasks.spawn(async move {
                     let _watched = storage::tasks::watch("sending heartbeats");
-                    beat(&member, &metadata, &target).await;
+                    tokio::select! {
+                        () = beat(&member, &metadata, &target) => {}
+                        () = send_large_calls(&member, &target) => {}
+                    }
                 });
             }
             known = others;
@@ -59,6 +67,7 @@ pub(crate) async fn run(
             () = stopped.cancelled() => return,
             // This node is alive for itself, too.
             _ = own.tick() => {
+                member.observe_impairments(&metadata.image().live_brokers().map(|(id, _)| id).collect());
                 if let Some(own) = own_heartbeat(member, metadata) {
                     member.on_heartbeat(&own);
                 }
@@ -75,7 +84,10 @@ fn own_heartbeat(member: &ClusterMember, metadata: &Metadata) -> Option<Heartbea
         node: member.node_id,
         broker_epoch: broker.member.as_ref()?.broker_epoch,
         wall_ms: SystemClock.wall().0,
-        leads_last: member.clock().is_off() || member.lacks_space() || member.stuck().is_some(),
+        leads_last: member.clock().is_off()
+            || member.lacks_space()
+            || member.stuck().is_some()
+            || member.impaired.lock().lasting().is_some(),
     })
 }
 
@@ -86,8 +98,39 @@ struct Target {
     broker_epoch: i64,
 }
 
+/// Finds out whether large packets arrive. With a wrong MTU they do not, while heartbeats do.
+async fn send_large_calls(member: &ClusterMember, target: &Target) {
+    let peer = member
+        .peers
+        .get((target.node, &target.address), Purpose::LargeCalls);
+    // A request that changes nothing, and that all releases know.
+    let request = serde_json::json!(ControlRequest::DescribeQuorum).to_string();
+    let padded = Bytes::from(format!("{request:LARGE_BYTES$}"));
+    loop {
+        tokio::time::sleep(LARGE_INTERVAL).await;
+        let sent_at = Instant::now();
+        let sent = peer
+            .call(
+                Kind::Control,
+                padded.clone(),
+                member.config.timeouts.session,
+            )
+            .await;
+        let is_lost = matches!(
+            sent,
+            Err(CallError::TimedOut { .. } | CallError::Unreachable { .. })
+        );
+        member
+            .liveness
+            .lock()
+            .on_large_call(target.node, is_lost, sent_at);
+    }
+}
+
 async fn beat(member: &ClusterMember, metadata: &Metadata, target: &Target) {
-    let peer = member.peers.get(&target.address, Purpose::Control);
+    let peer = member
+        .peers
+        .get((target.node, &target.address), Purpose::Control);
     loop {
         let heartbeat = own_heartbeat(member, metadata);
         let Some(payload) = heartbeat.and_then(|heartbeat| json(&heartbeat).ok()) else {

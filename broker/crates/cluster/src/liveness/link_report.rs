@@ -9,6 +9,7 @@ use metadata::{Image, QuorumReplica};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout};
 
+use super::impairment::Impairment;
 use crate::member::{ClusterMember, RETRY_AFTER};
 
 /// The links of a node to the others, and its disk. A node of level 1 reports nothing.
@@ -25,6 +26,10 @@ pub struct LinkReport {
     pub slow_vote: Option<Duration>,
     /// The time for which its disk has not finished a write, if that is longer than a request may take.
     pub hanging_write: Option<Duration>,
+    /// The other nodes that would delay clients, and why.
+    pub impaired: BTreeMap<i32, Impairment>,
+    /// Whether its disk is too full for records of clients.
+    pub lacks_space: bool,
 }
 
 impl ClusterMember {
@@ -51,6 +56,8 @@ impl ClusterMember {
             slow_links: slow.collect(),
             slow_vote: (must_vote && time_to_vote > timeouts.election).then_some(time_to_vote),
             hanging_write: self.hanging_write(),
+            impaired: liveness.impaired_nodes(),
+            lacks_space: self.lacks_space(),
         }
     }
 

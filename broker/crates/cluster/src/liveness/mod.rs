@@ -4,6 +4,7 @@
 //! reach never gets the entry that fences it.
 
 pub(crate) mod heartbeats;
+pub(crate) mod impairment;
 pub(crate) mod link_report;
 pub(crate) mod lost_nodes;
 mod serving;
@@ -33,6 +34,12 @@ pub(super) struct HeartbeatAnswer {
     pub(super) cannot_call: bool,
     /// The state of the answering node, if it is the controller.
     pub(super) controller: Option<ControllerState>,
+    /// The time of its last sync.
+    pub(super) sync_time: Option<Duration>,
+    /// Why it would delay clients now. Its own report may be too large to arrive.
+    pub(super) impairment: Option<impairment::Impairment>,
+    /// Whether its disk would delay commits, or has done so a moment ago.
+    pub(super) has_slow_disk: bool,
 }
 
 /// Whether a controller can change the metadata.
@@ -88,6 +95,12 @@ struct Link {
     answered_at: Instant,
     /// Whether the last heartbeat has failed.
     has_failed: bool,
+    /// When a heartbeat has last failed.
+    failed_at: Option<Instant>,
+    /// When the last heartbeat of the node has arrived.
+    heard_at: Instant,
+    /// Whether the last large call has failed.
+    loses_large_packets: bool,
     answer: HeartbeatAnswer,
     round_trips: VecDeque<Duration>,
 }
@@ -118,6 +131,9 @@ impl Liveness {
             self.links.entry(*node).or_insert_with(|| Link {
                 answered_at: now,
                 has_failed: false,
+                failed_at: None,
+                heard_at: now,
+                loses_large_packets: false,
                 answer: HeartbeatAnswer::default(),
                 round_trips: VecDeque::new(),
             });
@@ -136,6 +152,9 @@ impl Liveness {
             return;
         };
         link.has_failed = answer.is_none();
+        if link.has_failed {
+            link.failed_at = Some(now);
+        }
         let Some(answer) = answer else { return };
         link.answered_at = link.answered_at.max(sent_at);
         link.answer = answer;
@@ -144,6 +163,22 @@ impl Liveness {
         if let Some(why) = answer.excluded {
             self.exclude(answer.version, why);
         }
+    }
+
+    /// Notes a heartbeat of another node.
+    pub(super) fn on_heartbeat(&mut self, node: i32, now: Instant) {
+        self.links
+            .entry(node)
+            .and_modify(|link| link.heard_at = now);
+    }
+
+    /// Notes the result of a large call. Its loss says nothing if heartbeats have failed at about that time, too.
+    pub(super) fn on_large_call(&mut self, node: i32, is_lost: bool, sent_at: Instant) {
+        let timeout = self.timeout;
+        self.links.entry(node).and_modify(|link| {
+            link.loses_large_packets =
+                is_lost && link.failed_at.is_none_or(|at| at + timeout < sent_at);
+        });
     }
 
     /// Notes that a version of the metadata excludes this node.
@@ -246,6 +281,9 @@ mod tests {
         excluded: None,
         cannot_call: false,
         controller: None,
+        sync_time: None,
+        impairment: None,
+        has_slow_disk: false,
     };
 
     /// Returns node 1, which has called the nodes 2 to 4 since `start`.

@@ -12,7 +12,7 @@ use tokio::{
 };
 use tracing::{info, warn};
 
-use super::{ControllerState, Excluded, HeartbeatAnswer, NotServing};
+use super::{ControllerState, Excluded, HeartbeatAnswer, NotServing, impairment::Impairment};
 use crate::member::{ClusterMember, RETRY_AFTER};
 
 /// Newer metadata usually arrives a moment after another node has mentioned it. Clients are not disconnected for that.
@@ -103,11 +103,15 @@ impl ClusterMember {
         };
         let image = metadata.image();
         let unanswered = self.liveness.lock().unanswered(Instant::now());
+        let impaired = *self.impaired.lock();
         HeartbeatAnswer {
             version: image.version,
             excluded: excluded(&image, node, broker_epoch),
             cannot_call: unanswered.contains(&node),
             controller: self.controller_state(metadata),
+            sync_time: Some(storage::disk::syncs::last_time()),
+            impairment: impaired.current(),
+            has_slow_disk: matches!(impaired.lasting(), Some(Impairment::SlowDisk(_))),
         }
     }
 

@@ -113,7 +113,8 @@ impl ReplicaFetcher {
     fn is_in_sync(&self, image: &Image) -> bool {
         let PartitionKey { topic, index } = self.replica.key;
         let state = image.partition((topic, index));
-        state.is_some_and(|state| state.isr.contains(&self.registry.node_id()))
+        let node = self.registry.node_id();
+        state.is_some_and(|state| state.isr.contains(&node) && !state.unproven.contains(&node))
     }
 
     /// Returns the connection for the next fetch. Responses on one connection wait for each other.
@@ -330,7 +331,7 @@ impl ReplicaFetcher {
                     Ok(log.truncate(Offset(to), self.registry.now().0)?)
                 })?;
                 info!(%topic, partition = index, from = offsets.log_end, to = truncated.log_end.0, leader = self.replica.leader, epoch = epoch.0,
-                    "removed records that the new leader does not have");
+                    kept_in = "meta/truncated-*.bytes", "removed records that the new leader does not have");
             }
             Step::Diverged => {
                 error!(%topic, partition = index, ?offsets, ?epochs,

@@ -2,6 +2,7 @@
 
 use std::{
     cmp::Reverse,
+    collections::BTreeMap,
     ops::{ControlFlow, Range},
     sync::Arc,
     time::Duration,
@@ -62,6 +63,8 @@ struct State {
     proposed_at: Option<Instant>,
     /// Records of clients are refused up to this time, because another epoch is about to begin.
     leaving_until: Option<Instant>,
+    /// The offset from which each replica last got units.
+    sent_from: BTreeMap<i32, Offset>,
 }
 
 /// The response to a fetch, the description of the log, and the units.
@@ -74,6 +77,8 @@ pub(super) struct FetchOptions {
     pub(super) bytes_max: Option<usize>,
     /// Whether a new high watermark is sent at once, because consumers may read from the replica.
     pub(super) reports_commits: bool,
+    /// Whether the replica has caught up, so that it gets only new units.
+    pub(super) is_in_sync: bool,
 }
 
 impl LedPartition {
@@ -98,6 +103,7 @@ impl LedPartition {
                 takeover: Takeover::begin(first_fire, millis(started)),
                 proposed_at: None,
                 leaving_until: None,
+                sent_from: BTreeMap::new(),
             }),
             log_start_moved: Notify::new(),
         };
@@ -215,15 +221,32 @@ impl LedPartition {
             blocking::run_in_place(read)
         };
         match response {
-            Ok(response) => Ok(response),
+            Ok(response) if self.may_send(request, &response.2, options) => Ok(response),
+            Ok(_) => {
+                log.suspect(from);
+                Err(FetchRefusal::NotAReplica)
+            }
             // Retention has removed the units meanwhile.
             Err(ReadError::OutOfRange { .. }) => Ok(without_units(FetchOutcome::BelowFirstKept)),
             Err(error) => {
+                log.suspect(from);
                 tracing::error!(topic = %self.partition.topic, partition = self.partition.key.index, %error,
                     "a replica cannot copy the log");
                 Err(FetchRefusal::NotAReplica)
             }
         }
+    }
+
+    /// Verifies units that may be damaged: they are old, or the replica has refused them. It could not tell a damaged leader epoch from a new one.
+    fn may_send(&self, request: &FetchRequest, units: &Bytes, options: FetchOptions) -> bool {
+        if units.is_empty() {
+            return true;
+        }
+        let from = Offset(request.offset);
+        let is_repeated = self.state().sent_from.insert(request.node, from) == Some(from);
+        let is_valid =
+            || blocking::run_briefly(|| self.partition.log().are_valid(from, units.clone()));
+        options.is_in_sync && !is_repeated || is_valid()
     }
 
     /// Returns whether this node still leads in the same epoch.

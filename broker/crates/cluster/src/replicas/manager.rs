@@ -1,7 +1,9 @@
 //! Begins and ends the roles of this node when the metadata changes.
 
+mod isr_changes;
+
 use std::{
-    collections::HashMap,
+    collections::{BTreeSet, HashMap},
     sync::{Arc, atomic::AtomicBool},
     time::Duration,
 };
@@ -18,6 +20,7 @@ use replication::{
     follower::Follower,
     isr_change::IsrProposal,
     partition::{ConfiguredPartition, Nodes},
+    repair::must_replace,
 };
 use settings::{ClusterConfig, ClusterTimeouts, LiveConfig};
 use storage::{
@@ -29,7 +32,6 @@ use tokio::{
     task::JoinHandle,
     time::Instant,
 };
-use tokio_util::sync::CancellationToken;
 
 use super::{
     encoding::Encoding,
@@ -38,9 +40,6 @@ use super::{
     messages::{AckCall, FetchCall, FetchResult, LeaderEpochOf, ReplicaBehind},
     throttle::{Rates, Side, Throttle},
 };
-
-/// The interval at which the leader searches for replicas that have fallen behind.
-const CHECK_EVERY: Duration = Duration::from_secs(1);
 
 /// A replica that copies its leader's log.
 #[derive(Debug)]
@@ -69,6 +68,7 @@ pub struct ReplicaManager {
     /// The version of the metadata whose partitions `led` has.
     pub(super) led_version: watch::Sender<u64>,
     copying: Mutex<HashMap<PartitionKey, Copying>>,
+    slow_disks: Mutex<BTreeSet<i32>>,
     /// Notified when an ISR may have to change.
     isr_may_change: Notify,
     /// Whether this node is stopping, and has waited for its records as long as it can.
@@ -101,6 +101,7 @@ impl ReplicaManager {
             led: RwLock::default(),
             led_version: watch::Sender::new(0),
             copying: Mutex::default(),
+            slow_disks: Mutex::default(),
             isr_may_change: Notify::new(),
             is_drained: AtomicBool::new(false),
         })
@@ -111,13 +112,15 @@ impl ReplicaManager {
         self.registry.lacks_space(self.registry.now())
     }
 
-    /// Ends copying partitions whose leader has changed. Their logs change only by the next role from here on.
+    /// Ends copying partitions whose leader has changed, or whose log is about to be replaced. Their logs change only by the next role from here on.
     pub async fn stop_outdated(&self, image: &Image) {
         let outdated: Vec<Copying> = {
             let mut copying = self.copying.lock();
             let is_outdated = |key: &PartitionKey, copying: &mut Copying| {
                 let state = partition_of(image, *key);
-                state.is_none_or(|state| state.leader_epoch != copying.replica.epoch.0)
+                state.is_none_or(|state| {
+                    state.leader_epoch != copying.replica.epoch.0 || must_replace(state, self.node)
+                })
             };
             copying
                 .extract_if(is_outdated)
@@ -143,8 +146,20 @@ impl ReplicaManager {
         let following = self.registry.following();
         let mut outdated = Vec::new();
         for replica in &following {
-            let leader = replica.leader.and_then(|leader| image.brokers.get(&leader));
-            let address = leader.and_then(|broker| Some(&broker.member.as_ref()?.address));
+            let is_marked =
+                partition_of(image, replica.key).is_some_and(|p| must_replace(p, self.node));
+            let leader = replica.leader.filter(|_| !is_marked).and_then(|leader| {
+                Some((
+                    leader,
+                    image
+                        .brokers
+                        .get(&leader)?
+                        .member
+                        .as_ref()?
+                        .address
+                        .as_str(),
+                ))
+            });
             let mut copying = self.copying.lock();
             let is_current = copying.get(&replica.key).is_some_and(|copying| {
                 copying.replica.id == replica.id
@@ -155,16 +170,16 @@ impl ReplicaManager {
                 continue;
             }
             let before = copying.remove(&replica.key);
-            let Some(address) = address else {
+            let Some(leader) = leader else {
                 outdated.extend(before);
                 continue;
             };
             let fetcher = ReplicaFetcher {
                 registry: Arc::clone(&self.registry),
                 metadata: self.metadata.clone(),
-                peer: self.peers.get(address, Purpose::Replication),
-                catch_up_peer: self.peers.get(address, Purpose::CatchUp),
-                urgent_peer: self.peers.get(address, Purpose::UrgentCatchUp),
+                peer: self.peers.get(leader, Purpose::Replication),
+                catch_up_peer: self.peers.get(leader, Purpose::CatchUp),
+                urgent_peer: self.peers.get(leader, Purpose::UrgentCatchUp),
                 replica: Arc::clone(replica),
                 follower: Follower::new(self.node, own.broker_epoch),
                 high_watermark: -1,
@@ -312,9 +327,10 @@ impl ReplicaManager {
             .ok_or("this node does not lead the partition")?;
         let image = self.metadata.image();
         let rules = rules_of(&image, key).ok_or("the partition does not exist")?;
-        let nodes = image.nodes();
+        let nodes = self.nodes(&image);
         let is_in_sync = rules.isr.contains(&request.node);
-        let is_urgent = !is_in_sync && led.waits_for(request.node, &nodes);
+        let is_unproven = rules.unproven.contains(&request.node);
+        let is_urgent = is_unproven || !is_in_sync && led.waits_for(request.node, &nodes);
         let rates = if is_in_sync || is_urgent {
             Rates::default()
         } else {
@@ -326,10 +342,11 @@ impl ReplicaManager {
                 .chain(self.sent.response_bytes(rates))
                 .min(),
             reports_commits: self.has_rack_selector && is_in_sync,
+            is_in_sync: is_in_sync && !is_unproven,
         };
         let fetched = match led.validate(&request, known, &rules, &nodes) {
             Ok(outcome) => {
-                if !is_in_sync && led.wants_isr_change(&nodes) {
+                if (is_unproven || !is_in_sync) && led.wants_isr_change(&nodes) {
                     self.isr_may_change.notify_one();
                 }
                 led.fetch(&request, outcome, known, options).await
@@ -388,28 +405,6 @@ impl ReplicaManager {
         Ok(Payload::default())
     }
 
-    /// Waits until the controller must be asked to change an ISR. Returns what to propose.
-    pub async fn next_proposals(&self, stopped: &CancellationToken) -> Option<Vec<Proposal>> {
-        loop {
-            tokio::select! {
-                biased;
-                () = stopped.cancelled() => return None,
-                () = self.isr_may_change.notified() => {}
-                () = tokio::time::sleep(CHECK_EVERY) => {}
-            }
-            let nodes = self.metadata.image().nodes();
-            let mut wanting: Vec<_> = self.led.read().values().map(Arc::clone).collect();
-            wanting.retain(|led| led.wants_isr_change(&nodes));
-            let proposals = wanting
-                .iter()
-                .filter_map(|led| Some((led.partition.key, led.propose(&nodes)?)));
-            let proposals: Vec<Proposal> = proposals.collect();
-            if !proposals.is_empty() {
-                return Some(proposals);
-            }
-        }
-    }
-
     /// Returns the replicas of other nodes that are not in sync and lack records of partitions that this node leads.
     pub fn behind(&self) -> Vec<ReplicaBehind> {
         let image = self.metadata.image();
@@ -432,17 +427,6 @@ impl ReplicaManager {
             }));
         }
         found
-    }
-
-    /// Takes in the controller's refusal of a proposal.
-    pub fn refused(
-        &self,
-        (key, proposal): &Proposal,
-        refusal: replication::isr_change::IsrRefusal,
-    ) {
-        if let Some(led) = self.led(*key) {
-            led.refused(proposal, refusal, &self.metadata.image().nodes());
-        }
     }
 }
 

@@ -318,14 +318,14 @@ async fn receive(
     }
 }
 
-/// Greets the node at the other end of a new connection. Returns the level of its release.
+/// Greets the node at the other end of a new connection. Returns its id, and the level of its release.
 pub(super) async fn call(
     identity: &Identity,
     purpose: Purpose,
     binding: Binding,
     reader: &mut Reader<impl AsyncRead + Unpin>,
     writer: &mut (impl AsyncWrite + Unpin),
-) -> Result<Level, HandshakeError> {
+) -> Result<(i32, Level), HandshakeError> {
     let own = serde_json::to_vec(&identity.hello(purpose)).map_err(std::io::Error::other)?;
     send(writer, DONE, own.clone()).await?;
     let theirs = receive(reader).await?;
@@ -353,7 +353,7 @@ pub(super) async fn call(
     }
     accepted?;
     identity.levels.note_release(hello.node_id, hello.level);
-    Ok(hello.level)
+    Ok((hello.node_id, hello.level))
 }
 
 /// Answers the greeting of a node that has connected. Returns its greeting.

@@ -17,6 +17,7 @@ mod listener;
 mod message;
 mod moved;
 mod peer;
+mod resolver;
 mod transport;
 
 pub use handshake::{

@@ -56,6 +56,9 @@ pub enum Purpose {
     /// Records for replicas that catch up while producers wait for them, which other copies must not delay.
     #[serde(rename(serialize = "replication"), skip_deserializing)]
     UrgentCatchUp,
+    /// Calls that find out whether large packets arrive. For the other node, it is a second connection of control.
+    #[serde(rename(serialize = "control"), skip_deserializing)]
+    LargeCalls,
 }
 
 /// Why a call has no result.
@@ -96,11 +99,14 @@ pub enum CallError {
     Failed(String),
 }
 
-/// All other nodes, by address and purpose.
+/// The id that a caller expects, an address, and a purpose.
+type PeerKey = (Option<i32>, String, Purpose);
+
+/// All other nodes, by id, address and purpose.
 #[derive(Debug)]
 pub struct Peers {
     identity: Arc<Identity>,
-    by_address: Mutex<HashMap<(String, Purpose), Arc<Peer>>>,
+    by_address: Mutex<HashMap<PeerKey, Arc<Peer>>>,
     /// The nodes that were found through the seeds.
     pub moved: MovedNodes,
 }
@@ -125,21 +131,36 @@ impl Peers {
         self.identity.transport.timeouts
     }
 
-    /// Returns the node at `address` (HOST:PORT).
-    pub fn get(&self, address: &str, purpose: Purpose) -> Arc<Peer> {
-        let mut peers = self.by_address.lock();
-        let peer = peers
-            .entry((address.to_owned(), purpose))
-            .or_insert_with(|| Arc::new(Peer::new(&self.identity, address, purpose)));
-        Arc::clone(peer)
+    /// Returns the node with this id at this address (HOST:PORT). Calls fail while another node has the address.
+    pub fn get(&self, (node, address): (i32, &str), purpose: Purpose) -> Arc<Peer> {
+        self.find(Some(node), address, purpose)
     }
 
-    /// Opens a connection to the gRPC API of the node at `address` (HOST:PORT).
+    /// Returns whichever node has `address` (HOST:PORT), such as a seed.
+    pub fn any_at(&self, address: &str, purpose: Purpose) -> Arc<Peer> {
+        self.find(None, address, purpose)
+    }
+
+    fn find(&self, node: Option<i32>, address: &str, purpose: Purpose) -> Arc<Peer> {
+        let new = || Peer {
+            node,
+            ..Peer::new(&self.identity, address, purpose)
+        };
+        let mut peers = self.by_address.lock();
+        let peer = peers.entry((node, address.to_owned(), purpose));
+        Arc::clone(peer.or_insert_with(|| Arc::new(new())))
+    }
+
+    /// Opens a connection to the gRPC API of the node with this id at this address (HOST:PORT).
     pub async fn connect_grpc(
         &self,
+        node: i32,
         address: &str,
     ) -> Result<impl AsyncRead + AsyncWrite + Send + Unpin + use<>, CallError> {
-        let peer = Peer::new(&self.identity, address, Purpose::Grpc);
+        let peer = Peer {
+            node: Some(node),
+            ..Peer::new(&self.identity, address, Purpose::Grpc)
+        };
         let (reader, writer, _) = peer.open().await?;
         let (reader, received) = reader.into_parts();
         Ok(join(Cursor::new(received).chain(reader), writer))
@@ -165,6 +186,8 @@ enum Link {
 /// Another node. Its connection is opened by the first call, and again after it broke.
 #[derive(Debug)]
 pub struct Peer {
+    /// The id that the node must have.
+    node: Option<i32>,
     address: String,
     purpose: Purpose,
     identity: Arc<Identity>,
@@ -173,9 +196,10 @@ pub struct Peer {
 }
 
 impl Peer {
-    /// Returns the node at `address` (HOST:PORT).
+    /// Returns whichever node has `address` (HOST:PORT).
     pub fn new(identity: &Arc<Identity>, address: &str, purpose: Purpose) -> Self {
         Self {
+            node: None,
             address: address.to_owned(),
             purpose,
             identity: Arc::clone(identity),
@@ -350,7 +374,14 @@ impl Peer {
             &mut writer,
         );
         match greeted.await {
-            Ok(release) => Ok((reader, writer, release)),
+            // The connection is closed, so that the next one resolves the name again.
+            Ok((found, _)) if let Some(node) = self.node.filter(|node| *node != found) => {
+                Err(CallError::Unreachable {
+                    address: self.address.clone(),
+                    why: format!("node {found} answers there, not node {node}"),
+                })
+            }
+            Ok((_, release)) => Ok((reader, writer, release)),
             Err(HandshakeError::Io(error)) => Err(unreachable(error)),
             Err(HandshakeError::Refused(why)) => {
                 let address = self.address.clone();

@@ -13,8 +13,8 @@ use tokio::{
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::{
-    CallError, Caller, ClusterName, Handler, Identity, Kind, Payload, Peer, Purpose, Transport,
-    serve,
+    CallError, Caller, ClusterName, Handler, Identity, Kind, Payload, Peer, Peers, Purpose,
+    Transport, serve,
 };
 use crate::level::Level;
 
@@ -61,6 +61,20 @@ async fn start(identity: &Arc<Identity>) -> (SocketAddr, DropGuard) {
 fn peer(identity: &Arc<Identity>, address: SocketAddr) -> Arc<Peer> {
     let peer = Peer::new(identity, &address.to_string(), Purpose::Control);
     Arc::new(peer)
+}
+
+#[tokio::test]
+async fn a_call_fails_if_another_node_has_the_address() {
+    let [caller, third] = [1, 3].map(|id| Identity::new(id, "secret", Transport::default()));
+    let (address, _stop) = start(&third).await;
+    let (peers, address) = (Peers::new(caller), address.to_string());
+    let call = async |node| {
+        let peer = peers.get((node, &address), Purpose::Control);
+        peer.call(Kind::Status, vec![], TIMEOUT).await
+    };
+    call(3).await.unwrap();
+    let why = call(2).await.unwrap_err().to_string();
+    assert!(why.ends_with("node 3 answers there, not node 2"), "{why}");
 }
 
 #[tokio::test]

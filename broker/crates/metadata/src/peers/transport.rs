@@ -8,9 +8,9 @@ use std::sync::{
 use rustix::net::sockopt::set_tcp_user_timeout;
 use security::tls::{self, ClientTls, ServerTls, Stream, begins_with_tls};
 use settings::ClusterTimeouts;
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, lookup_host};
 
-use super::handshake::HandshakeError;
+use super::{handshake::HandshakeError, resolver::Resolver};
 
 /// How this node protects its connections to others.
 #[derive(Debug)]
@@ -22,6 +22,7 @@ pub struct Transport {
     tls: Option<(Arc<ServerTls>, ClientTls)>,
     /// Whether nodes without TLS are refused.
     is_required: bool,
+    resolver: Resolver,
     accepted_plain: AtomicU64,
     accepted_encrypted: AtomicU64,
 }
@@ -38,6 +39,7 @@ impl Transport {
             tls: tls.transpose()?,
             is_required,
             timeouts,
+            resolver: Resolver::default(),
             accepted_plain: AtomicU64::new(0),
             accepted_encrypted: AtomicU64::new(0),
         })
@@ -94,7 +96,12 @@ impl Transport {
 
     async fn open(&self, address: &str) -> std::io::Result<TcpStream> {
         // The name is resolved for each connection, because the address of a node can change.
-        let socket = TcpStream::connect(address).await?;
+        let name = address.to_owned();
+        let lookup = async { lookup_host(name).await.map(Iterator::collect) };
+        // With TLS, a connection may be opened twice within the session timeout.
+        let wait = self.timeouts.session / 8;
+        let found = self.resolver.resolve(address, lookup, wait).await?;
+        let socket = TcpStream::connect(&*found).await?;
         self.set_options(&socket)?;
         Ok(socket)
     }

@@ -99,7 +99,7 @@ impl RaftPeer {
         let peers = self.network.peers.as_ref();
         let peers = peers.ok_or_else(|| unreachable(&"this node has no cluster"))?;
         let address = self.network.address(self.id, &self.node);
-        let peer = peers.get(&address, purpose);
+        let peer = peers.get((self.node.broker_id(self.id), &address), purpose);
         let answer = peer.call(kind, payload, timeout).await;
         let answer = answer.map_err(|error| unreachable(&error))?;
         serde_json::from_slice(&answer).map_err(|error| unreachable(&error))

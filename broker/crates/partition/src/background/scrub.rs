@@ -1,16 +1,26 @@
-//! Reads all logs slowly to find damage: once after the start, then every `log.scrub.interval.ms`.
+//! Reads all logs slowly to find damage: once after the start, then every `log.scrub.interval.ms`. In a cluster, a segment in which a read has failed is
+//! searched at once, so that another replica takes over.
 
-use std::{ops::ControlFlow, sync::Arc, time::Duration};
+use std::{
+    collections::HashMap,
+    ops::ControlFlow,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
+use common::Retry;
 use settings::LiveConfig;
+use storage::log::FoundDamage;
 use telemetry::Metrics;
 use tokio_util::sync::CancellationToken;
 use tracing::error;
 
-use super::pace::Pace;
+use super::pace::{self, Pace};
 use crate::Registry;
 
-const START_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The pauses between the searches of a log whose reads keep failing.
+const SUSPECT_AGAIN: Retry = Retry::doubling(CHECK_INTERVAL, Duration::from_mins(1));
 
 /// Runs until the node stops. If `log.scrub.bytes.per.second` is 0, no logs are read.
 pub async fn run(
@@ -36,7 +46,7 @@ pub async fn run(
         let pause = if is_serving {
             settings.scrub_interval
         } else {
-            START_CHECK_INTERVAL
+            CHECK_INTERVAL
         };
         tokio::select! {
             biased;
@@ -63,15 +73,57 @@ fn pass(registry: &Registry, bytes_per_second: u64, stopped: &CancellationToken)
                 ControlFlow::Break(())
             }
         });
-        for found in found {
-            let damage = &found.damage;
-            error!(%topic, partition, file = %found.path.display(),
-                   start = damage.start, end = damage.end, first_offset = damage.first.0, last_offset = damage.last.0,
-                   why = damage.why, "a scrub found damage: reads of these offsets fail, what lies around them is served");
-        }
+        report(&topic, partition, &found);
         if stopped.is_cancelled() {
             return false;
         }
     }
     true
+}
+
+/// Searches the segments in which reads have failed, until the node stops.
+pub async fn run_for_suspects(registry: Arc<Registry>, stopped: CancellationToken) {
+    let mut searched: HashMap<(Arc<str>, i32), (Retry, Instant)> = HashMap::new();
+    loop {
+        tokio::select! {
+            biased;
+            () = stopped.cancelled() => return,
+            () = tokio::time::sleep(CHECK_INTERVAL) => {}
+        }
+        let mut suspects = registry.logs();
+        suspects.retain(|(log, ..)| log.is_suspect());
+        let mut earlier = std::mem::take(&mut searched);
+        for (log, topic, partition) in suspects {
+            let name = (Arc::clone(&topic), partition);
+            let (mut retry, mut next_at) = earlier
+                .remove(&name)
+                .unwrap_or((SUSPECT_AGAIN, pace::now()));
+            if next_at <= pace::now() {
+                let stop = stopped.clone();
+                let mut until_stopped = move |_| {
+                    if stop.is_cancelled() {
+                        ControlFlow::Break(())
+                    } else {
+                        ControlFlow::Continue(())
+                    }
+                };
+                match tokio::task::spawn_blocking(move || log.scrub_suspects(&mut until_stopped))
+                    .await
+                {
+                    Ok(found) => report(&topic, partition, &found),
+                    Err(error) => error!(%error, "a scrub ended early"),
+                }
+                next_at = pace::now() + retry.next_pause();
+            }
+            searched.insert(name, (retry, next_at));
+        }
+    }
+}
+
+fn report(topic: &str, partition: i32, found: &[FoundDamage]) {
+    for FoundDamage { path, damage } in found {
+        error!(%topic, partition, file = %path.display(),
+               start = damage.start, end = damage.end, first_offset = damage.first.0, last_offset = damage.last.0,
+               why = damage.why, "a scrub found damage: reads of these offsets fail, what lies around them is served");
+    }
 }

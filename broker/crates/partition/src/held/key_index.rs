@@ -5,11 +5,16 @@
 //! topic id 16 | partition i32 | schedule key       schedule id i64 | due time in its HOLD i64 | run of the process that wrote the entry u64
 //!                                                  | 1 u8, only if the record is an occurrence of a schedule
 //! topic id 16 | partition i32                      the highest schedule id that was written i64
+//! 16 zeros | number of a sync u64                  nothing; see `sync_count.rs`
 //! topic id 16 | -1 - partition i32                 the release of the zone data with which all schedules were compared
 //! ```
 //! The index is derived: its readers check an entry against the timers and the HOLD. Entries that a crash lost are read from the log again,
 //! because a checkpoint of timers is written only when the index is durable up to it. After a power loss the index can have records that the
 //! log lost. These hide older ones of their keys, so all keys of the partition are read from the log again then. The highest schedule id shows that.
+
+mod sync_count;
+#[cfg(test)]
+mod tests;
 
 use std::{
     io,
@@ -24,16 +29,17 @@ use bytes::{Buf, BufMut, Bytes};
 use kafka_compat::record_headers::{REPEAT_STATE, SCHEDULE_KEY};
 use parking_lot::Mutex;
 use storage::{
-    checkpoint,
     data_dir::DataDir,
-    disk::RealDisk,
     frame::HoldFrame,
     kv::{Kv, KvError, Writes},
     units::{DueTime, Offset, PartitionKey, ScheduleId, TopicId},
 };
+use tracing::{error, warn};
 use uuid::Uuid;
 
+use self::sync_count::SyncCount;
 use super::error::RecoveryError;
+use crate::reserve::disk_space;
 
 /// An index with fewer than twice this many keys is never swept.
 const SWEEP_LEAST: u64 = 5_000;
@@ -43,16 +49,15 @@ const KEYS_PER_READ: usize = 10_000;
 const LAST_ID: &[u8] = b"";
 /// The position of the schedule key in an entry's name, after the topic id and the partition.
 const KEY_AT: usize = 20;
-
-/// A file of the data folder that shows that there was an index, even if the whole folder `index` is lost.
-const MARKER: &str = "schedule-keys.initialised";
+/// With less free space, a store may fail to open without being damaged.
+const OPEN_BYTES: u64 = 64 << 20;
 
 /// The keys of all partitions.
 #[derive(Debug)]
 pub struct KeyIndex {
     path: PathBuf,
-    /// The place of [`MARKER`].
-    marker: Option<PathBuf>,
+    /// Shows whether the index has lost writes that it had synced; `None` for an index outside a data folder.
+    syncs: Option<SyncCount>,
     store: Mutex<Option<Arc<Kv>>>,
     run: u64,
     /// The approximate number of keys after the last sweep.
@@ -88,43 +93,66 @@ impl KeyIndex {
         Ok(Self {
             store: Mutex::new(store),
             path,
-            marker: None,
+            syncs: None,
             run: Uuid::new_v4().as_u64_pair().1,
             left_by_sweep: AtomicU64::new(0),
         })
     }
 
-    /// Opens the index of a data folder. If it was removed, so are the timers of all partitions: both are then built again from the logs.
+    /// Opens the index of a data folder. If it is lost or damaged, the timers of all partitions are removed with it: both are then built again
+    /// from the logs.
     pub fn open_in(data_dir: &DataDir) -> Result<Self, KvError> {
-        let (path, marker) = (
+        let (path, syncs) = (
             data_dir.path().join("index/keys"),
-            data_dir.path().join(MARKER),
+            SyncCount::read(data_dir.path()),
         );
-        if marker.exists() && !Kv::was_made(&path) {
-            tracing::warn!(
-                "the index of schedule keys is missing; it is built again from the logs, which can take long"
+        let mut index = Self::open(path.clone());
+        let fault = match &index {
+            Ok(index) => syncs.verify(index.existing().as_deref()).err(),
+            // The timers would be lost for nothing.
+            Err(error) if !error.is_damage() && lacks_space(data_dir.path()) => return index,
+            Err(error) => Some(error.to_string()),
+        };
+        if let Some(why) = fault {
+            warn!(
+                why,
+                "the index of schedule keys is built again from the logs, which can take long"
             );
+            drop(index);
+            // Until the new index has its count, each start does all of this again.
+            syncs.spoil()?;
             let partitions = data_dir.partitions_dir();
             remove_timers(&partitions).map_err(failed_at(&partitions))?;
-            open_store(&path)?;
+            Kv::destroy(&path).map_err(failed_at(&path))?;
+            syncs.begin(&*open_store(&path)?)?;
+            index = Self::open(path);
         }
-        let index = Self {
-            marker: Some(marker),
-            ..Self::open(path)?
-        };
-        if index.existing().is_some() {
-            index.mark()?;
+        let index = index?;
+        if let Some(store) = index.existing() {
+            syncs.resume(&store)?;
         }
-        Ok(index)
+        Ok(Self {
+            syncs: Some(syncs),
+            ..index
+        })
     }
 
-    fn mark(&self) -> Result<(), KvError> {
-        match self.marker.as_ref().filter(|marker| !marker.exists()) {
-            Some(marker) => {
-                checkpoint::replace(&RealDisk, marker, b"1\n").map_err(failed_at(marker))
-            }
-            None => Ok(()),
+    /// Writes to the store. The next sync counts it.
+    fn write(&self, store: &Kv, writes: Writes) -> Result<(), KvError> {
+        let written = store.write_lazily(writes);
+        self.syncs.iter().for_each(SyncCount::note_write);
+        self.checked(written)
+    }
+
+    /// Lets the next start build the index again if a result shows damage.
+    fn checked<T>(&self, result: Result<T, KvError>) -> Result<T, KvError> {
+        if let (Err(error), Some(syncs)) = (&result, &self.syncs)
+            && error.is_damage()
+        {
+            error!(%error, "the index of schedule keys is damaged; restart the node, which builds it again");
+            syncs.spoil()?;
         }
+        result
     }
 
     fn existing(&self) -> Option<Arc<Kv>> {
@@ -137,7 +165,7 @@ impl KeyIndex {
             return Ok(Arc::clone(store));
         }
         let made = open_store(&self.path)?;
-        self.mark()?;
+        self.syncs.iter().try_for_each(|syncs| syncs.begin(&made))?;
         *store = Some(Arc::clone(&made));
         Ok(made)
     }
@@ -147,7 +175,7 @@ impl KeyIndex {
         let Some(store) = self.existing() else {
             return Ok(None);
         };
-        let value = store.get(&entry(partition, key))?;
+        let value = self.checked(store.get(&entry(partition, key)))?;
         Ok(value.and_then(|value| self.decode(&value)))
     }
 
@@ -191,14 +219,14 @@ impl KeyIndex {
             last = last.max(*id);
         }
         writes.put(&entry(partition, LAST_ID), &last.0.to_be_bytes());
-        self.made()?.write_lazily(writes)
+        self.write(&*self.made()?, writes)
     }
 
     fn last_id(&self, partition: PartitionKey) -> Result<Option<ScheduleId>, KvError> {
         let Some(store) = self.existing() else {
             return Ok(None);
         };
-        let last = store.get(&entry(partition, LAST_ID))?;
+        let last = self.checked(store.get(&entry(partition, LAST_ID)))?;
         Ok(last.and_then(|id| Some(ScheduleId(i64::from_be_bytes(*id.first_chunk()?)))))
     }
 
@@ -227,7 +255,7 @@ impl KeyIndex {
         let mut writes = Writes::default();
         let last = log_end.0 - 1;
         writes.put(&entry(partition, LAST_ID), &last.to_be_bytes());
-        self.made()?.write_lazily(writes)
+        self.write(&*self.made()?, writes)
     }
 
     /// Removes the keys of records that are not held any more. A key with a newer record stays.
@@ -250,7 +278,7 @@ impl KeyIndex {
         if is_empty {
             return Ok(());
         }
-        store.write_lazily(writes)
+        self.write(&store, writes)
     }
 
     /// Returns up to `max` keys of a partition that follow `after`, sorted, each with the id of its newest record.
@@ -281,7 +309,9 @@ impl KeyIndex {
             index: partition.index.saturating_add(1),
             ..partition
         };
-        let found = store.scan_some(&from, &entry(to, b""), max)?.into_iter();
+        let found = self
+            .checked(store.scan_some(&from, &entry(to, b""), max))?
+            .into_iter();
         let keyed = found.filter_map(|(mut name, value)| {
             let key = name.split_off(KEY_AT.min(name.len()));
             Some((key.into(), self.decode(&value)?))
@@ -306,7 +336,7 @@ impl KeyIndex {
     pub(super) fn note_zones(&self, partition: PartitionKey, version: &str) -> Result<(), KvError> {
         let mut writes = Writes::default();
         writes.put(&zones_entry(partition), version.as_bytes());
-        self.made()?.write_lazily(writes)
+        self.write(&*self.made()?, writes)
     }
 
     /// Returns whether the index probably has so many keys without a held record that a sweep is worthwhile. `pending` is the number of all
@@ -345,14 +375,15 @@ impl KeyIndex {
         };
         let mut writes = Writes::default();
         writes.delete_range(from, to);
-        store.write_lazily(writes)
+        self.write(&store, writes)
     }
 
     /// Makes all entries durable.
     pub fn sync(&self) -> Result<(), KvError> {
-        match self.existing() {
-            Some(store) => store.sync(),
-            None => Ok(()),
+        match (self.existing(), &self.syncs) {
+            (Some(store), Some(syncs)) => syncs.sync(&store),
+            (Some(store), None) => store.sync(),
+            (None, _) => Ok(()),
         }
     }
 }
@@ -405,6 +436,10 @@ fn failed_at(path: &Path) -> impl FnOnce(io::Error) -> KvError {
     |source| KvError::Io { path, source }
 }
 
+fn lacks_space(folder: &Path) -> bool {
+    disk_space(folder).is_some_and(|disk| disk.free < OPEN_BYTES)
+}
+
 /// Removes the timer files of all partitions durably.
 fn remove_timers(partitions: &Path) -> io::Result<()> {
     for partition in std::fs::read_dir(partitions)? {
@@ -425,108 +460,4 @@ fn open_store(path: &Path) -> Result<Arc<Kv>, KvError> {
     let store = Kv::open_lazy(path)?;
     store.keep_room();
     Ok(Arc::new(store))
-}
-
-#[cfg(test)]
-mod tests {
-    use std::fs;
-
-    use super::*;
-
-    const PARTITION: PartitionKey = PartitionKey {
-        topic: Uuid::from_u128(1),
-        index: 0,
-    };
-
-    fn put(index: &KeyIndex, key: &[u8], id: i64) {
-        let new = NewKey {
-            key: Bytes::copy_from_slice(key),
-            id: ScheduleId(id),
-            due: DueTime(1),
-            repeats: false,
-        };
-        index.put(PARTITION, [&new]).unwrap();
-    }
-
-    fn id_of(index: &KeyIndex, key: u8) -> Option<ScheduleId> {
-        index.get(PARTITION, &[key]).unwrap().map(|keyed| keyed.id)
-    }
-
-    #[test]
-    fn the_removal_of_a_partition_spares_its_neighbors() {
-        let dir = tempfile::tempdir().unwrap();
-        let keys = KeyIndex::open(dir.path().join("keys")).unwrap();
-        let partitions = [0, 1, 2].map(|index| PartitionKey { index, ..PARTITION });
-        let new = NewKey {
-            key: Bytes::from_static(&[0xff; 3]),
-            id: ScheduleId(7),
-            due: DueTime(1),
-            repeats: false,
-        };
-        for partition in partitions {
-            keys.put(partition, [&new]).unwrap();
-        }
-        keys.remove_partition(partitions[1]).unwrap();
-        let has_key = partitions.map(|p| keys.get(p, &new.key).unwrap().is_some());
-        let has_last_id = partitions.map(|p| keys.is_ahead(p, Offset(0)).unwrap());
-        assert_eq!([has_key, has_last_id], [[true, false, true]; 2]);
-    }
-
-    #[test]
-    fn an_older_record_does_not_hide_that_the_index_is_ahead() {
-        let dir = tempfile::tempdir().unwrap();
-        let index = KeyIndex::open(dir.path().join("keys")).unwrap();
-        for (key, id) in [(b"k", 9), (b"j", 3)] {
-            put(&index, key, id);
-        }
-        assert!(index.is_ahead(PARTITION, Offset(5)).unwrap());
-        index.end_at(PARTITION, Offset(5)).unwrap();
-        assert!(!index.is_ahead(PARTITION, Offset(5)).unwrap());
-    }
-
-    #[test]
-    fn the_timers_are_removed_once_if_the_index_is_lost() {
-        let dir = tempfile::tempdir().unwrap();
-        let data_dir = DataDir::open(dir.path(), 1).unwrap();
-        let timers = data_dir.partition_dir("t", 0).join("timers");
-        let are_kept = || {
-            fs::create_dir_all(&timers).unwrap();
-            drop(KeyIndex::open_in(&data_dir).unwrap());
-            timers.exists()
-        };
-        assert!(are_kept());
-        put(&KeyIndex::open_in(&data_dir).unwrap(), b"k", 1);
-        assert!(are_kept());
-        fs::remove_dir_all(data_dir.path().join("index")).unwrap();
-        assert!(!are_kept());
-        assert!(are_kept());
-    }
-
-    /// A power loss may take any page of the unsynced writes. The timers' checkpoint is older than these, so their keys are read from the log
-    /// again.
-    #[test]
-    fn the_index_opens_after_a_power_loss_destroyed_a_page() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("keys");
-        let index = KeyIndex::open(path.clone()).unwrap();
-        for id in 0..200u8 {
-            put(&index, &[id], id.into());
-        }
-        drop(index);
-        let mut logs: Vec<_> = fs::read_dir(&path)
-            .unwrap()
-            .map(|entry| entry.unwrap().path())
-            .filter(|file| file.extension().is_some_and(|extension| extension == "log"))
-            .collect();
-        logs.sort();
-        let log = logs.pop().unwrap();
-        let mut bytes = fs::read(&log).unwrap();
-        let page = 8 << 10..12 << 10;
-        assert!(bytes.len() > page.end + 1000, "{}", bytes.len());
-        bytes[page].fill(0);
-        fs::write(&log, &bytes).unwrap();
-        let index = KeyIndex::open(path).unwrap();
-        assert_eq!(id_of(&index, 7), Some(ScheduleId(7)));
-        assert_eq!(id_of(&index, 199), None);
-    }
 }

@@ -157,6 +157,9 @@ impl<'a> Loader<'a> {
     /// record, so the state of the held records is not locked. Blocks on the disk.
     pub(super) fn read(&mut self, entry: &TimerEntry) -> Result<Option<HeldRecord>, HeldError> {
         let loaded = self.holds.load(self.held, entry);
+        if matches!(loaded, Err(HoldError::Damaged(..))) {
+            self.held.log().suspect(entry.place.hold);
+        }
         let (held, record) = match loaded {
             Ok(loaded) => loaded,
             Err(HoldError::NoHold(_) | HoldError::Disagrees(_)) => return Ok(None),

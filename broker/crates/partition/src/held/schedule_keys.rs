@@ -223,14 +223,13 @@ impl HeldRecords {
 }
 
 /// Returns whether a held record has this schedule key. After a power loss, the index may name an id that was lost with the log's end, and
-/// that another record has now.
+/// that another record has now. If the record cannot be read, the index is believed: a cancel must reach the intact copies of other replicas.
 fn has_key(loader: &mut Loader<'_>, entry: &TimerEntry, key: &Bytes) -> Result<bool, AppendError> {
     let held = match loader.read(entry) {
-        // The key of a damaged record is unknown.
         Err(error) if error.is_damage() => None,
         held => held.map_err(refused)?,
     };
-    Ok(held.is_some_and(|held| held.schedule_key() == Some(key)))
+    Ok(held.is_none_or(|held| held.schedule_key() == Some(key)))
 }
 
 #[cfg(test)]

@@ -4,10 +4,12 @@ mod created_partitions;
 mod deleted;
 mod folder_owner;
 pub(crate) mod missing_folder;
+mod open_failed;
 mod parallel;
 pub mod prepare;
 mod reconcile;
 mod removal;
+mod repairs;
 mod upkeep;
 
 use std::{
@@ -28,7 +30,7 @@ use storage::{
 use telemetry::Metrics;
 use tokio::sync::watch;
 
-use self::{created_partitions::CreatedPartitions, deleted::DeletedFolders};
+use self::{created_partitions::CreatedPartitions, deleted::DeletedFolders, repairs::Repairs};
 use crate::{
     Lease,
     firing::fire_loop::FireHandle,
@@ -87,6 +89,8 @@ pub enum Slot {
         why: Arc<str>,
         /// Whether the cause may go away by itself. Then the next reconcile tries again.
         passing: bool,
+        /// Whether the files of the replica are damaged, so that a copy of another replica helps.
+        is_damaged: bool,
     },
 }
 
@@ -106,9 +110,10 @@ pub struct Registry {
     /// Whether the level of the last image allows ended schedules.
     pub(super) has_ended_level: AtomicBool,
     /// The partitions whose folder is missing, and whose ISR this node must leave.
-    pub(super) damaged: watch::Sender<BTreeSet<(TopicId, i32)>>,
+    pub(super) lost: watch::Sender<BTreeSet<(TopicId, i32)>>,
     /// The partitions whose damaged last batch was cut off when they were opened.
     pub(super) cut_short: Mutex<BTreeSet<(TopicId, i32)>>,
+    pub(super) repairs: Mutex<Repairs>,
     /// The partitions that are not opened because their folder was missing or incomplete.
     pub(super) lost_folders: Mutex<BTreeSet<PartitionKey>>,
     /// The version of the last image.
@@ -118,6 +123,8 @@ pub struct Registry {
 /// A partition that cannot be read or written.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Offline {
+    /// The partition.
+    pub key: PartitionKey,
     /// The topic and the partition's index, for example `orders-3`.
     pub partition: String,
     /// The reason.
@@ -152,8 +159,9 @@ impl Registry {
             retaining: Mutex::default(),
             removal_failed: AtomicBool::new(false),
             has_ended_level: AtomicBool::new(false),
-            damaged: watch::Sender::default(),
+            lost: watch::Sender::default(),
             cut_short: Mutex::default(),
+            repairs: Mutex::default(),
             lost_folders: Mutex::default(),
             reconciled: watch::Sender::new(0),
         }
@@ -256,14 +264,14 @@ impl Registry {
         late
     }
 
-    /// Returns the partitions whose damaged last batch was cut off. It may have been committed.
+    /// Returns the partitions whose damaged last batch was cut off. It may have been committed. Only a cluster that compares no logs needs this.
     pub fn cut_short(&self) -> BTreeSet<(TopicId, i32)> {
         self.cut_short.lock().clone()
     }
 
     /// Returns a receiver for the partitions whose folder is missing. Each gets a new log when this node has left its ISR.
-    pub fn damaged(&self) -> watch::Receiver<BTreeSet<(TopicId, i32)>> {
-        self.damaged.subscribe()
+    pub fn lost(&self) -> watch::Receiver<BTreeSet<(TopicId, i32)>> {
+        self.lost.subscribe()
     }
 
     /// Replaces the log of a partition that another node leads, because it was copied anew. Returns the partition with the new log.
@@ -304,14 +312,17 @@ impl Registry {
             .iter()
             .filter_map(|(key, slot)| match slot {
                 Slot::Offline { topic, why, .. } => Some(Offline {
+                    key: *key,
                     partition: format!("{topic}-{}", key.index),
                     why: why.to_string(),
                 }),
                 Slot::Following(replica) => replica.log.is_poisoned().map(|why| Offline {
+                    key: *key,
                     partition: format!("{}-{}", replica.topic, key.index),
                     why,
                 }),
                 Slot::Online(p) => p.log().is_poisoned().map(|why| Offline {
+                    key: *key,
                     partition: format!("{}-{}", p.topic, p.key.index),
                     why,
                 }),

@@ -5,25 +5,23 @@
 
 use std::{
     collections::BTreeSet,
-    io,
     path::Path,
     sync::{Arc, atomic::Ordering},
 };
 
 use metadata::{Image, Topic};
+use replication::repair;
 use scheduler::{StoreOptions, TimerStore};
 use settings::{Config, TopicConfig};
 use storage::{
-    kv::KvError,
-    log::{AppendError, Log, LogOptions, NeededRecords, OpenError, Remains, Role, remains},
+    log::{Log, LogOptions, NeededRecords, Remains, Role, remains},
     units::{LeaderEpoch, Offset, PartitionKey, TopicId},
 };
-use thiserror::Error;
 use tracing::{error, info, warn};
 
 use super::{
     BUSY_LOG_BYTES, Registry, Slot, folder_owner::claim, missing_folder::MissingFolder,
-    parallel::for_each_parallel,
+    open_failed::OpenFailed, parallel::for_each_parallel,
 };
 use crate::{
     dedup::DedupState,
@@ -52,44 +50,6 @@ struct Missing<'a> {
     lost: Option<MissingFolder>,
 }
 
-/// Why a partition is offline.
-#[derive(Debug, Error)]
-enum OpenFailed {
-    #[error(transparent)]
-    Log(#[from] OpenError),
-    #[error("cannot take part in leader epoch: {0}")]
-    Epoch(#[from] AppendError),
-    #[error("writing partition.json: {0}")]
-    Claim(io::Error),
-    #[error("removing a folder without segments: {0}")]
-    Folder(#[from] io::Error),
-    #[error(transparent)]
-    Index(#[from] KvError),
-    #[error(transparent)]
-    Missing(MissingFolder),
-    #[error(transparent)]
-    Held(#[from] RecoveryError),
-    #[error(transparent)]
-    MessageIds(#[from] message_ids::RecoveryError),
-}
-
-impl OpenFailed {
-    /// Returns whether a later attempt may succeed. The disk may have space again, a file descriptor may be free, or the folder of an older
-    /// topic may be removed by then.
-    fn is_passing(&self) -> bool {
-        match self {
-            Self::Log(error) => {
-                matches!(error, OpenError::Io { .. } | OpenError::WrongTopicId { .. })
-            }
-            // The next image has a later epoch.
-            Self::Claim(_) | Self::Folder(_) | Self::Epoch(_) | Self::Index(_) => true,
-            Self::Missing(folder) => folder.is_passing(),
-            Self::Held(error) => error.is_passing(),
-            Self::MessageIds(error) => error.is_passing(),
-        }
-    }
-}
-
 impl Registry {
     /// Opens and removes partitions so that this node has those of the image. Returns the deleted topics whose folders are gone. Blocks on the disk.
     pub fn reconcile(&self, image: &Image) -> Vec<TopicId> {
@@ -104,6 +64,7 @@ impl Registry {
             }
         }
         self.open_topics(image);
+        self.finish_repairs(image);
         self.reconciled.send_replace(image.version);
         removed
     }
@@ -111,7 +72,10 @@ impl Registry {
     /// Returns whether the next [`Self::reconcile`] may do what the last one could not.
     pub fn wants_retry(&self) -> bool {
         let passing = |slot: &Slot| matches!(slot, Slot::Offline { passing: true, .. });
-        self.removal_failed.load(Ordering::Relaxed) || self.slots.read().values().any(passing)
+        // The old files of a repair must go when they fill the disk.
+        !self.repairs().is_empty()
+            || self.removal_failed.load(Ordering::Relaxed)
+            || self.slots.read().values().any(passing)
     }
 
     fn open_topics(&self, image: &Image) {
@@ -142,7 +106,7 @@ impl Registry {
         {
             warn!(%error, "cannot make the folder topics; it is made with the first topic");
         }
-        self.note_damaged(&work);
+        self.note_lost(&work);
         for_each_parallel(OPEN_THREADS, &work, |missing| self.open_missing(missing));
         if self.options.is_member {
             self.log_leaderships(&work);
@@ -168,14 +132,14 @@ impl Registry {
     }
 
     /// Publishes which replicas must leave the ISR. They are offline until then, so each reconcile has them in `work`.
-    fn note_damaged(&self, work: &[Missing<'_>]) {
-        let damaged: BTreeSet<_> = work
+    fn note_lost(&self, work: &[Missing<'_>]) {
+        let lost: BTreeSet<_> = work
             .iter()
             .filter(|missing| matches!(missing.lost, Some(MissingFolder::InSync(_))))
             .map(|missing| (missing.key.topic, missing.key.index))
             .collect();
-        if *self.damaged.borrow() != damaged {
-            self.damaged.send_replace(damaged);
+        if *self.lost.borrow() != lost {
+            self.lost.send_replace(lost);
         }
     }
 
@@ -200,6 +164,12 @@ impl Registry {
                 {
                     warn!(topic = topic.name, partition = index, %error, "the folder of a replica that other nodes have now cannot be removed");
                 }
+                continue;
+            }
+            if repair::must_replace(replica, self.options.node_id)
+                && let Err(error) = self.replace(topic, key, replica.leader_epoch)
+            {
+                self.set_slot(topic, key, Err(OpenFailed::Replace(error)));
                 continue;
             }
             let leader = replica.leader;
@@ -256,18 +226,21 @@ impl Registry {
     }
 
     fn open_missing(&self, missing: &Missing<'_>) {
-        let (topic, key) = (missing.topic, &missing.key);
         let opened = if self.options.is_member {
             self.take_role(missing)
         } else {
             self.open(missing).map(Slot::Online)
         };
+        self.set_slot(missing.topic, missing.key, opened);
+    }
+
+    fn set_slot(&self, topic: &Topic, key: PartitionKey, opened: Result<Slot, OpenFailed>) {
         let slot = match opened {
             Ok(slot) => slot,
             Err(error) => {
                 let passing = error.is_passing();
                 let why: Arc<str> = error.to_string().into();
-                let is_logged = matches!(self.get(*key), Some(Slot::Offline { why: before, .. }) if before == why);
+                let is_logged = matches!(self.get(key), Some(Slot::Offline { why: before, .. }) if before == why);
                 if !is_logged {
                     error!(topic = topic.name, partition = key.index, %error, passing,
                            "partition is offline");
@@ -276,10 +249,11 @@ impl Registry {
                     topic: topic.name.as_str().into(),
                     why,
                     passing,
+                    is_damaged: error.is_damage(),
                 }
             }
         };
-        self.slots.write().insert(*key, slot);
+        self.slots.write().insert(key, slot);
     }
 
     /// Begins to lead or follow a partition of a cluster.
@@ -317,7 +291,9 @@ impl Registry {
         log.set_config(config.log_config());
         log.begin_epoch(*epoch, role)?;
         if leads {
-            return Ok(Slot::Online(self.lead(missing, &log)?));
+            // The next attempt opens the files again, or moves them aside.
+            let led = self.lead(missing, &log).inspect_err(|_| log.abandon());
+            return Ok(Slot::Online(led?));
         }
         self.keep_ids_for(*key, config);
         Ok(Slot::Following(Arc::new(Replica {
@@ -378,6 +354,10 @@ impl Registry {
         }
         if report.cut_damage {
             self.cut_short.lock().insert((key.topic, key.index));
+        }
+        let latest = log.leader_epochs().pop().map(|(epoch, _)| epoch);
+        if let Some(latest) = latest.filter(|latest| o.is_member && *latest > missing.epoch) {
+            return Err(OpenFailed::LaterEpoch(latest));
         }
         claim(&*o.disk, &dir, topic, key.index).map_err(OpenFailed::Claim)?;
         if o.is_member {

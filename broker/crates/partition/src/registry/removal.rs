@@ -13,6 +13,7 @@ use tracing::{error, info, warn};
 use super::{
     Registry, Slot, deleted,
     folder_owner::{belongs_to, has_owner, owner},
+    repairs,
 };
 
 impl Registry {
@@ -57,6 +58,7 @@ impl Registry {
     /// down: folders of replicas that other nodes have, and those of which a new topic has the name. Logs folders that belong to no topic. Called once at start.
     pub fn sweep(&self, image: &Image) {
         self.deleted.sweep();
+        self.find_repairs();
         let Ok(folders) = self
             .options
             .disk
@@ -65,7 +67,7 @@ impl Registry {
             return;
         };
         for (name, is_dir) in folders {
-            if !is_dir || name == deleted::FOLDER {
+            if !is_dir || [deleted::FOLDER, repairs::FOLDER].contains(&name.as_str()) {
                 continue;
             }
             let dir = self.options.data_dir.partitions_dir().join(&name);
@@ -135,12 +137,8 @@ impl Registry {
         Ok(self.forget_indexed(key)?)
     }
 
-    /// Closes a partition, and removes its folder.
-    fn remove_partition(&self, topic: &Topic, index: i32) -> io::Result<()> {
-        let key = PartitionKey {
-            topic: topic.id,
-            index,
-        };
+    /// Closes a partition without a sync, because its folder is about to go.
+    pub(super) fn close_partition(&self, key: PartitionKey) {
         let slot = self.slots.write().remove(&key);
         match slot {
             Some(Slot::Online(partition)) => {
@@ -154,6 +152,14 @@ impl Registry {
             }
             Some(Slot::Offline { .. }) | None => {}
         }
+    }
+
+    /// Closes a partition, and removes its folder.
+    fn remove_partition(&self, topic: &Topic, index: i32) -> io::Result<()> {
+        self.close_partition(PartitionKey {
+            topic: topic.id,
+            index,
+        });
         let dir = self.options.data_dir.partition_dir(&topic.name, index);
         let disk = &*self.options.disk;
         if disk.exists(&dir) && belongs_to(disk, &dir, topic.id)? {

@@ -3,6 +3,7 @@
 use std::{fs, path::PathBuf};
 
 use metadata::{ClusterChange, Command, PartitionChange, PartitionState};
+use replication::repair::Condition;
 use scheduler::{ManualClock, StoreOptions, TimerStore};
 use settings::load;
 use storage::{
@@ -119,7 +120,7 @@ fn is_open(registry: &Registry, topic: TopicId) -> bool {
 }
 
 fn is_damaged(registry: &Registry) -> bool {
-    registry.damaged().borrow().contains(&(OLD, 0))
+    registry.lost().borrow().contains(&(OLD, 0))
 }
 
 #[tokio::test]
@@ -210,6 +211,65 @@ async fn a_power_loss_counts_for_a_log_that_is_not_open_yet() {
     let registry = node.start(&image);
     assert!(!is_open(&registry, OLD));
     assert_eq!(registry.synced_late(&image), [(OLD, 0)].into());
+}
+
+/// Lets node 3 lead the first topic in a new epoch, after an `edit`.
+fn lead_elsewhere(image: &mut Image, edit: impl FnOnce(&mut PartitionState)) {
+    let mut state = image.partition((OLD, 0)).unwrap().clone();
+    let from_epoch = state.partition_epoch;
+    (state.leader, state.partition_epoch) = (Some(3), from_epoch + 1);
+    state.leader_epoch += 1;
+    edit(&mut state);
+    let change = PartitionChange {
+        topic_id: OLD,
+        partition: 0,
+        from_epoch,
+        state,
+    };
+    image.apply(Command::ChangeCluster(ClusterChange {
+        partitions: vec![change],
+        ..ClusterChange::default()
+    }));
+}
+
+#[tokio::test]
+async fn the_files_of_a_damaged_replica_outlast_kills_until_its_copy_is_in_sync() {
+    for is_unclean in [false, true] {
+        let (node, mut image) = (Node::new(), Image::of_three_nodes(&[]));
+        create(&mut image, OLD, &[3, NODE]);
+        node.create(&image).close();
+        let segment = "segments/00000000000000000000.log";
+        fs::write(node.folder().join(segment), [7; 200]).unwrap();
+        let conditions =
+            |registry: &Registry| registry.conditions().into_values().collect::<Vec<_>>();
+        let kept = || {
+            let folders = fs::read_dir(node.data_dir.partitions_dir().join(".damaged"));
+            let segments = folders
+                .into_iter()
+                .flatten()
+                .map(|folder| fs::read(folder.unwrap().path().join(segment)).unwrap());
+            segments.collect::<Vec<_>>()
+        };
+        assert_eq!(conditions(&node.start(&image)), [Condition::Damaged]);
+        assert!(kept().is_empty(), "it is still in the ISR");
+        lead_elsewhere(&mut image, |state| {
+            (state.isr, state.damaged) = (vec![3], vec![NODE]);
+        });
+        drop(node.start(&image));
+        let registry = node.start(&image);
+        assert_eq!(conditions(&registry), [Condition::Replaced]);
+        lead_elsewhere(&mut image, |state| state.damaged.clear());
+        registry.reconcile(&image);
+        assert!(conditions(&registry).is_empty() && is_open(&registry, OLD));
+        assert_eq!(kept(), [[7; 200]]);
+        lead_elsewhere(&mut image, |state| {
+            state.isr.push(NODE);
+            state.unclean_epoch = is_unclean.then_some(state.leader_epoch);
+        });
+        registry.reconcile(&image);
+        assert!(registry.repairs().is_empty());
+        assert_eq!(kept().len(), usize::from(is_unclean));
+    }
 }
 
 /// Moves the first topic away from the node, and deletes it. With `is_over`, the other nodes have removed their folders.

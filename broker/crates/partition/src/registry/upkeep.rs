@@ -7,6 +7,7 @@ use storage::{
     units::{Offset, TimestampMs},
 };
 use tokio_util::sync::CancellationToken;
+use tracing::debug;
 use tracing::{error, info, warn};
 
 use super::{Registry, parallel::for_each_parallel};
@@ -71,6 +72,11 @@ impl Registry {
     /// Applies the retention rules to every log. `needed` returns the records of a partition that somebody has not read yet.
     pub fn retain(&self, stopped: &CancellationToken, needed: &dyn Fn(&Partition) -> Needs) {
         let _one = self.retaining.lock();
+        for (log, topic, partition) in until(stopped, self.logs()) {
+            if let Err(error) = log.remove_old_truncated(self.options.clock.wall().0) {
+                debug!(%topic, partition, %error, "the bytes of old truncations are still on the disk");
+            }
+        }
         for partition in until(stopped, self.online()) {
             let now = self.options.clock.wall();
             let (needed, start) = (needed(&partition), partition.offsets().log_start);

@@ -228,6 +228,7 @@ impl FireLoop {
             // The record is still held, and its HOLD stays in the log.
             error!(topic = %partition.topic, partition = partition.key.index,
                    schedule_id = entry.key.id.0, %error, "a held record cannot be fired");
+            partition.log().suspect(entry.place.hold);
             partition.metrics.fire_failed();
             partition.held().set_aside(entry);
         }

@@ -1,0 +1,239 @@
+//! Decides whether this node would delay clients although it answers heartbeats. Other nodes then lead its partitions, and coordinate its groups.
+//!
+//! Each cause compares this node with the others, so that nothing moves if all are equally slow.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use serde::{Deserialize, Serialize};
+use thiserror::Error;
+use tokio::time::Instant;
+use tracing::{info, warn};
+
+use super::{Link, Liveness};
+use crate::member::ClusterMember;
+
+/// A node leads last for this time after the cause has ended, so that a cause which comes and goes moves nothing back and forth.
+const LASTS: Duration = Duration::from_secs(30);
+/// A disk is slower than the others if a sync takes this many times as long.
+const SLOWER_BY: u32 = 4;
+
+/// Why a node would delay clients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, Error)]
+pub enum Impairment {
+    /// Nothing can be sent to its leaders and coordinators from there.
+    #[error("node {0} cannot call it")]
+    NotCallableBy(i32),
+    /// Its followers get heartbeats, but no records.
+    #[error("small packets reach the other nodes, but large ones do not")]
+    LargePacketsLost,
+    /// Each commit would wait for its disk.
+    #[error("its syncs take {} ms, far longer than those of the other nodes", .0.as_millis())]
+    SlowDisk(Duration),
+}
+
+impl Liveness {
+    /// Returns the impairments that other nodes have named in their last answers.
+    pub(super) fn impaired_nodes(&self) -> BTreeMap<i32, Impairment> {
+        let answering = self.links.iter().filter(|(_, link)| !link.has_failed);
+        answering
+            .filter_map(|(node, link)| Some((*node, link.answer.impairment?)))
+            .collect()
+    }
+
+    /// Returns what impairs this node. `live` are the nodes that are not fenced, and `slow_sync` is the time of a sync if all of them are slow.
+    fn impairment(
+        &self,
+        live: &BTreeSet<i32>,
+        slow_sync: Option<Duration>,
+        now: Instant,
+    ) -> Option<Impairment> {
+        let links = self.links.iter().filter(|(node, _)| live.contains(node));
+        // With one other node, nobody can tell which of the two is at fault.
+        let is_true_of_all = |holds: &dyn Fn(&Link) -> bool| {
+            links.clone().count() > 1
+                && links
+                    .clone()
+                    .all(|(_, link)| !link.has_failed && holds(link))
+        };
+        let is_faster = |own: Duration, link: &Link| {
+            link.answer
+                .sync_time
+                .is_some_and(|time| time * SLOWER_BY <= own)
+        };
+        if let Some(own) = slow_sync.filter(|own| is_true_of_all(&|link| is_faster(*own, link))) {
+            return Some(Impairment::SlowDisk(own));
+        }
+        if is_true_of_all(&|link| link.loses_large_packets) {
+            return Some(Impairment::LargePacketsLost);
+        }
+        // If no packet passes between two nodes, neither learns it from the other.
+        let cut = self.disconnected(self.timeout, now);
+        let caller = cut.intersection(live).find(|node| {
+            let link = self.links.get(node);
+            link.is_some_and(|link| link.answer.cannot_call || link.heard_at + self.timeout <= now)
+        });
+        caller.copied().map(Impairment::NotCallableBy)
+    }
+}
+
+/// The impairment of this node over time.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Impaired {
+    /// Since when there has been a cause without a pause.
+    since: Option<Instant>,
+    /// The last cause that has counted, and when it was seen.
+    last: Option<(Impairment, Instant)>,
+}
+
+impl Impaired {
+    /// Notes the current cause. It counts after `patience`, in which the controller fences a node that is lost.
+    fn observe(&mut self, cause: Option<Impairment>, patience: Duration, now: Instant) {
+        self.since = cause.map(|_| self.since.unwrap_or(now));
+        match cause.zip(self.since) {
+            Some((cause, since)) if now - since >= patience || self.last.is_some() => {
+                self.last = Some((cause, now));
+            }
+            _ => self.last = self.last.filter(|(_, at)| now - *at < LASTS),
+        }
+    }
+
+    /// Returns why this node leads last.
+    pub(crate) fn lasting(&self) -> Option<Impairment> {
+        self.last.map(|(cause, _)| cause)
+    }
+
+    /// Returns the cause that has not ended.
+    pub(crate) fn current(&self) -> Option<Impairment> {
+        self.since.and(self.lasting())
+    }
+}
+
+impl ClusterMember {
+    /// Looks for a cause, and tells the replicas which nodes have slow disks.
+    pub(crate) fn observe_impairments(&self, live: &BTreeSet<i32>) {
+        use storage::disk::syncs;
+
+        let now = Instant::now();
+        // Without a controller, nodes that are lost count as alive.
+        let can_tell = self.has_controller() && live.contains(&self.node_id);
+        let slow_sync = syncs::are_slow().then(syncs::last_time);
+        let (cause, slow_disks) = {
+            let liveness = self.liveness.lock();
+            let cause = liveness.impairment(live, slow_sync, now);
+            (
+                cause,
+                liveness.nodes_where(|link| link.answer.has_slow_disk),
+            )
+        };
+        if let Ok(replicas) = self.replicas() {
+            replicas.set_slow_disks(slow_disks);
+        }
+        let mut impaired = self.impaired.lock();
+        let before = impaired.lasting();
+        impaired.observe(
+            cause.filter(|_| can_tell),
+            self.config.timeouts.session,
+            now,
+        );
+        match (before, impaired.lasting()) {
+            (None, Some(why)) => {
+                warn!(%why, "this node would delay clients; other nodes lead if they can");
+            }
+            (Some(_), None) => info!("this node can lead again"),
+            _ => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::liveness::HeartbeatAnswer;
+
+    const TIMEOUT: Duration = Duration::from_secs(2);
+
+    /// Returns the impairment of node 1, whose syncs take 2 s if `is_slow`. `change` gets its working link to each other node.
+    fn found(live: &[i32], is_slow: bool, change: impl Fn(i32, &mut Link)) -> Option<Impairment> {
+        let (mut node, now) = (Liveness::new(TIMEOUT), Instant::now() + TIMEOUT);
+        node.watch(&[2, 3].into(), now);
+        for (other, link) in &mut node.links {
+            link.answer = HeartbeatAnswer {
+                sync_time: Some(Duration::from_millis(5)),
+                ..HeartbeatAnswer::default()
+            };
+            change(*other, link);
+        }
+        node.impairment(
+            &live.iter().copied().collect(),
+            is_slow.then_some(TIMEOUT),
+            now,
+        )
+    }
+
+    #[test]
+    fn a_disk_is_slow_only_in_comparison_with_two_others() {
+        assert_eq!(
+            found(&[2, 3], true, |_, _| {}),
+            Some(Impairment::SlowDisk(TIMEOUT))
+        );
+        assert_eq!(found(&[2], true, |_, _| {}), None);
+        let as_slow =
+            |node, link: &mut Link| link.answer.sync_time = Some(TIMEOUT * u32::from(node == 3));
+        assert_eq!(found(&[2, 3], true, as_slow), None);
+        assert_eq!(
+            found(&[2, 3], true, |_, link| link.answer.sync_time = None),
+            None
+        );
+    }
+
+    #[test]
+    fn large_packets_that_reach_no_node_are_the_fault_of_the_sender() {
+        let to_all = found(&[2, 3], false, |_, link| link.loses_large_packets = true);
+        assert_eq!(to_all, Some(Impairment::LargePacketsLost));
+        assert_eq!(
+            found(&[2, 3], false, |node, link| link.loses_large_packets =
+                node == 3),
+            None
+        );
+    }
+
+    #[test]
+    fn the_target_of_a_blocked_link_is_impaired_unless_the_caller_is_fenced() {
+        let inward = |node, link: &mut Link| link.answer.cannot_call = node == 3;
+        assert_eq!(
+            found(&[2, 3], false, inward),
+            Some(Impairment::NotCallableBy(3))
+        );
+        assert_eq!(found(&[2], false, inward), None);
+        assert_eq!(
+            found(&[2, 3], false, |_, link| link.answered_at -= TIMEOUT),
+            None
+        );
+        let both = |_, link: &mut Link| {
+            link.answered_at -= TIMEOUT;
+            link.heard_at -= TIMEOUT;
+        };
+        assert_eq!(
+            found(&[2, 3], false, both),
+            Some(Impairment::NotCallableBy(2))
+        );
+    }
+
+    #[test]
+    fn a_cause_that_comes_and_goes_moves_the_leaders_once() {
+        let (mut impaired, start) = (Impaired::default(), Instant::now());
+        let mut leads_last = |(second, has_cause): (u64, bool)| {
+            let cause = has_cause.then_some(Impairment::LargePacketsLost);
+            impaired.observe(cause, TIMEOUT, start + Duration::from_secs(second));
+            impaired.lasting().is_some()
+        };
+        let short = [(0, true), (1, false), (2, true), (3, true)];
+        assert_eq!(short.map(&mut leads_last), [false; 4]);
+        let again = [(4, true), (20, false), (30, true), (59, false)];
+        assert_eq!(again.map(&mut leads_last), [true; 4]);
+        assert!(!leads_last((60, false)));
+    }
+}

@@ -1,0 +1,66 @@
+//! Finds the damaged replicas of a node, and says what happens to them.
+
+use metadata::{Image, PartitionState, level::Level};
+use partition::Slot;
+use storage::units::PartitionKey;
+
+use super::{Problem, Reason, problem};
+use crate::Broker;
+
+/// Returns whether a replica does not open because it is damaged, while another node leads its partition.
+pub(super) fn is_served_elsewhere(broker: &Broker, image: &Image, key: PartitionKey) -> bool {
+    let slot = broker.registry.get(key);
+    matches!(
+        slot,
+        Some(Slot::Offline {
+            is_damaged: true,
+            ..
+        })
+    ) && image
+        .leader_of(key)
+        .is_some_and(|leader| leader != broker.node_id)
+}
+
+/// Returns the replicas that are damaged or being repaired, and whether the disk keeps failing.
+pub(super) fn problems(broker: &Broker) -> Vec<Problem> {
+    let (registry, image) = (&broker.registry, broker.metadata.image());
+    let damaged = registry.conditions().into_keys().filter_map(|key| {
+        let slot = registry.get(key)?;
+        // Otherwise the partition is reported as offline.
+        if matches!(slot, Slot::Offline { .. }) && !is_served_elsewhere(broker, &image, key) {
+            return None;
+        }
+        let next = next_step(&image, image.partition((key.topic, key.index))?);
+        Some((
+            key,
+            format!("the log is damaged: {}; {next}", slot.damage()?),
+        ))
+    });
+    let repairs = registry.repairs().into_iter().map(|(key, why)| {
+        (
+            key,
+            format!(
+                "the replica is being copied again from the leader, because it was damaged: {why}"
+            ),
+        )
+    });
+    let named = damaged.chain(repairs).filter_map(|(key, why)| {
+        let name = format!("{}-{}", image.topic_by_id(key.topic)?.name, key.index);
+        Some(problem(Reason::Damaged, name, why))
+    });
+    let failing = registry.keeps_failing().then(|| {
+        let why = "logs on this disk were damaged three times within a week; replace the disk, and start the node with an empty data folder";
+        problem(Reason::Damaged, "", why)
+    });
+    named.chain(failing).collect()
+}
+
+fn next_step(image: &Image, partition: &PartitionState) -> &'static str {
+    if partition.replicas.len() == 1 {
+        "there is no other replica to copy from"
+    } else if image.level < Level::REPAIRS {
+        "it is repaired after chronosctl cluster finish-upgrade"
+    } else {
+        "it is copied again as soon as enough intact replicas are in sync"
+    }
+}

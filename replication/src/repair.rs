@@ -1,0 +1,165 @@
+//! Replaces a damaged log by a copy of an intact one (ADR 25).
+//!
+//! 1. The node reports the damage, whoever has found it. The controller marks the replica, which then leads only if no intact one can.
+//! 2. The controller takes the replica out of the ISR as soon as the partition can spare it. It cannot join again while the leader is undamaged.
+//! 3. The node moves the log aside, begins an empty one, and reports that.
+//! 4. The controller removes the mark in a new leader epoch, so that no fetch of the old log counts. The replica copies like a new one.
+
+use serde::{Deserialize, Serialize};
+
+use crate::partition::{ConfiguredPartition, Nodes, PartitionState};
+use crate::{NodeId, PartitionEpoch};
+
+/// What a node reports about its replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Report {
+    /// The log is damaged.
+    Damaged,
+    /// The log was replaced. The partition had this epoch, so that a late copy of the report removes no later mark.
+    Replaced(PartitionEpoch),
+}
+
+/// What a node knows about its replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Condition {
+    /// No damage is known.
+    Unknown,
+    /// Damage was found.
+    Damaged,
+    /// The log is new since the replica was marked.
+    Replaced,
+}
+
+/// Returns what the controller must learn about the replica of `node`. The only replica of a partition has nothing to copy from.
+pub fn next_report(
+    partition: &PartitionState,
+    node: NodeId,
+    condition: Condition,
+) -> Option<Report> {
+    let is_marked = partition.damaged.contains(&node);
+    match condition {
+        Condition::Damaged if !is_marked && partition.replicas.len() > 1 => Some(Report::Damaged),
+        Condition::Replaced if is_marked && !partition.isr.contains(&node) => {
+            Some(Report::Replaced(partition.partition_epoch))
+        }
+        _ => None,
+    }
+}
+
+/// Applies the report of a node. The caller then elects a leader.
+pub fn apply_report(partition: &mut PartitionState, node: NodeId, report: Report) {
+    let is_marked = partition.damaged.contains(&node);
+    match report {
+        Report::Damaged if !is_marked && partition.replicas.contains(&node) => {
+            partition.damaged.push(node);
+            partition.partition_epoch += 1;
+            if partition.leader == Some(node) {
+                // Other damaged replicas may join now. One of them may have just replaced its log, so that its earlier fetches must not count.
+                partition.lead(partition.leader);
+            }
+        }
+        Report::Replaced(epoch) if is_marked && epoch == partition.partition_epoch => {
+            partition.damaged.retain(|n| *n != node);
+            partition.lead(partition.leader);
+        }
+        Report::Damaged | Report::Replaced(_) => {}
+    }
+}
+
+/// Returns whether the node must replace its log now, and copy nothing into the old one.
+pub fn must_replace(partition: &PartitionState, node: NodeId) -> bool {
+    partition.damaged.contains(&node) && !partition.isr.contains(&node) && has_source(partition)
+}
+
+fn has_source(partition: &PartitionState) -> bool {
+    let leader = partition.leader;
+    leader.is_some_and(|leader| !partition.damaged.contains(&leader))
+}
+
+/// Takes damaged replicas out of the ISR. One that still confirms writes stays while they need it, unless no other replica could ever take its place.
+pub(crate) fn release_damaged(partition: &mut ConfiguredPartition, nodes: &Nodes) {
+    for node in partition.damaged.clone() {
+        let live = partition.live_isr(nodes);
+        let can_leave = if partition.offline.contains(&node) {
+            partition.isr.iter().any(|n| !partition.damaged.contains(n))
+        } else {
+            let others = live.iter().filter(|n| **n != node).count();
+            has_source(partition)
+                && (others >= partition.min_isr() || live.len() == partition.replicas.len())
+        };
+        if can_leave && partition.isr.contains(&node) {
+            partition.remove_from_isr(node);
+            partition.partition_epoch += 1;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::election::{elect, set_offline};
+    use crate::partition::tests::nodes;
+
+    fn damage(partition: &mut ConfiguredPartition, nodes: &Nodes, node: NodeId) {
+        let report = next_report(partition, node, Condition::Damaged).unwrap();
+        apply_report(partition, node, report);
+        elect(partition, nodes, &[]);
+    }
+
+    #[test]
+    fn a_damaged_leader_resigns_and_replaces_its_log_in_a_new_epoch() {
+        let (mut partition, nodes) = (ConfiguredPartition::new(&[1, 2, 3], 2), nodes(3, &[]));
+        damage(&mut partition, &nodes, 1);
+        assert_eq!((partition.leader, &partition.isr), (Some(2), &vec![2, 3]));
+        assert!(must_replace(&partition, 1));
+        let replaced = next_report(&partition, 1, Condition::Replaced).unwrap();
+        apply_report(&mut partition, 1, replaced);
+        assert_eq!((partition.leader, partition.leader_epoch), (Some(2), 3));
+        assert!(!must_replace(&partition, 1));
+        damage(&mut partition, &nodes, 1);
+        apply_report(&mut partition, 1, replaced);
+        assert!(must_replace(&partition, 1), "a late copy of the report");
+    }
+
+    #[test]
+    fn a_damaged_replica_confirms_writes_until_another_one_can() {
+        let mut partition = ConfiguredPartition::new(&[1, 2, 3], 2);
+        partition.set_isr(vec![1, 2]);
+        damage(&mut partition, &nodes(3, &[3]), 1);
+        assert_eq!((partition.leader, &partition.isr), (Some(2), &vec![1, 2]));
+        assert!(!must_replace(&partition, 1));
+        partition.set_isr(vec![1, 2, 3]);
+        elect(&mut partition, &nodes(3, &[]), &[]);
+        assert!(must_replace(&partition, 1));
+    }
+
+    #[test]
+    fn one_of_two_replicas_is_repaired_though_writes_wait() {
+        let mut partition = ConfiguredPartition::new(&[1, 2], 2);
+        damage(&mut partition, &nodes(2, &[]), 2);
+        assert!(must_replace(&partition, 2));
+    }
+
+    #[test]
+    fn a_leader_that_was_not_compared_is_a_source() {
+        let mut partition = ConfiguredPartition::new(&[1, 2], 2);
+        (partition.unproven, partition.offline) = (vec![1], vec![2]);
+        damage(&mut partition, &nodes(2, &[]), 2);
+        assert!(must_replace(&partition, 2));
+    }
+
+    #[test]
+    fn nothing_is_replaced_without_an_intact_leader() {
+        let mut partition = ConfiguredPartition::new(&[1, 2], 2);
+        let without_2 = nodes(2, &[2]);
+        damage(&mut partition, &without_2, 1);
+        assert_eq!(partition.leader, Some(1), "it serves what it can");
+        let mut closed = partition.clone();
+        set_offline(&mut closed, &without_2, 1, true, &[]);
+        assert_eq!((closed.leader, &closed.isr), (None, &vec![2]));
+        assert!(!must_replace(&closed, 1));
+        apply_report(&mut partition, 2, Report::Damaged);
+        elect(&mut partition, &nodes(2, &[]), &[]);
+        assert_eq!((partition.leader, &partition.isr), (Some(1), &vec![1, 2]));
+    }
+}

@@ -106,6 +106,11 @@ test-upgrade: build ## three nodes of the last release are upgraded under load, 
 	@$(ENV) scripts/released.sh > /dev/null
 	$(test_upgrade)
 
+test-damage: build ## CASES=...: each file of one node is damaged in each way, while it runs and after stops, kills and power losses: cells failed = 0
+	@scripts/packages.sh tests
+	@$(ENV) scripts/clients.sh python
+	$(call timed,test-damage,$(with_release) $(long_pytest) compat-tests/damage $(if $(CASES),-k '$(CASES)'))
+
 test-ecosystem: build ## CASES=...: the guides for Streams, Spring, Debezium, MirrorMaker, Flink and others with Apache Kafka, one node and three: program, version, result
 	@scripts/packages.sh tests
 	@$(ENV) scripts/clients.sh ecosystem $(CASES)
@@ -195,4 +200,4 @@ fix: ## format, and let clippy fix what it can
 clean: ## remove what was built here; RocksDB's build outside the checkout stays
 	cargo clean
 
-.PHONY: help packages build build-dist dist run cluster cluster-node secure demo verify check test test-cluster test-links test-upgrade test-ecosystem test-chart test-containers torture simulate soak oracle docs screenshots forward-soak bench bench-forward bench-held bench-native bench-groups bench-cluster bench-cost bench-delivery fuzz-smoke fuzz fix clean chaos-single
+.PHONY: help packages build build-dist dist run cluster cluster-node secure demo verify check test test-cluster test-links test-upgrade test-damage test-ecosystem test-chart test-containers torture simulate soak oracle docs screenshots forward-soak bench bench-forward bench-held bench-native bench-groups bench-cluster bench-cost bench-delivery fuzz-smoke fuzz fix clean chaos-single

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 
 from cluster.scenarios import Run
 from harness import firewall, probes
-from harness.cluster import FULL_SPEED, IN_SYNC_S, Cluster, Speed
+from harness.cluster import IN_SYNC_S, Cluster
 from harness.node import Node
 from harness.probes import CHANGE_S, PARTITIONS, Acks
 from harness.waiting import wait_until
@@ -306,37 +306,3 @@ def block_client_port(is_controller: bool, port: int, trial: Trial) -> None:
         row.failover = "none"
     ended = time.monotonic()
     row.back = f"{trial.recovered() - ended:.1f}"
-
-
-@dataclass(frozen=True)
-class Case:
-    """A row of the table."""
-
-    function: Callable[[Trial], None]
-    speed: Speed = FULL_SPEED
-    settings: tuple[str, ...] = ()
-    has_firewall: bool = False
-    # A case that is not required is only reported.
-    is_required: bool = True
-
-
-def all_cases() -> dict[str, Case]:
-    """Returns the cases by their names."""
-    cases = {"loopback": Case(loopback)}
-    for name, function, speed, settings in [
-        ("100mbit", large_entry, Speed(mbit=100), ACL_SETTINGS),
-        ("100mbit_catch_up", catch_up, Speed(mbit=100), ACL_SETTINGS),
-        ("150ms_round_trip", slow, Speed(round_trip_ms=150), ()),
-        ("300ms_syncs", slow, Speed(sync_ms=300), ()),
-    ]:
-        cases[name] = Case(function, speed, settings + SLOW_SETTINGS)
-        cases[f"{name}_defaults"] = Case(function, speed, settings, is_required=False)
-    for role, is_controller in (("controller", True), ("node", False)):
-        for direction in ("in", "out", "both", *([] if is_controller else ["controller"])):
-            cases[f"{role}_peer_{direction}"] = Case(functools.partial(block_peer_port, is_controller, direction), has_firewall=True)
-        for api, port in CLIENT_PORTS.items():
-            cases[f"{role}_{api}_in"] = Case(functools.partial(block_client_port, is_controller, port), has_firewall=True)
-    return cases
-
-
-CASES = all_cases()

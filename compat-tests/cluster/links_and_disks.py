@@ -11,12 +11,16 @@ loopback                    kill -9 of the controller, which also leads a partit
 ROLE_peer_DIRECTION         a firewall drops packets of the controller, or of another node, for --block seconds: the calls to its port for peers (in), its
                             calls to that port of the others (out), both, or both only between the node and the controller
 ROLE_{kafka,grpc,http}_in   it drops the calls of clients to that port. Nodes do not call these ports of each other, so there is no other direction
+link_X_to_Y                 it drops the calls of one node to one other; a and b are the nodes that are not the controller
+ROLE_large_packets          it drops the packets above 1,500 bytes that a node sends to the others
+ROLE_slow_disk              each sync of a node takes 1.5 s
 
 The columns are in seconds. "!" marks a time above its promise.
 
 create      CreateTopics; with a firewall, during the block
 failover    from the fault until the other two nodes have acked a record of each partition with acks=all
-client      from the fault until a producer of librdkafka that knows all three nodes has such acks
+client      from the fault until a producer of librdkafka that knows all three nodes has such acks; in the last three kinds of cases, until transactions of each
+            coordinator and held records are read
 stops       from the block until the node has a /readyz of 503, and responds neither as leader nor as coordinator
 back        from the start of the node, or the end of the block, until all nodes are ready, in sync and healthy
 health      what `chronosctl cluster health` says on another node during the fault, and when
@@ -41,12 +45,13 @@ from pathlib import Path
 
 from confluent_kafka import KafkaException
 
-from cluster.link_cases import CASES, SLOW_SETTINGS, Case, Row, Trial
+from cluster.link_cases import SLOW_SETTINGS, Row, Trial
+from cluster.link_table import CASES, Case
 from cluster.loads import Records
 from cluster.nemesis import run_parts
 from cluster.scenarios import Run
 from harness import firewall
-from harness.cluster import READY_S, Cluster
+from harness.cluster import READY_S, Cluster, Speed
 from harness.environment import IS_CI, binary
 from harness.node import DidNotStart
 from harness.probes import Acks
@@ -58,8 +63,10 @@ COLUMNS = ("create", "failover", "client", "stops", "back", "health")
 
 def missing(case: Case) -> str | None:
     """Returns what this machine lacks for a case, or None."""
-    if case.speed.sync_ms:
-        can_trace = shutil.which("strace") and subprocess.run([*case.speed.wrapper(), "true"], capture_output=True, check=False).returncode == 0
+    if case.has_tracer and os.geteuid() != 0:
+        return "the permission to trace a running process"
+    if case.speed.sync_ms or case.has_tracer:
+        can_trace = shutil.which("strace") and subprocess.run([*Speed(sync_ms=1).wrapper(), "true"], capture_output=True, check=False).returncode == 0
         return None if can_trace else "strace, or the permission to use it"
     if (case.has_firewall or case.speed.mbit or case.speed.round_trip_ms) and not shutil.which("cc"):
         return "cc"

@@ -4,7 +4,7 @@ from argparse import Namespace
 
 import pytest
 
-from cluster.link_cases import CASES
+from cluster.link_table import CASES
 from cluster.links_and_disks import missing, run_in_process
 
 # The cases check promised times.
@@ -24,3 +24,8 @@ def test_two_nodes_continue_when_they_cannot_call_the_controller() -> None:
 
 def test_two_nodes_continue_when_they_cannot_call_a_leader() -> None:
     check("node_peer_in")
+
+
+@pytest.mark.parametrize("case", ["link_a_to_b", "node_large_packets", "node_slow_disk"])
+def test_clients_continue_when_a_node_answers_heartbeats_but_delays_them(case: str) -> None:
+    check(case)

@@ -230,9 +230,11 @@ def test_moves_do_not_fill_a_small_disk(scratch: Path) -> None:
 
 @pytest.mark.cluster(["log.scrub.interval.ms=1000"])
 def test_no_move_keeps_only_a_damaged_replica(cluster: Cluster) -> None:
-    """Tries to delete the whole replicas of a partition, and to keep one with a wrong checksum."""
-    one, two, _three = cluster.nodes
-    create(cluster, "rot", [[2, 1]], 1)
+    """Tries to delete the whole replicas of a partition, and to keep one with a wrong checksum. Its repair waits for the third replica."""
+    one, two, three = cluster.nodes
+    create(cluster, "rot", [[2, 1, 3]], 1)
+    assert three.stop(WAIT_S) == 0
+    wait_until("node 3 is lost", lambda: 3 not in cluster.metadata().brokers, WAIT_S)
     with next(one.data.glob("1/partitions/rot-0/segments/*.log")).open("r+b") as segment:
         segment.seek(1_500)
         segment.write(bytes(32))
@@ -241,8 +243,11 @@ def test_no_move_keeps_only_a_damaged_replica(cluster: Cluster) -> None:
     topics = [{"Name": "rot", "Partitions": [{"PartitionIndex": 0, "Replicas": [1]}]}]
     response = ask(two, "AlterPartitionReassignments", 0, {"TimeoutMs": 1000 * WAIT_S, "Topics": topics}, WAIT_S)
     assert response and "node 1 has a damaged log" in response["Responses"][0]["Partitions"][0]["ErrorMessage"], response
-    ctl(two, "move rot-0 --to 2,3")
-    assert sum(values(cluster, "rot").values()) == 100
+    assert send_all(cluster.bootstrap, "rot", ["confirmed"]) == [100]
+    three.start()
+    becomes_healthy(cluster)
+    ctl(two, "move rot-0 --to 1 --fewer-replicas")
+    assert sum(values(cluster, "rot").values()) == 101
 
 
 @pytest.mark.cluster(["unclean.leader.election.enable=true"])

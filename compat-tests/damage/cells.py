@@ -1,0 +1,159 @@
+"""The cells of the table: which bytes of which file are damaged, and how."""
+
+from __future__ import annotations
+
+import os
+import struct
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from pathlib import Path
+
+SEGMENT_HEADER, BATCH_HEADER, SECTOR = 64, 61, 512
+
+
+def overwrite(path: Path, at: int, data: bytes) -> None:
+    """Changes bytes of a file in place."""
+    with path.open("r+b") as file:
+        file.seek(at)
+        file.write(data)
+
+
+def flip(path: Path, at: int, bit: int = 1) -> None:
+    """Flips a bit."""
+    overwrite(path, at, bytes([path.read_bytes()[at] ^ bit]))
+
+
+def middle(path: Path) -> int:
+    """Returns the middle of a file, without the zeros that are written ahead of its end."""
+    return len(path.read_bytes().rstrip(b"\0")) // 2
+
+
+def zero_sector(path: Path) -> None:
+    """Zeroes the sector in the middle of a file."""
+    at = middle(path) // SECTOR * SECTOR
+    overwrite(path, at, bytes(min(SECTOR, path.stat().st_size - at)))
+
+
+DAMAGES: dict[str, Callable[[Path], None]] = {
+    "bit": lambda path: flip(path, middle(path)),
+    "sector": zero_sector,
+    "shortened": lambda path: os.truncate(path, middle(path)),
+    "missing": Path.unlink,
+}
+
+
+def segments(folder: Path) -> list[Path]:
+    """Returns the segments of a replica, in order."""
+    return sorted(folder.glob("segments/*.log"))
+
+
+def batches(segment: Path) -> Iterator[tuple[int, bytes]]:
+    """Yields the position and the bytes of each batch."""
+    data, at = segment.read_bytes(), SEGMENT_HEADER
+    while at + BATCH_HEADER <= len(data) and (length := struct.unpack_from(">i", data, at + 8)[0]) > 0:
+        yield at, data[at : at + 12 + length]
+        at += 12 + length
+
+
+@dataclass(frozen=True)
+class Cell:
+    """One damage. `apply` gets the folder of a replica, or that of the node."""
+
+    name: str
+    apply: Callable[[Path], None]
+
+
+def of_files(files: dict[str, tuple[str, int | None]]) -> list[Cell]:
+    """Returns each damage of each file. A file is given by a pattern and its place among the matches; `None` stands for all of them."""
+
+    def cell(name: str, pattern: str, place: int | None, kind: str) -> Cell:
+        def apply(folder: Path) -> None:
+            found = sorted(path for path in folder.glob(pattern) if path.is_file() and path.stat().st_size)
+            if not found:
+                raise FileNotFoundError(f"{folder} has no {pattern}")
+            for path in found if place is None else [found[place]]:
+                DAMAGES[kind](path)
+
+        return Cell(f"{name}.{kind}", apply)
+
+    return [cell(name, pattern, place, kind) for name, (pattern, place) in files.items() for kind in DAMAGES]
+
+
+# The position and the bit. Kafka's checksum begins at the attributes.
+FIELDS = {
+    "offset": (7, 1),
+    "length": (11, 1),
+    "epoch": (15, 1),
+    "epoch-2": (15, 2),
+    "epoch-high": (13, 1),
+    "magic": (16, 1),
+    "checksum": (20, 1),
+    "attributes": (22, 32),
+    "last-offset": (26, 1),
+    "base-time": (34, 1),
+    "max-time": (42, 1),
+    "producer": (50, 1),
+    "producer-epoch": (52, 1),
+    "sequence": (56, 1),
+    "count": (60, 1),
+    "body": (63, 1),
+}
+# The segment and the batch in it, as content.py writes them. The last two lie above the checkpoint, unless the node has stopped cleanly.
+BATCHES = {"old": (0, 1), "hold": (0, -1), "new": (-1, -4), "last": (-1, -1)}
+
+
+def of_field(batch: str, field: str) -> Cell:
+    """Returns the cell with a flipped bit in a field of a batch."""
+
+    def apply(folder: Path) -> None:
+        (segment, number), (at, bit) = BATCHES[batch], FIELDS[field]
+        path = segments(folder)[segment]
+        flip(path, list(batches(path))[number][0] + at, bit)
+
+    return Cell(f"{batch}.{field}", apply)
+
+
+OF_PARTITION = [
+    *(of_field(batch, field) for batch in BATCHES for field in FIELDS),
+    Cell("segment-header.bit", lambda folder: flip(segments(folder)[0], 20)),
+    *of_files(
+        {
+            "closed-segment": ("segments/*.log", 0),
+            "active-segment": ("segments/*.log", -1),
+            "checkpoint": ("meta/checkpoint.json", 0),
+            "producers": ("meta/producers.snapshot", 0),
+            "owner": ("meta/partition.json", 0),
+            "index": ("index/*.index", 0),
+            "frames": ("index/*.frames", 0),
+            "append-times": ("index/append-times", 0),
+            "manifest": ("index/manifest.json", 0),
+            "timers": ("timers/*", None),
+        }
+    ),
+]
+
+OF_NODE = of_files(
+    {
+        "offsets-topic": ("partitions/__consumer_offsets-*/segments/*.log", None),
+        "transactions-topic": ("partitions/__transaction_state-*/segments/*.log", None),
+        "journal": ("journal/*.journal", None),
+        "keys-log": ("index/keys/*.log", None),
+        "keys-manifest": ("index/keys/MANIFEST-*", None),
+        "keys-count": ("schedule-keys.initialised", 0),
+        "ids-table": ("index/message-ids/*.sst", None),
+        "ids-manifest": ("index/message-ids/MANIFEST-*", None),
+        "topics": ("topics/*", None),
+    }
+)
+
+# With these, the node may refuse to start instead.
+OF_METADATA = of_files(
+    {
+        "node": ("node.json", 0),
+        "cluster": ("cluster.json", 0),
+        "vote": ("raft/hard_state.json", 0),
+        "metadata-log": ("kv/*.log", None),
+        "metadata-table": ("kv/*.sst", None),
+        "metadata-manifest": ("kv/MANIFEST-*", None),
+    }
+)

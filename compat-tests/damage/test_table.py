@@ -1,0 +1,197 @@
+"""Runs the cells of cells.py on three nodes. `make test-damage` runs all of them, and `make test` a sample.
+
+One oracle holds for each cell: clients continue, all replicas have the same batches within a minute, and each leader shows each acked effect once.
+"""
+
+from __future__ import annotations
+
+import shutil
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+
+import pytest
+
+from harness.cluster import NODES, Cluster
+from harness.disks import Volume
+from harness.needs import need_volumes
+from harness.node import DidNotStart, Node
+from harness.waiting import wait_until
+
+from .cells import OF_METADATA, OF_NODE, OF_PARTITION, Cell, batches, segments
+from .content import WAIT_S, Content
+
+MOMENTS = ["running", "stopped", "killed", "power"]
+# The victim is node 1. Two nodes elect a leader before the third one returns.
+LATE = [3, 1]
+SETTINGS = ["offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1", "group.initial.rebalance.delay.ms=0"]
+# Only a clean stop is sure to leave these files.
+WRITTEN_AT_TIMES = ("timers", "append-times")
+# The journal is used when several logs are written at once.
+TOPICS_OF_NODE_CELLS = 8
+
+
+@contextmanager
+def new_cluster(scratch: Path, moment: str) -> Iterator[Cluster]:
+    """Runs three nodes, on disks that can lose their power if the moment needs that."""
+    with ExitStack() as stack:
+        disks = None
+        if moment == "power":
+            need_volumes()
+            disks = {number: stack.enter_context(Volume(scratch, 2048, f"disk-{number}")) for number in NODES}
+        scrub = ["log.scrub.interval.ms=1000"] if moment == "running" else []
+        cluster = stack.enter_context(Cluster(scratch, scrub, disks=disks, base_settings=SETTINGS))
+        cluster.formed()
+        yield cluster
+
+
+def end_all(cluster: Cluster, moment: str) -> None:
+    """Ends all nodes as the moment says."""
+    if moment == "stopped":
+        for node in reversed(cluster.nodes):
+            assert node.stop(WAIT_S) == 0
+    elif moment != "running":
+        for node in cluster.nodes:
+            node.freeze()
+        for node in cluster.nodes:
+            if moment == "power":
+                cluster.disks[node.number].lose_power(node)
+            node.kill()
+
+
+def start_all(cluster: Cluster, late: Node) -> None:
+    """Starts the nodes that do not run, one of them after the others."""
+    for node in [node.launch() for node in cluster.others(late) if not node.running()]:
+        node.wait_ready()
+    cluster.start_all()
+
+
+def start_or_replace(cluster: Cluster, victim: Node) -> None:
+    """Starts the nodes. If the victim refuses, follows its advice."""
+    for node in [node.launch() for node in cluster.others(victim)]:
+        node.wait_ready()
+    try:
+        victim.start()
+    except DidNotStart as refusal:
+        if "an empty data folder" not in str(refusal).splitlines()[-1]:
+            raise
+        shutil.rmtree(victim.data / "1")
+
+
+def leaders(cluster: Cluster) -> set[int]:
+    """Returns the nodes that lead partitions."""
+    return {partition.leader for topic in cluster.metadata().topics.values() for partition in topic.partitions.values()}
+
+
+def offer_leadership(cluster: Cluster, leader: Node) -> None:
+    """Drains the other nodes."""
+    leader.ctl("cluster", "drain", str(leader.number), "--undo")
+    for other in cluster.others(leader):
+        leader.ctl("cluster", "drain", str(other.number))
+
+
+def unequal(cluster: Cluster, topics: list[str]) -> list[str]:
+    """Returns the topics whose replicas have different batches."""
+
+    def stored(node: Node, topic: str) -> bytes:
+        try:
+            return b"".join(batch for segment in segments(node.partition_dir(topic)) for _, batch in batches(segment))
+        except FileNotFoundError:
+            return b""
+
+    return [topic for topic in topics if len({stored(node, topic) for node in cluster.nodes}) > 1]
+
+
+def not_whole(cluster: Cluster, topics: list[str]) -> dict[str, str]:
+    """Returns what the replicas of each topic still lack."""
+    found = dict.fromkeys(unequal(cluster, [*topics, "__consumer_offsets", "__transaction_state"]), "the replicas differ")
+    for health in cluster.node(2).rows("cluster", "health"):
+        found |= {problem["subject"].removesuffix("-0"): problem["message"] for problem in health["problems"] if problem["reason"] != "DISK_LOW"}
+    return found
+
+
+def run(scratch: Path, moment: str, late: int, of_partitions: list[Cell], of_node: list[Cell]) -> None:
+    """Gives each cell of a partition a topic of its name, and damages node 1."""
+    topics = [cell.name for cell in of_partitions] or [f"topic-{number}" for number in range(TOPICS_OF_NODE_CELLS)]
+    with new_cluster(scratch, moment) as cluster:
+        victim, content = cluster.node(1), Content(cluster, topics)
+        content.write_old(list(NODES))
+        cluster.in_sync()
+        # The victim leads when it stops, so that it writes checkpoints of its timers, too.
+        assert victim.stop(WAIT_S) == 0
+        victim.start()
+        cluster.in_sync()
+        offer_leadership(cluster, victim)
+        content.write_new()
+        end_all(cluster, moment)
+        skipped = 0
+        for cell in of_partitions:
+            try:
+                cell.apply(victim.partition_dir(cell.name))
+            except FileNotFoundError:
+                if moment == "stopped" or not cell.name.startswith(WRITTEN_AT_TIMES):
+                    raise
+                skipped += 1
+        for cell in of_node:
+            cell.apply(victim.data / "1")
+        if set(of_node) & set(OF_METADATA):
+            start_or_replace(cluster, victim)
+        start_all(cluster, cluster.node(late))
+        began = time.monotonic()
+        offer_leadership(cluster, victim)
+        content.write_after_damage()
+        continued_s = time.monotonic() - began
+        with suppress(TimeoutError):
+            wait_until("all replicas are whole", lambda: not not_whole(cluster, topics), WAIT_S, 0.5)
+        whole_s, failed = time.monotonic() - began, not_whole(cluster, topics)
+        for leader in [] if failed else reversed(cluster.nodes):
+            offer_leadership(cluster, leader)
+            wait_until(f"node {leader.number} leads", lambda leader=leader: leaders(cluster) == {leader.number}, WAIT_S, 0.2)
+            failed |= {topic: f"led by node {leader.number}: {why}" for topic, why in content.wrong(leader).items()}
+        if not failed:
+            content.deliver_held(victim)
+            failed = content.wrong(victim)
+        repairs = victim.metric("chronos_cluster_replica_repairs_total")
+        print(
+            f"\n{moment}: {len(of_partitions + of_node) - skipped} cells, {len(failed)} failed, {repairs:.0f} repairs; clients done after {continued_s:.1f} s, whole after {whole_s:.1f} s"
+        )
+        assert not failed, "\n".join(f"{topic}: {why}" for topic, why in sorted(failed.items()))
+
+
+def named(cells: list[Cell], *names: str) -> list[Cell]:
+    """Returns the cells with these names."""
+    return [next(cell for cell in cells if cell.name == name) for name in names]
+
+
+@pytest.mark.takes(seconds=25)
+@pytest.mark.parametrize("moment", ["running", "killed", "power"])
+def test_a_sample_of_damaged_logs_costs_nothing(scratch: Path, moment: str) -> None:
+    names = ["old.epoch", "hold.body", "new.epoch-high", "last.epoch-2", "last.checksum", "active-segment.sector", "active-segment.shortened", "closed-segment.missing"]
+    run(scratch, moment, 3, named(OF_PARTITION, *names), named(OF_NODE, "offsets-topic.bit"))
+
+
+@pytest.mark.takes(seconds=25)
+@pytest.mark.parametrize(("moment", "cell"), [("stopped", "keys-log.sector"), ("power", "journal.sector")])
+def test_a_sample_of_damaged_files_of_the_node_costs_nothing(scratch: Path, moment: str, cell: str) -> None:
+    run(scratch, moment, 3, [], named(OF_NODE, cell))
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("moment", "late"), [(moment, late) for moment in MOMENTS for late in LATE if (moment, late) != ("running", 1)])
+def test_no_damaged_file_of_a_partition_costs_anything(scratch: Path, moment: str, late: int) -> None:
+    run(scratch, moment, late, OF_PARTITION, [])
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("cell", OF_NODE, ids=lambda cell: cell.name)
+@pytest.mark.parametrize("moment", MOMENTS)
+def test_no_damaged_file_of_the_node_costs_anything(scratch: Path, moment: str, cell: Cell) -> None:
+    run(scratch, moment, 3, [], [cell])
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("cell", OF_METADATA, ids=lambda cell: cell.name)
+@pytest.mark.parametrize("moment", ["stopped", "power"])
+def test_no_damaged_metadata_costs_anything(scratch: Path, moment: str, cell: Cell) -> None:
+    run(scratch, moment, 3, [], [cell])

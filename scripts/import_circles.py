@@ -116,7 +116,8 @@ def defined_in(all_modules, at, path, seen=frozenset()):
         return at
     if name in module.names and module.names[name][0] != name:
         return defined_in(all_modules, at, module.names[name] + behind, seen)
-    for target, _ in module.globs:
+    # The names of another crate are in no module of this one.
+    for target in [target for target, _ in module.globs if target[0] in ("crate", "super", "self") or (*at, target[0]) in all_modules]:
         found = defined_in(all_modules, at, (*target, name, *behind), seen)
         if found is not None and name in all_modules[found].items:
             return found

@@ -281,4 +281,8 @@ fn a_follower_with_a_slow_disk_is_in_sync_only_while_it_is_needed() {
     assert_eq!(next(&[1, 2], 2, &[]), (vec![], false));
     assert_eq!(next(&[1, 2, 3], 3, &[]), (vec![], false));
     assert_eq!(next(&[1, 2], 2, &[2]), (vec![1, 3], true));
+    let (mut replicas, mut nodes) = (leader(&[1, 2, 3], 2), nodes(3, &[]));
+    nodes.get_mut(&3).unwrap().has_slow_disk = true;
+    replicas.partition.unproven = vec![2];
+    assert!(!replicas.wants_change(&nodes, LOG, 0));
 }

@@ -28,7 +28,11 @@ pub fn obstacles(
     for topic in image.topics.values() {
         for (index, partition) in (0i32..).zip(&topic.partitions) {
             let rules = image.rules(topic, partition);
-            let live = rules.in_sync(&nodes);
+            let mut live = rules.in_sync(&nodes);
+            // Commits also wait for a member that is still catching up.
+            if !live.contains(&node) && rules.live_isr(&nodes).contains(&node) {
+                live.push(node);
+            }
             let is_needed_after_move = partition.reassignment.as_ref().is_some_and(
                 |metadata::Reassignment { to, .. }| {
                     to.contains(&node)

@@ -1,6 +1,7 @@
 //! The tasks of this node as a member of a cluster, from its start to its stop.
 
 use std::{
+    collections::BTreeSet,
     path::Path,
     sync::{Arc, atomic::Ordering::SeqCst},
     time::Duration,
@@ -165,7 +166,10 @@ impl ClusterMember {
             info!(moved, kept, "handed partitions over to other nodes");
         }
         if state.metadata.is_leader() {
-            state.metadata.transfer_leadership(session).await;
+            state
+                .metadata
+                .transfer_leadership(session, &BTreeSet::new())
+                .await;
         }
     }
 }

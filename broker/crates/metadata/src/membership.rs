@@ -143,9 +143,14 @@ impl Metadata {
     }
 
     /// Makes another voter the leader, if this node leads and one responds. Waits for that up to `timeout`. Returns whether it was tried.
-    pub async fn transfer_leadership(&self, timeout: Duration) -> bool {
+    /// The nodes of `last_choice` are asked only if no other one responds.
+    pub async fn transfer_leadership(
+        &self,
+        timeout: Duration,
+        last_choice: &BTreeSet<i32>,
+    ) -> bool {
         let metrics = self.raft.metrics().borrow_watched().clone();
-        let voters: BTreeSet<NodeId> = metrics.membership_config.voter_ids().collect();
+        let voters = self.members().voters;
         let responded = metrics.heartbeat.unwrap_or_default();
         // A transfer cannot be taken back, so that one to a lost node would end in an election.
         let responds = |id: &NodeId| {
@@ -154,9 +159,15 @@ impl Metadata {
         };
         let others = metrics.replication.unwrap_or_default().into_iter();
         let others =
-            others.filter(|(id, _)| *id != metrics.id && voters.contains(id) && responds(id));
+            others.filter(|(id, _)| *id != metrics.id && voters.contains_key(id) && responds(id));
         // The one with the longest log is elected at once.
-        let Some((target, _)) = others.max_by_key(|(_, matching)| *matching) else {
+        let is_preferred = |id: &NodeId| {
+            voters
+                .get(id)
+                .is_some_and(|node| !last_choice.contains(node))
+        };
+        let Some((target, _)) = others.max_by_key(|(id, matching)| (is_preferred(id), *matching))
+        else {
             return false;
         };
         self.note_hand_over();

@@ -4,6 +4,7 @@
 //! Damaged ranges are kept in memory. Reads of them fail, and reads around them work. Nothing is changed on the disk.
 
 use std::{
+    io,
     ops::ControlFlow,
     sync::{Arc, Weak, atomic::Ordering::Relaxed},
 };
@@ -13,6 +14,7 @@ use bytes::Bytes;
 use super::{corrupt, header_at, limit, load};
 use crate::{
     batch::{BatchHeader, HEADER_LEN},
+    disk::{OpenMode, is_of_place},
     frame::UnitHead,
     log::{
         log::Log,
@@ -118,9 +120,12 @@ impl Log {
         for segment in segments.iter().filter_map(Weak::upgrade) {
             let Some(end) = end(&segment) else { continue };
             let epochs = self.epochs_to_verify();
-            let ControlFlow::Continue(mut damages) = scrub_segment(&segment, end, &epochs, pace)
-            else {
+            let ControlFlow::Continue(damages) = scrub_segment(&segment, end, &epochs, pace) else {
                 break;
+            };
+            let Some(mut damages) = damages else {
+                segment.suspect();
+                continue;
             };
             // Truncation, retention and compaction change files under this lock, and replace their segments.
             let _unchanged = self.checkpointing.lock();
@@ -148,12 +153,22 @@ impl Log {
         found
     }
 
+    fn has_lost_name(&self, segment: &Segment) -> bool {
+        // A file also seems not to exist if its folder cannot be read for a moment.
+        let is_not_found = |cause: io::Error| cause.kind() == io::ErrorKind::NotFound;
+        !self.disk.exists(&segment.path)
+            && self
+                .disk
+                .open(&segment.path, OpenMode::Read)
+                .is_err_and(is_not_found)
+    }
+
     /// Returns damage that only the next start would meet: the open file has lost its name, or its header.
     fn damage_of_file(&self, segment: &Segment) -> Option<Damage> {
         let mut header = [0; SEGMENT_HEADER_LEN];
         let why = match segment.file.read_exact_at(&mut header, 0) {
-            _ if !self.disk.exists(&segment.path) => "the file was removed".to_owned(),
-            Err(cause) => cause.to_string(),
+            _ if self.has_lost_name(segment) => "the file was removed".to_owned(),
+            Err(cause) => is_of_place(&cause).then(|| cause.to_string())?,
             Ok(()) => SegmentHeader::parse(&header).err()?,
         };
         Some(Damage {
@@ -166,12 +181,13 @@ impl Log {
     }
 }
 
+/// Returns the damaged ranges; `None` after an error that says nothing about the bytes, such as a lack of memory.
 fn scrub_segment(
     segment: &Segment,
     limit: u64,
     epochs: &LeaderEpochs,
     pace: &mut dyn FnMut(usize) -> ControlFlow<()>,
-) -> ControlFlow<(), Vec<Damage>> {
+) -> ControlFlow<(), Option<Vec<Damage>>> {
     let mut damages: Vec<Damage> = Vec::new();
     let mut position = SEGMENT_HEADER_LEN as u64;
     let mut next = segment.first_offset;
@@ -208,6 +224,7 @@ fn scrub_segment(
                     unit = if header.is_hidden() { base } else { next };
                 }
             }
+            Err(error) if !error.is_damage() => return ControlFlow::Continue(None),
             Err(error) => {
                 let (end, first_after) = next_sound(segment, position, limit);
                 let last = first_after.unwrap_or_else(|| segment.index.read().next_offset);
@@ -224,7 +241,7 @@ fn scrub_segment(
             }
         }
     }
-    ControlFlow::Continue(damages)
+    ControlFlow::Continue(Some(damages))
 }
 
 /// Returns the position and first offset of the next valid batch. Only positions from the index are tried; if none of them has one, returns

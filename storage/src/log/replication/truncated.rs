@@ -44,6 +44,10 @@ impl Log {
             )?;
             position = SEGMENT_HEADER_LEN as u64;
         }
+        let space = segments.first().and_then(|s| s.file.disk_space());
+        if space.is_some_and(|space| !space.keeps(1, bytes.len() as u64)) {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
         let path = self
             .dir
             .join(format!("meta/{PREFIX}{now_ms:020}-{from}.bytes"));

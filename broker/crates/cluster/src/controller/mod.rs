@@ -332,11 +332,12 @@ impl Controller {
             if !self.metadata.is_leader() || slept_at.elapsed() > 2 * TICK {
                 continue;
             }
+            let last_choice = self.last_choice.lock().clone();
             if resigned_at.is_none_or(|at| at.elapsed() >= RESIGN_EVERY)
                 && let Some(why) = self.why_resign(&verdict)
                 && self
                     .metadata
-                    .transfer_leadership(self.timeouts.session)
+                    .transfer_leadership(self.timeouts.session, &last_choice)
                     .await
             {
                 resigned_at = Some(Instant::now());
@@ -351,7 +352,11 @@ impl Controller {
             if has_settled && image.live_brokers().any(|(id, _)| silent.contains(&id)) {
                 self.fence(silent, "it does not respond").await;
             }
-            if let Err(response) = self.move_leaders_from_last_choices().await {
+            // A node that is about to be fenced must not get leaders.
+            let fading = self.silent(&image, self.timeouts.session / 2);
+            if !fading.iter().any(|node| image.is_live(*node))
+                && let Err(response) = self.move_leaders_from_last_choices().await
+            {
                 warn!(?response, "no other leaders could be chosen now");
             }
             self.change_voters().await;

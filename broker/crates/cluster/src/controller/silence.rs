@@ -39,7 +39,7 @@ impl Controller {
     }
 
     /// Returns the other nodes whose link to this one has not worked for `time`, in one of the directions.
-    fn silent(&self, image: &Image, time: Duration) -> BTreeSet<i32> {
+    pub(super) fn silent(&self, image: &Image, time: Duration) -> BTreeSet<i32> {
         let mut silent = self.liveness.lock().disconnected(time, Instant::now());
         let unheard = self.unheard(time);
         // A node that starts is fenced, and sends its first heartbeat when its partitions are open.

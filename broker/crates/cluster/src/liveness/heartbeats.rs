@@ -1,6 +1,10 @@
 //! Sends heartbeats to all other nodes, so that every node can become the controller without waiting.
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeSet, HashMap},
+    sync::Arc,
+    time::Duration,
+};
 
 use bytes::Bytes;
 use metadata::{
@@ -8,8 +12,10 @@ use metadata::{
     peers::{CallError, Kind, Purpose, json},
 };
 use scheduler::{Clock, SystemClock};
+use storage::disk::syncs;
 use tokio::{task::JoinSet, time::Instant};
 use tokio_util::sync::CancellationToken;
+use tracing::{info, warn};
 
 use crate::{
     control::{ControlRequest, Heartbeat},
@@ -178,6 +184,41 @@ async fn beat(member: &ClusterMember, metadata: &Metadata, target: &Target) {
             () = tokio::time::sleep_until(sent_at + pause) => {}
             // The process may have ended. The next call finds out.
             () = peer.broken() => member.suspect(target.node, true),
+        }
+    }
+}
+
+impl ClusterMember {
+    /// Looks for what impairs this node, and tells the replicas which nodes have slow disks.
+    fn observe_impairments(&self, live: &BTreeSet<i32>) {
+        let now = Instant::now();
+        // Without a controller, nodes that are lost count as alive.
+        let can_tell = self.has_controller() && live.contains(&self.node_id);
+        let slow_sync = syncs::are_slow().then(syncs::last_time);
+        let (cause, slow_disks) = {
+            let liveness = self.liveness.lock();
+            let cause = liveness.impairment(live, slow_sync, now);
+            (
+                cause,
+                liveness.nodes_where(|link| link.answer.has_slow_disk),
+            )
+        };
+        if let Ok(replicas) = self.replicas() {
+            replicas.set_slow_disks(slow_disks);
+        }
+        let mut impaired = self.impaired.lock();
+        let before = impaired.lasting();
+        impaired.observe(
+            cause.filter(|_| can_tell),
+            self.config.timeouts.session,
+            now,
+        );
+        match (before, impaired.lasting()) {
+            (None, Some(why)) => {
+                warn!(%why, "this node would delay clients; other nodes lead if they can");
+            }
+            (Some(_), None) => info!("this node can lead again"),
+            _ => {}
         }
     }
 }

@@ -10,10 +10,8 @@ use std::{
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use tokio::time::Instant;
-use tracing::{info, warn};
 
 use super::{Link, Liveness};
-use crate::member::ClusterMember;
 
 /// A node leads last for this time after the cause has ended, so that a cause which comes and goes moves nothing back and forth.
 const LASTS: Duration = Duration::from_secs(30);
@@ -44,7 +42,7 @@ impl Liveness {
     }
 
     /// Returns what impairs this node. `live` are the nodes that are not fenced, and `slow_sync` is the time of a sync if all of them are slow.
-    fn impairment(
+    pub(super) fn impairment(
         &self,
         live: &BTreeSet<i32>,
         slow_sync: Option<Duration>,
@@ -90,7 +88,7 @@ pub(crate) struct Impaired {
 
 impl Impaired {
     /// Notes the current cause. It counts after `patience`, in which the controller fences a node that is lost.
-    fn observe(&mut self, cause: Option<Impairment>, patience: Duration, now: Instant) {
+    pub(super) fn observe(&mut self, cause: Option<Impairment>, patience: Duration, now: Instant) {
         self.since = cause.map(|_| self.since.unwrap_or(now));
         match cause.zip(self.since) {
             Some((cause, since)) if now - since >= patience || self.last.is_some() => {
@@ -108,43 +106,6 @@ impl Impaired {
     /// Returns the cause that has not ended.
     pub(crate) fn current(&self) -> Option<Impairment> {
         self.since.and(self.lasting())
-    }
-}
-
-impl ClusterMember {
-    /// Looks for a cause, and tells the replicas which nodes have slow disks.
-    pub(crate) fn observe_impairments(&self, live: &BTreeSet<i32>) {
-        use storage::disk::syncs;
-
-        let now = Instant::now();
-        // Without a controller, nodes that are lost count as alive.
-        let can_tell = self.has_controller() && live.contains(&self.node_id);
-        let slow_sync = syncs::are_slow().then(syncs::last_time);
-        let (cause, slow_disks) = {
-            let liveness = self.liveness.lock();
-            let cause = liveness.impairment(live, slow_sync, now);
-            (
-                cause,
-                liveness.nodes_where(|link| link.answer.has_slow_disk),
-            )
-        };
-        if let Ok(replicas) = self.replicas() {
-            replicas.set_slow_disks(slow_disks);
-        }
-        let mut impaired = self.impaired.lock();
-        let before = impaired.lasting();
-        impaired.observe(
-            cause.filter(|_| can_tell),
-            self.config.timeouts.session,
-            now,
-        );
-        match (before, impaired.lasting()) {
-            (None, Some(why)) => {
-                warn!(%why, "this node would delay clients; other nodes lead if they can");
-            }
-            (Some(_), None) => info!("this node can lead again"),
-            _ => {}
-        }
     }
 }
 

@@ -14,13 +14,15 @@ use std::{
 
 use metadata::{Image, PartitionState, Topic};
 use replication::repair::Condition;
-use storage::{journal, log::Log, units::PartitionKey};
+use storage::{checkpoint, disk::read_all, journal, log::Log, units::PartitionKey};
 use tracing::{info, warn};
 
 use super::{Registry, Slot};
 
 /// The name of the folder that has the damaged ones.
 pub(super) const FOLDER: &str = ".damaged";
+/// The file in such a folder that has the leader epoch in which it was replaced.
+const EPOCH_FILE: &str = "replaced-in-epoch";
 
 const FOUND_EARLIER: &str = "the damage was found before the node started";
 
@@ -43,7 +45,7 @@ struct Repair {
     why: Arc<str>,
     /// Whether this process has replaced the log, and the metadata still marks the replica as damaged.
     is_replaced: bool,
-    /// The leader epoch in which the log was replaced, if this process has done that.
+    /// The leader epoch in which the log was replaced, if that is known.
     epoch: Option<i32>,
 }
 
@@ -147,6 +149,12 @@ impl Registry {
             self.deleted.take(&dir)?;
         } else if o.disk.exists(&dir) {
             o.disk.create_dir_all(&self.damaged_folder())?;
+            // Without this note, a restart keeps the old files after any earlier unclean election.
+            let _full_or_failing = checkpoint::replace(
+                &*o.disk,
+                &dir.join(EPOCH_FILE),
+                epoch.to_string().as_bytes(),
+            );
             o.disk.rename(&dir, &aside)?;
             o.disk.sync_dir(&self.damaged_folder())?;
             o.disk.sync_dir(&o.data_dir.partitions_dir())?;
@@ -174,15 +182,19 @@ impl Registry {
             let (topic, index) = topic.parse().ok().zip(index.parse().ok())?;
             Some(PartitionKey { topic, index })
         });
-        let repair = || Repair {
+        let epoch = |key| {
+            let bytes = read_all(&*self.options.disk, &self.aside(key).join(EPOCH_FILE));
+            str::from_utf8(&bytes.ok()?).ok()?.parse().ok()
+        };
+        let repair = |key| Repair {
             why: FOUND_EARLIER.into(),
             is_replaced: false,
-            epoch: None,
+            epoch: epoch(key),
         };
         self.repairs
             .lock()
             .under_way
-            .extend(keys.map(|key| (key, repair())));
+            .extend(keys.map(|key| (key, repair(key))));
     }
 
     /// Ends the repairs of replicas that are in sync again, or are gone.

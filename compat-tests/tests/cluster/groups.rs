@@ -109,17 +109,14 @@ async fn held_records_of_a_transaction_are_no_lag_and_no_records_to_read() {
     cluster.until(failed_over).await.unwrap();
     has_lag(&cluster, coordinator, 0, 0).await;
     // This consumer has `read_committed`, and waits for the end of the partition.
-    assert_eq!(
-        client::read_all(&node.kafka, "t", TIMEOUT).unwrap().len(),
-        1
-    );
+    // While the killed node is still listed, it may call that one, and report the refused connection.
+    let read = cluster.until(|| client::read_all(&node.kafka, "t", TIMEOUT));
+    assert_eq!(read.await.unwrap().len(), 1);
 
     rows(node, "produce t -v left").unwrap();
     has_lag(&cluster, coordinator, 1_002, 1).await;
-    assert_eq!(
-        client::read_all(&node.kafka, "t", TIMEOUT).unwrap().len(),
-        2
-    );
+    let read = cluster.until(|| client::read_all(&node.kafka, "t", TIMEOUT));
+    assert_eq!(read.await.unwrap().len(), 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]

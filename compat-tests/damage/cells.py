@@ -63,6 +63,10 @@ class Cell:
     apply: Callable[[Path], None]
 
 
+# The patterns of all files that have cells.
+COVERED: set[str] = set()
+
+
 def of_files(files: dict[str, tuple[str, int | None]]) -> list[Cell]:
     """Returns each damage of each file. A file is given by a pattern and its place among the matches; `None` stands for all of them."""
 
@@ -76,6 +80,7 @@ def of_files(files: dict[str, tuple[str, int | None]]) -> list[Cell]:
 
         return Cell(f"{name}.{kind}", apply)
 
+    COVERED.update(pattern for pattern, _ in files.values())
     return [cell(name, pattern, place, kind) for name, (pattern, place) in files.items() for kind in DAMAGES]
 
 
@@ -157,3 +162,12 @@ OF_METADATA = of_files(
         "metadata-manifest": ("kv/MANIFEST-*", None),
     }
 )
+
+# Files that no start reads, and those that RocksDB has besides its logs, tables and manifest.
+WITHOUT_CELLS = ["lock", "kv.spare", "*-before", "*.initialised", "CURRENT", "IDENTITY", "LOCK", "LOG", "LOG.old.*", "OPTIONS-*"]
+
+
+def without_row(folder: Path) -> list[str]:
+    """Returns the files of a node that the table does not know."""
+    files = (path for path in folder.rglob("*") if path.is_file())
+    return sorted(str(path.relative_to(folder)) for path in files if not any(path.match(pattern) for pattern in [*COVERED, *WITHOUT_CELLS]))

@@ -5,7 +5,9 @@ One oracle holds for each cell: clients continue, all replicas have the same bat
 
 from __future__ import annotations
 
+import os
 import shutil
+import subprocess
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
@@ -15,17 +17,19 @@ import pytest
 
 from harness.cluster import NODES, Cluster
 from harness.disks import Volume
-from harness.needs import need_volumes
+from harness.needs import need_programs, need_volumes
 from harness.node import DidNotStart, Node
 from harness.waiting import wait_until
 
-from .cells import OF_METADATA, OF_NODE, OF_PARTITION, Cell, batches, segments
+from .cells import OF_METADATA, OF_NODE, OF_PARTITION, Cell, batches, segments, without_row
 from .content import WAIT_S, Content
 
 MOMENTS = ["running", "stopped", "killed", "power"]
+WHILE_RUNNING = ["running", "unreadable"]
 # The victim is node 1. Two nodes elect a leader before the third one returns.
 LATE = [3, 1]
 SETTINGS = ["offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1", "group.initial.rebalance.delay.ms=0"]
+READS = "pread64,preadv,preadv2,sendfile"
 # Only a clean stop is sure to leave these files.
 WRITTEN_AT_TIMES = ("timers", "append-times")
 # The journal is used when several logs are written at once.
@@ -40,7 +44,7 @@ def new_cluster(scratch: Path, moment: str) -> Iterator[Cluster]:
         if moment == "power":
             need_volumes()
             disks = {number: stack.enter_context(Volume(scratch, 2048, f"disk-{number}")) for number in NODES}
-        scrub = ["log.scrub.interval.ms=1000"] if moment == "running" else []
+        scrub = ["log.scrub.interval.ms=1000"] if moment in WHILE_RUNNING else []
         cluster = stack.enter_context(Cluster(scratch, scrub, disks=disks, base_settings=SETTINGS))
         cluster.formed()
         yield cluster
@@ -51,13 +55,25 @@ def end_all(cluster: Cluster, moment: str) -> None:
     if moment == "stopped":
         for node in reversed(cluster.nodes):
             assert node.stop(WAIT_S) == 0
-    elif moment != "running":
+    elif moment not in WHILE_RUNNING:
         for node in cluster.nodes:
             node.freeze()
         for node in cluster.nodes:
             if moment == "power":
                 cluster.disks[node.number].lose_power(node)
             node.kill()
+
+
+def fail_reads(victim: Node, topics: list[str]) -> None:
+    """Lets each read of the first or the last segment of the topics fail with EIO, until the node has replaced their logs."""
+    files = [segments(victim.partition_dir(topic))[-(number % 2)] for number, topic in enumerate(topics)]
+    paths = [word for file in files for word in ("-P", str(file))]
+    inject = ["-e", f"trace={READS}", "-e", f"inject={READS}:error=EIO"]
+    with subprocess.Popen(["strace", "-f", "-qq", "-o", os.devnull, *paths, *inject, "-p", str(victim.pid)]) as tracer:
+        try:
+            wait_until("the logs are replaced", lambda: victim.metric("chronos_cluster_replica_repairs_total") >= len(topics), WAIT_S, 0.1)
+        finally:
+            tracer.terminate()
 
 
 def start_all(cluster: Cluster, late: Node) -> None:
@@ -125,6 +141,10 @@ def run(scratch: Path, moment: str, late: int, of_partitions: list[Cell], of_nod
         offer_leadership(cluster, victim)
         content.write_new()
         end_all(cluster, moment)
+        if moment == "stopped":
+            assert not without_row(victim.data / "1"), "each kind of file needs cells"
+        if moment == "unreadable":
+            fail_reads(victim, topics)
         skipped = 0
         for cell in of_partitions:
             try:
@@ -175,6 +195,12 @@ def test_a_sample_of_damaged_logs_costs_nothing(scratch: Path, moment: str) -> N
 @pytest.mark.parametrize(("moment", "cell"), [("stopped", "keys-log.sector"), ("power", "journal.sector")])
 def test_a_sample_of_damaged_files_of_the_node_costs_nothing(scratch: Path, moment: str, cell: str) -> None:
     run(scratch, moment, 3, [], named(OF_NODE, cell))
+
+
+@pytest.mark.long
+def test_errors_on_reading_cost_nothing(scratch: Path) -> None:
+    need_programs("strace")
+    run(scratch, "unreadable", 3, [], [])
 
 
 @pytest.mark.long

@@ -9,8 +9,10 @@ import subprocess
 import time
 from collections.abc import Callable
 
+from damage.cells import DAMAGES, segments
 from harness.cluster import ALL_PURPOSES, NODES, READY_S, SYNCS, Speed
 from harness.node import Node
+from harness.probes import health
 from harness.waiting import wait_until
 
 from .world import NODES_MAX, World
@@ -66,11 +68,38 @@ def kill_all(world: World, rng: random.Random) -> None:
     nodes = rng.sample(world.cluster.nodes, len(world.cluster.nodes))
     with world.unplanned(f"all nodes are killed; they start in the order {[node.number for node in nodes]}"):
         crash(world, *nodes)
-        for node in nodes:
-            time.sleep(rng.uniform(0, 1.5))
-            node.launch()
-        for node in nodes:
-            node.wait_ready()
+        start_in_turn(nodes, rng)
+
+
+def start_in_turn(nodes: list[Node], rng: random.Random) -> None:
+    """Starts nodes one after the other, and waits until all are ready."""
+    for node in nodes:
+        time.sleep(rng.uniform(0, 1.5))
+        node.launch()
+    for node in nodes:
+        node.wait_ready()
+
+
+@fault
+def damage(world: World, rng: random.Random) -> None:
+    """Kills a node or all of them, and damages segments of that node."""
+    world.settle()
+    node = rng.choice(world.cluster.nodes)
+    nodes = rng.choice([[node], rng.sample(world.cluster.nodes, len(world.cluster.nodes))])
+    topics = world.cluster.metadata().topics
+    copied = [(name, index) for name in sorted(topics) for index, p in sorted(topics[name].partitions.items()) if len(p.replicas) >= len(NODES)]
+    with world.unplanned(f"the nodes {[node.number for node in nodes]} are killed"):
+        crash(world, *nodes)
+        files = [file for name, index in copied for file in segments(node.partition_dir(name, index))]
+        for file in rng.sample(files, min(8, len(files))):
+            kind = rng.choice(["bit", "sector", "shortened"])
+            world.step(f"damage: {kind} in {file}")
+            DAMAGES[kind](file)
+        start_in_turn(nodes, rng)
+        # The next fault may need these replicas.
+        wait_until("a second scrub has ended", lambda: node.metric("chronos_log_scrubs_total") >= 2, READY_S, 0.2)
+        wait_until("the replicas are repaired", lambda: all(p["reason"] != "DAMAGED" for p in health(node)[1]), READY_S, 0.5)
+        world.settle()
 
 
 @fault

@@ -130,6 +130,7 @@ OF_PARTITION = [
             "owner": ("meta/partition.json", 0),
             "index": ("index/*.index", 0),
             "frames": ("index/*.frames", 0),
+            "counts": ("index/*.counts", 0),
             "append-times": ("index/append-times", 0),
             "manifest": ("index/manifest.json", 0),
             "timers": ("timers/*", None),
@@ -143,9 +144,12 @@ OF_NODE = of_files(
         "transactions-topic": ("partitions/__transaction_state-*/segments/*.log", None),
         "journal": ("journal/*.journal", None),
         "keys-log": ("index/keys/*.log", None),
+        "keys-table": ("index/keys/*.sst", None),
         "keys-manifest": ("index/keys/MANIFEST-*", None),
         "keys-count": ("schedule-keys.initialised", 0),
+        "ids-log": ("index/message-ids/*.log", None),
         "ids-table": ("index/message-ids/*.sst", None),
+        "ids-filter": ("index/message-ids.filter", 0),
         "ids-manifest": ("index/message-ids/MANIFEST-*", None),
         "topics": ("topics/*", None),
     }
@@ -163,8 +167,8 @@ OF_METADATA = of_files(
     }
 )
 
-# Files that no start reads, and those that RocksDB has besides its logs, tables and manifest.
-WITHOUT_CELLS = ["lock", "kv.spare", "*-before", "*.initialised", "CURRENT", "IDENTITY", "LOCK", "LOG", "LOG.old.*", "OPTIONS-*"]
+# Files without content, earlier and unfinished versions, and those that RocksDB has besides its logs, tables and manifest.
+WITHOUT_CELLS = ["lock", "*.new", "*.spare", "*-before", "*.initialised", "CURRENT", "IDENTITY", "LOCK", "LOG", "LOG.old.*", "OPTIONS-*"]
 
 
 def without_row(folder: Path) -> list[str]:

@@ -95,11 +95,16 @@ def damage(world: World, rng: random.Random) -> None:
             kind = rng.choice(["bit", "sector", "shortened"])
             world.step(f"damage: {kind} in {file}")
             DAMAGES[kind](file)
+        node.settings.append("log.scrub.interval.ms=1000")
         start_in_turn(nodes, rng)
         # The next fault may need these replicas.
         wait_until("a second scrub has ended", lambda: node.metric("chronos_log_scrubs_total") >= 2, READY_S, 0.2)
         wait_until("the replicas are repaired", lambda: all(p["reason"] != "DAMAGED" for p in health(node)[1]), READY_S, 0.5)
         world.settle()
+    with world.planned(f"node {node.number} is restarted with its interval of scrubs"):
+        end(node)
+        node.settings.pop()
+        node.start()
 
 
 @fault

@@ -36,7 +36,6 @@ SETTINGS = [
     "share.coordinator.state.topic.num.partitions=1",
     "share.coordinator.state.topic.segment.bytes=1048576",
     "log.cleaner.backoff.ms=500",
-    "log.scrub.interval.ms=3000",
     "log.segment.delete.delay.ms=0",
     "dedup.index.interval.ms=2000",
     "auto.create.topics.enable=false",

@@ -317,6 +317,7 @@ impl<L: SimulatedLog> Node<L> {
             leading.withheld.push_back((log_end, due));
             log.limit_commit(epoch, leading.commit_limit(env.now));
             env.checker.committed(self.id, env.now, log);
+            process.derived.held.durable(log.offsets().durable_end());
             append(
                 log,
                 &mut process.derived,

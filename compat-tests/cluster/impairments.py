@@ -4,10 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
-import os
-import subprocess
 import time
-from collections.abc import Iterator
 
 from confluent_kafka import TopicPartition
 
@@ -15,6 +12,7 @@ from cluster.link_cases import HEALTH_S, PEER_PORT, Trial, choose
 from harness import firewall, probes
 from harness.clients import consumer, producer
 from harness.cluster import SYNCS
+from harness.injection import injecting
 from harness.node import Node
 from harness.probes import CHANGE_S, PARTITIONS
 from harness.processes import run
@@ -111,18 +109,7 @@ def drop_large_packets(is_controller: bool, trial: Trial) -> None:
     continue_during(trial, firewall.dropping([f"ip saddr {node.host} ip daddr {{ {peers} }} meta length > 1500"]), node, "MTU")
 
 
-@contextlib.contextmanager
-def slow_syncs(node: Node) -> Iterator[None]:
-    """Delays each sync of a running node."""
-    delay = f"inject={SYNCS}:delay_exit={int(SYNC_S * 1000)}ms"
-    with subprocess.Popen(["strace", "-f", "-qq", "-o", os.devnull, "-e", f"trace={SYNCS}", "-e", delay, "-p", str(node.pid)]) as tracer:
-        try:
-            yield
-        finally:
-            tracer.terminate()
-
-
 def slow_down_disk(is_controller: bool, trial: Trial) -> None:
     """Lets each sync of one node take SYNC_S."""
     node = choose(trial.cluster, is_controller)
-    continue_during(trial, slow_syncs(node), node, "check the disk")
+    continue_during(trial, injecting(node, SYNCS, f"delay_exit={int(SYNC_S * 1000)}ms"), node, "check the disk")

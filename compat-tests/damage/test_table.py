@@ -5,9 +5,7 @@ One oracle holds for each cell: clients continue, all replicas have the same bat
 
 from __future__ import annotations
 
-import os
 import shutil
-import subprocess
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
@@ -17,6 +15,7 @@ import pytest
 
 from harness.cluster import NODES, Cluster
 from harness.disks import Volume
+from harness.injection import injecting
 from harness.needs import need_programs, need_volumes
 from harness.node import DidNotStart, Node
 from harness.waiting import wait_until
@@ -67,13 +66,8 @@ def end_all(cluster: Cluster, moment: str) -> None:
 def fail_reads(victim: Node, topics: list[str]) -> None:
     """Lets each read of the first or the last segment of the topics fail with EIO, until the node has replaced their logs."""
     files = [segments(victim.partition_dir(topic))[-(number % 2)] for number, topic in enumerate(topics)]
-    paths = [word for file in files for word in ("-P", str(file))]
-    inject = ["-e", f"trace={READS}", "-e", f"inject={READS}:error=EIO"]
-    with subprocess.Popen(["strace", "-f", "-qq", "-o", os.devnull, *paths, *inject, "-p", str(victim.pid)]) as tracer:
-        try:
-            wait_until("the logs are replaced", lambda: victim.metric("chronos_cluster_replica_repairs_total") >= len(topics), WAIT_S, 0.1)
-        finally:
-            tracer.terminate()
+    with injecting(victim, READS, "error=EIO", files):
+        wait_until("the logs are replaced", lambda: victim.metric("chronos_cluster_replica_repairs_total") >= len(topics), WAIT_S, 0.1)
 
 
 def start_all(cluster: Cluster, late: Node) -> None:

@@ -5,12 +5,12 @@ from __future__ import annotations
 import os
 import random
 import shutil
-import subprocess
 import time
 from collections.abc import Callable
 
 from damage.cells import DAMAGES, segments
 from harness.cluster import ALL_PURPOSES, NODES, READY_S, SYNCS, Speed
+from harness.injection import injecting
 from harness.node import Node
 from harness.probes import health
 from harness.waiting import wait_until
@@ -227,12 +227,8 @@ def slow_syncs(world: World, rng: random.Random) -> None:
 def hanging_disk(world: World, rng: random.Random) -> None:
     """Lets no sync of a node end for some seconds."""
     node, seconds = rng.choice(world.cluster.nodes), rng.choice([3, 9])
-    delay = f"inject={SYNCS}:delay_exit={seconds}s"
-    with world.unplanned(f"the disk of node {node.number} hangs for {seconds} s"):
-        command = ["strace", "-f", "-qq", "-o", os.devnull, "-e", f"trace={SYNCS}", "-e", delay, "-p", str(node.pid)]
-        with subprocess.Popen(command) as tracer:
-            time.sleep(seconds)
-            tracer.terminate()
+    with world.unplanned(f"the disk of node {node.number} hangs for {seconds} s"), injecting(node, SYNCS, f"delay_exit={seconds}s"):
+        time.sleep(seconds)
 
 
 @fault

@@ -28,7 +28,7 @@ pub fn mark_unproven(partition: &mut ConfiguredPartition, node: NodeId) {
     }
 }
 
-/// What the controller knows about a partition without a leader.
+/// The inputs of an election for a partition without a leader.
 #[derive(Clone, Copy, Debug)]
 pub struct Reports<'a> {
     /// The logs of its replicas in this leader epoch.

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::partition::{ConfiguredPartition, Nodes, PartitionState};
 use crate::{NodeId, PartitionEpoch};
 
-/// What a node reports about its replica.
+/// A node's message to the controller about damage in its replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Report {
     /// The log is damaged.
@@ -19,7 +19,7 @@ pub enum Report {
     Replaced(PartitionEpoch),
 }
 
-/// What a node knows about its replica.
+/// The state of a replica's log on its own node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Condition {
     /// No damage is known.
@@ -30,7 +30,7 @@ pub enum Condition {
     Replaced,
 }
 
-/// Returns what the controller must learn about the replica of `node`. The only replica of a partition has nothing to copy from.
+/// Returns the report that `node` must send about its replica. The only replica of a partition has nothing to copy from.
 pub fn next_report(
     partition: &PartitionState,
     node: NodeId,

@@ -119,7 +119,7 @@ pub(super) struct Heartbeat {
     pub log: Option<CandidateLog>,
     /// The leader epoch that the node follows or leads.
     pub leader_epoch: LeaderEpoch,
-    /// What the controller must learn about damage.
+    /// The report of a damaged or replaced log.
     pub repair: Option<Report>,
     /// Whether its log cannot continue.
     pub log_failed: bool,

@@ -30,7 +30,7 @@ pub(super) struct Disk<L> {
     pub(super) log: Option<L>,
     pub(super) checkpoint: Checkpoint,
     pub(super) after_power_loss: bool,
-    /// What the cluster may not know yet.
+    /// The loss of records that the node may not have reported yet.
     loss: KnownLoss,
     /// Whether the node has found damage in its log. It finds it again after each start.
     pub(super) is_log_damaged: bool,

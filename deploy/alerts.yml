@@ -167,7 +167,7 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "a held record has been due for {{ $value | humanizeDuration }} and is not delivered"
-          description: "The disk is full, or the log of the partition is poisoned: `chronosctl cluster health` names it. After space is freed, delivery continues by itself; a poisoned log needs a restart of the node. docs/troubleshooting.md#chronosheldrecordsoverdue"
+          description: "The disk is full, or the log of the partition is poisoned: `chronosctl cluster health` names it. After space is freed, delivery continues by itself; a poisoned log without another replica needs a restart of the node. docs/troubleshooting.md#chronosheldrecordsoverdue"
       - alert: ChronosHeldRecordsCannotFire
         expr: increase(chronos_schedule_failed_total[10m]) > 0
         labels: { severity: page }

@@ -523,7 +523,7 @@ tests:
           - exp_labels: { severity: "page", instance: "n1:9644" }
             exp_annotations:
               summary: "a held record has been due for 2m 30s and is not delivered"
-              description: "The disk is full, or the log of the partition is poisoned: `chronosctl cluster health` names it. After space is freed, delivery continues by itself; a poisoned log needs a restart of the node. docs/troubleshooting.md#chronosheldrecordsoverdue"
+              description: "The disk is full, or the log of the partition is poisoned: `chronosctl cluster health` names it. After space is freed, delivery continues by itself; a poisoned log without another replica needs a restart of the node. docs/troubleshooting.md#chronosheldrecordsoverdue"
   # ChronosHeldRecordsOverdue is silent if a burst is delivered within seconds.
   - interval: 1m
     input_series:

@@ -42,6 +42,8 @@ pub struct Broker {
     pub member: Option<Arc<ClusterMember>>,
     /// The fetch sessions (KIP-227).
     pub fetch_sessions: FetchSessions,
+    /// The bytes of fetches that may be verified.
+    pub(crate) verified_bytes: crate::api::VerifiedBytes,
     /// The topics that this node creates or grows, each with its new number of partitions.
     pub new_partitions: InFlight<usize>,
     /// The replay jobs that this node creates, each with its user.

@@ -178,6 +178,11 @@ pub fn scrape(broker: &Broker, groups: &Census) -> Result<Vec<u8>, prometheus::E
         quorum: broker.metadata.quorum(),
         has_leader: health::has_metadata_leader(broker),
         image: &broker.metadata.image(),
+        stalled: broker
+            .member
+            .iter()
+            .flat_map(|member| member.stalled_partitions())
+            .collect(),
         node_id: broker.node_id,
         started_ms: now.0.saturating_sub(uptime_ms),
         jobs: &broker.replay_jobs.list(),

@@ -112,7 +112,9 @@ fn validate(
     if has_all || members.len() >= 2 {
         return Some(Outcome::Compared);
     }
-    let has_more = |log: &CandidateLog| log.log_end > longest.log_end;
+    // A longer log of an earlier epoch ends with records that a former leader has not committed.
+    let has_more =
+        |log: &CandidateLog| log.log_end > longest.log_end && log.last_epoch >= longest.last_epoch;
     let shows_loss = longest.is_cut || reports.logs.iter().any(has_more);
     (reports.has_waited && !shows_loss).then_some(Outcome::NotCompared)
 }
@@ -186,6 +188,11 @@ mod tests {
         assert_eq!(elect(&[1, 2], &[whole, behind], true), alone);
         assert_eq!(elect(&[1, 2], &[cut, behind], true), None);
         assert_eq!(elect(&[1, 2], &[whole, log(3, 201)], true), None);
+        let later = CandidateLog {
+            last_epoch: 1,
+            ..whole
+        };
+        assert_eq!(elect(&[1, 2], &[later, log(3, 201)], true), alone);
     }
 
     #[test]

@@ -4,6 +4,8 @@
 //! 2. The controller takes the replica out of the ISR as soon as the partition can spare it. It cannot join again while the leader is undamaged.
 //! 3. The node moves the log aside, begins an empty one, and reports that.
 //! 4. The controller removes the mark in a new leader epoch, so that no fetch of the old log counts. The replica copies like a new one.
+//!
+//! If a passing fault has marked all replicas, none is a source. Then the leader's mark goes when a scrub has read its whole log without finding damage.
 
 use serde::{Deserialize, Serialize};
 
@@ -17,6 +19,8 @@ pub enum Report {
     Damaged,
     /// The log was replaced. The partition had this epoch, so that a late copy of the report removes no later mark.
     Replaced(PartitionEpoch),
+    /// The log of the leader has no damage any more. The partition had this epoch.
+    Intact(PartitionEpoch),
 }
 
 /// The state of a replica's log on its own node.
@@ -28,6 +32,8 @@ pub enum Condition {
     Damaged,
     /// The log is new since the replica was marked.
     Replaced,
+    /// A scrub has read the whole log, and no damage is known.
+    Scrubbed,
 }
 
 /// Returns the report that `node` must send about its replica. The only replica of a partition has nothing to copy from.
@@ -41,6 +47,9 @@ pub fn next_report(
         Condition::Damaged if !is_marked && partition.replicas.len() > 1 => Some(Report::Damaged),
         Condition::Replaced if is_marked && !partition.isr.contains(&node) => {
             Some(Report::Replaced(partition.partition_epoch))
+        }
+        Condition::Scrubbed if is_marked && partition.leader == Some(node) => {
+            Some(Report::Intact(partition.partition_epoch))
         }
         _ => None,
     }
@@ -58,11 +67,13 @@ pub fn apply_report(partition: &mut PartitionState, node: NodeId, report: Report
                 partition.lead(partition.leader);
             }
         }
-        Report::Replaced(epoch) if is_marked && epoch == partition.partition_epoch => {
+        Report::Replaced(epoch) | Report::Intact(epoch)
+            if is_marked && epoch == partition.partition_epoch =>
+        {
             partition.damaged.retain(|n| *n != node);
             partition.lead(partition.leader);
         }
-        Report::Damaged | Report::Replaced(_) => {}
+        Report::Damaged | Report::Replaced(_) | Report::Intact(_) => {}
     }
 }
 
@@ -146,6 +157,17 @@ mod tests {
         (partition.unproven, partition.offline) = (vec![1], vec![2]);
         damage(&mut partition, &nodes(2, &[]), 2);
         assert!(must_replace(&partition, 2));
+    }
+
+    #[test]
+    fn a_scrubbed_leader_becomes_the_source_if_all_replicas_are_marked() {
+        let (mut partition, nodes) = (ConfiguredPartition::new(&[1, 2], 2), nodes(2, &[]));
+        partition.damaged = vec![1, 2];
+        assert_eq!(next_report(&partition, 2, Condition::Scrubbed), None);
+        let intact = next_report(&partition, 1, Condition::Scrubbed).unwrap();
+        apply_report(&mut partition, 1, intact);
+        elect(&mut partition, &nodes, &[]);
+        assert!(partition.is_intact(1) && must_replace(&partition, 2));
     }
 
     #[test]

@@ -176,6 +176,15 @@ pub(super) fn place(broker: &Broker, new: NewPartitions) -> Vec<Vec<i32>> {
         rack: broker.rack.clone(),
     };
     let mut candidates: Vec<Candidate> = image.open_brokers().map(candidate).collect();
+    let bad = broker
+        .member
+        .iter()
+        .flat_map(|member| member.nodes_with_bad_disks());
+    for node in bad {
+        if candidates.len() > new.replication_factor {
+            candidates.retain(|candidate| candidate.id != node);
+        }
+    }
     if candidates.len() < new.replication_factor {
         // Brokers that return take over their replicas.
         let all = image.brokers.iter();

@@ -21,7 +21,7 @@ use partition::{Partition, Replica};
 use security::acl::{Operation, Resource};
 use storage::{
     blocking,
-    log::{Log, Offsets, ReadError, ReadUpTo},
+    log::{Log, Offsets, ReadError, ReadResult, ReadUpTo},
     units::{LeaderEpoch, Offset, PartitionKey},
 };
 use tokio::{
@@ -33,6 +33,7 @@ use super::{
     Caller,
     error_code::{self, Kafka},
     fetch_session::{FetchPlan, FetchedPartition},
+    fetch_verification::{VerifiedBytes, has_other_copy},
     lookup::{self, NO_EPOCH},
     nearest_replica,
 };
@@ -43,6 +44,8 @@ const READ_COMMITTED: i8 = 1;
 const STORAGE_ERRORS: i16 = 6;
 const TOPIC_IDS: i16 = 13;
 const LEADER_HINTS: i16 = 16;
+/// Verifying more bytes would keep the other tasks of the thread waiting.
+const INLINE_VERIFY_BYTES: usize = 256 << 10;
 
 pub(super) async fn handle(
     broker: Arc<Broker>,
@@ -258,7 +261,14 @@ impl Round {
         }
         if !body.needs_action() {
             let wanted = (left, ask.upto, self.bytes == 0);
-            self.has_more |= read_records(source.log(), topic, asked, wanted, seen, &mut body)?;
+            let verified =
+                has_other_copy(image, key, broker.node_id).then_some(&broker.verified_bytes);
+            let read = read_records(source.log(), topic, asked, wanted, seen, verified)?;
+            if ask.upto == ReadUpTo::Stable {
+                body.aborted = Some(aborted(source.log(), Offset(asked.offset), &read));
+            }
+            self.has_more |= read.has_more;
+            body.chunks = read.chunks;
         }
         // The offsets are read after the records, so that no record lies behind the end in the response.
         let after = source.log().offsets();
@@ -372,15 +382,16 @@ fn has_rack_selector(broker: &Broker) -> bool {
         .is_some_and(|cluster| cluster.has_rack_selector)
 }
 
-/// Reads a log from the requested offset on into `body`. Returns whether a later segment has more. `seen` is the end of what the client may read.
+/// Reads a log from the requested offset on. `seen` is the end of what the client may read. With `verified`, another replica takes over from a
+/// damaged one, so the client gets an error after which it tries again.
 fn read_records(
     log: &Log,
     topic: &Topic,
     asked: &FetchedPartition,
     (left, upto, is_first): (usize, ReadUpTo, bool),
     seen: Offset,
-    body: &mut FetchPartitionBody,
-) -> Result<bool, Kafka> {
+    verified: Option<&VerifiedBytes>,
+) -> Result<ReadResult, Kafka> {
     let max_bytes = left.min(usize::try_from(asked.max_bytes).unwrap_or(0));
     let from = Offset(asked.offset);
     let read = || log.read(from, max_bytes, upto, is_first);
@@ -395,20 +406,31 @@ fn read_records(
             tracing::error!(topic = topic.name, partition = asked.index,
                             offset = asked.offset, %error, "a fetch failed");
         }
-        error_code::of_read(&error)
+        match error {
+            ReadError::Corrupt { .. } if verified.is_some() => Kafka::KafkaStorageError,
+            _ => error_code::of_read(&error),
+        }
     })?;
-    if upto == ReadUpTo::Stable {
-        let aborted = match read.bytes {
-            0 => Vec::new(),
-            _ => log.aborted_transactions(from, read.end),
+    if read.bytes > 0 && verified.is_some_and(|verified| verified.take(read.bytes)) {
+        let is_valid = if read.bytes <= INLINE_VERIFY_BYTES && log.is_cached(from, read.bytes) {
+            log.verify(from, &read)
+        } else {
+            blocking::run_in_place(|| log.verify(from, &read))
         };
-        let aborted = aborted
-            .into_iter()
-            .map(|a| (a.producer_id, a.first_offset.0));
-        body.aborted = Some(aborted.collect());
+        if !is_valid {
+            return Err(Kafka::KafkaStorageError);
+        }
     }
-    body.chunks = read.chunks;
-    Ok(read.has_more)
+    Ok(read)
+}
+
+/// Returns the producers and first offsets of the aborted transactions in the result of a read.
+fn aborted(log: &Log, from: Offset, read: &ReadResult) -> Vec<(i64, i64)> {
+    if read.bytes == 0 {
+        return Vec::new();
+    }
+    let aborted = log.aborted_transactions(from, read.end).into_iter();
+    aborted.map(|a| (a.producer_id, a.first_offset.0)).collect()
 }
 
 /// Returns the epoch and offset where the client's log diverges from this one (KIP-595), if the last epoch that the client knows ended

@@ -54,6 +54,7 @@ mod end_txn;
 pub(crate) mod error_code;
 mod fetch;
 mod fetch_session;
+mod fetch_verification;
 mod find_coordinator;
 mod group_config;
 mod group_id;
@@ -97,6 +98,7 @@ mod write_txn_markers;
 
 pub(crate) use auto_create::min_insync;
 pub use fetch_session::FetchSessions;
+pub(crate) use fetch_verification::VerifiedBytes;
 pub(crate) use topic_settings::describe_topic;
 
 use reply::{ErrorCodes, later, now};

@@ -1,7 +1,7 @@
 //! The report of each node about itself, so that any node can describe the whole cluster.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap},
     sync::Arc,
 };
 
@@ -55,6 +55,8 @@ pub struct NodeReport {
     pub problems: Vec<Problem>,
     /// The replicas of other nodes that lack records of partitions that this node leads.
     pub behind: Vec<ReplicaBehind>,
+    /// The partitions that this node leads, and of which too few replicas keep up.
+    pub stalled: BTreeSet<PartitionId>,
     /// Whether the release of the node can read users, ACLs and quotas in the metadata.
     pub knows_access: bool,
     /// The links of the node to the others.
@@ -135,6 +137,9 @@ pub fn own(broker: &Broker) -> NodeReport {
         forward_job: (broker.config.get().forward.job.as_ref()).map(|(id, _)| id.clone()),
         problems: health::problems(broker),
         behind: member.map_or_else(Vec::new, |member| member.replicas_behind()),
+        stalled: member
+            .map(|member| member.stalled_partitions())
+            .unwrap_or_default(),
     }
 }
 

@@ -46,7 +46,7 @@ pub(crate) use self::membership::transport;
 use self::{admin::AdminThreads, open::Opened, tasks::Tasks};
 use crate::{
     Broker,
-    api::{FetchSessions, in_flight::InFlight},
+    api::{FetchSessions, VerifiedBytes, in_flight::InFlight},
     auth::{Auth, OpenListeners, bootstrap::Bootstrap},
     for_tests::{self, ForTests},
     process::{allocator, capacity::Capacity},
@@ -62,6 +62,9 @@ const BUSY_LOG_INTERVAL: Duration = Duration::from_secs(1);
 /// The same interval while there are such logs. A disk needs a tenth of a second to write what one log receives in this
 /// time.
 const BUSY_LOG_INTERVAL_SHORT: Duration = Duration::from_millis(250);
+
+/// The interval at which the indexes are asked whether they have met damage.
+const DAMAGED_INDEX_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A running node.
 #[derive(Debug)]
@@ -150,6 +153,7 @@ impl Node {
             metadata: metadata.clone(),
             member: member.clone(),
             fetch_sessions: FetchSessions::new(Capacity::of_process().fetch_session_bytes()),
+            verified_bytes: VerifiedBytes::new(config.scrub_bytes_per_second),
             new_partitions: InFlight::default(),
             new_replay_jobs: InFlight::default(),
             registry: Arc::clone(&registry),
@@ -197,6 +201,13 @@ impl Node {
     pub async fn wait_for_cluster(&self) {
         if let Some(member) = &self.member {
             member.wait_until_started().await;
+        }
+    }
+
+    /// Waits until an index of the node is damaged. Only a start builds it again.
+    pub async fn damaged_index(&self) {
+        while !self.registry.has_damaged_index() {
+            tokio::time::sleep(DAMAGED_INDEX_INTERVAL).await;
         }
     }
 

@@ -1,6 +1,6 @@
 //! Runs a node until a signal stops it.
 
-use std::{io::Write, sync::Arc, time::Duration};
+use std::{io::Write, os::unix::process::CommandExt, process::Command, sync::Arc, time::Duration};
 
 use anyhow::Context;
 use cluster::WaitReason;
@@ -28,14 +28,31 @@ const EXIT_INTERRUPTED: i32 = 130;
 /// A program that stops a node can send several signals at once. Only a later one ends the process.
 const SIGNALS_TOGETHER: Duration = Duration::from_secs(1);
 
+/// The step after a stop.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Next {
+    Exit,
+    Restart,
+}
+
 /// Starts the node, and returns when it has stopped.
 pub fn run(config: &LiveConfig) -> anyhow::Result<()> {
     let for_tests = ForTests::prepare(config)?;
     let ended = run_node(config, for_tests.as_ref());
-    ended.and(for_tests.map_or(Ok(()), |for_tests| for_tests.clean_up()))
+    let cleaned = for_tests.map_or(Ok(()), |for_tests| for_tests.clean_up());
+    match ended? {
+        Next::Exit => cleaned,
+        Next::Restart => restart().context("cannot restart the node; start it again"),
+    }
 }
 
-fn run_node(config: &LiveConfig, for_tests: Option<&Arc<ForTests>>) -> anyhow::Result<()> {
+/// Replaces the process by a new run of its command. It keeps its id, so no service manager is needed. Returns only if that fails.
+fn restart() -> std::io::Result<()> {
+    let mut command = Command::new(std::env::current_exe()?);
+    Err(command.args(std::env::args_os().skip(1)).exec())
+}
+
+fn run_node(config: &LiveConfig, for_tests: Option<&Arc<ForTests>>) -> anyhow::Result<Next> {
     let is_json = config.get().text("log.format").0 == "json";
     let loggers = Loggers::start(is_json, for_tests.is_some());
     let for_workers = for_tests.map_or(WORKERS_TIMEOUT, |_| Duration::ZERO);
@@ -63,7 +80,7 @@ fn run_node(config: &LiveConfig, for_tests: Option<&Arc<ForTests>>) -> anyhow::R
             node = Node::start(config.clone(), loggers.clone(), waits_for, for_tests.cloned()) => node?,
             () = first(&mut terminate, &mut interrupt), if config.get().cluster.is_some() => {
                 tracing::info!("stopped while starting; the next start continues");
-                return Ok(());
+                return Ok(Next::Exit);
             }
         };
         tokio::select! {
@@ -71,7 +88,7 @@ fn run_node(config: &LiveConfig, for_tests: Option<&Arc<ForTests>>) -> anyhow::R
             () = node.wait_for_cluster() => {}
             () = first(&mut terminate, &mut interrupt) => {
                 node.stop(for_workers).await;
-                return Ok(());
+                return Ok(Next::Exit);
             }
         }
         match for_tests {
@@ -88,6 +105,9 @@ fn run_node(config: &LiveConfig, for_tests: Option<&Arc<ForTests>>) -> anyhow::R
                 _ = terminate.recv() => break,
                 _ = interrupt.recv() => break,
                 () = parent_ended() => break,
+                () = node.damaged_index(), if for_tests.is_none() => {
+                    return Ok(stop_for_restart(node, [&mut terminate, &mut interrupt]).await);
+                }
                 _ = hangup.recv() => {
                     let config = config.clone();
                     let reload = tokio::task::spawn_blocking(move || config.reload(false));
@@ -111,12 +131,23 @@ fn run_node(config: &LiveConfig, for_tests: Option<&Arc<ForTests>>) -> anyhow::R
                 std::process::exit(EXIT_INTERRUPTED);
             }
         }
-        Ok(())
+        Ok(Next::Exit)
     });
     // Threads that still use the key-value store would crash when the process ends. A start that was interrupted may read logs for long.
     runtime.shutdown_timeout(SHUTDOWN_MAX);
     loggers.flush();
     ended
+}
+
+/// Stops a node whose index is damaged. It stays down if a signal has arrived meanwhile.
+async fn stop_for_restart(node: Node, [terminate, interrupt]: [&mut Signal; 2]) -> Next {
+    tracing::warn!("the node restarts to build a damaged index again");
+    node.stop(Duration::ZERO).await;
+    tokio::select! {
+        biased;
+        () = first(terminate, interrupt) => Next::Exit,
+        () = std::future::ready(()) => Next::Restart,
+    }
 }
 
 /// Waits until one of two signals arrives.

@@ -83,10 +83,15 @@ pub enum KvError {
 }
 
 impl KvError {
-    /// Returns whether stored bytes have a wrong checksum.
+    /// Returns whether stored bytes have a wrong checksum, cannot be read, or are gone.
     pub fn is_damage(&self) -> bool {
+        // RocksDB passes on only the text of an error of the system.
+        const CAUSES: [&str; 2] = ["Input/output error", "No such file or directory"];
         match self {
-            Self::Store { source, .. } => source.kind() == rocksdb::ErrorKind::Corruption,
+            Self::Store { source, .. } => {
+                source.kind() == rocksdb::ErrorKind::Corruption
+                    || CAUSES.iter().any(|cause| source.as_ref().contains(cause))
+            }
             Self::Damaged { .. } | Self::DamagedLog { .. } | Self::Lost(_) => true,
             Self::Io { .. } => false,
         }

@@ -12,10 +12,11 @@ use std::{
     collections::BTreeMap,
     fmt,
     fs::File,
+    io,
     path::{Path, PathBuf},
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
 
@@ -30,6 +31,8 @@ use super::{KvError, merging::Merging};
 type Db = DBWithThreadMode<MultiThreaded>;
 
 const COLUMN: &str = "default";
+/// The file that keeps a damaged store from being opened again. An open reads only a few blocks, and would not notice.
+const DAMAGED: &str = "damaged";
 const CACHE_BYTES: usize = 14 << 20;
 /// Bytes of an entry in a large file, with its part of the index and filter.
 const ENTRY_BYTES: u64 = 43;
@@ -61,6 +64,7 @@ pub struct Runs {
     next_file: AtomicU64,
     cache: Cache,
     merging: Arc<Merging>,
+    is_damaged: AtomicBool,
 }
 
 impl fmt::Debug for Runs {
@@ -101,10 +105,14 @@ impl Runs {
         let cache = Cache::new_hyper_clock_cache(CACHE_BYTES, 0);
         let merging = Arc::new(Merging::new());
         let options = options(&cache, rule, Arc::clone(&merging));
-        std::fs::create_dir_all(path).map_err(|source| KvError::Io {
+        let failed = |source| KvError::Io {
             path: path.to_path_buf(),
             source,
-        })?;
+        };
+        if path.join(DAMAGED).exists() {
+            return Err(failed(io::Error::other("an earlier run has found damage")));
+        }
+        std::fs::create_dir_all(path).map_err(failed)?;
         let columns = [(COLUMN, options.clone())];
         let db =
             Db::open_cf_with_opts(&options, path, columns).map_err(|source| KvError::Store {
@@ -118,7 +126,13 @@ impl Runs {
             next_file: AtomicU64::new(0),
             cache,
             merging,
+            is_damaged: AtomicBool::new(false),
         })
+    }
+
+    /// Returns whether a call has met damage. The store then does not open again.
+    pub fn is_damaged(&self) -> bool {
+        self.is_damaged.load(Ordering::Relaxed)
     }
 
     /// Returns the values of these names, in the same order. The lookup is faster if the names are sorted.
@@ -312,10 +326,14 @@ impl Runs {
     }
 
     fn store(&self, source: rocksdb::Error) -> KvError {
-        KvError::Store {
-            path: self.path.clone(),
-            source,
+        let path = self.path.clone();
+        let error = KvError::Store { path, source };
+        if error.is_damage() && !self.is_damaged() && File::create(self.path.join(DAMAGED)).is_ok()
+        {
+            tracing::error!(%error, "an index is damaged");
+            self.is_damaged.store(true, Ordering::Relaxed);
         }
+        error
     }
 }
 

@@ -7,7 +7,7 @@ use std::{
     sync::{
         Arc, Weak,
         atomic::{
-            AtomicI64, AtomicU32, AtomicU64,
+            AtomicBool, AtomicI64, AtomicU32, AtomicU64,
             Ordering::{Acquire, Relaxed},
         },
     },
@@ -88,6 +88,8 @@ pub struct Log {
     pub(super) checkpointing: Mutex<()>,
     /// Bytes appended since the last checkpoint: a start after a crash reads them.
     pub(super) uncheckpointed: AtomicU64,
+    /// Whether a scrub has read all segments since the log was opened.
+    pub(super) is_scrubbed: AtomicBool,
     pub(super) segments: RwLock<Arc<Vec<Arc<Segment>>>>,
     pub(super) committed: RwLock<Committed>,
     /// Start of the first transaction whose end is not committed. It is set before records of the transaction are committed, and removed after

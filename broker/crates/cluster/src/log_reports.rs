@@ -2,15 +2,16 @@
 
 use std::{
     cell::LazyCell,
+    collections::BTreeMap,
     sync::{Arc, atomic::Ordering::Relaxed},
     time::Duration,
 };
 
-use metadata::{Image, Metadata, level::Level};
+use metadata::{Image, Metadata, PartitionState, Topic, level::Level};
 use partition::Registry;
 use replication::{
     election::{CandidateLog, last_choice_until},
-    repair,
+    repair::{self, Condition},
 };
 use tokio_util::sync::CancellationToken;
 
@@ -73,19 +74,20 @@ pub(super) fn failed_logs(image: &Image, registry: &Registry) -> Option<ControlR
     (!partitions.is_empty()).then_some(ControlRequest::SetOffline { node, partitions })
 }
 
-/// Returns a request for the replicas that are damaged, and for those whose log was replaced.
+/// Returns a request for the replicas whose mark of damage must be set or removed.
 fn damage(image: &Image, registry: &Registry) -> Option<ControlRequest> {
     let node = registry.node_id();
-    let reports = registry
-        .conditions()
-        .into_iter()
-        .filter_map(|(key, condition)| {
-            let id = (key.topic, key.index);
-            Some((
-                id,
-                repair::next_report(image.partition(id)?, node, condition)?,
-            ))
-        });
+    let scrubbed = registry.online().into_iter();
+    let scrubbed = scrubbed.filter(|partition| partition.log().is_scrubbed());
+    let mut conditions: BTreeMap<_, _> = scrubbed.map(|p| (p.key, Condition::Scrubbed)).collect();
+    conditions.extend(registry.conditions());
+    let reports = conditions.into_iter().filter_map(|(key, condition)| {
+        let id = (key.topic, key.index);
+        Some((
+            id,
+            repair::next_report(image.partition(id)?, node, condition)?,
+        ))
+    });
     let reports: Vec<_> = reports.collect();
     let has_news = !reports.is_empty() && image.level >= Level::REPAIRS;
     has_news.then_some(ControlRequest::ReportDamage { node, reports })
@@ -99,6 +101,18 @@ fn lacking_ids(image: &Image, registry: &Registry) -> Option<ControlRequest> {
         // The replica sets it again until the metadata has it.
         let at = replica.lacks_ids_to.swap(0, Relaxed);
         lacking.extend((at > 0).then_some(((replica.key.topic, replica.key.index), at)));
+    }
+    for (key, at) in registry.lost_ids() {
+        let id = (key.topic, key.index);
+        let is_news = |(topic, state): (&Arc<Topic>, &PartitionState)| {
+            state.replicas.len() > 1
+                && state.lacking_ids.get(&node) < Some(&at)
+                && last_choice_until(at, registry.dedup_window_ms(topic)) > now_ms
+        };
+        let known = image.topic_by_id(key.topic).zip(image.partition(id));
+        lacking.extend(
+            (image.level >= Level::LACKING_IDS && known.is_some_and(is_news)).then_some((id, at)),
+        );
     }
     for topic in image.topics.values() {
         for (index, partition) in (0i32..).zip(&topic.partitions) {

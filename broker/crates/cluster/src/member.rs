@@ -206,6 +206,15 @@ impl ClusterMember {
             .is_some_and(|replicas| replicas.lacks_space())
     }
 
+    /// Returns whether the disk of this node is full, or keeps failing.
+    pub(super) fn has_bad_disk(&self) -> bool {
+        self.lacks_space()
+            || self
+                .replicas
+                .get()
+                .is_some_and(|replicas| replicas.keeps_failing())
+    }
+
     /// Returns the clock by which held records are delivered.
     pub fn clock(&self) -> &Arc<ClusterClock> {
         &self.clock

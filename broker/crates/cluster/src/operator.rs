@@ -1,5 +1,7 @@
 //! Asks the controller for what an operator wants. Any node takes such requests.
 
+use std::collections::BTreeSet;
+
 use metadata::{Image, Metadata, peers::Levels};
 use settings::SettingValues;
 
@@ -18,6 +20,19 @@ impl ClusterMember {
     pub fn replicas_behind(&self) -> Vec<ReplicaBehind> {
         let behind = self.replicas().map(|replicas| replicas.behind());
         behind.unwrap_or_default()
+    }
+
+    /// Returns the partitions that this node leads, and of which too few replicas keep up.
+    pub fn stalled_partitions(&self) -> BTreeSet<PartitionId> {
+        let stalled = self.replicas().map(|replicas| replicas.stalled());
+        stalled.unwrap_or_default()
+    }
+
+    /// Returns the nodes that should get no new replicas, because their disks are full or keep failing.
+    pub fn nodes_with_bad_disks(&self) -> BTreeSet<i32> {
+        let mut nodes = self.liveness.lock().bad_disks();
+        nodes.extend(self.has_bad_disk().then_some(self.node_id));
+        nodes
     }
 
     /// Waits until this node has all changes that the controller has made.

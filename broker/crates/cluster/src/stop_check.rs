@@ -63,13 +63,13 @@ pub fn obstacles(
                 .all(|other| *other == node || partition.damaged.contains(other))
             {
                 "the other replicas in sync are damaged".to_owned()
-            } else if left < needed && live.len() > needed {
-                format!(
-                    "replicas that keep up would be {left}, and min.insync.replicas is {needed}; chronosctl cluster health says why"
-                )
-            } else if live.len() == needed {
-                let left = needed - 1;
-                format!("replicas in sync would be {left}, and min.insync.replicas is {needed}")
+            } else if left < needed && live.len() >= needed {
+                let which = if left + 1 < live.len() {
+                    "that keep up"
+                } else {
+                    "in sync"
+                };
+                format!("replicas {which} would be {left}, and min.insync.replicas is {needed}")
             } else {
                 continue;
             };

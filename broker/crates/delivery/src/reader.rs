@@ -87,7 +87,7 @@ impl<'a> Reader<'a> {
                     .partition
                     .first_record_since(now.0.saturating_sub(ms).max(0));
                 found
-                    .map_err(|why| self.failed(&why))?
+                    .map_err(|why| self.failed(self.offsets.log_start.0, &why))?
                     .map_or(end, |record| record.offset.min(end))
             }
         })
@@ -147,7 +147,7 @@ impl<'a> Reader<'a> {
             Err(ReadError::OutOfRange { log_start, .. }) if from < log_start.0 => {
                 nothing_until(log_start.0)
             }
-            Err(why) => Err(self.failed(&why)),
+            Err(why) => Err(self.failed(from, &why)),
             Ok(()) if self.buffer.is_empty() => nothing_until(end),
             Ok(()) => self.buffered(from),
         }
@@ -167,7 +167,7 @@ impl<'a> Reader<'a> {
 
     fn buffered(&mut self, from: i64) -> Result<Option<Found>, Kafka> {
         while self.buffer.len() >= HEADER_LEN {
-            let header = BatchHeader::parse(&self.buffer).map_err(|why| self.failed(&why))?;
+            let header = BatchHeader::parse(&self.buffer).map_err(|why| self.failed(from, &why))?;
             if header.total_len() > self.buffer.len() {
                 break;
             }
@@ -176,10 +176,10 @@ impl<'a> Reader<'a> {
                 bytes: self.buffer.split_to(header.total_len()),
             };
             if !batch.verify_crc() {
-                return Err(self.failed(&format!(
-                    "the batch at offset {} is damaged",
-                    header.base_offset
-                )));
+                return Err(self.failed(
+                    from,
+                    &format!("the batch at offset {} is damaged", header.base_offset),
+                ));
             }
             if header.last_offset() < from {
                 continue;
@@ -188,7 +188,7 @@ impl<'a> Reader<'a> {
             let records = if header.is_control() || is_aborted {
                 Vec::new()
             } else {
-                records::offsets(&batch).map_err(|why| self.failed(&why))?
+                records::offsets(&batch).map_err(|why| self.failed(from, &why))?
             };
             return Ok(Some(Found {
                 offsets: header.base_offset..header.last_offset() + 1,
@@ -199,7 +199,8 @@ impl<'a> Reader<'a> {
         Ok(None)
     }
 
-    fn failed(&self, why: &dyn Display) -> Kafka {
+    fn failed(&self, from: i64, why: &dyn Display) -> Kafka {
+        self.partition.log().suspect(Offset(from));
         let (topic, partition) = (&*self.partition.topic, self.partition.key.index);
         error!(topic, partition, %why, "a share group cannot read a log");
         Kafka::KafkaStorageError

@@ -1,10 +1,11 @@
 //! Metrics of the whole node: its disk, partitions, metadata log and replay jobs.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 use metadata::{Image, JobState, Quorum, ReplayJob};
 use parking_lot::Mutex;
 use prometheus::{GaugeVec, IntCounter, IntGauge, IntGaugeVec};
+use storage::units::TopicId;
 
 use crate::{panics, register::Register, replica_metrics::ReplicaMetrics};
 
@@ -28,6 +29,8 @@ pub struct NodeFacts<'a> {
     pub has_leader: bool,
     /// The metadata.
     pub image: &'a Image,
+    /// The partitions that this node leads, and of which too few replicas keep up.
+    pub stalled: BTreeSet<(TopicId, i32)>,
     /// The id of this node.
     pub node_id: i32,
     /// When the node started, in milliseconds of wall time.
@@ -126,7 +129,8 @@ impl NodeMetrics {
             let count = i64::try_from(count).unwrap_or(i64::MAX);
             self.partitions.with_label_values(&[state]).set(count);
         }
-        self.replicas.update(facts.image, facts.node_id);
+        self.replicas
+            .update(facts.image, facts.node_id, &facts.stalled);
         let quorum = &facts.quorum;
         self.is_leader.set(i64::from(
             facts.has_leader && quorum.leader == facts.node_id,

@@ -1,7 +1,10 @@
 //! Metrics of partitions that lack replicas or a leader.
 
+use std::collections::BTreeSet;
+
 use metadata::Image;
 use prometheus::IntGauge;
+use storage::units::TopicId;
 
 use crate::register::Register;
 
@@ -22,7 +25,7 @@ impl ReplicaMetrics {
             )?,
             under_min_isr: r.gauge(
                 "chronos_cluster_under_min_isr_partitions",
-                "Partitions that this node leads, and of which fewer replicas are in sync than min.insync.replicas.",
+                "Partitions that this node leads, and of which fewer replicas keep up than min.insync.replicas.",
             )?,
             without_leader: r.gauge(
                 "chronos_cluster_leaderless_partitions",
@@ -35,8 +38,8 @@ impl ReplicaMetrics {
         })
     }
 
-    pub(super) fn update(&self, image: &Image, node: i32) {
-        let counts = Counts::of(image, node);
+    pub(super) fn update(&self, image: &Image, node: i32, stalled: &BTreeSet<(TopicId, i32)>) {
+        let counts = Counts::of(image, node, stalled);
         self.under_replicated.set(counts.under_replicated);
         self.under_min_isr.set(counts.under_min_isr);
         self.without_leader.set(counts.without_leader);
@@ -54,11 +57,11 @@ struct Counts {
 }
 
 impl Counts {
-    fn of(image: &Image, node: i32) -> Self {
+    fn of(image: &Image, node: i32, stalled: &BTreeSet<(TopicId, i32)>) -> Self {
         let nodes = image.nodes();
         let mut counts = Self::default();
         for topic in image.topics.values() {
-            for partition in &topic.partitions {
+            for (index, partition) in (0i32..).zip(&topic.partitions) {
                 counts.lacking_ids +=
                     i64::from(partition.replicas_lacking_ids().any(|id| id == node));
                 let rules = image.rules(topic, partition);
@@ -66,8 +69,11 @@ impl Counts {
                 if !in_sync.contains(&partition.leader_id()) {
                     counts.without_leader += 1;
                 } else if partition.leader == Some(node) {
-                    counts.under_replicated += i64::from(in_sync.len() < partition.replica_count());
-                    counts.under_min_isr += i64::from(in_sync.len() < rules.min_isr());
+                    let is_stalled = stalled.contains(&(topic.id, index));
+                    counts.under_replicated +=
+                        i64::from(is_stalled || in_sync.len() < partition.replica_count());
+                    counts.under_min_isr +=
+                        i64::from(is_stalled || in_sync.len() < rules.min_isr());
                 }
             }
         }
@@ -80,7 +86,6 @@ mod tests {
     use std::collections::BTreeMap;
 
     use metadata::Command;
-    use storage::units::TopicId;
 
     use super::*;
 
@@ -100,7 +105,9 @@ mod tests {
             without_leader: 1,
             lacking_ids: 0,
         };
-        assert_eq!(Counts::of(&image, 1), counts(2, 1));
-        assert_eq!(Counts::of(&image, 2), counts(0, 0));
+        assert_eq!(Counts::of(&image, 1, &[].into()), counts(2, 1));
+        assert_eq!(Counts::of(&image, 2, &[].into()), counts(0, 0));
+        let stalled = [(TopicId::from_u128(1), 0)].into();
+        assert_eq!(Counts::of(&image, 1, &stalled), counts(3, 2));
     }
 }

@@ -37,6 +37,11 @@ pub fn problems_of_cluster(
         let id = (replica.topic, replica.partition, replica.node);
         behind.insert(id, replica.records);
     }
+    let stalled = reports
+        .values()
+        .flatten()
+        .flat_map(|r| r.stalled.iter().copied());
+    let stalled = stalled.collect();
     let mut found = lost_nodes(image, &reports);
     // The cause is more useful than the fact that the node does not respond.
     found.retain(|lost| {
@@ -74,6 +79,7 @@ pub fn problems_of_cluster(
             let cluster = Cluster {
                 nodes: &nodes,
                 behind: &behind,
+                stalled: &stalled,
                 image,
             };
             found.extend(cluster.problems(topic, index, partition));
@@ -192,6 +198,7 @@ fn lost_nodes(image: &Image, reports: &Reports) -> Vec<Problem> {
 struct Cluster<'a> {
     nodes: &'a Nodes,
     behind: &'a Behind,
+    stalled: &'a BTreeSet<(TopicId, i32)>,
     image: &'a Image,
 }
 
@@ -206,7 +213,7 @@ impl Cluster<'_> {
                     "it has no leader, and since the recovery only node {node} has its records. Start that node. If its log is too short, allow unclean elections until it leads, which keeps the rest. Only if the log does not open, also start the node without the folder of the partition, which gives up all records"
                 ),
                 _ if let [node] = partition.live_isr(self.nodes)[..] => format!(
-                    "it has no leader until the log of node {node} was compared with that of another replica in sync ({}); start one. After 30 s, node {node} leads without that, unless its log shows a loss",
+                    "it has no leader until the log of node {node} was compared with that of another replica in sync ({}); start one. After 30 s, node {node} leads without that, unless its log shows a loss. If the others are lost for good, allow unclean elections until it has a leader",
                     list(&partition.isr.iter().copied().filter(|other| *other != node).collect::<Vec<_>>())
                 ),
                 isr if isr.is_empty() => "it has no leader, and no replica has all records. Start the nodes of its replicas. If a recovery has found none of them, move it to live nodes".into(),
@@ -229,6 +236,13 @@ impl Cluster<'_> {
                 "{} in sync, but min.insync.replicas is {}: producers with acks=all are refused, and held records wait",
                 replicas(live.len()),
                 rules.min_isr()
+            );
+            found.push(problem(Reason::UnderMinIsr, name.as_str(), why));
+        } else if self.stalled.contains(&(topic.id, index)) {
+            let why = format!(
+                "fewer than {} replicas keep up with node {}, which is min.insync.replicas: producers with acks=all and held records wait; check the disks and links of the others",
+                rules.min_isr(),
+                partition.leader_id()
             );
             found.push(problem(Reason::UnderMinIsr, name.as_str(), why));
         }
@@ -313,6 +327,18 @@ mod tests {
             subject(Reason::OneReplica, "one"),
         ];
         assert_eq!(found(&image, Reports::new()), expected);
+    }
+
+    #[test]
+    fn members_that_do_not_keep_up_do_not_count_as_in_sync() {
+        let image = image(&[("t", vec![1, 2])]);
+        let report = NodeReport {
+            stalled: [(image.topics["t"].id, 0)].into(),
+            ..NodeReport::default()
+        };
+        let stalled = (Reason::UnderMinIsr, "t-0".to_owned());
+        assert!(!found(&image, Reports::new()).contains(&stalled));
+        assert!(found(&image, Reports::from([(1, Ok(report))])).contains(&stalled));
     }
 
     #[test]

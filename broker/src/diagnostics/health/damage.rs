@@ -1,24 +1,18 @@
 //! Finds the damaged replicas of a node, and says what happens to them.
 
 use metadata::{Image, PartitionState, level::Level};
-use partition::Slot;
 use storage::units::PartitionKey;
 
 use super::{Problem, Reason, problem};
 use crate::Broker;
 
-/// Returns whether a replica does not open because it is damaged, while another node leads its partition.
+/// Returns whether a replica is damaged, while another node leads its partition.
 pub(super) fn is_served_elsewhere(broker: &Broker, image: &Image, key: PartitionKey) -> bool {
     let slot = broker.registry.get(key);
-    matches!(
-        slot,
-        Some(Slot::Offline {
-            is_damaged: true,
-            ..
-        })
-    ) && image
-        .leader_of(key)
-        .is_some_and(|leader| leader != broker.node_id)
+    slot.is_some_and(|slot| slot.damage().is_some())
+        && image
+            .leader_of(key)
+            .is_some_and(|leader| leader != broker.node_id)
 }
 
 /// Returns the replicas that are damaged or being repaired, and whether the disk keeps failing.
@@ -27,7 +21,8 @@ pub(super) fn problems(broker: &Broker) -> Vec<Problem> {
     let damaged = registry.conditions().into_keys().filter_map(|key| {
         let slot = registry.get(key)?;
         // Otherwise the partition is reported as offline.
-        if matches!(slot, Slot::Offline { .. }) && !is_served_elsewhere(broker, &image, key) {
+        let is_offline = slot.log().is_none_or(|log| log.offsets().poisoned);
+        if is_offline && !is_served_elsewhere(broker, &image, key) {
             return None;
         }
         let next = next_step(&image, image.partition((key.topic, key.index))?);

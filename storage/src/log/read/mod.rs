@@ -2,6 +2,7 @@
 
 pub(super) mod by_time;
 pub(super) mod estimate;
+mod frames;
 mod records_left;
 mod result;
 pub(super) mod scrub;
@@ -14,17 +15,19 @@ use std::{
     sync::{Arc, Weak},
 };
 
+use self::frames::Frames;
 pub use self::result::{Chunk, FileSlice, ReadResult};
 use super::{
     commit::tail_copies::SegmentPlace,
     error::ReadError,
     log::Log,
     offsets::{Committed, Offsets},
-    segment::open::Segment,
+    segment::{SEGMENT_HEADER_LEN, open::Segment},
     state::transactions::AbortedTransaction,
 };
 use crate::{
     batch::{BatchHeader, BatchView, HEADER_LEN},
+    frame::UnitHead,
     units::Offset,
 };
 
@@ -211,10 +214,8 @@ impl Log {
         read: impl FnOnce(&Arc<Segment>, u64, BatchHeader) -> Result<T, ReadError>,
     ) -> Result<Option<T>, ReadError> {
         for segment in self.segments_from(offset).iter() {
-            let size = segment.index.read().size;
-            if let Some((position, header)) = find(segment, offset, size, ReadUpTo::All)? {
-                let covers = header.base_offset <= offset.0;
-                return covers.then(|| read(segment, position, header)).transpose();
+            if let Some((position, header)) = Frames::find(segment, offset)? {
+                return read(segment, position, header).map(Some);
             }
         }
         Ok(None)
@@ -238,8 +239,10 @@ impl Log {
     ) -> Result<(), ReadError> {
         for segment in self.segments_from(from).iter() {
             let positions = segment.index.read().specials_from(from);
+            let mut frames =
+                Frames::new(segment, (SEGMENT_HEADER_LEN as u64, segment.first_offset));
             for position in positions {
-                let header = header_at(segment, u64::from(position))?;
+                let header = frames.header_at(u64::from(position))?;
                 if header.last_offset() < from.0 || !wanted(&header) {
                     continue;
                 }
@@ -358,6 +361,14 @@ fn slices(
 /// Reads the header of a batch. Fails if its length or offsets do not fit the segment, since a reader that followed a damaged header would skip
 /// records.
 pub(super) fn header_at(segment: &Segment, position: u64) -> Result<BatchHeader, ReadError> {
+    header_with_body_at(segment, position).map(|(header, _)| header)
+}
+
+/// Works like [`header_at`], and also returns the first bytes of the body.
+fn header_with_body_at(
+    segment: &Segment,
+    position: u64,
+) -> Result<(BatchHeader, [u8; UnitHead::LEN]), ReadError> {
     let (size, next_offset) = {
         let index = segment.index.read();
         (index.size, index.next_offset)
@@ -369,15 +380,21 @@ pub(super) fn header_at(segment: &Segment, position: u64) -> Result<BatchHeader,
     if position + HEADER_LEN as u64 > size {
         return Err(misfit());
     }
-    let mut bytes = [0; HEADER_LEN];
-    segment.read_exact_at(&mut bytes, position)?;
+    let mut bytes = [0; HEADER_LEN + UnitHead::LEN];
+    let len = usize::try_from(size - position).map_or(bytes.len(), |left| left.min(bytes.len()));
+    segment.read_exact_at(bytes.split_at_mut(len).0, position)?;
     let header =
         BatchHeader::parse(&bytes).map_err(|e| corrupt(segment, position, e.to_string()))?;
     let fits = position + header.total_len() as u64 <= size
         && header.base_offset >= segment.first_offset.0
         && header.last_offset_delta >= 0
         && header.last_offset() < next_offset.0;
-    if fits { Ok(header) } else { Err(misfit()) }
+    let body = bytes.last_chunk().copied().unwrap_or_default();
+    if fits {
+        Ok((header, body))
+    } else {
+        Err(misfit())
+    }
 }
 
 pub(super) fn load(

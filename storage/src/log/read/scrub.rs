@@ -11,11 +11,10 @@ use std::{
 
 use bytes::Bytes;
 
-use super::{corrupt, header_at, limit, load};
+use super::{ReadResult, corrupt, frames::Sequence, header_at, limit, load};
 use crate::{
-    batch::{BatchHeader, HEADER_LEN},
+    batch::{BatchHeader, BatchView, HEADER_LEN},
     disk::{OpenMode, is_of_place},
-    frame::UnitHead,
     log::{
         log::Log,
         segment::{
@@ -25,7 +24,7 @@ use crate::{
         },
         state::leader_epochs::LeaderEpochs,
     },
-    units::Offset,
+    units::{LeaderEpoch, Offset},
 };
 
 /// Damage that a scrub found.
@@ -44,7 +43,19 @@ impl Log {
     /// keeps the ranges that were known of it.
     pub fn scrub(&self, pace: &mut dyn FnMut(usize) -> ControlFlow<()>) -> Vec<FoundDamage> {
         let committed = self.committed();
-        self.scrub_where(&|segment| limit(segment, &committed), pace)
+        let mut is_complete = true;
+        let found = self.scrub_where(&|segment| limit(segment, &committed), &mut |bytes| {
+            let flow = pace(bytes);
+            is_complete &= flow.is_continue();
+            flow
+        });
+        self.is_scrubbed.fetch_or(is_complete, Relaxed);
+        found
+    }
+
+    /// Returns whether a scrub has read all segments, and no read has failed that is still to be explained.
+    pub fn is_scrubbed(&self) -> bool {
+        self.is_scrubbed.load(Relaxed) && !self.is_suspect()
     }
 
     /// Returns whether a read has failed since the last [`Self::scrub_suspects`].
@@ -85,6 +96,18 @@ impl Log {
                     .all(|f| epochs.contradict(&f.header).is_none())
             })
         })
+    }
+
+    /// Reads the result of a [`Self::read`] from `from`, and verifies its whole batches. A failure makes the segment suspect. Blocks on the disk.
+    pub fn verify(&self, from: Offset, read: &ReadResult) -> bool {
+        let is_valid = read
+            .to_bytes()
+            .is_ok_and(|bytes| are_valid_batches(bytes, self.offsets().epoch));
+        if !is_valid {
+            self.suspect(read.first_offset.unwrap_or(from));
+            self.suspect(from);
+        }
+        is_valid
     }
 
     /// Returns the number of known damaged ranges.
@@ -181,6 +204,28 @@ impl Log {
     }
 }
 
+/// Returns whether batches have the right checksums, rising offsets, and no later epoch than the log. The last one may be incomplete.
+fn are_valid_batches(mut bytes: Bytes, epoch: LeaderEpoch) -> bool {
+    let mut last = -1;
+    while bytes.len() >= HEADER_LEN {
+        let Ok(header) = BatchHeader::parse(&bytes) else {
+            return false;
+        };
+        if header.total_len() > bytes.len() {
+            break;
+        }
+        let bytes = bytes.split_to(header.total_len());
+        if header.base_offset <= last
+            || header.leader_epoch > epoch.0
+            || !(BatchView { header, bytes }).verify_crc()
+        {
+            return false;
+        }
+        last = header.last_offset();
+    }
+    true
+}
+
 /// Returns the damaged ranges; `None` after an error that says nothing about the bytes, such as a lack of memory.
 fn scrub_segment(
     segment: &Segment,
@@ -190,11 +235,7 @@ fn scrub_segment(
 ) -> ControlFlow<(), Option<Vec<Damage>>> {
     let mut damages: Vec<Damage> = Vec::new();
     let mut position = SEGMENT_HEADER_LEN as u64;
-    let mut next = segment.first_offset;
-    // First offset of the current unit, whose frames share its offsets.
-    let mut unit = next;
-    // The frames that the unit's HOLD has announced.
-    let mut following = 0_u16;
+    let mut sequence = Sequence::at(segment.first_offset);
     while position < limit {
         let header = header_at(segment, position);
         pace(header.as_ref().map_or(HEADER_LEN, BatchHeader::total_len))?;
@@ -205,24 +246,20 @@ fn scrub_segment(
                 return Err(corrupt(segment, position, why));
             }
             let base = Offset(header.base_offset);
-            let expected = if following > 0 { unit } else { next };
+            let expected = sequence.expected();
             // Behind damage, the beginning of a unit may be unknown.
-            if base != expected && (damages.is_empty() || !(unit..next).contains(&base)) {
+            if base != expected
+                && (damages.is_empty() || !(sequence.unit..sequence.next).contains(&base))
+            {
                 let why = format!("it starts at offset {base}, {expected} follows");
                 return Err(corrupt(segment, position, why));
             }
-            let head = UnitHead::parse(&header, &batch.records()).ok().flatten();
-            Ok((header, head))
+            Ok(batch)
         });
         match batch {
-            Ok((header, head)) => {
-                following = head.map_or(following.saturating_sub(1), |h| h.following_frames);
-                position += header.total_len() as u64;
-                next = next.max(Offset(header.last_offset() + 1));
-                let base = Offset(header.base_offset);
-                if base >= unit {
-                    unit = if header.is_hidden() { base } else { next };
-                }
+            Ok(batch) => {
+                sequence.pass(&batch.header, &batch.records());
+                position += batch.header.total_len() as u64;
             }
             Err(error) if !error.is_damage() => return ControlFlow::Continue(None),
             Err(error) => {
@@ -231,13 +268,12 @@ fn scrub_segment(
                 damages.push(Damage {
                     start: position,
                     end,
-                    first: next,
+                    first: sequence.next,
                     last: Offset(last.0 - 1),
                     why: error.to_string(),
                 });
                 position = end;
-                next = next.max(last);
-                (unit, following) = (next, 0);
+                sequence = Sequence::at(sequence.next.max(last));
             }
         }
     }

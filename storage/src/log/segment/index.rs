@@ -145,11 +145,27 @@ impl SegmentIndex {
 
     /// Returns the position of a batch at or before `offset`, from which a search for it can start.
     pub(crate) fn position_for_offset(&self, offset: Offset) -> u64 {
+        self.start_for_offset(offset).0
+    }
+
+    /// Returns the position and the offset of a unit at or before `offset`.
+    pub(crate) fn start_for_offset(&self, offset: Offset) -> (u64, Offset) {
         // The offset is below the first one if the search began in an earlier segment.
         let relative = offset.0.saturating_sub(self.first_offset.0).max(0);
         let relative = u32::try_from(relative).unwrap_or(u32::MAX);
-        let recent = self.recent.position_for(relative).map(u64::from);
-        recent.unwrap_or_else(|| self.before(|e| e.relative_offset <= relative))
+        let indexed = || {
+            let after = self
+                .entries
+                .partition_point(|e| e.relative_offset <= relative);
+            let entry = self.entries.get(after.checked_sub(1)?)?;
+            Some((entry.relative_offset, entry.position))
+        };
+        match self.recent.start_for(relative).or_else(indexed) {
+            Some((relative, position)) => {
+                (position.into(), self.first_offset.plus(relative.into()))
+            }
+            None => (SEGMENT_HEADER_LEN as u64, self.first_offset),
+        }
     }
 
     /// Returns the last known start of a unit up to `position`, and its offset.

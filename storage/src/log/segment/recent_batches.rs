@@ -36,8 +36,8 @@ impl RecentBatches {
         }
     }
 
-    /// Returns the position of the last unit that starts at or before an offset; `None` if it is not known.
-    pub(super) fn position_for(&self, relative_offset: u32) -> Option<u32> {
+    /// Returns the relative offset and the position of the last unit that starts at or before an offset; `None` if it is not known.
+    pub(super) fn start_for(&self, relative_offset: u32) -> Option<(u32, u32)> {
         let (younger, older) = self.starts.split_at(self.oldest);
         let is_before = |(offset, _): &(u32, u32)| *offset <= relative_offset;
         let half = if younger.first().is_some_and(is_before) {
@@ -46,7 +46,7 @@ impl RecentBatches {
             older
         };
         let last = half.partition_point(is_before).checked_sub(1)?;
-        half.get(last).map(|(_, position)| *position)
+        half.get(last).copied()
     }
 }
 
@@ -54,19 +54,23 @@ impl RecentBatches {
 mod tests {
     use super::*;
 
+    fn position_for(recent: &RecentBatches, offset: u32) -> Option<u32> {
+        recent.start_for(offset).map(|(_, position)| position)
+    }
+
     #[test]
     fn only_the_last_batches_are_known() {
         let mut recent = RecentBatches::default();
-        assert_eq!(recent.position_for(9), None);
+        assert_eq!(position_for(&recent, 9), None);
         for batch in 0..200 {
             recent.push(batch * 10, batch * 1_000);
-            assert_eq!(recent.position_for(u32::MAX), Some(batch * 1_000));
+            assert_eq!(position_for(&recent, u32::MAX), Some(batch * 1_000));
         }
-        assert_eq!(recent.position_for(1_989), Some(198_000));
-        assert_eq!(recent.position_for(1_990), Some(199_000));
-        assert_eq!(recent.position_for(1_279), Some(127_000));
-        assert_eq!(recent.position_for(1_280), Some(128_000));
-        assert_eq!(recent.position_for(720), Some(72_000));
-        assert_eq!(recent.position_for(719), None);
+        assert_eq!(position_for(&recent, 1_989), Some(198_000));
+        assert_eq!(position_for(&recent, 1_990), Some(199_000));
+        assert_eq!(position_for(&recent, 1_279), Some(127_000));
+        assert_eq!(position_for(&recent, 1_280), Some(128_000));
+        assert_eq!(position_for(&recent, 720), Some(72_000));
+        assert_eq!(position_for(&recent, 719), None);
     }
 }

@@ -12,6 +12,9 @@ use tokio::time::Instant;
 use super::decisions::PartitionId;
 use crate::control::ReportedLog;
 
+/// How long two members of the ISR wait for the reports of the other live replicas.
+const REPORTS_TIMEOUT: Duration = Duration::from_secs(5);
+
 #[derive(Debug)]
 struct Report {
     /// The start of the node.
@@ -54,7 +57,7 @@ impl Candidates {
         }
     }
 
-    /// Returns the logs of each partition that has no leader, once all live replicas have reported theirs. Forgets all others, and those of earlier starts: a log
+    /// Returns the logs of each partition that has no leader, once all live replicas have reported theirs, or a member has waited for them in vain. Forgets all others, and those of earlier starts: a log
     /// can be shorter after a start.
     pub(super) fn leaderless(&mut self, image: &Image, now: Instant) -> Vec<Leaderless> {
         let nodes = image.nodes();
@@ -74,16 +77,21 @@ impl Candidates {
                 .replicas
                 .iter()
                 .filter(|n| state.is_available(&nodes, **n));
-            if live.into_iter().all(|node| reports.contains_key(node)) {
-                let members = state.live_isr(&nodes);
-                let since = members
-                    .iter()
-                    .filter_map(|node| Some(reports.get(node)?.since));
-                let wait = Duration::from_millis(WAIT_MS.unsigned_abs());
+            let members = state.live_isr(&nodes);
+            let since = members
+                .iter()
+                .filter_map(|node| Some(reports.get(node)?.since));
+            let waited = since
+                .clone()
+                .min()
+                .map_or(Duration::ZERO, |since| now - since);
+            // A node whose disk hangs is alive, and reports nothing.
+            let gives_up = waited >= REPORTS_TIMEOUT && since.count() >= 2;
+            if gives_up || live.into_iter().all(|node| reports.contains_key(node)) {
                 complete.push(Leaderless {
                     partition: *partition,
                     logs: reports.values().map(|report| report.log).collect(),
-                    has_waited: since.min().is_some_and(|since| now >= since + wait),
+                    has_waited: waited >= Duration::from_millis(WAIT_MS.unsigned_abs()),
                 });
             }
         }

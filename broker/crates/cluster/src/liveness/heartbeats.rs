@@ -112,9 +112,11 @@ async fn send_large_calls(member: &ClusterMember, target: &Target) {
     // A request that changes nothing, and that all releases know.
     let request = serde_json::json!(ControlRequest::DescribeQuorum).to_string();
     let padded = Bytes::from(format!("{request:LARGE_BYTES$}"));
+    let mut sent_at = Instant::now();
     loop {
-        tokio::time::sleep(LARGE_INTERVAL).await;
-        let sent_at = Instant::now();
+        // After a timeout, the next call shows at once whether the loss lasts.
+        tokio::time::sleep_until(sent_at + LARGE_INTERVAL).await;
+        sent_at = Instant::now();
         let sent = peer
             .call(
                 Kind::Control,

@@ -24,8 +24,8 @@ pub enum Impairment {
     /// Nothing can be sent to its leaders and coordinators from there.
     #[error("node {0} cannot call it")]
     NotCallableBy(i32),
-    /// Its followers get heartbeats, but no records.
-    #[error("small packets reach the other nodes, but large ones do not")]
+    /// Heartbeats pass one of its links, but records do not.
+    #[error("small packets pass its links to the other nodes, but large ones do not")]
     LargePacketsLost,
     /// Each commit would wait for its disk.
     #[error("its syncs take {} ms, far longer than those of the other nodes", .0.as_millis())]
@@ -41,6 +41,24 @@ impl Liveness {
             .collect()
     }
 
+    /// Returns whether the last large call to a node was lost.
+    pub(super) fn loses_large_packets(&self, node: i32) -> bool {
+        self.links
+            .get(&node)
+            .is_some_and(|link| link.loses_large_packets)
+    }
+
+    /// Returns whether the large calls of all other `live` nodes to this one get lost.
+    pub(super) fn gets_no_large_packets(&self, live: &BTreeSet<i32>) -> bool {
+        self.is_true_of_all(live, |link| link.answer.loses_large_packets)
+    }
+
+    /// Returns whether all `live` nodes answer, and something holds for each link. With one other node, nobody can tell which of the two is at fault.
+    fn is_true_of_all(&self, live: &BTreeSet<i32>, holds: impl Fn(&Link) -> bool) -> bool {
+        let mut links = self.links.iter().filter(|(node, _)| live.contains(node));
+        links.clone().count() > 1 && links.all(|(_, link)| !link.has_failed && holds(link))
+    }
+
     /// Returns what impairs this node. `live` are the nodes that are not fenced, and `slow_sync` is the time of a sync if all of them are slow.
     pub(super) fn impairment(
         &self,
@@ -48,23 +66,22 @@ impl Liveness {
         slow_sync: Option<Duration>,
         now: Instant,
     ) -> Option<Impairment> {
-        let links = self.links.iter().filter(|(node, _)| live.contains(node));
-        // With one other node, nobody can tell which of the two is at fault.
-        let is_true_of_all = |holds: &dyn Fn(&Link) -> bool| {
-            links.clone().count() > 1
-                && links
-                    .clone()
-                    .all(|(_, link)| !link.has_failed && holds(link))
-        };
         let is_faster = |own: Duration, link: &Link| {
             link.answer
                 .sync_time
                 .is_some_and(|time| time * SLOWER_BY <= own)
         };
-        if let Some(own) = slow_sync.filter(|own| is_true_of_all(&|link| is_faster(*own, link))) {
+        if let Some(own) =
+            slow_sync.filter(|own| self.is_true_of_all(live, |link| is_faster(*own, link)))
+        {
             return Some(Impairment::SlowDisk(own));
         }
-        if is_true_of_all(&|link| link.loses_large_packets) {
+        // The sender is at fault, unless its target gets large packets from nobody.
+        let is_blameless =
+            |link: &Link| !link.loses_large_packets || link.answer.gets_no_large_packets;
+        let all_answer = self.is_true_of_all(live, |_| true);
+        let is_sender = all_answer && !self.is_true_of_all(live, is_blameless);
+        if is_sender || self.gets_no_large_packets(live) {
             return Some(Impairment::LargePacketsLost);
         }
         // If no packet passes between two nodes, neither learns it from the other.
@@ -151,14 +168,19 @@ mod tests {
     }
 
     #[test]
-    fn large_packets_that_reach_no_node_are_the_fault_of_the_sender() {
-        let to_all = found(&[2, 3], false, |_, link| link.loses_large_packets = true);
-        assert_eq!(to_all, Some(Impairment::LargePacketsLost));
-        assert_eq!(
-            found(&[2, 3], false, |node, link| link.loses_large_packets =
-                node == 3),
-            None
-        );
+    fn lost_large_packets_are_the_fault_of_the_sender_unless_the_target_gets_none() {
+        let lost = Some(Impairment::LargePacketsLost);
+        let to_one = |node, link: &mut Link| link.loses_large_packets = node == 3;
+        assert_eq!(found(&[2, 3], false, to_one), lost);
+        assert_eq!(found(&[3], false, to_one), None);
+        let of_target = |node, link: &mut Link| {
+            (link.loses_large_packets, link.answer.gets_no_large_packets) = (node == 3, node == 3);
+        };
+        assert_eq!(found(&[2, 3], false, of_target), None);
+        let from_all = |_, link: &mut Link| link.answer.loses_large_packets = true;
+        assert_eq!(found(&[2, 3], false, from_all), lost);
+        let from_one = |node, link: &mut Link| link.answer.loses_large_packets = node == 3;
+        assert_eq!(found(&[2, 3], false, from_one), None);
     }
 
     #[test]

@@ -25,6 +25,10 @@ const ROUND_TRIPS_COMPARED: usize = 4;
 /// The answer to a heartbeat. Level 1 answers with no bytes, which stands for the default.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "the facts are independent of each other"
+)]
 pub(super) struct HeartbeatAnswer {
     /// The version of the answering node's metadata.
     pub(super) version: u64,
@@ -40,6 +44,12 @@ pub(super) struct HeartbeatAnswer {
     pub(super) impairment: Option<impairment::Impairment>,
     /// Whether its disk would delay commits, or has done so a moment ago.
     pub(super) has_slow_disk: bool,
+    /// Whether its disk is full, or keeps failing.
+    pub(super) has_bad_disk: bool,
+    /// Whether its large calls to the sender get lost.
+    pub(super) loses_large_packets: bool,
+    /// Whether the large calls of all other nodes to it get lost.
+    pub(super) gets_no_large_packets: bool,
 }
 
 /// Whether a controller can change the metadata.
@@ -210,6 +220,11 @@ impl Liveness {
         self.nodes_where(|link| now - link.answered_at >= time || link.answer.cannot_call)
     }
 
+    /// Returns the nodes whose disks are full, or keep failing.
+    pub(super) fn bad_disks(&self) -> BTreeSet<i32> {
+        self.nodes_where(|link| link.answer.has_bad_disk)
+    }
+
     fn nodes_where(&self, matches: impl Fn(&Link) -> bool) -> BTreeSet<i32> {
         let links = self.links.iter().filter(|(_, link)| matches(link));
         links.map(|(node, _)| *node).collect()
@@ -284,6 +299,9 @@ mod tests {
         sync_time: None,
         impairment: None,
         has_slow_disk: false,
+        has_bad_disk: false,
+        loses_large_packets: false,
+        gets_no_large_packets: false,
     };
 
     /// Returns node 1, which has called the nodes 2 to 4 since `start`.

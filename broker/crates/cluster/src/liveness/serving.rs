@@ -102,7 +102,16 @@ impl ClusterMember {
             return HeartbeatAnswer::default();
         };
         let image = metadata.image();
-        let unanswered = self.liveness.lock().unanswered(Instant::now());
+        let (unanswered, loses_large_packets, gets_no_large_packets) = {
+            let liveness = self.liveness.lock();
+            let live = image.live_brokers().map(|(id, _)| id).collect();
+            let unanswered = liveness.unanswered(Instant::now());
+            (
+                unanswered,
+                liveness.loses_large_packets(node),
+                liveness.gets_no_large_packets(&live),
+            )
+        };
         let impaired = *self.impaired.lock();
         HeartbeatAnswer {
             version: image.version,
@@ -112,6 +121,9 @@ impl ClusterMember {
             sync_time: Some(storage::disk::syncs::last_time()),
             impairment: impaired.current(),
             has_slow_disk: matches!(impaired.lasting(), Some(Impairment::SlowDisk(_))),
+            has_bad_disk: self.has_bad_disk(),
+            loses_large_packets,
+            gets_no_large_packets,
         }
     }
 

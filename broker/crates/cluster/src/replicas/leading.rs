@@ -369,9 +369,14 @@ impl LedPartition {
 
     /// Returns whether producers wait for a replica that is not in sync: it is about to join, or too few others are in sync.
     pub(super) fn waits_for(&self, node: i32, nodes: &Nodes) -> bool {
+        let is_joining = self.state().replicas.is_joining(node);
+        is_joining || self.is_stalled(nodes)
+    }
+
+    /// Returns whether nothing is committed, because too few members of the ISR keep up.
+    pub(super) fn is_stalled(&self, nodes: &Nodes) -> bool {
         let replicas = &self.state().replicas;
-        replicas.is_joining(node)
-            || replicas.needs_member(nodes, self.leader_log(), millis(self.started))
+        replicas.needs_member(nodes, self.leader_log(), millis(self.started))
     }
 
     /// Sorts replicas so that those with the most records come first.

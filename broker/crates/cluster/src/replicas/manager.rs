@@ -25,7 +25,7 @@ use replication::{
 use settings::{ClusterConfig, ClusterTimeouts, LiveConfig};
 use storage::{
     log::LogDescription,
-    units::{Offset, PartitionKey},
+    units::{Offset, PartitionKey, TopicId},
 };
 use tokio::{
     sync::{Notify, watch},
@@ -110,6 +110,11 @@ impl ReplicaManager {
     /// Returns whether the disk is too full for records of clients.
     pub fn lacks_space(&self) -> bool {
         self.registry.lacks_space(self.registry.now())
+    }
+
+    /// Returns whether the disk has damaged logs again and again.
+    pub fn keeps_failing(&self) -> bool {
+        self.registry.keeps_failing()
     }
 
     /// Ends copying partitions whose leader has changed, or whose log is about to be replaced. Their logs change only by the next role from here on.
@@ -403,6 +408,17 @@ impl ReplicaManager {
             led.acked(&ack);
         }
         Ok(Payload::default())
+    }
+
+    /// Returns the partitions that this node leads, and of which too few replicas keep up. Their ISR does not show that: it keeps its minimum.
+    pub fn stalled(&self) -> BTreeSet<(TopicId, i32)> {
+        let nodes = self.metadata.image().nodes();
+        let led: Vec<Arc<LedPartition>> = self.led.read().values().map(Arc::clone).collect();
+        let keys = led
+            .iter()
+            .filter(|led| led.is_stalled(&nodes))
+            .map(|led| led.partition.key);
+        keys.map(|key| (key.topic, key.index)).collect()
     }
 
     /// Returns the replicas of other nodes that are not in sync and lack records of partitions that this node leads.

@@ -220,9 +220,12 @@ impl Cursor {
             if left.len() < HEADER_LEN || header.total_len() > left.len() {
                 break;
             }
-            let damaged = || ReplayError::Damaged {
-                partition: index,
-                offset: header.base_offset,
+            let damaged = || {
+                self.partition.log().suspect(self.next);
+                ReplayError::Damaged {
+                    partition: index,
+                    offset: header.base_offset,
+                }
             };
             let batch =
                 BatchView::parse(left.split_to(header.total_len())).map_err(|_| damaged())?;

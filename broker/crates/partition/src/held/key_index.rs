@@ -21,7 +21,7 @@ use std::{
     path::{Path, PathBuf},
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
 
@@ -62,6 +62,7 @@ pub struct KeyIndex {
     run: u64,
     /// The approximate number of keys after the last sweep.
     left_by_sweep: AtomicU64,
+    is_damaged: AtomicBool,
 }
 
 /// The entry of a schedule key in the index.
@@ -96,6 +97,7 @@ impl KeyIndex {
             syncs: None,
             run: Uuid::new_v4().as_u64_pair().1,
             left_by_sweep: AtomicU64::new(0),
+            is_damaged: AtomicBool::new(false),
         })
     }
 
@@ -148,11 +150,18 @@ impl KeyIndex {
     fn checked<T>(&self, result: Result<T, KvError>) -> Result<T, KvError> {
         if let (Err(error), Some(syncs)) = (&result, &self.syncs)
             && error.is_damage()
+            && !self.is_damaged()
         {
-            error!(%error, "the index of schedule keys is damaged; restart the node, which builds it again");
+            error!(%error, "an index is damaged");
             syncs.spoil()?;
+            self.is_damaged.store(true, Ordering::Relaxed);
         }
         result
+    }
+
+    /// Returns whether a call has met damage. The next start builds the index again.
+    pub fn is_damaged(&self) -> bool {
+        self.is_damaged.load(Ordering::Relaxed)
     }
 
     fn existing(&self) -> Option<Arc<Kv>> {
@@ -381,7 +390,7 @@ impl KeyIndex {
     /// Makes all entries durable.
     pub fn sync(&self) -> Result<(), KvError> {
         match (self.existing(), &self.syncs) {
-            (Some(store), Some(syncs)) => syncs.sync(&store),
+            (Some(store), Some(syncs)) => self.checked(syncs.sync(&store)),
             (Some(store), None) => store.sync(),
             (None, _) => Ok(()),
         }

@@ -14,6 +14,7 @@ use super::{
     hold_cache::{HoldCache, HoldError},
     settled,
 };
+use crate::offset_and_epoch::has_replicas;
 
 /// The bytes of HOLD frames that a [`Loader`] keeps, besides the last frame: records that are due at similar times often came in one batch.
 const LOADED_BYTES_MAX: usize = 256 << 10;
@@ -134,7 +135,7 @@ impl<'a> Loader<'a> {
         }
     }
 
-    /// Returns the held record with a schedule key, committed or not; `None` if there is none, or if it is damaged. Blocks on the disk.
+    /// Returns the held record with a schedule key, committed or not; `None` if there is none, or if a single node has it damaged. Blocks on the disk.
     pub fn load_by_key(&mut self, key: &[u8]) -> Result<Option<HeldRecord>, HeldError> {
         self.load_keyed(key, false)
     }
@@ -149,7 +150,11 @@ impl<'a> Loader<'a> {
         let Some(entry) = entry.filter(|entry| or_ended || !entry.key.is_ended()) else {
             return Ok(None);
         };
-        let record = self.load_if_whole(&entry)?;
+        let record = if has_replicas(self.held.log()) {
+            self.load(&entry)?
+        } else {
+            self.load_if_whole(&entry)?
+        };
         Ok(record.filter(|record| record.schedule_key().is_some_and(|own| own == key)))
     }
 

@@ -68,6 +68,8 @@ pub struct MessageIdIndex {
     hash: MessageIdHash,
     clock: Arc<dyn Clock>,
     metrics: Arc<Metrics>,
+    /// When this start has found that the store was lost.
+    lost_at_ms: Option<i64>,
     /// Created with the first run.
     store: RwLock<Option<Arc<Runs>>>,
     filter: Filter,
@@ -116,7 +118,8 @@ impl MessageIdIndex {
         metrics: Arc<Metrics>,
     ) -> Result<Self, KvError> {
         let windows = Windows::default();
-        let mut opened = None;
+        let filter = path.with_extension("filter");
+        let (mut opened, has_existed) = (None, path.exists() || filter.exists());
         if path.join("CURRENT").exists() {
             match open_store(path, &windows, &clock).and_then(Opened::read) {
                 Ok(found) => opened = Some(found),
@@ -129,14 +132,16 @@ impl MessageIdIndex {
                 }
             }
         }
+        let lost_at_ms = (has_existed && opened.is_none()).then(|| clock.wall().0);
         let opened = opened.unwrap_or_else(Opened::nothing);
         let is_empty = opened.store.is_none();
-        let saved = SavedFilter::open(path.with_extension("filter"), opened.key, opened.last_run);
+        let saved = SavedFilter::open(filter, opened.key, opened.last_run);
         Ok(Self {
             path: path.to_path_buf(),
             hash: MessageIdHash { key: opened.key },
             clock,
             metrics,
+            lost_at_ms,
             store: RwLock::new(opened.store),
             filter: Filter::default(),
             saved_filter: Mutex::new(saved),

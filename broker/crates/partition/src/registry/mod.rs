@@ -239,11 +239,7 @@ impl Registry {
 
     /// Returns the partitions whose logs cannot continue.
     pub fn failed_logs(&self) -> BTreeSet<(TopicId, i32)> {
-        let has_failed = |slot: &Slot| match slot {
-            Slot::Online(partition) => partition.offsets().poisoned,
-            Slot::Following(replica) => replica.log.offsets().poisoned,
-            Slot::Offline { .. } => true,
-        };
+        let has_failed = |slot: &Slot| slot.log().is_none_or(|log| log.offsets().poisoned);
         let slots = self.slots.read();
         let failed = slots.iter().filter(|(_, slot)| has_failed(slot));
         failed.map(|(key, _)| (key.topic, key.index)).collect()

@@ -14,7 +14,13 @@ use std::{
 
 use metadata::{Image, PartitionState, Topic};
 use replication::repair::Condition;
-use storage::{checkpoint, disk::read_all, journal, log::Log, units::PartitionKey};
+use storage::{
+    checkpoint,
+    disk::read_all,
+    journal,
+    log::Log,
+    units::{Offset, PartitionKey},
+};
 use tracing::{info, warn};
 
 use super::{Registry, Slot};
@@ -73,15 +79,27 @@ impl Repairs {
 }
 
 impl Slot {
-    /// Returns what is damaged in the replica, if anything is known to be.
+    /// Returns the log, if it is open.
+    pub fn log(&self) -> Option<&Arc<Log>> {
+        match self {
+            Self::Online(partition) => Some(partition.log()),
+            Self::Following(replica) => Some(&replica.log),
+            Self::Offline { .. } => None,
+        }
+    }
+
+    /// Returns what is damaged in the replica, if anything is known to be. After a failed sync, nobody knows what the disk has.
     pub fn damage(&self) -> Option<String> {
-        let log: &Log = match self {
-            Self::Online(partition) => partition.log(),
-            Self::Following(replica) => &replica.log,
-            Self::Offline {
-                why, is_damaged, ..
-            } => return is_damaged.then(|| why.to_string()),
-        };
+        if let Self::Offline {
+            why, is_damaged, ..
+        } = self
+        {
+            return is_damaged.then(|| why.to_string());
+        }
+        let log = self.log()?;
+        if log.offsets().poisoned {
+            return log.is_poisoned();
+        }
         let damage = log.first_damage()?;
         Some(format!(
             "offsets {} to {}: {}",
@@ -115,6 +133,24 @@ impl Registry {
     /// Returns whether the disk has damaged logs again and again since this process started.
     pub fn keeps_failing(&self) -> bool {
         self.repairs.lock().keeps_failing(self.now().0)
+    }
+
+    /// Returns whether an index of the node is damaged. Only a start builds it again.
+    pub fn has_damaged_index(&self) -> bool {
+        self.options.keys.is_damaged() || self.options.dedup.is_damaged()
+    }
+
+    /// Returns the replicas whose message ids were lost with the index, because their logs do not have all records. Each comes with the time of the loss.
+    pub fn lost_ids(&self) -> Vec<(PartitionKey, i64)> {
+        let Some(at_ms) = self.options.dedup.lost_at_ms() else {
+            return Vec::new();
+        };
+        let slots = self.slots_where(|_| true).into_iter();
+        let lacks_ids = |log: &Arc<Log>| {
+            log.may_have_message_ids() && log.first_kept().max(log.compacted_to()) > Offset(0)
+        };
+        let lacking = slots.filter(|(_, slot)| slot.log().is_some_and(lacks_ids));
+        lacking.map(|(key, _)| (key, at_ms)).collect()
     }
 
     /// Returns whether a start has given up a damaged journal, so that any log may lack its end.

@@ -20,6 +20,16 @@ use super::{MessageIdIndex, NEXT, mixed};
 use crate::message_ids::filter::Filter;
 
 impl MessageIdIndex {
+    /// Returns whether a call has met damage. The next start builds the index again.
+    pub fn is_damaged(&self) -> bool {
+        self.store.read().as_ref().is_some_and(|s| s.is_damaged())
+    }
+
+    /// Returns the time of this start, if it has found the index lost. The ids of records that were removed by then are gone with it.
+    pub fn lost_at_ms(&self) -> Option<i64> {
+        self.lost_at_ms
+    }
+
     /// Returns whether [`Self::keep_up_filter`] has something to do.
     pub fn wants_upkeep(&self) -> bool {
         self.wants_filter() || self.saved_filter.lock().wants_base()

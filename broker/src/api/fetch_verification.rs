@@ -1,0 +1,50 @@
+//! Verifies the records of fetches, so that a consumer which meets damage continues with an intact replica.
+//!
+//! Records go from the page cache to the socket without a copy. Verifying all of them would cost more than sending them, so only as many bytes
+//! are verified as the scrub reads. At a higher rate, a consumer that fetches damaged records again and again is among the verified ones soon.
+
+use std::time::Duration;
+
+use common::RateLimit;
+use metadata::{Image, level::Level};
+use parking_lot::Mutex;
+use storage::units::PartitionKey;
+use tokio::time::Instant;
+
+/// Unused bytes are kept for this long.
+const CREDIT_MAX: Duration = Duration::from_secs(1);
+
+/// The bytes that the fetches of all consumers may still verify.
+#[derive(Debug)]
+pub(crate) struct VerifiedBytes(Option<Mutex<RateLimit>>);
+
+impl VerifiedBytes {
+    /// Returns a limit; with 0, nothing is verified.
+    pub(crate) fn new(per_second: u64) -> Self {
+        let limit = RateLimit::new(per_second, CREDIT_MAX, Instant::now().into_std());
+        Self((per_second > 0).then(|| Mutex::new(limit)))
+    }
+
+    /// Returns whether these bytes are to be verified, and counts them then.
+    pub(super) fn take(&self, bytes: usize) -> bool {
+        let Some(mut limit) = self.0.as_ref().and_then(Mutex::try_lock) else {
+            return false;
+        };
+        let now = Instant::now().into_std();
+        let has_credit = !limit.credit(now).is_zero();
+        if has_credit {
+            limit.take(bytes as u64, now);
+        }
+        has_credit
+    }
+}
+
+/// Returns whether another replica would take over if that of this node turned out to be damaged.
+pub(super) fn has_other_copy(image: &Image, key: PartitionKey, node: i32) -> bool {
+    let state = image.partition((key.topic, key.index));
+    let mut others = state.into_iter().flat_map(|state| {
+        let undamaged = move |other: &&i32| **other != node && !state.damaged.contains(other);
+        state.isr.iter().filter(undamaged)
+    });
+    image.level >= Level::REPAIRS && others.next().is_some()
+}

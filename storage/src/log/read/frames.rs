@@ -1,0 +1,138 @@
+//! Finds frames, and verifies their offsets. No checksum covers the base offset of a frame, but offsets have no gaps: they follow from a start
+//! that the index has, and from the frames in between.
+
+use super::{corrupt, header_with_body_at};
+use crate::{
+    batch::BatchHeader,
+    frame::UnitHead,
+    log::{error::ReadError, segment::open::Segment},
+    units::Offset,
+};
+
+/// The offsets between two frames.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Sequence {
+    /// One past the last offset so far.
+    pub(super) next: Offset,
+    /// The first offset of the current unit, whose frames share its offsets.
+    pub(super) unit: Offset,
+    /// The frames that the unit's HOLD has announced, and that are still to come.
+    following: u16,
+}
+
+impl Sequence {
+    /// Returns the state before a unit that begins with this offset.
+    pub(super) const fn at(next: Offset) -> Self {
+        Self {
+            next,
+            unit: next,
+            following: 0,
+        }
+    }
+
+    /// Returns the base offset that the next frame must have.
+    pub(super) const fn expected(&self) -> Offset {
+        if self.following > 0 {
+            self.unit
+        } else {
+            self.next
+        }
+    }
+
+    /// Passes a frame. `body` needs only its first [`UnitHead::LEN`] bytes.
+    pub(super) fn pass(&mut self, header: &BatchHeader, body: &[u8]) {
+        let head = UnitHead::parse(header, body).ok().flatten();
+        self.following = head.map_or(self.following.saturating_sub(1), |h| h.following_frames);
+        self.next = self.next.max(Offset(header.last_offset() + 1));
+        let base = Offset(header.base_offset);
+        if base >= self.unit {
+            self.unit = if header.is_hidden() { base } else { self.next };
+        }
+    }
+}
+
+/// A reader of the headers in a segment.
+#[derive(Debug)]
+pub(super) struct Frames<'a> {
+    segment: &'a Segment,
+    position: u64,
+    /// It is unknown behind damage.
+    sequence: Option<Sequence>,
+}
+
+impl<'a> Frames<'a> {
+    /// Begins at the position and the offset of a unit.
+    pub(super) fn new(segment: &'a Segment, (position, offset): (u64, Offset)) -> Self {
+        Self {
+            segment,
+            position,
+            sequence: Some(Sequence::at(offset)),
+        }
+    }
+
+    /// Returns the position and the header of the first frame that has `offset`; `None` if the segment does not have it.
+    pub(super) fn find(
+        segment: &'a Segment,
+        offset: Offset,
+    ) -> Result<Option<(u64, BatchHeader)>, ReadError> {
+        let start = {
+            let index = segment.index.read();
+            if !(index.first_offset..index.next_offset).contains(&offset) {
+                return Ok(None);
+            }
+            index.start_for_offset(offset)
+        };
+        let found = Self::new(segment, start).next_where(|_, last| last >= offset)?;
+        Ok(Some(found).filter(|(_, header)| header.base_offset <= offset.0))
+    }
+
+    /// Returns the header at a position that lies behind those of earlier calls.
+    pub(super) fn header_at(&mut self, position: u64) -> Result<BatchHeader, ReadError> {
+        let start = self.segment.index.read().last_start_up_to(position);
+        if let Some(start) = start.filter(|(at, _)| *at > self.position) {
+            *self = Self::new(self.segment, start);
+        }
+        match self.next_where(|end, _| end > position)? {
+            (at, header) if at == position => Ok(header),
+            (at, _) => Err(corrupt(
+                self.segment,
+                at,
+                "the batch's length is wrong".into(),
+            )),
+        }
+    }
+
+    /// Returns the next frame of which the end position and the last offset are wanted. A wrong offset in an earlier one fails no read.
+    fn next_where(
+        &mut self,
+        is_wanted: impl Fn(u64, Offset) -> bool,
+    ) -> Result<(u64, BatchHeader), ReadError> {
+        loop {
+            let position = self.position;
+            if let Some(damage) = self.segment.damage_at(position) {
+                if is_wanted(damage.end, damage.last) {
+                    return Err(corrupt(self.segment, damage.start, damage.why));
+                }
+                (self.position, self.sequence) = (damage.end, None);
+                continue;
+            }
+            let (stored, body) = header_with_body_at(self.segment, position)?;
+            let base = Offset(stored.base_offset);
+            let sequence = self.sequence.get_or_insert(Sequence::at(base));
+            let expected = sequence.expected();
+            let header = BatchHeader {
+                base_offset: expected.0,
+                ..stored
+            };
+            sequence.pass(&header, &body);
+            self.position += header.total_len() as u64;
+            if is_wanted(self.position, Offset(header.last_offset())) {
+                if base != expected {
+                    let why = format!("it starts at offset {base}, {expected} follows");
+                    return Err(corrupt(self.segment, position, why));
+                }
+                return Ok((position, header));
+            }
+        }
+    }
+}

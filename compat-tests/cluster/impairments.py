@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import functools
 import time
+from collections.abc import Iterator
 
 from confluent_kafka import TopicPartition
 
@@ -94,19 +95,54 @@ def continue_during(trial: Trial, fault: contextlib.AbstractContextManager[None]
     row.back = f"{trial.recovered() - ended:.1f}"
 
 
+def in_roles(trial: Trial) -> list[Node]:
+    """Returns the nodes in the order of ROLES."""
+    controller = trial.cluster.controller()
+    return [controller, *trial.cluster.others(controller)]
+
+
 def cut_link(caller: int, target: int, trial: Trial) -> None:
     """Drops the calls of one node to one other. The numbers are places in ROLES."""
-    controller = trial.cluster.controller()
-    nodes = [controller, *trial.cluster.others(controller)]
+    nodes = in_roles(trial)
     continue_during(trial, firewall.dropping([firewall.rule([nodes[caller].host], [nodes[target].host], PEER_PORT)]), None, "")
 
 
-def drop_large_packets(is_controller: bool, trial: Trial) -> None:
-    """Drops the packets above 1,500 bytes that a node sends to the others, as a wrong MTU does."""
-    node = choose(trial.cluster, is_controller)
-    peers = ", ".join(other.host for other in trial.cluster.others(node))
+def dropping_large_packets(sources: list[Node], targets: list[Node]) -> contextlib.AbstractContextManager[None]:
+    """Drops the packets above 1,500 bytes between nodes, as a wrong MTU does."""
     run("ip", "link", "set", "lo", "mtu", "9000", "gso_max_size", "9000")
-    continue_during(trial, firewall.dropping([f"ip saddr {node.host} ip daddr {{ {peers} }} meta length > 1500"]), node, "MTU")
+    source, target = (", ".join(node.host for node in nodes) for nodes in (sources, targets))
+    return firewall.dropping([f"ip saddr {{ {source} }} ip daddr {{ {target} }} meta length > 1500"])
+
+
+def drop_large_packets(is_controller: bool, is_inward: bool, trial: Trial) -> None:
+    """Drops the large packets that a node sends to the others, or gets from them."""
+    node = choose(trial.cluster, is_controller)
+    others = trial.cluster.others(node)
+    continue_during(trial, dropping_large_packets(others, [node]) if is_inward else dropping_large_packets([node], others), node, "MTU")
+
+
+def narrow_link(source: int, target: int, trial: Trial) -> None:
+    """Drops the large packets of one node to one other. The numbers are places in ROLES."""
+    nodes = in_roles(trial)
+    continue_during(trial, dropping_large_packets([nodes[source]], [nodes[target]]), None, "")
+
+
+def fill_disk(is_controller: bool, trial: Trial) -> None:
+    """Leaves no space on the disk of one node."""
+    node = choose(trial.cluster, is_controller)
+    disk = trial.cluster.disks[node.number]
+
+    @contextlib.contextmanager
+    def full() -> Iterator[None]:
+        disk.leave(0)
+        yield
+        disk.resize(disk.size)
+        # A node ends if it cannot write the metadata. A service manager would start it again.
+        if node.log_since(0, "cannot write the metadata log"):
+            node.kill()
+            node.start()
+
+    continue_during(trial, full(), None, "")
 
 
 def slow_down_disk(is_controller: bool, trial: Trial) -> None:

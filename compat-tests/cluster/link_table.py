@@ -21,6 +21,7 @@ class Case:
     settings: tuple[str, ...] = ()
     has_firewall: bool = False
     has_tracer: bool = False
+    has_disks: bool = False
     # A case that is not required is only reported.
     is_required: bool = True
 
@@ -41,10 +42,14 @@ def all_cases() -> dict[str, Case]:
             cases[f"{role}_peer_{direction}"] = Case(functools.partial(block_peer_port, is_controller, direction), has_firewall=True)
         for api, port in CLIENT_PORTS.items():
             cases[f"{role}_{api}_in"] = Case(functools.partial(block_client_port, is_controller, port), has_firewall=True)
-        cases[f"{role}_large_packets"] = Case(functools.partial(impairments.drop_large_packets, is_controller), has_firewall=True)
+        cases[f"{role}_large_packets"] = Case(functools.partial(impairments.drop_large_packets, is_controller, False), has_firewall=True)
+        cases[f"{role}_large_packets_in"] = Case(functools.partial(impairments.drop_large_packets, is_controller, True), has_firewall=True)
+        cases[f"{role}_full_disk"] = Case(functools.partial(impairments.fill_disk, is_controller), has_disks=True)
         cases[f"{role}_slow_disk"] = Case(functools.partial(impairments.slow_down_disk, is_controller), has_tracer=True)
     for caller, target in itertools.permutations(range(3), 2):
-        cases[f"link_{impairments.ROLES[caller]}_to_{impairments.ROLES[target]}"] = Case(functools.partial(impairments.cut_link, caller, target), has_firewall=True)
+        link = f"link_{impairments.ROLES[caller]}_to_{impairments.ROLES[target]}"
+        cases[link] = Case(functools.partial(impairments.cut_link, caller, target), has_firewall=True)
+        cases[f"{link}_large_packets"] = Case(functools.partial(impairments.narrow_link, caller, target), has_firewall=True)
     return cases
 
 

@@ -12,14 +12,16 @@ ROLE_peer_DIRECTION         a firewall drops packets of the controller, or of an
                             calls to that port of the others (out), both, or both only between the node and the controller
 ROLE_{kafka,grpc,http}_in   it drops the calls of clients to that port. Nodes do not call these ports of each other, so there is no other direction
 link_X_to_Y                 it drops the calls of one node to one other; a and b are the nodes that are not the controller
-ROLE_large_packets          it drops the packets above 1,500 bytes that a node sends to the others
+link_X_to_Y_large_packets   it drops only the packets above 1,500 bytes
+ROLE_large_packets[_in]     it drops such packets that a node sends to the others, or gets from them
+ROLE_full_disk              the disk of a node has no space
 ROLE_slow_disk              each sync of a node takes 1.5 s
 
 The columns are in seconds. "!" marks a time above its promise.
 
 create      CreateTopics; with a firewall, during the block
 failover    from the fault until the other two nodes have acked a record of each partition with acks=all
-client      from the fault until a producer of librdkafka that knows all three nodes has such acks; in the last three kinds of cases, until transactions of each
+client      from the fault until a producer of librdkafka that knows all three nodes has such acks; from link_X_to_Y on, until transactions of each
             coordinator and held records are read
 stops       from the block until the node has a /readyz of 503, and responds neither as leader nor as coordinator
 back        from the start of the node, or the end of the block, until all nodes are ready, in sync and healthy
@@ -31,6 +33,7 @@ With --logs, the nodes' logs of a case that fails are kept in a folder.
 from __future__ import annotations
 
 import argparse
+import contextlib
 import dataclasses
 import fnmatch
 import json
@@ -51,18 +54,23 @@ from cluster.loads import Records
 from cluster.nemesis import run_parts
 from cluster.scenarios import Run
 from harness import firewall
-from harness.cluster import READY_S, Cluster, Speed
+from harness.cluster import NODES, READY_S, Cluster, Speed
+from harness.disks import SmallDisk
 from harness.environment import IS_CI, binary
 from harness.node import DidNotStart
 from harness.probes import Acks
 from harness.processes import clean_up_on_sigterm, python_command, run, run_to_end
 
 CASE_TIMEOUT_S = 900
+# With less, `health` would report it.
+DISK_BYTES = 2 << 30
 COLUMNS = ("create", "failover", "client", "stops", "back", "health")
 
 
 def missing(case: Case) -> str | None:
     """Returns what this machine lacks for a case, or None."""
+    if case.has_disks:
+        return None if SmallDisk.can_mount() else "the permission to mount a file system"
     if case.has_tracer and os.geteuid() != 0:
         return "the permission to trace a running process"
     if case.speed.sync_ms or case.has_tracer:
@@ -88,8 +96,9 @@ def run_alone(name: str, options: argparse.Namespace) -> Row:
     case, row = CASES[name], Row()
     if case.has_firewall:
         firewall.set_up()
-    with tempfile.TemporaryDirectory(prefix="links-") as folder:
-        cluster = Cluster(Path(folder), known_settings(case, Path(folder), row), speed=case.speed, own_sources=case.has_firewall)
+    with tempfile.TemporaryDirectory(prefix="links-") as folder, contextlib.ExitStack() as stack:
+        disks = {number: stack.enter_context(SmallDisk(Path(folder) / f"disk-{number}", DISK_BYTES)) for number in NODES if case.has_disks}
+        cluster = Cluster(Path(folder), known_settings(case, Path(folder), row), disks=disks, speed=case.speed, own_sources=case.has_firewall)
         try:
             with cluster:
                 cluster.formed()

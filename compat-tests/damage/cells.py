@@ -103,15 +103,26 @@ FIELDS = {
     "count": (60, 1),
     "body": (63, 1),
 }
+# The fields of a HOLD, behind the header of its batch.
+FRAME_FIELDS = {
+    "kind": (61, 2),
+    "version": (62, 2),
+    "flags": (64, 1),
+    "following-bytes": (68, 1),
+    "following-frames": (70, 1),
+    "answer-offset": (80, 1),
+    "id-base": (88, 1),
+    "blocks": (92, 1),
+}
 # The segment and the batch in it, as content.py writes them. The last two lie above the checkpoint, unless the node has stopped cleanly.
-BATCHES = {"old": (0, 1), "hold": (0, -1), "new": (-1, -4), "last": (-1, -1)}
+BATCHES = {"old": (0, 2), "hold-by-id": (0, -2), "hold": (0, -1), "cancel": (-1, 1), "marker": (-1, 3), "new": (-1, -4), "last": (-1, -1)}
 
 
 def of_field(batch: str, field: str) -> Cell:
     """Returns the cell with a flipped bit in a field of a batch."""
 
     def apply(folder: Path) -> None:
-        (segment, number), (at, bit) = BATCHES[batch], FIELDS[field]
+        (segment, number), (at, bit) = BATCHES[batch], (FIELDS | FRAME_FIELDS)[field]
         path = segments(folder)[segment]
         flip(path, list(batches(path))[number][0] + at, bit)
 
@@ -120,11 +131,15 @@ def of_field(batch: str, field: str) -> Cell:
 
 OF_PARTITION = [
     *(of_field(batch, field) for batch in BATCHES for field in FIELDS),
+    *(of_field("hold", field) for field in FRAME_FIELDS),
     Cell("segment-header.bit", lambda folder: flip(segments(folder)[0], 20)),
     *of_files(
         {
             "closed-segment": ("segments/*.log", 0),
             "active-segment": ("segments/*.log", -1),
+            "compacted-segment": ("segments/*.log", 0),
+            "compacted-state": ("meta/compaction.json", 0),
+            "log-start": ("meta/log_start.json", 0),
             "checkpoint": ("meta/checkpoint.json", 0),
             "producers": ("meta/producers.snapshot", 0),
             "owner": ("meta/partition.json", 0),
@@ -142,6 +157,7 @@ OF_NODE = of_files(
     {
         "offsets-topic": ("partitions/__consumer_offsets-*/segments/*.log", None),
         "transactions-topic": ("partitions/__transaction_state-*/segments/*.log", None),
+        "shares-topic": ("partitions/__share_group_state-*/segments/*.log", None),
         "journal": ("journal/*.journal", None),
         "keys-log": ("index/keys/*.log", None),
         "keys-table": ("index/keys/*.sst", None),

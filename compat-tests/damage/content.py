@@ -1,4 +1,4 @@
-"""Writes the same records, cancels, transactions and offsets to many topics, and finds out which topics do not show them."""
+"""Writes the same records, cancels, transactions, offsets and acknowledgements to many topics, and finds out which topics do not show them."""
 
 from __future__ import annotations
 
@@ -6,19 +6,25 @@ import time
 from collections import Counter, defaultdict
 from concurrent.futures import ThreadPoolExecutor
 
-from confluent_kafka import KafkaError, Producer, TopicPartition
+from confluent_kafka import OFFSET_BEGINNING, KafkaError, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic
 
 from harness.clients import QUIET, consumer, producer
 from harness.cluster import Cluster
 from harness.node import Node
 from harness.waiting import wait_until
+from share_groups.worker import ACCEPT, Worker
 
 WAIT_S = 60
 # Records of this size make a sector lie within a segment.
 PADDING = " " + "x" * 200
 ROLL_MS = 1000
+# The offset of the record "cancelled-by-id".
+CANCELLED_ID = 6
 GROUP, OFFSET = "reader", 3
+# Topics whose names begin with this are compacted.
+COMPACTED = "compacted"
+COMPACTION = {"cleanup.policy": "compact,delete", "min.cleanable.dirty.ratio": "0.01"}
 
 
 class Content:
@@ -29,12 +35,13 @@ class Content:
         self.admin = AdminClient({"bootstrap.servers": cluster.bootstrap, **QUIET})
         self.visible: list[str] = []
         self.held: set[str] = set()
+        self.worker = Worker(cluster, topics[0], "workers")
 
-    def send(self, sender: Producer, value: str, headers: dict[str, str]) -> None:
+    def send(self, sender: Producer, value: str, headers: dict[str, str], key: str = "") -> None:
         """Sends a batch with one record to each topic, and waits for the acks."""
         errors: list[str] = []
         for topic in self.topics:
-            sender.produce(topic, value + PADDING, partition=0, headers=headers, on_delivery=lambda error, sent: error and errors.append(f"{sent.topic()}: {error}"))
+            sender.produce(topic, value + PADDING, key or value, partition=0, headers=headers, on_delivery=lambda error, sent: error and errors.append(f"{sent.topic()}: {error}"))
         assert sender.flush(WAIT_S) == 0 and not errors, f"{value} is not acked: {errors}"
 
     def append(self, sender: Producer, *values: str) -> None:
@@ -67,11 +74,13 @@ class Content:
 
     def write_old(self, replicas: list[int]) -> None:
         """Creates the topics, fills a segment that ends with a HOLD, and begins the next one."""
-        for created in self.admin.create_topics([NewTopic(topic, 1, replica_assignment=[replicas]) for topic in self.topics]).values():
+        compacted = [topic for topic in self.topics if topic.startswith(COMPACTED)]
+        for created in self.admin.create_topics([NewTopic(topic, 1, replica_assignment=[replicas], config=COMPACTION if topic in compacted else {}) for topic in self.topics]).values():
             created.result(WAIT_S)
         sender = producer(self.cluster.bootstrap)
+        self.send(sender, "deleted", {}, "old-0")
         self.append(sender, "old-0", "old-1", "old-2")
-        self.hold(sender, "kept-old", "cancelled-early", "cancelled-old")
+        self.hold(sender, "kept-old", "cancelled-early", "cancelled-by-id", "cancelled-old")
         self.set_roll(AlterConfigOpType.SET)
         time.sleep(ROLL_MS / 1000)
         self.append(sender, "rolled")
@@ -82,6 +91,15 @@ class Content:
         offsets = [TopicPartition(topic, 0, OFFSET) for topic in self.topics]
         assert not any(committed.error for committed in reader.commit(offsets=offsets, asynchronous=False))
         reader.close()
+        states = [node.partition_dir(topic) / "meta/compaction.json" for node in self.cluster.nodes for topic in compacted]
+        wait_until("the old segments are compacted", lambda: all(state.exists() for state in states), WAIT_S, 0.1)
+        for deleted in self.admin.delete_records([TopicPartition(topic, 0, 1) for topic in self.topics]).values():
+            deleted.result(WAIT_S)
+        self.worker.configure(auto_offset_reset="earliest").join()
+        for offset in range(1, OFFSET):
+            assert list(self.worker.take(1)) == [offset]
+            self.worker.acknowledge({offset: ACCEPT})
+        self.worker.disconnect()
 
     def set_roll(self, operation: AlterConfigOpType) -> None:
         """Sets or resets a short `segment.ms`."""
@@ -99,6 +117,8 @@ class Content:
     def write_after_damage(self) -> None:
         """Relies on the keys, message ids and transactional ids from before the damage."""
         sender = producer(self.cluster.bootstrap)
+        self.send(sender, "cancel", {"chronos-cancel": str(CANCELLED_ID)})
+        self.held.remove("cancelled-by-id")
         self.cancel(sender, "cancelled-old", "cancelled-new")
         self.append(sender, "old-1", "new-11", "after")
         self.transact("after")
@@ -125,7 +145,9 @@ class Content:
         for committed in reader.committed([TopicPartition(topic, 0) for topic in self.topics], WAIT_S):
             if committed.offset != OFFSET:
                 found[committed.topic] = f"the committed offset is {committed.offset}"
-        reader.assign([TopicPartition(topic, 0, 0) for topic in self.topics])
+        if (progress := self.worker.progress()) is None or progress[0] != OFFSET:
+            found[self.worker.name] = f"the share group is at {progress}"
+        reader.assign([TopicPartition(topic, 0, OFFSET_BEGINNING) for topic in self.topics])
         read: dict[str, Counter[str]] = defaultdict(Counter)
         expected, ended = Counter(self.visible), set[str]()
 

@@ -7,27 +7,38 @@ from __future__ import annotations
 
 import shutil
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 import pytest
 
-from harness.cluster import NODES, Cluster
+from harness.clients import create_topic, producer, read_all
+from harness.cluster import NODES, SYNCS, Cluster
 from harness.disks import Volume
 from harness.injection import injecting
 from harness.needs import need_programs, need_volumes
 from harness.node import DidNotStart, Node
 from harness.waiting import wait_until
 
-from .cells import OF_METADATA, OF_NODE, OF_PARTITION, Cell, batches, segments, without_row
+from .cells import DAMAGES, OF_METADATA, OF_NODE, OF_PARTITION, Cell, batches, segments, without_row
 from .content import WAIT_S, Content
 
 MOMENTS = ["running", "stopped", "killed", "power"]
-WHILE_RUNNING = ["running", "unreadable"]
+# In "unseen", clients meet the damage before a scrub does.
+WITH_SCRUBS = ["running", "unreadable", "unwritable"]
+WHILE_RUNNING = [*WITH_SCRUBS, "unseen"]
 # The victim is node 1. Two nodes elect a leader before the third one returns.
 LATE = [3, 1]
-SETTINGS = ["offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1", "group.initial.rebalance.delay.ms=0"]
+SETTINGS = [
+    "offsets.topic.num.partitions=1",
+    "transaction.state.log.num.partitions=1",
+    "share.coordinator.state.topic.num.partitions=1",
+    "group.initial.rebalance.delay.ms=0",
+    "log.cleaner.backoff.ms=500",
+    "dedup.index.interval.ms=1000",
+]
+INTERNAL_TOPICS = ["__consumer_offsets", "__transaction_state", "__share_group_state"]
 READS = "pread64,preadv,preadv2,sendfile"
 # Only a clean stop is sure to leave these files.
 WRITTEN_AT_TIMES = ("timers", "append-times")
@@ -43,7 +54,7 @@ def new_cluster(scratch: Path, moment: str) -> Iterator[Cluster]:
         if moment == "power":
             need_volumes()
             disks = {number: stack.enter_context(Volume(scratch, 2048, f"disk-{number}")) for number in NODES}
-        scrub = ["log.scrub.interval.ms=1000"] if moment in WHILE_RUNNING else []
+        scrub = ["log.scrub.interval.ms=1000"] if moment in WITH_SCRUBS else []
         cluster = stack.enter_context(Cluster(scratch, scrub, disks=disks, base_settings=SETTINGS))
         cluster.formed()
         yield cluster
@@ -68,6 +79,14 @@ def fail_reads(victim: Node, topics: list[str]) -> None:
     files = [segments(victim.partition_dir(topic))[-(number % 2)] for number, topic in enumerate(topics)]
     with injecting(victim, READS, "error=EIO", files):
         wait_until("the logs are replaced", lambda: victim.metric("chronos_cluster_replica_repairs_total") >= len(topics), WAIT_S, 0.1)
+
+
+def fail_syncs(victim: Node, content: Content) -> None:
+    """Lets each sync of the topics and of the journal fail with EIO, while records are appended."""
+    files = [segments(victim.partition_dir(topic))[-1] for topic in content.topics]
+    with injecting(victim, SYNCS, "error=EIO", [*files, *victim.data.glob("1/journal/*")]):
+        while not victim.log_since(0, "the log is poisoned"):
+            content.append(producer(content.cluster.bootstrap), f"unsynced-{len(content.visible)}")
 
 
 def start_all(cluster: Cluster, late: Node) -> None:
@@ -115,7 +134,7 @@ def unequal(cluster: Cluster, topics: list[str]) -> list[str]:
 
 def not_whole(cluster: Cluster, topics: list[str]) -> dict[str, str]:
     """Returns what the replicas of each topic still lack."""
-    found = dict.fromkeys(unequal(cluster, [*topics, "__consumer_offsets", "__transaction_state"]), "the replicas differ")
+    found = dict.fromkeys(unequal(cluster, [*topics, *INTERNAL_TOPICS]), "the replicas differ")
     for health in cluster.node(2).rows("cluster", "health"):
         found |= {problem["subject"].removesuffix("-0"): problem["message"] for problem in health["problems"] if problem["reason"] != "DISK_LOW"}
     return found
@@ -139,6 +158,8 @@ def run(scratch: Path, moment: str, late: int, of_partitions: list[Cell], of_nod
             assert not (unknown := without_row(victim.data / "1")), f"these files need cells: {' '.join(unknown)}"
         if moment == "unreadable":
             fail_reads(victim, topics)
+        if moment == "unwritable":
+            fail_syncs(victim, content)
         skipped = 0
         for cell in of_partitions:
             try:
@@ -159,6 +180,10 @@ def run(scratch: Path, moment: str, late: int, of_partitions: list[Cell], of_nod
         offer_leadership(cluster, victim)
         content.write_after_damage()
         continued_s = time.monotonic() - began
+        if moment == "unseen":
+            assert not content.wrong(cluster.node(2))
+            assert victim.stop(WAIT_S) == 0
+            victim.start()
         with suppress(TimeoutError):
             wait_until("all replicas are whole", lambda: not not_whole(cluster, topics), WAIT_S, 0.5)
         whole_s, failed = time.monotonic() - began, not_whole(cluster, topics)
@@ -182,9 +207,9 @@ def named(cells: list[Cell], *names: str) -> list[Cell]:
 
 
 @pytest.mark.takes(seconds=25)
-@pytest.mark.parametrize("moment", ["running", "killed", "power"])
+@pytest.mark.parametrize("moment", ["unseen", "killed", "power"])
 def test_a_sample_of_damaged_logs_costs_nothing(scratch: Path, moment: str) -> None:
-    names = ["old.epoch", "hold.body", "new.epoch-high", "last.epoch-2", "last.checksum", "active-segment.sector", "active-segment.shortened", "closed-segment.missing"]
+    names = ["old.epoch", "hold.body", "hold-by-id.offset", "new.epoch-high", "last.epoch-2", "last.checksum", "active-segment.sector", "active-segment.shortened", "closed-segment.missing"]
     run(scratch, moment, 3, named(OF_PARTITION, *names), named(OF_NODE, "offsets-topic.bit"))
 
 
@@ -195,13 +220,43 @@ def test_a_sample_of_damaged_files_of_the_node_costs_nothing(scratch: Path, mome
 
 
 @pytest.mark.long
-def test_errors_on_reading_cost_nothing(scratch: Path) -> None:
+@pytest.mark.parametrize("moment", ["unreadable", "unwritable"])
+def test_errors_of_the_disk_cost_nothing(scratch: Path, moment: str) -> None:
     need_programs("strace")
-    run(scratch, "unreadable", 3, [], [])
+    run(scratch, moment, 3, [], [])
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(("moment", "late"), [(moment, late) for moment in MOMENTS for late in LATE if (moment, late) != ("running", 1)])
+@pytest.mark.parametrize("index", ["keys", "message-ids"])
+def test_a_damaged_block_of_a_large_index_costs_nothing(scratch: Path, index: str) -> None:
+    """A start does not read this block. Only lookups meet it."""
+    with new_cluster(scratch, "unseen") as cluster:
+        victim, names, errors = cluster.node(1), [str(number) for number in range(30_000)], []
+        create_topic(cluster.bootstrap, "large")
+
+        def send(headers: Callable[[str], dict[str, str]]) -> None:
+            offer_leadership(cluster, victim)
+            sender = producer(cluster.bootstrap, **{"linger.ms": 50})
+            for name in names:
+                sender.produce("large", name, headers=headers(name), on_delivery=lambda error, _: error and errors.append(error))
+            assert sender.flush(WAIT_S) == 0 and not errors, errors[:1]
+
+        send(lambda name: {"chronos-message-id": name})
+        send(lambda name: {"chronos-deliver-after": "24h", "chronos-schedule-key": name})
+        assert victim.stop(WAIT_S) == 0
+        victim.start()
+        cluster.in_sync()
+        DAMAGES["bit"](max(victim.data.glob(f"1/index/{index}/*.sst"), key=lambda table: table.stat().st_size))
+        send(lambda name: {"chronos-message-id": name})
+        send(lambda name: {"chronos-cancel": "key", "chronos-schedule-key": name})
+        assert victim.log_since(0, "the node restarts to build a damaged index again")
+        cluster.in_sync()
+        assert len(read_all(cluster.bootstrap, "large", seconds=WAIT_S)) == len(names)
+        assert not cluster.node(2).rows("schedule", "list", "-t", "large")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("moment", "late"), [("unseen", 3), *((moment, late) for moment in MOMENTS for late in LATE if (moment, late) != ("running", 1))])
 def test_no_damaged_file_of_a_partition_costs_anything(scratch: Path, moment: str, late: int) -> None:
     run(scratch, moment, late, OF_PARTITION, [])
 

@@ -10,9 +10,11 @@ from collections.abc import Callable
 
 from damage.cells import DAMAGES, segments
 from harness.cluster import ALL_PURPOSES, NODES, READY_S, SYNCS, Speed
+from harness.disks import SmallDisk, Volume
 from harness.injection import injecting
 from harness.node import Node
 from harness.probes import health
+from harness.processes import run
 from harness.waiting import wait_until
 
 from .world import NODES_MAX, World
@@ -32,10 +34,16 @@ def fault(function: Fault) -> Fault:
 def chosen(names: str, world: World) -> list[Fault]:
     """Returns the faults with these names, or all that this machine allows."""
     has_strace = bool(shutil.which("strace"))
-    lacking = {"full_disk": not world.cluster.disks, "slow_syncs": not has_strace, "hanging_disk": not has_strace or os.geteuid() != 0}
+    disk = world.cluster.disks.get(1)
+    lacking = {
+        "full_disk": not isinstance(disk, SmallDisk),
+        "power_loss": not isinstance(disk, Volume),
+        "slow_syncs": not has_strace,
+        "hanging_disk": not has_strace or os.geteuid() != 0,
+    }
     wanted = names.split(",") if names else list(FAULTS)
     if left_out := [name for name in wanted if lacking.get(name)]:
-        print(f"left out, because they need root or strace: {' '.join(left_out)}")
+        print(f"left out, because they need other disks, root or strace: {' '.join(left_out)}")
     return [FAULTS[name] for name in wanted if name not in left_out]
 
 
@@ -50,6 +58,47 @@ def crash(world: World, *nodes: Node) -> None:
     for node in nodes:
         node.kill()
         world.began_empty.add(node.number)
+
+
+def cut_power(world: World, *nodes: Node) -> None:
+    """Lets nodes lose their power at the same moment, if their disks can. Otherwise kills them."""
+    for node in nodes:
+        node.freeze()
+    for node in nodes:
+        if isinstance(disk := world.cluster.disks.get(node.number), Volume):
+            disk.lose_power(node)
+    crash(world, *nodes)
+
+
+@fault
+def power_loss(world: World, rng: random.Random) -> None:
+    """Cuts the power of some nodes, or of all."""
+    nodes = rng.sample(world.cluster.nodes, rng.choice([1, 2, len(world.cluster.nodes)]))
+    with world.unplanned(f"the nodes {[node.number for node in nodes]} lose their power"):
+        cut_power(world, *nodes)
+        start_in_turn(nodes, rng)
+
+
+@fault
+def recover(world: World, rng: random.Random) -> None:
+    """Takes the disks of two of three nodes, and recovers the cluster from the third one, as the manual says."""
+    world.settle()
+    if len(world.cluster.nodes) > len(NODES):
+        return
+    # Only the controller is sure to have all metadata.
+    survivor = world.cluster.controller()
+    lost = rng.sample(world.cluster.others(survivor), len(NODES) - 1)
+    with world.unplanned(f"the cluster is recovered from node {survivor.number}"):
+        cut_power(world, survivor, *lost)
+        for node in lost:
+            shutil.rmtree(node.data)
+        run(*survivor.command(), "recover", "--force", "--yes")
+        survivor.start()
+        start_in_turn(lost, rng)
+        world.settle()
+        world.ctl("cluster", "resume-deliveries")
+        # The next fault may need all votes.
+        world.ctl("cluster", "can-stop", survivor.number)
 
 
 @fault
@@ -82,14 +131,14 @@ def start_in_turn(nodes: list[Node], rng: random.Random) -> None:
 
 @fault
 def damage(world: World, rng: random.Random) -> None:
-    """Kills a node or all of them, and damages segments of that node."""
+    """Cuts the power of a node or of all, and damages segments of that node."""
     world.settle()
     node = rng.choice(world.cluster.nodes)
     nodes = rng.choice([[node], rng.sample(world.cluster.nodes, len(world.cluster.nodes))])
     topics = world.cluster.metadata().topics
     copied = [(name, index) for name in sorted(topics) for index, p in sorted(topics[name].partitions.items()) if len(p.replicas) >= len(NODES)]
-    with world.unplanned(f"the nodes {[node.number for node in nodes]} are killed"):
-        crash(world, *nodes)
+    with world.unplanned(f"the nodes {[node.number for node in nodes]} lose their power"):
+        cut_power(world, *nodes)
         files = [file for name, index in copied for file in segments(node.partition_dir(name, index))]
         for file in rng.sample(files, min(8, len(files))):
             kind = rng.choice(["bit", "sector", "shortened"])

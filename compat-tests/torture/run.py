@@ -4,7 +4,7 @@
 
 A round has a new cluster, and --round-seconds of faults. Further rounds have the next seeds, until the minutes are over. Retention, segments,
 compaction, tombstones and the dedup window take seconds. After the faults, the replicas must use about the same disk space and no CPU, and each
-node leads in turn.
+node leads in turn. With an even seed, the disks can lose their power; with an odd one, they can be filled.
 
 faults.py has the faults. A feature joins with one file in loads; load.py says how. A seed repeats the faults and their
 order, but not their timing. With --logs, the nodes' logs of a round that fails are kept in a folder.
@@ -23,7 +23,7 @@ import time
 from pathlib import Path
 
 from harness.cluster import Cluster
-from harness.disks import SmallDisk
+from harness.disks import SmallDisk, Volume
 from harness.environment import IS_CI
 from harness.node import DidNotStart
 from harness.processes import clean_up_on_sigterm, python_command, run_to_end
@@ -91,7 +91,11 @@ def run_round(options: argparse.Namespace) -> bool:
             print("skipped: the faults of disks; mounting a small file system needs root", flush=True)
             if IS_CI:
                 return False
-        disks = {number: stack.enter_context(SmallDisk(scratch / f"disk-{number}", DISK_BYTES)) for number in numbers}
+        can_lose_power = options.seed % 2 == 0 and not Volume.missing()
+        disks = {
+            number: stack.enter_context(Volume(scratch, DISK_BYTES >> 20, f"disk-{number}") if can_lose_power else SmallDisk(scratch / f"disk-{number}", DISK_BYTES))
+            for number in numbers
+        }
         cluster = stack.enter_context(Cluster(scratch, SETTINGS, cuttable=True, disks=disks))
         world = World(cluster, random.Random(options.seed), stack)
         loads = [load(world) for load in all_loads(options.loads)]

@@ -22,9 +22,9 @@ ROLL_MS = 1000
 # The offset of the record "cancelled-by-id".
 CANCELLED_ID = 6
 GROUP, OFFSET = "reader", 3
-# Topics whose names begin with this are compacted.
+# Topics whose names begin with this are compacted. They ignore message ids, since compaction would wait until these have expired.
 COMPACTED = "compacted"
-COMPACTION = {"cleanup.policy": "compact,delete", "min.cleanable.dirty.ratio": "0.01"}
+COMPACTION = {"cleanup.policy": "compact,delete", "min.cleanable.dirty.ratio": "0.01", "chronos.dedup.window.ms": "0"}
 
 
 class Content:
@@ -38,9 +38,9 @@ class Content:
         self.worker = Worker(cluster, topics[0], "workers")
 
     def send(self, sender: Producer, value: str, headers: dict[str, str], key: str = "") -> None:
-        """Sends a batch with one record to each topic, and waits for the acks."""
+        """Sends a batch with one record to each topic, and waits for the acks. Only topics with message ids get a record again."""
         errors: list[str] = []
-        for topic in self.topics:
+        for topic in [topic for topic in self.topics if value not in self.visible or not topic.startswith(COMPACTED)]:
             sender.produce(topic, value + PADDING, key or value, partition=0, headers=headers, on_delivery=lambda error, sent: error and errors.append(f"{sent.topic()}: {error}"))
         assert sender.flush(WAIT_S) == 0 and not errors, f"{value} is not acked: {errors}"
 

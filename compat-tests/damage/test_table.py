@@ -5,6 +5,7 @@ One oracle holds for each cell: clients continue, all replicas have the same bat
 
 from __future__ import annotations
 
+import secrets
 import shutil
 import time
 from collections.abc import Callable, Iterator
@@ -229,9 +230,9 @@ def test_errors_of_the_disk_cost_nothing(scratch: Path, moment: str) -> None:
 @pytest.mark.long
 @pytest.mark.parametrize("index", ["keys", "message-ids"])
 def test_a_damaged_block_of_a_large_index_costs_nothing(scratch: Path, index: str) -> None:
-    """A start does not read this block. Only lookups meet it."""
+    """A start does not read this block, and the cache is smaller than the index. Only lookups meet it."""
     with new_cluster(scratch, "unseen") as cluster:
-        victim, names, errors = cluster.node(1), [str(number) for number in range(30_000)], []
+        victim, names, errors = cluster.node(1), [secrets.token_hex(64) for _ in range(30_000)], []
         create_topic(cluster.bootstrap, "large")
 
         def send(headers: Callable[[str], dict[str, str]]) -> None:

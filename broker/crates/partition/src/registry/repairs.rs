@@ -147,7 +147,7 @@ impl Registry {
         };
         let slots = self.slots_where(|_| true).into_iter();
         let lacks_ids = |log: &Arc<Log>| {
-            log.may_have_message_ids() && log.first_kept().max(log.compacted_to()) > Offset(0)
+            log.may_have_message_ids() && log.first_kept() > Offset(0)
         };
         let lacking = slots.filter(|(_, slot)| slot.log().is_some_and(lacks_ids));
         lacking.map(|(key, _)| (key, at_ms)).collect()

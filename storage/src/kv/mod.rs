@@ -59,7 +59,7 @@ pub enum KvError {
     },
     /// A record of the write-ahead log is damaged, and good records follow it.
     #[error(
-        "key-value store {log}: the record at byte {at} is damaged, and good ones follow it; restore the folder from a backup, nothing was changed"
+        "key-value store {log}: the record at byte {at} is damaged, and good ones follow it; nothing was changed"
     )]
     DamagedLog {
         /// The log's file.

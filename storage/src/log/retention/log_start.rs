@@ -4,13 +4,17 @@
 //! it. If these are deleted, that position must stay in range, so that the consumer gets the next visible record. So the log does not start
 //! behind them, and its first segment may begin after the log start.
 
-use std::{io, ops::ControlFlow, path::Path};
+use std::{
+    io::{self, IoSlice},
+    ops::ControlFlow,
+    path::Path,
+};
 
 use serde::{Deserialize, Serialize};
 
 use crate::{
     checkpoint,
-    disk::{Disk, read_all},
+    disk::{Disk, OpenMode, read_all},
     log::{
         error::{OpenError, ReadError, corrupt},
         log::Log,
@@ -22,6 +26,8 @@ use crate::{
 };
 
 const FILE: &str = "meta/log_start.json";
+/// The segments do not show where the log starts, so the file has a copy. Earlier releases do not update it.
+const COPY: &str = "meta/log_start.copy";
 const VERSION: u32 = 1;
 
 /// The content of `meta/log_start.json`.
@@ -47,9 +53,15 @@ impl LogStart {
         }
     }
 
-    /// Replaces the file; it is durable when this returns.
+    /// Replaces the file and its copy; both are durable when this returns.
     pub(crate) fn write(&self, disk: &dyn Disk, dir: &Path) -> io::Result<()> {
-        checkpoint::replace(disk, &dir.join(FILE), &sealed::seal(self)?)
+        let bytes = sealed::seal(self)?;
+        // The copy may be torn while the file is whole, so it needs no rename. The sync of the folder covers both names.
+        let copy = disk.open(&dir.join(COPY), OpenMode::Create)?;
+        copy.write_all_at(&mut [IoSlice::new(&bytes)], 0)?;
+        copy.set_len(bytes.len() as u64)?;
+        copy.sync_data()?;
+        checkpoint::replace(disk, &dir.join(FILE), &bytes)
     }
 
     /// Returns whether the file exists, even if it is damaged.
@@ -57,14 +69,18 @@ impl LogStart {
         disk.exists(&dir.join(FILE))
     }
 
-    /// Reads the file. Returns `None` if nothing was ever deleted from the log, or the file is damaged.
+    /// Reads the file, or restores it from its copy. Returns `None` if nothing was ever deleted from the log, or both are damaged.
     pub(crate) fn read(disk: &dyn Disk, dir: &Path) -> Option<Self> {
         let path = dir.join(FILE);
-        if !disk.exists(&path) {
-            return None;
-        }
         let start: Option<Self> = read_all(disk, &path).ok().and_then(|b| sealed::unseal(&b));
-        if start.is_none() {
+        let start = start.or_else(|| {
+            let bytes = read_all(disk, &dir.join(COPY)).ok()?;
+            let start = sealed::unseal(&bytes)?;
+            let is_restored = checkpoint::replace(disk, &path, &bytes).is_ok();
+            tracing::warn!(file = %path.display(), is_restored, "the file is damaged or missing; its copy is used");
+            Some(start)
+        });
+        if start.is_none() && disk.exists(&path) {
             tracing::warn!(file = %path.display(), "the file is damaged: the log starts at its first segment, and deleted records may be visible again");
         }
         start.filter(|s| s.version == VERSION)

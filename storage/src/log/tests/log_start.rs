@@ -6,7 +6,7 @@ use super::{
 };
 use crate::log::RetentionRules;
 
-/// The last visible record and the held records behind it were deleted. The checkpoint has the visible end, but the file with the log start is
+/// The last visible record and the held records behind it were deleted. The checkpoint has the visible end, but the file with the log start and its copy are
 /// damaged, so the log starts at its first segment. A consumer must be able to read from the visible end.
 #[test]
 fn a_damaged_log_start_does_not_lie_behind_the_visible_end() {
@@ -22,6 +22,9 @@ fn a_damaged_log_start_does_not_lie_behind_the_visible_end() {
     assert_eq!(ends(&open(&disk.synced_copy())), [1, 1, 4, 4]);
     let file = dir().join("meta/log_start.json");
     disk.set_bytes(&file, b"damaged").unwrap();
+    assert_eq!(ends(&open(&disk.synced_copy())), [1, 1, 4, 4]);
+    disk.set_bytes(&file.with_extension("copy"), b"damaged")
+        .unwrap();
     let log = open(&disk);
     assert_eq!(ends(&log), [3, 3, 4, 4]);
     assert_eq!(visible_records(&log, 3), []);

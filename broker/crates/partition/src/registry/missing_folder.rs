@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use metadata::{Image, PartitionState, Topic};
 use settings::UNCLEAN_ELECTIONS;
 use storage::{
+    disk::Disk,
     log::{Remains, remains},
     units::PartitionKey,
 };
@@ -21,6 +22,11 @@ pub(super) enum MissingFolder {
     /// The node runs alone.
     #[error("{0} is missing, though it was made; restore it, nothing was changed")]
     Alone(PathBuf),
+    /// The node runs alone, and would give out the offsets of lost records again.
+    #[error(
+        "{dir} has lost its last records; restore it, or {remedy} to give them up, and restart the node; nothing was changed"
+    )]
+    Shorter { dir: PathBuf, remedy: &'static str },
     /// The partition waits for this replica.
     #[error(
         "{dir} is missing, though it was made, or it lacks records, and no other replica is in sync; restore it and restart the node, nothing was changed; if it is lost, {}",
@@ -37,7 +43,7 @@ pub(super) enum MissingFolder {
 impl MissingFolder {
     /// Returns whether later metadata may allow a new log.
     pub(super) fn is_passing(&self) -> bool {
-        !matches!(self, Self::Alone(_))
+        !matches!(self, Self::Alone(_) | Self::Shorter { .. })
     }
 }
 
@@ -59,6 +65,20 @@ pub fn how_to_give_up(topic: &str) -> String {
     )
 }
 
+/// Returns what a single node has lost of a partition that it has created. An empty folder is the operator's request for a new log.
+fn lost_alone(disk: &dyn Disk, dir: PathBuf) -> Option<MissingFolder> {
+    if !disk.exists(&dir) {
+        return Some(MissingFolder::Alone(dir));
+    }
+    // A log that cannot be read does not open.
+    let remedy = match remains(disk, &dir).ok()? {
+        Remains::Part => "remove its file meta/checkpoint.json",
+        Remains::Nothing if disk.exists(&dir.join("meta")) => "empty the folder",
+        Remains::Nothing | Remains::All => return None,
+    };
+    Some(MissingFolder::Shorter { dir, remedy })
+}
+
 impl Registry {
     /// Returns why the log of a partition must not be opened; `None` if it has its folder, or may get a new one. `lacks_notes` says that
     /// this start has found no notes of created partitions.
@@ -73,7 +93,7 @@ impl Registry {
         let dir = o.data_dir.partition_dir(&topic.name, index);
         let was_created = index < self.created.count(topic.id);
         if !o.is_member {
-            return (was_created && !o.disk.exists(&dir)).then_some(MissingFolder::Alone(dir));
+            return was_created.then(|| lost_alone(&*o.disk, dir))?;
         }
         let key = PartitionKey {
             topic: topic.id,

@@ -146,9 +146,7 @@ impl Registry {
             return Vec::new();
         };
         let slots = self.slots_where(|_| true).into_iter();
-        let lacks_ids = |log: &Arc<Log>| {
-            log.may_have_message_ids() && log.first_kept() > Offset(0)
-        };
+        let lacks_ids = |log: &Arc<Log>| log.may_have_message_ids() && log.first_kept() > Offset(0);
         let lacking = slots.filter(|(_, slot)| slot.log().is_some_and(lacks_ids));
         lacking.map(|(key, _)| (key, at_ms)).collect()
     }

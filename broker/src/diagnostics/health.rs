@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::{
     agreement::check_upgrade,
-    cluster::problems_of_cluster,
+    cluster::{problems_of_cluster, why_no_leader},
     header_faults::{HeaderFaults, count_set_aside},
     held_twice::{KeySample, sample_keys},
     links::problems_of_links,

@@ -31,6 +31,7 @@ use crate::{
     Broker,
     api::{self, error_code::Kafka},
     auth::Caller,
+    diagnostics::health::why_no_leader,
 };
 
 /// The versions of the requests that are sent to the handlers.
@@ -130,13 +131,19 @@ impl Service {
 
     fn partition(&self, topic: &Topic, index: i32) -> Option<pb::Partition> {
         let state = topic.partitions.get(usize::try_from(index).ok()?)?;
+        let image = self.broker.metadata.image();
         let message = pb::Partition {
+            online: state.leader.is_some(),
+            offline_reason: match state.leader {
+                Some(_) => String::new(),
+                None => why_no_leader(state, &image.nodes()),
+            },
             topic: topic.name.clone(),
             partition: index,
             leader: state.leader_id(),
             leader_epoch: state.leader_epoch,
             replicas: state.replicas.clone(),
-            in_sync_replicas: self.broker.metadata.image().live_isr(state),
+            in_sync_replicas: image.live_isr(state),
             ..pb::Partition::default()
         };
         Some(match self.slot(topic, index) {
@@ -161,6 +168,7 @@ impl Service {
                 }
             }
             Some(Slot::Offline { why, .. }) => pb::Partition {
+                online: false,
                 offline_reason: why.to_string(),
                 ..message
             },
@@ -168,7 +176,6 @@ impl Service {
             Some(Slot::Following(replica)) => {
                 let offsets = replica.log.offsets();
                 pb::Partition {
-                    online: state.leader.is_some(),
                     log_start_offset: offsets.log_start.0,
                     end_offset: offsets.visible_end.0,
                     high_watermark: offsets.high_watermark.0,
@@ -178,11 +185,9 @@ impl Service {
                     ..message
                 }
             }
-            None if !state.replicas.contains(&self.broker.node_id) => pb::Partition {
-                online: state.leader.is_some(),
-                ..message
-            },
+            None if !state.replicas.contains(&self.broker.node_id) => message,
             None => pb::Partition {
+                online: false,
                 offline_reason: "the partition is being opened".into(),
                 ..message
             },

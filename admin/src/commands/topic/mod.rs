@@ -167,8 +167,13 @@ fn partitions(bootstrap: &Endpoint, name: &str) -> anyhow::Result<Vec<PartitionR
         .iter()
         .map(|p| {
             // An offline partition must not hide the others.
-            let offsets = reader.fetch_watermarks(name, p.id(), TIMEOUT);
-            let offline = offsets.as_ref().err().map(ToString::to_string);
+            let offsets = if p.leader() < 0 {
+                Err("it has no leader; chronosctl cluster health says why".to_owned())
+            } else {
+                let offsets = reader.fetch_watermarks(name, p.id(), TIMEOUT);
+                offsets.map_err(|error| error.to_string())
+            };
+            let offline = offsets.as_ref().err().cloned();
             let (start_offset, end_offset) = offsets.ok().unzip();
             PartitionRow {
                 partition: p.id(),

@@ -194,6 +194,23 @@ fn lost_nodes(image: &Image, reports: &Reports) -> Vec<Problem> {
     image.brokers.iter().filter_map(problem).collect()
 }
 
+/// Returns why a partition has no leader, and what gives it one.
+pub fn why_no_leader(partition: &PartitionState, nodes: &Nodes) -> String {
+    match list(&partition.isr) {
+        _ if let Some(node) = partition.survivor => format!(
+            "it has no leader, and since the recovery only node {node} has its records. Start that node. If its log is too short, allow unclean elections until it leads, which keeps the rest. Only if the log does not open, also start the node without the folder of the partition, which gives up all records"
+        ),
+        _ if let [node] = partition.live_isr(nodes)[..] => format!(
+            "it has no leader until the log of node {node} was compared with that of another replica in sync ({}); start one. After 30 s, node {node} leads without that, unless its log shows a loss. If the others are lost for good, allow unclean elections until it has a leader",
+            list(&partition.isr.iter().copied().filter(|other| *other != node).collect::<Vec<_>>())
+        ),
+        isr if isr.is_empty() => "it has no leader, and no replica has all records. Start the nodes of its replicas. If a recovery has found none of them, move it to live nodes".into(),
+        isr => format!(
+            "it has no leader until node {isr} is alive and has its log; /readyz of a running node says what it lacks"
+        ),
+    }
+}
+
 /// The state of a partition, from which its problems follow.
 struct Cluster<'a> {
     nodes: &'a Nodes,
@@ -208,19 +225,7 @@ impl Cluster<'_> {
         let live = rules.in_sync(self.nodes);
         let name = format!("{}-{index}", topic.name);
         if !live.contains(&partition.leader_id()) {
-            let why = match list(&partition.isr) {
-                _ if let Some(node) = partition.survivor => format!(
-                    "it has no leader, and since the recovery only node {node} has its records. Start that node. If its log is too short, allow unclean elections until it leads, which keeps the rest. Only if the log does not open, also start the node without the folder of the partition, which gives up all records"
-                ),
-                _ if let [node] = partition.live_isr(self.nodes)[..] => format!(
-                    "it has no leader until the log of node {node} was compared with that of another replica in sync ({}); start one. After 30 s, node {node} leads without that, unless its log shows a loss. If the others are lost for good, allow unclean elections until it has a leader",
-                    list(&partition.isr.iter().copied().filter(|other| *other != node).collect::<Vec<_>>())
-                ),
-                isr if isr.is_empty() => "it has no leader, and no replica has all records. Start the nodes of its replicas. If a recovery has found none of them, move it to live nodes".into(),
-                isr => format!(
-                    "it has no leader until node {isr} is alive and has its log; /readyz of a running node says what it lacks"
-                ),
-            };
+            let why = why_no_leader(partition, self.nodes);
             return vec![problem(Reason::PartitionOffline, name, why)];
         }
         let mut found = Vec::new();

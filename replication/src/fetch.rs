@@ -116,7 +116,10 @@ pub fn validate(
             FetchOutcome::BelowFirstKept
         });
     };
-    let leader = epochs.end_of(last_epoch, log.log_end);
+    // A record from before the start of its epoch has a damaged one. The replica would refuse the records that follow, since their epoch falls.
+    let is_too_high = |start| start > request.offset;
+    let is_damaged = epochs.start_of(last_epoch).is_some_and(is_too_high);
+    let leader = epochs.end_of(last_epoch - i32::from(is_damaged), log.log_end);
     if leader.epoch != last_epoch || leader.end < request.offset {
         return Ok(FetchOutcome::Diverging(leader));
     }
@@ -198,6 +201,7 @@ pub(crate) mod tests {
         assert_eq!(validate_in_epoch_5(&last_epoch(4)), diverging(3, 90));
         assert_eq!(validate_in_epoch_5(&last_epoch(3)), diverging(3, 90));
         assert_eq!(validate_in_epoch_5(&fetch(120)), diverging(5, 110));
+        assert_eq!(validate_in_epoch_5(&fetch(89)), diverging(3, 90));
     }
 
     /// Found by the simulator: the leader had removed its records up to the end of a deposed leader's log, which then kept other records there.

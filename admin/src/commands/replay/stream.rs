@@ -7,6 +7,7 @@ use clap::Args;
 use output::{Format, record::Content};
 use proto::admin::v1::{self as pb, replay_service_client::ReplayServiceClient};
 use serde::Serialize;
+use tokio::time::Instant;
 use tonic::{Code, Status, Streaming};
 use tonic_types::StatusExt;
 
@@ -19,6 +20,8 @@ use crate::{
 
 /// The pause between two attempts to reach a node that does not answer.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+/// How long a stream without `--wait` waits for the next leader of a partition.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The options of `chronosctl replay stream`.
 #[derive(Debug, Args)]
@@ -122,7 +125,7 @@ pub(super) async fn run(
     Ok(ExitCode::SUCCESS)
 }
 
-/// Prints the records of a range. With `--wait`, it reconnects after a restart of the node.
+/// Prints the records of a range, also across a change of a leader. With `--wait`, it reconnects after a restart of the node.
 async fn print(
     mut client: ReplayServiceClient<Channel>,
     format: Format,
@@ -131,16 +134,24 @@ async fn print(
 ) -> anyhow::Result<()> {
     let answers = client.stream_replay(request.clone()).await;
     let mut answers = answers.map_err(grpc::to_error)?.into_inner();
+    let (mut last_place, mut deadline) = (None, Instant::now());
     loop {
         let ended = print_answers(&mut answers, format, request).await?;
         let Some(mut status) = ended else {
             return Ok(());
         };
-        if request.wait && is_outage(&status) {
+        let place = request.resume_token.clone();
+        if last_place.as_ref() != Some(&place) {
+            (last_place, deadline) = (Some(place), Instant::now() + LEADER_TIMEOUT);
+        }
+        let resumes = |status: &Status| {
+            request.wait && is_outage(status) || lacks_leader(status) && Instant::now() < deadline
+        };
+        if resumes(&status) {
             output::warn(outage_warning(&status));
         }
         answers = loop {
-            if !request.wait || !is_outage(&status) {
+            if !resumes(&status) {
                 let how = how_to_resume(began_ms, &request.resume_token);
                 bail!("{}{how}", status.message());
             }
@@ -182,10 +193,14 @@ fn is_outage(status: &Status) -> bool {
     status.code() == Code::Unavailable || status.source().is_some()
 }
 
+fn lacks_leader(status: &Status) -> bool {
+    let info = status.get_details_error_info();
+    info.is_some_and(|info| info.reason == "NOT_LEADER")
+}
+
 /// Returns the warning for a stream that is resumed after this error.
 fn outage_warning(status: &Status) -> &'static str {
-    let info = status.get_details_error_info();
-    if info.is_some_and(|info| info.reason == "NOT_LEADER") {
+    if lacks_leader(status) {
         "a partition has lost its leader; the stream continues with the next one"
     } else {
         "the node does not answer; waiting for it to start again"

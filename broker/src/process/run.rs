@@ -48,7 +48,9 @@ pub fn run(config: &LiveConfig) -> anyhow::Result<()> {
 
 /// Replaces the process by a new run of its command. It keeps its id, so no service manager is needed. Returns only if that fails.
 fn restart() -> std::io::Result<()> {
-    let mut command = Command::new(std::env::current_exe()?);
+    // An upgrade may have replaced the file. The link still leads to this release, but would give the process another name.
+    let program = std::env::current_exe().ok().filter(|path| path.exists());
+    let mut command = Command::new(program.unwrap_or_else(|| "/proc/self/exe".into()));
     Err(command.args(std::env::args_os().skip(1)).exec())
 }
 

@@ -86,7 +86,12 @@ impl KvError {
     /// Returns whether stored bytes have a wrong checksum, cannot be read, or are gone.
     pub fn is_damage(&self) -> bool {
         // RocksDB passes on only the text of an error of the system.
-        const CAUSES: [&str; 2] = ["Input/output error", "No such file or directory"];
+        const CAUSES: [&str; 4] = [
+            "Input/output error",
+            "Structure needs cleaning",
+            "Bad message",
+            "No such file or directory",
+        ];
         match self {
             Self::Store { source, .. } => {
                 source.kind() == rocksdb::ErrorKind::Corruption

@@ -164,6 +164,8 @@ impl Runs {
             self.next_file.fetch_add(1, Ordering::Relaxed)
         ));
         let written = self.write_file(&file, &run);
+        // A file that cannot be written says nothing about those of the store.
+        let is_of_file = written.is_err() && self.path.exists();
         let done = written.and_then(|()| {
             fetch(&file);
             let mut options = IngestExternalFileOptions::default();
@@ -174,7 +176,13 @@ impl Runs {
             // If the file cannot be removed, nothing reads it, and a later run with this number replaces it.
             let _ = std::fs::remove_file(&file);
         }
-        done.map_err(|source| self.store(source))?;
+        done.map_err(|source| {
+            if is_of_file {
+                KvError::Store { path: file, source }
+            } else {
+                self.store(source)
+            }
+        })?;
         self.merging
             .came(self.number(&properties::num_files_at_level(0)));
         Ok(())
@@ -328,8 +336,8 @@ impl Runs {
     fn store(&self, source: rocksdb::Error) -> KvError {
         let path = self.path.clone();
         let error = KvError::Store { path, source };
-        if error.is_damage() && !self.is_damaged() && File::create(self.path.join(DAMAGED)).is_ok()
-        {
+        let stays_closed = || File::create(self.path.join(DAMAGED)).is_ok() || !self.path.exists();
+        if error.is_damage() && !self.is_damaged() && stays_closed() {
             tracing::error!(%error, "an index is damaged");
             self.is_damaged.store(true, Ordering::Relaxed);
         }

@@ -10,6 +10,7 @@
 //! 0 u32 | "next"                                   next owner u64 | name of the last run that has ids 16
 //! ```
 
+mod loss;
 mod upkeep;
 
 use std::{
@@ -68,7 +69,7 @@ pub struct MessageIdIndex {
     hash: MessageIdHash,
     clock: Arc<dyn Clock>,
     metrics: Arc<Metrics>,
-    /// When this start has found that the store was lost.
+    /// When a start has last found that the store was lost.
     lost_at_ms: Option<i64>,
     /// Created with the first run.
     store: RwLock<Option<Arc<Runs>>>,
@@ -119,20 +120,19 @@ impl MessageIdIndex {
     ) -> Result<Self, KvError> {
         let windows = Windows::default();
         let filter = path.with_extension("filter");
-        let (mut opened, has_existed) = (None, path.exists() || filter.exists());
-        if path.join("CURRENT").exists() {
-            match open_store(path, &windows, &clock).and_then(Opened::read) {
-                Ok(found) => opened = Some(found),
-                Err(error) => {
-                    warn!(%error, "the index of message ids cannot be read: it is made anew from the logs");
-                    std::fs::remove_dir_all(path).map_err(|source| KvError::Io {
-                        path: path.to_path_buf(),
-                        source,
-                    })?;
-                }
-            }
-        }
-        let lost_at_ms = (has_existed && opened.is_none()).then(|| clock.wall().0);
+        let opened = path
+            .join("CURRENT")
+            .exists()
+            .then(|| open_store(path, &windows, &clock).and_then(Opened::read));
+        let opened = opened.transpose().unwrap_or_else(|error| {
+            warn!(%error, "the index of message ids cannot be read: it is made anew from the logs");
+            None
+        });
+        let lost_at_ms = if opened.is_none() && (path.exists() || filter.exists()) {
+            Some(loss::give_up(path, clock.wall().0)?)
+        } else {
+            loss::last_time(path)
+        };
         let opened = opened.unwrap_or_else(Opened::nothing);
         let is_empty = opened.store.is_none();
         let saved = SavedFilter::open(filter, opened.key, opened.last_run);

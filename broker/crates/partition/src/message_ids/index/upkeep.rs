@@ -25,7 +25,7 @@ impl MessageIdIndex {
         self.store.read().as_ref().is_some_and(|s| s.is_damaged())
     }
 
-    /// Returns the time of this start, if it has found the index lost. The ids of records that were removed by then are gone with it.
+    /// Returns the time of the last start that has found the index lost. The ids of records that were removed by then are gone with it.
     pub fn lost_at_ms(&self) -> Option<i64> {
         self.lost_at_ms
     }

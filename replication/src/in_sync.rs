@@ -376,13 +376,13 @@ impl InSyncReplicas {
             && has_deleted
     }
 
-    /// Returns whether a follower stays out of the ISR because its disk would delay each commit, and enough intact members keep up.
+    /// Returns whether a follower stays out of the ISR because it would delay each commit, and enough intact members keep up.
     fn is_spared(&self, node: NodeId, nodes: &Nodes, log: LeaderLog, now: Millis) -> bool {
         let members = self.partition.isr.iter();
         let others = members.filter(|n| **n != node && self.partition.is_intact(**n));
         let keeping_up = others.filter(|n| !self.is_behind(**n, nodes, log, now));
         node != self.leader
-            && nodes.get(&node).is_some_and(|n| n.has_slow_disk)
+            && nodes.get(&node).is_some_and(|n| n.delays_commits)
             && keeping_up.count() >= self.partition.min_isr()
     }
 

@@ -18,8 +18,8 @@ pub struct NodeState {
     pub broker_epoch: BrokerEpoch,
     /// A fenced node leads nothing and joins no ISR.
     pub fenced: bool,
-    /// Whether its disk is far slower than the others. The metadata does not have this; a leader knows it from heartbeats.
-    pub has_slow_disk: bool,
+    /// Whether its disk is far slower than the others, or no large packet reaches it. The metadata does not have this; a leader knows it from heartbeats.
+    pub delays_commits: bool,
 }
 
 /// All registered nodes.
@@ -297,7 +297,7 @@ pub(crate) mod tests {
             start: 1,
             broker_epoch: 100 + i64::from(id),
             fenced: fenced.contains(&id),
-            has_slow_disk: false,
+            delays_commits: false,
         };
         (1..=count).map(|id| (id, state(id))).collect()
     }

@@ -63,7 +63,7 @@ pub fn register(
         start: *start,
         broker_epoch,
         fenced: !goes_on,
-        has_slow_disk: false,
+        delays_commits: false,
     };
     nodes.insert(*node, state);
     Ok(is_empty)

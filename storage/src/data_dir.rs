@@ -142,7 +142,13 @@ impl DataDir {
         }
         let node_file = path.join("node.json");
         let node = if node_file.exists() {
-            let bytes = std::fs::read(&node_file).map_err(io(&node_file))?;
+            let bytes = std::fs::read(&node_file).map_err(|cause| {
+                if crate::disk::is_of_place(&cause) {
+                    damaged(&node_file, &cause)
+                } else {
+                    io(&node_file)(cause)
+                }
+            })?;
             check_node_file(&node_file, &bytes, node_id)?
         } else {
             let node = NodeFile {
@@ -237,17 +243,21 @@ fn lock(data: &Path, dir: &Path) -> Result<File, DataDirError> {
     Ok(file)
 }
 
+fn damaged(path: &Path, cause: &dyn std::error::Error) -> DataDirError {
+    DataDirError::Foreign {
+        path: path.to_path_buf(),
+        why: format!(
+            "{cause}; the file is damaged: restore it, or let a node of a cluster join again with an empty data folder"
+        ),
+    }
+}
+
 fn check_node_file(path: &Path, bytes: &[u8], node_id: i32) -> Result<NodeFile, DataDirError> {
     let foreign = |why: String| DataDirError::Foreign {
         path: path.to_path_buf(),
         why,
     };
-    let damaged = |error| {
-        foreign(format!(
-            "{error}; the file is damaged: restore it, or let a node of a cluster join again with an empty data folder"
-        ))
-    };
-    let node: NodeFile = serde_json::from_slice(bytes).map_err(damaged)?;
+    let node: NodeFile = serde_json::from_slice(bytes).map_err(|cause| damaged(path, &cause))?;
     if !(FIRST_FORMAT..=FORMAT).contains(&node.format) {
         return Err(foreign(format!(
             "the folder has format {}, and this release reads {FIRST_FORMAT} to {FORMAT}; start the node with the release that has written it, or a later one",

@@ -97,8 +97,11 @@ pub trait DiskFile: Send + Sync + Debug {
 
 /// Whether a read failed for good because of its position: there is a bad sector, or the file ends before.
 pub fn is_of_place(cause: &io::Error) -> bool {
-    let is_eio = cause.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error());
-    is_eio || cause.kind() == io::ErrorKind::UnexpectedEof
+    use rustix::io::Errno;
+    // With the last two, ext4 and XFS report that their own structures are damaged.
+    let errno = Errno::from_io_error(cause);
+    matches!(errno, Some(Errno::IO | Errno::UCLEAN | Errno::BADMSG))
+        || cause.kind() == io::ErrorKind::UnexpectedEof
 }
 
 /// Reads a whole file.

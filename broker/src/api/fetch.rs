@@ -33,7 +33,7 @@ use super::{
     Caller,
     error_code::{self, Kafka},
     fetch_session::{FetchPlan, FetchedPartition},
-    fetch_verification::{VerifiedBytes, has_other_copy},
+    fetch_verification::VerifiedBytes,
     lookup::{self, NO_EPOCH},
     nearest_replica,
 };
@@ -261,8 +261,10 @@ impl Round {
         }
         if !body.needs_action() {
             let wanted = (left, ask.upto, self.bytes == 0);
-            let verified =
-                has_other_copy(image, key, broker.node_id).then_some(&broker.verified_bytes);
+            let state = image.partition((key.topic, key.index));
+            let verified = state
+                .is_some_and(|state| image.has_other_copy(state, broker.node_id))
+                .then_some(&broker.verified_bytes);
             let read = read_records(source.log(), topic, asked, wanted, seen, verified)?;
             if ask.upto == ReadUpTo::Stable {
                 body.aborted = Some(aborted(source.log(), Offset(asked.offset), &read));
@@ -413,9 +415,9 @@ fn read_records(
     })?;
     if read.bytes > 0 && verified.is_some_and(|verified| verified.take(read.bytes)) {
         let is_valid = if read.bytes <= INLINE_VERIFY_BYTES && log.is_cached(from, read.bytes) {
-            log.verify(from, &read)
+            log.verify(&read)
         } else {
-            blocking::run_in_place(|| log.verify(from, &read))
+            blocking::run_in_place(|| log.verify(&read))
         };
         if !is_valid {
             return Err(Kafka::KafkaStorageError);

@@ -6,9 +6,7 @@
 use std::time::Duration;
 
 use common::RateLimit;
-use metadata::{Image, level::Level};
 use parking_lot::Mutex;
-use storage::units::PartitionKey;
 use tokio::time::Instant;
 
 /// Unused bytes are kept for this long.
@@ -37,14 +35,4 @@ impl VerifiedBytes {
         }
         has_credit
     }
-}
-
-/// Returns whether another replica would take over if that of this node turned out to be damaged.
-pub(super) fn has_other_copy(image: &Image, key: PartitionKey, node: i32) -> bool {
-    let state = image.partition((key.topic, key.index));
-    let mut others = state.into_iter().flat_map(|state| {
-        let undamaged = move |other: &&i32| **other != node && !state.damaged.contains(other);
-        state.isr.iter().filter(undamaged)
-    });
-    image.level >= Level::REPAIRS && others.next().is_some()
 }

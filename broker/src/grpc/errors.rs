@@ -93,6 +93,7 @@ pub(super) fn held_status(error: &HeldError) -> Status {
         HeldError::Append(AppendError::StorageFull) => {
             retry(Code::ResourceExhausted, "DISK_FULL", message)
         }
+        HeldError::DamagedReplica(_) => not_leader(message),
         HeldError::RequestIdReused => invalid("request_id", message),
         HeldError::NotRecurring => status(Code::FailedPrecondition, "NOT_RECURRING", message),
         HeldError::Rule(_) => status(Code::FailedPrecondition, "INVALID_RULE", message),

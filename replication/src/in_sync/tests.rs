@@ -270,7 +270,7 @@ fn an_idle_member_that_does_not_confirm_the_leader_leaves() {
 fn a_follower_with_a_slow_disk_is_in_sync_only_while_it_is_needed() {
     let next = |isr: &[NodeId], min_isr, fenced: &[NodeId]| {
         let (mut replicas, mut nodes) = (leader(isr, min_isr), nodes(3, fenced));
-        nodes.get_mut(&3).unwrap().has_slow_disk = true;
+        nodes.get_mut(&3).unwrap().delays_commits = true;
         for node in [2, 3] {
             replicas.fetched(&fetch_of(node, 200), 200, 0);
         }
@@ -282,7 +282,7 @@ fn a_follower_with_a_slow_disk_is_in_sync_only_while_it_is_needed() {
     assert_eq!(next(&[1, 2, 3], 3, &[]), (vec![], false));
     assert_eq!(next(&[1, 2], 2, &[2]), (vec![1, 3], true));
     let (mut replicas, mut nodes) = (leader(&[1, 2, 3], 2), nodes(3, &[]));
-    nodes.get_mut(&3).unwrap().has_slow_disk = true;
+    nodes.get_mut(&3).unwrap().delays_commits = true;
     replicas.partition.unproven = vec![2];
     assert!(!replicas.wants_change(&nodes, LOG, 0));
 }

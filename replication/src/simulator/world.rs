@@ -114,7 +114,7 @@ impl<L: SimulatedLog> World<L> {
             start: 1,
             broker_epoch: id.into(),
             fenced: false,
-            has_slow_disk: false,
+            delays_commits: false,
         };
         let nodes: BTreeMap<_, _> = (1..=plan.nodes).map(|id| (id, state(id))).collect();
         let partition = ConfiguredPartition::new(&plan.replicas, plan.min_isr);

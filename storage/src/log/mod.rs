@@ -63,7 +63,7 @@ pub use read::estimate::Estimate;
 pub use read::scrub::FoundDamage;
 pub use read::stored_hold::{HoldReadError, StoredHold};
 pub use read::walk::AppendTime;
-pub use read::{Chunk, FileSlice, ReadResult, ReadUpTo, StoredFrame};
+pub use read::{Batches, Chunk, FileSlice, ReadResult, ReadUpTo, StoredFrame};
 pub use recovery::RecoveryReport;
 pub use recovery::remains::{Remains, remains};
 pub use replication::description::LogDescription;

@@ -1,7 +1,7 @@
 //! Reads the log of a coordinator's partition.
 
 use storage::{
-    batch::{BatchHeader, BatchView, HEADER_LEN},
+    batch::BatchView,
     log::{Log, ReadUpTo},
     units::Offset,
 };
@@ -26,43 +26,24 @@ pub(super) fn for_each_batch(
     each: &mut dyn FnMut(&BatchView) -> Result<(), String>,
 ) -> Result<Read, String> {
     let mut from = log.offsets().log_start;
-    read_from(log, &mut from, stopped, each).inspect_err(|_| log.suspect(from))
-}
-
-/// Does the work of [`for_each_batch`]. Afterwards, `from` is the offset behind the last batch that was read.
-fn read_from(
-    log: &Log,
-    from: &mut Offset,
-    stopped: &CancellationToken,
-    each: &mut dyn FnMut(&BatchView) -> Result<(), String>,
-) -> Result<Read, String> {
     loop {
         // Groups can take many seconds to load, and the node's stop waits for this thread.
         if stopped.is_cancelled() {
             return Ok(Read::Stopped);
         }
         let read = log
-            .read(*from, LOAD_BYTES, ReadUpTo::Visible, true)
+            .read(from, LOAD_BYTES, ReadUpTo::Visible, true)
             .map_err(|e| e.to_string())?;
-        let mut left = read.to_bytes().map_err(|e| e.to_string())?;
-        if left.is_empty() {
+        if read.bytes == 0 {
             return Ok(Read::All);
         }
-        while left.len() >= HEADER_LEN {
-            let header = BatchHeader::parse(&left).map_err(|e| e.to_string())?;
-            // The last one may be cut: it is read again from its beginning.
-            if header.total_len() > left.len() {
-                break;
-            }
-            let batch = BatchView::parse(left.split_to(header.total_len()));
+        for batch in read.batches().map_err(|e| e.to_string())? {
             let batch = batch.map_err(|e| e.to_string())?;
-            if !batch.verify_crc() {
-                return Err(format!("the batch at {} is damaged", header.base_offset));
-            }
+            let header = batch.header;
             each(&batch).map_err(|why| {
                 format!("the batch at {} cannot be read: {why}", header.base_offset)
             })?;
-            *from = Offset(header.last_offset() + 1);
+            from = Offset(header.last_offset() + 1);
         }
     }
 }

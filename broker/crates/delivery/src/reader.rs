@@ -2,14 +2,13 @@
 
 use std::{fmt::Display, ops::Range};
 
-use bytes::Bytes;
 use kafka_compat::{protocol::error::ResponseError as Kafka, records};
 use partition::Partition;
 use settings::share_groups::{OffsetReset, ShareGroupConfig};
 use storage::{
-    batch::{BatchHeader, BatchView, HEADER_LEN},
+    batch::BatchView,
     blocking,
-    log::{AbortedTransaction, Offsets, ReadError, ReadUpTo},
+    log::{AbortedTransaction, Batches, Offsets, ReadError, ReadUpTo},
     units::{Offset, TimestampMs},
 };
 use tracing::error;
@@ -37,7 +36,7 @@ pub(crate) struct Reader<'a> {
     upto: ReadUpTo,
     /// The offsets of the log before the first read.
     offsets: Offsets,
-    buffer: Bytes,
+    buffer: Batches,
     /// The transactions in the buffer whose records the group does not get.
     aborted: Vec<AbortedTransaction>,
     read_bytes: usize,
@@ -64,7 +63,7 @@ impl<'a> Reader<'a> {
             partition,
             upto: ReadUpTo::Visible,
             offsets: partition.offsets(),
-            buffer: Bytes::new(),
+            buffer: Batches::default(),
             aborted: Vec::new(),
             read_bytes: FIRST_READ_BYTES,
             bytes_left: usize::MAX,
@@ -87,7 +86,7 @@ impl<'a> Reader<'a> {
                     .partition
                     .first_record_since(now.0.saturating_sub(ms).max(0));
                 found
-                    .map_err(|why| self.failed(self.offsets.log_start.0, &why))?
+                    .map_err(|why| self.failed(&why))?
                     .map_or(end, |record| record.offset.min(end))
             }
         })
@@ -147,40 +146,29 @@ impl<'a> Reader<'a> {
             Err(ReadError::OutOfRange { log_start, .. }) if from < log_start.0 => {
                 nothing_until(log_start.0)
             }
-            Err(why) => Err(self.failed(from, &why)),
-            Ok(()) if self.buffer.is_empty() => nothing_until(end),
-            Ok(()) => self.buffered(from),
+            Err(why) => Err(self.failed(&why)),
+            Ok(0) => nothing_until(end),
+            Ok(_) => self.buffered(from),
         }
     }
 
-    fn fill(&mut self, from: i64) -> Result<(), ReadError> {
+    /// Returns the number of bytes that were read.
+    fn fill(&mut self, from: i64) -> Result<usize, ReadError> {
         let log = self.partition.log();
         let read = log.read(Offset(from), self.read_bytes, self.upto, true)?;
         self.read_bytes = READ_BYTES;
         if self.upto == ReadUpTo::Stable {
             self.aborted = log.aborted_transactions(Offset(from), read.end);
         }
-        self.buffer = read.to_bytes().map_err(ReadError::Io)?;
+        self.buffer = read.batches()?;
         self.bytes_left = self.bytes_left.saturating_sub(read.bytes);
-        Ok(())
+        Ok(read.bytes)
     }
 
     fn buffered(&mut self, from: i64) -> Result<Option<Found>, Kafka> {
-        while self.buffer.len() >= HEADER_LEN {
-            let header = BatchHeader::parse(&self.buffer).map_err(|why| self.failed(from, &why))?;
-            if header.total_len() > self.buffer.len() {
-                break;
-            }
-            let batch = BatchView {
-                header,
-                bytes: self.buffer.split_to(header.total_len()),
-            };
-            if !batch.verify_crc() {
-                return Err(self.failed(
-                    from,
-                    &format!("the batch at offset {} is damaged", header.base_offset),
-                ));
-            }
+        while let Some(batch) = self.buffer.next() {
+            let batch = batch.map_err(|why| self.failed(&why))?;
+            let header = batch.header;
             if header.last_offset() < from {
                 continue;
             }
@@ -188,7 +176,7 @@ impl<'a> Reader<'a> {
             let records = if header.is_control() || is_aborted {
                 Vec::new()
             } else {
-                records::offsets(&batch).map_err(|why| self.failed(from, &why))?
+                records::offsets(&batch).map_err(|why| self.failed(&why))?
             };
             return Ok(Some(Found {
                 offsets: header.base_offset..header.last_offset() + 1,
@@ -199,8 +187,7 @@ impl<'a> Reader<'a> {
         Ok(None)
     }
 
-    fn failed(&self, from: i64, why: &dyn Display) -> Kafka {
-        self.partition.log().suspect(Offset(from));
+    fn failed(&self, why: &dyn Display) -> Kafka {
         let (topic, partition) = (&*self.partition.topic, self.partition.key.index);
         error!(topic, partition, %why, "a share group cannot read a log");
         Kafka::KafkaStorageError

@@ -12,6 +12,7 @@ use storage::units::TopicId;
 
 use crate::{
     image::{Image, Topic},
+    level::Level,
     outcome::Outcome,
 };
 
@@ -145,7 +146,7 @@ impl Image {
                 start: member.map_or(0, |member| member.start),
                 broker_epoch: member.map_or(0, |member| member.broker_epoch),
                 fenced: member.is_some_and(|member| member.fenced),
-                has_slow_disk: false,
+                delays_commits: false,
             }
         };
         let brokers = self.brokers.iter();
@@ -194,6 +195,12 @@ impl Image {
             state
         };
         assignments.into_iter().map(new).collect()
+    }
+
+    /// Returns whether another replica would take over if that of `node` turned out to be damaged.
+    pub fn has_other_copy(&self, partition: &PartitionState, node: i32) -> bool {
+        let is_undamaged = |other: &i32| *other != node && !partition.damaged.contains(other);
+        self.level >= Level::REPAIRS && partition.isr.iter().any(is_undamaged)
     }
 
     /// Returns the replicas that clients see as in sync.
@@ -281,7 +288,7 @@ mod tests {
         let mut image = Image::default();
         let topic_id = TopicId::from_u128(1);
         image.apply(Command::CreateTopic {
-            level: crate::level::Level::FIRST,
+            level: Level::FIRST,
             name: "t".into(),
             topic_id,
             assignments: vec![vec![1, 2]],

@@ -10,7 +10,7 @@ use serde::Serialize;
 use storage::{
     disk::{Disk, RealDisk},
     frame::{CancelFrame, ForgetFrame, HoldFrame},
-    log::{ScanItem, ScanStop},
+    log::{Remains, ScanItem, ScanStop, remains},
 };
 
 use super::{VerifyArgs, segments};
@@ -107,7 +107,11 @@ fn check(folder: &Path, verdict: &mut Verdict) -> Result<(), String> {
         next = Some(scanner.next_offset());
         verdict.next_offset = scanner.next_offset().0;
     }
-    Ok(())
+    match remains(&RealDisk, folder).map_err(|e| e.to_string())? {
+        Remains::All => Ok(()),
+        Remains::Part => Err("the segments end before the last checkpoint".into()),
+        Remains::Nothing => Err("there is no segment".into()),
+    }
 }
 
 /// Counts the frames of a unit, and parses the hidden ones.

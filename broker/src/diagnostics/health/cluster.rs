@@ -155,9 +155,9 @@ fn of_single_nodes(reports: Reports, known: &[Problem]) -> Vec<Problem> {
             });
         }
         for problem in report.problems {
-            // Every node reports a job that has failed.
+            // Every node reports a job that has failed. Damage is of its own replica.
             let id = (problem.reason, problem.subject.clone());
-            if problem.subject.is_empty() || seen.insert(id) {
+            if problem.subject.is_empty() || problem.reason == Reason::Damaged || seen.insert(id) {
                 found.push(Problem {
                     node: Some(node),
                     ..problem

@@ -25,7 +25,11 @@ pub(super) fn problems(broker: &Broker) -> Vec<Problem> {
         if is_offline && !is_served_elsewhere(broker, &image, key) {
             return None;
         }
-        let next = next_step(&image, image.partition((key.topic, key.index))?);
+        let next = next_step(
+            &image,
+            image.partition((key.topic, key.index))?,
+            broker.node_id,
+        );
         Some((
             key,
             format!("the log is damaged: {}; {next}", slot.damage()?),
@@ -50,8 +54,9 @@ pub(super) fn problems(broker: &Broker) -> Vec<Problem> {
     named.chain(failing).collect()
 }
 
-fn next_step(image: &Image, partition: &PartitionState) -> &'static str {
-    if partition.replicas.len() == 1 {
+fn next_step(image: &Image, partition: &PartitionState, node: i32) -> &'static str {
+    let mut replicas = partition.replicas_before_move().iter();
+    if replicas.all(|other| *other == node || partition.damaged.contains(other)) {
         "there is no other replica to copy from"
     } else if image.level < Level::REPAIRS {
         "it is repaired after chronosctl cluster finish-upgrade"

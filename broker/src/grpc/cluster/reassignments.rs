@@ -56,7 +56,7 @@ pub(super) fn under_way(
                 records_behind: lacks(node).map(|replica| replica.records),
                 waits_for: if is_damaged(reports, partition.leader_id(), &topic.name, index) {
                     format!(
-                        "the log on node {} is damaged; drain that node",
+                        "the log on node {} is damaged, and cannot be copied; chronosctl cluster health says more",
                         partition.leader_id()
                     )
                 } else {

@@ -30,7 +30,7 @@ pub(crate) fn replay_status(error: &ReplayError) -> Status {
         }
         ReplayError::Held(error) => held_status(error),
         ReplayError::Memory(_) => errors::exhausted("TOO_MANY_REQUESTS", message),
-        ReplayError::NotLeader => {
+        ReplayError::NotLeader | ReplayError::DamagedReplica(..) => {
             errors::not_leader(format!("{message}; continue with the resume token"))
         }
         ReplayError::Deleted => topic_not_found(message),

@@ -23,6 +23,7 @@ use super::{
 };
 use crate::{
     batch::{BatchHeader, HEADER_LEN},
+    disk::is_of_place,
     units::{LeaderEpoch, Offset},
 };
 
@@ -201,9 +202,23 @@ impl Log {
                 self.poison(writer, format!("cutting a failed append: {cause}"));
                 return Err(AppendError::Poisoned);
             }
-            return Err(full_or_io(cause));
+            return Err(self.write_failed(writer, cause));
         }
         Ok(position)
+    }
+
+    /// Returns the error of a write that has changed nothing. A replica whose disk is at fault gives up, so that another one leads.
+    pub(super) fn write_failed(&self, writer: &mut Writer, cause: io::Error) -> AppendError {
+        use io::ErrorKind::{NotFound, QuotaExceeded, ReadOnlyFilesystem, StorageFull, WriteZero};
+        let is_fault = is_of_place(&cause) || matches!(cause.kind(), NotFound | ReadOnlyFilesystem);
+        if matches!(cause.kind(), StorageFull | QuotaExceeded | WriteZero) {
+            AppendError::StorageFull
+        } else if is_fault && writer.epoch.is_some() {
+            self.poison(writer, format!("writing a segment: {cause}"));
+            AppendError::Poisoned
+        } else {
+            AppendError::Io(cause)
+        }
     }
 }
 
@@ -230,14 +245,5 @@ impl Writer {
             config.index_interval_bytes,
             now_ms,
         );
-    }
-}
-
-pub(super) fn full_or_io(cause: io::Error) -> AppendError {
-    match cause.kind() {
-        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded | io::ErrorKind::WriteZero => {
-            AppendError::StorageFull
-        }
-        _ => AppendError::Io(cause),
     }
 }

@@ -21,7 +21,7 @@ fn path(log: &Path) -> PathBuf {
 pub(super) fn note(disk: &dyn Disk, log: &Path) {
     if let Err(error) = disk.open(&path(log), OpenMode::Create) {
         tracing::error!(log = %log.display(), %error,
-            "the next start cannot be told of the failed sync: start the machine anew, not the process alone");
+            "the failure cannot be noted for the next start; unless another replica repairs the log, reboot the machine before the node starts again");
     }
 }
 

@@ -396,6 +396,7 @@ fn scanner(segment: &Segment) -> Scanner {
 }
 
 fn unreadable(segment: &Segment, scanner: &Scanner, stop: ScanStop) -> ReadError {
+    segment.suspect();
     match stop {
         ScanStop::Io(error) => error.into(),
         ScanStop::Bad(why) => ReadError::Corrupt {

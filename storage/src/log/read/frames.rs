@@ -1,11 +1,14 @@
 //! Finds frames, and verifies their offsets. No checksum covers the base offset of a frame, but offsets have no gaps: they follow from a start
 //! that the index has, and from the frames in between.
 
-use super::{corrupt, header_with_body_at};
+use super::{corrupt, header_with_body_at, load};
 use crate::{
     batch::BatchHeader,
     frame::UnitHead,
-    log::{error::ReadError, segment::open::Segment},
+    log::{
+        error::ReadError,
+        segment::{SEGMENT_HEADER_LEN, open::Segment},
+    },
     units::Offset,
 };
 
@@ -51,6 +54,34 @@ impl Sequence {
     }
 }
 
+/// Verifies the offsets of the frame at a position. They are right if the next frame continues them. Otherwise either of the two can be damaged,
+/// or they belong to one unit.
+pub(super) fn verify_offsets(
+    segment: &Segment,
+    position: u64,
+    header: &BatchHeader,
+) -> Result<(), ReadError> {
+    let end = position + header.total_len() as u64;
+    let at_end = {
+        let index = segment.index.read();
+        (end == index.size).then_some(index.next_offset.0)
+    };
+    let next = at_end.or_else(|| match segment.damage_at(end) {
+        Some(_) => None,
+        None => {
+            // A frame begins with its base offset.
+            let mut base = [0; size_of::<i64>()];
+            segment.read_exact_at(&mut base, end).ok()?;
+            Some(i64::from_be_bytes(base))
+        }
+    });
+    if next != Some(header.last_offset().saturating_add(1)) {
+        Frames::of(segment).header_at(position)?;
+        load(segment, position, header)?;
+    }
+    Ok(())
+}
+
 /// A reader of the headers in a segment.
 #[derive(Debug)]
 pub(super) struct Frames<'a> {
@@ -61,8 +92,13 @@ pub(super) struct Frames<'a> {
 }
 
 impl<'a> Frames<'a> {
+    /// Begins at the first frame.
+    pub(super) fn of(segment: &'a Segment) -> Self {
+        Self::new(segment, (SEGMENT_HEADER_LEN as u64, segment.first_offset))
+    }
+
     /// Begins at the position and the offset of a unit.
-    pub(super) fn new(segment: &'a Segment, (position, offset): (u64, Offset)) -> Self {
+    fn new(segment: &'a Segment, (position, offset): (u64, Offset)) -> Self {
         Self {
             segment,
             position,

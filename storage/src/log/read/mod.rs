@@ -1,5 +1,6 @@
 //! Reads a log: finds batches with the indexes and returns slices of segment files, without decoding records.
 
+mod batches;
 pub(super) mod by_time;
 pub(super) mod estimate;
 mod frames;
@@ -15,14 +16,19 @@ use std::{
     sync::{Arc, Weak},
 };
 
-use self::frames::Frames;
-pub use self::result::{Chunk, FileSlice, ReadResult};
+use bytes::Bytes;
+
+use self::frames::{Frames, verify_offsets};
+pub use self::{
+    batches::Batches,
+    result::{Chunk, FileSlice, ReadResult},
+};
 use super::{
     commit::tail_copies::SegmentPlace,
     error::ReadError,
     log::Log,
     offsets::{Committed, Offsets},
-    segment::{SEGMENT_HEADER_LEN, open::Segment},
+    segment::open::Segment,
     state::transactions::AbortedTransaction,
 };
 use crate::{
@@ -134,7 +140,19 @@ impl Log {
                 {
                     found = up_to(behind);
                 }
+                if found
+                    .chunks
+                    .first()
+                    .is_some_and(|first| first.len() < header.total_len())
+                {
+                    return Err(corrupt(
+                        segment,
+                        position,
+                        "the batch's length is wrong".into(),
+                    ));
+                }
                 found.has_more = found.bytes > 0 && segment.first_offset < committed.segment;
+                found.segment = Some(Arc::clone(segment));
                 return Ok(found);
             }
         }
@@ -239,8 +257,7 @@ impl Log {
     ) -> Result<(), ReadError> {
         for segment in self.segments_from(from).iter() {
             let positions = segment.index.read().specials_from(from);
-            let mut frames =
-                Frames::new(segment, (SEGMENT_HEADER_LEN as u64, segment.first_offset));
+            let mut frames = Frames::of(segment);
             for position in positions {
                 let header = frames.header_at(u64::from(position))?;
                 if header.last_offset() < from.0 || !wanted(&header) {
@@ -280,13 +297,15 @@ fn find(
     limit: u64,
     upto: ReadUpTo,
 ) -> Result<Option<(u64, BatchHeader)>, ReadError> {
-    let mut position = segment.index.read().position_for_offset(from);
-    loop {
+    let (mut position, start) = segment.index.read().start_for_offset(from);
+    // The last frame that was passed, and the position and the offset that follow it.
+    let (mut passed, mut expected) = (None, (position, start.0));
+    let found = loop {
         if upto != ReadUpTo::All {
             position = segment.index.read().skip_hidden(position);
         }
         if position >= limit {
-            return Ok(None);
+            break None;
         }
         if let Some(damage) = segment.damage_at(position) {
             if from <= damage.last {
@@ -297,10 +316,21 @@ fn find(
         }
         let header = header_at(segment, position)?;
         if header.last_offset() >= from.0 {
-            return Ok(Some((position, header)));
+            break Some((position, header));
         }
+        passed = Some((position, header));
         position += header.total_len() as u64;
+        expected = (position, header.last_offset() + 1);
+    };
+    // Damaged offsets can make the search pass its frame, or stop too early.
+    if found.is_none_or(|(at, header)| {
+        (at, header.base_offset) != expected || header.base_offset < from.0
+    }) {
+        for (at, header) in passed.iter().chain(&found) {
+            verify_offsets(segment, *at, header)?;
+        }
     }
+    Ok(found)
 }
 
 /// Returns slices of the segment from a batch on, up to `max_bytes` and without runs of hidden frames.
@@ -404,8 +434,12 @@ pub(super) fn load(
 ) -> Result<BatchView, ReadError> {
     let mut bytes = vec![0; header.total_len()];
     segment.read_exact_at(&mut bytes, position)?;
-    let batch =
-        BatchView::parse(bytes.into()).map_err(|e| corrupt(segment, position, e.to_string()))?;
+    parse_verified(segment, position, bytes.into())
+}
+
+/// Parses the batch at a position, and verifies its checksum.
+fn parse_verified(segment: &Segment, position: u64, bytes: Bytes) -> Result<BatchView, ReadError> {
+    let batch = BatchView::parse(bytes).map_err(|e| corrupt(segment, position, e.to_string()))?;
     if batch.verify_crc() {
         Ok(batch)
     } else {

@@ -4,7 +4,7 @@ use std::{io, ops::Range, sync::Arc};
 
 use bytes::Bytes;
 
-use crate::{disk::DiskFile, units::Offset};
+use crate::{disk::DiskFile, log::segment::open::Segment, units::Offset};
 
 /// A part of a segment file.
 #[derive(Clone, Debug)]
@@ -89,6 +89,8 @@ pub struct ReadResult {
     pub end: Offset,
     /// Another segment has more committed records. A read ends with its segment, so a fetch should not wait for new records.
     pub has_more: bool,
+    /// The segment of the chunks, if there are any.
+    pub(crate) segment: Option<Arc<Segment>>,
 }
 
 impl ReadResult {

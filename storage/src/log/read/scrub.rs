@@ -13,10 +13,10 @@ use bytes::Bytes;
 
 use super::{ReadResult, corrupt, frames::Sequence, header_at, limit, load};
 use crate::{
-    batch::{BatchHeader, BatchView, HEADER_LEN},
+    batch::{BatchHeader, HEADER_LEN},
     disk::{OpenMode, is_of_place},
     log::{
-        log::Log,
+        log::{Log, Status},
         segment::{
             SEGMENT_HEADER_LEN, SegmentHeader,
             open::{Damage, Segment},
@@ -24,7 +24,7 @@ use crate::{
         },
         state::leader_epochs::LeaderEpochs,
     },
-    units::{LeaderEpoch, Offset},
+    units::Offset,
 };
 
 /// Damage that a scrub found.
@@ -98,14 +98,14 @@ impl Log {
         })
     }
 
-    /// Reads the result of a [`Self::read`] from `from`, and verifies its whole batches. A failure makes the segment suspect. Blocks on the disk.
-    pub fn verify(&self, from: Offset, read: &ReadResult) -> bool {
-        let is_valid = read
-            .to_bytes()
-            .is_ok_and(|bytes| are_valid_batches(bytes, self.offsets().epoch));
-        if !is_valid {
-            self.suspect(read.first_offset.unwrap_or(from));
-            self.suspect(from);
+    /// Returns whether the whole batches of a read are valid, and have no later epoch than the log. Blocks on the disk.
+    pub fn verify(&self, read: &ReadResult) -> bool {
+        let epoch = self.offsets().epoch.0;
+        let is_valid = read.batches().is_ok_and(|mut batches| {
+            batches.all(|batch| batch.is_ok_and(|batch| batch.header.leader_epoch <= epoch))
+        });
+        if !is_valid && let Some(segment) = &read.segment {
+            segment.suspect();
         }
         is_valid
     }
@@ -161,6 +161,7 @@ impl Log {
             if !is_current || self.offsets().closed {
                 continue;
             }
+            self.poison_if_removed();
             if !damages.is_empty() {
                 // The reads of the scrub itself have failed.
                 segment.is_suspect.store(false, Relaxed);
@@ -174,6 +175,20 @@ impl Log {
             *known = damages;
         }
         found
+    }
+
+    /// Ends the acks if the file of the active segment was removed: no start would find their records. The caller holds `checkpointing`.
+    pub(crate) fn poison_if_removed(&self) {
+        let active = Arc::clone(&self.writer().active);
+        if self.has_lost_name(&active) {
+            let mut writer = self.writer();
+            if writer.status == Status::Open {
+                self.poison(
+                    &mut writer,
+                    format!("{} was removed", active.path.display()),
+                );
+            }
+        }
     }
 
     fn has_lost_name(&self, segment: &Segment) -> bool {
@@ -202,28 +217,6 @@ impl Log {
             why: format!("{}: {why}", segment.path.display()),
         })
     }
-}
-
-/// Returns whether batches have the right checksums, rising offsets, and no later epoch than the log. The last one may be incomplete.
-fn are_valid_batches(mut bytes: Bytes, epoch: LeaderEpoch) -> bool {
-    let mut last = -1;
-    while bytes.len() >= HEADER_LEN {
-        let Ok(header) = BatchHeader::parse(&bytes) else {
-            return false;
-        };
-        if header.total_len() > bytes.len() {
-            break;
-        }
-        let bytes = bytes.split_to(header.total_len());
-        if header.base_offset <= last
-            || header.leader_epoch > epoch.0
-            || !(BatchView { header, bytes }).verify_crc()
-        {
-            return false;
-        }
-        last = header.last_offset();
-    }
-    true
 }
 
 /// Returns the damaged ranges; `None` after an error that says nothing about the bytes, such as a lack of memory.

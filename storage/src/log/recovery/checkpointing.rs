@@ -45,6 +45,7 @@ impl Log {
             return Ok(());
         };
         self.sync_round(0);
+        self.poison_if_removed();
         if self.is_poisoned().is_some() {
             return Err(poisoned());
         }

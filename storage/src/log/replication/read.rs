@@ -95,6 +95,7 @@ impl Log {
                 bytes,
                 end: next,
                 has_more: i + 1 < segments.len(),
+                segment: Some(Arc::clone(segment)),
             });
         }
         Ok(ReadResult::default())

@@ -112,9 +112,6 @@ impl Log {
             .map_err(TruncateError::from)
             .and_then(|()| self.read_again(&mut writer, &segments, &cut, now_ms));
         if let Err(cause) = truncated {
-            if matches!(&cause, TruncateError::Open(error) if error.is_damage()) {
-                segments.iter().for_each(|segment| segment.suspect());
-            }
             self.poison(&mut writer, format!("truncating to offset {to}: {cause}"));
             return Err(cause);
         }

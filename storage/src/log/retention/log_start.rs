@@ -53,15 +53,12 @@ impl LogStart {
         }
     }
 
-    /// Replaces the file and its copy; both are durable when this returns.
+    /// Replaces the file; it is durable when this returns.
     pub(crate) fn write(&self, disk: &dyn Disk, dir: &Path) -> io::Result<()> {
         let bytes = sealed::seal(self)?;
-        // The copy may be torn while the file is whole, so it needs no rename. The sync of the folder covers both names.
-        let copy = disk.open(&dir.join(COPY), OpenMode::Create)?;
-        copy.write_all_at(&mut [IoSlice::new(&bytes)], 0)?;
-        copy.set_len(bytes.len() as u64)?;
-        copy.sync_data()?;
-        checkpoint::replace(disk, &dir.join(FILE), &bytes)
+        checkpoint::replace(disk, &dir.join(FILE), &bytes)?;
+        write_copy(disk, dir, &bytes);
+        Ok(())
     }
 
     /// Returns whether the file exists, even if it is damaged.
@@ -69,17 +66,22 @@ impl LogStart {
         disk.exists(&dir.join(FILE))
     }
 
-    /// Reads the file, or restores it from its copy. Returns `None` if nothing was ever deleted from the log, or both are damaged.
+    /// Reads the file and its copy, and restores one from the other. Returns `None` if nothing was ever deleted from the log, or both are damaged.
     pub(crate) fn read(disk: &dyn Disk, dir: &Path) -> Option<Self> {
         let path = dir.join(FILE);
-        let start: Option<Self> = read_all(disk, &path).ok().and_then(|b| sealed::unseal(&b));
-        let start = start.or_else(|| {
-            let bytes = read_all(disk, &dir.join(COPY)).ok()?;
-            let start = sealed::unseal(&bytes)?;
-            let is_restored = checkpoint::replace(disk, &path, &bytes).is_ok();
-            tracing::warn!(file = %path.display(), is_restored, "the file is damaged or missing; its copy is used");
-            Some(start)
+        let [file, copy] = [FILE, COPY].map(|name| {
+            let bytes = read_all(disk, &dir.join(name)).ok()?;
+            Some((sealed::unseal::<Self>(&bytes)?, bytes))
         });
+        match (&file, &copy) {
+            (Some((_, bytes)), _) if file != copy => write_copy(disk, dir, bytes),
+            (None, Some((_, bytes))) => {
+                let is_restored = checkpoint::replace(disk, &path, bytes).is_ok();
+                tracing::warn!(file = %path.display(), is_restored, "the file is damaged or missing; its copy is used");
+            }
+            _ => {}
+        }
+        let start = file.or(copy).map(|(start, _)| start);
         if start.is_none() && disk.exists(&path) {
             tracing::warn!(file = %path.display(), "the file is damaged: the log starts at its first segment, and deleted records may be visible again");
         }
@@ -89,6 +91,25 @@ impl LogStart {
     /// Returns the end of the deleted frames, hidden ones included.
     pub(crate) fn deleted_to(&self) -> Offset {
         Offset(self.deleted_to.unwrap_or(self.offset).max(self.offset))
+    }
+}
+
+/// Overwrites the copy. It may be torn while the file is whole, so it needs no rename. A failure must not keep retention from freeing a full disk.
+fn write_copy(disk: &dyn Disk, dir: &Path, bytes: &[u8]) {
+    let path = dir.join(COPY);
+    let is_new = !disk.exists(&path);
+    let written = disk.open(&path, OpenMode::Create).and_then(|copy| {
+        copy.write_all_at(&mut [IoSlice::new(bytes)], 0)?;
+        copy.set_len(bytes.len() as u64)?;
+        copy.sync_data()?;
+        if is_new {
+            disk.sync_dir(&dir.join("meta"))?;
+        }
+        Ok(())
+    });
+    if let Err(cause) = written {
+        let is_removed = disk.remove_file(&path).is_ok();
+        tracing::warn!(file = %path.display(), %cause, is_removed, "the copy of the log start cannot be written");
     }
 }
 

@@ -12,7 +12,6 @@ use crate::{
     blocking,
     disk::{Disk, OpenMode},
     log::{
-        append::full_or_io,
         commit::{failed_sync, sync_error},
         config::LogConfig,
         error::AppendError,
@@ -63,7 +62,7 @@ impl Log {
     /// Closes the active segment.
     pub(crate) fn roll(&self, writer: &mut Writer, now_ms: i64) -> Result<(), AppendError> {
         if let Err(cause) = writer.release_preallocated() {
-            return Err(full_or_io(cause));
+            return Err(self.write_failed(writer, cause));
         }
         // Recovery cuts a torn unit only at the end of the last segment. In any other segment it is damage.
         if let Err(cause) = self.sync_segment(&writer.active) {
@@ -109,7 +108,7 @@ impl Log {
         if let Err(cause) = self.disk.sync_dir(&folder) {
             tracing::warn!(folder = %folder.display(), %cause, "the removal of an empty segment could not be synced: after a power loss it can be there again");
         }
-        full_or_io(cause)
+        self.write_failed(writer, cause)
     }
 }
 

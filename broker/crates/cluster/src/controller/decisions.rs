@@ -339,7 +339,7 @@ const NEW_NODE: replication::partition::NodeState = replication::partition::Node
     start: 0,
     broker_epoch: 0,
     fenced: true,
-    has_slow_disk: false,
+    delays_commits: false,
 };
 
 #[cfg(test)]

@@ -42,7 +42,7 @@ use self::{
 use crate::member::ClusterMember;
 
 /// The advice for a member whose own files cannot be opened.
-const JOIN_AGAIN: &str = "the metadata of this node cannot be opened; if it is damaged and the other nodes work, start this one with an empty data folder";
+const JOIN_AGAIN: &str = "the metadata of this node cannot be opened; if it is damaged and the other nodes work, start this one with an empty data folder, and keep the old one, which has the only copy of topics with one replica";
 /// The log message of a node that cannot take part in a cluster yet.
 const WAITING: &str = "waiting for the other nodes";
 /// The folders and files of a node that has no data of users.

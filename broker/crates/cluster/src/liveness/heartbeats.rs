@@ -197,16 +197,18 @@ impl ClusterMember {
         // Without a controller, nodes that are lost count as alive.
         let can_tell = self.has_controller() && live.contains(&self.node_id);
         let slow_sync = syncs::are_slow().then(syncs::last_time);
-        let (cause, slow_disks) = {
+        let (cause, delaying_nodes) = {
             let liveness = self.liveness.lock();
             let cause = liveness.impairment(live, slow_sync, now);
             (
                 cause,
-                liveness.nodes_where(|link| link.answer.has_slow_disk),
+                liveness.nodes_where(|link| {
+                    link.answer.has_slow_disk || link.answer.gets_no_large_packets == Some(true)
+                }),
             )
         };
         if let Ok(replicas) = self.replicas() {
-            replicas.set_slow_disks(slow_disks);
+            replicas.set_delaying_nodes(delaying_nodes);
         }
         let mut impaired = self.impaired.lock();
         let before = impaired.lasting();

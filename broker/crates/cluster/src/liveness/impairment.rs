@@ -76,9 +76,11 @@ impl Liveness {
         {
             return Some(Impairment::SlowDisk(own));
         }
-        // The sender is at fault, unless its target gets large packets from nobody.
-        let is_blameless =
-            |link: &Link| !link.loses_large_packets || link.answer.gets_no_large_packets;
+        // The sender is at fault, unless its target gets large packets from nobody. If the target cannot tell, the other links decide.
+        let reaches_some = !self.is_true_of_all(live, |link| link.loses_large_packets);
+        let is_blameless = |link: &Link| {
+            !link.loses_large_packets || link.answer.gets_no_large_packets.unwrap_or(reaches_some)
+        };
         let all_answer = self.is_true_of_all(live, |_| true);
         let is_sender = all_answer && !self.is_true_of_all(live, is_blameless);
         if is_sender || self.gets_no_large_packets(live) {
@@ -170,11 +172,19 @@ mod tests {
     #[test]
     fn lost_large_packets_are_the_fault_of_the_sender_unless_the_target_gets_none() {
         let lost = Some(Impairment::LargePacketsLost);
-        let to_one = |node, link: &mut Link| link.loses_large_packets = node == 3;
+        let to_older = |node, link: &mut Link| {
+            (link.loses_large_packets, link.answer.gets_no_large_packets) = (node == 3, None);
+        };
+        assert_eq!(found(&[2, 3], false, to_older), None);
+        let to_one = |node, link: &mut Link| {
+            (link.loses_large_packets, link.answer.gets_no_large_packets) =
+                (node == 3, Some(false));
+        };
         assert_eq!(found(&[2, 3], false, to_one), lost);
         assert_eq!(found(&[3], false, to_one), None);
         let of_target = |node, link: &mut Link| {
-            (link.loses_large_packets, link.answer.gets_no_large_packets) = (node == 3, node == 3);
+            (link.loses_large_packets, link.answer.gets_no_large_packets) =
+                (node == 3, Some(node == 3));
         };
         assert_eq!(found(&[2, 3], false, of_target), None);
         let from_all = |_, link: &mut Link| link.answer.loses_large_packets = true;

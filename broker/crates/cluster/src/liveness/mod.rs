@@ -48,8 +48,8 @@ pub(super) struct HeartbeatAnswer {
     pub(super) has_bad_disk: bool,
     /// Whether its large calls to the sender get lost.
     pub(super) loses_large_packets: bool,
-    /// Whether the large calls of all other nodes to it get lost.
-    pub(super) gets_no_large_packets: bool,
+    /// Whether the large calls of all other nodes to it get lost. A node of level 2 does not know.
+    pub(super) gets_no_large_packets: Option<bool>,
 }
 
 /// Whether a controller can change the metadata.
@@ -301,7 +301,7 @@ mod tests {
         has_slow_disk: false,
         has_bad_disk: false,
         loses_large_packets: false,
-        gets_no_large_packets: false,
+        gets_no_large_packets: Some(false),
     };
 
     /// Returns node 1, which has called the nodes 2 to 4 since `start`.

@@ -109,7 +109,7 @@ impl ClusterMember {
             (
                 unanswered,
                 liveness.loses_large_packets(node),
-                liveness.gets_no_large_packets(&live),
+                Some(liveness.gets_no_large_packets(&live)),
             )
         };
         let impaired = *self.impaired.lock();

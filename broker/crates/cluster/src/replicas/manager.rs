@@ -68,7 +68,7 @@ pub struct ReplicaManager {
     /// The version of the metadata whose partitions `led` has.
     pub(super) led_version: watch::Sender<u64>,
     copying: Mutex<HashMap<PartitionKey, Copying>>,
-    slow_disks: Mutex<BTreeSet<i32>>,
+    delaying_nodes: Mutex<BTreeSet<i32>>,
     /// Notified when an ISR may have to change.
     isr_may_change: Notify,
     /// Whether this node is stopping, and has waited for its records as long as it can.
@@ -101,7 +101,7 @@ impl ReplicaManager {
             led: RwLock::default(),
             led_version: watch::Sender::new(0),
             copying: Mutex::default(),
-            slow_disks: Mutex::default(),
+            delaying_nodes: Mutex::default(),
             isr_may_change: Notify::new(),
             is_drained: AtomicBool::new(false),
         })

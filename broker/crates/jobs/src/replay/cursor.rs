@@ -4,7 +4,7 @@ use std::{collections::VecDeque, sync::Arc};
 
 use partition::Partition;
 use storage::{
-    batch::{BatchHeader, BatchView, HEADER_LEN},
+    batch::{BatchHeader, BatchView},
     log::{AbortedTransaction, ReadError, ReadResult, ReadUpTo},
     record::{Header, RecordIter, RecordRef},
     units::Offset,
@@ -206,32 +206,15 @@ impl Cursor {
         if self.end.is_some_and(|end| self.next >= end) {
             return Ok(0);
         }
-        let index = self.partition.key.index;
         let read = self.find(max_bytes)?;
         if read.bytes == 0 {
             return Ok(0);
         }
         let log = self.partition.log();
         let aborted = log.aborted_transactions(self.next, read.end);
-        let bytes = read.to_bytes();
-        let mut left = bytes.map_err(|e| ReplayError::Read(index, e.into()))?;
-        while let Ok(header) = BatchHeader::parse(&left) {
-            // The last batch may be cut off. The next read begins with it.
-            if left.len() < HEADER_LEN || header.total_len() > left.len() {
-                break;
-            }
-            let damaged = || {
-                self.partition.log().suspect(self.next);
-                ReplayError::Damaged {
-                    partition: index,
-                    offset: header.base_offset,
-                }
-            };
-            let batch =
-                BatchView::parse(left.split_to(header.total_len())).map_err(|_| damaged())?;
-            if !batch.verify_crc() {
-                return Err(damaged());
-            }
+        for batch in read.batches().map_err(|e| self.failed(e))? {
+            let batch = batch.map_err(|e| self.failed(e))?;
+            let header = batch.header;
             if self.end.is_some_and(|end| header.base_offset >= end.0) {
                 self.next = self.end.unwrap_or(self.next);
                 break;
@@ -272,7 +255,17 @@ impl Cursor {
                 log_start,
                 log_end,
             }),
-            Err(error) => Err(ReplayError::Read(partition, error)),
+            Err(error) => Err(self.failed(error)),
+        }
+    }
+
+    fn failed(&self, error: ReadError) -> ReplayError {
+        let index = self.partition.key.index;
+        self.partition.log().suspect(self.next);
+        if error.is_damage() && self.partition.held().has_other_copy() {
+            ReplayError::DamagedReplica(index, error)
+        } else {
+            ReplayError::Read(index, error)
         }
     }
 
@@ -298,14 +291,15 @@ impl Cursor {
             // The data is read into the page cache here. The sender must not wait for the disk, and an error can still
             // be reported.
             let ahead = read.read_ahead();
-            ahead.map_err(|e| ReplayError::Read(index, e.into()))?;
+            ahead.map_err(|e| self.failed(e.into()))?;
         }
         let aborted = partition.log().aborted_transactions(self.next, read.end);
         let span = Span {
             start: self.next,
             end: self.end,
         };
-        let (written, next) = whole_batches::write(index, span, &read, &aborted, plan, message)?;
+        let (written, next) = whole_batches::write(index, span, &read, &aborted, plan, message)
+            .map_err(|e| self.failed(e))?;
         self.next = next;
         Ok(written)
     }

@@ -24,6 +24,9 @@ pub enum ReplayError {
     /// The log cannot be read.
     #[error("partition {0}: {1}")]
     Read(i32, ReadError),
+    /// This replica is damaged, and an intact one is about to lead.
+    #[error("partition {0}: {1}; another replica takes over")]
+    DamagedReplica(i32, ReadError),
     /// A batch of the log is damaged.
     #[error("the batch at {offset} of partition {partition} is damaged")]
     Damaged {

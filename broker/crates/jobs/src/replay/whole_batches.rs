@@ -2,7 +2,7 @@
 
 use storage::{
     batch::{BatchHeader, HEADER_LEN},
-    log::{AbortedTransaction, ReadResult},
+    log::{AbortedTransaction, ReadError, ReadResult},
     units::{Offset, TimestampMs},
 };
 
@@ -83,7 +83,7 @@ pub(super) fn write(
     aborted: &[AbortedTransaction],
     plan: &Plan,
     message: &mut Message,
-) -> Result<(Written, Offset), ReplayError> {
+) -> Result<(Written, Offset), ReadError> {
     let begin = message.mark();
     let bytes = &mut message.bytes;
     let batches = OpenField::field(BATCHES, bytes);
@@ -98,28 +98,29 @@ pub(super) fn write(
         // Batches between `kept` and `at` belong to the response and are not appended yet.
         let (mut kept, mut at) = (0, 0);
         while at < chunk.len() {
-            let damaged = |_| ReplayError::Damaged {
-                partition,
-                offset: next.0,
-            };
             let mut header = [0; HEADER_LEN];
             if at + HEADER_LEN > chunk.len() {
                 break;
             }
-            let looked = chunk.read_exact_at(&mut header, at);
-            looked.map_err(|e| ReplayError::Read(partition, e.into()))?;
-            let header = BatchHeader::parse(&header).map_err(damaged)?;
+            chunk.read_exact_at(&mut header, at)?;
+            let header = BatchHeader::parse(&header).ok();
+            // The last batch may be cut off, or damaged. The next read begins with it, and finds out which.
+            let Some(header) = header.filter(|header| at + header.total_len() <= chunk.len())
+            else {
+                message.push(chunk.slice(kept..at));
+                break 'read;
+            };
             let behind = at + header.total_len();
-            // The last batch may be cut off. The next read begins with it.
-            if behind > chunk.len() {
-                break;
+            let is_excluded = cursor::is_excluded(&header, aborted, plan);
+            if is_excluded || header.base_offset != next.0 || at == 0 {
+                read.verify_header(chunk, at, &header, is_excluded)?;
             }
             if let Some(end) = span.end.filter(|end| header.base_offset >= end.0) {
                 next = end;
                 message.push(chunk.slice(kept..at));
                 break 'read;
             }
-            if cursor::is_excluded(&header, aborted, plan) {
+            if is_excluded {
                 message.push(chunk.slice(kept..at));
                 kept = behind;
             } else {

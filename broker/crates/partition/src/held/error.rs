@@ -56,6 +56,9 @@ pub enum HeldError {
     /// A frame could not be decoded.
     #[error("the frame at offset {0}: {1}")]
     Frame(Offset, FrameError),
+    /// This replica is damaged, and an intact one is about to lead.
+    #[error("{0}; another replica takes over")]
+    DamagedReplica(Box<Self>),
     /// The timer files could not be read.
     #[error("the timer store: {0}")]
     Store(String),
@@ -79,7 +82,7 @@ pub enum HeldError {
 }
 
 impl HeldError {
-    /// Returns whether the log is damaged at the record's place.
+    /// Returns whether the log is damaged at the record's place, and no other replica takes over.
     pub fn is_damage(&self) -> bool {
         matches!(
             self,

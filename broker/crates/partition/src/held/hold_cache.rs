@@ -96,7 +96,7 @@ impl HoldCache {
         let index = entry.place.index as usize;
         let (hold, found) = self.find(held, entry)?;
         let record = hold.record(&found, index);
-        let (record, place) = record.map_err(|error| failed(at, error))?;
+        let (record, place) = record.map_err(|error| failed(held, at, error))?;
         Ok((found, record, place))
     }
 
@@ -109,7 +109,7 @@ impl HoldCache {
         let at = entry.place.hold;
         let (hold, found) = self.find(held, entry)?;
         let record = hold.shared_record(&found, entry.place.index as usize);
-        Ok((found, record.map_err(|error| failed(at, error))?))
+        Ok((found, record.map_err(|error| failed(held, at, error))?))
     }
 
     fn find(
@@ -123,7 +123,7 @@ impl HoldCache {
         let Some((_, hold)) = &mut self.last else {
             return Err(HoldError::NoHold(at));
         };
-        let found = hold.entry(index).map_err(|error| failed(at, error))?;
+        let found = hold.entry(index).map_err(|error| failed(held, at, error))?;
         let due_agrees = found.due == entry.key.due || entry.place.moved;
         if found.id != entry.key.id || !due_agrees {
             return Err(HoldError::Disagrees(at));
@@ -165,13 +165,16 @@ fn open(held: &HeldRecords, at: Offset) -> Result<StoredHold, HoldError> {
     let frame = held.log().frame_at(at);
     let frame = frame.map_err(|e| HoldError::Read(at, e))?;
     let hold = StoredHold::open(frame.ok_or(HoldError::NoHold(at))?);
-    hold.map_err(|error| failed(at, error))?
+    hold.map_err(|error| failed(held, at, error))?
         .ok_or(HoldError::NoHold(at))
 }
 
-fn failed(at: Offset, error: HoldReadError) -> HoldError {
+fn failed(held: &HeldRecords, at: Offset, error: HoldReadError) -> HoldError {
     match error {
         HoldReadError::Io(error) => HoldError::Read(at, ReadError::Io(error)),
-        HoldReadError::Frame(error) => HoldError::Damaged(at, error),
+        HoldReadError::Frame(error) => {
+            held.log().suspect(at);
+            HoldError::Damaged(at, error)
+        }
     }
 }

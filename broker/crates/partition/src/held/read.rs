@@ -1,6 +1,6 @@
 //! Reads held records from their HOLD frames.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::atomic::Ordering::Relaxed};
 
 use scheduler::{TimerEntry, TimerKey};
 use storage::{
@@ -14,7 +14,6 @@ use super::{
     hold_cache::{HoldCache, HoldError},
     settled,
 };
-use crate::offset_and_epoch::has_replicas;
 
 /// The bytes of HOLD frames that a [`Loader`] keeps, besides the last frame: records that are due at similar times often came in one batch.
 const LOADED_BYTES_MAX: usize = 256 << 10;
@@ -46,6 +45,25 @@ pub enum Held {
 }
 
 impl HeldRecords {
+    /// Returns whether another replica would take over if this one turned out to be damaged.
+    pub fn has_other_copy(&self) -> bool {
+        self.has_other_copy.load(Relaxed)
+    }
+
+    pub(crate) fn set_other_copy(&self, has_other_copy: bool) {
+        self.has_other_copy.store(has_other_copy, Relaxed);
+    }
+
+    /// Keeps a damaged record from counting as absent while another replica would still deliver it.
+    fn read_failed(&self, error: HeldError) -> HeldError {
+        let is_unreadable = matches!(&error, HeldError::Read(cause) if cause.is_damage());
+        if (error.is_damage() || is_unreadable) && self.has_other_copy() {
+            HeldError::DamagedReplica(Box::new(error))
+        } else {
+            error
+        }
+    }
+
     /// Returns a held record; `None` if the record is not held, or damaged. Blocks on the disk.
     pub fn find(&self, id: ScheduleId) -> Result<Option<HeldRecord>, HeldError> {
         match self.locate(id, self.due_time(id)?)? {
@@ -127,7 +145,7 @@ impl<'a> Loader<'a> {
         }
     }
 
-    /// Returns the record of a timer; `None` if it is damaged, or settled and gone from the log. Blocks on the disk.
+    /// Returns the record of a timer; `None` if its only copy is damaged, or if it is settled and gone from the log. Blocks on the disk.
     pub fn load_if_whole(&mut self, entry: &TimerEntry) -> Result<Option<HeldRecord>, HeldError> {
         match self.load(entry) {
             Err(error) if error.is_damage() => Ok(None),
@@ -135,7 +153,7 @@ impl<'a> Loader<'a> {
         }
     }
 
-    /// Returns the held record with a schedule key, committed or not; `None` if there is none, or if a single node has it damaged. Blocks on the disk.
+    /// Returns the held record with a schedule key, committed or not; `None` if there is none, or if its only copy is damaged. Blocks on the disk.
     pub fn load_by_key(&mut self, key: &[u8]) -> Result<Option<HeldRecord>, HeldError> {
         self.load_keyed(key, false)
     }
@@ -150,27 +168,25 @@ impl<'a> Loader<'a> {
         let Some(entry) = entry.filter(|entry| or_ended || !entry.key.is_ended()) else {
             return Ok(None);
         };
-        let record = if has_replicas(self.held.log()) {
-            self.load(&entry)?
-        } else {
-            self.load_if_whole(&entry)?
-        };
+        let record = self.load_if_whole(&entry)?;
         Ok(record.filter(|record| record.schedule_key().is_some_and(|own| own == key)))
     }
 
     /// Returns the record at a timer's place in the log; `None` if the log has another record there. Does not look for a newer place of the
     /// record, so the state of the held records is not locked. Blocks on the disk.
     pub(super) fn read(&mut self, entry: &TimerEntry) -> Result<Option<HeldRecord>, HeldError> {
-        let loaded = self.holds.load(self.held, entry);
-        if matches!(loaded, Err(HoldError::Damaged(..))) {
-            self.held.log().suspect(entry.place.hold);
-        }
-        let (held, record) = match loaded {
+        let failed = |error| self.held.read_failed(error);
+        let (held, record) = match self.holds.load(self.held, entry) {
             Ok(loaded) => loaded,
-            Err(HoldError::NoHold(_) | HoldError::Disagrees(_)) => return Ok(None),
+            Err(HoldError::NoHold(_) | HoldError::Disagrees(_)) => {
+                // Damage looks the same. Only the checksum of the whole frame tells them apart.
+                let frame = self.held.log().batch_at(entry.place.hold);
+                frame.map_err(|error| failed(error.into()))?;
+                return Ok(None);
+            }
             Err(HoldError::Rule(why)) => return Err(HeldError::Rule(why)),
-            Err(HoldError::Read(_, error)) => return Err(error.into()),
-            Err(HoldError::Damaged(at, error)) => return Err(HeldError::Frame(at, error)),
+            Err(HoldError::Read(_, error)) => return Err(failed(error.into())),
+            Err(HoldError::Damaged(at, error)) => return Err(failed(HeldError::Frame(at, error))),
         };
         Ok(Some(HeldRecord {
             id: held.id,

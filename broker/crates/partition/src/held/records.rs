@@ -37,6 +37,8 @@ pub struct HeldRecords {
     pub(super) keys: Arc<KeyIndex>,
     /// Whether all nodes know ended schedules, and the gaps in the states of schedules.
     pub(super) has_ended_level: AtomicBool,
+    /// See [`Self::has_other_copy`].
+    pub(super) has_other_copy: AtomicBool,
     state: Mutex<HeldState>,
     /// Notified when the fire loop has fewer records in hand. Its mutex is that of `state`.
     pub(super) hand_emptied: Condvar,
@@ -67,6 +69,7 @@ impl HeldRecords {
             log,
             keys,
             has_ended_level: AtomicBool::new(false),
+            has_other_copy: AtomicBool::new(false),
             state: Mutex::new(state),
             hand_emptied: Condvar::new(),
             checkpointing: Mutex::default(),

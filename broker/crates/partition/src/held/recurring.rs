@@ -15,7 +15,6 @@ use super::{
     read::{HeldRecord, Loader},
     state::refused,
 };
-use crate::offset_and_epoch::has_replicas;
 
 /// The clock may have been set back. Records that were fired further ahead than this do not delay new schedules.
 pub(super) const FIRED_AHEAD_MS_MAX: i64 = 60_000;
@@ -73,8 +72,7 @@ impl HeldRecords {
         let (mut loader, mut previous) = (Loader::new(self), HashMap::new());
         for entry in &replaced {
             let record = match loader.read(entry) {
-                // In a cluster, the client tries again with the replica that takes over.
-                Err(error) if error.is_damage() && !has_replicas(self.log()) => None,
+                Err(error) if error.is_damage() => None,
                 record => record.map_err(refused)?,
             };
             previous.extend(record.and_then(|record| {

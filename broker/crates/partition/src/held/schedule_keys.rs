@@ -226,7 +226,7 @@ impl HeldRecords {
 /// that another record has now. If the record cannot be read, the index is believed: a cancel must reach the intact copies of other replicas.
 fn has_key(loader: &mut Loader<'_>, entry: &TimerEntry, key: &Bytes) -> Result<bool, AppendError> {
     let held = match loader.read(entry) {
-        Err(error) if error.is_damage() => None,
+        Err(error) if error.is_damage() || matches!(error, HeldError::DamagedReplica(_)) => None,
         held => held.map_err(refused)?,
     };
     Ok(held.is_none_or(|held| held.schedule_key() == Some(key)))

@@ -65,16 +65,19 @@ pub fn how_to_give_up(topic: &str) -> String {
     )
 }
 
-/// Returns what a single node has lost of a partition that it has created. An empty folder is the operator's request for a new log.
+/// Returns what a single node has lost of a partition that it has created.
 fn lost_alone(disk: &dyn Disk, dir: PathBuf) -> Option<MissingFolder> {
     if !disk.exists(&dir) {
         return Some(MissingFolder::Alone(dir));
     }
+    // An empty folder could be a disk that is not mounted.
+    let is_given_up = || disk.exists(&dir.join("segments")) && !disk.exists(&dir.join("meta"));
     // A log that cannot be read does not open.
     let remedy = match remains(disk, &dir).ok()? {
         Remains::Part => "remove its file meta/checkpoint.json",
-        Remains::Nothing if disk.exists(&dir.join("meta")) => "empty the folder",
-        Remains::Nothing | Remains::All => return None,
+        Remains::Nothing if is_given_up() => return None,
+        Remains::Nothing => "leave only an empty folder `segments` in it",
+        Remains::All => return None,
     };
     Some(MissingFolder::Shorter { dir, remedy })
 }

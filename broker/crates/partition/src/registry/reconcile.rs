@@ -45,6 +45,7 @@ struct Missing<'a> {
     epoch: LeaderEpoch,
     /// The node that leads; `None` while there is no leader.
     leader: Option<i32>,
+    has_other_copy: bool,
     config: Arc<TopicConfig>,
     /// Why no new log may be made in the place of a lost one; `None` if the log can be opened.
     lost: Option<MissingFolder>,
@@ -58,12 +59,13 @@ impl Registry {
             .config
             .follow(&image.broker_configs, &image.shared_settings.agreed);
         let has_level = image.has_copy_level();
-        if self.has_ended_level.swap(has_level, Ordering::Relaxed) != has_level {
+        let is_new_level = self.has_ended_level.swap(has_level, Ordering::Relaxed) != has_level;
+        if is_new_level {
             for partition in self.online() {
                 partition.held().set_ended_level(has_level);
             }
         }
-        self.open_topics(image);
+        self.open_topics(image, is_new_level);
         self.finish_repairs(image);
         self.reconciled.send_replace(image.version);
         removed
@@ -78,7 +80,7 @@ impl Registry {
             || self.slots.read().values().any(passing)
     }
 
-    fn open_topics(&self, image: &Image) {
+    fn open_topics(&self, image: &Image, is_new_level: bool) {
         let retry = self.wants_retry();
         let config = self.options.config.get();
         let mut followed = self.followed.lock();
@@ -94,7 +96,7 @@ impl Registry {
         for topic in image.topics.values() {
             let before = followed.topics.insert(topic.id, Arc::clone(topic));
             let unchanged = before.is_some_and(|before| Arc::ptr_eq(&before, topic));
-            if retry || !same_config || !unchanged {
+            if retry || is_new_level || !same_config || !unchanged {
                 self.follow_topic(image, topic, &config, lacks_notes, &mut work);
             }
         }
@@ -174,7 +176,12 @@ impl Registry {
             }
             let leader = replica.leader;
             let leads = !self.options.is_member || leader == Some(self.options.node_id);
-            let lost = match self.get(key) {
+            let slot = self.get(key);
+            let has_other_copy = image.has_other_copy(replica, self.options.node_id);
+            if let Some(Slot::Online(partition)) = &slot {
+                partition.held().set_other_copy(has_other_copy);
+            }
+            let lost = match slot {
                 Some(Slot::Online(partition))
                     if leads && partition.leader_epoch().0 == replica.leader_epoch =>
                 {
@@ -202,6 +209,7 @@ impl Registry {
                 key,
                 epoch: LeaderEpoch(replica.leader_epoch),
                 leader,
+                has_other_copy,
                 config: Arc::clone(&config),
                 lost,
             });
@@ -417,6 +425,7 @@ impl Registry {
         let recent = message_ids::open(log, &o.dedup, rules)?;
         let waiting = held.size().records;
         held.set_ended_level(self.has_ended_level.load(Ordering::Relaxed));
+        held.set_other_copy(missing.has_other_copy);
         let ids = DedupState {
             recent,
             index: Arc::clone(&o.dedup),

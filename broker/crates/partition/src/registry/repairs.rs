@@ -10,8 +10,10 @@ use std::{
     io,
     path::PathBuf,
     sync::Arc,
+    time::Duration,
 };
 
+use common::Retry;
 use metadata::{Image, PartitionState, Topic};
 use replication::repair::Condition;
 use storage::{
@@ -21,6 +23,7 @@ use storage::{
     log::Log,
     units::{Offset, PartitionKey},
 };
+use tokio::time::Instant;
 use tracing::{info, warn};
 
 use super::{Registry, Slot};
@@ -30,7 +33,10 @@ pub(super) const FOLDER: &str = ".damaged";
 /// The file in such a folder that has the leader epoch in which it was replaced.
 const EPOCH_FILE: &str = "replaced-in-epoch";
 
-const FOUND_EARLIER: &str = "the damage was found before the node started";
+const FOUND_EARLIER: &str = "the node has logged the cause earlier";
+
+/// The pauses between copies that the disk damages, too. Each copy begins a new leader epoch.
+const PAUSES: Retry = Retry::doubling(Duration::from_secs(1), Duration::from_secs(30));
 
 /// Repairs within this time of the first one count as one failure of the disk.
 const FAILURE_MS: i64 = 600_000;
@@ -53,6 +59,8 @@ struct Repair {
     is_replaced: bool,
     /// The leader epoch in which the log was replaced, if that is known.
     epoch: Option<i32>,
+    /// The earliest time of another copy, and the pauses after that.
+    next: (Instant, Retry),
 }
 
 impl Repairs {
@@ -161,7 +169,7 @@ impl Registry {
         journal::damaged::remove(&*self.options.disk, self.options.data_dir.path())
     }
 
-    /// Closes a damaged replica and moves its folder aside, unless that is done. The caller then opens a new log.
+    /// Closes a damaged replica and moves its folder aside, unless that is done, or the last copy has only just begun. The caller then opens a new log.
     pub(super) fn replace(
         &self,
         topic: &Topic,
@@ -172,6 +180,12 @@ impl Registry {
         let is_replaced =
             |repairs: &Repairs| repairs.under_way.get(&key).is_some_and(|r| r.is_replaced);
         if damage.is_none() && is_replaced(&self.repairs.lock()) {
+            return Ok(());
+        }
+        let now = Instant::now();
+        let next = self.repairs.lock().under_way.get(&key).map(|r| r.next);
+        let (not_before, mut pauses) = next.unwrap_or((now, PAUSES));
+        if now < not_before {
             return Ok(());
         }
         let why: Arc<str> = damage.as_deref().unwrap_or(FOUND_EARLIER).into();
@@ -201,6 +215,7 @@ impl Registry {
             why,
             is_replaced: true,
             epoch: Some(epoch),
+            next: (now + pauses.next_pause(), pauses),
         };
         repairs.under_way.insert(key, repair);
         repairs.note_failure(self.now().0);
@@ -224,6 +239,7 @@ impl Registry {
             why: FOUND_EARLIER.into(),
             is_replaced: false,
             epoch: epoch(key),
+            next: (Instant::now(), PAUSES),
         };
         self.repairs
             .lock()

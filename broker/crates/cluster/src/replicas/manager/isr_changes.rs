@@ -12,18 +12,18 @@ use super::{Proposal, ReplicaManager};
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
 impl ReplicaManager {
-    /// Notes the nodes whose disks would delay commits.
-    pub(crate) fn set_slow_disks(&self, nodes: BTreeSet<i32>) {
-        *self.slow_disks.lock() = nodes;
+    /// Notes the nodes whose disks or links would delay commits.
+    pub(crate) fn set_delaying_nodes(&self, nodes: BTreeSet<i32>) {
+        *self.delaying_nodes.lock() = nodes;
     }
 
     /// Returns the nodes for the rules of the ISR.
     pub(super) fn nodes(&self, image: &Image) -> Nodes {
         let mut nodes = image.nodes();
-        for slow in self.slow_disks.lock().iter() {
+        for slow in self.delaying_nodes.lock().iter() {
             nodes
                 .entry(*slow)
-                .and_modify(|node| node.has_slow_disk = true);
+                .and_modify(|node| node.delays_commits = true);
         }
         nodes
     }

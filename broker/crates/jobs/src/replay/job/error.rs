@@ -53,7 +53,10 @@ pub enum JobError {
 impl JobError {
     /// Returns whether the job can continue later.
     pub(super) fn is_passing(&self) -> bool {
-        matches!(self, Self::Passing(_) | Self::Metadata(_))
+        matches!(
+            self,
+            Self::Passing(_) | Self::Metadata(_) | Self::Source(ReplayError::DamagedReplica(..))
+        )
     }
 
     pub(super) fn stopping() -> Self {

@@ -620,3 +620,12 @@ def test_a_cluster_continues_from_one_disk(cluster: Cluster, scratch: Path) -> N
     assert group.committed([TopicPartition("plain", 0)], WAIT_S)[0].offset == 7
     with producing(cluster, "alone"):
         print(f"{len(plain)} records and {len(held)} held ones are there once; {len(paused)} were delivered before the pause")
+
+
+def test_a_partition_without_a_leader_says_why(cluster: Cluster) -> None:
+    one, two, _ = cluster.nodes
+    create(cluster, "alone", [[2]])
+    two.kill()
+    wait_until("the partition has no leader", lambda: "PARTITION_OFFLINE" in reasons(one), WAIT_S, 0.2)
+    assert "it has no leader" in one.ctl("topic", "describe", "alone").stdout
+    assert "until node 2 is alive" in one.ctl("rpc", "TopicService/GetPartition", '{"topic": "alone", "partition": 0}').stdout

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import stat
 import struct
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
@@ -39,7 +40,14 @@ DAMAGES: dict[str, Callable[[Path], None]] = {
     "sector": zero_sector,
     "shortened": lambda path: os.truncate(path, middle(path)),
     "missing": Path.unlink,
+    # See harness/unreadable.c.
+    "unreadable": lambda path: path.chmod(path.stat().st_mode | stat.S_ISVTX),
 }
+
+
+def is_readable(path: Path) -> bool:
+    """Returns whether a node can read the file."""
+    return not path.stat().st_mode & stat.S_ISVTX
 
 
 def segments(folder: Path) -> list[Path]:
@@ -61,6 +69,14 @@ class Cell:
 
     name: str
     apply: Callable[[Path], None]
+
+    def apply_if_there(self, folder: Path) -> bool:
+        """Returns whether the file exists, and was damaged."""
+        try:
+            self.apply(folder)
+        except FileNotFoundError:
+            return False
+        return True
 
 
 # The patterns of all files that have cells.
@@ -87,6 +103,7 @@ def of_files(files: dict[str, tuple[str, int | None]]) -> list[Cell]:
 # The position and the bit. Kafka's checksum begins at the attributes.
 FIELDS = {
     "offset": (7, 1),
+    "offset-high": (7, 16),
     "length": (11, 1),
     "epoch": (15, 1),
     "epoch-2": (15, 2),
@@ -129,7 +146,26 @@ def of_field(batch: str, field: str) -> Cell:
     return Cell(f"{batch}.{field}", apply)
 
 
+# A node needs no other replica to do without one of these files.
+OF_SMALL_FILES = of_files(
+    {
+        "compacted-state": ("meta/compaction.json", 0),
+        "log-start": ("meta/log_start.json", 0),
+        "log-start-copy": ("meta/log_start.copy", 0),
+        "checkpoint": ("meta/checkpoint.json", 0),
+        "producers": ("meta/producers.snapshot", 0),
+        "owner": ("meta/partition.json", 0),
+        "index": ("index/*.index", 0),
+        "frames": ("index/*.frames", 0),
+        "counts": ("index/*.counts", 0),
+        "append-times": ("index/append-times", 0),
+        "manifest": ("index/manifest.json", 0),
+        "timers": ("timers/*", None),
+    }
+)
+
 OF_PARTITION = [
+    *OF_SMALL_FILES,
     *(of_field(batch, field) for batch in BATCHES for field in FIELDS),
     *(of_field("hold", field) for field in FRAME_FIELDS),
     Cell("segment-header.bit", lambda folder: flip(segments(folder)[0], 20)),
@@ -138,38 +174,42 @@ OF_PARTITION = [
             "closed-segment": ("segments/*.log", 0),
             "active-segment": ("segments/*.log", -1),
             "compacted-segment": ("segments/*.log", 0),
-            "compacted-state": ("meta/compaction.json", 0),
-            "log-start": ("meta/log_start.json", 0),
-            "checkpoint": ("meta/checkpoint.json", 0),
-            "producers": ("meta/producers.snapshot", 0),
-            "owner": ("meta/partition.json", 0),
-            "index": ("index/*.index", 0),
-            "frames": ("index/*.frames", 0),
-            "counts": ("index/*.counts", 0),
-            "append-times": ("index/append-times", 0),
-            "manifest": ("index/manifest.json", 0),
-            "timers": ("timers/*", None),
         }
     ),
 ]
 
-OF_NODE = of_files(
+
+def side_by_side(*groups: dict[str, tuple[str, int | None]]) -> list[list[Cell]]:
+    """Returns the cells of each run: one of each group. The repair of one group must not touch the files of another."""
+    return [list(cells) for cells in zip(*map(of_files, groups), strict=True)]
+
+
+OF_INDEXES = side_by_side(
     {
-        "offsets-topic": ("partitions/__consumer_offsets-*/segments/*.log", None),
-        "transactions-topic": ("partitions/__transaction_state-*/segments/*.log", None),
-        "shares-topic": ("partitions/__share_group_state-*/segments/*.log", None),
-        "journal": ("journal/*.journal", None),
         "keys-log": ("index/keys/*.log", None),
         "keys-table": ("index/keys/*.sst", None),
         "keys-manifest": ("index/keys/MANIFEST-*", None),
+        "keys-current": ("index/keys/CURRENT", 0),
         "keys-count": ("schedule-keys.initialised", 0),
+    },
+    {
         "ids-log": ("index/message-ids/*.log", None),
         "ids-table": ("index/message-ids/*.sst", None),
-        "ids-filter": ("index/message-ids.filter", 0),
         "ids-manifest": ("index/message-ids/MANIFEST-*", None),
-        "topics": ("topics/*", None),
-    }
+        "ids-current": ("index/message-ids/CURRENT", 0),
+        "ids-filter": ("index/message-ids.filter", 0),
+    },
 )
+
+OF_NODE = [
+    *OF_INDEXES,
+    *side_by_side(
+        {"offsets-topic": ("partitions/__consumer_offsets-*/segments/*.log", None)},
+        {"transactions-topic": ("partitions/__transaction_state-*/segments/*.log", None)},
+        {"shares-topic": ("partitions/__share_group_state-*/segments/*.log", None)},
+    ),
+    *side_by_side({"journal": ("journal/*.journal", None)}, {"topics": ("topics/*", None)}),
+]
 
 # With these, the node may refuse to start instead.
 OF_METADATA = of_files(
@@ -183,8 +223,14 @@ OF_METADATA = of_files(
     }
 )
 
-# Files without content, earlier and unfinished versions, and those that RocksDB has besides its logs, tables and manifest.
-WITHOUT_CELLS = ["lock", "*.new", "*.spare", "*-before", "*.initialised", "CURRENT", "IDENTITY", "LOCK", "LOG", "LOG.old.*", "OPTIONS-*"]
+# Files without content, earlier and unfinished versions, the note of a lost index, and those that RocksDB has besides its logs, tables and manifest.
+WITHOUT_CELLS = ["lock", "*.new", "*.spare", "*-before", "*.initialised", "*.lost", "CURRENT", "IDENTITY", "LOCK", "LOG", "LOG.old.*", "OPTIONS-*"]
+
+
+def named(*names: str) -> list[Cell]:
+    """Returns the cells with these names."""
+    cells = {cell.name: cell for group in (OF_PARTITION, *OF_NODE) for cell in group}
+    return [cells[name] for name in names]
 
 
 def without_row(folder: Path) -> list[str]:

@@ -16,6 +16,14 @@ from harness.waiting import wait_until
 from share_groups.worker import ACCEPT, Worker
 
 WAIT_S = 60
+SETTINGS = [
+    "offsets.topic.num.partitions=1",
+    "transaction.state.log.num.partitions=1",
+    "share.coordinator.state.topic.num.partitions=1",
+    "group.initial.rebalance.delay.ms=0",
+    "log.cleaner.backoff.ms=500",
+    "dedup.index.interval.ms=1000",
+]
 # Records of this size make a sector lie within a segment.
 PADDING = " " + "x" * 200
 ROLL_MS = 1000

@@ -5,6 +5,7 @@ One oracle holds for each cell: clients continue, all replicas have the same bat
 
 from __future__ import annotations
 
+import functools
 import secrets
 import shutil
 import time
@@ -15,36 +16,31 @@ from pathlib import Path
 import pytest
 
 from harness.clients import create_topic, producer, read_all
-from harness.cluster import NODES, SYNCS, Cluster
+from harness.cluster import NODES, SYNCS, Cluster, library
 from harness.disks import Volume
 from harness.injection import injecting
 from harness.needs import need_programs, need_volumes
 from harness.node import DidNotStart, Node
 from harness.waiting import wait_until
 
-from .cells import DAMAGES, OF_METADATA, OF_NODE, OF_PARTITION, Cell, batches, segments, without_row
-from .content import WAIT_S, Content
+from .cells import DAMAGES, OF_METADATA, OF_NODE, OF_PARTITION, Cell, batches, is_readable, named, segments, without_row
+from .content import COMPACTED, SETTINGS, WAIT_S, Content
 
 MOMENTS = ["running", "stopped", "killed", "power"]
 # In "unseen", clients meet the damage before a scrub does.
-WITH_SCRUBS = ["running", "unreadable", "unwritable"]
+FAILING_CALLS = {"unsyncable": SYNCS, "unwritable": "pwrite64,pwritev,pwritev2"}
+WITH_SCRUBS = ["running", "unreadable", *FAILING_CALLS]
 WHILE_RUNNING = [*WITH_SCRUBS, "unseen"]
 # The victim is node 1. Two nodes elect a leader before the third one returns.
 LATE = [3, 1]
-SETTINGS = [
-    "offsets.topic.num.partitions=1",
-    "transaction.state.log.num.partitions=1",
-    "share.coordinator.state.topic.num.partitions=1",
-    "group.initial.rebalance.delay.ms=0",
-    "log.cleaner.backoff.ms=500",
-    "dedup.index.interval.ms=1000",
-]
 INTERNAL_TOPICS = ["__consumer_offsets", "__transaction_state", "__share_group_state"]
 READS = "pread64,preadv,preadv2,sendfile"
 # Only a clean stop is sure to leave these files.
 WRITTEN_AT_TIMES = ("timers", "append-times")
 # The journal is used when several logs are written at once.
 TOPICS_OF_NODE_CELLS = 8
+
+Run = Callable[[str, int, list[Cell], list[Cell]], None]
 
 
 @contextmanager
@@ -82,10 +78,10 @@ def fail_reads(victim: Node, topics: list[str]) -> None:
         wait_until("the logs are replaced", lambda: victim.metric("chronos_cluster_replica_repairs_total") >= len(topics), WAIT_S, 0.1)
 
 
-def fail_syncs(victim: Node, content: Content) -> None:
-    """Lets each sync of the topics and of the journal fail with EIO, while records are appended."""
+def fail_writes(victim: Node, content: Content, calls: str) -> None:
+    """Lets these calls on the topics and on the journal fail with EIO, while records are appended."""
     files = [segments(victim.partition_dir(topic))[-1] for topic in content.topics]
-    with injecting(victim, SYNCS, "error=EIO", [*files, *victim.data.glob("1/journal/*")]):
+    with injecting(victim, calls, "error=EIO", [*files, *victim.data.glob("1/journal/*")]):
         while not victim.log_since(0, "the log is poisoned"):
             content.append(producer(content.cluster.bootstrap), f"unsynced-{len(content.visible)}")
 
@@ -122,11 +118,12 @@ def offer_leadership(cluster: Cluster, leader: Node) -> None:
 
 
 def unequal(cluster: Cluster, topics: list[str]) -> list[str]:
-    """Returns the topics whose replicas have different batches."""
+    """Returns the topics whose replicas have different batches. Each replica compacts its closed segments at its own times, so only the scrub verifies those."""
 
     def stored(node: Node, topic: str) -> bytes:
         try:
-            return b"".join(batch for segment in segments(node.partition_dir(topic)) for _, batch in batches(segment))
+            compared = segments(node.partition_dir(topic))[-1 if topic.startswith(COMPACTED) else 0 :]
+            return b"".join(batch for segment in compared if is_readable(segment) for _, batch in batches(segment))
         except FileNotFoundError:
             return b""
 
@@ -141,7 +138,7 @@ def not_whole(cluster: Cluster, topics: list[str]) -> dict[str, str]:
     return found
 
 
-def run(scratch: Path, moment: str, late: int, of_partitions: list[Cell], of_node: list[Cell]) -> None:
+def run_cells(scratch: Path, record: Callable[[str, float], None], moment: str, late: int, of_partitions: list[Cell], of_node: list[Cell]) -> None:
     """Gives each cell of a partition a topic of its name, and damages node 1."""
     topics = [cell.name for cell in of_partitions] or [f"topic-{number}" for number in range(TOPICS_OF_NODE_CELLS)]
     with new_cluster(scratch, moment) as cluster:
@@ -150,6 +147,7 @@ def run(scratch: Path, moment: str, late: int, of_partitions: list[Cell], of_nod
         cluster.in_sync()
         # The victim leads when it stops, so that it writes checkpoints of its timers, too.
         assert victim.stop(WAIT_S) == 0
+        victim.wrapper = ["env", f"LD_PRELOAD={library(scratch, 'unreadable')}"]
         victim.start()
         cluster.in_sync()
         offer_leadership(cluster, victim)
@@ -159,28 +157,19 @@ def run(scratch: Path, moment: str, late: int, of_partitions: list[Cell], of_nod
             assert not (unknown := without_row(victim.data / "1")), f"these files need cells: {' '.join(unknown)}"
         if moment == "unreadable":
             fail_reads(victim, topics)
-        if moment == "unwritable":
-            fail_syncs(victim, content)
-        skipped = 0
-        for cell in of_partitions:
-            try:
-                cell.apply(victim.partition_dir(cell.name))
-            except FileNotFoundError:
-                if moment == "stopped" or not cell.name.startswith(WRITTEN_AT_TIMES):
-                    raise
-                skipped += 1
-        for cell in of_node:
-            try:
-                cell.apply(victim.data / "1")
-            except FileNotFoundError as error:
-                pytest.skip(str(error))
+        if moment in FAILING_CALLS:
+            fail_writes(victim, content, FAILING_CALLS[moment])
+        absent = [cell for cell in of_partitions if not cell.apply_if_there(victim.partition_dir(cell.name))]
+        assert all(moment != "stopped" and cell.name.startswith(WRITTEN_AT_TIMES) for cell in absent), absent
+        absent += [cell for cell in of_node if not cell.apply_if_there(victim.data / "1")]
+        record("cells", len(of_partitions + of_node or topics) - len(absent))
+        record("absent", len(absent))
         if set(of_node) & set(OF_METADATA):
             start_or_replace(cluster, victim)
         start_all(cluster, cluster.node(late))
         began = time.monotonic()
         offer_leadership(cluster, victim)
         content.write_after_damage()
-        continued_s = time.monotonic() - began
         if moment == "unseen":
             assert not content.wrong(cluster.node(2))
             assert victim.stop(WAIT_S) == 0
@@ -195,36 +184,35 @@ def run(scratch: Path, moment: str, late: int, of_partitions: list[Cell], of_nod
         if not failed:
             content.deliver_held(victim)
             failed = content.wrong(victim)
-        repairs = victim.metric("chronos_cluster_replica_repairs_total")
-        print(
-            f"\n{moment}: {len(of_partitions + of_node) - skipped or len(topics)} cells, {len(failed)} failed, {repairs:.0f} repairs; clients done after {continued_s:.1f} s, whole after {whole_s:.1f} s"
-        )
+        record("whole_s", whole_s)
+        record("failed", len(failed) if of_partitions else 0)
         assert not failed, "\n".join(f"{topic}: {why}" for topic, why in sorted(failed.items()))
 
 
-def named(cells: list[Cell], *names: str) -> list[Cell]:
-    """Returns the cells with these names."""
-    return [next(cell for cell in cells if cell.name == name) for name in names]
+@pytest.fixture
+def run(scratch: Path, record_property: Callable[[str, float], None]) -> Run:
+    """Returns `run_cells`, whose figures conftest.py adds up."""
+    return functools.partial(run_cells, scratch, record_property)
 
 
 @pytest.mark.takes(seconds=25)
 @pytest.mark.parametrize("moment", ["unseen", "killed", "power"])
-def test_a_sample_of_damaged_logs_costs_nothing(scratch: Path, moment: str) -> None:
+def test_a_sample_of_damaged_logs_costs_nothing(run: Run, moment: str) -> None:
     names = ["old.epoch", "hold.body", "hold-by-id.offset", "new.epoch-high", "last.epoch-2", "last.checksum", "active-segment.sector", "active-segment.shortened", "closed-segment.missing"]
-    run(scratch, moment, 3, named(OF_PARTITION, *names), named(OF_NODE, "offsets-topic.bit"))
+    run(moment, 3, named(*names), named("offsets-topic.bit"))
 
 
 @pytest.mark.takes(seconds=25)
 @pytest.mark.parametrize(("moment", "cell"), [("stopped", "keys-log.sector"), ("power", "journal.sector")])
-def test_a_sample_of_damaged_files_of_the_node_costs_nothing(scratch: Path, moment: str, cell: str) -> None:
-    run(scratch, moment, 3, [], named(OF_NODE, cell))
+def test_a_sample_of_damaged_files_of_the_node_costs_nothing(run: Run, moment: str, cell: str) -> None:
+    run(moment, 3, [], named(cell))
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("moment", ["unreadable", "unwritable"])
-def test_errors_of_the_disk_cost_nothing(scratch: Path, moment: str) -> None:
+@pytest.mark.parametrize("moment", ["unreadable", *FAILING_CALLS])
+def test_errors_of_the_disk_cost_nothing(run: Run, moment: str) -> None:
     need_programs("strace")
-    run(scratch, moment, 3, [], [])
+    run(moment, 3, [], [])
 
 
 @pytest.mark.long
@@ -258,19 +246,19 @@ def test_a_damaged_block_of_a_large_index_costs_nothing(scratch: Path, index: st
 
 @pytest.mark.long
 @pytest.mark.parametrize(("moment", "late"), [("unseen", 3), *((moment, late) for moment in MOMENTS for late in LATE if (moment, late) != ("running", 1))])
-def test_no_damaged_file_of_a_partition_costs_anything(scratch: Path, moment: str, late: int) -> None:
-    run(scratch, moment, late, OF_PARTITION, [])
+def test_no_damaged_file_of_a_partition_costs_anything(run: Run, moment: str, late: int) -> None:
+    run(moment, late, OF_PARTITION, [])
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("cell", OF_NODE, ids=lambda cell: cell.name)
+@pytest.mark.parametrize("cells", OF_NODE, ids=lambda cells: "+".join(cell.name for cell in cells))
 @pytest.mark.parametrize("moment", MOMENTS)
-def test_no_damaged_file_of_the_node_costs_anything(scratch: Path, moment: str, cell: Cell) -> None:
-    run(scratch, moment, 3, [], [cell])
+def test_no_damaged_file_of_the_node_costs_anything(run: Run, moment: str, cells: list[Cell]) -> None:
+    run(moment, 3, [], cells)
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("cell", OF_METADATA, ids=lambda cell: cell.name)
 @pytest.mark.parametrize("moment", ["stopped", "power"])
-def test_no_damaged_metadata_costs_anything(scratch: Path, moment: str, cell: Cell) -> None:
-    run(scratch, moment, 3, [], [cell])
+def test_no_damaged_metadata_costs_anything(run: Run, moment: str, cell: Cell) -> None:
+    run(moment, 3, [], [cell])

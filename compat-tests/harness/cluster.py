@@ -55,6 +55,12 @@ class Speed:
 FULL_SPEED = Speed()
 
 
+def library(scratch: Path, name: str) -> str:
+    """Compiles a library that is preloaded into nodes."""
+    run("cc", "-shared", "-fPIC", "-o", scratch / f"{name}.so", HERE / f"{name}.c")
+    return str(scratch / f"{name}.so")
+
+
 class Links:
     """The process that passes on the connections between the nodes: links.py."""
 
@@ -113,12 +119,12 @@ class Cluster:
         self.links: Links | None = None
         libraries = []
         if any(ahead_s):
-            libraries.append(self.library("clock"))
+            libraries.append(library(scratch, "clock"))
         if cuttable or speed.mbit or speed.round_trip_ms:
-            libraries.append(self.library("peer_proxy"))
+            libraries.append(library(scratch, "peer_proxy"))
             self.links = Links(self.network, speed)
         elif own_sources:
-            libraries.append(self.library("own_source"))
+            libraries.append(library(scratch, "own_source"))
         self.libraries, self.settings, self.speed = libraries, [*base_settings, *settings], speed
         self.nodes = [self.new_node(number, ahead) for number, ahead in zip(NODES, ahead_s, strict=True)]
         self.bootstrap = ",".join(node.kafka for node in self.nodes)
@@ -135,11 +141,6 @@ class Cluster:
         settings = [f"node.id={number}", f"cluster.seeds={seeds}", f"cluster.listen={self.network}.{number}:9093"]
         settings += [setting.replace("{node}", str(number)) for setting in self.settings]
         return Node(folder, self.scratch / f"node-{number}.log", settings, wrapper, host=f"{self.network}.{number}", number=number)
-
-    def library(self, name: str) -> str:
-        """Compiles a library that is preloaded into the nodes."""
-        run("cc", "-shared", "-fPIC", "-o", self.scratch / f"{name}.so", HERE / f"{name}.c")
-        return str(self.scratch / f"{name}.so")
 
     def __enter__(self) -> Cluster:
         try:

@@ -1,0 +1,57 @@
+"""Runs the cells of cells.py on a single node. It has no second copy: it builds derived files again, and names any other damage."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from harness.cluster import library
+from harness.node import Node
+from harness.probes import health
+from harness.waiting import wait_until
+
+from .cells import OF_INDEXES, OF_PARTITION, OF_SMALL_FILES, Cell, named
+from .content import SETTINGS, WAIT_S, Content
+
+
+def run(scratch: Path, of_partitions: list[Cell], of_node: list[Cell]) -> None:
+    """Damages a node after a clean stop, so that no damage lies above a checkpoint."""
+    preload = ["env", f"LD_PRELOAD={library(scratch, 'unreadable')}"]
+    with Node(scratch / "data", scratch / "node.log", [*SETTINGS, "log.scrub.interval.ms=1000"], preload) as node:
+        content = Content(SimpleNamespace(bootstrap=node.kafka, nodes=[node], leader=lambda *_: node), ["intact", *(cell.name for cell in of_partitions)])
+        content.write_old([node.number])
+        assert node.stop(WAIT_S) == 0
+        node.start()
+        content.write_new()
+        assert node.stop(WAIT_S) == 0
+        for cell in of_partitions:
+            cell.apply(node.partition_dir(cell.name))
+        for cell in of_node:
+            cell.apply_if_there(node.data / "1")
+        node.start()
+        wait_until("a scrub has ended", lambda: node.metric("chronos_log_scrubs_total") >= 1, WAIT_S, 0.2)
+        reported = {problem["subject"].removesuffix("-0") for problem in health(node)[1]}
+        assert not reported & {"intact", *(cell.name for cell in OF_SMALL_FILES)}
+        content.topics = [topic for topic in content.topics if topic not in reported]
+        content.write_after_damage()
+        assert not content.wrong(node)
+        content.deliver_held(node)
+        assert not content.wrong(node)
+
+
+@pytest.mark.takes(seconds=10)
+def test_a_sample_of_damage_is_named_or_has_no_effect(scratch: Path) -> None:
+    run(scratch, named("active-segment.shortened", "active-segment.missing", "log-start.bit", "log-start.missing", "timers.unreadable"), named("keys-log.sector"))
+
+
+@pytest.mark.long
+def test_damage_of_a_partition_is_named_or_has_no_effect(scratch: Path) -> None:
+    run(scratch, OF_PARTITION, [])
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("cells", OF_INDEXES, ids=lambda cells: "+".join(cell.name for cell in cells))
+def test_damaged_indexes_are_built_again(scratch: Path, cells: list[Cell]) -> None:
+    run(scratch, [], cells)

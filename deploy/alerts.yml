@@ -66,7 +66,13 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "a scrub found {{ $value }} damaged places in segments: their offsets cannot be read"
-          description: "The log names the files. First copy the data folder, then check the disk. `chronosdb wal verify` shows the damaged places. docs/troubleshooting.md#chronoslogdamaged"
+          description: "The log names the files. Check the disk. Another replica repairs the damage; if there is none, first copy the data folder. docs/troubleshooting.md#chronoslogdamaged"
+      - alert: ChronosReplicaRepaired
+        expr: increase(chronos_cluster_replica_repairs_total[1h]) > 0 or chronos_cluster_replicas_repairing > 0
+        labels: { severity: warn }
+        annotations:
+          summary: "damaged replicas were copied again from other nodes"
+          description: "Nothing is lost, but the disk may be failing. docs/troubleshooting.md#chronosreplicarepaired"
       - alert: ChronosCompactionFails
         expr: chronos_log_compaction_failing_logs > 0
         for: 30m

@@ -225,7 +225,7 @@ tests:
           - exp_labels: { severity: "page", instance: "n1:9644" }
             exp_annotations:
               summary: "a scrub found 1 damaged places in segments: their offsets cannot be read"
-              description: "The log names the files. First copy the data folder, then check the disk. `chronosdb wal verify` shows the damaged places. docs/troubleshooting.md#chronoslogdamaged"
+              description: "The log names the files. Check the disk. Another replica repairs the damage; if there is none, first copy the data folder. docs/troubleshooting.md#chronoslogdamaged"
   # ChronosLogDamaged is silent if no place is damaged.
   - interval: 1m
     input_series:
@@ -235,6 +235,22 @@ tests:
       - eval_time: 1m
         alertname: ChronosLogDamaged
         exp_alerts: []
+  # ChronosReplicaRepaired fires after a repair that began and ended between two scrapes, and is silent before.
+  - interval: 1m
+    input_series:
+      - series: 'chronos_cluster_replica_repairs_total{instance="n1:9644"}'
+        values: "0 0 1"
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: ChronosReplicaRepaired
+        exp_alerts: []
+      - eval_time: 2m
+        alertname: ChronosReplicaRepaired
+        exp_alerts:
+          - exp_labels: { severity: "warn", instance: "n1:9644" }
+            exp_annotations:
+              summary: "damaged replicas were copied again from other nodes"
+              description: "Nothing is lost, but the disk may be failing. docs/troubleshooting.md#chronosreplicarepaired"
   # ChronosCompactionFails fires if compaction of a log has failed for more than half an hour.
   - interval: 1m
     input_series:

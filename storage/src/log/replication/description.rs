@@ -8,7 +8,7 @@ use std::io;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    log::{append::times::AppendMark, log::Log},
+    log::{append::times::AppendMark, log::Log, offsets::Committed},
     units::{LeaderEpoch, Offset},
 };
 
@@ -104,6 +104,7 @@ impl Log {
         let _one = self.checkpointing.lock();
         // The sync moves the high watermark up to the leader's.
         self.sync_before_deletion()?;
+        self.commit_deleted(deleted_to(leader));
         let offsets = self.offsets();
         let committed = offsets.high_watermark;
         let log_start = leader.log_start.min(committed).max(offsets.log_start);
@@ -114,6 +115,23 @@ impl Log {
             self.move_start(log_start, deleted_to);
         }
         Ok(())
+    }
+
+    /// Commits the deleted part of a unit. After a start, the leader's high watermark can lie there, and stay until this replica has joined the ISR.
+    /// For that, the replica needs the leader's log start.
+    fn commit_deleted(&self, deleted_to: Offset) {
+        let mut writer = self.writer();
+        let high_watermark = deleted_to.min(writer.progress.durable_end());
+        let before = self.committed();
+        if high_watermark > before.high_watermark {
+            self.commit(
+                &mut writer,
+                Committed {
+                    high_watermark,
+                    ..before
+                },
+            );
+        }
     }
 
     /// Returns whether the leader has deleted records that this log still has.

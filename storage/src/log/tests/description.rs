@@ -200,3 +200,19 @@ fn a_log_knows_its_last_forget_when_retention_has_removed_it() {
         (Offset(2), Offset(1))
     );
 }
+
+/// The leader was killed before a checkpoint, so it knows only the deleted records to be committed.
+#[test]
+fn a_replica_follows_a_deletion_within_a_batch_whose_end_is_not_known_to_be_committed() {
+    let disk = empty_disk();
+    let log = try_open(&disk, small_segments()).unwrap().0;
+    append(&log, plain(1, &["a", "b", "c"]));
+    assert!(log.sync());
+    log.delete_records(Offset(2)).unwrap();
+    let (leader, replica) = (new_replica(&disk.kill()), new_replica(&empty_disk()));
+    assert_eq!(leader.offsets().high_watermark, Offset(2));
+    follow(&leader, &replica);
+    assert_eq!(ends(&replica), ends(&leader));
+    replica.limit_commit(EPOCH, Offset(3));
+    assert_eq!(ends(&replica), [2, 3, 3, 3]);
+}

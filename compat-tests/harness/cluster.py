@@ -111,9 +111,10 @@ class Cluster:
         disks: dict[int, Any] | None = None,
         speed: Speed = FULL_SPEED,
         own_sources: bool = False,
+        wrapper: Sequence[str] = (),
         base_settings: Iterable[str] = SETTINGS,
     ) -> None:
-        self.scratch, self.disks = scratch, disks or {}
+        self.scratch, self.disks, self.wrapper = scratch, disks or {}, wrapper
         # The nodes have the addresses .1 to .3 of it.
         self.network = free_network()
         self.links: Links | None = None
@@ -136,7 +137,7 @@ class Cluster:
         clock.write_bytes(struct.pack("=q", ahead_s))
         preload = ["env", f"LD_PRELOAD={':'.join(self.libraries)}", f"CLOCK_OFFSET={clock}", f"OWN_SOURCE={self.network}.{number}"]
         folder = self.disks[number].path / "data" if self.disks else self.scratch / f"data-{number}"
-        wrapper = [*self.speed.wrapper(), *(preload if self.libraries else [])]
+        wrapper = [*self.wrapper, *self.speed.wrapper(), *(preload if self.libraries else [])]
         seeds = ",".join(f"{self.network}.{seed}:9093" for seed in NODES)
         settings = [f"node.id={number}", f"cluster.seeds={seeds}", f"cluster.listen={self.network}.{number}:9093"]
         settings += [setting.replace("{node}", str(number)) for setting in self.settings]

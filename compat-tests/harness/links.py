@@ -17,6 +17,7 @@ import asyncio
 import contextlib
 import functools
 import json
+import os
 import socket
 import struct
 import sys
@@ -142,4 +143,7 @@ class Links:
 
 
 if __name__ == "__main__":
+    # A network does not wait for a core. Among hundreds of busy threads, this one would delay all links by seconds.
+    with contextlib.suppress(PermissionError):
+        os.nice(-15)
     asyncio.run(Links(sys.argv[1], int(sys.argv[2]), int(sys.argv[3])).run())

@@ -42,6 +42,8 @@ SETTINGS = [
     "replica.selector.class=RackAwareReplicaSelector",
     "broker.rack=rack-{node}",
 ]
+# Threads of librdkafka stay busy while the nodes are slow. On a slow machine they would take the cores that the nodes need to catch up.
+BEFORE_CLIENTS = ["nice", "-n", "-10"] if os.geteuid() == 0 else []
 # The start of a round and its checks take less than a minute on an idle machine.
 CHECKS_S = 600
 # Only what is written takes memory.
@@ -96,7 +98,7 @@ def run_round(options: argparse.Namespace) -> bool:
             number: stack.enter_context(Volume(scratch, DISK_BYTES >> 20, f"disk-{number}") if can_lose_power else SmallDisk(scratch / f"disk-{number}", DISK_BYTES))
             for number in numbers
         }
-        cluster = stack.enter_context(Cluster(scratch, SETTINGS, cuttable=True, disks=disks))
+        cluster = stack.enter_context(Cluster(scratch, SETTINGS, cuttable=True, disks=disks, wrapper=BEFORE_CLIENTS))
         world = World(cluster, random.Random(options.seed), stack)
         loads = [load(world) for load in all_loads(options.loads)]
         wrong = torture(world, loads, options)

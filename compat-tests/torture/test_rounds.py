@@ -1,15 +1,35 @@
 """Runs rounds of `make torture` with fixed seeds."""
 
+import math
+
 import pytest
 
 from harness.needs import need_kafka, need_programs
+from torture.load import all_loads
 from torture.run import run_in_process
+
+# On two slow cores, debug builds cannot keep up with all loads at once, even without a fault.
+PARTS = 3
+
+
+def passes(seed: int, *arguments: str) -> bool:
+    """Runs a round, and returns whether all was right."""
+    need_programs("cc", "strace")
+    need_kafka()
+    return run_in_process(seed, 45, *arguments)
 
 
 @pytest.mark.alone
 @pytest.mark.takes(seconds=100)
-@pytest.mark.parametrize("seed", [1, pytest.param(2, marks=pytest.mark.long)])
-def test_each_replica_can_lead_after_random_faults(seed: int) -> None:
-    need_programs("cc", "strace")
-    need_kafka()
-    assert run_in_process(seed, 45)
+@pytest.mark.parametrize("part", range(PARTS))
+def test_each_replica_can_lead_after_random_faults(part: int) -> None:
+    names = [load.name for load in all_loads("")]
+    size = math.ceil(len(names) / PARTS)
+    assert passes(1, "--loads", ",".join(names[part * size :][:size]))
+
+
+@pytest.mark.long
+@pytest.mark.alone
+@pytest.mark.parametrize("seed", [1, 2])
+def test_each_replica_can_lead_after_random_faults_under_all_loads(seed: int) -> None:
+    assert passes(seed)

@@ -66,14 +66,14 @@ pub(super) fn verify_offsets(
         let index = segment.index.read();
         (end == index.size).then_some(index.next_offset.0)
     };
-    let next = at_end.or_else(|| match segment.damage_at(end) {
-        Some(_) => None,
-        None => {
-            // A frame begins with its base offset.
-            let mut base = [0; size_of::<i64>()];
-            segment.read_exact_at(&mut base, end).ok()?;
-            Some(i64::from_be_bytes(base))
+    let next = at_end.or_else(|| {
+        if segment.damage_at(end).is_some() {
+            return None;
         }
+        // A frame begins with its base offset.
+        let mut base = [0; size_of::<i64>()];
+        segment.read_exact_at(&mut base, end).ok()?;
+        Some(i64::from_be_bytes(base))
     });
     if next != Some(header.last_offset().saturating_add(1)) {
         Frames::of(segment).header_at(position)?;

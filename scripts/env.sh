@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# This file is sourced by make. It sets the path of RocksDB's prebuilt library, and the build folder of CI machines.
+# This file is sourced by make. It sets the path of RocksDB's prebuilt library.
 cd "$(dirname "${BASH_SOURCE[0]}")/.." || return 1
 cache="${XDG_CACHE_HOME:-$HOME/.cache}/chronosdb"
 rocksdb=$(scripts/rocksdb-prebuild.sh) || return 1
@@ -21,4 +21,3 @@ export LIBRARY_PATH="$cache/curl${LIBRARY_PATH:+:$LIBRARY_PATH}"
 # Debian's libclang1 has no headers of clang. bindgen can use those of gcc.
 export BINDGEN_EXTRA_CLANG_ARGS="${BINDGEN_EXTRA_CLANG_ARGS:--I$(gcc -print-file-name=include)}"
 export PATH="$cache/tools/bin:$PATH"
-if [ -n "${CI:-}" ] && [ -z "${CARGO_TARGET_DIR:-}" ]; then export CARGO_TARGET_DIR="$cache/target"; fi

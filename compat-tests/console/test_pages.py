@@ -134,6 +134,8 @@ def test_records_keep_their_order_and_a_review_holds_only_for_its_records(cluste
     for number in reversed(range(40)):
         client.produce(name, str(number), headers={"chronos-deliver-at": str(due + number), "chronos-schedule-key": str(number)})
     assert not client.flush(WAIT_S)
+    # Its next request for metadata would create the deleted topic again.
+    del client
     with window(browser, cluster.others(cluster.leader(name))[0].http) as page:
         page.goto(f"deliver?topic={name}")
         rows(cluster, "produce", name, "-s", "39", "-v", "39", "--deliver-at", "+30d")

@@ -97,7 +97,7 @@ def chains(run, nodes):
     a, b, c, v, p, d, g = (f"tools-{run}-{letter}" for letter in "abcvpdg")
     now = int(time.time() * 1000)
     files = tempfile.mkdtemp(prefix="kafka-tools-")
-    atexit.register(shutil.rmtree, files)
+    atexit.register(shutil.rmtree, files, ignore_errors=True)
 
     def file(name, content):
         path = Path(files) / name

@@ -103,6 +103,13 @@ impl Log {
             len,
             now_ms,
         );
+        if self.expects_message_ids() {
+            for frame in &unit.frames {
+                writer
+                    .append_times
+                    .observe_ids(frame.header.max_timestamp, now_ms);
+            }
+        }
         let mark = writer.end();
         tracing::debug!(log = %self.dir.display(), offset = base.0, log_end = writer.state.log_end.0, bytes = len, epoch = epoch.0, "appended");
         let appended = Appended::New {

@@ -8,7 +8,8 @@
 //! 16  crc       u32   CRC32C of the topic's id and of bytes 0 to 15
 //! 20  reserved  u32   0
 //! ```
-//! A mark is written with the first append of a second. It is not synced, and no append waits for it or fails with it. If marks are lost or
+//! A mark is written with the first append of a second, and no append fails with it. It is synced with the log only if the window of a message id
+//! may begin at it, because the timestamp of the record says another time. If marks are lost or
 //! damaged, a range begins earlier and ends later, never the other way. When there are many, every second one of the older half is left out,
 //! so the times of old records are known to some seconds. Segments have their creation time, too. If the wall clock was set back, times stand
 //! still until it has caught up. A replica stores the marks of its leader.
@@ -103,6 +104,31 @@ pub(crate) struct AppendTimes {
     is_broken: bool,
     /// The last mark could not be written.
     has_failed: bool,
+    /// The time of the last mark that must survive a power loss.
+    needed_ms: Option<i64>,
+    /// The time of the last mark that was synced under the file's current name.
+    synced_ms: Option<i64>,
+}
+
+/// Marks that are synced with the log.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct UnsyncedMarks {
+    last_ms: i64,
+    is_name_synced: bool,
+}
+
+impl UnsyncedMarks {
+    /// Syncs the marks. If that fails, the records are still acked.
+    pub(crate) fn sync(self, log: LogFiles<'_>) {
+        let file = log.disk.open(&path(log.dir), OpenMode::ReadWrite);
+        let mut synced = file.and_then(|file| file.sync_data());
+        if !self.is_name_synced {
+            synced = synced.and_then(|()| log.disk.sync_dir(&log.dir.join("index")));
+        }
+        if let Err(error) = synced {
+            tracing::debug!(log = %log.dir.display(), %error, "the times of appends are not synced");
+        }
+    }
 }
 
 impl AppendTimes {
@@ -196,13 +222,36 @@ impl AppendTimes {
         self.has_failed = written.is_err();
     }
 
+    /// Notes that a batch with message ids was appended. Unless its timestamp says when, only the marks know when their window begins.
+    pub(crate) fn observe_ids(&mut self, timestamp_ms: i64, appended_ms: i64) {
+        if timestamp_ms.abs_diff(appended_ms) > EVERY_MS.unsigned_abs() {
+            self.needed_ms = self.last.map(|last| last.ms);
+        }
+    }
+
+    /// Returns the marks that the next sync of the log must include.
+    pub(crate) fn unsynced(&self) -> Option<UnsyncedMarks> {
+        let last_ms = self.needed_ms.filter(|_| self.needed_ms > self.synced_ms)?;
+        Some(UnsyncedMarks {
+            last_ms,
+            is_name_synced: self.synced_ms.is_some(),
+        })
+    }
+
+    /// Notes that the marks are synced.
+    pub(crate) fn note_synced(&mut self, marks: UnsyncedMarks) {
+        // The file can have been replaced during the sync.
+        if marks.is_name_synced == self.synced_ms.is_some() {
+            self.synced_ms = Some(marks.last_ms);
+        }
+    }
+
     /// Notes that units were copied at this time. The leader has appended them before.
     pub(crate) fn copied_at(&mut self, now_ms: i64) {
         self.latest_ms = self.latest_ms.max(now_ms);
     }
 
-    /// Removes the marks of deleted records, and every second mark of the older half of the rest. The new file is not synced: after a power loss
-    /// there is the old file, or marks whose checksums are wrong.
+    /// Removes the marks of deleted records, and every second mark of the older half of the rest.
     fn thin(&mut self, log: LogFiles<'_>, log_start: Offset) -> io::Result<()> {
         let path = path(log.dir);
         let file = log.disk.open(&path, OpenMode::Read)?;
@@ -225,6 +274,8 @@ impl AppendTimes {
         let new = log.disk.open(&beside, OpenMode::Create)?;
         new.set_len(0)?;
         new.write_all_at(&mut [IoSlice::new(&kept)], 0)?;
+        new.sync_data()?;
+        self.synced_ms = None;
         log.disk.rename(&beside, &path)?;
         self.count = kept.len() as u64 / MARK_LEN;
         Ok(())

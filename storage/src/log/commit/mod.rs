@@ -30,7 +30,7 @@ use tracing::error;
 
 use self::{progress::SyncRequest, tail_copies::TailCopy};
 use super::{
-    append::withheld::Shown,
+    append::{times::UnsyncedMarks, withheld::Shown},
     config::FlushPolicy,
     log::{Log, Status, Writer},
     offsets::{Committed, Offsets},
@@ -48,6 +48,7 @@ struct SyncEnd {
     offset: Offset,
     /// Position of the offset in the segment.
     position: u64,
+    marks: Option<UnsyncedMarks>,
 }
 
 /// A sync of the log's own file.
@@ -60,11 +61,14 @@ pub(super) struct Round<'a> {
 impl Round<'_> {
     /// Syncs the file of this log alone.
     pub(super) fn sync(&self) -> io::Result<()> {
-        self.log.sync_segment(&self.upto.segment)
+        self.log.sync_files(&self.upto)
     }
 
     /// Ends the round with the result of its sync. Returns false if the log is poisoned. `request` is 0 if the sync was not requested.
     pub(super) fn end(self, synced: io::Result<()>, request: u64) -> bool {
+        if let Some(marks) = self.upto.marks {
+            self.log.writer().append_times.note_synced(marks);
+        }
         self.log.end_round(&self.upto, synced, request)
     }
 }
@@ -98,9 +102,10 @@ impl Drop for InHand<'_> {
 }
 
 impl JournalRound<'_> {
-    /// Whether a start would write the tail from the journal to its segment. That of a closed log may be removed already.
+    /// Whether a start would write the tail from the journal to its segment. That of a closed log may be removed already. The journal has no
+    /// append times.
     pub(super) fn can_be_journaled(&self) -> bool {
-        self.is_open && self.upto.segment.rewritten == 0
+        self.is_open && self.upto.segment.rewritten == 0 && self.upto.marks.is_none()
     }
 
     /// Returns the tail that the journal has to write.
@@ -183,8 +188,15 @@ impl Log {
             }
             (upto, InHand::begin(self))
         };
-        let synced = self.sync_segment(&upto.segment);
+        let synced = self.sync_files(&upto);
         self.end_round(&upto, synced, 0)
+    }
+
+    fn sync_files(&self, upto: &SyncEnd) -> io::Result<()> {
+        if let Some(marks) = upto.marks {
+            marks.sync(self.files());
+        }
+        self.sync_segment(&upto.segment)
     }
 
     /// Syncs a segment. The kernel reports a failed write-back to only one of two syncs, so every later sync returns the error, too.
@@ -355,6 +367,7 @@ impl SyncEnd {
             segment: Arc::clone(&writer.active),
             offset: writer.state.log_end,
             position: writer.active.index.read().size,
+            marks: writer.append_times.unsynced(),
         })
     }
 }

@@ -85,6 +85,14 @@ impl Log {
         writer.active_since_ms = writer.active_since_ms.into_iter().chain([first_ms]).min();
         self.note_append(&mut writer, times, len, now_ms);
         writer.append_times.copied_at(now_ms);
+        if self.expects_message_ids() {
+            for frame in units.iter().flat_map(|unit| &unit.frames) {
+                let appended_ms = appended_by(times, Offset(frame.header.base_offset), now_ms);
+                writer
+                    .append_times
+                    .observe_ids(frame.header.max_timestamp, appended_ms);
+            }
+        }
         match committed {
             Some(mark) => self.commit(&mut writer, mark),
             None => self.publish(&mut writer),

@@ -19,7 +19,7 @@ use crate::{
     disk::OpenMode,
     journal::{Journal, JournalError, JournalRecovery},
     log::{
-        AppendError, CopiedBytes, Noted, Origin, SEGMENT_HEADER_LEN, Shown,
+        AppendError, CopiedBytes, Noted, Origin, Role, SEGMENT_HEADER_LEN, Shown,
         commit::{
             journal_writer::JournalWriter,
             journaling::{self, JournalOptions},
@@ -772,4 +772,39 @@ fn a_journal_that_could_not_be_created_is_created_later() {
             .count()
             == 2
     });
+}
+
+/// The window of a message id begins at the mark, if the timestamp of its record is wrong.
+#[test]
+fn the_append_times_of_message_ids_survive_a_power_loss() {
+    let disk = empty_disk();
+    let (mut node, _) = Node::open(&disk, [0; LOGS]).unwrap();
+    let [leader, follower, punctual] = [0, 1, 2].map(|log| Arc::clone(&node.logs[log]));
+    follower.begin_epoch(EPOCH, Role::Follower).unwrap();
+    for log in &node.logs {
+        log.has_message_ids();
+    }
+    let times = [NOW_MS, NOW_MS + 5_000, NOW_MS + 10_000];
+    for (offset, now_ms) in (0..).map(Offset).zip(times) {
+        leader.append(plain(0, &["a"]), EPOCH, now_ms).unwrap();
+        let units = leader.read_for_replica(offset, 1 << 20, true).unwrap();
+        let described = leader.describe(offset, offset.plus(1));
+        follower
+            .append_copied(units.to_bytes().unwrap(), &described, EPOCH, now_ms)
+            .unwrap();
+        punctual
+            .append(plain(now_ms, &["a"]), EPOCH, now_ms)
+            .unwrap();
+        assert!(punctual.begin_journal_round().unwrap().can_be_journaled());
+        node.round().unwrap();
+        assert!(leader.begin_journal_round().unwrap().can_be_journaled());
+    }
+    for seed in 0..20 {
+        let (node, _) = Node::open(&disk.crash(seed), [0; LOGS]).unwrap();
+        for log in &node.logs[..2] {
+            let marks = log.append_times(Offset(0), Offset(3));
+            let kept: Vec<i64> = marks.iter().map(|mark| mark.ms).collect();
+            assert_eq!(kept, times, "seed {seed}");
+        }
+    }
 }

@@ -403,7 +403,7 @@ fn read_records(
     } else {
         blocking::run_in_place(read)
     };
-    let read = read.map_err(|error| {
+    let mut read = read.map_err(|error| {
         if !matches!(error, ReadError::OutOfRange { .. }) {
             tracing::error!(topic = topic.name, partition = asked.index,
                             offset = asked.offset, %error, "a fetch failed");
@@ -413,8 +413,12 @@ fn read_records(
             _ => error_code::of_read(&error),
         }
     })?;
-    if read.bytes > 0 && verified.is_some_and(|verified| verified.take(read.bytes)) {
-        let is_valid = if read.bytes <= INLINE_VERIFY_BYTES && log.is_cached(from, read.bytes) {
+    if read.bytes == 0 {
+        return Ok(read);
+    }
+    let is_cached = log.is_cached(from, read.bytes);
+    if verified.is_some_and(|verified| verified.take(read.bytes)) {
+        let is_valid = if read.bytes <= INLINE_VERIFY_BYTES && is_cached {
             log.verify(&read)
         } else {
             blocking::run_in_place(|| log.verify(&read))
@@ -422,6 +426,10 @@ fn read_records(
         if !is_valid {
             return Err(Kafka::KafkaStorageError);
         }
+    } else if is_cached {
+        read.end_before_wrong_offset();
+    } else {
+        blocking::run_in_place(|| read.end_before_wrong_offset());
     }
     Ok(read)
 }

@@ -2,7 +2,7 @@
 
 use std::{io, ops::ControlFlow, sync::Arc};
 
-use super::{header_at, limit, load};
+use super::{frames::verify_offsets, header_at, limit, load};
 use crate::{
     batch::{BatchHeader, BatchView},
     log::{
@@ -34,16 +34,17 @@ impl Log {
                 let by_time = index.position_for_time(timestamp);
                 by_time.max(index.position_for_offset(from))
             };
-            let mut found = None;
-            for_each_visible(segment, start, limit, |position, header| {
-                if header.max_timestamp < timestamp || header.last_offset() < from.0 {
-                    return ControlFlow::Continue(());
+            for frame in unhidden(segment, start, limit) {
+                let (position, header) = frame?;
+                verify_offsets(segment, position, &header)?;
+                if header.last_offset() < from.0 {
+                    continue;
                 }
-                found = Some((position, *header));
-                ControlFlow::Break(())
-            })?;
-            if let Some((position, header)) = found {
-                return load(segment, position, &header).map(Some);
+                // A damaged timestamp must not make the search pass its batch.
+                let batch = load(segment, position, &header)?;
+                if header.is_visible() && header.max_timestamp >= timestamp {
+                    return Ok(Some(batch));
+                }
             }
         }
         Ok(None)
@@ -98,6 +99,7 @@ impl Log {
             return Ok(None);
         };
         let header = header_at(&segment, position)?;
+        verify_offsets(&segment, position, &header)?;
         load(&segment, position, &header).map(Some)
     }
 
@@ -217,18 +219,30 @@ pub(crate) fn for_each_visible(
     limit: u64,
     mut each: impl FnMut(u64, &BatchHeader) -> ControlFlow<()>,
 ) -> Result<(), ReadError> {
-    let mut position = segment.index.read().skip_hidden(from);
-    while position < limit {
-        let header = header_at(segment, position)?;
+    for frame in unhidden(segment, from, limit) {
+        let (position, header) = frame?;
         if header.is_visible() && each(position, &header).is_break() {
             break;
         }
-        position = segment
-            .index
-            .read()
-            .skip_hidden(position + header.total_len() as u64);
     }
     Ok(())
+}
+
+/// Returns the position and header of each batch and marker from `from` up to `limit`. An error ends them.
+fn unhidden(
+    segment: &Segment,
+    from: u64,
+    limit: u64,
+) -> impl Iterator<Item = Result<(u64, BatchHeader), ReadError>> {
+    let mut next = Some(from);
+    std::iter::from_fn(move || {
+        let position = segment.index.read().skip_hidden(next.take()?);
+        (position < limit).then(|| {
+            let header = header_at(segment, position)?;
+            next = Some(position + header.total_len() as u64);
+            Ok((position, header))
+        })
+    })
 }
 
 impl Log {

@@ -1,7 +1,7 @@
 //! Finds frames, and verifies their offsets. No checksum covers the base offset of a frame, but offsets have no gaps: they follow from a start
 //! that the index has, and from the frames in between.
 
-use super::{corrupt, header_with_body_at, load};
+use super::{corrupt, header_with_body_at, load, verify_base};
 use crate::{
     batch::BatchHeader,
     frame::UnitHead,
@@ -21,6 +21,7 @@ pub(super) struct Sequence {
     pub(super) unit: Offset,
     /// The frames that the unit's HOLD has announced, and that are still to come.
     following: u16,
+    is_behind_hold: bool,
 }
 
 impl Sequence {
@@ -30,6 +31,7 @@ impl Sequence {
             next,
             unit: next,
             following: 0,
+            is_behind_hold: false,
         }
     }
 
@@ -45,6 +47,7 @@ impl Sequence {
     /// Passes a frame. `body` needs only its first [`UnitHead::LEN`] bytes.
     pub(super) fn pass(&mut self, header: &BatchHeader, body: &[u8]) {
         let head = UnitHead::parse(header, body).ok().flatten();
+        self.is_behind_hold = head.is_some();
         self.following = head.map_or(self.following.saturating_sub(1), |h| h.following_frames);
         self.next = self.next.max(Offset(header.last_offset() + 1));
         let base = Offset(header.base_offset);
@@ -75,11 +78,40 @@ pub(super) fn verify_offsets(
         segment.read_exact_at(&mut base, end).ok()?;
         Some(i64::from_be_bytes(base))
     });
-    if next != Some(header.last_offset().saturating_add(1)) {
+    if next != Some(header.last_offset().saturating_add(1))
+        || !fits_hold_before(segment, position, header)
+    {
         Frames::of(segment).header_at(position)?;
         load(segment, position, header)?;
     }
     Ok(())
+}
+
+/// Returns the base offset of the frame that follows this one. `None` if it can be a part of a unit that has more offsets.
+pub(super) fn next_base(segment: &Segment, position: u64, header: &BatchHeader) -> Option<i64> {
+    let is_first = header.is_hidden() || segment.index.read().hidden_before(position).is_none();
+    is_first.then(|| header.last_offset().saturating_add(1))
+}
+
+/// Returns false if a batch follows a hidden frame, and neither that nor the index confirms its base offset.
+/// Within a unit, the next frame can continue a wrong one.
+fn fits_hold_before(segment: &Segment, position: u64, header: &BatchHeader) -> bool {
+    let base = Offset(header.base_offset);
+    let before = {
+        let index = segment.index.read();
+        let is_unknown =
+            |_: &u64| !header.is_hidden() && index.start_for_offset(base) != (position, base);
+        index.hidden_before(position).filter(is_unknown)
+    };
+    let Some(before) = before else {
+        return true;
+    };
+    segment.damage_at(before).is_none()
+        && header_with_body_at(segment, before).is_ok_and(|(hold, body)| {
+            let mut sequence = Sequence::at(Offset(hold.base_offset));
+            sequence.pass(&hold, &body);
+            sequence.is_behind_hold && sequence.expected() == base
+        })
 }
 
 /// A reader of the headers in a segment.
@@ -138,6 +170,12 @@ impl<'a> Frames<'a> {
         }
     }
 
+    /// Returns whether the last header was that of a HOLD.
+    pub(super) fn is_behind_hold(&self) -> bool {
+        self.sequence
+            .is_some_and(|sequence| sequence.is_behind_hold)
+    }
+
     /// Returns the next frame of which the end position and the last offset are wanted. A wrong offset in an earlier one fails no read.
     fn next_where(
         &mut self,
@@ -160,12 +198,14 @@ impl<'a> Frames<'a> {
                 base_offset: expected.0,
                 ..stored
             };
+            let exceeds_unit = sequence.following > 0 && header.last_offset() >= sequence.next.0;
             sequence.pass(&header, &body);
             self.position += header.total_len() as u64;
             if is_wanted(self.position, Offset(header.last_offset())) {
-                if base != expected {
-                    let why = format!("it starts at offset {base}, {expected} follows");
-                    return Err(corrupt(self.segment, position, why));
+                verify_base(self.segment, position, base, expected)?;
+                if exceeds_unit {
+                    let why = "it has more offsets than the HOLD of its unit";
+                    return Err(corrupt(self.segment, position, why.into()));
                 }
                 return Ok((position, header));
             }

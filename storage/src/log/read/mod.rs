@@ -18,7 +18,7 @@ use std::{
 
 use bytes::Bytes;
 
-use self::frames::{Frames, verify_offsets};
+use self::frames::{Frames, next_base, verify_offsets};
 pub use self::{
     batches::Batches,
     result::{Chunk, FileSlice, ReadResult},
@@ -258,12 +258,16 @@ impl Log {
         for segment in self.segments_from(from).iter() {
             let positions = segment.index.read().specials_from(from);
             let mut frames = Frames::of(segment);
-            for position in positions {
-                let header = frames.header_at(u64::from(position))?;
-                if header.last_offset() < from.0 || !wanted(&header) {
-                    continue;
-                }
-                if each(load(segment, u64::from(position), &header)?).is_break() {
+            for position in positions.into_iter().map(u64::from) {
+                let header = frames.header_at(position)?;
+                if header.last_offset() < from.0 {
+                    verify_offsets(segment, position, &header)?;
+                } else if !wanted(&header) {
+                    // Damage can make a frame seem unwanted. It does not turn one into a HOLD or a FIRE, which are many and large.
+                    if !frames.is_behind_hold() && (header.is_hidden() || !header.is_fire()) {
+                        load(segment, position, &header)?;
+                    }
+                } else if each(load(segment, position, &header)?).is_break() {
                     return Ok(());
                 }
             }
@@ -299,7 +303,7 @@ fn find(
 ) -> Result<Option<(u64, BatchHeader)>, ReadError> {
     let (mut position, start) = segment.index.read().start_for_offset(from);
     // The last frame that was passed, and the position and the offset that follow it.
-    let (mut passed, mut expected) = (None, (position, start.0));
+    let (mut passed, mut expected) = (None, (position, Some(start.0)));
     let found = loop {
         if upto != ReadUpTo::All {
             position = segment.index.read().skip_hidden(position);
@@ -319,12 +323,13 @@ fn find(
             break Some((position, header));
         }
         passed = Some((position, header));
+        let next = next_base(segment, position, &header);
         position += header.total_len() as u64;
-        expected = (position, header.last_offset() + 1);
+        expected = (position, next);
     };
     // Damaged offsets can make the search pass its frame, or stop too early.
     if found.is_none_or(|(at, header)| {
-        (at, header.base_offset) != expected || header.base_offset < from.0
+        (at, Some(header.base_offset)) != expected || header.base_offset < from.0
     }) {
         for (at, header) in passed.iter().chain(&found) {
             verify_offsets(segment, *at, header)?;
@@ -425,6 +430,20 @@ fn header_with_body_at(
     } else {
         Err(misfit())
     }
+}
+
+/// Fails unless the frame at a position begins with the offset that follows from the index and the frames before it.
+pub(super) fn verify_base(
+    segment: &Segment,
+    position: u64,
+    base: Offset,
+    expected: Offset,
+) -> Result<(), ReadError> {
+    if base == expected {
+        return Ok(());
+    }
+    let why = format!("it starts at offset {base}, {expected} follows");
+    Err(corrupt(segment, position, why))
 }
 
 pub(super) fn load(

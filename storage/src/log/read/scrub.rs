@@ -11,7 +11,7 @@ use std::{
 
 use bytes::Bytes;
 
-use super::{ReadResult, corrupt, frames::Sequence, header_at, limit, load};
+use super::{ReadResult, corrupt, frames::Sequence, header_at, limit, load, verify_base};
 use crate::{
     batch::{BatchHeader, HEADER_LEN},
     disk::{OpenMode, is_of_place},
@@ -122,6 +122,15 @@ impl Log {
         segments
             .iter()
             .find_map(|s| s.damages.read().first().cloned())
+    }
+
+    /// Returns the offset behind all known damage. Replicas can copy the log from there on.
+    pub fn damage_end(&self) -> Offset {
+        let segments = self.segments.read();
+        let lasts = segments
+            .iter()
+            .filter_map(|s| s.damages.read().iter().map(|d| d.last).max());
+        lasts.max().map_or(Offset(0), |last| last.plus(1))
     }
 
     /// Returns the leader epochs that the batches must have; none on a single node, which compares its log with no other.
@@ -239,13 +248,9 @@ fn scrub_segment(
                 return Err(corrupt(segment, position, why));
             }
             let base = Offset(header.base_offset);
-            let expected = sequence.expected();
             // Behind damage, the beginning of a unit may be unknown.
-            if base != expected
-                && (damages.is_empty() || !(sequence.unit..sequence.next).contains(&base))
-            {
-                let why = format!("it starts at offset {base}, {expected} follows");
-                return Err(corrupt(segment, position, why));
+            if damages.is_empty() || !(sequence.unit..sequence.next).contains(&base) {
+                verify_base(segment, position, base, sequence.expected())?;
             }
             Ok(batch)
         });
@@ -256,17 +261,24 @@ fn scrub_segment(
             }
             Err(error) if !error.is_damage() => return ControlFlow::Continue(None),
             Err(error) => {
-                let (end, first_after) = next_sound(segment, position, limit);
-                let last = first_after.unwrap_or_else(|| segment.index.read().next_offset);
+                let first = sequence.expected();
+                let mut behind = next_sound(segment, position, limit);
+                let end = behind.0;
+                // The other frames of the unit stay readable, but only the next unit shows which offsets the damaged one had.
+                while behind.1.is_some_and(|base| base <= first) {
+                    behind = next_sound(segment, behind.0, limit);
+                }
+                let next = behind.1.unwrap_or_else(|| segment.index.read().next_offset);
                 damages.push(Damage {
                     start: position,
                     end,
-                    first: sequence.next,
-                    last: Offset(last.0 - 1),
+                    first,
+                    last: next.plus(-1),
                     why: error.to_string(),
                 });
                 position = end;
-                sequence = Sequence::at(sequence.next.max(last));
+                sequence = Sequence::at(sequence.next.max(next));
+                sequence.unit = first;
             }
         }
     }

@@ -2,7 +2,7 @@
 
 use std::{ops::ControlFlow, sync::Arc};
 
-use super::{corrupt, header_at, limit};
+use super::{corrupt, limit};
 use crate::{
     log::{
         error::ReadError,
@@ -76,11 +76,10 @@ impl Log {
             if closed_ms < since_ms {
                 continue;
             }
-            let start = segment.index.read().position_for_offset(from);
+            let (start, first) = segment.index.read().start_for_offset(from);
             if start >= end {
                 continue;
             }
-            let first = Offset(header_at(segment, start)?.base_offset);
             let mut scanner = Scanner::new(Arc::clone(&segment.file), start, end, first);
             while let Some(unit) = scanner.next_unit() {
                 let unit = match unit {

@@ -10,7 +10,7 @@ use crate::{
     log::{
         error::ReadError,
         log::{Log, Writer},
-        read::{Chunk, FileSlice, ReadResult, corrupt, header_at},
+        read::{Chunk, FileSlice, ReadResult, corrupt, header_at, load, verify_base},
         segment::open::Segment,
     },
     units::Offset,
@@ -67,6 +67,13 @@ impl Log {
                 (index.size, index.next_offset)
             };
             let Some(unit) = find_unit(segment, from, size)? else {
+                if from < next_offset {
+                    return Err(corrupt(
+                        segment,
+                        size,
+                        format!("no batch has offset {from}"),
+                    ));
+                }
                 continue;
             };
             let max_end = unit.position + max_bytes as u64;
@@ -108,16 +115,31 @@ pub(super) fn find_unit(
     from: Offset,
     size: u64,
 ) -> Result<Option<StoredUnit>, ReadError> {
-    let mut position = segment.index.read().position_for_offset(from);
+    let (mut position, mut expected) = segment.index.read().start_for_offset(from);
+    // The offset of a damaged unit that was passed. Some of its frames can follow the damage.
+    let mut passed = None;
     while position < size {
         if let Some(damage) = segment.damage_at(position) {
-            return Err(corrupt(segment, damage.start, damage.why));
+            if from <= damage.last {
+                return Err(corrupt(segment, damage.start, damage.why));
+            }
+            (position, expected, passed) = (damage.end, damage.last.plus(1), Some(damage.first));
+            continue;
         }
         let unit = unit_at(segment, position)?;
+        if passed == Some(unit.first) {
+            position = unit.end;
+            continue;
+        }
+        verify_base(segment, position, unit.first, expected)?;
         if unit.next > from {
+            if unit.first < from {
+                // Its last offset decides what a replica keeps.
+                load(segment, position, &header_at(segment, position)?)?;
+            }
             return Ok(Some(unit));
         }
-        position = unit.end;
+        (position, expected) = (unit.end, unit.next);
     }
     Ok(None)
 }

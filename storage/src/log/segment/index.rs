@@ -228,6 +228,19 @@ impl SegmentIndex {
         entry.map_or(SEGMENT_HEADER_LEN as u64, |e| u64::from(e.position))
     }
 
+    /// Returns the position of the hidden frame that ends at `position`, if there is one.
+    pub(crate) fn hidden_before(&self, position: u64) -> Option<u64> {
+        if self.skip_hidden(position.saturating_sub(1)) < position {
+            return None;
+        }
+        let before = self
+            .specials
+            .partition_point(|at| u64::from(*at) < position);
+        self.specials
+            .get(before.checked_sub(1)?)
+            .map(|at| u64::from(*at))
+    }
+
     /// Returns the end of the run of hidden frames at `position`; `position` itself if a visible batch is there.
     pub(crate) fn skip_hidden(&self, position: u64) -> u64 {
         let after = self

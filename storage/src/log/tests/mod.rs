@@ -16,6 +16,7 @@ mod estimate;
 mod failing_disk;
 mod filesystem_sync;
 mod fixture;
+mod flipped_bits;
 mod group_commit;
 mod hidden_transactions;
 mod interrupted_cleanup;

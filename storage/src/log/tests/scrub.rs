@@ -143,60 +143,6 @@ fn damaged_records_can_be_deleted() {
     assert_eq!(served(&log, 20).0.len(), 8);
 }
 
-/// Flips each bit of each frame's header, and reads from each offset before any scrub.
-#[test]
-fn no_flipped_bit_lets_a_reader_skip_or_repeat_records() {
-    let disk = empty_disk();
-    let log = open(&disk);
-    for number in 0..5 {
-        append(&log, plain(1, &["a", "b"]));
-        if number == 2 {
-            append(&log, held(header(1, 1), &["c"], &[0], None));
-        }
-    }
-    assert!(log.sync());
-    let read = |mut from: i64, max_bytes, got: &mut Vec<i64>| -> Result<(), ReadError> {
-        loop {
-            let before = got.len();
-            for batch in log
-                .read(Offset(from), max_bytes, ReadUpTo::Visible, true)?
-                .batches()?
-            {
-                let header = batch?.header;
-                got.push(header.base_offset);
-                from = header.last_offset() + 1;
-            }
-            if got.len() == before {
-                return Ok(());
-            }
-        }
-    };
-    let path = segment_path(0);
-    let sound = disk.bytes(&path).unwrap();
-    let mut position = SEGMENT_HEADER_LEN;
-    while let Ok(header) = BatchHeader::parse(&sound[position..]) {
-        for bit in 0..8 * crate::batch::HEADER_LEN {
-            let mut rotten = sound.clone();
-            rotten[position + bit / 8] ^= 1 << (bit % 8);
-            disk.set_bytes(&path, &rotten).unwrap();
-            for (from, max_bytes) in (0..11).flat_map(|from| [(from, 1), (from, 10_000)]) {
-                let all: Vec<i64> = [0, 2, 4, 7, 9]
-                    .into_iter()
-                    .filter(|base| base + 2 > from)
-                    .collect();
-                let mut got = Vec::new();
-                let is_right = match read(from, max_bytes, &mut got) {
-                    Ok(()) => got == all,
-                    Err(_) => all.starts_with(&got),
-                };
-                assert!(is_right, "bit {bit} at {position}, from {from}: {got:?}");
-            }
-        }
-        position += header.total_len();
-    }
-    assert_eq!(position, sound.len());
-}
-
 #[test]
 fn a_checkpoint_ends_the_acks_of_a_log_whose_file_was_removed() {
     let disk = empty_disk();

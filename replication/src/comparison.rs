@@ -64,7 +64,8 @@ pub fn elect_by_logs(
     let log_of = |node: &NodeId| reports.logs.iter().find(|log| log.node == *node).copied();
     let in_order = partition.replicas.iter().filter(|node| live.contains(node));
     let members: Vec<_> = in_order.filter_map(log_of).collect();
-    if let Some(log) = longest(partition, &members, last_choice)
+    let best = longest(partition, &members, last_choice);
+    if let Some(log) = best.map(|log| prefer_undamaged(partition, log, &members, last_choice))
         && let Some(outcome) = validate(partition, &log, &members, reports)
     {
         if outcome != Outcome::NotCompared {
@@ -97,6 +98,23 @@ fn longest(
     equal.min_by_key(|log| election::rank(partition, log.node, last_choice))
 }
 
+/// Returns the log that leads in place of a damaged one whose end nobody can copy. Unless a second disk has failed, that end was not committed.
+fn prefer_undamaged(
+    partition: &ConfiguredPartition,
+    log: CandidateLog,
+    members: &[CandidateLog],
+    last_choice: &[NodeId],
+) -> CandidateLog {
+    if !partition.damaged.contains(&log.node) {
+        return log;
+    }
+    let mut others = members.to_vec();
+    others.retain(|other| !partition.damaged.contains(&other.node) && !other.lost_unsynced);
+    longest(partition, &others, last_choice)
+        .filter(|other| (log.high_watermark..log.damage_end).contains(&other.log_end))
+        .unwrap_or(log)
+}
+
 /// Returns whether the `longest` log of these `members` may lead, and why.
 fn validate(
     partition: &ConfiguredPartition,
@@ -124,6 +142,7 @@ mod tests {
     use super::*;
     use crate::Offset;
     use crate::partition::tests::nodes;
+    use crate::repair::{Report, apply_report};
 
     /// Returns a partition with this ISR whose nodes have all started again.
     fn restarted(isr: &[NodeId]) -> ConfiguredPartition {
@@ -193,6 +212,40 @@ mod tests {
             ..whole
         };
         assert_eq!(elect(&[1, 2], &[later, log(3, 201)], true), alone);
+    }
+
+    #[test]
+    fn a_damaged_leader_gives_way_to_a_member_that_cannot_copy_its_end() {
+        let first = CandidateLog {
+            high_watermark: 100,
+            damage_end: 160,
+            ..log(1, 200)
+        };
+        let unsynced = CandidateLog {
+            lost_unsynced: true,
+            ..log(2, 150)
+        };
+        for (second, leader) in [
+            (log(2, 159), 2),
+            (log(2, 160), 1),
+            (log(2, 99), 1),
+            (unsynced, 1),
+        ] {
+            let logs = &[first, second];
+            let (mut partition, nodes) = (restarted(&[1, 2, 3]), nodes(3, &[]));
+            let reports = Reports {
+                logs,
+                has_waited: false,
+                allows_unclean: false,
+            };
+            elect_by_logs(&mut partition, &nodes, reports, &[]);
+            assert_eq!(partition.leader, Some(1));
+            apply_report(&mut partition, 1, Report::Damaged);
+            election::elect(&mut partition, &nodes, &[]);
+            elect_by_logs(&mut partition, &nodes, reports, &[]);
+            election::elect(&mut partition, &nodes, &[]);
+            assert_eq!(partition.leader, Some(leader), "{logs:?}");
+        }
     }
 
     #[test]

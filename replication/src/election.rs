@@ -190,6 +190,8 @@ pub struct CandidateLog {
     pub is_cut: bool,
     /// Whether a power loss may have taken records that it had acked without a sync.
     pub lost_unsynced: bool,
+    /// The offset behind its known damage. A replica that ends below cannot catch up with it.
+    pub damage_end: Offset,
 }
 
 /// Elects a replica that may lack committed records: the one with the highest last epoch, among those the longest log. It becomes the only member of the ISR.

@@ -62,7 +62,11 @@ pub fn apply_report(partition: &mut PartitionState, node: NodeId, report: Report
         Report::Damaged if !is_marked && partition.replicas.contains(&node) => {
             partition.damaged.push(node);
             partition.partition_epoch += 1;
-            if partition.leader == Some(node) {
+            if partition.leader == Some(node) && needs_comparison(partition) {
+                partition.unproven.retain(|n| *n != node);
+                partition.unproven.push(node);
+                partition.lead(None);
+            } else if partition.leader == Some(node) {
                 // Other damaged replicas may join now. One of them may have just replaced its log, so that its earlier fetches must not count.
                 partition.lead(partition.leader);
             }
@@ -75,6 +79,15 @@ pub fn apply_report(partition: &mut PartitionState, node: NodeId, report: Report
         }
         Report::Damaged | Report::Replaced(_) | Report::Intact(_) => {}
     }
+}
+
+/// Returns whether only unproven members could take over from a damaged leader. They may never catch up with it.
+fn needs_comparison(partition: &PartitionState) -> bool {
+    let members = partition.isr.iter();
+    let mut undamaged = members
+        .filter(|n| !partition.damaged.contains(n))
+        .peekable();
+    undamaged.peek().is_some() && undamaged.all(|n| partition.unproven.contains(n))
 }
 
 /// Returns whether the node must replace its log now, and copy nothing into the old one.

@@ -337,6 +337,7 @@ impl<L: SimulatedLog> Node<L> {
                 log_end,
                 high_watermark: log.offsets().high_watermark,
                 is_cut: false,
+                damage_end: if self.disk.is_log_damaged { log_end } else { 0 },
                 lost_unsynced: self.disk.loss.unsynced,
             }
         });

@@ -158,6 +158,7 @@ fn ends(member: &ClusterMember, image: &Image, registry: &Registry) -> Option<Co
                     last_epoch,
                     log_end: replica.log.offsets().log_end.0,
                     high_watermark: replica.log.offsets().high_watermark.0,
+                    damage_end: replica.log.damage_end().0,
                     is_cut: *has_lost_journal || replica.log.ends_at_cut(),
                     lost_unsynced: lost_unsynced.contains(&(replica.key.topic, replica.key.index)),
                 },

@@ -107,7 +107,7 @@ fn describe(node: i32, others: &str, remains: &Remains) -> String {
     }
     if !damaged.is_empty() {
         lines.push(format!(
-            "- partitions whose files are missing or too short: {}. If they had records, they stay offline until their topic allows unclean elections; forbid these again when they have a leader: {}",
+            "- partitions whose files are damaged, missing or too short: {}. Damaged records cannot be read. If a partition has lost its end, it stays offline until its topic allows unclean elections; forbid these again when it has a leader: {}",
             damaged.len(),
             first_of(damaged)
         ));

@@ -31,7 +31,7 @@ pub struct Remains {
     pub in_sync: usize,
     /// The partitions whose replica was not in sync.
     pub behind: Vec<String>,
-    /// The partitions whose replica was in sync, but whose files are missing or too short.
+    /// The partitions whose replica was in sync, but whose files are missing, too short or known to be damaged.
     pub damaged: Vec<String>,
     /// The partitions of which the node has no replica.
     pub absent: Vec<String>,
@@ -158,7 +158,8 @@ fn remains(image: &Image, node: i32, is_whole: impl Fn(&str, i32) -> bool) -> Re
     let mut remains = Remains::default();
     for topic in image.topics.values() {
         for (index, partition) in (0..).zip(&topic.partitions) {
-            if partition.isr.contains(&node) && !is_whole(&topic.name, index) {
+            let is_damaged = || partition.damaged.contains(&node) || !is_whole(&topic.name, index);
+            if partition.isr.contains(&node) && is_damaged() {
                 remains.damaged.push(format!("{}-{index}", topic.name));
             } else if partition.isr.contains(&node) {
                 remains.in_sync += 1;
@@ -240,6 +241,10 @@ mod tests {
             absent: vec!["t-2".into()],
         };
         assert_eq!(remains(&image, 1, |_, index| index != 3), expected);
+        Arc::make_mut(image.topics.get_mut("t").unwrap()).partitions[3]
+            .damaged
+            .extend([1]);
+        assert_eq!(remains(&image, 1, |_, _| true), expected);
         let image = recovered(image, 1);
         let partitions = &image.topics["t"].partitions;
         let in_sync: Vec<_> = partitions.iter().map(|p| p.isr.clone()).collect();

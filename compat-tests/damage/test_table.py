@@ -118,16 +118,20 @@ def offer_leadership(cluster: Cluster, leader: Node) -> None:
 
 
 def unequal(cluster: Cluster, topics: list[str]) -> list[str]:
-    """Returns the topics whose replicas have different batches. Each replica compacts its closed segments at its own times, so only the scrub verifies those."""
+    """Returns the topics whose replicas have different batches. Each replica closes and compacts segments at its own times, so only the scrub verifies those."""
 
-    def stored(node: Node, topic: str) -> bytes:
+    def stored(files: list[Path], first: int) -> list[bytes]:
+        return [batch for segment in files if is_readable(segment) for _, batch in batches(segment) if int.from_bytes(batch[:8]) >= first]
+
+    def is_equal(topic: str) -> bool:
+        replicas = [segments(node.partition_dir(topic)) for node in cluster.nodes]
+        first = max(int(segment.stem) for files in replicas for segment in files) if topic.startswith(COMPACTED) else 0
         try:
-            compared = segments(node.partition_dir(topic))[-1 if topic.startswith(COMPACTED) else 0 :]
-            return b"".join(batch for segment in compared if is_readable(segment) for _, batch in batches(segment))
+            return len({b"".join(stored(files, first)) for files in replicas}) == 1
         except FileNotFoundError:
-            return b""
+            return False
 
-    return [topic for topic in topics if len({stored(node, topic) for node in cluster.nodes}) > 1]
+    return [topic for topic in topics if not is_equal(topic)]
 
 
 def not_whole(cluster: Cluster, topics: list[str]) -> dict[str, str]:

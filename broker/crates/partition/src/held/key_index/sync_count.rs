@@ -101,8 +101,12 @@ impl SyncCount {
             return Ok(());
         }
         let mut writes = Writes::default();
-        writes.delete(&entry(*last));
-        writes.put(&entry(0), &[]);
+        if *last == 0 {
+            // It is written only once, so that it is lost with the oldest file.
+            writes.put(&entry(0), &[]);
+        } else {
+            writes.delete(&entry(*last));
+        }
         writes.put(&entry(*last + 1), &[]);
         let written = store.write_lazily(writes).map(|()| *last += 1);
         let synced = written.and_then(|()| store.sync());

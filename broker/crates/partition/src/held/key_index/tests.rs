@@ -154,6 +154,29 @@ fn an_index_has_all_synced_keys_or_the_timers_are_built_again() {
     assert!(rebuilt > 10, "{rebuilt}");
 }
 
+/// RocksDB forgets the table files that a shortened manifest lacks, and still reads the later writes.
+#[test]
+fn an_index_whose_manifest_ends_early_has_all_keys_or_is_built_again() {
+    for eighths in 1..8 {
+        let dir = tempfile::tempdir().unwrap();
+        let data_dir = DataDir::open(dir.path(), 1).unwrap();
+        for id in [1, 2] {
+            let index = KeyIndex::open_in(&data_dir).unwrap();
+            put(&index, &[id], id.into());
+            index.sync().unwrap();
+        }
+        let timers = data_dir.partition_dir("t", 0).join("timers");
+        fs::create_dir_all(&timers).unwrap();
+        let folder = data_dir.path().join("index/keys");
+        let manifest = folder.join(fs::read_to_string(folder.join("CURRENT")).unwrap().trim());
+        let all = fs::read(&manifest).unwrap();
+        fs::write(&manifest, &all[..all.len() * eighths / 8]).unwrap();
+        let index = KeyIndex::open_in(&data_dir).unwrap();
+        let keys = index.list(PARTITION, None, 10).unwrap();
+        assert!(keys.len() == 2 || !timers.exists(), "{eighths} eighths");
+    }
+}
+
 fn flip(byte: &mut u8) {
     *byte ^= 1;
 }

@@ -31,6 +31,8 @@ use crate::Broker;
 
 /// The first version with several groups.
 const BATCHED: i16 = 8;
+/// The first version with the member's epoch.
+const WITH_EPOCH: i16 = 9;
 /// The first version with topic ids instead of names.
 const BY_ID: i16 = 10;
 
@@ -154,22 +156,27 @@ fn of_group(
     });
     match topics {
         Ok(topics) => answer.with_topics(topics),
+        // librdkafka never asks again for a new assignment's offsets after this error, unless each partition has that of a stale epoch. Other
+        // clients read only the error of the group.
+        Err(code @ Kafka::NotCoordinator) if version >= WITH_EPOCH => answer
+            .with_error_code(code.code())
+            .with_topics(refuse_each(asked, Kafka::StaleMemberEpoch)),
         Err(code) if version >= 2 => answer.with_error_code(code.code()),
-        Err(code) => {
-            let topics = asked.topics.iter().flatten();
-            let refused = topics.map(|topic| {
-                let partitions = topic.partition_indexes.iter();
-                OffsetFetchResponseTopics::default()
-                    .with_partitions(
-                        partitions
-                            .map(|p| none(*p).with_error_code(code.code()))
-                            .collect(),
-                    )
-                    .with_name(topic.name.clone())
-            });
-            answer.with_topics(refused.collect())
-        }
+        Err(code) => answer.with_topics(refuse_each(asked, code)),
     }
+}
+
+/// Returns the requested partitions, each with an error.
+fn refuse_each(asked: &OffsetFetchRequestGroup, code: Kafka) -> Vec<OffsetFetchResponseTopics> {
+    let refused = asked.topics.iter().flatten().map(|topic| {
+        let partitions = topic.partition_indexes.iter();
+        let partitions = partitions.map(|p| none(*p).with_error_code(code.code()));
+        OffsetFetchResponseTopics::default()
+            .with_partitions(partitions.collect())
+            .with_topic_id(topic.topic_id)
+            .with_name(topic.name.clone())
+    });
+    refused.collect()
 }
 
 fn named(

@@ -125,7 +125,7 @@ def unequal(cluster: Cluster, topics: list[str]) -> list[str]:
 
     def is_equal(topic: str) -> bool:
         replicas = [segments(node.partition_dir(topic)) for node in cluster.nodes]
-        first = max(int(segment.stem) for files in replicas for segment in files) if topic.startswith(COMPACTED) else 0
+        first = max(int(segment.stem) for files in replicas for segment in files) if topic.startswith(COMPACTED) or topic in INTERNAL_TOPICS else 0
         try:
             return len({b"".join(stored(files, first)) for files in replicas}) == 1
         except FileNotFoundError:

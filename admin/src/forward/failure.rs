@@ -48,6 +48,17 @@ pub(super) fn explain(code: Code) -> String {
     text.to_owned()
 }
 
+/// Returns whether an error code means [`Failure::Fenced`].
+pub(super) const fn is_fenced(code: Code) -> bool {
+    matches!(
+        code,
+        Code::Fenced
+            | Code::ProducerFenced
+            | Code::InvalidProducerEpoch
+            | Code::InvalidTransactionalState
+    )
+}
+
 impl Failure {
     /// Classifies an error of the producer. `delivery` is the reason why a record was not written, if one was not.
     pub(super) fn new(error: &KafkaError, delivery: Option<Code>) -> Self {
@@ -60,10 +71,7 @@ impl Failure {
             return Self::Throttled;
         }
         match code {
-            Code::Fenced
-            | Code::ProducerFenced
-            | Code::InvalidProducerEpoch
-            | Code::InvalidTransactionalState => Self::Fenced,
+            _ if is_fenced(code) => Self::Fenced,
             Code::TransactionalIdAuthorizationFailed
             | Code::ClusterAuthorizationFailed
             | Code::UnsupportedFeature

@@ -39,7 +39,7 @@ impl Progress {
     }
 }
 
-/// The worker that last started. A fenced worker finds out here whether another worker has replaced it.
+/// The worker that last started. An earlier worker finds out here whether another worker has replaced it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Owner {
     pub(super) worker: Uuid,

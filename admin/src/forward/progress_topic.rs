@@ -8,8 +8,10 @@ use rdkafka::{
     client::DefaultClientContext,
     consumer::{BaseConsumer, Consumer},
     error::{KafkaError, KafkaResult, RDKafkaErrorCode as Code},
+    metadata::Metadata,
 };
 use tokio::{runtime::Handle, time::Instant};
+use uuid::Uuid;
 
 use super::{
     events::Events,
@@ -55,16 +57,20 @@ fn check_cleanup_policy(admin: &Admin, runtime: &Handle) {
     }
 }
 
+/// Looks for the topic in the metadata of all topics. A request that names it could create it with the target's defaults.
+fn exists(metadata: &Metadata) -> bool {
+    metadata.topics().iter().any(|topic| topic.name() == TOPIC)
+}
+
 /// Creates the topic if it does not exist.
 pub(super) fn create(config: &ClientConfig, runtime: &Handle) -> Result<(), Failure> {
     let interrupted = |error: KafkaError| Failure::Interrupted(error.to_string());
     let admin: Admin = config.create().map_err(interrupted)?;
-    // A request that names the topic could create it with the target's defaults.
     let metadata = admin
         .inner()
         .fetch_metadata(None, REQUEST_TIMEOUT)
         .map_err(interrupted)?;
-    if metadata.topics().iter().any(|topic| topic.name() == TOPIC) {
+    if exists(&metadata) {
         check_cleanup_policy(&admin, runtime);
         return Ok(());
     }
@@ -105,11 +111,29 @@ pub(super) fn create(config: &ClientConfig, runtime: &Handle) -> Result<(), Fail
 
 /// Reads everything that is stored for a job. All transactions of the job's earlier workers must have ended.
 pub(super) fn read(config: &ClientConfig, job: &Job, stop: &Stop) -> Result<Stored, Failure> {
-    read_until(config, job, stop)
-        .map_err(|error| Failure::Interrupted(format!("cannot read the topic {TOPIC}: {error}")))
+    read_committed(config, job, stop).map_err(|error| unreadable(&error))
 }
 
-fn read_until(config: &ClientConfig, job: &Job, stop: &Stop) -> KafkaResult<Stored> {
+/// Reads the id of the worker that started last. Does not wait for open transactions, since one can be the caller's own.
+pub(super) fn read_owner(
+    config: &ClientConfig,
+    job: &Job,
+    stop: &Stop,
+) -> Result<Option<Uuid>, Failure> {
+    let owner = reader(config, "read_uncommitted").and_then(|reader| {
+        if !exists(&reader.fetch_metadata(None, REQUEST_TIMEOUT)?) {
+            return Ok(None);
+        }
+        Ok(read_all(&reader, job, stop, Instant::now() + READ_TIMEOUT)?.owner)
+    });
+    owner.map_err(|error| unreadable(&error))
+}
+
+fn unreadable(error: &KafkaError) -> Failure {
+    Failure::Interrupted(format!("cannot read the topic {TOPIC}: {error}"))
+}
+
+fn read_committed(config: &ClientConfig, job: &Job, stop: &Stop) -> KafkaResult<Stored> {
     let deadline = Instant::now() + READ_TIMEOUT;
     let reader = reader(config, "read_committed")?;
     // An open transaction of another job hides what is behind it. Without the last entries, records would be forwarded twice.
@@ -126,6 +150,15 @@ fn read_until(config: &ClientConfig, job: &Job, stop: &Stop) -> KafkaResult<Stor
             return Err(KafkaError::MessageConsumption(Code::OperationTimedOut));
         }
     }
+    read_all(&reader, job, stop, deadline)
+}
+
+fn read_all(
+    reader: &BaseConsumer<Events>,
+    job: &Job,
+    stop: &Stop,
+    deadline: Instant,
+) -> KafkaResult<Stored> {
     let mut assigned = TopicPartitionList::new();
     assigned.add_partition_offset(TOPIC, 0, Offset::Beginning)?;
     reader.assign(&assigned)?;

@@ -69,6 +69,14 @@ pub(super) struct Connection<'a> {
     pub(super) runtime: &'a Handle,
 }
 
+/// A worker's claim to be the only one of its job.
+#[derive(Debug)]
+pub(super) struct Claim {
+    pub(super) worker: Uuid,
+    /// Whether the target has stored the worker as the job's owner. From then on, any other owner has started later.
+    pub(super) is_stored: bool,
+}
+
 /// A producer, and the place where it stores the progress.
 pub(super) struct Target<'a> {
     connection: Connection<'a>,
@@ -112,15 +120,22 @@ impl<'a> Connection<'a> {
         made.map_err(|error| Failure::Final(self.client.explain(&error)))
     }
 
-    /// Reads the id of the worker that started last.
-    pub(super) fn owner(&self) -> Result<Option<Uuid>, Failure> {
-        Ok(progress_topic::read(&self.client.config(self.bootstrap), self.job, self.stop)?.owner)
+    /// Fails if another worker has replaced this one.
+    fn check_owner(&self, worker: Uuid) -> Result<(), Failure> {
+        let config = self.client.config(self.bootstrap);
+        match progress_topic::read_owner(&config, self.job, self.stop)? {
+            Some(owner) if owner != worker => Err(Failure::Final(format!(
+                "another worker has taken over the job {}; to run two workers, give them different names with --job",
+                self.job
+            ))),
+            _ => Ok(()),
+        }
     }
 
     /// Connects for exactly-once delivery. This ends the last transaction of the job, and fences the worker that began it.
     pub(super) fn open_transactions(
         self,
-        worker: Uuid,
+        claim: &mut Claim,
         outage: &mut Outage,
     ) -> Result<(Target<'a>, Stored), Failure> {
         let mut config = self.config();
@@ -129,12 +144,18 @@ impl<'a> Connection<'a> {
             .set("transaction.timeout.ms", TRANSACTION_TIMEOUT_MS);
         let producer = self.producer(&config)?;
         let target = Target::new(self, producer, Storage::Transactions);
+        // A worker that was replaced must not fence its successor, whichever error has ended its last session.
+        if claim.is_stored {
+            target.wait_for_answer(outage)?;
+            self.check_owner(claim.worker)?;
+        }
         target.wait_until(0, outage, |producer| producer.init_transactions(ATTEMPT))?;
         target.check_cluster()?;
         let config = self.client.config(self.bootstrap);
         progress_topic::create(&config, self.runtime)?;
         // Tells the worker that was fenced that it has a successor. This also checks that the topic can be written.
         target.begin()?;
+        let worker = claim.worker;
         target.store(&self.job.owner_key(), &Owner { worker })?;
         match target.end_transaction(outage) {
             Err(Failure::Refused(why)) => {
@@ -144,6 +165,7 @@ impl<'a> Connection<'a> {
             }
             ended => ended?,
         }
+        claim.is_stored = true;
         let stored = progress_topic::read(&config, self.job, self.stop)?;
         Ok((target, stored))
     }
@@ -161,10 +183,7 @@ impl<'a> Connection<'a> {
         let file = ProgressFile::open(path).map_err(|e| Failure::Final(format!("{e:#}")))?;
         let stored = file.stored(self.job);
         let target = Target::new(self, producer, Storage::File(file));
-        target.wait_until(0, outage, |producer| {
-            let asked = producer.client().fetch_metadata(None, ATTEMPT);
-            asked.map(|_| ())
-        })?;
+        target.wait_for_answer(outage)?;
         target.check_cluster()?;
         Ok((target, stored))
     }
@@ -223,6 +242,14 @@ impl<'a> Target<'a> {
                 }
             }
         }
+    }
+
+    /// Waits until the target answers at all.
+    fn wait_for_answer(&self, outage: &mut Outage) -> Result<(), Failure> {
+        self.wait_until(0, outage, |producer| {
+            let asked = producer.client().fetch_metadata(None, ATTEMPT);
+            asked.map(|_| ())
+        })
     }
 
     /// Fails if the target is the source: records would go round in circles.
@@ -316,7 +343,7 @@ impl<'a> Target<'a> {
         match self.storage {
             Storage::Transactions => {
                 let begun = self.producer.begin_transaction();
-                begun.map_err(|error| Failure::new(&error, None))
+                begun.map_err(|error| self.failure(&error))
             }
             Storage::File(_) => Ok(()),
         }
@@ -339,7 +366,11 @@ impl<'a> Target<'a> {
     }
 
     fn failure(&self, error: &KafkaError) -> Failure {
-        Failure::new(error, self.events().delivery_failure())
+        // The calls and the records of a fenced producer fail with codes that do not name the cause.
+        match self.producer.client().fatal_error() {
+            Some((code, _)) if failure::is_fenced(code) => Failure::Fenced,
+            _ => Failure::new(error, self.events().delivery_failure()),
+        }
     }
 
     /// Returns why the open transaction has failed, if it has.

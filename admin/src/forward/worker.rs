@@ -20,7 +20,7 @@ use super::{
     source::Catalog,
     status::Status,
     stop::Stop,
-    target::Connection,
+    target::{Claim, Connection},
 };
 use crate::endpoint::Endpoint;
 
@@ -95,7 +95,10 @@ pub fn run(
         stop,
         control,
         runtime,
-        id: Uuid::new_v4(),
+        claim: Claim {
+            worker: Uuid::new_v4(),
+            is_stored: false,
+        },
         catalog: Catalog::new(bootstrap, &settings.cluster_id, runtime.clone()),
         source_outage: outage(format!("the node {bootstrap}")),
         target_outage: outage(format!("the target {}", settings.to)),
@@ -133,7 +136,9 @@ pub fn run(
                 worker.target_outage.begin(THROTTLED);
                 stop.wait(PAUSE);
             }
-            Failure::Fenced => worker.check_successor()?,
+            Failure::Fenced => {
+                stop.wait(SUCCESSOR_TIMEOUT);
+            }
         }
         worker.has_committed = false;
     }
@@ -145,7 +150,7 @@ pub(super) struct Worker<'a> {
     pub(super) stop: &'a Stop,
     control: &'a Control,
     runtime: &'a Handle,
-    id: Uuid,
+    claim: Claim,
     pub(super) catalog: Catalog,
     pub(super) source_outage: Outage,
     pub(super) target_outage: Outage,
@@ -190,27 +195,11 @@ impl<'a> Worker<'a> {
         }
     }
 
-    /// Fails if another worker has replaced this one. Otherwise the target has ended a transaction that took too long, and the worker continues.
-    fn check_successor(&mut self) -> anyhow::Result<()> {
-        self.stop.wait(SUCCESSOR_TIMEOUT);
-        match self.connection().owner() {
-            Ok(Some(owner)) if owner != self.id => bail!(
-                "another worker has taken over the job {}; to run two workers, give them different names with --job",
-                self.settings.job
-            ),
-            Ok(_) | Err(Failure::Fenced | Failure::Throttled) => {}
-            Err(Failure::Refused(why) | Failure::Interrupted(why) | Failure::Final(why)) => {
-                self.target_outage.begin(&why);
-            }
-        }
-        Ok(())
-    }
-
     fn session(&mut self, started: &mut Option<impl FnOnce()>) -> Result<(), Failure> {
         let connection = self.connection();
         let (mut target, mut stored) = match &self.settings.guarantee {
             Guarantee::ExactlyOnce => {
-                connection.open_transactions(self.id, &mut self.target_outage)?
+                connection.open_transactions(&mut self.claim, &mut self.target_outage)?
             }
             Guarantee::AtLeastOnce(path) => {
                 connection.open_with_file(path, &mut self.target_outage)?

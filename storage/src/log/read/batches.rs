@@ -61,25 +61,17 @@ impl ReadResult {
         }
     }
 
-    /// Verifies the offsets of the batch at the byte `at` of a chunk, for a caller that reads only headers. If the caller leaves the batch out, no
-    /// client verifies its checksum, so that is done here.
-    pub fn verify_header(
+    /// Verifies the checksum of the batch at the byte `at` of a chunk, for a caller that leaves it out, so that no client does.
+    pub fn verify_left_out(
         &self,
         chunk: &Chunk,
         at: usize,
         header: &BatchHeader,
-        is_left_out: bool,
     ) -> Result<(), ReadError> {
-        match (chunk, &self.segment) {
-            (Chunk::File(slice), Some(segment)) => {
-                let position = slice.position + at as u64;
-                if is_left_out {
-                    load(segment, position, header)?;
-                }
-                verify_offsets(segment, position, header)
-            }
-            _ => Ok(()),
+        if let (Chunk::File(slice), Some(segment)) = (chunk, &self.segment) {
+            load(segment, slice.position + at as u64, header)?;
         }
+        Ok(())
     }
 }
 

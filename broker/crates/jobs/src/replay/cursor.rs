@@ -280,7 +280,7 @@ impl Cursor {
         if !self.may_have_more() {
             return Ok(Written::default());
         }
-        let read = self.find(max_bytes)?;
+        let mut read = self.find(max_bytes)?;
         self.is_exhausted = read.bytes == 0;
         if self.is_exhausted {
             return Ok(Written::default());
@@ -293,6 +293,7 @@ impl Cursor {
             let ahead = read.read_ahead();
             ahead.map_err(|e| self.failed(e.into()))?;
         }
+        read.end_before_wrong_offset();
         let aborted = partition.log().aborted_transactions(self.next, read.end);
         let span = Span {
             start: self.next,

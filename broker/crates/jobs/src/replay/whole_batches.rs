@@ -112,8 +112,8 @@ pub(super) fn write(
             };
             let behind = at + header.total_len();
             let is_excluded = cursor::is_excluded(&header, aborted, plan);
-            if is_excluded || header.base_offset != next.0 || at == 0 {
-                read.verify_header(chunk, at, &header, is_excluded)?;
+            if is_excluded {
+                read.verify_left_out(chunk, at, &header)?;
             }
             if let Some(end) = span.end.filter(|end| header.base_offset >= end.0) {
                 next = end;

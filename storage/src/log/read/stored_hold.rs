@@ -2,7 +2,7 @@
 //!
 //! To deliver ten records, the broker must not read, verify and decode the half megabyte that they were produced with. So the frame's checksum
 //! cannot be verified. A record is verified by the checksum of its block. An entry is verified by its values: the caller compares schedule id and
-//! due time with those of the timer, and this code compares the offset delta with that of the record.
+//! due time with those of the timer, and this code compares the offset delta and the timestamp with those of the record.
 
 use std::io;
 
@@ -148,7 +148,8 @@ impl StoredHold {
         let bytes = entry.bytes_in(block, index)?;
         let record = RecordRef::read(bytes).map_err(|_| FrameError::Entry(index))?;
         // If the entry is damaged, it can point to another record.
-        if entry.original_offset.0 != self.id_base.saturating_add(i64::from(record.offset_delta)) {
+        let offset = self.id_base.saturating_add(i64::from(record.offset_delta));
+        if (entry.original_offset.0, entry.created.0) != (offset, record.timestamp_delta) {
             return Err(FrameError::Entry(index).into());
         }
         let place = self.block_place(number, index)?;

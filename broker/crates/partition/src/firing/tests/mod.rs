@@ -720,6 +720,26 @@ async fn a_record_that_cannot_be_read_stays_pending() {
     assert_eq!(world.disk.bytes(&path), None);
 }
 
+/// A fire reads a single entry of a HOLD, which no checksum of its own covers.
+#[test]
+fn a_damaged_entry_of_a_hold_is_not_delivered() {
+    let due = T0 + 10;
+    // The due time is the second field of the entry's 40 bytes.
+    let find = |bytes: &[u8]| Some(bytes.windows(8).position(|w| w == due.to_be_bytes())? - 8);
+    for byte in 0..40 {
+        let mut world = World::new();
+        world.hold(due);
+        let mut files = world.disk.files().into_iter();
+        let is_segment = |path: &std::path::Path| path.extension().is_some_and(|e| e == "log");
+        let (path, mut bytes) = files.find(|(path, _)| is_segment(path)).unwrap();
+        let entry = find(&bytes).unwrap();
+        bytes[entry + byte] ^= 1;
+        world.disk.set_bytes(&path, &bytes).unwrap();
+        world.tick(due);
+        assert_eq!(world.pending(), 1, "byte {byte}");
+    }
+}
+
 /// A listing has the held records in firing order, beginning at a key.
 #[tokio::test]
 async fn lists_and_counts_held_records() {

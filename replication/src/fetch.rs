@@ -117,7 +117,9 @@ pub fn validate(
         });
     };
     // A record from before the start of its epoch has a damaged one. The replica would refuse the records that follow, since their epoch falls.
-    let is_too_high = |start| start > request.offset;
+    // Only the start of the current epoch is exact: earlier ones were read from a disk, and removed records can hide any.
+    let is_exact = |start| last_epoch == log.epoch && start > log.first_kept;
+    let is_too_high = |start| start > request.offset - i64::from(is_exact(start));
     let is_damaged = epochs.start_of(last_epoch).is_some_and(is_too_high);
     let leader = epochs.end_of(last_epoch - i32::from(is_damaged), log.log_end);
     if leader.epoch != last_epoch || leader.end < request.offset {
@@ -202,6 +204,8 @@ pub(crate) mod tests {
         assert_eq!(validate_in_epoch_5(&last_epoch(3)), diverging(3, 90));
         assert_eq!(validate_in_epoch_5(&fetch(120)), diverging(5, 110));
         assert_eq!(validate_in_epoch_5(&fetch(89)), diverging(3, 90));
+        assert_eq!(validate_in_epoch_5(&fetch(90)), diverging(3, 90));
+        assert_eq!(validate_in_epoch_5(&fetch(91)), Ok(FetchOutcome::Append));
     }
 
     /// Found by the simulator: the leader had removed its records up to the end of a deposed leader's log, which then kept other records there.

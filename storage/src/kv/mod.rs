@@ -142,6 +142,11 @@ impl Writes {
     pub fn delete_range(&mut self, from: &[u8], to: &[u8]) {
         self.0.delete_range(from, to);
     }
+
+    /// Returns the size of the writes.
+    pub fn bytes(&self) -> usize {
+        self.0.size_in_bytes()
+    }
 }
 
 impl Kv {

@@ -4,6 +4,8 @@
 //! that say how far the run goes. So there is no write-ahead log, and after a crash the store has the whole run or nothing of it. If two runs have
 //! the same name, the later one counts. RocksDB removes entries that [`Rule`] allows to remove when it merges files, and within a day in any case.
 //!
+//! RocksDB opens without the runs that a shortened manifest lacks. So each run has its number in a mark, and the file `runs` gets that number afterwards.
+//!
 //! The block cache limits the memory. Index and filter blocks use it, too. Other reads use the page cache.
 
 mod options;
@@ -24,15 +26,19 @@ use rocksdb::{
     BoundColumnFamily, Cache, DBWithThreadMode, IngestExternalFileOptions, IteratorMode,
     MultiThreaded, Options, ReadOptions, SstFileWriter, WriteBatch, properties,
 };
+use serde::{Deserialize, Serialize};
 
 use self::options::{READAHEAD_BYTES, options};
 use super::{KvError, merging::Merging};
+use crate::{checkpoint, disk::RealDisk, sealed};
 
 type Db = DBWithThreadMode<MultiThreaded>;
 
 const COLUMN: &str = "default";
 /// The file that keeps a damaged store from being opened again. An open reads only a few blocks, and would not notice.
 const DAMAGED: &str = "damaged";
+/// The name of the mark and of the file that have the number of the last run.
+const RUNS: &str = "runs";
 const CACHE_BYTES: usize = 14 << 20;
 /// Bytes of an entry in a large file, with its part of the index and filter.
 const ENTRY_BYTES: u64 = 43;
@@ -61,7 +67,7 @@ pub struct Runs {
     db: Db,
     path: PathBuf,
     options: Options,
-    next_file: AtomicU64,
+    last_run: AtomicU64,
     cache: Cache,
     merging: Arc<Merging>,
     is_damaged: AtomicBool,
@@ -73,6 +79,12 @@ impl fmt::Debug for Runs {
             .field("path", &self.path)
             .finish_non_exhaustive()
     }
+}
+
+/// The content of the file [`RUNS`].
+#[derive(Debug, Serialize, Deserialize)]
+struct Count {
+    runs: u64,
 }
 
 /// The size of a store.
@@ -119,15 +131,24 @@ impl Runs {
                 path: path.to_path_buf(),
                 source,
             })?;
-        Ok(Self {
+        let store = Self {
             db,
             path: path.to_path_buf(),
             options,
-            next_file: AtomicU64::new(0),
+            last_run: AtomicU64::new(0),
             cache,
             merging,
             is_damaged: AtomicBool::new(false),
-        })
+        };
+        let mark = store.mark(RUNS.as_bytes())?.unwrap_or_default();
+        let last_run = mark.first_chunk().map_or(0, |n| u64::from_be_bytes(*n));
+        let file = std::fs::read(path.join(RUNS)).unwrap_or_default();
+        if sealed::unseal(&file).is_some_and(|count: Count| count.runs > last_run) {
+            let why = format!("it has lost what followed its run {last_run}");
+            return Err(failed(io::Error::other(why)));
+        }
+        store.last_run.store(last_run, Ordering::Relaxed);
+        Ok(store)
     }
 
     /// Returns whether a call has met damage. The store then does not open again.
@@ -159,10 +180,9 @@ impl Runs {
             // The sort is stable, so entries with the same name stay in order.
             entries.sort_by_key(|(name, _)| *name);
         }
-        let file = self.path.join(format!(
-            "run-{}.incoming",
-            self.next_file.fetch_add(1, Ordering::Relaxed)
-        ));
+        let runs = self.last_run.fetch_add(1, Ordering::Relaxed) + 1;
+        run.marks.insert(RUNS.into(), runs.to_be_bytes().into());
+        let file = self.path.join(format!("run-{runs}.incoming"));
         let written = self.write_file(&file, &run);
         // A file that cannot be written says nothing about those of the store.
         let is_of_file = written.is_err() && self.path.exists();
@@ -183,6 +203,11 @@ impl Runs {
                 self.store(source)
             }
         })?;
+        let counted = sealed::seal(&Count { runs })
+            .and_then(|bytes| checkpoint::replace(&RealDisk, &self.path.join(RUNS), &bytes));
+        if let Err(error) = counted {
+            tracing::warn!(store = %self.path.display(), %error, "the number of a run cannot be stored; the next run tries again");
+        }
         self.merging
             .came(self.number(&properties::num_files_at_level(0)));
         Ok(())
@@ -413,6 +438,29 @@ mod tests {
         .unwrap();
         assert_eq!(all, 3);
         assert!(runs.usage().bytes > 0);
+    }
+
+    #[test]
+    fn a_store_whose_manifest_ends_early_has_all_runs_or_is_refused() {
+        let mut refused = 0;
+        for missing in (1..400).step_by(30) {
+            let dir = tempfile::tempdir().unwrap();
+            let open = || Runs::open(dir.path(), Arc::new(|_, _| false));
+            let runs = open().unwrap();
+            for name in [1, 2] {
+                runs.take_in(run(&[(1, name, 7)], &[])).unwrap();
+            }
+            drop(runs);
+            let current = std::fs::read_to_string(dir.path().join("CURRENT")).unwrap();
+            let manifest = dir.path().join(current.trim());
+            let all = std::fs::read(&manifest).unwrap();
+            std::fs::write(&manifest, &all[..all.len().saturating_sub(missing)]).unwrap();
+            match open() {
+                Ok(runs) => assert_eq!(values(&runs, 1, &[1, 2]), [Some(7); 2], "{missing}"),
+                Err(error) => refused += usize::from(error.to_string().contains("has lost")),
+            }
+        }
+        assert!(refused > 0);
     }
 
     #[test]

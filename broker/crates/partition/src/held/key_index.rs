@@ -5,7 +5,7 @@
 //! topic id 16 | partition i32 | schedule key       schedule id i64 | due time in its HOLD i64 | run of the process that wrote the entry u64
 //!                                                  | 1 u8, only if the record is an occurrence of a schedule
 //! topic id 16 | partition i32                      the highest schedule id that was written i64
-//! 16 zeros | number of a sync u64                  nothing; see `sync_count.rs`
+//! 16 zeros | number of a write u64                 nothing; see `sync_count.rs`
 //! topic id 16 | -1 - partition i32                 the release of the zone data with which all schedules were compared
 //! ```
 //! The index is derived: its readers check an entry against the timers and the HOLD. Entries that a crash lost are read from the log again,
@@ -141,9 +141,10 @@ impl KeyIndex {
 
     /// Writes to the store. The next sync counts it.
     fn write(&self, store: &Kv, writes: Writes) -> Result<(), KvError> {
-        let written = store.write_lazily(writes);
-        self.syncs.iter().for_each(SyncCount::note_write);
-        self.checked(written)
+        self.checked(match &self.syncs {
+            Some(syncs) => syncs.write(store, writes),
+            None => store.write_lazily(writes),
+        })
     }
 
     /// Lets the next start build the index again if a result shows damage.

@@ -1,12 +1,12 @@
 //! Finds out whether the index of schedule keys has lost writes that it had synced.
 //!
-//! A checkpoint of timers relies on such writes, and RocksDB takes damage at the end of a file for a torn write. So the syncs are numbered twice: in the
-//! index, and afterwards in the file `schedule-keys.initialised` of the data folder. The index has the entry 0 and that of its last sync, which has
-//! removed the one before. Any other set of entries shows that a file is lost.
+//! A checkpoint of timers relies on such writes, and RocksDB takes damage at the end of a file for a torn write. So each sync gets a number, in the
+//! index, and afterwards in the file `schedule-keys.initialised` of the data folder. Writes between syncs get numbers, too, so that each table file has one.
+//! The index has the entry 0 and that of its last number, which has removed the one before. Any other set of entries shows that a file is lost.
 
 use std::{
     path::{Path, PathBuf},
-    sync::atomic::{AtomicBool, Ordering::SeqCst},
+    sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst},
 };
 
 use parking_lot::Mutex;
@@ -23,6 +23,8 @@ use super::failed_at;
 const FILE: &str = "schedule-keys.initialised";
 /// The number of an index that must be built again.
 const SPOILED: u64 = u64::MAX;
+/// A write gets a number after this many bytes. A table file has several times as many.
+const NUMBER_EVERY_BYTES: usize = 64 << 10;
 
 /// The content of the file. Releases before 0.3.0 look only at whether it exists.
 #[derive(Debug, Serialize, Deserialize)]
@@ -34,8 +36,11 @@ struct Stored {
 #[derive(Debug)]
 pub(super) struct SyncCount {
     file: PathBuf,
-    /// Locked during a sync. It is 0 if the file has no number.
+    /// The number in the file, or 0. Locked during a sync.
+    stored: Mutex<u64>,
+    /// The last number in the index, or 0.
     last: Mutex<u64>,
+    unnumbered_bytes: AtomicUsize,
     has_writes: AtomicBool,
 }
 
@@ -46,7 +51,9 @@ impl SyncCount {
         let bytes = std::fs::read(&file).unwrap_or_default();
         Self {
             file,
-            last: Mutex::new(sealed::unseal(&bytes).map_or(0, |stored: Stored| stored.syncs)),
+            stored: Mutex::new(sealed::unseal(&bytes).map_or(0, |stored: Stored| stored.syncs)),
+            last: Mutex::new(0),
+            unnumbered_bytes: AtomicUsize::new(0),
             has_writes: AtomicBool::new(false),
         }
     }
@@ -60,7 +67,7 @@ impl SyncCount {
                 Ok(())
             };
         };
-        let last = *self.last.lock();
+        let last = *self.stored.lock();
         match numbers(store).map_err(|error| error.to_string())?[..] {
             _ if last == SPOILED => Err("an earlier run has found damage".to_owned()),
             [] if last == 0 => Ok(()),
@@ -72,35 +79,36 @@ impl SyncCount {
     /// Continues the count of a verified index. If the file lags behind, the next sync writes it: a start must work on a full disk.
     pub(super) fn resume(&self, store: &Kv) -> Result<(), KvError> {
         let own = numbers(store)?.pop().unwrap_or(0);
-        if std::mem::replace(&mut *self.last.lock(), own) != own || own == 0 {
-            self.note_write();
+        *self.last.lock() = own;
+        if *self.stored.lock() != own || own == 0 {
+            self.has_writes.store(true, SeqCst);
         }
         Ok(())
     }
 
     /// Begins the count of an index that has none.
     pub(super) fn begin(&self, store: &Kv) -> Result<(), KvError> {
-        let mut last = self.last.lock();
-        let mut writes = Writes::default();
-        writes.put(&entry(0), &[]);
-        writes.put(&entry(1), &[]);
-        store.write(writes)?;
-        *last = 1;
-        self.store(1)
+        let mut stored = self.stored.lock();
+        let number = self.write_numbered(store, Writes::default())?;
+        store.sync()?;
+        self.store(&mut stored, number)
     }
 
-    /// Notes a write that the next sync must count.
-    pub(super) fn note_write(&self) {
+    /// Writes to the index. The next sync counts that.
+    pub(super) fn write(&self, store: &Kv, writes: Writes) -> Result<(), KvError> {
+        let bytes = self.unnumbered_bytes.fetch_add(writes.bytes(), SeqCst) + writes.bytes();
+        let written = if bytes < NUMBER_EVERY_BYTES {
+            store.write_lazily(writes)
+        } else {
+            self.write_numbered(store, writes).map(drop)
+        };
         self.has_writes.store(true, SeqCst);
+        written
     }
 
-    /// Makes all writes durable, and counts that.
-    pub(super) fn sync(&self, store: &Kv) -> Result<(), KvError> {
+    /// Writes to the index together with the next number, and returns that.
+    fn write_numbered(&self, store: &Kv, mut writes: Writes) -> Result<u64, KvError> {
         let mut last = self.last.lock();
-        if *last == SPOILED || !self.has_writes.swap(false, SeqCst) {
-            return Ok(());
-        }
-        let mut writes = Writes::default();
         if *last == 0 {
             // It is written only once, so that it is lost with the oldest file.
             writes.put(&entry(0), &[]);
@@ -108,26 +116,41 @@ impl SyncCount {
             writes.delete(&entry(*last));
         }
         writes.put(&entry(*last + 1), &[]);
-        let written = store.write_lazily(writes).map(|()| *last += 1);
-        let synced = written.and_then(|()| store.sync());
-        let counted = synced.and_then(|()| self.store(*last));
-        counted.inspect_err(|_| self.note_write())
+        self.unnumbered_bytes.store(0, SeqCst);
+        store.write_lazily(writes)?;
+        *last += 1;
+        Ok(*last)
+    }
+
+    /// Makes all writes durable, and counts that.
+    pub(super) fn sync(&self, store: &Kv) -> Result<(), KvError> {
+        let mut stored = self.stored.lock();
+        if *stored == SPOILED || !self.has_writes.swap(false, SeqCst) {
+            return Ok(());
+        }
+        let number = self.write_numbered(store, Writes::default());
+        let counted = number.and_then(|number| {
+            store.sync()?;
+            self.store(&mut stored, number)
+        });
+        counted.inspect_err(|_| self.has_writes.store(true, SeqCst))
     }
 
     /// Makes the next start build the index again.
     pub(super) fn spoil(&self) -> Result<(), KvError> {
-        let mut last = self.last.lock();
-        if *last != SPOILED {
-            self.store(SPOILED)?;
-            *last = SPOILED;
+        let mut stored = self.stored.lock();
+        if *stored == SPOILED {
+            return Ok(());
         }
-        Ok(())
+        self.store(&mut stored, SPOILED)
     }
 
-    fn store(&self, syncs: u64) -> Result<(), KvError> {
-        let stored = sealed::seal(&Stored { syncs })
+    fn store(&self, stored: &mut u64, syncs: u64) -> Result<(), KvError> {
+        let written = sealed::seal(&Stored { syncs })
             .and_then(|bytes| checkpoint::replace(&RealDisk, &self.file, &bytes));
-        stored.map_err(failed_at(&self.file))
+        written.map_err(failed_at(&self.file))?;
+        *stored = syncs;
+        Ok(())
     }
 }
 

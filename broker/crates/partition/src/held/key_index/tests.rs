@@ -154,15 +154,21 @@ fn an_index_has_all_synced_keys_or_the_timers_are_built_again() {
     assert!(rebuilt > 10, "{rebuilt}");
 }
 
-/// RocksDB forgets the table files that a shortened manifest lacks, and still reads the later writes.
+/// RocksDB forgets the table files that a shortened manifest lacks, and still reads the later writes. Some of these files have no sync.
 #[test]
 fn an_index_whose_manifest_ends_early_has_all_keys_or_is_built_again() {
-    for eighths in 1..8 {
+    const KEYS_PER_START: u16 = 2_500;
+    for (starts, sixteenths) in [1, 2]
+        .into_iter()
+        .flat_map(|n| (1..16).map(move |i| (n, i)))
+    {
         let dir = tempfile::tempdir().unwrap();
         let data_dir = DataDir::open(dir.path(), 1).unwrap();
-        for id in [1, 2] {
+        for start in 0..starts {
             let index = KeyIndex::open_in(&data_dir).unwrap();
-            put(&index, &[id], id.into());
+            for id in start * KEYS_PER_START..(start + 1) * KEYS_PER_START {
+                put(&index, &id.to_be_bytes().repeat(500), id.into());
+            }
             index.sync().unwrap();
         }
         let timers = data_dir.partition_dir("t", 0).join("timers");
@@ -170,10 +176,13 @@ fn an_index_whose_manifest_ends_early_has_all_keys_or_is_built_again() {
         let folder = data_dir.path().join("index/keys");
         let manifest = folder.join(fs::read_to_string(folder.join("CURRENT")).unwrap().trim());
         let all = fs::read(&manifest).unwrap();
-        fs::write(&manifest, &all[..all.len() * eighths / 8]).unwrap();
+        fs::write(&manifest, &all[..all.len() * sixteenths / 16]).unwrap();
         let index = KeyIndex::open_in(&data_dir).unwrap();
-        let keys = index.list(PARTITION, None, 10).unwrap();
-        assert!(keys.len() == 2 || !timers.exists(), "{eighths} eighths");
+        let keys = index.list(PARTITION, None, usize::MAX).unwrap().len();
+        assert!(
+            keys == usize::from(starts * KEYS_PER_START) || !timers.exists(),
+            "{starts} starts, {sixteenths} sixteenths"
+        );
     }
 }
 

@@ -146,6 +146,12 @@ def of_field(batch: str, field: str) -> Cell:
     return Cell(f"{batch}.{field}", apply)
 
 
+def zero_new_sector(folder: Path) -> None:
+    """Zeroes a sector above the checkpoint, with batches behind it."""
+    path = segments(folder)[-1]
+    overwrite(path, list(batches(path))[-8][0] // SECTOR * SECTOR, bytes(SECTOR))
+
+
 # A node needs no other replica to do without one of these files.
 OF_SMALL_FILES = of_files(
     {
@@ -168,6 +174,7 @@ OF_PARTITION = [
     *OF_SMALL_FILES,
     *(of_field(batch, field) for batch in BATCHES for field in FIELDS),
     *(of_field("hold", field) for field in FRAME_FIELDS),
+    Cell("new.sector", zero_new_sector),
     Cell("segment-header.bit", lambda folder: flip(segments(folder)[0], 20)),
     *of_files(
         {
@@ -191,6 +198,7 @@ OF_INDEXES = side_by_side(
         "keys-manifest": ("index/keys/MANIFEST-*", None),
         "keys-current": ("index/keys/CURRENT", 0),
         "keys-count": ("schedule-keys.initialised", 0),
+        "keys-marker": ("index/kv.initialised", 0),
     },
     {
         "ids-log": ("index/message-ids/*.log", None),
@@ -198,6 +206,7 @@ OF_INDEXES = side_by_side(
         "ids-manifest": ("index/message-ids/MANIFEST-*", None),
         "ids-current": ("index/message-ids/CURRENT", 0),
         "ids-filter": ("index/message-ids.filter", 0),
+        "ids-count": ("index/message-ids/runs", 0),
     },
 )
 

@@ -27,6 +27,8 @@ from .cells import DAMAGES, OF_METADATA, OF_NODE, OF_PARTITION, Cell, batches, i
 from .content import COMPACTED, SETTINGS, WAIT_S, Content
 
 MOMENTS = ["running", "stopped", "killed", "power"]
+# The same crashes, when the journal cannot restore the latest records.
+WITHOUT_JOURNAL = ["killed-unjournaled", "power-unjournaled"]
 # In "unseen", clients meet the damage before a scrub does.
 FAILING_CALLS = {"unsyncable": SYNCS, "unwritable": "pwrite64,pwritev,pwritev2"}
 WITH_SCRUBS = ["running", "unreadable", *FAILING_CALLS]
@@ -48,11 +50,12 @@ def new_cluster(scratch: Path, moment: str) -> Iterator[Cluster]:
     """Runs three nodes, on disks that can lose their power if the moment needs that."""
     with ExitStack() as stack:
         disks = None
-        if moment == "power":
+        if moment.startswith("power"):
             need_volumes()
             disks = {number: stack.enter_context(Volume(scratch, 2048, f"disk-{number}")) for number in NODES}
         scrub = ["log.scrub.interval.ms=1000"] if moment in WITH_SCRUBS else []
-        cluster = stack.enter_context(Cluster(scratch, scrub, disks=disks, base_settings=SETTINGS))
+        journal = ["flush.journal.bytes=0"] if moment in WITHOUT_JOURNAL else []
+        cluster = stack.enter_context(Cluster(scratch, scrub + journal, disks=disks, base_settings=SETTINGS))
         cluster.formed()
         yield cluster
 
@@ -66,7 +69,7 @@ def end_all(cluster: Cluster, moment: str) -> None:
         for node in cluster.nodes:
             node.freeze()
         for node in cluster.nodes:
-            if moment == "power":
+            if moment.startswith("power"):
                 cluster.disks[node.number].lose_power(node)
             node.kill()
 
@@ -181,6 +184,8 @@ def run_cells(scratch: Path, record: Callable[[str, float], None], moment: str, 
         with suppress(TimeoutError):
             wait_until("all replicas are whole", lambda: not not_whole(cluster, topics), WAIT_S, 0.5)
         whole_s, failed = time.monotonic() - began, not_whole(cluster, topics)
+        if failed:
+            failed |= {topic: f"{failed.get(topic, 'whole')}; {why}" for topic, why in content.wrong(cluster.node(2)).items()}
         for leader in [] if failed else reversed(cluster.nodes):
             offer_leadership(cluster, leader)
             wait_until(f"node {leader.number} leads", lambda leader=leader: leaders(cluster) == {leader.number}, WAIT_S, 0.2)
@@ -200,9 +205,9 @@ def run(scratch: Path, record_property: Callable[[str, float], None]) -> Run:
 
 
 @pytest.mark.takes(seconds=25)
-@pytest.mark.parametrize("moment", ["unseen", "killed", "power"])
+@pytest.mark.parametrize("moment", ["unseen", "killed", "power-unjournaled"])
 def test_a_sample_of_damaged_logs_costs_nothing(run: Run, moment: str) -> None:
-    names = ["old.epoch", "hold.body", "hold-by-id.offset", "new.epoch-high", "last.epoch-2", "last.checksum", "active-segment.sector", "active-segment.shortened", "closed-segment.missing"]
+    names = ["old.epoch", "hold.body", "hold-by-id.offset", "new.epoch-high", "last.epoch", "last.epoch-2", "last.checksum", "new.sector", "active-segment.sector", "active-segment.shortened", "closed-segment.missing"]
     run(moment, 3, named(*names), named("offsets-topic.bit"))
 
 
@@ -249,7 +254,7 @@ def test_a_damaged_block_of_a_large_index_costs_nothing(scratch: Path, index: st
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(("moment", "late"), [("unseen", 3), *((moment, late) for moment in MOMENTS for late in LATE if (moment, late) != ("running", 1))])
+@pytest.mark.parametrize(("moment", "late"), [("unseen", 3), *((moment, late) for moment in MOMENTS + WITHOUT_JOURNAL for late in LATE if (moment, late) != ("running", 1))])
 def test_no_damaged_file_of_a_partition_costs_anything(run: Run, moment: str, late: int) -> None:
     run(moment, late, OF_PARTITION, [])
 

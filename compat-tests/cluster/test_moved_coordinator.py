@@ -2,7 +2,12 @@
 
 from __future__ import annotations
 
+import asyncio
+import functools
+from collections.abc import Callable
+
 import pytest
+from aiokafka import AIOKafkaConsumer, ConsumerRebalanceListener
 from confluent_kafka import Consumer, TopicPartition
 
 from harness.clients import QUIET, consumer, create_topic, send_all
@@ -13,9 +18,42 @@ WAIT_S = 30
 OFFSETS = "__consumer_offsets"
 
 
+def read_with_librdkafka(protocol: str, bootstrap: str, on_assign: Callable[[], None]) -> list[bytes]:
+    reader = Consumer({"bootstrap.servers": bootstrap, "group.id": "readers", "group.protocol": protocol, **QUIET})
+    try:
+        reader.subscribe(["orders"], on_assign=lambda *_: on_assign())
+        return wait_until("a record arrives", lambda: [message.value() for message in reader.consume(10, 0.1) if not message.error()], WAIT_S)
+    finally:
+        reader.close()
+
+
+def read_with_aiokafka(bootstrap: str, on_assign: Callable[[], None]) -> list[bytes]:
+    class Listener(ConsumerRebalanceListener):
+        def on_partitions_revoked(self, revoked: object) -> None:
+            pass
+
+        def on_partitions_assigned(self, assigned: object) -> None:
+            on_assign()
+
+    async def read() -> list[bytes]:
+        reader = AIOKafkaConsumer(bootstrap_servers=bootstrap, group_id="readers")
+        reader.subscribe(["orders"], listener=Listener())
+        async with reader:
+            return [(await asyncio.wait_for(reader.getone(), WAIT_S)).value]
+
+    return asyncio.run(read())
+
+
+READERS = {
+    "classic": functools.partial(read_with_librdkafka, "classic"),
+    "consumer": functools.partial(read_with_librdkafka, "consumer"),
+    "aiokafka": read_with_aiokafka,
+}
+
+
 @pytest.mark.cluster(["offsets.topic.num.partitions=1"])
-@pytest.mark.parametrize("protocol", ["classic", "consumer"])
-def test_a_consumer_continues_at_its_committed_offset(cluster: Cluster, protocol: str) -> None:
+@pytest.mark.parametrize("client", READERS)
+def test_a_consumer_continues_at_its_committed_offset(cluster: Cluster, client: str) -> None:
     create_topic(cluster.bootstrap, "orders")
     assert send_all(cluster.bootstrap, "orders", [b"processed", b"waiting"], timeout_s=WAIT_S) == [0, 1]
     earlier = consumer(cluster.bootstrap, **{"group.id": "readers"})
@@ -24,14 +62,8 @@ def test_a_consumer_continues_at_its_committed_offset(cluster: Cluster, protocol
     cluster.in_sync()
     old = cluster.leader(OFFSETS)
 
-    def move_coordinator(*_: object) -> None:
+    def move_coordinator() -> None:
         old.ctl("cluster", "drain", str(old.number))
         cluster.new_leader(OFFSETS, 0, old)
 
-    reader = Consumer({"bootstrap.servers": cluster.bootstrap, "group.id": "readers", "group.protocol": protocol, **QUIET})
-    try:
-        reader.subscribe(["orders"], on_assign=move_coordinator)
-        values = wait_until("a record arrives", lambda: [message.value() for message in reader.consume(10, 0.1) if not message.error()], WAIT_S)
-        assert values == [b"waiting"]
-    finally:
-        reader.close()
+    assert READERS[client](cluster.bootstrap, move_coordinator) == [b"waiting"]

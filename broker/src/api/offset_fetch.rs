@@ -29,6 +29,8 @@ use tokio::time::timeout;
 use super::{Caller, lookup};
 use crate::Broker;
 
+/// The first version that can wait for transactions.
+const WITH_STABLE: i16 = 7;
 /// The first version with several groups.
 const BATCHED: i16 = 8;
 /// The first version with the member's epoch.
@@ -156,13 +158,26 @@ fn of_group(
     });
     match topics {
         Ok(topics) => answer.with_topics(topics),
-        // librdkafka never asks again for a new assignment's offsets after this error, unless each partition has that of a stale epoch. Other
-        // clients read only the error of the group.
-        Err(code @ Kafka::NotCoordinator) if version >= WITH_EPOCH => answer
-            .with_error_code(code.code())
-            .with_topics(refuse_each(asked, Kafka::StaleMemberEpoch)),
-        Err(code) if version >= 2 => answer.with_error_code(code.code()),
-        Err(code) => answer.with_topics(refuse_each(asked, code)),
+        Err(code) => {
+            let listed = partition_error(code, version).map(|code| refuse_each(asked, code));
+            answer
+                .with_error_code(code.code())
+                .with_topics(listed.unwrap_or_default())
+        }
+    }
+}
+
+/// Returns the error that each partition gets besides that of the group. Kafka sets one only in v1, but then some clients do not ask again: librdkafka
+/// leaves its partitions unread, and aiokafka takes them for partitions without an offset.
+const fn partition_error(of_group: Kafka, version: i16) -> Option<Kafka> {
+    match (of_group, version) {
+        (_, ..2) | (Kafka::CoordinatorLoadInProgress, ..=WITH_STABLE) => Some(of_group),
+        (Kafka::NotCoordinator, WITH_STABLE) => Some(Kafka::UnstableOffsetCommit),
+        (Kafka::NotCoordinator | Kafka::CoordinatorNotAvailable, ..=WITH_STABLE) => {
+            Some(Kafka::NotCoordinator)
+        }
+        (Kafka::NotCoordinator, WITH_EPOCH..) => Some(Kafka::StaleMemberEpoch),
+        _ => None,
     }
 }
 

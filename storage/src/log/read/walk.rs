@@ -76,8 +76,11 @@ impl Log {
             if closed_ms < since_ms {
                 continue;
             }
-            let (start, first) = segment.index.read().start_for_offset(from);
-            if start >= end {
+            let ((start, first), next_offset) = {
+                let index = segment.index.read();
+                (index.start_for_offset(from), index.next_offset)
+            };
+            if start >= end || from >= next_offset {
                 continue;
             }
             let mut scanner = Scanner::new(Arc::clone(&segment.file), start, end, first);

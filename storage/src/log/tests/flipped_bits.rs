@@ -175,3 +175,15 @@ fn no_flipped_bit_changes_a_result_before_a_scrub() {
 fn no_flipped_bit_changes_a_result_after_a_scrub() {
     flip_each_bit(true);
 }
+
+/// A start walks from the log end if the log has no message ids. An error would leave the intact records offline, too.
+#[test]
+fn a_walk_from_the_log_end_meets_no_damage() {
+    let (disk, log) = started_log();
+    let mut damaged = disk.bytes(&segment_path(0)).unwrap();
+    *damaged.last_mut().unwrap() ^= 1;
+    disk.set_bytes(&segment_path(0), &damaged).unwrap();
+    let walk = |from| log.walk(from, 0, &mut |_, _| ControlFlow::Continue(()));
+    assert!(walk(Offset(0)).is_err());
+    walk(log.offsets().log_end).unwrap();
+}

@@ -343,6 +343,9 @@ fn damage_is_found_by_wal_verify() {
         said.contains("checksum") && said.contains("at 64"),
         "{said}"
     );
+    std::fs::remove_dir_all(folder.join("segments")).unwrap();
+    let said = ctl::run(&broker, &verify).unwrap().stdout;
+    assert!(String::from_utf8_lossy(&said).contains("there is no segment"));
     let folder = broker.data_dir();
     let why = ctl::refused(&broker, &["wal", "verify", &folder.to_string_lossy()]).unwrap();
     assert!(why.contains("has no partitions"), "{why}");

@@ -15,6 +15,8 @@ use storage::{
 
 use super::{VerifyArgs, segments};
 
+const NO_SEGMENT: &str = "there is no segment";
+
 #[derive(Default, Serialize)]
 struct Verdict {
     partition: String,
@@ -47,7 +49,7 @@ pub(super) fn run(args: &VerifyArgs, format: Format) -> anyhow::Result<ExitCode>
 fn partitions(folders: &[PathBuf]) -> anyhow::Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     for folder in folders {
-        if RealDisk.exists(&folder.join("segments")) {
+        if is_partition(folder) {
             found.push(folder.clone());
             continue;
         }
@@ -56,7 +58,7 @@ fn partitions(folders: &[PathBuf]) -> anyhow::Result<Vec<PathBuf>> {
             .map_err(|e| anyhow::anyhow!("{}: {e}", folder.display()))?;
         let inside = names.into_iter().map(|(name, _)| folder.join(name));
         let before = found.len();
-        found.extend(inside.filter(|path| RealDisk.exists(&path.join("segments"))));
+        found.extend(inside.filter(|path| is_partition(path)));
         anyhow::ensure!(
             found.len() > before,
             "{} has no partitions: name the folder DATA/NODE/partitions, or folders in it",
@@ -64,6 +66,13 @@ fn partitions(folders: &[PathBuf]) -> anyhow::Result<Vec<PathBuf>> {
         );
     }
     Ok(found)
+}
+
+/// Returns whether a folder is that of a partition, even if it has lost all segments.
+fn is_partition(folder: &Path) -> bool {
+    ["segments", "meta"]
+        .iter()
+        .any(|name| RealDisk.exists(&folder.join(name)))
 }
 
 fn verify(folder: &Path) -> Verdict {
@@ -78,6 +87,9 @@ fn verify(folder: &Path) -> Verdict {
 }
 
 fn check(folder: &Path, verdict: &mut Verdict) -> Result<(), String> {
+    if !RealDisk.exists(&folder.join("segments")) {
+        return Err(NO_SEGMENT.into());
+    }
     let segments = segments(folder).map_err(|e| e.to_string())?;
     let mut next = segments.first().map(|s| s.header.first_offset);
     for segment in &segments {
@@ -110,7 +122,7 @@ fn check(folder: &Path, verdict: &mut Verdict) -> Result<(), String> {
     match remains(&RealDisk, folder).map_err(|e| e.to_string())? {
         Remains::All => Ok(()),
         Remains::Part => Err("the segments end before the last checkpoint".into()),
-        Remains::Nothing => Err("there is no segment".into()),
+        Remains::Nothing => Err(NO_SEGMENT.into()),
     }
 }
 

@@ -247,7 +247,7 @@ fn damaged(path: &Path, cause: &dyn std::error::Error) -> DataDirError {
     DataDirError::Foreign {
         path: path.to_path_buf(),
         why: format!(
-            "{cause}; the file is damaged: restore it, or let a node of a cluster join again with an empty data folder"
+            "{cause}; the file is damaged: restore it, or let a node of a cluster join again with an empty data folder, and keep the old one"
         ),
     }
 }

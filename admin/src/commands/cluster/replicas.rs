@@ -107,7 +107,7 @@ async fn check_replicas(
     let nodes = cluster.map_err(grpc::to_error)?.into_inner().node_count;
     ensure!(
         usize::try_from(nodes).is_ok_and(|nodes| nodes <= count),
-        "{} has only {count} replicas; run this again when all nodes are alive and none is drained",
+        "{} has only {count} replicas; run this again when it has a leader, all nodes are alive and none is drained",
         leaders::name(fewest)
     );
     output::note(format, "for three replicas, add a node and run this again");

@@ -40,7 +40,7 @@ pub enum MetadataError {
     Forgotten(PathBuf),
     /// The node would wait for the votes of nodes that it does not call.
     #[error(
-        "the metadata is that of a cluster, but cluster.json is gone; let the node join again with an empty data folder"
+        "the metadata is that of a cluster, but cluster.json is gone; let the node join again with an empty data folder, and keep the old one, which has the only copy of topics with one replica"
     )]
     OfCluster,
     /// Raft did not confirm the change: it may or may not take effect.

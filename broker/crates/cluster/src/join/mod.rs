@@ -214,7 +214,7 @@ async fn continue_membership(
     // With an empty log under its old id, the node would vote for any other.
     ensure!(
         content.last_registered.is_none() || dir.join("kv").exists(),
-        "{} has cluster.json, but its metadata (kv/ and raft/) is gone; restore it, or start the node with an empty data folder",
+        "{} has cluster.json, but no kv/: {JOIN_AGAIN}",
         dir.display()
     );
     member.set_cluster(Some(content.cluster.clone()));

@@ -62,7 +62,8 @@ impl HardStateFile {
         let bytes = read_all(&RealDisk, &path).map_err(io)?;
         let state: HardState = sealed::unseal(&bytes).ok_or_else(|| MetadataError::Unreadable {
             what: path.display().to_string(),
-            why: "it is damaged".into(),
+            why: "it is damaged; if this is a single node, restore a backup of its whole folder"
+                .into(),
         })?;
         if state.version != VERSION {
             return Err(MetadataError::Unreadable {

@@ -489,7 +489,9 @@ mod tests {
             runs.take_in(run(&entries.collect::<Vec<_>>(), &[]))
                 .unwrap();
         }
-        assert_eq!(runs.usage().entries, 100_000);
+        // Each file also has the mark with the number of its last run.
+        let usage = runs.usage();
+        assert_eq!(usage.entries, 100_000 + usage.files);
         drop(runs);
         let entries = Runs::open(&path, Arc::new(|_, _| false))
             .unwrap()

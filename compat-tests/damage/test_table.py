@@ -27,8 +27,9 @@ from .cells import DAMAGES, OF_METADATA, OF_NODE, OF_PARTITION, Cell, batches, i
 from .content import COMPACTED, SETTINGS, WAIT_S, Content
 
 MOMENTS = ["running", "stopped", "killed", "power"]
-# The same crashes, when the journal cannot restore the latest records.
-WITHOUT_JOURNAL = ["killed-unjournaled", "power-unjournaled"]
+# The same crashes, when the journal cannot restore the latest records. In the last one node 2 has stopped before, so that the victim can be the
+# first replica in sync that returns.
+WITHOUT_JOURNAL = ["killed-unjournaled", "power-unjournaled", "power-of-two"]
 # In "unseen", clients meet the damage before a scrub does.
 FAILING_CALLS = {"unsyncable": SYNCS, "unwritable": "pwrite64,pwritev,pwritev2"}
 WITH_SCRUBS = ["running", "unreadable", *FAILING_CALLS]
@@ -66,9 +67,12 @@ def end_all(cluster: Cluster, moment: str) -> None:
         for node in reversed(cluster.nodes):
             assert node.stop(WAIT_S) == 0
     elif moment not in WHILE_RUNNING:
-        for node in cluster.nodes:
+        if moment == "power-of-two":
+            assert cluster.node(2).stop(WAIT_S) == 0
+        running = [node for node in cluster.nodes if node.running()]
+        for node in running:
             node.freeze()
-        for node in cluster.nodes:
+        for node in running:
             if moment.startswith("power"):
                 cluster.disks[node.number].lose_power(node)
             node.kill()
@@ -205,7 +209,7 @@ def run(scratch: Path, record_property: Callable[[str, float], None]) -> Run:
 
 
 @pytest.mark.takes(seconds=25)
-@pytest.mark.parametrize("moment", ["unseen", "killed", "power-unjournaled"])
+@pytest.mark.parametrize("moment", ["unseen", "killed", "power-of-two"])
 def test_a_sample_of_damaged_logs_costs_nothing(run: Run, moment: str) -> None:
     names = ["old.epoch", "hold.body", "hold-by-id.offset", "new.epoch-high", "last.epoch", "last.epoch-2", "last.checksum", "new.sector", "active-segment.sector", "active-segment.shortened", "closed-segment.missing"]
     run(moment, 3, named(*names), named("offsets-topic.bit"))

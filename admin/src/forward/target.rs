@@ -1,26 +1,24 @@
 //! Writes records to the target, together with the progress.
 
-use std::{cell::Cell, collections::HashMap, path::Path, thread, time::Duration};
+mod connection;
+
+use std::{cell::Cell, collections::HashMap, thread, time::Duration};
 
 use rdkafka::{
-    ClientConfig,
     error::{KafkaError, RDKafkaErrorCode as Code},
     message::OwnedHeaders,
     producer::{BaseProducer, BaseRecord, Producer, PurgeConfig},
 };
 use serde::Serialize;
-use tokio::{runtime::Handle, time::Instant};
-use uuid::Uuid;
+use tokio::time::Instant;
 
+pub(super) use self::connection::{Claim, Connection};
 use super::{
-    client_settings::ClientSettings,
     events::{self, Events},
     failure::{self, Failure},
     outage::Outage,
-    progress::{Job, Owner, Progress, Stored, TOPIC},
+    progress::{Progress, TOPIC},
     progress_file::ProgressFile,
-    progress_topic,
-    stop::Stop,
 };
 use crate::wire::TopicPartition;
 
@@ -44,9 +42,6 @@ const PAUSE: Duration = Duration::from_millis(100);
 const COUNT_VALID_FOR: Duration = Duration::from_secs(30);
 /// How long the reason why a topic cannot be written is taken for granted.
 const REFUSAL_VALID_FOR: Duration = Duration::from_secs(5);
-/// After this time, the target aborts a transaction whose worker is gone. Until then, consumers wait for it.
-const TRANSACTION_TIMEOUT_MS: &str = "30000";
-
 /// A record for the target.
 #[derive(Debug)]
 pub(super) struct Outgoing<'a> {
@@ -57,24 +52,6 @@ pub(super) struct Outgoing<'a> {
     pub(super) value: Option<&'a [u8]>,
     pub(super) timestamp: Option<i64>,
     pub(super) headers: Option<OwnedHeaders>,
-}
-
-/// The settings that the target's clients share.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Connection<'a> {
-    pub(super) bootstrap: &'a str,
-    pub(super) client: &'a ClientSettings,
-    pub(super) job: &'a Job,
-    pub(super) stop: &'a Stop,
-    pub(super) runtime: &'a Handle,
-}
-
-/// A worker's claim to be the only one of its job.
-#[derive(Debug)]
-pub(super) struct Claim {
-    pub(super) worker: Uuid,
-    /// Whether the target has stored the worker as the job's owner. From then on, any other owner has started later.
-    pub(super) is_stored: bool,
 }
 
 /// A producer, and the place where it stores the progress.
@@ -93,100 +70,6 @@ enum Storage {
     Transactions,
     /// The progress is written after the records.
     File(ProgressFile),
-}
-
-impl<'a> Connection<'a> {
-    fn config(&self) -> ClientConfig {
-        let mut config = self.client.config(self.bootstrap);
-        config
-            .set("partitioner", "murmur2_random")
-            .set("acks", "all");
-        for (key, value) in [
-            // The limit is that of the target's topic. But above `socket.request.max.bytes`, Kafka closes the connection without an answer.
-            ("message.max.bytes", "100000000"),
-            // Larger batches could exceed the max.message.bytes of a topic although each record fits.
-            ("batch.size", "16384"),
-            ("linger.ms", "1"),
-        ] {
-            if config.get(key).is_none() {
-                config.set(key, value);
-            }
-        }
-        config
-    }
-
-    fn producer(&self, config: &ClientConfig) -> Result<BaseProducer<Events>, Failure> {
-        let made = config.create_with_context(Events::default());
-        made.map_err(|error| Failure::Final(self.client.explain(&error)))
-    }
-
-    /// Fails if another worker has replaced this one.
-    fn check_owner(&self, worker: Uuid) -> Result<(), Failure> {
-        let config = self.client.config(self.bootstrap);
-        match progress_topic::read_owner(&config, self.job, self.stop)? {
-            Some(owner) if owner != worker => Err(Failure::Final(format!(
-                "another worker has taken over the job {}; to run two workers, give them different names with --job",
-                self.job
-            ))),
-            _ => Ok(()),
-        }
-    }
-
-    /// Connects for exactly-once delivery. This ends the last transaction of the job, and fences the worker that began it.
-    pub(super) fn open_transactions(
-        self,
-        claim: &mut Claim,
-        outage: &mut Outage,
-    ) -> Result<(Target<'a>, Stored), Failure> {
-        let mut config = self.config();
-        config
-            .set("transactional.id", self.job.transactional_id())
-            .set("transaction.timeout.ms", TRANSACTION_TIMEOUT_MS);
-        let producer = self.producer(&config)?;
-        let target = Target::new(self, producer, Storage::Transactions);
-        // A worker that was replaced must not fence its successor, whichever error has ended its last session.
-        if claim.is_stored {
-            target.wait_for_answer(outage)?;
-            self.check_owner(claim.worker)?;
-        }
-        target.wait_until(0, outage, |producer| producer.init_transactions(ATTEMPT))?;
-        target.check_cluster()?;
-        let config = self.client.config(self.bootstrap);
-        progress_topic::create(&config, self.runtime)?;
-        // Tells the worker that was fenced that it has a successor. This also checks that the topic can be written.
-        target.begin()?;
-        let worker = claim.worker;
-        target.store(&self.job.owner_key(), &Owner { worker })?;
-        match target.end_transaction(outage) {
-            Err(Failure::Refused(why)) => {
-                return Err(Failure::Final(format!(
-                    "cannot write to the topic {TOPIC}: {why}, or forward with --at-least-once --progress-file FILE"
-                )));
-            }
-            ended => ended?,
-        }
-        claim.is_stored = true;
-        let stored = progress_topic::read(&config, self.job, self.stop)?;
-        Ok((target, stored))
-    }
-
-    /// Connects for at-least-once delivery.
-    pub(super) fn open_with_file(
-        self,
-        path: &Path,
-        outage: &mut Outage,
-    ) -> Result<(Target<'a>, Stored), Failure> {
-        let mut config = self.config();
-        // Keeps the order of records when one is sent again, also where producers cannot be idempotent.
-        config.set("max.in.flight.requests.per.connection", "1");
-        let producer = self.producer(&config)?;
-        let file = ProgressFile::open(path).map_err(|e| Failure::Final(format!("{e:#}")))?;
-        let stored = file.stored(self.job);
-        let target = Target::new(self, producer, Storage::File(file));
-        target.wait_for_answer(outage)?;
-        target.check_cluster()?;
-        Ok((target, stored))
-    }
 }
 
 impl<'a> Target<'a> {

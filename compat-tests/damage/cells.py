@@ -147,9 +147,9 @@ def of_field(batch: str, field: str) -> Cell:
 
 
 def zero_new_sector(folder: Path) -> None:
-    """Zeroes a sector above the checkpoint, with batches behind it."""
+    """Zeroes a sector above the checkpoint, with batches behind it. It lies lower if a power loss has left the latest batches only in the journal."""
     path = segments(folder)[-1]
-    overwrite(path, list(batches(path))[-8][0] // SECTOR * SECTOR, bytes(SECTOR))
+    overwrite(path, list(batches(path))[-8:][0][0] // SECTOR * SECTOR, bytes(SECTOR))
 
 
 # A node needs no other replica to do without one of these files.

@@ -1,8 +1,7 @@
-//! `chronosdb wal dump`: prints the frames of a partition.
+//! `chronosdb wal dump`: prints the frames of a partition. It continues behind damage, so that the records of a log that does not open can be saved.
 
 use std::process::ExitCode;
 
-use anyhow::bail;
 use kafka_compat::records;
 use output::{Format, escape, record::base64_unless_text};
 use serde::Serialize;
@@ -58,25 +57,34 @@ struct EntryRow {
 
 pub(super) fn run(args: &DumpArgs, format: Format) -> anyhow::Result<ExitCode> {
     let mut left = args.limit.unwrap_or(usize::MAX);
+    let mut code = ExitCode::SUCCESS;
     for segment in segments(&args.folder)? {
+        if let Some(why) = &segment.header_damage {
+            code = report(&segment, 0, why);
+        }
         let mut scanner = segment.scanner();
         while let Some(unit) = scanner.next_unit() {
             let unit = match unit {
                 Ok(unit) => unit,
-                Err(ScanStop::Io(error)) => return Err(error.into()),
+                Err(ScanStop::Io(error)) => {
+                    code = report(
+                        &segment,
+                        scanner.position(),
+                        &format!("{error}; the rest of the segment is left out"),
+                    );
+                    break;
+                }
                 Err(ScanStop::Bad(_)) if segment.ends_at(scanner.position()) => break,
                 Err(ScanStop::Bad(why)) => {
-                    bail!(
-                        "{} at {}: {why}",
-                        segment.path.display(),
-                        scanner.position()
-                    )
+                    code = report(&segment, scanner.position(), &why);
+                    scanner.skip_damage()?;
+                    continue;
                 }
             };
             let mut position = unit.position;
             for (i, frame) in unit.frames.iter().enumerate() {
                 if left == 0 {
-                    return Ok(ExitCode::SUCCESS);
+                    return Ok(code);
                 }
                 if frame.header.last_offset() >= args.from {
                     let row = row(&segment, position, frame, i == 0, args.records)?;
@@ -90,7 +98,13 @@ pub(super) fn run(args: &DumpArgs, format: Format) -> anyhow::Result<ExitCode> {
             }
         }
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(code)
+}
+
+/// Names a damaged place, and returns the exit code for it.
+fn report(segment: &SegmentFile, position: u64, why: &str) -> ExitCode {
+    output::warn(&format!("{} at {position}: {why}", segment.path.display()));
+    ExitCode::FAILURE
 }
 
 fn row(

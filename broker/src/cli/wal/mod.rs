@@ -19,12 +19,13 @@ use storage::{
     disk::{Disk, DiskFile, OpenMode, RealDisk},
     frame::ForgetFrame,
     log::{SEGMENT_HEADER_LEN, Scanner, SegmentHeader, is_zero_padding},
+    units::Offset,
 };
 
 /// A command about log files.
 #[derive(Debug, Subcommand)]
 pub enum WalCommand {
-    /// Print each frame of a partition's log
+    /// Print each intact frame of a partition's log
     Dump(DumpArgs),
     /// Check each frame in the logs of one or more partitions
     Verify(VerifyArgs),
@@ -65,7 +66,9 @@ pub fn run(command: &WalCommand, format: Format) -> anyhow::Result<ExitCode> {
 /// A segment that is open for reading.
 struct SegmentFile {
     path: PathBuf,
-    header: SegmentHeader,
+    first_offset: Offset,
+    /// Why the header is invalid. The first offset is then that of the file name.
+    header_damage: Option<String>,
     file: std::sync::Arc<dyn DiskFile>,
     len: u64,
     /// This is the last segment. The node appends to it, and preallocated zeros can follow the last frame.
@@ -78,7 +81,7 @@ impl SegmentFile {
             std::sync::Arc::clone(&self.file),
             SEGMENT_HEADER_LEN as u64,
             self.len,
-            self.header.first_offset,
+            self.first_offset,
         )
     }
 
@@ -92,7 +95,7 @@ impl SegmentFile {
 /// Opens the segments of a partition in order.
 ///
 /// # Errors
-/// The folder or the header of a segment cannot be read.
+/// The folder or a segment cannot be opened.
 fn segments(folder: &Path) -> anyhow::Result<Vec<SegmentFile>> {
     let segments = folder.join("segments");
     let names = RealDisk
@@ -117,12 +120,19 @@ fn open(path: &Path) -> Result<SegmentFile, String> {
     let file = RealDisk.open(path, OpenMode::Read).map_err(text)?;
     let len = file.len().map_err(text)?;
     let mut bytes = [0; SEGMENT_HEADER_LEN];
-    file.read_exact_at(&mut bytes, 0)
-        .map_err(|e| format!("cannot read the segment's header: {e}"))?;
-    let header = SegmentHeader::parse(&bytes)?;
+    let header = file
+        .read_exact_at(&mut bytes, 0)
+        .map_err(|e| format!("cannot read the segment's header: {e}"))
+        .and_then(|()| Ok(SegmentHeader::parse(&bytes)?));
+    let named = path
+        .file_stem()
+        .and_then(|name| name.to_str()?.parse().ok());
     Ok(SegmentFile {
         path: path.to_path_buf(),
-        header,
+        first_offset: header
+            .as_ref()
+            .map_or(Offset(named.unwrap_or(0)), |header| header.first_offset),
+        header_damage: header.err(),
         file,
         len,
         is_active: false,

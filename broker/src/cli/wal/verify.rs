@@ -91,11 +91,14 @@ fn check(folder: &Path, verdict: &mut Verdict) -> Result<(), String> {
         return Err(NO_SEGMENT.into());
     }
     let segments = segments(folder).map_err(|e| e.to_string())?;
-    let mut next = segments.first().map(|s| s.header.first_offset);
+    let mut next = segments.first().map(|s| s.first_offset);
     for segment in &segments {
         let at = |position: u64| format!("{} at {position}", segment.path.display());
-        if next != Some(segment.header.first_offset) {
-            let (first, next) = (segment.header.first_offset, next.unwrap_or_default());
+        if let Some(why) = &segment.header_damage {
+            return Err(format!("{}: {why}", segment.path.display()));
+        }
+        if next != Some(segment.first_offset) {
+            let (first, next) = (segment.first_offset, next.unwrap_or_default());
             return Err(format!(
                 "{}: the segment starts at offset {first}, not at {next}; a segment before it may be missing",
                 at(0)

@@ -115,6 +115,23 @@ impl Scanner {
         Some(self.read_unit())
     }
 
+    /// Continues at the next batch with a valid checksum, after [`Self::next_unit`] has found an invalid unit. Nothing verifies the offset of that batch.
+    pub fn skip_damage(&mut self) -> io::Result<()> {
+        let has_other_offset = self
+            .read_head()
+            .is_ok_and(|head| head.base_offset != self.expected.0);
+        let from = self.position + u64::from(!has_other_offset);
+        let valid = match &self.file {
+            Some(file) => valid_batch_after(&**file, from, self.end, Offset(0))?,
+            None => None,
+        };
+        self.position = valid.unwrap_or(self.end);
+        if let Ok(head) = self.read_head() {
+            self.expected = Offset(head.base_offset);
+        }
+        Ok(())
+    }
+
     /// Returns the header of the next unit's first frame, without verifying its checksum.
     pub(crate) fn peek(&mut self) -> Option<Result<BatchHeader, ScanStop>> {
         (self.position < self.end).then(|| self.read_head())

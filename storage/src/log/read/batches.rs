@@ -61,6 +61,19 @@ impl ReadResult {
         }
     }
 
+    /// Verifies the offsets of the batch at the byte `at` of a chunk, for a caller that continues behind them.
+    pub fn verify_end(
+        &self,
+        chunk: &Chunk,
+        at: usize,
+        header: &BatchHeader,
+    ) -> Result<(), ReadError> {
+        if let (Chunk::File(slice), Some(segment)) = (chunk, &self.segment) {
+            verify_offsets(segment, slice.position + at as u64, header)?;
+        }
+        Ok(())
+    }
+
     /// Verifies the checksum of the batch at the byte `at` of a chunk, for a caller that leaves it out, so that no client does.
     pub fn verify_left_out(
         &self,

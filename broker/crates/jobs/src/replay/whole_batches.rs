@@ -94,6 +94,7 @@ pub(super) fn write(
     }
     let data = OpenField::field(DATA, bytes);
     let (mut records, mut next) = (0, span.start);
+    let mut last = None;
     'read: for chunk in &read.chunks {
         // Batches between `kept` and `at` belong to the response and are not appended yet.
         let (mut kept, mut at) = (0, 0);
@@ -126,10 +127,14 @@ pub(super) fn write(
             } else {
                 records += u64::try_from(header.records_count).unwrap_or(0);
             }
+            last = Some((chunk, at, header));
             at = behind;
             next = Offset(header.last_offset() + 1);
         }
         message.push(chunk.slice(kept..at));
+    }
+    if let Some((chunk, at, header)) = last {
+        read.verify_end(chunk, at, &header)?;
     }
     let len = message.parts_since(begin);
     if len == 0 {

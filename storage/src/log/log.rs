@@ -90,6 +90,8 @@ pub struct Log {
     pub(super) uncheckpointed: AtomicU64,
     /// Whether a scrub has read all segments since the log was opened.
     pub(super) is_scrubbed: AtomicBool,
+    /// Whether the start of a leader epoch was noted, and not synced yet.
+    pub(super) has_unsynced_epoch: AtomicBool,
     pub(super) segments: RwLock<Arc<Vec<Arc<Segment>>>>,
     pub(super) committed: RwLock<Committed>,
     /// Start of the first transaction whose end is not committed. It is set before records of the transaction are committed, and removed after

@@ -87,6 +87,9 @@ impl Log {
             .and_then(|()| self.write(&mut writer, &mut unit, len, epoch, &config));
         self.log_disk_full(&mut writer, &written);
         let position = written?;
+        if let Some(first) = unit.frames.first() {
+            self.note_epoch(&writer, &first.header);
+        }
         writer.apply(&unit, noted.oldest, &config, now_ms);
         if config.flush_policy != FlushPolicy::Os {
             let active = writer.active.first_offset;
@@ -104,10 +107,15 @@ impl Log {
             now_ms,
         );
         if self.expects_message_ids() {
+            let (mark, log_start) = (writer.append_times.last(), writer.log_start);
             for frame in &unit.frames {
-                writer
-                    .append_times
-                    .observe_ids(frame.header.max_timestamp, now_ms);
+                writer.append_times.observe_ids(
+                    self.files(),
+                    mark,
+                    frame.header.max_timestamp,
+                    now_ms,
+                    log_start,
+                );
             }
         }
         let mark = writer.end();

@@ -2,31 +2,40 @@
 //!
 //! ```text
 //! index/append-times      marks, 24 bytes each, in order
+//! index/append-times.copy those of them that message ids need
 //!
 //!  0  offset    i64   records below it were appended at `time` or before, records from it on at `time` or later
 //!  8  time      i64   milliseconds of wall time
 //! 16  crc       u32   CRC32C of the topic's id and of bytes 0 to 15
 //! 20  reserved  u32   0
 //! ```
-//! A mark is written with the first append of a second, and no append fails with it. It is synced with the log only if the window of a message id
+//! A mark is written with the first append of a second, and no append fails with it. It is stored twice, and synced with the log, only if the window of a message id
 //! may begin at it, because the timestamp of the record says another time. If marks are lost or
 //! damaged, a range begins earlier and ends later, never the other way. When there are many, every second one of the older half is left out,
 //! so the times of old records are known to some seconds. Segments have their creation time, too. If the wall clock was set back, times stand
 //! still until it has caught up. A replica stores the marks of its leader.
 
+mod mark_file;
+
 use std::{
-    io::{self, IoSlice},
+    io,
     path::{Path, PathBuf},
     sync::Arc,
 };
 
 use serde::{Deserialize, Serialize};
 
+use self::mark_file::MarkFile;
 use crate::{
+    batch::BatchView,
     disk::{Disk, DiskFile, OpenMode},
     units::{Offset, TopicId},
 };
 
+/// The file with all marks.
+const ALL: &str = "append-times";
+/// The file with a second copy of the marks at which the window of a message id may begin.
+const OF_IDS: &str = "append-times.copy";
 const MARK: usize = 24;
 const MARK_LEN: u64 = MARK as u64;
 /// The shortest time between two marks.
@@ -72,17 +81,25 @@ impl AppendMark {
 
 /// Returns the time by which the record at `offset` was appended, from some marks of its log. Without a mark for it, that is `now_ms`.
 pub(crate) fn appended_by(marks: &[AppendMark], offset: Offset, now_ms: i64) -> i64 {
+    mark_of(marks, offset).map_or(now_ms, |mark| now_ms.min(mark.ms + EVERY_MS))
+}
+
+/// Returns when the producer of a unit was active. Its mark may be lost, so a later timestamp counts.
+pub(crate) fn produced_by(marks: &[AppendMark], unit: &[BatchView], now_ms: i64) -> i64 {
+    unit.first().map_or(now_ms, |first| {
+        let appended_ms = appended_by(marks, Offset(first.header.base_offset), now_ms);
+        first.header.max_timestamp.clamp(appended_ms, now_ms)
+    })
+}
+
+/// Returns the last of these marks at or before `offset`.
+pub(crate) fn mark_of(marks: &[AppendMark], offset: Offset) -> Option<AppendMark> {
     let after = marks.partition_point(|mark| mark.offset <= offset);
-    let mark = after.checked_sub(1).and_then(|at| marks.get(at));
-    mark.map_or(now_ms, |mark| now_ms.min(mark.ms + EVERY_MS))
+    marks.get(after.checked_sub(1)?).copied()
 }
 
 fn checksum(topic: TopicId, body: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c(topic.as_bytes()), body)
-}
-
-fn path(dir: &Path) -> PathBuf {
-    dir.join("index").join("append-times")
 }
 
 /// What a log's files need: the disk, the partition's folder, and the topic.
@@ -94,19 +111,15 @@ pub(crate) struct LogFiles<'a> {
 }
 
 /// Writes the marks.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct AppendTimes {
-    count: u64,
-    pub(crate) last: Option<AppendMark>,
+    all: MarkFile,
+    of_ids: MarkFile,
     /// The time of the latest append, or a later time.
     latest_ms: i64,
-    /// The file could not be read. No marks are written until the log is opened again.
-    is_broken: bool,
-    /// The last mark could not be written.
-    has_failed: bool,
     /// The time of the last mark that must survive a power loss.
     needed_ms: Option<i64>,
-    /// The time of the last mark that was synced under the file's current name.
+    /// The time of the last mark that was synced under the files' current names.
     synced_ms: Option<i64>,
 }
 
@@ -120,10 +133,14 @@ pub(crate) struct UnsyncedMarks {
 impl UnsyncedMarks {
     /// Syncs the marks. If that fails, the records are still acked.
     pub(crate) fn sync(self, log: LogFiles<'_>) {
-        let file = log.disk.open(&path(log.dir), OpenMode::ReadWrite);
-        let mut synced = file.and_then(|file| file.sync_data());
+        let sync = |name| {
+            log.disk
+                .open(&log.path(name), OpenMode::ReadWrite)?
+                .sync_data()
+        };
+        let mut synced = sync(ALL).and(sync(OF_IDS));
         if !self.is_name_synced {
-            synced = synced.and_then(|()| log.disk.sync_dir(&log.dir.join("index")));
+            synced = synced.and(log.disk.sync_dir(&log.dir.join("index")));
         }
         if let Err(error) = synced {
             tracing::debug!(log = %log.dir.display(), %error, "the times of appends are not synced");
@@ -135,53 +152,31 @@ impl AppendTimes {
     /// Finds the last valid mark and cuts off the marks behind it, which are damaged or describe appends that were lost. The caller knows that
     /// nothing was appended after `latest_ms`.
     pub(crate) fn open(log: LogFiles<'_>, log_end: Offset, latest_ms: i64) -> Self {
-        let opened = Self::find(log, log_end).unwrap_or_else(|error| {
-            tracing::warn!(log = %log.dir.display(), %error, "the times of appends cannot be read: ranges by time can be larger than necessary");
-            Self {
-                is_broken: true,
-                ..Self::default()
-            }
-        });
+        let mut times = Self {
+            all: MarkFile::open(log, ALL, log_end),
+            of_ids: MarkFile::open(log, OF_IDS, log_end),
+            latest_ms,
+            needed_ms: None,
+            synced_ms: None,
+        };
         // `latest_ms` may be the time of this start, and the clock may have been set back before it.
-        let second = opened.last.map_or(i64::MIN, |last| last.ms + EVERY_MS);
-        Self {
-            latest_ms: latest_ms.max(second),
-            ..opened
-        }
+        let second = times.last().map_or(i64::MIN, |last| last.ms + EVERY_MS);
+        times.latest_ms = latest_ms.max(second);
+        times
+    }
+
+    /// Returns the last mark.
+    pub(crate) fn last(&self) -> Option<AppendMark> {
+        self.of_ids
+            .last
+            .into_iter()
+            .chain(self.all.last)
+            .max_by_key(|mark| mark.ms)
     }
 
     /// Returns the time of the latest append, or a later time.
     pub(crate) fn latest_ms(&self) -> i64 {
         self.latest_ms
-    }
-
-    fn find(log: LogFiles<'_>, log_end: Offset) -> io::Result<Self> {
-        let path = path(log.dir);
-        if !log.disk.exists(&path) {
-            return Ok(Self::default());
-        }
-        let file = log.disk.open(&path, OpenMode::ReadWrite)?;
-        let len = file.len()?;
-        let mut count = len / MARK_LEN;
-        let mut last = None;
-        while count > 0 {
-            let mark = read(&*file, count - 1, log.topic)?;
-            if let Some(mark) = mark.filter(|mark| mark.offset <= log_end) {
-                last = Some(mark);
-                break;
-            }
-            count -= 1;
-        }
-        if len != count * MARK_LEN {
-            file.set_len(count * MARK_LEN)?;
-            // Without a sync, a power loss could bring these marks back when the log has other records at their offsets.
-            file.sync_data()?;
-        }
-        Ok(Self {
-            count,
-            last,
-            ..Self::default()
-        })
     }
 
     /// Notes an append at this offset and time. Writes a mark if it is the first one of a second.
@@ -193,39 +188,31 @@ impl AppendTimes {
         log_start: Offset,
     ) {
         self.latest_ms = self.latest_ms.max(now_ms);
-        let is_due = self.last.is_none_or(|last| now_ms - last.ms >= EVERY_MS);
-        if !is_due || self.is_broken {
-            return;
+        if self
+            .all
+            .add(log, AppendMark { offset, ms: now_ms }, log_start)
+        {
+            self.synced_ms = None;
         }
-        // A mark of the leader can lie below one that this node has made when it led.
-        let offset = self.last.map_or(offset, |last| last.offset.max(offset));
-        let mark = AppendMark { offset, ms: now_ms };
-        // If the mark cannot be written, the next attempt comes a second later. Until then ranges are larger than necessary, never smaller.
-        self.last = Some(mark);
-        let written = log
-            .disk
-            .open(&path(log.dir), OpenMode::Create)
-            .and_then(|file| {
-                let bytes = mark.encode(log.topic);
-                file.write_all_at(&mut [IoSlice::new(&bytes)], self.count * MARK_LEN)
-            });
-        let written = written.and_then(|()| {
-            self.count += 1;
-            if self.count < MARKS_MAX {
-                return Ok(());
-            }
-            self.thin(log, log_start)
-        });
-        if let (Err(error), false) = (&written, self.has_failed) {
-            tracing::info!(log = %log.dir.display(), %error, "the times of some appends are not kept");
-        }
-        self.has_failed = written.is_err();
     }
 
-    /// Notes that a batch with message ids was appended. Unless its timestamp says when, only the marks know when their window begins.
-    pub(crate) fn observe_ids(&mut self, timestamp_ms: i64, appended_ms: i64) {
-        if timestamp_ms.abs_diff(appended_ms) > EVERY_MS.unsigned_abs() {
-            self.needed_ms = self.last.map(|last| last.ms);
+    /// Notes that a batch with message ids was appended in the second of `mark`. Unless its timestamp says when, only the mark knows when their window
+    /// begins.
+    pub(crate) fn observe_ids(
+        &mut self,
+        log: LogFiles<'_>,
+        mark: Option<AppendMark>,
+        timestamp_ms: i64,
+        appended_ms: i64,
+        log_start: Offset,
+    ) {
+        if timestamp_ms.abs_diff(appended_ms) > EVERY_MS.unsigned_abs()
+            && let Some(mark) = mark
+        {
+            self.needed_ms = self.needed_ms.max(Some(mark.ms));
+            if self.of_ids.add(log, mark, log_start) {
+                self.synced_ms = None;
+            }
         }
     }
 
@@ -250,36 +237,6 @@ impl AppendTimes {
     pub(crate) fn copied_at(&mut self, now_ms: i64) {
         self.latest_ms = self.latest_ms.max(now_ms);
     }
-
-    /// Removes the marks of deleted records, and every second mark of the older half of the rest.
-    fn thin(&mut self, log: LogFiles<'_>, log_start: Offset) -> io::Result<()> {
-        let path = path(log.dir);
-        let file = log.disk.open(&path, OpenMode::Read)?;
-        let len = usize::try_from(self.count * MARK_LEN).map_err(io::Error::other)?;
-        let bytes = file.read_vec(len, 0)?;
-        let offset_of = |mark: &[u8]| mark.first_chunk().map(|bytes| i64::from_be_bytes(*bytes));
-        let marks: Vec<&[u8]> = bytes.chunks_exact(MARK).collect();
-        let is_removed = |mark: &&&[u8]| offset_of(mark).is_some_and(|at| at <= log_start.0);
-        // The last mark at or before the log start is kept, since it has the time of the first records.
-        let dead = marks
-            .iter()
-            .take_while(is_removed)
-            .count()
-            .saturating_sub(1);
-        let live = marks.get(dead..).unwrap_or_default();
-        let (older, newer) = live.split_at(live.len() / 2);
-        let kept = older.iter().step_by(2).chain(newer);
-        let kept: Vec<u8> = kept.flat_map(|mark| mark.iter().copied()).collect();
-        let beside = path.with_file_name("append-times.new");
-        let new = log.disk.open(&beside, OpenMode::Create)?;
-        new.set_len(0)?;
-        new.write_all_at(&mut [IoSlice::new(&kept)], 0)?;
-        new.sync_data()?;
-        self.synced_ms = None;
-        log.disk.rename(&beside, &path)?;
-        self.count = kept.len() as u64 / MARK_LEN;
-        Ok(())
-    }
 }
 
 fn read(file: &dyn DiskFile, at: u64, topic: TopicId) -> io::Result<Option<AppendMark>> {
@@ -298,7 +255,11 @@ pub(crate) struct Marks {
 impl Marks {
     /// Opens the marks of a log; `None` if there are none. The writer can add marks or replace the file at the same time.
     pub(crate) fn open(log: LogFiles<'_>) -> io::Result<Option<Self>> {
-        let path = path(log.dir);
+        Self::open_file(log, ALL)
+    }
+
+    fn open_file(log: LogFiles<'_>, name: &str) -> io::Result<Option<Self>> {
+        let path = log.path(name);
         if !log.disk.exists(&path) {
             return Ok(None);
         }
@@ -350,8 +311,19 @@ impl Marks {
 impl LogFiles<'_> {
     /// Returns the marks of the units from `from` up to `to`, beginning with the last one at or before `from`. Leaves out those that cannot be read.
     pub(crate) fn marks(self, from: Offset, to: Offset) -> Vec<AppendMark> {
-        let marks = Marks::open(self).ok().flatten();
-        let marks = marks.and_then(|marks| marks.of_range(from, to).ok());
-        marks.unwrap_or_default()
+        let read = |name| Marks::open_file(self, name).ok()??.of_range(from, to).ok();
+        let mut marks: Vec<_> = [ALL, OF_IDS]
+            .into_iter()
+            .filter_map(read)
+            .flatten()
+            .collect();
+        marks.sort_by_key(|mark| (mark.offset, mark.ms));
+        marks.dedup_by(|mark, before| mark.ms <= before.ms);
+        let first = marks.partition_point(|mark| mark.offset <= from);
+        marks.split_off(first.saturating_sub(1))
+    }
+
+    fn path(self, name: &str) -> PathBuf {
+        self.dir.join("index").join(name)
     }
 }

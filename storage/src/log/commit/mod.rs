@@ -205,6 +205,7 @@ impl Log {
         if let Some(why) = &*failed {
             return Err(io::Error::other(why.clone()));
         }
+        self.sync_epoch_starts();
         let synced = segment.file.sync_data();
         if let Err(cause) = &synced {
             *failed = Some(cause.to_string());
@@ -253,6 +254,14 @@ impl Log {
         failed_sync::note(&*self.disk, &self.dir);
         writer.status = Status::Poisoned(why);
         self.publish(writer);
+    }
+
+    /// Poisons the log for a fault that only its caller can see.
+    pub fn reject(&self, why: &str) {
+        let mut writer = self.writer();
+        if writer.check_open().is_ok() {
+            self.poison(&mut writer, why.to_owned());
+        }
     }
 
     /// Lets readers get all units up to `end`.

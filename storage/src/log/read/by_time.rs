@@ -252,7 +252,7 @@ impl Log {
             return Vec::new();
         }
         // A replica that is in sync needs the file only once a second.
-        let last = self.writer().append_times.last;
+        let last = self.writer().append_times.last();
         if let Some(last) = last.filter(|last| last.offset <= from) {
             return vec![last];
         }

@@ -8,7 +8,7 @@
 //!   created.
 //! - Zeros that an append wrote behind itself are removed without a log message (`preallocation.rs`).
 //! - Any other invalid unit is damage: before something valid, below the checkpoint, or a valid batch in the wrong place; on a replica,
-//!   also a leader epoch that falls. Then the log stays closed, and nothing is changed.
+//!   also a leader epoch that falls, or is below its second copy. Then the log stays closed, and nothing is changed.
 //! - Derived files are ignored if they describe offsets that the log does not have.
 
 pub(super) mod checkpoint_file;
@@ -27,12 +27,12 @@ use self::{
     torn_tail::{cut, damage},
 };
 use super::{
-    append::times::{LogFiles, appended_by},
+    append::times::{LogFiles, produced_by},
     commit::failed_sync,
     compaction,
     error::{OpenError, corrupt, io_at},
     log::LogOptions,
-    replication::unit_ends::UnitEnds,
+    replication::{epoch_starts::EpochStarts, unit_ends::UnitEnds},
     retention::{
         self,
         log_start::{LogStart, check_front},
@@ -318,8 +318,22 @@ pub(super) fn read_segments(
     if is_replica {
         let producers = &mut recovered.state.producers;
         producers.expire(options.now_ms, options.config.producer_id_expiration_ms);
+        EpochStarts::trim(&*options.disk, &options.dir, recovered.state.log_end)
+            .map_err(io_at(&options.dir))?;
     }
     // After a crash the page cache can have units that were never synced. Readers will get them, so they are synced first.
+    sync_read(options, files, known_count, trusted, report)?;
+    Ok(recovered)
+}
+
+/// Syncs the segments behind the checkpoint, which has `known_count` of them, and the last one up to the position `trusted`.
+fn sync_read(
+    options: &LogOptions,
+    files: &[SegmentFile],
+    known_count: usize,
+    trusted: u64,
+    report: &RecoveryReport,
+) -> Result<(), OpenError> {
     let unknown = files.len() > known_count;
     let sync_failed = failed_sync::is_noted(&*options.disk, &options.dir);
     if unknown || sync_failed || report.scanned_bytes > 0 || report.cut_bytes > 0 {
@@ -339,7 +353,7 @@ pub(super) fn read_segments(
     if unknown {
         sync_names(options)?;
     }
-    Ok(recovered)
+    Ok(())
 }
 
 /// Syncs the names of the segments and of the log's folder.
@@ -376,17 +390,23 @@ fn scan(
         let files = LogFiles { disk, dir, topic };
         files.marks(expected, Offset(i64::MAX))
     });
+    let starts = LazyCell::new(|| EpochStarts::read(&*options.disk, &options.dir));
     while let Some(unit) = scanner.next_unit() {
         match unit {
             Ok(unit) => {
-                if is_replica && let Some(why) = state.epochs.refuse(&unit.frames) {
+                if is_replica
+                    && let Some(why) = state
+                        .epochs
+                        .refuse(&unit.frames)
+                        .or_else(|| starts.contradict(&unit.frames))
+                {
                     return Err(corrupt(&file.path, unit.position, why));
                 }
                 // Marks behind the last one may be lost.
                 let base = state.log_end.max(expected);
                 let appended_ms =
                     if is_replica && marks.last().is_some_and(|last| base < last.offset) {
-                        appended_by(&marks, base, options.now_ms)
+                        produced_by(&marks, &unit.frames, options.now_ms)
                     } else {
                         options.now_ms
                     };

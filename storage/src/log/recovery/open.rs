@@ -154,6 +154,7 @@ impl Log {
             failed_sync: Mutex::default(),
             checkpointing: Mutex::new(()),
             uncheckpointed: AtomicU64::new(report.scanned_bytes),
+            has_unsynced_epoch: false.into(),
             is_scrubbed: false.into(),
             segments: RwLock::new(Arc::new(opened.segments)),
             committed: RwLock::new(opened.committed),

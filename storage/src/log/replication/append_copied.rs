@@ -9,7 +9,7 @@ use crate::{
     batch::{BatchHeader, BatchView},
     frame::HoldFrame,
     log::{
-        append::times::{AppendMark, appended_by},
+        append::times::{AppendMark, appended_by, mark_of, produced_by},
         compaction::removed_offsets,
         error::AppendError,
         log::{Log, Writer},
@@ -59,7 +59,10 @@ impl Log {
         let mut committed = None;
         let mut policy = config.flush_policy;
         for unit in &units {
-            let appended_ms = appended_by(times, writer.state.log_end, now_ms);
+            let appended_ms = produced_by(times, &unit.frames, now_ms);
+            if let Some(first) = unit.frames.first() {
+                self.note_epoch(&writer, &first.header);
+            }
             writer.apply_copied(unit, config.index_interval_bytes, appended_ms);
             let mark = writer.end();
             let count = unit
@@ -86,11 +89,18 @@ impl Log {
         self.note_append(&mut writer, times, len, now_ms);
         writer.append_times.copied_at(now_ms);
         if self.expects_message_ids() {
+            let log_start = writer.log_start;
             for frame in units.iter().flat_map(|unit| &unit.frames) {
-                let appended_ms = appended_by(times, Offset(frame.header.base_offset), now_ms);
-                writer
-                    .append_times
-                    .observe_ids(frame.header.max_timestamp, appended_ms);
+                let offset = Offset(frame.header.base_offset);
+                let (mark, appended_ms) =
+                    (mark_of(times, offset), appended_by(times, offset, now_ms));
+                writer.append_times.observe_ids(
+                    self.files(),
+                    mark,
+                    frame.header.max_timestamp,
+                    appended_ms,
+                    log_start,
+                );
             }
         }
         match committed {

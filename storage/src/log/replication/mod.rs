@@ -2,6 +2,7 @@
 //! the units do not say, and [`truncate`] removes what a new leader lacks.
 mod append_copied;
 pub(super) mod description;
+pub(super) mod epoch_starts;
 pub(super) mod leadership;
 mod read;
 pub(super) mod role;

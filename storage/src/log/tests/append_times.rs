@@ -240,3 +240,39 @@ fn marks_are_written_again_when_the_disk_has_space() {
         "the range is larger, never smaller"
     );
 }
+
+#[test]
+fn no_damaged_file_changes_when_records_with_message_ids_were_appended() {
+    let disk = empty_disk();
+    let log = try_open(&disk, config()).unwrap().0;
+    log.has_message_ids();
+    let times = [1, 2, 3].map(|hour| NOW_MS + hour * 3_600_000);
+    for ms in times {
+        append_at(&log, "x", ms);
+    }
+    let earliest = |log: &Log| {
+        let mut found = Vec::new();
+        let mut each = |_: &_, appended: crate::log::AppendTime| {
+            found.push(appended.from_ms);
+            std::ops::ControlFlow::Continue(())
+        };
+        log.walk_to_end(Offset(0), 0, &mut each).unwrap();
+        found
+    };
+    for path in [file(), file().with_extension("copy")] {
+        let whole = disk.bytes(&path).unwrap();
+        for at in 0..whole.len() {
+            let mut flipped = whole.clone();
+            flipped[at] ^= 1;
+            for damaged in [&whole[..at], &flipped] {
+                disk.set_bytes(&path, damaged).unwrap();
+                assert_eq!(earliest(&log), times);
+                assert_eq!(
+                    earliest(&try_open(&disk.kill(), config()).unwrap().0),
+                    times
+                );
+            }
+        }
+        disk.set_bytes(&path, &whole).unwrap();
+    }
+}

@@ -127,3 +127,49 @@ fn a_transaction_is_open_until_its_marker_is_committed() {
     again.limit_commit(NEXT, Offset(3));
     assert_eq!(again.offsets().last_stable, Offset(3));
 }
+
+/// Returns a log of two records, of which the second begins the next epoch.
+fn with_two_epochs(disk: &CrashDisk) -> Arc<Log> {
+    let log = leading(disk, 1, 0);
+    log.begin_epoch(NEXT, Role::Leader).unwrap();
+    log.append(plain(0, &["resent"]), NEXT, NOW_MS).unwrap();
+    assert!(log.sync());
+    log
+}
+
+#[test]
+fn the_first_batch_of_an_epoch_cannot_claim_the_epoch_before() {
+    let disk = empty_disk();
+    let log = with_two_epochs(&disk);
+    let path = log.writer().active.path.clone();
+    let end = usize::try_from(log.writer().end().position).unwrap();
+    let at = end - plain(0, &["resent"]).len_bytes() + 12;
+    for seed in 0..20 {
+        let disk = disk.crash(seed);
+        let mut bytes = disk.bytes(&path).unwrap();
+        bytes[at..at + 4].copy_from_slice(&EPOCH.0.to_be_bytes());
+        disk.set_bytes(&path, &bytes).unwrap();
+        let error = Log::open_replica(options(&disk, small_segments()), Offset(0)).unwrap_err();
+        assert!(error.to_string().contains("was appended in"), "{error}");
+    }
+}
+
+#[test]
+fn a_truncated_batch_can_return_in_an_earlier_epoch() {
+    let (disk, last) = (empty_disk(), LeaderEpoch(NEXT.0 + 1));
+    let (log, leader) = (with_two_epochs(&disk), leading(&empty_disk(), 1, 0));
+    leader.append(plain(0, &["resent"]), EPOCH, NOW_MS).unwrap();
+    log.begin_epoch(last, Role::Follower).unwrap();
+    log.truncate(Offset(1), NOW_MS).unwrap();
+    let units = leader.read_for_replica(Offset(1), 1 << 20, true).unwrap();
+    let described = leader.describe(Offset(1), Offset(2));
+    log.append_copied(units.to_bytes().unwrap(), &described, last, NOW_MS)
+        .unwrap();
+    assert!(log.sync());
+    for seed in 0..20 {
+        assert_eq!(
+            open_replica(&disk.crash(seed), 0).offsets().log_end,
+            Offset(2)
+        );
+    }
+}

@@ -84,14 +84,20 @@ pub fn elect_by_logs(
     Some((log, Outcome::Unclean))
 }
 
-/// Returns the longest log. Equally long ones can end in different epochs, of which one may be damaged: then that one counts which is known to be
-/// committed furthest, since no follower truncates below its high watermark.
+/// Returns the longest log. Equally long ones can end in different epochs, of which one may be damaged: then one counts whose end is known to be
+/// committed, since no follower truncates below its high watermark. Otherwise the lowest epoch counts: a start notices one that is too low.
 fn longest(
     partition: &ConfiguredPartition,
     logs: &[CandidateLog],
     last_choice: &[NodeId],
 ) -> Option<CandidateLog> {
-    let order = |log: &&CandidateLog| (log.log_end, log.high_watermark, Reverse(log.last_epoch));
+    let order = |log: &&CandidateLog| {
+        (
+            log.log_end,
+            log.high_watermark >= log.log_end,
+            Reverse(log.last_epoch),
+        )
+    };
     let end_of = |log: &CandidateLog| (log.log_end, log.last_epoch);
     let end = end_of(logs.iter().max_by_key(order)?);
     let equal = logs.iter().copied().filter(|log| end_of(log) == end);
@@ -133,7 +139,14 @@ fn validate(
     // A longer log of an earlier epoch ends with records that a former leader has not committed.
     let has_more =
         |log: &CandidateLog| log.log_end > longest.log_end && log.last_epoch >= longest.last_epoch;
-    let shows_loss = longest.is_cut || reports.logs.iter().any(has_more);
+    let contradicts = |log: &CandidateLog| {
+        log.high_watermark >= longest.log_end && log.last_epoch < longest.last_epoch
+    };
+    let shows_loss = longest.is_cut
+        || reports
+            .logs
+            .iter()
+            .any(|log| has_more(log) || contradicts(log));
     (reports.has_waited && !shows_loss).then_some(Outcome::NotCompared)
 }
 
@@ -192,6 +205,25 @@ mod tests {
                 let expected = intact.map(|node| (*node, Outcome::Compared));
                 assert_eq!(elect(&[1, 2, 3], &logs, false), expected);
             }
+        }
+    }
+
+    #[test]
+    fn a_last_epoch_that_is_too_high_never_wins() {
+        let ending = |node, last_epoch, high_watermark| CandidateLog {
+            last_epoch,
+            high_watermark,
+            ..log(node, 28)
+        };
+        for of_victim in [0, 14, 27] {
+            let victim = ending(1, 3, of_victim);
+            for of_other in [0, 14, 27, 28] {
+                assert_eq!(
+                    elect(&[1, 3], &[victim, ending(3, 2, of_other)], false),
+                    Some((3, Outcome::Compared))
+                );
+            }
+            assert_eq!(elect(&[1, 3], &[victim, ending(2, 2, 28)], true), None);
         }
     }
 

@@ -4,9 +4,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::mutant::Mutant;
 use crate::partition::{ConfiguredPartition, Nodes, is_live};
-use crate::{LeaderEpoch, Millis, NodeId, Offset, repair};
+use crate::{LeaderEpoch, NodeId, Offset, repair};
 
-/// Elects a leader if the partition needs one, or if its log is damaged. Then takes damaged replicas out of the ISR that it can spare. Nodes in
+/// Elects a leader if the partition needs one, or if another replica has fewer [`defects`]. Then takes damaged replicas out of the ISR that it can spare. Nodes in
 /// `last_choice` lead only if no other node can: for example, their clock is wrong.
 pub fn elect(partition: &mut ConfiguredPartition, nodes: &Nodes, last_choice: &[NodeId]) {
     let leader = choose(partition, nodes, last_choice);
@@ -28,18 +28,17 @@ fn choose(
     last_choice: &[NodeId],
 ) -> Option<NodeId> {
     let leader = partition.leader.filter(|n| can_lead(partition, nodes, *n));
-    let is_undamaged = |node: &NodeId| !partition.damaged.contains(node);
-    let best = || best(partition, nodes, last_choice);
-    let undamaged = leader.filter(is_undamaged);
-    let undamaged = undamaged.or_else(|| best().filter(is_undamaged));
-    let elected = undamaged.or(leader).or_else(best);
+    let candidates = leader
+        .into_iter()
+        .chain(best(partition, nodes, last_choice));
+    let elected = candidates.min_by_key(|node| defects(partition, *node));
     if Mutant::ElectDeadLeader.is_on() {
         return elected.or(partition.leader);
     }
     elected
 }
 
-/// Returns the live member of the ISR that should lead next: one that is not damaged, then one that is not in `last_choice`, then one that lacks the
+/// Returns the live member of the ISR that should lead next: one with the fewest [`defects`], then one that is not in `last_choice`, then one that lacks the
 /// fewest message ids, then the first replica.
 pub fn best(
     partition: &ConfiguredPartition,
@@ -58,8 +57,19 @@ pub(crate) fn rank(
     last_choice: &[NodeId],
 ) -> impl Ord + use<> {
     let lacks_ids_to = partition.lacking_ids.get(&node).copied();
-    let is_damaged = partition.damaged.contains(&node);
-    (is_damaged, last_choice.contains(&node), lacks_ids_to)
+    (
+        defects(partition, node),
+        last_choice.contains(&node),
+        lacks_ids_to,
+    )
+}
+
+/// Returns what would make a leader fail requests. Message ids come first: they are copied only from a leader, and a repair drops them.
+fn defects(partition: &ConfiguredPartition, node: NodeId) -> (bool, bool) {
+    (
+        partition.awaits_ids(node),
+        partition.damaged.contains(&node),
+    )
 }
 
 /// Lets the [`best`] replica lead, if it is the first replica or a better choice than the leader, and is not in `last_choice`.
@@ -149,29 +159,6 @@ pub fn hand_over(partition: &mut ConfiguredPartition, nodes: &Nodes, target: Nod
         partition.lead(Some(target));
     }
     can_lead
-}
-
-/// Returns until when a replica that has missed records is the last choice as leader. They were appended at `appended_by` or before, and their
-/// message ids count for the dedup window.
-pub const fn last_choice_until(appended_by: Millis, dedup_window_ms: Millis) -> Millis {
-    appended_by.saturating_add(dedup_window_ms)
-}
-
-/// Notes that a replica lacks the message ids of records that were appended at a wall time or before. An earlier time does not replace a later one.
-pub fn lack_ids(partition: &mut ConfiguredPartition, node: NodeId, appended_by: Millis) {
-    if partition.replicas.contains(&node) && partition.lacking_ids.get(&node) < Some(&appended_by) {
-        partition.lacking_ids.insert(node, appended_by);
-        partition.partition_epoch += 1;
-    }
-}
-
-/// Notes that the message ids of records that were appended at a wall time or before have expired on a replica.
-pub fn expire_ids(partition: &mut ConfiguredPartition, node: NodeId, appended_by: Millis) {
-    let lacking = partition.lacking_ids.get(&node);
-    if lacking.is_some_and(|at| *at <= appended_by) {
-        partition.lacking_ids.remove(&node);
-        partition.partition_epoch += 1;
-    }
 }
 
 /// The end of a replica's log, as the replica reports it.
@@ -284,30 +271,6 @@ mod tests {
         assert_eq!(partition.leader, Some(3));
         fence(&mut partition, &nodes(3, &[1, 3]), 3, &[2]);
         assert_eq!(partition.leader, Some(2));
-    }
-
-    #[test]
-    fn a_replica_that_lacks_message_ids_leads_only_if_no_other_can() {
-        let mut partition = ConfiguredPartition::new(&[1, 2, 3], 2);
-        lack_ids(&mut partition, 2, 5_000);
-        fence(&mut partition, &nodes(3, &[1]), 1, &[]);
-        assert_eq!(partition.leader, Some(3));
-        improve_leader(&mut partition, &nodes(3, &[1]), &[3]);
-        assert_eq!(partition.leader, Some(2), "3 is drained");
-        improve_leader(&mut partition, &nodes(3, &[1]), &[]);
-        assert_eq!(partition.leader, Some(3));
-    }
-
-    #[test]
-    fn the_first_replica_leads_again_when_the_ids_that_it_lacks_have_expired() {
-        let (mut partition, nodes) = (ConfiguredPartition::new(&[1, 2], 2), nodes(2, &[]));
-        lack_ids(&mut partition, 1, 5_000);
-        lack_ids(&mut partition, 1, 4_000);
-        for (expired, leader) in [(4_999, 2), (5_000, 1)] {
-            expire_ids(&mut partition, 1, expired);
-            improve_leader(&mut partition, &nodes, &[]);
-            assert_eq!(partition.leader, Some(leader));
-        }
     }
 
     #[test]

@@ -139,7 +139,8 @@ pub fn complete_reassignment(partition: &mut ConfiguredPartition, nodes: &Nodes)
 }
 
 /// Returns how many of the `kept` replicas are in sync. The ISR can have dead members, whose disks may be gone: they replace no other
-/// member, and count only beside a live one. Unproven and damaged ones replace no member either.
+/// member, and count only beside a live one. Unproven and damaged ones replace no member either. One that awaits message ids
+/// counts only if it is not new, and their sources stay.
 fn in_sync_of(partition: &ConfiguredPartition, nodes: &Nodes, kept: &[NodeId]) -> usize {
     let live = partition.live_isr(nodes);
     let drops_member = partition.isr.iter().any(|n| !kept.contains(n));
@@ -149,11 +150,17 @@ fn in_sync_of(partition: &ConfiguredPartition, nodes: &Nodes, kept: &[NodeId]) -
         &partition.isr
     };
     let counts = |n: &&NodeId| members.contains(n) && (!drops_member || partition.is_intact(**n));
-    kept.iter().filter(counts).count()
+    let needs_ids = |node: NodeId| {
+        let is_new = !partition.replicas_before_move().contains(&node);
+        partition
+            .id_sources(node)
+            .any(|source| is_new || !kept.contains(&source))
+    };
+    kept.iter().filter(|n| counts(n) && !needs_ids(**n)).count()
 }
 
 /// Changes the replicas. If one leaves, the leader epoch rises: were the replica added again with an empty log, its earlier fetches must not count.
-/// Its mark of lacking ids stays until it expires, because the node may miss both moves and keep its log.
+/// Its mark of lacking ids stays, because the node may miss both moves and keep its log.
 fn move_to(partition: &mut ConfiguredPartition, replicas: Vec<NodeId>) {
     let leaves = |n: &NodeId| !replicas.contains(n);
     partition.leader_epoch += LeaderEpoch::from(partition.replicas.iter().any(leaves));
@@ -204,7 +211,7 @@ mod tests {
     #[test]
     fn a_replica_that_is_moved_away_and_back_still_lacks_its_ids() {
         let mut partition = ConfiguredPartition::new(&[1, 2, 3], 2);
-        crate::election::lack_ids(&mut partition, 3, 5_000);
+        crate::lacking_ids::lack_ids(&mut partition, 3, 5_000);
         reassign(&mut partition, &[1, 2]);
         assert!(complete_reassignment(&mut partition, &nodes(3, &[])));
         reassign(&mut partition, &[3, 1, 2]);

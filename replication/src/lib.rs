@@ -5,6 +5,7 @@
 //! | [`partition`] | what the metadata says about a partition, and whether it takes writes |
 //! | [`isr_change`], [`election`], [`registration`], [`fencing`] | the controller's part: ISR, leaders, restarted and lost nodes |
 //! | [`comparison`], [`repair`] | which log leads after restarts, and how a damaged one is replaced |
+//! | [`lacking_ids`] | which replicas must copy message ids |
 //! | [`in_sync`] | the leader's part: which replicas are in sync, and so how far its log may commit |
 //! | [`fetch`], [`follower`], [`epochs`] | a fetch between replicas, and where two logs diverge |
 //! | [`takeover`], [`clocks`] | when a held record may be delivered |
@@ -21,6 +22,7 @@ pub mod fetch;
 pub mod follower;
 pub mod in_sync;
 pub mod isr_change;
+pub mod lacking_ids;
 pub mod log;
 pub mod mutant;
 pub mod partition;

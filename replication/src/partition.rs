@@ -120,13 +120,15 @@ mod stored_leader {
     }
 }
 
-/// A partition together with the setting of its topic that the rules of replication need.
+/// A partition together with the settings that the rules of replication need.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfiguredPartition {
     /// The partition.
     pub state: PartitionState,
     /// The setting `min.insync.replicas`.
     pub min_insync_replicas: usize,
+    /// Whether the level of the cluster lets replicas copy message ids.
+    pub copies_ids: bool,
 }
 
 impl Deref for ConfiguredPartition {
@@ -149,6 +151,7 @@ impl ConfiguredPartition {
         Self {
             state: PartitionState::new(replicas.to_vec()),
             min_insync_replicas,
+            copies_ids: true,
         }
     }
 

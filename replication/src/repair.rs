@@ -95,6 +95,15 @@ pub fn must_replace(partition: &PartitionState, node: NodeId) -> bool {
     partition.damaged.contains(&node) && !partition.isr.contains(&node) && has_source(partition)
 }
 
+/// Returns whether the leader and another intact replica agree, so that a log of `node` which differs from theirs counts as damaged.
+pub fn outvotes(partition: &PartitionState, node: NodeId) -> bool {
+    let intact = partition
+        .isr
+        .iter()
+        .filter(|n| **n != node && partition.is_intact(**n));
+    partition.is_intact(partition.leader_id()) && intact.count() >= 2
+}
+
 fn has_source(partition: &PartitionState) -> bool {
     let leader = partition.leader;
     leader.is_some_and(|leader| !partition.damaged.contains(&leader))

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
-use kafka_compat::{message_ids::MessageId, record_headers::ID_LEN_MAX};
+use kafka_compat::record_headers::ID_LEN_MAX;
 use partition::{Partition, held::HeldError, message_ids::Seen};
 use proto::admin::v1::{self as pb, dedup_service_server::DedupService};
 use storage::log::AppendError;
@@ -29,11 +29,6 @@ pub(super) struct Service {
 impl Service {
     pub(super) fn new(broker: Arc<Broker>) -> Self {
         Self { broker }
-    }
-
-    fn hashes(&self, ids: &[Bytes]) -> Vec<MessageId> {
-        let hash = self.broker.dedup.hash();
-        ids.iter().map(|id| hash.of(id)).collect()
     }
 }
 
@@ -96,9 +91,8 @@ impl DedupService for Service {
         checked("message_ids", &request.message_ids)?;
         let partition = lookup::partition(&self.broker, &request.topic, request.partition)?;
         let now = self.broker.clock.wall();
-        let hashes = self.hashes(&request.message_ids);
         let uses = blocking(move || {
-            let seen = partition.seen_ids(&hashes, now)?;
+            let seen = partition.seen_ids(&partition.hashes(&request.message_ids), now)?;
             let uses = request.message_ids.iter().zip(seen);
             Ok(uses.map(|(id, seen)| usage(&partition, id, seen)).collect())
         });
@@ -115,11 +109,10 @@ impl DedupService for Service {
         checked("message_id", std::slice::from_ref(&id))?;
         let partitions = lookup::partitions(&self.broker, &request.topic, &request.partitions)?;
         let now = self.broker.clock.wall();
-        let hashes = self.hashes(std::slice::from_ref(&id));
         let uses = blocking(move || {
             let mut uses = Vec::new();
             for partition in &partitions {
-                let seen = partition.seen_ids(&hashes, now)?;
+                let seen = partition.seen_ids(&partition.hashes(std::slice::from_ref(&id)), now)?;
                 let taken = seen.into_iter().filter(|seen| *seen != Seen::Never);
                 uses.extend(taken.map(|seen| usage(partition, &id, seen)));
             }

@@ -88,7 +88,10 @@ pub(super) fn held_status(error: &HeldError) -> Status {
     match error {
         HeldError::Closed
         | HeldError::Append(
-            AppendError::Closed | AppendError::Poisoned | AppendError::Fenced { .. },
+            AppendError::Closed
+            | AppendError::Poisoned
+            | AppendError::Fenced { .. }
+            | AppendError::AwaitsMessageIds,
         ) => status(Code::Unavailable, "PARTITION_OFFLINE", message),
         HeldError::Append(AppendError::StorageFull) => {
             retry(Code::ResourceExhausted, "DISK_FULL", message)

@@ -75,10 +75,8 @@ pub(super) async fn open(
     let syncer = start_syncer(data_dir, journal, &metrics, config.flush_journal_bytes)?;
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let fire = FireHandle::new(cores.min(FIRE_LOOPS_MAX));
-    let index = data_dir.path().join("index");
     let keys = KeyIndex::open_in(data_dir).context("cannot open the index of schedule keys")?;
-    let ids = index.join("message-ids");
-    let dedup = MessageIdIndex::open(&ids, Arc::clone(clock), Arc::clone(&metrics))?;
+    let dedup = MessageIdIndex::open(data_dir.path(), Arc::clone(clock), Arc::clone(&metrics))?;
     let dedup = Arc::new(dedup);
     let registry = Arc::new(Registry::new(RegistryOptions {
         data_dir: Arc::clone(data_dir),

@@ -289,15 +289,25 @@ impl Runs {
         self.db.flush_wal(true).map_err(|source| self.store(source))
     }
 
-    /// Calls `each` with all entries of one moment, in any order, until it returns false.
+    /// Calls `each` with all entries of one moment, by owner and name, until it returns false.
     pub fn for_each(
         &self,
+        each: &mut dyn FnMut(Owner, Name, &Value) -> bool,
+    ) -> Result<(), KvError> {
+        self.for_each_from(Owner(1), 0, each)
+    }
+
+    /// Works like [`Self::for_each`], but begins at this entry.
+    pub fn for_each_from(
+        &self,
+        owner: Owner,
+        name: Name,
         each: &mut dyn FnMut(Owner, Name, &Value) -> bool,
     ) -> Result<(), KvError> {
         let mut options = ReadOptions::default();
         options.fill_cache(false);
         options.set_readahead_size(READAHEAD_BYTES);
-        options.set_iterate_lower_bound(1u32.to_be_bytes());
+        options.set_iterate_lower_bound(key(owner, name));
         for item in self.db.iterator_opt(IteratorMode::Start, options) {
             let (key, value) = item.map_err(|source| self.store(source))?;
             let owner = key.first_chunk::<OWNER_LEN>();

@@ -65,6 +65,11 @@ pub enum AppendError {
         /// The epoch of the log.
         current: LeaderEpoch,
     },
+    /// The leader cannot recognize duplicates, because only another replica has the message ids of removed records.
+    #[error(
+        "the leader lacks message ids that another replica has; chronosctl cluster health names it"
+    )]
+    AwaitsMessageIds,
     /// Copied units do not follow the log end, or are damaged.
     #[error("the units of the leader do not fit the log: {0}")]
     Unfit(String),

@@ -49,7 +49,7 @@ fn warn_of_lacking_ids(partitions: &[pb::PartitionLeader], node: i32) {
     let names: Vec<String> = affected.map(leaders::name).collect();
     if !names.is_empty() {
         output::text(&format!(
-            "other replicas lack message ids of removed records; while they lead, these ids can be used again in: {}",
+            "other replicas lack message ids of removed records; they copy them, but before finish-upgrade these ids can be used again in: {}",
             first_of(&names)
         ));
     }
@@ -168,7 +168,7 @@ pub(super) async fn drain(
         )
     } else {
         format!(
-            "node {node} is drained, but still leads {} partitions, because no other node can (lost, drained, slow or not in sync): {}",
+            "node {node} is drained, but still leads {} partitions, because no other node can (lost, drained, slow, not in sync or without the message ids): {}",
             still_leads.len(),
             first_of(&still_leads)
         )

@@ -73,6 +73,13 @@ pub(super) enum ControlRequest {
         /// The partitions whose ids have expired, each with the same time.
         expired: Vec<(PartitionId, i64)>,
     },
+    /// Replicas of a node have copied the message ids of their leaders.
+    ReportCopiedIds {
+        /// The node.
+        node: i32,
+        /// The partitions, each with its partition epoch.
+        partitions: Vec<(PartitionId, i32)>,
+    },
     /// Replicas of a node are damaged, or have replaced their logs.
     ReportDamage {
         /// The node.
@@ -107,6 +114,7 @@ impl ControlRequest {
             | Self::ReportLogs { .. }
             | Self::DescribeQuorum => Level::FIRST,
             Self::SetLackingIds { .. } => Level::LACKING_IDS,
+            Self::ReportCopiedIds { .. } => Level::COPIED_IDS,
             Self::ReportDamage { .. } => Level::REPAIRS,
         }
     }

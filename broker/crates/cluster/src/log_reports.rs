@@ -7,16 +7,17 @@ use std::{
     time::Duration,
 };
 
-use metadata::{Image, Metadata, PartitionState, Topic, level::Level};
+use metadata::{Image, Metadata, level::Level};
 use partition::Registry;
 use replication::{
-    election::{CandidateLog, last_choice_until},
+    election::CandidateLog,
+    lacking_ids::expiry,
     repair::{self, Condition},
 };
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    control::{ControlRequest, ReportedLog},
+    control::{ControlRequest, ControlResponse, ReportedLog},
     member::ClusterMember,
 };
 
@@ -45,10 +46,12 @@ pub(super) async fn run(
             () = next_round => {}
         }
         let image = metadata.image();
+        report_lost_ids(member, &image, registry).await;
         let requests = [
             failed_logs(&image, registry),
             damage(&image, registry),
             lacking_ids(&image, registry),
+            copied_ids(&image, registry),
             ends(member, &image, registry),
         ];
         for request in requests.into_iter().flatten() {
@@ -102,22 +105,9 @@ fn lacking_ids(image: &Image, registry: &Registry) -> Option<ControlRequest> {
         let at = replica.lacks_ids_to.swap(0, Relaxed);
         lacking.extend((at > 0).then_some(((replica.key.topic, replica.key.index), at)));
     }
-    for (key, at) in registry.lost_ids() {
-        let id = (key.topic, key.index);
-        let is_news = |(topic, state): (&Arc<Topic>, &PartitionState)| {
-            state.replicas.len() > 1
-                && state.lacking_ids.get(&node) < Some(&at)
-                && last_choice_until(at, registry.dedup_window_ms(topic)) > now_ms
-        };
-        let known = image.topic_by_id(key.topic).zip(image.partition(id));
-        lacking.extend(
-            (image.level >= Level::LACKING_IDS && known.is_some_and(is_news)).then_some((id, at)),
-        );
-    }
     for topic in image.topics.values() {
         for (index, partition) in (0i32..).zip(&topic.partitions) {
-            let has_expired =
-                |at: &&i64| last_choice_until(**at, registry.dedup_window_ms(topic)) <= now_ms;
+            let has_expired = |at: &&i64| expiry(**at, registry.dedup_window_ms(topic)) <= now_ms;
             let at = partition.lacking_ids.get(&node).filter(has_expired);
             expired.extend(at.map(|at| ((topic.id, index), *at)));
         }
@@ -128,6 +118,45 @@ fn lacking_ids(image: &Image, registry: &Registry) -> Option<ControlRequest> {
         lacking,
         expired,
     })
+}
+
+/// Reports the replicas whose message ids were lost with the index. Returns false if the controller must still learn of them.
+pub(super) async fn report_lost_ids(
+    member: &ClusterMember,
+    image: &Image,
+    registry: &Registry,
+) -> bool {
+    let Some((at_ms, keys)) = registry
+        .lost_ids(image)
+        .filter(|_| image.level >= Level::LACKING_IDS)
+    else {
+        return true;
+    };
+    let request = ControlRequest::SetLackingIds {
+        node: registry.node_id(),
+        lacking: keys
+            .iter()
+            .map(|key| ((key.topic, key.index), at_ms))
+            .collect(),
+        expired: Vec::new(),
+    };
+    let is_reported = matches!(member.control(request).await, ControlResponse::Done { .. });
+    if is_reported {
+        registry.forget_loss_of_ids();
+    }
+    is_reported
+}
+
+/// Returns a request for the replicas that are marked, and have copied the message ids of their leader.
+fn copied_ids(image: &Image, registry: &Registry) -> Option<ControlRequest> {
+    let copied = registry.replicas_awaiting_ids(image).into_iter();
+    let copied = copied.filter(|replica| replica.preparation.has_copied_ids());
+    let with_epochs = copied.filter_map(|replica| {
+        let id = (replica.key.topic, replica.key.index);
+        Some((id, image.partition(id)?.partition_epoch))
+    });
+    let (node, partitions) = (registry.node_id(), with_epochs.collect::<Vec<_>>());
+    (!partitions.is_empty()).then_some(ControlRequest::ReportCopiedIds { node, partitions })
 }
 
 /// Returns a request with the ends of the logs whose partition has no leader. The controller compares them.

@@ -124,6 +124,7 @@ impl Handler for ClusterMember {
             }
             Kind::Ack => self.replicas()?.handle_ack(Encoding::Json, &payload),
             Kind::CompactAck => self.replicas()?.handle_ack(Encoding::Compact, &payload),
+            Kind::MessageIds => Box::pin(self.replicas()?.handle_id_call(&payload)).await,
             Kind::Transaction
             | Kind::ReplayJob
             | Kind::Report

@@ -128,7 +128,10 @@ impl ClusterMember {
                 Some(failed) => matches!(self.control(failed).await, ControlResponse::Done { .. }),
                 None => true,
             };
-            if has_reported && let ControlResponse::Done { version } = self.control(request).await {
+            if has_reported
+                && log_reports::report_lost_ids(self, &metadata.image(), registry).await
+                && let ControlResponse::Done { version } = self.control(request).await
+            {
                 metadata.applied(version).await;
                 // If the node is fenced later, its logs are as they were.
                 lacking.maybe_shorter.clear();

@@ -63,6 +63,11 @@ pub fn obstacles(
                 .all(|other| *other == node || partition.damaged.contains(other))
             {
                 "the other replicas in sync are damaged".to_owned()
+            } else if live
+                .iter()
+                .all(|other| rules.awaits_ids(*other) == (*other != node))
+            {
+                "the other replicas in sync have not copied its message ids yet".to_owned()
             } else if left < needed && live.len() >= needed {
                 let which = if left + 1 < live.len() {
                     "that keep up"

@@ -76,6 +76,11 @@ impl ClusterMember {
         let (member, metadata, stop) = (Arc::clone(&self), state.metadata.clone(), stopped.clone());
         let change = async move { member.change_isrs(&metadata, stop).await };
         isr_changes.spawn(watched("changing the replicas in sync", change));
+        let mut id_copies = JoinSet::new();
+        if let Ok(replicas) = self.replicas() {
+            let copy = Arc::clone(replicas).copy_ids();
+            id_copies.spawn(watched("copying message ids", copy));
+        }
         let stop = stopped.clone();
         let tasks = async {
             tokio::join!(

@@ -225,6 +225,7 @@ impl Image {
             state: partition.clone(),
             min_insync_replicas: self
                 .min_insync_replicas(&topic.configs, partition.replica_count()),
+            copies_ids: self.level >= Level::COPIED_IDS,
         }
     }
 }

@@ -50,6 +50,8 @@ impl Level {
     pub const GROUP_CALLS: Self = Self(3);
     /// The metadata marks replicas that are unproven or damaged, and nodes report damage.
     pub const REPAIRS: Self = Self(3);
+    /// Replicas copy the message ids of their leader, and the index has a key for each such partition.
+    pub const COPIED_IDS: Self = Self(3);
     /// The level of this release.
     pub const LATEST: Self = Self::COPIED_HEADERS;
 

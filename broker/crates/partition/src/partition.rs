@@ -77,6 +77,7 @@ impl Partition {
     ) -> Self {
         Self {
             key: held.key,
+            dedup: Dedup::new(ids, held.key),
             topic: Arc::clone(&held.topic),
             log: Arc::clone(held.log()),
             leadership: Leadership::new(Arc::clone(held.log()), leader_epoch),
@@ -88,7 +89,6 @@ impl Partition {
             needed_bytes: AtomicU64::new(0),
             produced_at: AtomicI64::new(i64::MIN),
             copy_again_at: AtomicI64::new(0),
-            dedup: Dedup::new(ids),
             header_faults: HeaderFaults::default(),
             work: Arc::default(),
         }

@@ -26,6 +26,8 @@ pub struct Replica {
     pub epoch: LeaderEpoch,
     /// A random number that stays while this node follows in this epoch, also if the log starts anew.
     pub id: u64,
+    /// The wall time at which this node began to follow in this epoch.
+    pub since_ms: i64,
     /// The node that leads; `None` while there is no leader.
     pub leader: Option<i32>,
     /// The topic's settings.

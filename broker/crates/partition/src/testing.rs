@@ -164,11 +164,10 @@ impl World {
         held.set_ended_level(true);
         let all_metrics = Arc::new(Metrics::new().unwrap());
         let metrics = all_metrics.topic("t");
-        let ids = keys.path().join("message-ids");
         let ids = DedupState {
             recent: RecentIds::default(),
             index: Arc::new(
-                MessageIdIndex::open(&ids, Arc::clone(&clock) as _, all_metrics).unwrap(),
+                MessageIdIndex::open(keys.path(), Arc::clone(&clock) as _, all_metrics).unwrap(),
             ),
         };
         let partition = Partition::new(held, ids, LeaderEpoch(0), config, metrics);

@@ -33,7 +33,7 @@ impl ReplicaMetrics {
             )?,
             lacking_ids: r.gauge(
                 "chronos_cluster_replicas_lacking_message_ids",
-                "Replicas of this node that lack message ids of records that were removed before they were copied. They lead only if no other can.",
+                "Replicas of this node that lack message ids of records that were removed. They copy them from the leader, and until then lead only if no other can.",
             )?,
         })
     }

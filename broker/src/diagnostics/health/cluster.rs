@@ -10,7 +10,7 @@ use cluster::{
     layout::{first_without_leader, without_node},
 };
 use metadata::{Image, PartitionState, Topic};
-use replication::partition::Nodes;
+use replication::partition::{ConfiguredPartition, Nodes};
 use storage::units::TopicId;
 
 use super::{
@@ -251,6 +251,7 @@ impl Cluster<'_> {
             );
             found.push(problem(Reason::UnderMinIsr, name.as_str(), why));
         }
+        found.extend(lacking_ids(&rules, &live, &name));
         let lacks =
             |node: &i32| !live.contains(node) && partition.replicas_before_move().contains(node);
         // The replicas of lost nodes are reported with their node.
@@ -272,6 +273,30 @@ impl Cluster<'_> {
         }
         found
     }
+}
+
+/// Returns the replicas that are `in_sync`, and wait for message ids. A move reports the followers that it adds.
+fn lacking_ids(partition: &ConfiguredPartition, in_sync: &[i32], name: &str) -> Vec<Problem> {
+    let waiting = in_sync.iter().filter(|node| partition.awaits_ids(**node));
+    let problem_of = |node: &i32| {
+        let (reason, why) = if partition.leader == Some(*node) {
+            let sources = list(&partition.id_sources(*node).collect::<Vec<_>>());
+            let why = format!(
+                "records with message ids are refused, and retention waits, until node {sources} is in sync: the leader lacks the ids of removed records. Start that node, with an empty data folder if its disk is lost"
+            );
+            (Reason::UnderMinIsr, why)
+        } else if partition.replicas_before_move().contains(node) {
+            let why = "its replica has not copied the message ids of removed records yet";
+            (Reason::NotInSync, why.to_owned())
+        } else {
+            return None;
+        };
+        Some(Problem {
+            node: Some(*node),
+            ..problem(reason, name, why)
+        })
+    };
+    waiting.filter_map(problem_of).collect()
 }
 
 fn replicas(count: usize) -> String {

@@ -9,6 +9,7 @@ use replication::{
     comparison::{self, Outcome, Reports},
     election::{self, CandidateLog},
     isr_change::{self, IsrProposal, IsrRefusal},
+    lacking_ids,
     partition::{ConfiguredPartition, Nodes},
     repair,
 };
@@ -82,7 +83,7 @@ impl<'a> Draft<'a> {
     pub(super) fn remove_broker(&mut self, id: i32) {
         let all = self.nodes.keys().copied().collect();
         self.each_with(&all, |_, partition, _, _| {
-            election::expire_ids(partition, id, i64::MAX);
+            lacking_ids::remove_node(partition, id);
         });
         self.removed.push(id);
     }
@@ -264,12 +265,21 @@ impl<'a> Draft<'a> {
     ) {
         for (id, at) in lacking {
             self.one(*id, |partition, _, _| {
-                election::lack_ids(partition, node, *at);
+                lacking_ids::lack_ids(partition, node, *at);
             });
         }
         for (id, at) in expired {
             self.one(*id, |partition, _, _| {
-                election::expire_ids(partition, node, *at);
+                lacking_ids::expire_ids(partition, node, *at);
+            });
+        }
+    }
+
+    /// Notes that replicas of a node have copied the message ids of their leaders, in these partition epochs.
+    pub(super) fn note_copied_ids(&mut self, node: i32, partitions: &[(PartitionId, i32)]) {
+        for (id, epoch) in partitions {
+            self.one(*id, |partition, _, _| {
+                lacking_ids::note_copy(partition, node, *epoch);
             });
         }
     }

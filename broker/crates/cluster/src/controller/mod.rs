@@ -127,16 +127,7 @@ impl Controller {
                 node,
                 broker_epoch,
                 noticed_by,
-            } => {
-                let is_dead = self.fencing.lock().refused(node, broker_epoch, noticed_by);
-                if is_dead {
-                    return self
-                        .fence(BTreeSet::from([node]), "it refuses connections")
-                        .await;
-                }
-                let version = self.metadata.image().version;
-                ControlResponse::Done { version }
-            }
+            } => self.note_refusal(node, broker_epoch, noticed_by).await,
             ControlRequest::ChangeIsr(proposals) => {
                 let change = |draft: &mut Draft<'_>| {
                     let results = proposals
@@ -197,6 +188,11 @@ impl Controller {
                 let why = format!("node {node} has reported which message ids it lacks");
                 self.decide(Cause::Event(&why), set).await.into()
             }
+            ControlRequest::ReportCopiedIds { node, partitions } => {
+                let note = |draft: &mut Draft<'_>| draft.note_copied_ids(node, &partitions);
+                let why = format!("node {node} has copied message ids");
+                self.decide(Cause::Event(&why), note).await.into()
+            }
             ControlRequest::ReportLogs { broker_epoch, logs } => {
                 self.compare_logs(broker_epoch, &logs).await
             }
@@ -227,6 +223,18 @@ impl Controller {
             };
             self.decide(cause, lead_again).await
         }
+    }
+
+    /// Fences a node when enough others have noticed that it refuses connections.
+    async fn note_refusal(&self, node: i32, broker_epoch: i64, noticed_by: i32) -> ControlResponse {
+        let is_dead = self.fencing.lock().refused(node, broker_epoch, noticed_by);
+        if is_dead {
+            return self
+                .fence(BTreeSet::from([node]), "it refuses connections")
+                .await;
+        }
+        let version = self.metadata.image().version;
+        ControlResponse::Done { version }
     }
 
     /// Fences nodes, and elects leaders in their place.

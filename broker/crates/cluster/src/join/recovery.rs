@@ -213,7 +213,10 @@ fn keep_only(partition: &mut PartitionState, node: i32) {
     partition.offline.clear();
     partition.unproven.clear();
     partition.damaged.clear();
-    partition.lacking_ids.retain(|id, _| *id == node);
+    // The other replicas begin empty, so none of them is a source of message ids.
+    let lacking = partition.lacking_ids.get(&node).copied();
+    let replicas = partition.replicas.iter();
+    partition.lacking_ids = replicas.filter_map(|id| Some((*id, lacking?))).collect();
 }
 
 #[cfg(test)]

@@ -4,11 +4,12 @@ use std::{sync::Arc, time::Duration};
 
 use anyhow::{Context, anyhow, bail, ensure};
 use bytes::Bytes;
-use metadata::{Image, Metadata, peers::Peer};
+use metadata::{Image, Metadata, level::Level, peers::Peer};
 use partition::{Registry, Replica};
 use replication::{
     fetch::FetchResponse,
     follower::{self, Follower, Step},
+    repair,
 };
 use storage::{
     blocking,
@@ -29,13 +30,13 @@ use super::{
 };
 
 /// How long a fetch waits for its response.
-const FETCH_TIMEOUT: Duration = FETCH_WAIT.saturating_mul(2);
+pub(super) const FETCH_TIMEOUT: Duration = FETCH_WAIT.saturating_mul(2);
 /// The pause after a failed fetch.
 const RETRY_AFTER: Duration = Duration::from_millis(50);
 /// A replica that has not copied anything for this time is reported.
-const REPORTED_AFTER: Duration = Duration::from_secs(10);
+pub(super) const REPORTED_AFTER: Duration = Duration::from_secs(10);
 /// The interval of further reports.
-const REPORT_EVERY: Duration = Duration::from_mins(5);
+pub(super) const REPORT_EVERY: Duration = Duration::from_mins(5);
 /// The interval at which segments are removed that the leader does not have any more.
 const REMOVE_EVERY: Duration = Duration::from_secs(5);
 
@@ -43,7 +44,7 @@ const REMOVE_EVERY: Duration = Duration::from_secs(5);
 const INLINE_APPEND_BYTES_MAX: usize = 256 << 10;
 
 /// The interval at which a throttled replica asks its leader whether the pause still holds.
-const ASK_AGAIN_EVERY: Duration = Duration::from_secs(1);
+pub(super) const ASK_AGAIN_EVERY: Duration = Duration::from_secs(1);
 
 /// Copies the log of one partition, in one leader epoch.
 #[derive(Debug)]
@@ -293,6 +294,18 @@ impl ReplicaFetcher {
         match decision.step {
             Step::Ignore => {}
             Step::Append if can_continue => {
+                if offsets.log_end == 0
+                    && response.high_watermark > 0
+                    && !self.is_in_sync(&image)
+                    && lacking_ids::may_be_compacted(&image, &self.replica, leader)
+                {
+                    lacking_ids::require_reported(
+                        &self.registry,
+                        &image,
+                        self.replica.key,
+                        leader,
+                    )?;
+                }
                 // On a full disk, the deletion frees the space for the next attempt.
                 let appended = self.append(leader, units);
                 if let Some(limit) = decision.commit_limit {
@@ -336,6 +349,11 @@ impl ReplicaFetcher {
             Step::Diverged => {
                 error!(%topic, partition = index, ?offsets, ?epochs,
                     "the log differs from the leader's below the high watermark; the replica does not continue");
+                if image.level >= Level::REPAIRS
+                    && state.is_some_and(|state| repair::outvotes(state, self.registry.node_id()))
+                {
+                    blocking::run_in_place(|| self.registry.reject_diverged(&self.replica))?;
+                }
                 bail!("the logs diverge below the high watermark");
             }
         }

@@ -1,20 +1,26 @@
-//! Keeps a replica from leading while it lacks message ids that still count.
+//! Lets the controller mark a replica before it begins to lack message ids that still count.
 //!
 //! The dedup window can be longer than retention. A replica that starts anew never sees the records that the leader has removed. It continues only
 //! when the metadata says so, and therefore no crash can make the cluster forget it.
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use metadata::{Image, level::Level};
-use partition::{Registry, Slot};
-use replication::election;
+use partition::{Registry, Replica, Slot};
+use replication::lacking_ids::expiry;
 use storage::{log::LogDescription, units::PartitionKey};
 
 /// The reported time is this much later than necessary, since the leader removes more records while the report is under way.
 const MARGIN_MS: i64 = 10_000;
 
-/// Fails until the metadata says that this node lacks the message ids below the leader's first kept offset, unless they have expired.
+/// Returns whether compaction may have removed records within their window, as a node that runs alone does.
+pub(super) fn may_be_compacted(image: &Image, replica: &Replica, leader: &LogDescription) -> bool {
+    image.level >= Level::COPIED_IDS
+        && (replica.config.compaction.is_some() || leader.compacted_to.0 > 0)
+}
+
+/// Fails until the metadata says that this node lacks the message ids of the records that the leader has removed, unless they have expired.
 pub(super) fn require_reported(
     registry: &Registry,
     image: &Image,
@@ -25,16 +31,29 @@ pub(super) fn require_reported(
     let Some(Slot::Following(replica)) = registry.get(key) else {
         return Ok(());
     };
-    let now_ms = registry.now().0;
-    let removed_by = leader.first_kept_ms.unwrap_or(now_ms);
-    let until = election::last_choice_until(removed_by, replica.config.dedup_window_ms);
+    let state = image
+        .partition((key.topic, key.index))
+        .context("the partition does not exist")?;
+    let (node, now_ms) = (registry.node_id(), registry.now().0);
+    let copies_ids = image.level >= Level::COPIED_IDS;
+    let mut removed_by = leader.first_kept_ms.unwrap_or(now_ms);
+    if may_be_compacted(image, &replica, leader) {
+        removed_by = removed_by.max(replica.since_ms);
+    }
+    // This replica lacks more than its leader, whatever that lacks.
+    let of_leader = state
+        .lacking_ids
+        .get(&state.leader_id())
+        .filter(|_| copies_ids);
+    let removed_by = of_leader.map_or(removed_by, |at| removed_by.max(at + 1));
+    let until = expiry(removed_by, replica.config.dedup_window_ms);
     let has_ids = leader.message_ids && replica.keeps_message_ids();
     if !has_ids || until <= now_ms || image.level < Level::LACKING_IDS {
         return Ok(());
     }
-    let state = image.partition((key.topic, key.index));
-    let reported = state.and_then(|state| state.lacking_ids.get(&registry.node_id()));
-    let is_reported = reported >= Some(&removed_by);
+    // The report of an earlier copy can remove the mark, until the partition has another epoch.
+    let may_be_removed = copies_ids && state.is_intact(node);
+    let is_reported = state.lacking_ids.get(&node) >= Some(&removed_by) && !may_be_removed;
     if !is_reported {
         replica.lacks_ids_to.store(removed_by + MARGIN_MS, Relaxed);
     }

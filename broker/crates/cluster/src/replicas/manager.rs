@@ -54,14 +54,14 @@ struct Copying {
 pub struct ReplicaManager {
     node: i32,
     pub(super) metadata: Metadata,
-    registry: Arc<Registry>,
-    peers: Arc<Peers>,
+    pub(super) registry: Arc<Registry>,
+    pub(super) peers: Arc<Peers>,
     lag_max: Duration,
     has_rack_selector: bool,
     /// The limits of what this node sends as a leader.
     sent: Throttle,
     /// The limits of what this node receives as a follower.
-    received: Arc<Throttle>,
+    pub(super) received: Arc<Throttle>,
     pub(super) timeouts: ClusterTimeouts,
     started: Instant,
     led: RwLock<foldhash::HashMap<PartitionKey, Arc<LedPartition>>>,
@@ -153,18 +153,7 @@ impl ReplicaManager {
         for replica in &following {
             let is_marked =
                 partition_of(image, replica.key).is_some_and(|p| must_replace(p, self.node));
-            let leader = replica.leader.filter(|_| !is_marked).and_then(|leader| {
-                Some((
-                    leader,
-                    image
-                        .brokers
-                        .get(&leader)?
-                        .member
-                        .as_ref()?
-                        .address
-                        .as_str(),
-                ))
-            });
+            let leader = leader_address(image, replica).filter(|_| !is_marked);
             let mut copying = self.copying.lock();
             let is_current = copying.get(&replica.key).is_some_and(|copying| {
                 copying.replica.id == replica.id
@@ -455,6 +444,13 @@ async fn stop(outdated: Vec<Copying>) {
         // The task was aborted.
         let _ = copying.task.await;
     }
+}
+
+/// Returns the node that a replica follows, and its address for other nodes.
+pub(super) fn leader_address<'a>(image: &'a Image, replica: &Replica) -> Option<(i32, &'a str)> {
+    let leader = replica.leader?;
+    let member = image.brokers.get(&leader)?.member.as_ref()?;
+    Some((leader, &member.address))
 }
 
 fn partition_of(image: &Image, key: PartitionKey) -> Option<&PartitionState> {

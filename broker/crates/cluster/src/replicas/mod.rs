@@ -8,11 +8,13 @@
 //! ```
 //! The crate `replication` has the rules. [`ReplicaManager`] begins and ends the roles of this node when the metadata changes: [`leading`] knows how far the other
 //! replicas of a partition are, and limits what its log commits; [`following`] copies the leader's log. [`draining`] finishes the appends of a
-//! leader before a planned change. [`throttle`] limits the rate of replicas that are not in sync.
+//! leader before a planned change. [`throttle`] limits the rate of replicas that are not in sync. [`lacking_ids`] marks a replica that misses
+//! removed records, and [`id_copy`] brings it their message ids.
 
 mod draining;
 mod encoding;
 mod following;
+mod id_copy;
 mod lacking_ids;
 mod leading;
 mod manager;

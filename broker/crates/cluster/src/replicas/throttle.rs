@@ -31,7 +31,7 @@ pub(super) enum Side {
 }
 
 /// The limits of a partition in bytes per second: that of all copies, and that of the replicas that topics list.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Rates([Option<u64>; 2]);
 
 /// The responses that were counted against one limit.

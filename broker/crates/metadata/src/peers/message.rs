@@ -64,6 +64,8 @@ pub enum Kind {
     CompactFetch = 43,
     /// [`Self::Ack`] in a binary encoding.
     CompactAck = 44,
+    /// A page of the message ids of a partition that another node leads.
+    MessageIds = 45,
     /// A part of a transaction that another node decides or writes.
     Transaction = 50,
     /// A part of a replay job that another node runs.
@@ -110,13 +112,14 @@ impl Kind {
             | Self::Subscription => Level::SHARE_GROUPS,
             Self::Schedules => Level::SCHEDULES,
             Self::GroupPartitions => Level::GROUP_CALLS,
+            Self::MessageIds => Level::COPIED_IDS,
             Self::Drain => Level::DRAINED_LEADERS,
             Self::CompactFetch | Self::CompactAck => Level::COMPACT_FETCHES,
         }
     }
 
     pub(super) fn of(number: u8) -> Option<Self> {
-        const ALL: [Kind; 25] = [
+        const ALL: [Kind; 26] = [
             Kind::Status,
             Kind::Join,
             Kind::AppendEntries,
@@ -133,6 +136,7 @@ impl Kind {
             Kind::Drain,
             Kind::CompactFetch,
             Kind::CompactAck,
+            Kind::MessageIds,
             Kind::Transaction,
             Kind::ReplayJob,
             Kind::ShareState,

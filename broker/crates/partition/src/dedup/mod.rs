@@ -1,10 +1,11 @@
 //! The message ids of a partition. Duplicates are detected under the lock that orders its appends.
 
 pub(crate) mod flush;
+mod replicas;
 
 use std::{
     hash::{DefaultHasher, Hash, Hasher},
-    sync::Arc,
+    sync::{Arc, atomic::AtomicBool},
 };
 
 use bytes::Bytes;
@@ -16,7 +17,7 @@ use storage::{
     frame::ForgetFrame,
     kv::{KvError, runs::Owner},
     log::{AppendError, Frame, Unit},
-    units::{Offset, TimestampMs},
+    units::{Offset, PartitionKey, TimestampMs},
 };
 use thiserror::Error;
 use tokio::sync::{Notify, futures::Notified};
@@ -45,6 +46,9 @@ pub struct DedupState {
 pub(super) struct Dedup {
     recent: Mutex<RecentIds>,
     pub(super) index: Arc<MessageIdIndex>,
+    hash: MessageIdHash,
+    /// Whether another replica has ids that this one lacks.
+    awaits_ids: AtomicBool,
     /// Notified when a transaction has ended.
     ended: Notify,
     requests: Mutex<Requests<(Vec<Seen>, Offset)>>,
@@ -107,9 +111,11 @@ pub enum NotAppended {
 }
 
 impl Dedup {
-    pub(super) fn new(state: DedupState) -> Self {
+    pub(super) fn new(state: DedupState, partition: PartitionKey) -> Self {
         Self {
             recent: Mutex::new(state.recent),
+            hash: state.index.hash(partition),
+            awaits_ids: AtomicBool::new(false),
             index: state.index,
             ended: Notify::new(),
             requests: Mutex::default(),
@@ -144,11 +150,19 @@ impl Partition {
 
     /// Returns the hash function for message ids; `None` if the topic keeps none.
     pub fn id_hash(&self) -> Option<MessageIdHash> {
-        (self.dedup_window_ms() > 0).then(|| self.dedup.index.hash())
+        (self.dedup_window_ms() > 0).then_some(self.dedup.hash)
+    }
+
+    /// Returns the hashes of the message ids of records.
+    pub fn hashes(&self, ids: &[Bytes]) -> Vec<MessageId> {
+        ids.iter().map(|id| self.dedup.hash.of(id)).collect()
     }
 
     /// Looks up these ids in the index. May read from the disk.
     pub fn stored_ids(&self, ids: &[(i32, MessageId)]) -> Result<Stored, AppendError> {
+        if self.awaits_ids() && !ids.is_empty() {
+            return Err(AppendError::AwaitsMessageIds);
+        }
         let (owner, generation) = {
             let recent = blocking::lock_in_place(&self.dedup.recent);
             (recent.owner, recent.generation())
@@ -296,7 +310,7 @@ impl Partition {
         let mut fingerprint = DefaultHasher::new();
         ids.hash(&mut fingerprint);
         let fingerprint = fingerprint.finish();
-        let hash = self.dedup.index.hash();
+        let hash = self.dedup.hash;
         let hashes: Vec<MessageId> = ids.iter().flat_map(|id| hash.in_all_sets(id)).collect();
         let asked: Vec<_> = hashes.iter().map(|id| (0, *id)).collect();
         loop {
@@ -378,6 +392,10 @@ impl Partition {
     /// Writes the ids of records in closed segments to the index before retention or compaction removes such records: the log would lose
     /// them otherwise. Blocks on the disk. A crash after the removal loses the ids that stay in memory.
     pub fn save_ids_before_removal(&self) -> Flushed {
+        // The replica that has the ids must be able to continue its log.
+        if self.awaits_ids() {
+            return Flushed::ReplicasLag;
+        }
         let closed_to = self.log().closed_to();
         // With other replicas, ids in the index are dropped at a start if they end before the log begins.
         let is_needed = {

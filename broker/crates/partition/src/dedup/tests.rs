@@ -112,9 +112,8 @@ proptest! {
             let key = partition.key;
             let disk = world.disk.kill();
             let held = open_held(&disk, key.topic, now.0, &partition.config(), Arc::clone(&keys)).unwrap();
-            let index = dir.path().join("message-ids");
             let metrics = Arc::new(Metrics::new().unwrap());
-            let index = MessageIdIndex::open(&index, Arc::clone(&world.clock) as _, metrics).unwrap();
+            let index = MessageIdIndex::open(dir.path(), Arc::clone(&world.clock) as _, metrics).unwrap();
             let rules = message_ids::Rules {
                 partition: key,
                 window_ms: WINDOW_MS,
@@ -122,7 +121,7 @@ proptest! {
             };
             let index = Arc::new(index);
             let recent = message_ids::open(held.log(), &index, rules).unwrap();
-            let hash = index.hash();
+            let hash = index.hash(key);
             let seen = |id: &Bytes| recent.seen(hash.of(id), None, now.0, WINDOW_MS).0;
             prop_assert_eq!(known(), ids.iter().map(seen).collect::<Vec<_>>());
         }

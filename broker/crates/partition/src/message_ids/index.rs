@@ -6,11 +6,15 @@
 //! owner u32 | hash of the id 16                    offset i64 (-1: the id was forgotten) | time of acceptance i64
 //! 0 u32 | "p" | topic id 16 | partition i32        owner u32 | covered to i64: the store has all ids of records below this offset
 //!                                                  | time of the last change i64 | time of the first id i64
+//!                                                  | key of the hash 16, only if the ids were copied from another node
 //! 0 u32 | "key"                                    key of the hash 16
 //! 0 u32 | "next"                                   next owner u64 | name of the last run that has ids 16
+//! 0 u32 | "unused"                                 owner u32 whose entries belong to no partition, or nothing
 //! ```
 
+mod copy;
 mod loss;
+mod mark;
 mod upkeep;
 
 use std::{
@@ -31,13 +35,22 @@ use storage::{
         KvError,
         runs::{Owner, Run, Runs},
     },
-    units::{Offset, PartitionKey},
+    units::PartitionKey,
 };
 use telemetry::{IndexStats, Metrics};
 use tokio::sync::Notify;
 use tracing::{info, warn};
 use uuid::Uuid;
 
+pub(crate) use self::copy::IncomingIds;
+pub use self::{
+    copy::{IdPage, PageRequest},
+    mark::Mark,
+};
+use self::{
+    loss::Loss,
+    mark::{PARTITION, mark_name, partition_of},
+};
 use super::{
     filter::Filter,
     saved_filter::{RunName, SavedFilter},
@@ -59,8 +72,6 @@ const KEY: &[u8] = b"key";
 /// releases that do not know run names write this mark with each run, too. After such a run, the mark has no name, and the saved filter is
 /// not used.
 const NEXT: &[u8] = b"next";
-/// The names of the marks of partitions begin with this.
-const PARTITION: &[u8] = b"p";
 
 /// The message ids of all partitions. Their memory is limited, however many there are.
 #[derive(Debug)]
@@ -69,8 +80,8 @@ pub struct MessageIdIndex {
     hash: MessageIdHash,
     clock: Arc<dyn Clock>,
     metrics: Arc<Metrics>,
-    /// When a start has last found that the store was lost.
-    lost_at_ms: Option<i64>,
+    /// Whether a start has found that the store was lost.
+    pub(crate) loss: Loss,
     /// Created with the first run.
     store: RwLock<Option<Arc<Runs>>>,
     filter: Filter,
@@ -97,27 +108,15 @@ pub struct MessageIdIndex {
 /// How long the ids of each owner are kept, in milliseconds. RocksDB drops older ids when it merges files.
 type Windows = Arc<RwLock<HashMap<Owner, i64>>>;
 
-/// How much of a partition's log the index covers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Mark {
-    /// The number that stands for the partition in the index.
-    pub owner: Owner,
-    /// The index has the ids of all records below this offset.
-    pub covered_to: Offset,
-    /// When the mark was written.
-    pub at_ms: i64,
-    /// When the first id of the partition was taken.
-    pub since_ms: i64,
-}
-
 impl MessageIdIndex {
-    /// Opens the index in a folder. If there is none, it is created with the first run. An index that cannot be read is deleted: the logs
-    /// have all ids.
+    /// Opens the index in the folder of a node. If there is none, it is created with the first run. An index that cannot be read is deleted, and
+    /// built again from the logs.
     pub fn open(
-        path: &Path,
+        folder: &Path,
         clock: Arc<dyn Clock>,
         metrics: Arc<Metrics>,
     ) -> Result<Self, KvError> {
+        let path = &folder.join("index/message-ids");
         let windows = Windows::default();
         let filter = path.with_extension("filter");
         let opened = path
@@ -128,20 +127,16 @@ impl MessageIdIndex {
             warn!(%error, "the index of message ids cannot be read: it is made anew from the logs");
             None
         });
-        let lost_at_ms = if opened.is_none() && (path.exists() || filter.exists()) {
-            Some(loss::give_up(path, clock.wall().0)?)
-        } else {
-            loss::last_time(path)
-        };
+        let loss = Loss::find(folder, path, opened.is_some(), clock.wall().0)?;
         let opened = opened.unwrap_or_else(Opened::nothing);
         let is_empty = opened.store.is_none();
         let saved = SavedFilter::open(filter, opened.key, opened.last_run);
-        Ok(Self {
-            path: path.to_path_buf(),
+        let index = Self {
+            path: path.clone(),
             hash: MessageIdHash { key: opened.key },
             clock,
             metrics,
-            lost_at_ms,
+            loss,
             store: RwLock::new(opened.store),
             filter: Filter::default(),
             saved_filter: Mutex::new(saved),
@@ -155,12 +150,16 @@ impl MessageIdIndex {
             open: AtomicU64::new(0),
             crowded: Notify::new(),
             running: Mutex::new(()),
-        })
+        };
+        index.try_remove_unused();
+        Ok(index)
     }
 
-    /// Returns the hash function for message ids.
-    pub fn hash(&self) -> MessageIdHash {
-        self.hash
+    /// Returns the hash function for the message ids of a partition. It does not change while this node leads.
+    pub fn hash(&self, partition: PartitionKey) -> MessageIdHash {
+        self.mark(partition)
+            .and_then(|mark| mark.hash)
+            .unwrap_or(self.hash)
     }
 
     /// Returns how much of a partition's log the index covers; `None` if it never had ids of the partition.
@@ -303,6 +302,7 @@ impl MessageIdIndex {
                 covered_to: leaving.covers_to,
                 at_ms: now,
                 since_ms: known.map_or(*since_ms, |mark| mark.since_ms.min(*since_ms)),
+                hash: known.and_then(|mark| mark.hash),
             };
             if !leaving.ids.is_empty() {
                 let ids = leaving.ids.iter();
@@ -313,26 +313,13 @@ impl MessageIdIndex {
             marks.insert(*partition, mark);
             owners.push(owner);
         }
-        run.marks.insert(KEY.to_vec(), self.hash.key.to_vec());
-        let ids = run.entries.iter().flat_map(|(owner, entries)| {
-            let ids = entries.iter();
-            ids.map(|(id, _)| mixed(*owner, *id))
-        });
-        let ids: Vec<u128> = ids.collect();
-        // The filter gets the ids before the store does. Otherwise, a lookup in between would miss them.
-        let filling = self.filling.lock().clone();
-        for filter in [Some(&self.filter), filling.as_deref()]
-            .into_iter()
-            .flatten()
-        {
-            filter.add(ids.iter().copied());
-        }
         if run.entries.is_empty() {
+            run.marks.insert(KEY.to_vec(), self.hash.key.to_vec());
             let last = self.saved_filter.lock().last();
             run.marks.insert(NEXT.to_vec(), self.next_mark(last));
             store.mark_lazily(&run.marks)?;
         } else {
-            self.take_in_run(&store, run, &ids)?;
+            self.take_in_run(&store, run)?;
         }
         self.partitions.lock().extend(marks);
         Ok(owners)
@@ -370,6 +357,7 @@ impl MessageIdIndex {
         }
         let made = open_store(&self.path, &self.windows, &self.clock)?;
         info!(folder = %self.path.display(), "made the index of message ids");
+        self.loss.note_store();
         *self.store.write() = Some(Arc::clone(&made));
         Ok(made)
     }
@@ -443,33 +431,6 @@ impl Opened {
     }
 }
 
-impl Mark {
-    fn encode(&self) -> Vec<u8> {
-        let numbers = [self.covered_to.0, self.at_ms, self.since_ms];
-        let numbers = numbers.into_iter().flat_map(i64::to_be_bytes);
-        self.owner
-            .0
-            .to_be_bytes()
-            .into_iter()
-            .chain(numbers)
-            .collect()
-    }
-
-    fn decode(bytes: &[u8]) -> Option<Self> {
-        let (owner, rest) = bytes.split_first_chunk::<4>()?;
-        let mut numbers = rest.chunks_exact(8).map(|number| {
-            let number = number.first_chunk().copied().unwrap_or_default();
-            i64::from_be_bytes(number)
-        });
-        Some(Self {
-            owner: Owner(u32::from_be_bytes(*owner)),
-            covered_to: Offset(numbers.next()?),
-            at_ms: numbers.next()?,
-            since_ms: numbers.next()?,
-        })
-    }
-}
-
 fn open_store(
     path: &Path,
     windows: &Windows,
@@ -490,21 +451,6 @@ fn open_store(
         window.is_some_and(|window| Taken::from_value(value).is_past(*now, window))
     };
     Runs::open(path, Arc::new(rule)).map(Arc::new)
-}
-
-fn mark_name(partition: PartitionKey) -> Vec<u8> {
-    let mut name = PARTITION.to_vec();
-    name.extend_from_slice(partition.topic.as_bytes());
-    name.extend_from_slice(&partition.index.to_be_bytes());
-    name
-}
-
-fn partition_of(name: &[u8]) -> Option<PartitionKey> {
-    let (topic, index) = name.split_first_chunk::<16>()?;
-    Some(PartitionKey {
-        topic: Uuid::from_bytes(*topic),
-        index: i32::from_be_bytes(*index.first_chunk()?),
-    })
 }
 
 /// Returns an id as the filter has it. The same id differs between partitions.

@@ -9,7 +9,7 @@
 //!                                  └──> saved filter: its ids, before
 //! start:  the log from there on ──> RecentIds     index lost: the whole log, as far back as `chronos.dedup.window.ms`
 //! ```
-//! Everything is derived from the log. An id is written to the index only after its record is synced in the log.
+//! Only the index has the ids of removed records, so a replica that has missed those copies it from its leader. An id is written to the index only after its record is synced in the log.
 
 mod filter;
 mod index;
@@ -18,7 +18,8 @@ mod saved_filter;
 mod state;
 mod taken;
 
-pub use index::{Crowded, Mark, MessageIdIndex};
+pub(crate) use index::IncomingIds;
+pub use index::{Crowded, IdPage, Mark, MessageIdIndex, PageRequest};
 pub use recovery::{RecoveryError, Rules, open, prepare};
 pub use state::{IdLookup, Ids, Leaving, RecentIds, Stored};
 pub use taken::{Seen, Taken};

@@ -4,7 +4,10 @@
 
 use std::{ops::ControlFlow, sync::Arc};
 
-use kafka_compat::{message_ids::MessageId, record_headers::SCHEDULE_KEY};
+use kafka_compat::{
+    message_ids::{MessageId, MessageIdHash},
+    record_headers::SCHEDULE_KEY,
+};
 use storage::{
     batch::BatchView,
     control::Marker,
@@ -132,6 +135,7 @@ struct Replay<'a> {
     index: &'a Arc<MessageIdIndex>,
     rules: Rules,
     mark: Option<Mark>,
+    hash: MessageIdHash,
     recent: RecentIds,
     /// The offset behind the last unit that was read.
     walked_to: Offset,
@@ -170,6 +174,7 @@ impl<'a> Replay<'a> {
             index,
             rules,
             mark,
+            hash: index.hash(rules.partition),
             recent,
             walked_to: Offset(0),
             removed_forgets_end: Offset(0),
@@ -228,7 +233,7 @@ impl<'a> Replay<'a> {
                 self.hold(frame, &hold, appended)?;
             } else if let Some(forget) = ForgetFrame::parse(frame).map_err(damaged)? {
                 self.found_any = true;
-                let hash = self.index.hash();
+                let hash = self.hash;
                 let ids = forget
                     .message_ids
                     .iter()
@@ -247,7 +252,7 @@ impl<'a> Replay<'a> {
 
     fn batch(&mut self, batch: &BatchView, appended: AppendTime) -> Result<(), RecoveryError> {
         let header = &batch.header;
-        let found = self.index.hash().of_batch(batch);
+        let found = self.hash.of_batch(batch);
         let found = found.map_err(|_| RecoveryError::Batch(Offset(header.base_offset)))?;
         let at_ms = self.accepted_at(header.max_timestamp, appended.from_ms, appended);
         let taken = |(delta, id)| {
@@ -276,7 +281,7 @@ impl<'a> Replay<'a> {
                 continue;
             }
             let offset = Offset(entry.id.0);
-            for id in self.index.hash().of_held(&record.headers) {
+            for id in self.hash.of_held(&record.headers) {
                 let at_ms = if hold.is_carry {
                     // A copied-forward record was accepted long before this frame was written. The index or the memory may already know its
                     // id, or that the id is free again. If a removed frame may have freed the id, a duplicate is better than a dropped record.

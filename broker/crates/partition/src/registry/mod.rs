@@ -3,6 +3,7 @@
 mod created_partitions;
 mod deleted;
 mod folder_owner;
+pub mod lacking_ids;
 pub(crate) mod missing_folder;
 mod open_failed;
 mod parallel;

@@ -45,6 +45,10 @@ const UNPREPARED_MAX: u64 = 8 << 20;
 pub struct Preparation {
     /// Whether a running preparation must end.
     is_stopped: AtomicBool,
+    /// Whether the leader's message ids are being copied. No segments are removed meanwhile: the copy may lack their ids.
+    pub(super) is_copying_ids: AtomicBool,
+    /// Whether that copy is finished.
+    pub(super) has_copied_ids: AtomicBool,
     /// The segments that wait for their removal.
     removal: Mutex<Option<Removal>>,
     /// The segments below this offset were removed.
@@ -71,6 +75,16 @@ impl Preparation {
                 settled_by,
             });
         }
+    }
+
+    /// Returns whether the replica has copied the message ids of its leader, for this log and in this leader epoch.
+    pub fn has_copied_ids(&self) -> bool {
+        self.has_copied_ids.load(Relaxed)
+    }
+
+    /// Waits for a running preparation, and delays the next one until the guard is dropped. Returns `None` if the files have another owner.
+    pub(super) fn pause(&self) -> Option<MutexGuard<'_, Offset>> {
+        Some(self.prepared_to.lock()).filter(|_| !self.is_stopped.load(Relaxed))
     }
 
     /// Ends a running preparation, and prevents further ones: the files of the partition get another owner. Blocks until the preparation has ended.
@@ -140,6 +154,7 @@ impl Registry {
             let has_grown =
                 || end > *prepared_to && replica.log.bytes_from(*prepared_to) >= UNPREPARED_MAX;
             let removal = replica.preparation.removal.lock().take();
+            let removal = removal.filter(|_| !replica.preparation.is_copying_ids.load(Relaxed));
             let is_due = removal.is_some() || has_grown();
             if !is_due || replica.preparation.is_stopped.load(Relaxed) {
                 continue;

@@ -46,6 +46,7 @@ struct Missing<'a> {
     /// The node that leads; `None` while there is no leader.
     leader: Option<i32>,
     has_other_copy: bool,
+    awaits_ids: bool,
     config: Arc<TopicConfig>,
     /// Why no new log may be made in the place of a lost one; `None` if the log can be opened.
     lost: Option<MissingFolder>,
@@ -178,7 +179,10 @@ impl Registry {
             let leads = !self.options.is_member || leader == Some(self.options.node_id);
             let slot = self.get(key);
             let has_other_copy = image.has_other_copy(replica, self.options.node_id);
+            let awaits_ids = !replica.lacking_ids.is_empty()
+                && image.rules(topic, replica).awaits_ids(self.options.node_id);
             if let Some(Slot::Online(partition)) = &slot {
+                partition.set_awaits_ids(awaits_ids);
                 partition.held().set_other_copy(has_other_copy);
             }
             let lost = match slot {
@@ -210,6 +214,7 @@ impl Registry {
                 epoch: LeaderEpoch(replica.leader_epoch),
                 leader,
                 has_other_copy,
+                awaits_ids,
                 config: Arc::clone(&config),
                 lost,
             });
@@ -310,6 +315,7 @@ impl Registry {
             log,
             epoch: *epoch,
             id: rand::random(),
+            since_ms: self.now().0,
             leader: *leader,
             config: Arc::clone(config),
             preparation: Arc::default(),
@@ -432,6 +438,7 @@ impl Registry {
         };
         let metrics = o.metrics.topic(&topic.name);
         let partition = Partition::new(held, ids, *epoch, Arc::clone(config), metrics);
+        partition.set_awaits_ids(missing.awaits_ids);
         // The first retention pass finds out which records are needed.
         partition.set_needed([Some(NeededRecords::ALL); 3]);
         let partition = Arc::new(partition);

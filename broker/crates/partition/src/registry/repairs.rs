@@ -16,22 +16,19 @@ use std::{
 use common::Retry;
 use metadata::{Image, PartitionState, Topic};
 use replication::repair::Condition;
-use storage::{
-    checkpoint,
-    disk::read_all,
-    journal,
-    log::Log,
-    units::{Offset, PartitionKey},
-};
+use storage::{checkpoint, disk::read_all, journal, log::Log, units::PartitionKey};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
 use super::{Registry, Slot};
+use crate::Replica;
 
 /// The name of the folder that has the damaged ones.
 pub(super) const FOLDER: &str = ".damaged";
 /// The file in such a folder that has the leader epoch in which it was replaced.
 const EPOCH_FILE: &str = "replaced-in-epoch";
+/// The file in such a folder which says that its log has differed from the leader's.
+const DIVERGED_FILE: &str = "diverged";
 
 const FOUND_EARLIER: &str = "the node has logged the cause earlier";
 
@@ -148,17 +145,6 @@ impl Registry {
         self.options.keys.is_damaged() || self.options.dedup.is_damaged()
     }
 
-    /// Returns the replicas whose message ids were lost with the index, because their logs do not have all records. Each comes with the time of the loss.
-    pub fn lost_ids(&self) -> Vec<(PartitionKey, i64)> {
-        let Some(at_ms) = self.options.dedup.lost_at_ms() else {
-            return Vec::new();
-        };
-        let slots = self.slots_where(|_| true).into_iter();
-        let lacks_ids = |log: &Arc<Log>| log.may_have_message_ids() && log.first_kept() > Offset(0);
-        let lacking = slots.filter(|(_, slot)| slot.log().is_some_and(lacks_ids));
-        lacking.map(|(key, _)| (key, at_ms)).collect()
-    }
-
     /// Returns whether a start has given up a damaged journal, so that any log may lack its end.
     pub fn has_lost_journal(&self) -> bool {
         journal::damaged::exists(&*self.options.disk, self.options.data_dir.path())
@@ -167,6 +153,21 @@ impl Registry {
     /// Removes a damaged journal, when no log can lack its records any more.
     pub fn forget_lost_journal(&self) -> io::Result<()> {
         journal::damaged::remove(&*self.options.disk, self.options.data_dir.path())
+    }
+
+    /// Counts a replica as damaged whose committed records differ from the leader's. Its old files are kept, since they may be the right ones. Blocks on the disk.
+    pub fn reject_diverged(&self, replica: &Replica) -> io::Result<()> {
+        if !replica.log.offsets().poisoned {
+            let dir = self
+                .options
+                .data_dir
+                .partition_dir(&replica.topic, replica.key.index);
+            checkpoint::replace(&*self.options.disk, &dir.join(DIVERGED_FILE), &[])?;
+            replica
+                .log
+                .reject("the log differs from the leader's below the high watermark");
+        }
+        Ok(())
     }
 
     /// Closes a damaged replica and moves its folder aside, unless that is done, or the last copy has only just begun. The caller then opens a new log.
@@ -275,7 +276,7 @@ impl Registry {
         self.options.metrics.set_repairs(under_way);
     }
 
-    /// Removes the old files of a repair that is over; on a full disk, as soon as two other replicas are intact. After an unclean election or a
+    /// Removes the old files of a repair that is over; on a full disk, as soon as two other replicas are intact. After a divergence, an unclean election or a
     /// recovery they may have the last copy of records, and are kept.
     fn release_old_files(
         &self,
@@ -294,7 +295,11 @@ impl Registry {
             .under_way
             .get(&key)
             .and_then(|r| r.epoch);
-        if state.is_some_and(|state| state.survivor.is_some() || state.unclean_epoch > epoch) {
+        if state.is_some_and(|state| {
+            state.survivor.is_some()
+                || state.unclean_epoch >= epoch.or(Some(0))
+                || disk.exists(&aside.join(DIVERGED_FILE))
+        }) {
             let kept = aside.with_added_extension(format!("kept-{}", self.now()));
             warn!(folder = %kept.display(), "the partition may have lost records that the old files of a damaged replica have; remove them when you do not need them");
             return disk.rename(&aside, &kept);

@@ -41,8 +41,11 @@ impl Node {
         let clock: Arc<dyn Clock> = Arc::new(ManualClock::at(TimestampMs(T0)));
         let metrics = Arc::new(Metrics::new().unwrap());
         let index = self.data_dir.path().join("index");
-        let ids = index.join("message-ids");
-        let dedup = MessageIdIndex::open(&ids, Arc::clone(&clock), Arc::clone(&metrics));
+        let dedup = MessageIdIndex::open(
+            self.data_dir.path(),
+            Arc::clone(&clock),
+            Arc::clone(&metrics),
+        );
         let registry = Registry::new(RegistryOptions {
             data_dir: Arc::clone(&self.data_dir),
             node_id: NODE,

@@ -1,31 +1,88 @@
-//! Remembers when the index was lost, since the node can be killed before the metadata says which replicas lack ids.
+//! Notices that the index was lost, and remembers that until the metadata says which replicas lack ids.
 //!
-//! `index/message-ids.lost` has that wall time, in milliseconds.
+//! The empty file `message-ids.initialised` shows that there was an index. `index/message-ids.lost` has the wall time of its loss, in milliseconds.
 
-use std::{fs, io, path::Path};
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+};
 
+use parking_lot::Mutex;
 use storage::{checkpoint, disk::RealDisk, kv::KvError};
 use tracing::warn;
 
-const EXTENSION: &str = "lost";
+/// A loss of the index that the controller may not know.
+#[derive(Debug)]
+pub(crate) struct Loss {
+    witness: PathBuf,
+    note: PathBuf,
+    at_ms: Mutex<Option<i64>>,
+}
 
-/// Notes the loss, and removes what is left of the index. Returns the time of the loss.
-pub(super) fn give_up(index: &Path, now_ms: i64) -> Result<i64, KvError> {
-    let note = index.with_extension(EXTENSION);
-    if let Err(error) = checkpoint::replace(&RealDisk, &note, now_ms.to_string().as_bytes()) {
-        warn!(file = %note.display(), %error, "the loss of the index of message ids cannot be noted");
-    }
-    match fs::remove_dir_all(index) {
-        Err(source) if source.kind() != io::ErrorKind::NotFound => {
-            let path = index.to_path_buf();
-            Err(KvError::Io { path, source })
+impl Loss {
+    /// Finds out whether the `index` in the `folder` of a node is lost. If so, notes that, and removes what is left of it.
+    pub(super) fn find(
+        folder: &Path,
+        index: &Path,
+        is_open: bool,
+        now_ms: i64,
+    ) -> Result<Self, KvError> {
+        let note = index.with_extension("lost");
+        let noted = || fs::read_to_string(&note).ok()?.parse().ok();
+        let loss = Self {
+            witness: folder.join("message-ids.initialised"),
+            at_ms: Mutex::new(note.exists().then(|| noted().unwrap_or(now_ms))),
+            note,
+        };
+        if is_open {
+            loss.note_store();
+        } else if index.exists() || index.with_extension("filter").exists() || loss.witness.exists()
+        {
+            loss.give_up(index, now_ms).map_err(|source| KvError::Io {
+                path: index.to_path_buf(),
+                source,
+            })?;
         }
-        _ => Ok(now_ms),
+        Ok(loss)
+    }
+
+    fn give_up(&self, index: &Path, now_ms: i64) -> io::Result<()> {
+        *self.at_ms.lock() = Some(now_ms);
+        let noted = fs::create_dir_all(index).and_then(|()| {
+            checkpoint::replace(&RealDisk, &self.note, now_ms.to_string().as_bytes())
+        });
+        if let Err(error) = noted.and_then(|()| unless_missing(fs::remove_file(&self.witness))) {
+            warn!(file = %self.note.display(), %error, "the loss of the index of message ids cannot be noted");
+        }
+        unless_missing(fs::remove_dir_all(index))
+    }
+
+    /// Notes that there is an index.
+    pub(super) fn note_store(&self) {
+        if !self.witness.exists()
+            && let Err(error) = checkpoint::replace(&RealDisk, &self.witness, &[])
+        {
+            warn!(file = %self.witness.display(), %error, "a loss of the folder index would not be noticed; the next start tries again");
+        }
+    }
+
+    /// Returns when a start has found the index lost. The ids of records that were removed by then are gone with it.
+    pub(crate) fn at_ms(&self) -> Option<i64> {
+        *self.at_ms.lock()
+    }
+
+    /// Forgets the loss.
+    pub(crate) fn forget(&self) {
+        *self.at_ms.lock() = None;
+        if let Err(error) = unless_missing(fs::remove_file(&self.note)) {
+            warn!(file = %self.note.display(), %error, "the note cannot be removed; the next start copies message ids again");
+        }
     }
 }
 
-/// Returns the time of the last loss, if there was one.
-pub(super) fn last_time(index: &Path) -> Option<i64> {
-    let note = fs::read_to_string(index.with_extension(EXTENSION));
-    note.ok()?.parse().ok()
+fn unless_missing(removed: io::Result<()>) -> io::Result<()> {
+    match removed {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed,
+    }
 }

@@ -16,18 +16,13 @@ use storage::{
 use tracing::warn;
 use uuid::Uuid;
 
-use super::{MessageIdIndex, NEXT, mixed};
+use super::{KEY, MessageIdIndex, NEXT, mixed};
 use crate::message_ids::filter::Filter;
 
 impl MessageIdIndex {
     /// Returns whether a call has met damage. The next start builds the index again.
     pub fn is_damaged(&self) -> bool {
         self.store.read().as_ref().is_some_and(|s| s.is_damaged())
-    }
-
-    /// Returns the time of the last start that has found the index lost. The ids of records that were removed by then are gone with it.
-    pub fn lost_at_ms(&self) -> Option<i64> {
-        self.lost_at_ms
     }
 
     /// Returns whether [`Self::keep_up_filter`] has something to do.
@@ -49,13 +44,22 @@ impl MessageIdIndex {
         Ok(())
     }
 
-    /// Appends the ids of a run to the saved filter, and then writes the run to the store.
-    pub(super) fn take_in_run(
-        &self,
-        store: &Runs,
-        mut run: Run,
-        ids: &[u128],
-    ) -> Result<(), KvError> {
+    /// Adds the ids of a run to the filters, and then writes the run to the store.
+    pub(super) fn take_in_run(&self, store: &Runs, mut run: Run) -> Result<(), KvError> {
+        run.marks.insert(KEY.to_vec(), self.hash.key.to_vec());
+        let ids = run.entries.iter().flat_map(|(owner, entries)| {
+            let ids = entries.iter();
+            ids.map(|(id, _)| mixed(*owner, *id))
+        });
+        let ids: Vec<u128> = ids.collect();
+        // The filter gets the ids before the store does. Otherwise, a lookup in between would miss them.
+        let filling = self.filling.lock().clone();
+        for filter in [Some(&self.filter), filling.as_deref()]
+            .into_iter()
+            .flatten()
+        {
+            filter.add(ids.iter().copied());
+        }
         let name = Uuid::new_v4().as_u128();
         run.marks.insert(NEXT.to_vec(), self.next_mark(Some(name)));
         self.saved_filter.lock().append(name, &ids.iter().copied());
@@ -197,8 +201,8 @@ mod tests {
     #[test]
     fn the_next_start_has_the_filter_of_this_one() {
         let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("message-ids");
-        let index = open(&path);
+        let path = dir.path().join("index/message-ids");
+        let index = open(dir.path());
         assert!(!index.wants_upkeep());
         take_in(&index, 0..100);
         assert!(index.wants_upkeep());
@@ -208,14 +212,14 @@ mod tests {
         // A run without ids does not change the name of the last run.
         take_in(&index, 0..0);
         drop(index);
-        let index = open(&path);
+        let index = open(dir.path());
         assert!(index.wants_upkeep());
         index.read_filter();
         assert!(!index.wants_upkeep());
         assert_eq!(known(&index, 0..300), 200);
         drop(index);
         std::fs::remove_dir_all(&path).unwrap();
-        drop(open(&path));
+        drop(open(dir.path()));
         assert!(!path.with_extension("filter").exists(), "of another index");
     }
 
@@ -223,14 +227,13 @@ mod tests {
     #[test]
     fn runs_without_a_name_make_the_saved_filter_void() {
         let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("message-ids");
-        let index = open(&path);
+        let index = open(dir.path());
         take_in(&index, 0..100);
         index.keep_up_filter().unwrap();
         let marks = BTreeMap::from([(NEXT.to_vec(), vec![0, 0, 0, 0, 0, 0, 0, 2])]);
         index.made().unwrap().mark_lazily(&marks).unwrap();
         drop(index);
-        let index = open(&path);
+        let index = open(dir.path());
         index.read_filter();
         assert!(index.wants_filter());
         index.keep_up_filter().unwrap();

@@ -68,7 +68,7 @@ fn stored_index(dir: &Path) -> Arc<MessageIdIndex> {
     let open = || {
         let clock = Arc::new(ManualClock::at(NOW));
         let metrics = Arc::new(Metrics::new().unwrap());
-        MessageIdIndex::open(&dir.join("message-ids"), clock, metrics).unwrap()
+        MessageIdIndex::open(dir, clock, metrics).unwrap()
     };
     let index = open();
     let taken = Taken {
@@ -150,7 +150,12 @@ fn a_new_replica_takes_the_id_of_a_copied_record_unless_it_may_be_forgotten() {
         append_carry(&log, LeaderEpoch(1), NOW);
         let index = stored_index(dir.path());
         let recent = open(&log, &index, RULES).unwrap();
-        let (seen, _) = recent.seen(index.hash().of(b"held"), None, NOW.0, RULES.window_ms);
+        let (seen, _) = recent.seen(
+            index.hash(RULES.partition).of(b"held"),
+            None,
+            NOW.0,
+            RULES.window_ms,
+        );
         assert_eq!(matches!(seen, Seen::Taken(_)), is_taken);
     }
 }
@@ -177,7 +182,12 @@ fn a_copied_record_does_not_take_its_message_id_again() {
             index.take_in(&[(RULES.partition, leaving, NOW.0)]).unwrap();
         }
         let recent = open(&log, &index, RULES).unwrap();
-        let (seen, _) = recent.seen(index.hash().of(b"held"), None, NOW.0, RULES.window_ms);
+        let (seen, _) = recent.seen(
+            index.hash(RULES.partition).of(b"held"),
+            None,
+            NOW.0,
+            RULES.window_ms,
+        );
         let at_ms = match seen {
             Seen::Taken(taken) => Some(taken.at_ms),
             _ => None,
@@ -236,7 +246,7 @@ fn an_id_that_was_taken_again_at_the_end_of_its_window_counts_from_then() {
     let now = TimestampMs(NOW.0 + RULES.window_ms - 500);
     append_ids(&log, 1, now);
     let recent = open(&log, &index, Rules { now, ..RULES }).unwrap();
-    let id = index.hash().of(b"id-0");
+    let id = index.hash(RULES.partition).of(b"id-0");
     let (seen, _) = recent.seen(id, None, now.0 + 1_000, RULES.window_ms);
     assert!(matches!(seen, Seen::Taken(taken) if taken.offset == Offset(1)));
 }

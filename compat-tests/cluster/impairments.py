@@ -104,7 +104,7 @@ def in_roles(trial: Trial) -> list[Node]:
 def cut_link(caller: int, target: int, trial: Trial) -> None:
     """Drops the calls of one node to one other. The numbers are places in ROLES."""
     nodes = in_roles(trial)
-    continue_during(trial, firewall.dropping([firewall.rule([nodes[caller].host], [nodes[target].host], PEER_PORT)]), None, "")
+    continue_during(trial, firewall.dropping([firewall.rule([nodes[caller].host], [nodes[target].host], PEER_PORT)]), nodes[target], "firewall")
 
 
 def dropping_large_packets(sources: list[Node], targets: list[Node]) -> contextlib.AbstractContextManager[None]:
@@ -142,7 +142,8 @@ def fill_disk(is_controller: bool, trial: Trial) -> None:
             node.kill()
             node.start()
 
-    continue_during(trial, full(), None, "")
+    # The message depends on whether the node has ended.
+    continue_during(trial, full(), node, "")
 
 
 def slow_down_disk(is_controller: bool, trial: Trial) -> None:

@@ -7,9 +7,11 @@ import stat
 import struct
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
+from itertools import pairwise
 from pathlib import Path
 
 SEGMENT_HEADER, BATCH_HEADER, SECTOR = 64, 61, 512
+EPOCH = slice(12, 16)
 
 
 def overwrite(path: Path, at: int, data: bytes) -> None:
@@ -152,6 +154,16 @@ def zero_new_sector(folder: Path) -> None:
     overwrite(path, list(batches(path))[-8:][0][0] // SECTOR * SECTOR, bytes(SECTOR))
 
 
+def lower_epoch(folder: Path) -> None:
+    """Gives the first batch of the last leader epoch the epoch before. One bit can do that."""
+    path = segments(folder)[-1]
+    starts = [(at, before[EPOCH]) for (_, before), (at, batch) in pairwise(batches(path)) if before[EPOCH] != batch[EPOCH]]
+    if not starts:
+        raise FileNotFoundError(f"{path} has one leader epoch")
+    at, earlier = starts[-1]
+    overwrite(path, at + EPOCH.start, earlier)
+
+
 # A node needs no other replica to do without one of these files.
 OF_SMALL_FILES = of_files(
     {
@@ -160,11 +172,13 @@ OF_SMALL_FILES = of_files(
         "log-start-copy": ("meta/log_start.copy", 0),
         "checkpoint": ("meta/checkpoint.json", 0),
         "producers": ("meta/producers.snapshot", 0),
+        "epochs": ("meta/epochs.json", 0),
         "owner": ("meta/partition.json", 0),
         "index": ("index/*.index", 0),
         "frames": ("index/*.frames", 0),
         "counts": ("index/*.counts", 0),
         "append-times": ("index/append-times", 0),
+        "append-times-copy": ("index/append-times.copy", 0),
         "manifest": ("index/manifest.json", 0),
         "timers": ("timers/*", None),
     }
@@ -174,6 +188,7 @@ OF_PARTITION = [
     *OF_SMALL_FILES,
     *(of_field(batch, field) for batch in BATCHES for field in FIELDS),
     *(of_field("hold", field) for field in FRAME_FIELDS),
+    Cell("first-of-epoch.earlier", lower_epoch),
     Cell("new.sector", zero_new_sector),
     Cell("segment-header.bit", lambda folder: flip(segments(folder)[0], 20)),
     *of_files(

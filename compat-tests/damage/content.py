@@ -12,7 +12,7 @@ from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, C
 from harness.clients import QUIET, consumer, producer
 from harness.cluster import Cluster
 from harness.node import Node
-from harness.waiting import wait_until
+from harness.waiting import now_ms, wait_until
 from share_groups.worker import ACCEPT, Worker
 
 WAIT_S = 60
@@ -48,8 +48,10 @@ class Content:
     def send(self, sender: Producer, value: str, headers: dict[str, str], key: str = "") -> None:
         """Sends a batch with one record to each topic, and waits for the acks. Only topics with message ids get a record again."""
         errors: list[str] = []
+        # Only the append times say when this record has taken its id.
+        timestamp = now_ms() - 60_000 * (value == "old-1")
         for topic in [topic for topic in self.topics if value not in self.visible or not topic.startswith(COMPACTED)]:
-            sender.produce(topic, value + PADDING, key or value, partition=0, headers=headers, on_delivery=lambda error, sent: error and errors.append(f"{sent.topic()}: {error}"))
+            sender.produce(topic, value + PADDING, key or value, partition=0, timestamp=timestamp, headers=headers, on_delivery=lambda error, sent: error and errors.append(f"{sent.topic()}: {error}"))
         assert sender.flush(WAIT_S) == 0 and not errors, f"{value} is not acked: {errors}"
 
     def append(self, sender: Producer, *values: str) -> None:

@@ -13,7 +13,7 @@ from harness.probes import health
 from harness.waiting import wait_until
 
 from .cells import OF_INDEXES, OF_PARTITION, OF_SMALL_FILES, Cell, named
-from .content import SETTINGS, WAIT_S, Content
+from .content import PADDING, SETTINGS, WAIT_S, Content
 
 
 def run(scratch: Path, of_partitions: list[Cell], of_node: list[Cell]) -> None:
@@ -34,6 +34,9 @@ def run(scratch: Path, of_partitions: list[Cell], of_node: list[Cell]) -> None:
         wait_until("a scrub has ended", lambda: node.metric("chronos_log_scrubs_total") >= 1, WAIT_S, 0.2)
         reported = {problem["subject"].removesuffix("-0") for problem in health(node)[1]}
         assert not reported & {"intact", *(cell.name for cell in OF_SMALL_FILES)}
+        for cell in [cell for cell in of_partitions if cell.name in reported and "-segment." not in cell.name and cell.name != "new.sector"]:
+            dumped = node.ctl("wal", "dump", "--records", str(node.partition_dir(cell.name))).stdout
+            assert len([value for value in [*content.visible, *content.held] if value + PADDING not in dumped]) <= 1, f"{cell.name}: intact records cannot be saved"
         content.topics = [topic for topic in content.topics if topic not in reported]
         content.write_after_damage()
         assert not content.wrong(node)
@@ -43,12 +46,13 @@ def run(scratch: Path, of_partitions: list[Cell], of_node: list[Cell]) -> None:
 
 @pytest.mark.takes(seconds=10)
 def test_a_sample_of_damage_is_named_or_has_no_effect(scratch: Path) -> None:
-    run(scratch, named("active-segment.shortened", "active-segment.missing", "log-start.bit", "log-start.missing", "timers.unreadable"), named("keys-log.sector"))
+    run(scratch, named("old.length", "hold.offset-high", "segment-header.bit", "active-segment.shortened", "active-segment.missing", "log-start.bit", "log-start.missing", "timers.unreadable"), named("keys-log.sector"))
 
 
 @pytest.mark.long
 def test_damage_of_a_partition_is_named_or_has_no_effect(scratch: Path) -> None:
-    run(scratch, OF_PARTITION, [])
+    # A single node has one leader epoch.
+    run(scratch, [cell for cell in OF_PARTITION if not cell.name.startswith(("epochs.", "first-of-epoch."))], [])
 
 
 @pytest.mark.long

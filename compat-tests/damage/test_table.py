@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from harness.clients import create_topic, producer, read_all
+from harness.clients import create_topic, producer, read_all, send_all
 from harness.cluster import NODES, SYNCS, Cluster, library
 from harness.disks import Volume
 from harness.injection import injecting
@@ -23,8 +23,9 @@ from harness.needs import need_programs, need_volumes
 from harness.node import DidNotStart, Node
 from harness.waiting import wait_until
 
-from .cells import DAMAGES, OF_METADATA, OF_NODE, OF_PARTITION, Cell, batches, is_readable, named, segments, without_row
+from .cells import DAMAGES, EPOCH, OF_METADATA, OF_NODE, OF_PARTITION, Cell, batches, is_readable, named, overwrite, segments, without_row
 from .content import COMPACTED, SETTINGS, WAIT_S, Content
+from .removed_ids import QUICK_RETENTION, RemovedIds
 
 MOMENTS = ["running", "stopped", "killed", "power"]
 # The same crashes, when the journal cannot restore the latest records. In the last one node 2 has stopped before, so that the victim can be the
@@ -39,7 +40,7 @@ LATE = [3, 1]
 INTERNAL_TOPICS = ["__consumer_offsets", "__transaction_state", "__share_group_state"]
 READS = "pread64,preadv,preadv2,sendfile"
 # Only a clean stop is sure to leave these files.
-WRITTEN_AT_TIMES = ("timers", "append-times")
+WRITTEN_AT_TIMES = ("timers", "append-times", "epochs", "first-of-epoch")
 # The journal is used when several logs are written at once.
 TOPICS_OF_NODE_CELLS = 8
 
@@ -47,7 +48,7 @@ Run = Callable[[str, int, list[Cell], list[Cell]], None]
 
 
 @contextmanager
-def new_cluster(scratch: Path, moment: str) -> Iterator[Cluster]:
+def new_cluster(scratch: Path, moment: str, *settings: str) -> Iterator[Cluster]:
     """Runs three nodes, on disks that can lose their power if the moment needs that."""
     with ExitStack() as stack:
         disks = None
@@ -56,7 +57,7 @@ def new_cluster(scratch: Path, moment: str) -> Iterator[Cluster]:
             disks = {number: stack.enter_context(Volume(scratch, 2048, f"disk-{number}")) for number in NODES}
         scrub = ["log.scrub.interval.ms=1000"] if moment in WITH_SCRUBS else []
         journal = ["flush.journal.bytes=0"] if moment in WITHOUT_JOURNAL else []
-        cluster = stack.enter_context(Cluster(scratch, scrub + journal, disks=disks, base_settings=SETTINGS))
+        cluster = stack.enter_context(Cluster(scratch, [*scrub, *journal, *settings], disks=disks, base_settings=SETTINGS))
         cluster.formed()
         yield cluster
 
@@ -152,9 +153,13 @@ def not_whole(cluster: Cluster, topics: list[str]) -> dict[str, str]:
 def run_cells(scratch: Path, record: Callable[[str, float], None], moment: str, late: int, of_partitions: list[Cell], of_node: list[Cell]) -> None:
     """Gives each cell of a partition a topic of its name, and damages node 1."""
     topics = [cell.name for cell in of_partitions] or [f"topic-{number}" for number in range(TOPICS_OF_NODE_CELLS)]
-    with new_cluster(scratch, moment) as cluster:
+    damages_ids = any(cell.name.startswith("ids-") for cell in of_node)
+    with new_cluster(scratch, moment, *[QUICK_RETENTION] * damages_ids) as cluster:
         victim, content = cluster.node(1), Content(cluster, topics)
         content.write_old(list(NODES))
+        removed = RemovedIds(cluster, list(NODES)) if damages_ids else None
+        if removed:
+            removed.add()
         cluster.in_sync()
         # The victim leads when it stops, so that it writes checkpoints of its timers, too.
         assert victim.stop(WAIT_S) == 0
@@ -194,6 +199,8 @@ def run_cells(scratch: Path, record: Callable[[str, float], None], moment: str, 
             offer_leadership(cluster, leader)
             wait_until(f"node {leader.number} leads", lambda leader=leader: leaders(cluster) == {leader.number}, WAIT_S, 0.2)
             failed |= {topic: f"led by node {leader.number}: {why}" for topic, why in content.wrong(leader).items()}
+            if removed:
+                removed.verify()
         if not failed:
             content.deliver_held(victim)
             failed = content.wrong(victim)
@@ -211,7 +218,7 @@ def run(scratch: Path, record_property: Callable[[str, float], None]) -> Run:
 @pytest.mark.takes(seconds=25)
 @pytest.mark.parametrize("moment", ["unseen", "killed", "power", "power-of-two"])
 def test_a_sample_of_damaged_logs_costs_nothing(run: Run, moment: str) -> None:
-    names = ["old.epoch", "hold.body", "hold-by-id.offset", "new.epoch-high", "last.epoch", "last.epoch-2", "last.checksum", "new.sector", "active-segment.sector", "active-segment.shortened", "closed-segment.missing"]
+    names = ["old.epoch", "first-of-epoch.earlier", "hold.body", "hold-by-id.offset", "new.epoch-high", "last.epoch", "last.epoch-2", "last.checksum", "new.sector", "active-segment.sector", "active-segment.shortened", "closed-segment.missing"]
     run(moment, 3, named(*names), named("offsets-topic.bit"))
 
 
@@ -275,3 +282,28 @@ def test_no_damaged_file_of_the_node_costs_anything(run: Run, moment: str, cells
 @pytest.mark.parametrize("moment", ["stopped", "power"])
 def test_no_damaged_metadata_costs_anything(run: Run, moment: str, cell: Cell) -> None:
     run(moment, 3, [], [cell])
+
+
+@pytest.mark.cluster(["flush.journal.bytes=0"])
+def test_a_replica_that_differs_from_two_others_is_copied_again_and_kept(cluster: Cluster) -> None:
+    """The last batch gets a later epoch on two nodes, as if one had copied it from the other. The third one has it in its checkpoint."""
+    create_topic(cluster.bootstrap, "t")
+    odd, others = cluster.node(3), cluster.nodes[:2]
+    for leader in others:
+        offer_leadership(cluster, leader)
+    assert send_all(cluster.bootstrap, "t", ["a"], timeout_s=WAIT_S) == [0]
+    offer_leadership(cluster, odd)
+    assert odd.stop(WAIT_S) == 0
+    end_all(cluster, "killed")
+    for node in others:
+        for checkpoint in node.partition_dir("t").glob("meta/checkpoint.json*"):
+            checkpoint.unlink()
+        segment = segments(node.partition_dir("t"))[0]
+        at, batch = next(batches(segment))
+        overwrite(segment, at + EPOCH.start, (int.from_bytes(batch[EPOCH]) + 1).to_bytes(4))
+    for node in [node.launch() for node in others]:
+        node.wait_ready()
+    assert send_all(cluster.bootstrap, "t", ["b"], timeout_s=WAIT_S) == [1]
+    odd.start()
+    cluster.in_sync()
+    assert not unequal(cluster, ["t"]) and list(odd.data.glob("3/partitions/.damaged/*.kept-*/segments/*.log"))

@@ -53,11 +53,10 @@ def end(node: Node) -> None:
     assert status == 0, f"node {node.number} has stopped with status {status}"
 
 
-def crash(world: World, *nodes: Node) -> None:
-    """Kills nodes. A start does not know that their last records were committed, so it drops their message ids if retention has removed them."""
+def crash(*nodes: Node) -> None:
+    """Kills nodes."""
     for node in nodes:
         node.kill()
-        world.began_empty.add(node.number)
 
 
 def cut_power(world: World, *nodes: Node) -> None:
@@ -67,7 +66,7 @@ def cut_power(world: World, *nodes: Node) -> None:
     for node in nodes:
         if isinstance(disk := world.cluster.disks.get(node.number), Volume):
             disk.lose_power(node)
-    crash(world, *nodes)
+    crash(*nodes)
 
 
 @fault
@@ -106,7 +105,7 @@ def kill(world: World, rng: random.Random) -> None:
     """Kills a node."""
     node = rng.choice(world.cluster.nodes)
     with world.unplanned(f"node {node.number} is killed"):
-        crash(world, node)
+        node.kill()
         time.sleep(rng.uniform(0, 4))
         node.start()
 
@@ -116,7 +115,7 @@ def kill_all(world: World, rng: random.Random) -> None:
     """Kills all nodes, and starts them in another order."""
     nodes = rng.sample(world.cluster.nodes, len(world.cluster.nodes))
     with world.unplanned(f"all nodes are killed; they start in the order {[node.number for node in nodes]}"):
-        crash(world, *nodes)
+        crash(*nodes)
         start_in_turn(nodes, rng)
 
 
@@ -194,7 +193,7 @@ def empty_folder(world: World, rng: random.Random) -> None:
     node = rng.choice(world.cluster.nodes)
     world.settle()
     with world.unplanned(f"node {node.number} loses its disk"):
-        crash(world, node)
+        node.kill()
         shutil.rmtree(node.data)
         node.start()
     world.settle()
@@ -212,7 +211,6 @@ def lost_partitions(world: World, rng: random.Random) -> None:
         folders = sorted((node.data / f"{node.number}/partitions").glob("*-*"))
         for folder in rng.sample(folders, min(5, len(folders))):
             shutil.rmtree(folder)
-        world.began_empty.add(node.number)
         node.start()
     world.settle()
 
@@ -292,7 +290,7 @@ def full_disk(world: World, rng: random.Random) -> None:
         # A node ends if it cannot write the metadata. A service manager would start it again.
         time.sleep(0.5)
         if node.log_since(mark, "cannot write the metadata log|the metadata log has failed"):
-            crash(world, node)
+            node.kill()
             node.start()
 
 
@@ -315,7 +313,6 @@ def move(world: World, rng: random.Random) -> None:
     partitions = [f"{name}-{index}" for name in sorted(topics) if not name.startswith(("__", "passing")) for index in sorted(topics[name].partitions)]
     new, *staying = rng.sample([node.number for node in world.cluster.nodes], len(NODES))
     moved = rng.sample(partitions, min(4, len(partitions)))
-    world.began_empty |= {new} if len(world.cluster.nodes) == len(NODES) else {new, *staying}
     with world.planned(f"{' '.join(moved)} move to {staying}, and then to {[new, *staying]}"):
         for nodes in (staying, [new, *staying]):
             for partition in moved:
@@ -330,7 +327,6 @@ def throttled_move(world: World, rng: random.Random) -> None:
     topic = rng.choice([name for name in sorted(topics) if not name.startswith(("__", "passing"))])
     *staying, new = topics[topic].partitions[0].replicas
     move_to = ["cluster", "move", f"{topic}-0", "--fewer-replicas", "--to"]
-    world.began_empty.add(new)
     with world.planned(f"{topic}-0 moves to {staying}, and slowly back to node {new}"):
         world.ctl("cluster", "throttle", rng.choice(["1kB", "20kB", "500kB"]))
         world.ctl(*move_to, ",".join(map(str, staying)))
@@ -360,7 +356,6 @@ def add_or_remove(world: World, rng: random.Random) -> None:
     """Adds a node and gives it replicas, or removes the node that was added last."""
     cluster = world.cluster
     world.settle()
-    world.began_empty |= set(range(1, NODES_MAX + 1))
     if len(cluster.nodes) == len(NODES) or (len(cluster.nodes) < NODES_MAX and rng.random() < 0.5):
         node = cluster.new_node(len(cluster.nodes) + 1)
         with world.planned(f"node {node.number} is added"):

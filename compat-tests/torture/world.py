@@ -13,6 +13,7 @@ from typing import Any
 
 from harness.cluster import Cluster
 from harness.loads import TIMEOUT_S, Part, during_fault
+from harness.waiting import wait_until
 
 NODES_MAX = 5
 # A leader that is lost has acked records for a moment before, and serves for a moment after it is fenced.
@@ -33,8 +34,6 @@ class World:
         self.injected: Counter[str] = Counter()
         # The wall times between which leaders may have changed without a plan.
         self.unplanned_spans: list[tuple[float, float]] = []
-        # Nodes with a replica that may not have seen the first records.
-        self.began_empty: set[int] = set()
 
     def elapsed(self) -> float:
         """Returns the seconds since the round began."""
@@ -71,6 +70,7 @@ class World:
         """Waits until all replicas are in sync."""
         assert not self.crashes(), "a node has ended"
         self.cluster.in_sync()
+        wait_until("all replicas have the message ids", lambda: not any(row["lacking_ids"] for row in self.ctl("cluster", "leaders")), TIMEOUT_S, 0.2)
 
     def crashes(self) -> list[str]:
         """Returns a sentence for each node that has ended by itself."""

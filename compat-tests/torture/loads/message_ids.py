@@ -67,7 +67,7 @@ def acked(sent: Sent) -> float:
 
 
 class OlderThanRetention(Load):
-    """The window is longer than retention. Each replica that has seen the records knows their ids after they are removed."""
+    """The window is longer than retention. Each leader knows the ids of removed records, also if it has never seen them."""
 
     name, IDS = "old-ids", [f"old-{number}" for number in range(10)]
 
@@ -84,7 +84,5 @@ class OlderThanRetention(Load):
         node = self.world.cluster.leader(self.name)
         rows = self.world.ctl("dedup", "check", self.name, *self.IDS)
         free = [row["message_id"] for row in rows if row["state"] != "taken"]
-        if free and node.number not in self.world.began_empty:
+        if free:
             self.wrong(f"node {node.number} does not know the ids {free}")
-        elif free and not node.metric("chronos_cluster_replicas_lacking_message_ids"):
-            self.wrong(f"node {node.number} does not know the ids {free}, and is not the last choice as leader")

@@ -84,11 +84,14 @@ pub(crate) fn appended_by(marks: &[AppendMark], offset: Offset, now_ms: i64) -> 
     mark_of(marks, offset).map_or(now_ms, |mark| now_ms.min(mark.ms + EVERY_MS))
 }
 
-/// Returns when the producer of a unit was active. Its mark may be lost, so a later timestamp counts.
+/// Returns when the producer of a unit was active. Its mark may be lost, so a later timestamp counts, up to the next mark.
 pub(crate) fn produced_by(marks: &[AppendMark], unit: &[BatchView], now_ms: i64) -> i64 {
     unit.first().map_or(now_ms, |first| {
         let appended_ms = appended_by(marks, Offset(first.header.base_offset), now_ms);
-        first.header.max_timestamp.clamp(appended_ms, now_ms)
+        let next =
+            marks.get(marks.partition_point(|mark| mark.offset.0 <= first.header.base_offset));
+        let latest_ms = next.map_or(now_ms, |next| next.ms.min(now_ms));
+        first.header.max_timestamp.min(latest_ms).max(appended_ms)
     })
 }
 

@@ -8,7 +8,7 @@
 //!   created.
 //! - Zeros that an append wrote behind itself are removed without a log message (`preallocation.rs`).
 //! - Any other invalid unit is damage: before something valid, below the checkpoint, or a valid batch in the wrong place; on a replica,
-//!   also a leader epoch that falls, or is below its second copy. Then the log stays closed, and nothing is changed.
+//!   also a leader epoch that falls, or contradicts its second copy. Then the log stays closed, and nothing is changed.
 //! - Derived files are ignored if they describe offsets that the log does not have.
 
 pub(super) mod checkpoint_file;
@@ -398,7 +398,7 @@ fn scan(
                     && let Some(why) = state
                         .epochs
                         .refuse(&unit.frames)
-                        .or_else(|| starts.contradict(&unit.frames))
+                        .or_else(|| starts.contradict(&unit.frames, state.epochs.latest()))
                 {
                     return Err(corrupt(&file.path, unit.position, why));
                 }

@@ -15,7 +15,7 @@ use crate::{
     disk::{Disk, OpenMode, read_all},
     log::log::{Log, Writer},
     sealed,
-    units::Offset,
+    units::{LeaderEpoch, Offset},
 };
 
 const FILE: &str = "meta/epochs.json";
@@ -63,15 +63,15 @@ impl EpochStarts {
         Ok(())
     }
 
-    /// Returns why the epoch of a unit is too low. The checksum rules out other batches, which an earlier release can have put in its place.
-    pub(crate) fn contradict(&self, unit: &[BatchView]) -> Option<String> {
+    /// Returns why the epoch of a unit is too low, or the `latest` one before it too high. The checksum rules out other batches, which an earlier release can have put in its place.
+    pub(crate) fn contradict(&self, unit: &[BatchView], latest: LeaderEpoch) -> Option<String> {
         let header = &unit.first()?.header;
         let mut starts = self.0.iter();
         let (_, begun, _) =
             starts.rfind(|(offset, _, crc)| (*offset, *crc) == (header.base_offset, header.crc))?;
         let epoch = header.leader_epoch;
-        (epoch < *begun)
-            .then(|| format!("it has leader epoch {epoch}, and was appended in {begun}"))
+        (epoch < *begun || latest.0 >= *begun)
+            .then(|| format!("leader epoch {epoch} follows {latest} where {begun} has begun"))
     }
 }
 

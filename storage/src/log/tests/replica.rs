@@ -3,7 +3,7 @@
 use super::*;
 use crate::{
     control::{Marker, MarkerKind},
-    log::{FirstBatch, Origin, Role},
+    log::{FirstBatch, Origin, Role, SEGMENT_HEADER_LEN},
 };
 
 const NEXT: LeaderEpoch = LeaderEpoch(EPOCH.0 + 1);
@@ -138,19 +138,22 @@ fn with_two_epochs(disk: &CrashDisk) -> Arc<Log> {
 }
 
 #[test]
-fn the_first_batch_of_an_epoch_cannot_claim_the_epoch_before() {
+fn no_damaged_epoch_moves_the_start_of_an_epoch() {
     let disk = empty_disk();
     let log = with_two_epochs(&disk);
     let path = log.writer().active.path.clone();
     let end = usize::try_from(log.writer().end().position).unwrap();
-    let at = end - plain(0, &["resent"]).len_bytes() + 12;
-    for seed in 0..20 {
+    let damages = [
+        (SEGMENT_HEADER_LEN, NEXT),
+        (end - plain(0, &["resent"]).len_bytes(), EPOCH),
+    ];
+    for (seed, (at, epoch)) in (0..20).zip(damages.into_iter().cycle()) {
         let disk = disk.crash(seed);
         let mut bytes = disk.bytes(&path).unwrap();
-        bytes[at..at + 4].copy_from_slice(&EPOCH.0.to_be_bytes());
+        bytes[at + 12..at + 16].copy_from_slice(&epoch.0.to_be_bytes());
         disk.set_bytes(&path, &bytes).unwrap();
         let error = Log::open_replica(options(&disk, small_segments()), Offset(0)).unwrap_err();
-        assert!(error.to_string().contains("was appended in"), "{error}");
+        assert!(error.to_string().contains("has begun"), "{error}");
     }
 }
 

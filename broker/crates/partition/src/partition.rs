@@ -261,9 +261,14 @@ impl Partition {
         let oldest_needed = || {
             // The index does not take these ids, even if their transaction ends during the flush.
             let open_id = self.first_open_id();
-            // Retention continues if the index fails, since a full disk needs the space.
-            if self.save_ids_before_removal() == Flushed::ReplicasLag {
-                return Err(replicas_lag());
+            // Without another replica, retention continues if the index fails, since a full disk needs the space.
+            match self.save_ids_before_removal() {
+                Flushed::ReplicasLag => return Err(replicas_lag()),
+                // As a follower, this replica would lack the ids without being marked.
+                Flushed::Failed if self.held.has_other_copy() => {
+                    return Err(io::Error::other("message ids cannot be saved"));
+                }
+                Flushed::Failed | Flushed::All => {}
             }
             let hold = self.held.checkpoint_for_removal(TimestampMs(now_ms))?;
             Ok(hold.into_iter().chain(open_id).min())

@@ -123,7 +123,7 @@ fn open(path: &Path) -> Result<SegmentFile, String> {
     let header = file
         .read_exact_at(&mut bytes, 0)
         .map_err(|e| format!("cannot read the segment's header: {e}"))
-        .and_then(|()| Ok(SegmentHeader::parse(&bytes)?));
+        .and_then(|()| SegmentHeader::parse(&bytes));
     let named = path
         .file_stem()
         .and_then(|name| name.to_str()?.parse().ok());

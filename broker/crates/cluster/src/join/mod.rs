@@ -46,11 +46,12 @@ const JOIN_AGAIN: &str = "the metadata of this node cannot be opened; if it is d
 /// The log message of a node that cannot take part in a cluster yet.
 const WAITING: &str = "waiting for the other nodes";
 /// The folders and files of a node that has no data of users.
-const OWN_STATE: [&str; 7] = [
+const OWN_STATE: [&str; 8] = [
     "kv",
     "kv.initialised",
     "raft",
     "index",
+    "message-ids.initialised",
     "journal",
     "partitions",
     "topics",

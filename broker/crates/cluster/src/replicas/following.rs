@@ -321,7 +321,9 @@ impl ReplicaFetcher {
                 let covered_to = self.registry.ids_covered_to(self.replica.key);
                 let misses_forget = leader.forgets_end.0 > offsets.high_watermark.max(covered_to.0);
                 let drops_ids = is_lost || misses_forget;
-                if follower::misses_records(&offsets, leader.first_kept.0, drops_ids) {
+                if follower::misses_records(&offsets, leader.first_kept.0, drops_ids)
+                    || lacking_ids::may_be_compacted(&image, &self.replica, leader)
+                {
                     lacking_ids::require_reported(
                         &self.registry,
                         &image,

@@ -25,6 +25,8 @@ use super::{
 
 /// The pause after a round in which a copy has failed.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
+/// How often a copy that has begun asks again for a page, so that a broken connection does not waste it.
+const PAGE_RETRIES: u32 = 2;
 
 /// Asks a leader for a page of message ids.
 #[derive(Debug, Serialize, Deserialize)]
@@ -110,7 +112,7 @@ impl ReplicaManager {
             epoch: replica.epoch.0,
         };
         let mut copy = run_in_place(|| self.registry.begin_id_copy(replica));
-        let mut from = None;
+        let (mut from, mut retries) = (None, 0);
         let current_rates = || self.received.rates(&self.metadata.image(), replica.key);
         loop {
             let rates = current_rates();
@@ -119,9 +121,15 @@ impl ReplicaManager {
                 bytes_max: self.received.response_bytes(rates),
             };
             let call = json(&IdCall { of, page }).map_err(anyhow::Error::msg)?;
-            let response = peer.call(Kind::MessageIds, call, FETCH_TIMEOUT).await?;
+            let response = peer.call(Kind::MessageIds, call, FETCH_TIMEOUT).await;
+            if response.is_err() && retries > 0 {
+                retries -= 1;
+                sleep(RETRY_AFTER).await;
+                continue;
+            }
+            retries = PAGE_RETRIES;
             let (page, entries): (Option<IdPage>, _) =
-                split_head(response).map_err(anyhow::Error::msg)?;
+                split_head(response?).map_err(anyhow::Error::msg)?;
             let resume_at = Instant::now() + self.received.take(rates, entries.len());
             if let Some(page) = page {
                 run_in_place(|| copy.add(page, &entries))?;

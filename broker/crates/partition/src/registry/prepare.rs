@@ -153,8 +153,8 @@ impl Registry {
             let end = replica.log.offsets().high_watermark;
             let has_grown =
                 || end > *prepared_to && replica.log.bytes_from(*prepared_to) >= UNPREPARED_MAX;
-            let removal = replica.preparation.removal.lock().take();
-            let removal = removal.filter(|_| !replica.preparation.is_copying_ids.load(Relaxed));
+            let may_remove = !replica.preparation.is_copying_ids.load(Relaxed);
+            let removal = replica.preparation.removal.lock().take_if(|_| may_remove);
             let is_due = removal.is_some() || has_grown();
             if !is_due || replica.preparation.is_stopped.load(Relaxed) {
                 continue;

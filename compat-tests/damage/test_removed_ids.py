@@ -87,6 +87,7 @@ def test_a_move_takes_the_ids_along_and_none_is_decided_without_them(cluster: Cl
     once = {"enable.idempotence": False, "retries": 0}
     assert send_all(target.kafka, TOPIC, ["again"], headers={"chronos-message-id": "id-0"}, **once) == ["NOT_ENOUGH_REPLICAS"]
     assert any("until node 1 is in sync" in problem["message"] for problem in health(other)[1])
+    assert "only node 1 has the message ids" in other.ctl("cluster", "moves").stdout
     succeed(other, "cluster", "throttle", "off")
     source.start()
     for node in target, other:

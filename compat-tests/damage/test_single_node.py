@@ -37,6 +37,8 @@ def run(scratch: Path, of_partitions: list[Cell], of_node: list[Cell]) -> None:
         for cell in [cell for cell in of_partitions if cell.name in reported and "-segment." not in cell.name and cell.name != "new.sector"]:
             dumped = node.ctl("wal", "dump", "--records", str(node.partition_dir(cell.name))).stdout
             assert len([value for value in [*content.visible, *content.held] if value + PADDING not in dumped]) <= 1, f"{cell.name}: intact records cannot be saved"
+        for cell in [cell for cell in of_partitions if cell.name.endswith(("-segment.missing", "-segment.shortened")) and cell.name.startswith("active")]:
+            assert node.ctl("wal", "dump", str(node.partition_dir(cell.name))).returncode == 1, f"{cell.name}: the dump seems complete"
         content.topics = [topic for topic in content.topics if topic not in reported]
         content.write_after_damage()
         assert not content.wrong(node)

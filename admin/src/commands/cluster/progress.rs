@@ -115,6 +115,9 @@ fn progress(all: usize, left: &[pb::Reassignment], estimate: &str) -> String {
     match copy.records_behind {
         _ if !copy.waits_for.is_empty() => format!("{done}; {place} waits: {}", copy.waits_for),
         _ if !estimate.is_empty() => done + estimate,
+        Some(0) => {
+            format!("{done}; {place} has the records, and copies message ids if it lacks any")
+        }
         Some(records) => format!("{done}; {place} lacks {records} records"),
         None => format!("{done}; {place} is not in sync yet"),
     }

@@ -38,7 +38,7 @@ fn code(is_well: bool) -> ExitCode {
     }
 }
 
-/// Prints the partitions that accept duplicates while this node does not lead them.
+/// Prints the partitions that cannot recognize all duplicates while this node does not lead them.
 fn warn_of_lacking_ids(partitions: &[pb::PartitionLeader], node: i32) {
     let affected = partitions.iter().filter(|partition| {
         let is_replaced = leaders::leader_lacks_ids(partition)
@@ -49,7 +49,7 @@ fn warn_of_lacking_ids(partitions: &[pb::PartitionLeader], node: i32) {
     let names: Vec<String> = affected.map(leaders::name).collect();
     if !names.is_empty() {
         output::text(&format!(
-            "other replicas lack message ids of removed records; they copy them, but before finish-upgrade these ids can be used again in: {}",
+            "other replicas lack message ids of removed records, and cannot recognize their duplicates, in: {}",
             first_of(&names)
         ));
     }

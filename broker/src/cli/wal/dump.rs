@@ -12,7 +12,7 @@ use storage::{
     record::Record,
 };
 
-use super::{DumpArgs, SegmentFile, kind, segments};
+use super::{DumpArgs, SegmentFile, kind, segments, verify::first_damage};
 
 #[derive(Serialize)]
 struct FrameRow {
@@ -97,6 +97,13 @@ pub(super) fn run(args: &DumpArgs, format: Format) -> anyhow::Result<ExitCode> {
                 position += frame.bytes.len() as u64;
             }
         }
+    }
+    // The frames do not show that a segment or its end is missing.
+    if code == ExitCode::SUCCESS
+        && let Some(why) = first_damage(&args.folder)
+    {
+        output::warn(&why);
+        code = ExitCode::FAILURE;
     }
     Ok(code)
 }

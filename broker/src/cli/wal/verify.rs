@@ -75,6 +75,11 @@ fn is_partition(folder: &Path) -> bool {
         .any(|name| RealDisk.exists(&folder.join(name)))
 }
 
+/// Returns the first damage of a partition, if it has any.
+pub(super) fn first_damage(folder: &Path) -> Option<String> {
+    verify(folder).damage
+}
+
 fn verify(folder: &Path) -> Verdict {
     let name = folder.file_name().unwrap_or_default().to_string_lossy();
     let mut verdict = Verdict {

@@ -168,9 +168,28 @@ fn of_single_nodes(reports: Reports, known: &[Problem]) -> Vec<Problem> {
     found
 }
 
+/// Returns whether a leader waits for message ids of this node.
+fn has_awaited_ids(image: &Image, node: i32) -> bool {
+    image.topics.values().any(|topic| {
+        let mut marked = topic
+            .partitions
+            .iter()
+            .filter(|p| !p.lacking_ids.is_empty());
+        marked.any(|p| {
+            image
+                .rules(topic, p)
+                .id_sources(p.leader_id())
+                .any(|source| source == node)
+        })
+    })
+}
+
 fn lost_nodes(image: &Image, reports: &Reports) -> Vec<Problem> {
-    let can_be_removed =
-        |node| without_node(image, node).is_ok() && first_without_leader(image, node).is_none();
+    let can_be_removed = |node| {
+        without_node(image, node).is_ok()
+            && first_without_leader(image, node).is_none()
+            && !has_awaited_ids(image, node)
+    };
     let problem = |(id, broker): (&i32, &metadata::Broker)| {
         let is_fenced = broker.member.as_ref().is_some_and(|member| member.fenced);
         let address = format!("{}:{}", broker.host, broker.port);
@@ -282,7 +301,7 @@ fn lacking_ids(partition: &ConfiguredPartition, in_sync: &[i32], name: &str) -> 
         let (reason, why) = if partition.leader == Some(*node) {
             let sources = list(&partition.id_sources(*node).collect::<Vec<_>>());
             let why = format!(
-                "records with message ids are refused, and retention waits, until node {sources} is in sync: the leader lacks the ids of removed records. Start that node, with an empty data folder if its disk is lost"
+                "records with message ids are refused, and retention waits, until node {sources} is in sync: the leader lacks the ids of removed records. Start that node. If it is lost for good, stop the producers, and set chronos.dedup.window.ms=0 for the topic until this problem is gone"
             );
             (Reason::UnderMinIsr, why)
         } else if partition.replicas_before_move().contains(node) {

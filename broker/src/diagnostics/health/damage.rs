@@ -55,7 +55,10 @@ pub(super) fn problems(broker: &Broker) -> Vec<Problem> {
 }
 
 fn next_step(image: &Image, partition: &PartitionState, node: i32) -> &'static str {
-    let mut replicas = partition.replicas_before_move().iter();
+    let mut replicas = partition
+        .replicas_before_move()
+        .iter()
+        .chain(&partition.isr);
     if replicas.all(|other| *other == node || partition.damaged.contains(other)) {
         "there is no other replica to copy from"
     } else if image.level < Level::REPAIRS {

@@ -49,12 +49,21 @@ pub(super) fn under_way(
                 continue;
             };
             let in_sync = image.live_isr(partition);
-            let missing = to.iter().copied().filter(|node| !in_sync.contains(node));
+            let rules = image.rules(topic, partition);
+            let missing = to
+                .iter()
+                .copied()
+                .filter(|node| !in_sync.contains(node) || rules.awaits_ids(*node));
             let lacks = |node: i32| behind.get(&(topic.id, index, node));
             let copy = |node: i32| pb::ReplicaCopy {
                 node_id: node,
-                records_behind: lacks(node).map(|replica| replica.records),
-                waits_for: if is_damaged(reports, partition.leader_id(), &topic.name, index) {
+                records_behind: lacks(node)
+                    .map(|replica| replica.records)
+                    .or(in_sync.contains(&node).then_some(0)),
+                waits_for: if in_sync.contains(&node) {
+                    let source = rules.id_sources(partition.leader_id()).next();
+                    source.map(|source| format!("only node {source} has the message ids of removed records; chronosctl cluster health says more")).unwrap_or_default()
+                } else if is_damaged(reports, partition.leader_id(), &topic.name, index) {
                     format!(
                         "the log on node {} is damaged, and cannot be copied; chronosctl cluster health says more",
                         partition.leader_id()

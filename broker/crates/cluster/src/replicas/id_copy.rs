@@ -21,6 +21,7 @@ use super::{
     LeaderEpochOf, ReplicaManager,
     following::{ASK_AGAIN_EVERY, FETCH_TIMEOUT, REPORT_EVERY, REPORTED_AFTER},
     manager::leader_address,
+    throttle::Rates,
 };
 
 /// The pause after a round in which a copy has failed.
@@ -113,7 +114,18 @@ impl ReplicaManager {
         };
         let mut copy = run_in_place(|| self.registry.begin_id_copy(replica));
         let (mut from, mut retries) = (None, 0);
-        let current_rates = || self.received.rates(&self.metadata.image(), replica.key);
+        let current_rates = || {
+            let image = self.metadata.image();
+            // Clients wait until another replica can take over from a damaged leader.
+            let is_urgent = image
+                .partition((of.topic, of.partition))
+                .is_some_and(|p| p.damaged.contains(&p.leader_id()));
+            if is_urgent {
+                Rates::default()
+            } else {
+                self.received.rates(&image, replica.key)
+            }
+        };
         loop {
             let rates = current_rates();
             let page = PageRequest {

@@ -27,7 +27,8 @@ impl FailingCalls {
             .stderr(Stdio::piped())
             .spawn()?;
         let mut said = String::new();
-        if let Some(stderr) = strace.stderr.take() {
+        // The pipe stays open: strace reports each new thread there, and would end otherwise.
+        if let Some(stderr) = &mut strace.stderr {
             BufReader::new(stderr).read_line(&mut said)?;
         }
         ensure!(said.contains("attached"), "strace: {said}");

@@ -291,7 +291,7 @@ def test_a_replica_that_differs_from_two_others_is_copied_again_and_kept(cluster
     odd, others = cluster.node(3), cluster.nodes[:2]
     for leader in others:
         offer_leadership(cluster, leader)
-    assert send_all(cluster.bootstrap, "t", ["a"], timeout_s=WAIT_S) == [0]
+    assert send_all(cluster.bootstrap, "t", ["a", "b"], timeout_s=WAIT_S, **{"batch.num.messages": 1}) == [0, 1]
     offer_leadership(cluster, odd)
     assert odd.stop(WAIT_S) == 0
     end_all(cluster, "killed")
@@ -299,11 +299,11 @@ def test_a_replica_that_differs_from_two_others_is_copied_again_and_kept(cluster
         for checkpoint in node.partition_dir("t").glob("meta/checkpoint.json*"):
             checkpoint.unlink()
         segment = segments(node.partition_dir("t"))[0]
-        at, batch = next(batches(segment))
+        *_, (at, batch) = batches(segment)
         overwrite(segment, at + EPOCH.start, (int.from_bytes(batch[EPOCH]) + 1).to_bytes(4))
     for node in [node.launch() for node in others]:
         node.wait_ready()
-    assert send_all(cluster.bootstrap, "t", ["b"], timeout_s=WAIT_S) == [1]
+    assert send_all(cluster.bootstrap, "t", ["c"], timeout_s=WAIT_S) == [2]
     odd.start()
     cluster.in_sync()
     assert not unequal(cluster, ["t"]) and list(odd.data.glob("3/partitions/.damaged/*.kept-*/segments/*.log"))

@@ -12,7 +12,10 @@ use storage::{
     record::Record,
 };
 
-use super::{DumpArgs, SegmentFile, kind, segments, verify::first_damage};
+use super::{
+    DumpArgs, SegmentFile, kind, segments,
+    verify::{check_end, check_start},
+};
 
 #[derive(Serialize)]
 struct FrameRow {
@@ -57,10 +60,12 @@ struct EntryRow {
 
 pub(super) fn run(args: &DumpArgs, format: Format) -> anyhow::Result<ExitCode> {
     let mut left = args.limit.unwrap_or(usize::MAX);
-    let mut code = ExitCode::SUCCESS;
+    let (mut code, mut next) = (ExitCode::SUCCESS, None);
     for segment in segments(&args.folder)? {
         if let Some(why) = &segment.header_damage {
             code = report(&segment, 0, why);
+        } else if let Err(why) = check_start(&segment, next) {
+            code = report(&segment, 0, &why);
         }
         let mut scanner = segment.scanner();
         while let Some(unit) = scanner.next_unit() {
@@ -97,11 +102,9 @@ pub(super) fn run(args: &DumpArgs, format: Format) -> anyhow::Result<ExitCode> {
                 position += frame.bytes.len() as u64;
             }
         }
+        next = Some(scanner.next_offset());
     }
-    // The frames do not show that a segment or its end is missing.
-    if code == ExitCode::SUCCESS
-        && let Some(why) = first_damage(&args.folder)
-    {
+    if let Err(why) = check_end(&args.folder) {
         output::warn(&why);
         code = ExitCode::FAILURE;
     }

@@ -11,9 +11,10 @@ use storage::{
     disk::{Disk, RealDisk},
     frame::{CancelFrame, ForgetFrame, HoldFrame},
     log::{Remains, ScanItem, ScanStop, remains},
+    units::Offset,
 };
 
-use super::{VerifyArgs, segments};
+use super::{SegmentFile, VerifyArgs, segments};
 
 const NO_SEGMENT: &str = "there is no segment";
 
@@ -75,11 +76,6 @@ fn is_partition(folder: &Path) -> bool {
         .any(|name| RealDisk.exists(&folder.join(name)))
 }
 
-/// Returns the first damage of a partition, if it has any.
-pub(super) fn first_damage(folder: &Path) -> Option<String> {
-    verify(folder).damage
-}
-
 fn verify(folder: &Path) -> Verdict {
     let name = folder.file_name().unwrap_or_default().to_string_lossy();
     let mut verdict = Verdict {
@@ -96,19 +92,13 @@ fn check(folder: &Path, verdict: &mut Verdict) -> Result<(), String> {
         return Err(NO_SEGMENT.into());
     }
     let segments = segments(folder).map_err(|e| e.to_string())?;
-    let mut next = segments.first().map(|s| s.first_offset);
+    let mut next = None;
     for segment in &segments {
         let at = |position: u64| format!("{} at {position}", segment.path.display());
         if let Some(why) = &segment.header_damage {
             return Err(format!("{}: {why}", segment.path.display()));
         }
-        if next != Some(segment.first_offset) {
-            let (first, next) = (segment.first_offset, next.unwrap_or_default());
-            return Err(format!(
-                "{}: the segment starts at offset {first}, not at {next}; a segment before it may be missing",
-                at(0)
-            ));
-        }
+        check_start(segment, next).map_err(|why| format!("{}: {why}", at(0)))?;
         let mut scanner = segment.scanner();
         while let Some(unit) = scanner.next_unit() {
             let unit = match unit {
@@ -127,6 +117,22 @@ fn check(folder: &Path, verdict: &mut Verdict) -> Result<(), String> {
         next = Some(scanner.next_offset());
         verdict.next_offset = scanner.next_offset().0;
     }
+    check_end(folder)
+}
+
+/// Fails unless a segment starts at the offset `next`, where the one before it has ended.
+pub(super) fn check_start(segment: &SegmentFile, next: Option<Offset>) -> Result<(), String> {
+    let first = segment.first_offset;
+    match next {
+        Some(next) if next != first => Err(format!(
+            "the segment starts at offset {first}, not at {next}; a segment before it may be missing"
+        )),
+        _ => Ok(()),
+    }
+}
+
+/// Fails if a partition has lost the end of its log.
+pub(super) fn check_end(folder: &Path) -> Result<(), String> {
     match remains(&RealDisk, folder).map_err(|e| e.to_string())? {
         Remains::All => Ok(()),
         Remains::Part => Err("the segments end before the last checkpoint".into()),

@@ -147,12 +147,18 @@ impl ReplicaManager {
                 run_in_place(|| copy.add(page, &entries))?;
             }
             from = page.and_then(|page| page.next);
+            let pause = async {
+                while Instant::now() < resume_at && current_rates() == rates {
+                    sleep_until(resume_at.min(Instant::now() + ASK_AGAIN_EVERY)).await;
+                }
+            };
             if from.is_none() {
-                return run_in_place(|| copy.finish());
+                let copied = run_in_place(|| copy.finish());
+                // The next partition shares the throttle.
+                pause.await;
+                return copied;
             }
-            while Instant::now() < resume_at && current_rates() == rates {
-                sleep_until(resume_at.min(Instant::now() + ASK_AGAIN_EVERY)).await;
-            }
+            pause.await;
         }
     }
 

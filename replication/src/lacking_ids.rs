@@ -1,11 +1,28 @@
 //! Marks the replicas that lack the message ids of removed records, until they have copied those of their leader (ADR 26).
 //!
-//! While another replica has more ids, a marked one leads only if that one cannot, decides about no id, and lets no move end.
+//! A marked replica decides about no id. While another one has more ids, it leads only if that one cannot, and lets no move end.
 
-use crate::partition::ConfiguredPartition;
+use crate::partition::{ConfiguredPartition, PartitionState};
 use crate::{Millis, NodeId, PartitionEpoch};
 
+/// Why a replica cannot recognize all duplicates.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Lack {
+    /// Another replica has more message ids.
+    Awaited,
+    /// No replica has the ids that it lacks.
+    Lost,
+}
+
 impl ConfiguredPartition {
+    /// Returns why `node` must not decide about duplicates; `None` if it may.
+    pub fn lack_of(&self, node: NodeId) -> Option<Lack> {
+        if self.awaits_ids(node) {
+            return Some(Lack::Awaited);
+        }
+        (self.copies_ids && self.lacking_ids.contains_key(&node)).then_some(Lack::Lost)
+    }
+
     /// Returns the replicas that have message ids which `node` lacks. One that a move adds counts when it is in sync: it may not be marked yet.
     pub fn id_sources(&self, node: NodeId) -> impl Iterator<Item = NodeId> {
         let lacking = self.lacking_ids.get(&node).filter(|_| self.copies_ids);
@@ -48,6 +65,19 @@ pub fn expire_ids(partition: &mut ConfiguredPartition, node: NodeId, appended_by
     let lacking = partition.lacking_ids.get(&node).copied();
     if let Some(expired) = lacking.filter(|at| *at <= appended_by) {
         partition.lacking_ids.retain(|_, at| *at != expired);
+        partition.partition_epoch += 1;
+    }
+}
+
+/// Frees the message ids that no replica has.
+pub fn free_lost_ids(partition: &mut PartitionState) {
+    let replicas = partition
+        .replicas_before_move()
+        .iter()
+        .chain(&partition.isr);
+    let marks = replicas.map(|node| partition.lacking_ids.get(node).copied());
+    if let Some(lost) = marks.min().flatten() {
+        partition.lacking_ids.retain(|_, at| *at != lost);
         partition.partition_epoch += 1;
     }
 }
@@ -103,6 +133,19 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn only_ids_that_all_replicas_lack_are_lost_and_can_be_freed() {
+        let mut partition = ConfiguredPartition::new(&[1, 2], 1);
+        let lacks = |partition: &ConfiguredPartition| [1, 2].map(|node| partition.lack_of(node));
+        lack_ids(&mut partition, 2, 5_000);
+        free_lost_ids(&mut partition);
+        assert_eq!(lacks(&partition), [None, Some(Lack::Awaited)]);
+        lack_ids(&mut partition, 1, 6_000);
+        assert_eq!(lacks(&partition), [Some(Lack::Awaited), Some(Lack::Lost)]);
+        free_lost_ids(&mut partition);
+        assert_eq!(lacks(&partition), [Some(Lack::Awaited), None]);
     }
 
     #[test]

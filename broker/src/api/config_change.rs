@@ -57,6 +57,7 @@ pub(super) fn check_level(
         (topic_config::MAX_DELIVERIES, Level::SCHEDULES),
         (topic_config::COPIED_HEADERS, Level::COPIED_HEADERS),
         (topic_config::INVALID_HEADERS, Level::COPIED_HEADERS),
+        (topic_config::LOST_IDS, Level::COPIED_IDS),
     ] {
         if of_topic.contains_key(name) && image.has_members() {
             let allowed = image.level.require(level, format_args!("{name}"));

@@ -9,7 +9,7 @@ pub(crate) fn of_append(error: &AppendError) -> Kafka {
     match error {
         AppendError::OutOfOrderSequence { .. } => Kafka::OutOfOrderSequenceNumber,
         // All producers retry after this code. Kafka uses it in the same way for a transaction that it cannot verify yet.
-        AppendError::SequenceGap { .. } | AppendError::AwaitsMessageIds => Kafka::NotEnoughReplicas,
+        AppendError::SequenceGap { .. } | AppendError::LacksMessageIds => Kafka::NotEnoughReplicas,
         AppendError::InvalidProducerEpoch { .. } => Kafka::InvalidProducerEpoch,
         AppendError::InvalidTxnState { .. } => Kafka::InvalidTxnState,
         AppendError::CoordinatorFenced { .. } => Kafka::TransactionCoordinatorFenced,

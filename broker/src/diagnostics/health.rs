@@ -48,7 +48,7 @@ pub enum Gravity {
     Unhealthy,
 }
 
-/// The kind of a problem. A node drops a whole report that has a kind which it does not know, so only [`problems_of_cluster`] may find new kinds.
+/// The kind of a problem. A node drops a whole report that has a kind which it does not know, so a new kind needs a level, unless only [`problems_of_cluster`] finds it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Reason {
     /// A partition is offline.
@@ -99,6 +99,8 @@ pub enum Reason {
     SetAside,
     /// A topic of an earlier release drops records because of copied headers.
     CopiesDropped,
+    /// No replica has the message ids of removed records, so records with ids are refused.
+    IdsLost,
 }
 
 impl Reason {
@@ -129,15 +131,18 @@ impl Reason {
             Self::DeliveriesPaused => "DELIVERIES_PAUSED",
             Self::SetAside => "SET_ASIDE",
             Self::CopiesDropped => "COPIES_DROPPED",
+            Self::IdsLost => "IDS_LOST",
         }
     }
 
     /// Returns the severity of the kind.
     pub const fn gravity(self) -> Gravity {
         match self {
-            Self::PartitionOffline | Self::NoLeader | Self::TaskFailed | Self::UnderMinIsr => {
-                Gravity::Unhealthy
-            }
+            Self::PartitionOffline
+            | Self::NoLeader
+            | Self::TaskFailed
+            | Self::UnderMinIsr
+            | Self::IdsLost => Gravity::Unhealthy,
             Self::Damaged
             | Self::DiskLow
             | Self::Overdue
@@ -251,6 +256,7 @@ pub fn not_ready_because(broker: &Broker) -> Vec<Problem> {
 /// Returns all problems of this node, the most severe first. Blocks on the disk.
 pub fn problems(broker: &Broker) -> Vec<Problem> {
     let mut found = not_ready_because(broker);
+    found.extend(damage::lost_ids(broker));
     found.extend(broker.registry.disk_bytes().and_then(disk));
     let now_ms = broker.clock.wall();
     found.extend(damage::problems(broker));

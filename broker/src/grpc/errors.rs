@@ -91,7 +91,7 @@ pub(super) fn held_status(error: &HeldError) -> Status {
             AppendError::Closed
             | AppendError::Poisoned
             | AppendError::Fenced { .. }
-            | AppendError::AwaitsMessageIds,
+            | AppendError::LacksMessageIds,
         ) => status(Code::Unavailable, "PARTITION_OFFLINE", message),
         HeldError::Append(AppendError::StorageFull) => {
             retry(Code::ResourceExhausted, "DISK_FULL", message)

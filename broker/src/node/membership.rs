@@ -176,7 +176,7 @@ pub(super) fn set_call_handler(member: Option<&Arc<ClusterMember>>, broker: &Arc
     }));
 }
 
-/// Takes part in the cluster, after the partitions were opened.
+/// Takes part in the cluster, after the partitions were opened. A node that runs alone does one task of the controller itself.
 pub(super) fn take_part(
     broker: &Arc<Broker>,
     data_dir: &Arc<DataDir>,
@@ -192,5 +192,9 @@ pub(super) fn take_part(
         tasks.spawn("sharing limits of deliveries", limits);
         let run = Arc::clone(member).run(Arc::clone(&broker.registry), stopped);
         tasks.spawn("taking part in the cluster", run);
+    } else {
+        let (metadata, registry) = (broker.metadata.clone(), Arc::clone(&broker.registry));
+        let expire = cluster::single_node::expire_marks(metadata, registry, stopped);
+        tasks.spawn("expiring lost message ids", expire);
     }
 }

@@ -3,7 +3,7 @@
 use std::{net::SocketAddr, sync::Arc};
 
 use anyhow::Context;
-use cluster::{ClientAddress, ClusterMember, replicas::ReplicaManager};
+use cluster::{ClientAddress, ClusterMember, replicas::ReplicaManager, single_node};
 use metadata::{Image, Metadata, MetadataOptions, PartitionState, level::Level};
 use partition::{
     Registry, RegistryOptions, firing::fire_loop::FireHandle, held::key_index::KeyIndex,
@@ -106,6 +106,13 @@ pub(super) async fn open(
             replicas
         });
     super::follow::reconcile(&registry, &metadata, replicas.as_ref()).await?;
+    if member.is_none()
+        && single_node::mark_lost_ids(&metadata, &registry)
+            .await
+            .context("cannot note which message ids are lost")?
+    {
+        super::follow::reconcile(&registry, &metadata, None).await?;
+    }
     Ok(Opened {
         metrics,
         metadata,

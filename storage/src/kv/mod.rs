@@ -101,6 +101,18 @@ impl KvError {
             Self::Io { .. } => false,
         }
     }
+
+    /// Returns whether the process lacks space, open files or a permission. The stored bytes may well be intact.
+    pub fn lacks_resources(&self) -> bool {
+        const CAUSES: [&str; 4] = [
+            "No space left on device",
+            "Disk quota exceeded",
+            "Too many open files",
+            "Permission denied",
+        ];
+        let text = self.to_string();
+        CAUSES.iter().any(|cause| text.contains(cause))
+    }
 }
 
 /// An open store.
@@ -214,21 +226,9 @@ impl Kv {
         })
     }
 
-    /// Reserves space for the next start, which frees it. Called after this start has written its own files. If the disk is nearly full, reserves
-    /// what is left.
+    /// Reserves space for the next start, which frees it. Called after this start has written its own files.
     pub fn keep_room(&self) {
-        let kept = RealDisk
-            .open(&spare(&self.path), OpenMode::Create)
-            .and_then(|file| {
-                file.allocate(0, SPARE_BYTES).or_else(|_| {
-                    // Some file systems allocate nothing if the space is too small.
-                    let mut pieces = (0..SPARE_BYTES).step_by(SPARE_PIECE);
-                    pieces.try_for_each(|at| file.allocate(at, SPARE_PIECE as u64))
-                })
-            });
-        if let Err(error) = kept {
-            tracing::warn!(store = %self.path.display(), %error, "less room than wanted could be kept for the next start");
-        }
+        keep_room(&self.path);
     }
 
     /// Returns the value of a key.
@@ -322,6 +322,22 @@ fn hex(bytes: &[u8]) -> String {
         let _ = write!(hex, "{byte:02x}");
         hex
     })
+}
+
+/// Fills the spare file of a store. If the disk is nearly full, reserves what is left.
+fn keep_room(store: &Path) {
+    let kept = RealDisk
+        .open(&spare(store), OpenMode::Create)
+        .and_then(|file| {
+            file.allocate(0, SPARE_BYTES).or_else(|_| {
+                // Some file systems allocate nothing if the space is too small.
+                let mut pieces = (0..SPARE_BYTES).step_by(SPARE_PIECE);
+                pieces.try_for_each(|at| file.allocate(at, SPARE_PIECE as u64))
+            })
+        });
+    if let Err(error) = kept {
+        tracing::warn!(store = %store.display(), %error, "less room than wanted could be kept for the next start");
+    }
 }
 
 fn spare(store: &Path) -> PathBuf {

@@ -127,6 +127,7 @@ impl Runs {
             return Err(failed(io::Error::other("an earlier run has found damage")));
         }
         std::fs::create_dir_all(path).map_err(failed)?;
+        let _ = std::fs::remove_file(super::spare(path));
         let columns = [(COLUMN, options.clone())];
         let db =
             Db::open_cf_with_opts(&options, path, columns).map_err(|source| KvError::Store {
@@ -150,6 +151,7 @@ impl Runs {
             return Err(failed(io::Error::other(why)));
         }
         store.last_run.store(last_run, Ordering::Relaxed);
+        super::keep_room(path);
         Ok(store)
     }
 

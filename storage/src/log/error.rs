@@ -65,11 +65,11 @@ pub enum AppendError {
         /// The epoch of the log.
         current: LeaderEpoch,
     },
-    /// The leader cannot recognize duplicates, because only another replica has the message ids of removed records.
+    /// The leader cannot recognize duplicates, because it lacks the message ids of removed records.
     #[error(
-        "the leader lacks message ids that another replica has; chronosctl cluster health names it"
+        "the leader lacks the message ids of removed records; chronosctl cluster health says what to do"
     )]
-    AwaitsMessageIds,
+    LacksMessageIds,
     /// Copied units do not follow the log end, or are damaged.
     #[error("the units of the leader do not fit the log: {0}")]
     Unfit(String),

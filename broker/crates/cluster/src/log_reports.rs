@@ -11,7 +11,6 @@ use metadata::{Image, Metadata, level::Level};
 use partition::Registry;
 use replication::{
     election::CandidateLog,
-    lacking_ids::expiry,
     repair::{self, Condition},
 };
 use tokio_util::sync::CancellationToken;
@@ -98,19 +97,12 @@ fn damage(image: &Image, registry: &Registry) -> Option<ControlRequest> {
 
 /// Returns a request for the replicas that are about to lack message ids, and for those whose lacking ids have expired.
 fn lacking_ids(image: &Image, registry: &Registry) -> Option<ControlRequest> {
-    let (node, now_ms) = (registry.node_id(), registry.now().0);
-    let (mut lacking, mut expired) = (Vec::new(), Vec::new());
+    let node = registry.node_id();
+    let (mut lacking, expired) = (Vec::new(), registry.expired_ids(image));
     for replica in registry.following() {
         // The replica sets it again until the metadata has it.
         let at = replica.lacks_ids_to.swap(0, Relaxed);
         lacking.extend((at > 0).then_some(((replica.key.topic, replica.key.index), at)));
-    }
-    for topic in image.topics.values() {
-        for (index, partition) in (0i32..).zip(&topic.partitions) {
-            let has_expired = |at: &&i64| expiry(**at, registry.dedup_window_ms(topic)) <= now_ms;
-            let at = partition.lacking_ids.get(&node).filter(has_expired);
-            expired.extend(at.map(|at| ((topic.id, index), *at)));
-        }
     }
     let has_news = !lacking.is_empty() || !expired.is_empty();
     has_news.then_some(ControlRequest::SetLackingIds {
@@ -126,7 +118,7 @@ pub(super) async fn report_lost_ids(
     image: &Image,
     registry: &Registry,
 ) -> bool {
-    let Some((at_ms, keys)) = registry
+    let Some(lacking) = registry
         .lost_ids(image)
         .filter(|_| image.level >= Level::LACKING_IDS)
     else {
@@ -134,15 +126,12 @@ pub(super) async fn report_lost_ids(
     };
     let request = ControlRequest::SetLackingIds {
         node: registry.node_id(),
-        lacking: keys
-            .iter()
-            .map(|key| ((key.topic, key.index), at_ms))
-            .collect(),
+        lacking: lacking.clone(),
         expired: Vec::new(),
     };
     let is_reported = matches!(member.control(request).await, ControlResponse::Done { .. });
     if is_reported {
-        registry.forget_loss_of_ids();
+        registry.forget_loss_of_ids(&lacking);
     }
     is_reported
 }

@@ -5,7 +5,10 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use replication::partition::{ConfiguredPartition, NodeState, Nodes, PartitionState};
+use replication::{
+    lacking_ids::free_lost_ids,
+    partition::{ConfiguredPartition, NodeState, Nodes, PartitionState},
+};
 use security::Protocol;
 use serde::{Deserialize, Serialize};
 use storage::units::TopicId;
@@ -219,13 +222,23 @@ impl Image {
         self.brokers.values().any(|broker| broker.member.is_some())
     }
 
+    /// Frees the message ids that no replica has. Below [`Level::COPIED_IDS`] they were free, and an upgrade must not stop producers.
+    pub(super) fn free_lost_ids(&mut self) {
+        for topic in self.topics.values_mut() {
+            Arc::make_mut(topic)
+                .partitions
+                .iter_mut()
+                .for_each(free_lost_ids);
+        }
+    }
+
     /// Returns a partition of a topic for the rules of replication.
     pub fn rules(&self, topic: &Topic, partition: &PartitionState) -> ConfiguredPartition {
         ConfiguredPartition {
             state: partition.clone(),
             min_insync_replicas: self
                 .min_insync_replicas(&topic.configs, partition.replica_count()),
-            copies_ids: self.level >= Level::COPIED_IDS,
+            copies_ids: self.level >= Level::COPIED_IDS || !self.has_members(),
         }
     }
 }

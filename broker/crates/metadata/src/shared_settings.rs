@@ -70,6 +70,9 @@ impl Image {
     /// Raises the level. `settings` count only if the cluster had no shared ones: afterwards, only the declarations of all nodes change them.
     pub(super) fn raise_level(&mut self, level: Level, settings: SettingValues) -> Outcome {
         let shared_before = self.shares_settings();
+        if self.has_members() && self.level < Level::COPIED_IDS && level >= Level::COPIED_IDS {
+            self.free_lost_ids();
+        }
         self.level = self.level.max(level);
         if self.shares_settings() && !shared_before {
             if !self.has_members() {

@@ -1,6 +1,8 @@
 //! Finds the damaged replicas of a node, and says what happens to them.
 
 use metadata::{Image, PartitionState, level::Level};
+use replication::lacking_ids::Lack;
+use settings::topic_config::LOST_IDS;
 use storage::units::PartitionKey;
 
 use super::{Problem, Reason, problem};
@@ -52,6 +54,18 @@ pub(super) fn problems(broker: &Broker) -> Vec<Problem> {
         problem(Reason::Damaged, "", why)
     });
     named.chain(failing).collect()
+}
+
+/// Returns the partitions that refuse records because no replica has all their message ids.
+pub(super) fn lost_ids(broker: &Broker) -> impl Iterator<Item = Problem> {
+    let online = broker.registry.online().into_iter();
+    online.filter(|p| p.lack_of_ids() == Some(Lack::Lost)).map(|partition| {
+        let topic = &partition.topic;
+        let why = format!(
+            "the message ids of removed records are lost, so records with an id are refused for up to chronos.dedup.window.ms. To accept them, and possibly store some twice, run: chronosctl topic alter {topic} -c {LOST_IDS}=free"
+        );
+        problem(Reason::IdsLost, format!("{topic}-{}", partition.key.index), why)
+    })
 }
 
 fn next_step(image: &Image, partition: &PartitionState, node: i32) -> &'static str {

@@ -50,14 +50,15 @@ fn a_store_whose_manifest_ends_early_has_all_runs_or_is_refused() {
     let mut refused = 0;
     for missing in (1..400).step_by(30) {
         let dir = tempfile::tempdir().unwrap();
-        let open = || Runs::open(dir.path(), Arc::new(|_, _| false));
+        let path = dir.path().join("runs");
+        let open = || Runs::open(&path, Arc::new(|_, _| false));
         let runs = open().unwrap();
         for name in [1, 2] {
             runs.take_in(run(&[(1, name, 7)], &[])).unwrap();
         }
         drop(runs);
-        let current = std::fs::read_to_string(dir.path().join("CURRENT")).unwrap();
-        let manifest = dir.path().join(current.trim());
+        let current = std::fs::read_to_string(path.join("CURRENT")).unwrap();
+        let manifest = path.join(current.trim());
         let all = std::fs::read(&manifest).unwrap();
         std::fs::write(&manifest, &all[..all.len().saturating_sub(missing)]).unwrap();
         match open() {

@@ -257,7 +257,7 @@ impl<'a> Draft<'a> {
     }
 
     /// Notes which replicas of a node lack message ids, and which do not any more.
-    pub(super) fn set_lacking_ids(
+    pub(crate) fn set_lacking_ids(
         &mut self,
         node: i32,
         lacking: &[(PartitionId, i64)],

@@ -5,12 +5,13 @@ mod replicas;
 
 use std::{
     hash::{DefaultHasher, Hash, Hasher},
-    sync::{Arc, atomic::AtomicBool},
+    sync::Arc,
 };
 
 use bytes::Bytes;
 use kafka_compat::message_ids::{IdSet, MessageId, MessageIdHash};
 use parking_lot::Mutex;
+use replication::lacking_ids::Lack;
 use storage::{
     blocking,
     control::MarkerKind,
@@ -47,8 +48,8 @@ pub(super) struct Dedup {
     recent: Mutex<RecentIds>,
     pub(super) index: Arc<MessageIdIndex>,
     hash: MessageIdHash,
-    /// Whether another replica has ids that this one lacks.
-    awaits_ids: AtomicBool,
+    /// Why this replica cannot recognize all duplicates.
+    lack: Mutex<Option<Lack>>,
     /// Notified when a transaction has ended.
     ended: Notify,
     requests: Mutex<Requests<(Vec<Seen>, Offset)>>,
@@ -115,7 +116,7 @@ impl Dedup {
         Self {
             recent: Mutex::new(state.recent),
             hash: state.index.hash(partition),
-            awaits_ids: AtomicBool::new(false),
+            lack: Mutex::default(),
             index: state.index,
             ended: Notify::new(),
             requests: Mutex::default(),
@@ -160,8 +161,8 @@ impl Partition {
 
     /// Looks up these ids in the index. May read from the disk.
     pub fn stored_ids(&self, ids: &[(i32, MessageId)]) -> Result<Stored, AppendError> {
-        if self.awaits_ids() && !ids.is_empty() {
-            return Err(AppendError::AwaitsMessageIds);
+        if !ids.is_empty() && self.lack_of_ids().is_some() {
+            return Err(AppendError::LacksMessageIds);
         }
         let (owner, generation) = {
             let recent = blocking::lock_in_place(&self.dedup.recent);
@@ -393,7 +394,7 @@ impl Partition {
     /// them otherwise. Blocks on the disk. A crash after the removal loses the ids that stay in memory.
     pub fn save_ids_before_removal(&self) -> Flushed {
         // The replica that has the ids must be able to continue its log.
-        if self.awaits_ids() {
+        if self.lack_of_ids() == Some(Lack::Awaited) {
             return Flushed::ReplicasLag;
         }
         let closed_to = self.log().closed_to();

@@ -1,8 +1,8 @@
 //! The part of a leader in the copy of message ids between replicas (ADR 26).
 
-use std::sync::atomic::Ordering::Relaxed;
-
 use anyhow::ensure;
+use replication::lacking_ids::Lack;
+use tracing::{info, warn};
 
 use super::flush::{Flushed, flush};
 use crate::{
@@ -11,16 +11,32 @@ use crate::{
 };
 
 impl Partition {
-    /// Notes whether another replica has message ids that this one lacks. Lookups fail then.
-    pub(crate) fn set_awaits_ids(&self, awaits_ids: bool) {
-        if !self.dedup.awaits_ids.swap(awaits_ids, Relaxed) && awaits_ids {
-            tracing::warn!(topic = %self.topic, partition = self.key.index, why = "only another replica has the ids of removed records",
-                "records with message ids wait for another leader");
+    /// Notes whether this replica lacks message ids. Lookups fail then.
+    pub(crate) fn set_lack_of_ids(&self, lack: Option<Lack>) {
+        if std::mem::replace(&mut *self.dedup.lack.lock(), lack) == lack {
+            return;
         }
+        let (topic, partition) = (&*self.topic, self.key.index);
+        let why = match lack {
+            Some(Lack::Awaited) => "only another replica has the ids of removed records",
+            Some(Lack::Lost) => "the ids of removed records are lost",
+            None => {
+                info!(
+                    topic,
+                    partition, "records with message ids are accepted again"
+                );
+                return;
+            }
+        };
+        warn!(
+            topic,
+            partition, why, "records with message ids are refused; see chronosctl cluster health"
+        );
     }
 
-    pub(super) fn awaits_ids(&self) -> bool {
-        self.dedup.awaits_ids.load(Relaxed)
+    /// Returns why records with message ids are refused, if they are.
+    pub fn lack_of_ids(&self) -> Option<Lack> {
+        *self.dedup.lack.lock()
     }
 
     /// Returns a page of the message ids for another replica, and its entries; `None` if there are no ids. Blocks on the disk.

@@ -39,7 +39,6 @@ use uuid::Uuid;
 
 use self::sync_count::SyncCount;
 use super::error::RecoveryError;
-use crate::reserve::disk_space;
 
 /// An index with fewer than twice this many keys is never swept.
 const SWEEP_LEAST: u64 = 5_000;
@@ -49,8 +48,6 @@ const KEYS_PER_READ: usize = 10_000;
 const LAST_ID: &[u8] = b"";
 /// The position of the schedule key in an entry's name, after the topic id and the partition.
 const KEY_AT: usize = 20;
-/// With less free space, a store may fail to open without being damaged.
-const OPEN_BYTES: u64 = 64 << 20;
 
 /// The keys of all partitions.
 #[derive(Debug)]
@@ -112,7 +109,7 @@ impl KeyIndex {
         let fault = match &index {
             Ok(index) => syncs.verify(index.existing().as_deref()).err(),
             // The timers would be lost for nothing.
-            Err(error) if !error.is_damage() && lacks_space(data_dir.path()) => return index,
+            Err(error) if error.lacks_resources() => return index,
             Err(error) => Some(error.to_string()),
         };
         if let Some(why) = fault {
@@ -444,10 +441,6 @@ fn zones_entry(partition: PartitionKey) -> Vec<u8> {
 fn failed_at(path: &Path) -> impl FnOnce(io::Error) -> KvError {
     let path = path.to_owned();
     |source| KvError::Io { path, source }
-}
-
-fn lacks_space(folder: &Path) -> bool {
-    disk_space(folder).is_some_and(|disk| disk.free < OPEN_BYTES)
 }
 
 /// Removes the timer files of all partitions durably.

@@ -109,7 +109,7 @@ pub struct MessageIdIndex {
 type Windows = Arc<RwLock<HashMap<Owner, i64>>>;
 
 impl MessageIdIndex {
-    /// Opens the index in the folder of a node. If there is none, it is created with the first run. An index that cannot be read is deleted, and
+    /// Opens the index in the folder of a node. If there is none, it is created with the first run. A damaged index is deleted, and
     /// built again from the logs.
     pub fn open(
         folder: &Path,
@@ -123,10 +123,13 @@ impl MessageIdIndex {
             .join("CURRENT")
             .exists()
             .then(|| open_store(path, &windows, &clock).and_then(Opened::read));
-        let opened = opened.transpose().unwrap_or_else(|error| {
-            warn!(%error, "the index of message ids cannot be read: it is made anew from the logs");
-            None
-        });
+        let opened = match opened.transpose() {
+            Err(error) if !error.lacks_resources() => {
+                warn!(%error, "the index of message ids cannot be read: it is made anew from the logs");
+                None
+            }
+            opened => opened?,
+        };
         let loss = Loss::find(folder, path, opened.is_some(), clock.wall().0)?;
         let opened = opened.unwrap_or_else(Opened::nothing);
         let is_empty = opened.store.is_none();

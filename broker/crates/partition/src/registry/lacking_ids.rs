@@ -4,52 +4,108 @@ use std::sync::{Arc, atomic::Ordering::Relaxed};
 
 use anyhow::{Context, ensure};
 use metadata::Image;
-use replication::lacking_ids::expiry;
+use replication::lacking_ids::{Lack, expiry};
 use settings::TopicConfig;
 use storage::{
     log::Log,
     units::{Offset, PartitionKey},
 };
 
-use super::Registry;
+use super::{IdMarks, Registry};
 use crate::{
     Replica, Slot,
     message_ids::{IdPage, IncomingIds},
 };
 
+/// Returns the time by which the removed records of a log were appended; `None` if none of them can have had a message id.
+fn removed_by(log: &Log, config: &TopicConfig) -> Option<i64> {
+    let (kept, none_below) = (log.first_kept(), log.no_ids_below().unwrap_or_default());
+    let is_compacted =
+        config.compaction.is_some() && log.closed_to() > kept || log.compacted_to() > Offset(0);
+    let has_removed = kept > none_below || is_compacted && none_below == Offset(0);
+    let first_kept_ms = log.describe(kept, kept).first_kept_ms;
+    (has_removed && log.may_have_message_ids())
+        .then(|| first_kept_ms.filter(|_| !is_compacted).unwrap_or(i64::MAX))
+}
+
 impl Registry {
-    /// Returns when the index of message ids was lost, and the replicas that cannot read all their ids from the log again; `None` if there is no loss to
-    /// report.
-    pub fn lost_ids(&self, image: &Image) -> Option<(i64, Vec<PartitionKey>)> {
-        let at_ms = self.options.dedup.loss.at_ms()?;
-        let mut lost = Vec::new();
+    /// Returns the mark of a replica that has lost its index at `at_ms`; `None` if its log has all ids that count.
+    fn mark_of_loss(
+        &self,
+        log: Option<&Arc<Log>>,
+        config: &TopicConfig,
+        at_ms: i64,
+    ) -> Option<i64> {
+        let by = log
+            .map_or(Some(at_ms), |log| removed_by(log, config))?
+            .min(at_ms);
+        (expiry(by, config.dedup_window_ms) > self.now().0).then_some(by)
+    }
+
+    /// Notes the loss if a new leader is about to drop its index, because its log has lost records that the index covers. Returns what it lacks then.
+    pub(super) fn note_dropped_ids(
+        &self,
+        key: PartitionKey,
+        log: &Arc<Log>,
+        config: &TopicConfig,
+    ) -> Option<Lack> {
+        if self.ids_covered_to(key) <= log.offsets().log_end {
+            return None;
+        }
+        log.has_message_ids();
+        let by = self.mark_of_loss(Some(log), config, self.now().0)?;
+        self.dropped_ids.lock().push(((key.topic, key.index), by));
+        self.has_ended_level.load(Relaxed).then_some(Lack::Lost)
+    }
+
+    /// Returns the replicas that cannot read all ids of a lost index from their log again; `None` if there is no loss to report.
+    pub fn lost_ids(&self, image: &Image) -> Option<IdMarks> {
+        let mut lost = self.dropped_ids.lock().clone();
+        let Some(at_ms) = self.options.dedup.loss.at_ms() else {
+            return (!lost.is_empty()).then_some(lost);
+        };
         for topic in image.topics.values().filter(|topic| !topic.internal) {
             let config = TopicConfig::resolve(&topic.configs, &self.options.config.get());
-            if expiry(at_ms, config.dedup_window_ms) <= self.now().0 {
-                continue;
-            }
-            let has_removed_ids = |log: &Arc<Log>| {
-                let is_compacted = config.compaction.is_some() || log.compacted_to() > Offset(0);
-                let none_below = log.no_ids_below().unwrap_or_default();
-                log.may_have_message_ids()
-                    && (log.first_kept() > none_below || is_compacted && none_below == Offset(0))
-            };
-            for (index, state) in (0i32..).zip(&topic.partitions) {
-                let key = PartitionKey {
+            let mark_of = |index| {
+                let slot = self.get(PartitionKey {
                     topic: topic.id,
                     index,
+                })?;
+                Some((
+                    (topic.id, index),
+                    self.mark_of_loss(slot.log(), &config, at_ms)?,
+                ))
+            };
+            lost.extend((0..).take(topic.partitions.len()).filter_map(mark_of));
+        }
+        Some(lost)
+    }
+
+    /// Returns the marks of this node whose ids do not count any more: their window has passed, or they are lost and the topic frees such ids.
+    pub fn expired_ids(&self, image: &Image) -> IdMarks {
+        let (node, mut expired) = (self.options.node_id, Vec::new());
+        for topic in image.topics.values() {
+            for (index, state) in (0i32..).zip(&topic.partitions) {
+                let Some(at) = state.lacking_ids.get(&node).copied() else {
+                    continue;
                 };
-                let lacks_ids = |slot: Slot| slot.log().is_none_or(has_removed_ids);
-                if state.replicas.len() > 1 && self.get(key).is_some_and(lacks_ids) {
-                    lost.push(key);
+                let config = TopicConfig::resolve(&topic.configs, &self.options.config.get());
+                let is_freed = config.frees_lost_ids
+                    && state.leader == Some(node)
+                    && image.rules(topic, state).lack_of(node) == Some(Lack::Lost);
+                if is_freed || expiry(at, config.dedup_window_ms) <= self.now().0 {
+                    expired.push(((topic.id, index), at));
                 }
             }
         }
-        Some((at_ms, lost))
+        expired
     }
 
     /// Notes that the metadata has the result of [`Self::lost_ids`].
-    pub fn forget_loss_of_ids(&self) {
+    pub fn forget_loss_of_ids(&self, reported: &IdMarks) {
+        self.dropped_ids
+            .lock()
+            .retain(|mark| !reported.contains(mark));
         self.options.dedup.loss.forget();
     }
 

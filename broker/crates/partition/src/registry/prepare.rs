@@ -14,7 +14,6 @@ use std::{
     time::Duration,
 };
 
-use metadata::Topic;
 use parking_lot::{Mutex, MutexGuard};
 use scheduler::{StoreError, StoreOptions, TimerStore};
 use settings::TopicConfig;
@@ -297,11 +296,6 @@ impl Registry {
         let index = &self.options.dedup;
         let owner = index.mark(key).map(|mark| mark.owner);
         index.keep_for(owner, config.dedup_window_ms);
-    }
-
-    /// Returns how long a topic keeps message ids.
-    pub fn dedup_window_ms(&self, topic: &Topic) -> i64 {
-        TopicConfig::resolve(&topic.configs, &self.options.config.get()).dedup_window_ms
     }
 
     fn keys_of(&self, replica: &Replica) -> PartitionKeys<'_> {

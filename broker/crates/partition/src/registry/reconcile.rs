@@ -10,7 +10,7 @@ use std::{
 };
 
 use metadata::{Image, Topic};
-use replication::repair;
+use replication::{lacking_ids::Lack, repair};
 use scheduler::{StoreOptions, TimerStore};
 use settings::{Config, TopicConfig};
 use storage::{
@@ -46,7 +46,7 @@ struct Missing<'a> {
     /// The node that leads; `None` while there is no leader.
     leader: Option<i32>,
     has_other_copy: bool,
-    awaits_ids: bool,
+    lack: Option<Lack>,
     config: Arc<TopicConfig>,
     /// Why no new log may be made in the place of a lost one; `None` if the log can be opened.
     lost: Option<MissingFolder>,
@@ -179,10 +179,10 @@ impl Registry {
             let leads = !self.options.is_member || leader == Some(self.options.node_id);
             let slot = self.get(key);
             let has_other_copy = image.has_other_copy(replica, self.options.node_id);
-            let awaits_ids = !replica.lacking_ids.is_empty()
-                && image.rules(topic, replica).awaits_ids(self.options.node_id);
+            let mark = replica.lacking_ids.get(&self.options.node_id);
+            let lack = mark.and_then(|_| image.rules(topic, replica).lack_of(self.options.node_id));
             if let Some(Slot::Online(partition)) = &slot {
-                partition.set_awaits_ids(awaits_ids);
+                partition.set_lack_of_ids(lack);
                 partition.held().set_other_copy(has_other_copy);
             }
             let lost = match slot {
@@ -214,7 +214,7 @@ impl Registry {
                 epoch: LeaderEpoch(replica.leader_epoch),
                 leader,
                 has_other_copy,
-                awaits_ids,
+                lack,
                 config: Arc::clone(&config),
                 lost,
             });
@@ -428,6 +428,7 @@ impl Registry {
             },
             now: o.clock.wall(),
         };
+        let dropped = self.note_dropped_ids(key, log, config);
         let recent = message_ids::open(log, &o.dedup, rules)?;
         let waiting = held.size().records;
         held.set_ended_level(self.has_ended_level.load(Ordering::Relaxed));
@@ -438,7 +439,7 @@ impl Registry {
         };
         let metrics = o.metrics.topic(&topic.name);
         let partition = Partition::new(held, ids, *epoch, Arc::clone(config), metrics);
-        partition.set_awaits_ids(missing.awaits_ids);
+        partition.set_lack_of_ids(missing.lack.or(dropped));
         // The first retention pass finds out which records are needed.
         partition.set_needed([Some(NeededRecords::ALL); 3]);
         let partition = Arc::new(partition);

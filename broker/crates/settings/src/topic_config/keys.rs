@@ -64,12 +64,18 @@ const I32: i64 = i32::MAX as i64;
 const I64: i64 = i64::MAX;
 
 /// All topic settings, sorted by name.
-pub(super) const TOPIC_KEYS: [Key; 43] = [
+pub(super) const TOPIC_KEYS: [Key; 44] = [
     acts(
         super::COPIED_HEADERS,
         Kind::OneOf(&["ignore", "obey"]),
         Value("ignore"),
         "Whether a message id, schedule key, deadline or past delivery time acts again if a consumer has copied it from a stored record. Topics from before release 0.3.0 have the default obey.",
+    ),
+    acts(
+        super::LOST_IDS,
+        Kind::OneOf(&["refuse", "free"]),
+        Value("refuse"),
+        "What happens if all replicas have lost the message ids of removed records. With refuse, records with a message id are refused until the lost ids have expired. With free, they are accepted, and one with a lost id is stored again.",
     ),
     acts(
         "chronos.dedup.window.ms",

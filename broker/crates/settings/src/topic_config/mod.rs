@@ -22,6 +22,8 @@ pub const PARTITION_CHECK: &str = "chronos.schedule.partition.check";
 pub const COPIED_HEADERS: &str = "chronos.copied.headers";
 /// The setting that decides about records with invalid headers.
 pub const INVALID_HEADERS: &str = "chronos.invalid.headers";
+/// The setting that decides about message ids that no replica has any more.
+pub const LOST_IDS: &str = "chronos.dedup.lost.ids";
 
 /// Checks the settings of a topic. An error says in Kafka's words what is wrong. Source: Apache Kafka, `LogConfig.validate`.
 pub fn validate(own: &BTreeMap<String, String>, broker: &Config) -> Result<(), String> {

@@ -19,6 +19,8 @@ pub struct TopicConfig {
     pub schedule_enable: bool,
     /// `chronos.dedup.window.ms`; 0 if `chronos.schedule.enable` is false, because headers are not read then.
     pub dedup_window_ms: i64,
+    /// Whether `chronos.dedup.lost.ids` is `free`.
+    pub frees_lost_ids: bool,
     /// `chronos.schedule.max.pending.records`
     pub max_pending_records: Option<u64>,
     /// `chronos.schedule.max.pending.bytes`
@@ -78,6 +80,7 @@ impl TopicConfig {
             } else {
                 0
             },
+            frees_lost_ids: text(super::LOST_IDS) == "free",
             max_pending_records: at_least_0("chronos.schedule.max.pending.records"),
             max_pending_bytes: at_least_0("chronos.schedule.max.pending.bytes"),
             max_deliveries: if broker.deliveries_paused {

@@ -36,17 +36,22 @@ impl Loss {
         };
         if is_open {
             loss.note_store();
-        } else if index.exists() || index.with_extension("filter").exists() || loss.witness.exists()
-        {
-            loss.give_up(index, now_ms).map_err(|source| KvError::Io {
-                path: index.to_path_buf(),
-                source,
-            })?;
+            return Ok(loss);
         }
+        // A folder without any of these is left from a creation that has failed.
+        if has_tables(index) || index.with_extension("filter").exists() || loss.witness.exists() {
+            loss.note_loss(index, now_ms);
+        }
+        unless_missing(fs::remove_dir_all(index)).map_err(|source| KvError::Io {
+            path: index.to_path_buf(),
+            source,
+        })?;
         Ok(loss)
     }
 
-    fn give_up(&self, index: &Path, now_ms: i64) -> io::Result<()> {
+    fn note_loss(&self, index: &Path, now_ms: i64) {
+        // On a full disk, the note needs this space.
+        let _ = fs::remove_file(index.with_extension("spare"));
         *self.at_ms.lock() = Some(now_ms);
         let noted = fs::create_dir_all(index).and_then(|()| {
             checkpoint::replace(&RealDisk, &self.note, now_ms.to_string().as_bytes())
@@ -54,7 +59,6 @@ impl Loss {
         if let Err(error) = noted.and_then(|()| unless_missing(fs::remove_file(&self.witness))) {
             warn!(file = %self.note.display(), %error, "the loss of the index of message ids cannot be noted");
         }
-        unless_missing(fs::remove_dir_all(index))
     }
 
     /// Notes that there is an index.
@@ -78,6 +82,11 @@ impl Loss {
             warn!(file = %self.note.display(), %error, "the note cannot be removed; the next start copies message ids again");
         }
     }
+}
+
+fn has_tables(index: &Path) -> bool {
+    let mut files = fs::read_dir(index).into_iter().flatten().flatten();
+    files.any(|file| file.path().extension().is_some_and(|kind| kind == "sst"))
 }
 
 fn unless_missing(removed: io::Result<()>) -> io::Result<()> {

@@ -78,8 +78,9 @@ def test_giving_up_the_end_of_a_log_does_not_free_the_ids_before_it(scratch: Pat
 def test_a_start_on_a_full_disk_keeps_the_ids(small_disk: SmallDisk, scratch: Path) -> None:
     with Node(small_disk.path / "data", scratch / "node.log", [QUICK_RETENTION]) as node:
         removed_ids(node)
-        for _ in range(2):
-            node.kill()
+        send_all(node.kafka, TOPIC, ["held"], headers={"chronos-deliver-after": "1h", "chronos-schedule-key": "key"})
+        for end in [node.kill, lambda: node.stop(WAIT_S)] * 2:
+            end()
             small_disk.leave(0)
             node.start()
         small_disk.resize(ROOMY)

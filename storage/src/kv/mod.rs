@@ -211,6 +211,8 @@ impl Kv {
         }
         options.set_max_open_files(64);
         options.set_keep_log_file_num(2);
+        // The default would take all spare space of a full disk.
+        options.set_manifest_preallocation_size(0);
         options.set_max_background_jobs(1);
         let _ = std::fs::remove_file(spare(path));
         let db = DB::open(&options, path).map_err(|source| KvError::Store {

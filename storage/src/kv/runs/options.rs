@@ -59,6 +59,8 @@ pub(super) fn options(cache: &Cache, rule: Rule, merging: Arc<Merging>) -> Optio
     options.set_write_buffer_size(1 << 20);
     options.set_max_open_files(256);
     options.set_keep_log_file_num(2);
+    // The default would take all spare space of a full disk.
+    options.set_manifest_preallocation_size(0);
     options.set_max_background_jobs(2);
     options.set_compaction_filter("too-old", move |_level: u32, key: &[u8], value: &[u8]| {
         merging.merged();

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from harness.clients import admin, create_topic, send_all
+from harness.clients import admin, create_topic, producer, read_all, send_all
 from harness.cluster import Cluster
 from harness.disks import ROOMY, SmallDisk
 from harness.node import Node
@@ -61,6 +61,24 @@ def test_a_single_node_refuses_ids_until_the_lost_ones_do_not_count(scratch: Pat
             node.start()
             assert (send_once(node, "id-0"), send_once(node, "a", "kept")) == ("NOT_ENOUGH_REPLICAS", 0)
         expect_refusal_until(node, setting)
+
+
+def test_the_loss_is_noticed_if_compaction_has_left_no_record_with_an_id(scratch: Path) -> None:
+    with Node(scratch / "data", scratch / "node.log", ["log.cleaner.backoff.ms=100"]) as node:
+        create_topic(node.kafka, TOPIC, config={"cleanup.policy": "compact", "segment.ms": "100", "min.cleanable.dirty.ratio": "0"})
+        sender = producer(node.kafka)
+        sender.produce(TOPIC, "first", "key", headers={"chronos-message-id": "id-0"})
+
+        def is_replaced() -> bool:
+            sender.produce(TOPIC, "later", "key")
+            assert sender.flush(WAIT_S) == 0
+            return all(record.value() == b"later" for record in read_all(node.kafka, TOPIC).values())
+
+        wait_until("the first record is removed", is_replaced, WAIT_S, 0.2)
+        node.kill()
+        shutil.rmtree(node.data / "1/index")
+        node.start()
+        assert lost(node) == [PARTITION]
 
 
 def test_giving_up_the_end_of_a_log_does_not_free_the_ids_before_it(scratch: Path) -> None:

@@ -290,6 +290,10 @@ impl CompactionHooks for CompactionContext<'_> {
         if partition.save_ids_before_removal() != Flushed::All {
             return Err(io::Error::other("message ids cannot be saved"));
         }
+        if self.registry.ids_covered_to(partition.key).0 > 0 {
+            // If the index gets lost, only the checkpoint may show that the log has had message ids.
+            partition.log().checkpoint(self.registry.now().0)?;
+        }
         let held = partition.held();
         held.checkpoint_for_removal(self.registry.now()).map(|_| ())
     }

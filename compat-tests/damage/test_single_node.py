@@ -13,7 +13,7 @@ from harness.probes import health
 from harness.waiting import wait_until
 
 from .cells import OF_INDEXES, OF_PARTITION, OF_SMALL_FILES, Cell, named
-from .content import PADDING, SETTINGS, WAIT_S, Content
+from .content import COMPACTED, PADDING, SETTINGS, WAIT_S, Content
 
 
 def run(scratch: Path, of_partitions: list[Cell], of_node: list[Cell]) -> None:
@@ -37,7 +37,7 @@ def run(scratch: Path, of_partitions: list[Cell], of_node: list[Cell]) -> None:
         for cell in [cell for cell in of_partitions if cell.name in reported and "-segment." not in cell.name and cell.name != "new.sector"]:
             dumped = node.ctl("wal", "dump", "--records", str(node.partition_dir(cell.name))).stdout
             assert len([value for value in [*content.visible, *content.held] if value + PADDING not in dumped]) <= 1, f"{cell.name}: intact records cannot be saved"
-        for cell in [cell for cell in of_partitions if cell.name.endswith(("-segment.missing", "-segment.shortened")) and cell.name.startswith("active")]:
+        for cell in [cell for cell in of_partitions if cell.name.endswith(("-segment.missing", "active-segment.shortened")) and not cell.name.startswith(COMPACTED)]:
             assert node.ctl("wal", "dump", str(node.partition_dir(cell.name))).returncode == 1, f"{cell.name}: the dump seems complete"
         content.topics = [topic for topic in content.topics if topic not in reported]
         content.write_after_damage()
@@ -48,7 +48,7 @@ def run(scratch: Path, of_partitions: list[Cell], of_node: list[Cell]) -> None:
 
 @pytest.mark.takes(seconds=10)
 def test_a_sample_of_damage_is_named_or_has_no_effect(scratch: Path) -> None:
-    run(scratch, named("old.length", "hold.offset-high", "segment-header.bit", "active-segment.shortened", "active-segment.missing", "log-start.bit", "log-start.missing", "timers.unreadable"), named("keys-log.sector"))
+    run(scratch, named("old.length", "hold.offset-high", "segment-header.bit", "active-segment.shortened", "active-segment.missing", "closed-segment.missing", "log-start.bit", "log-start.missing", "timers.unreadable"), named("keys-log.sector"))
 
 
 @pytest.mark.long

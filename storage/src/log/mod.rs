@@ -69,6 +69,7 @@ pub use recovery::remains::{Remains, remains};
 pub use replication::description::LogDescription;
 pub use replication::role::Role;
 pub use replication::truncate::TruncateError;
+pub use retention::log_start::missing_front;
 pub use retention::rules::{NeededRecords, Needs, RetentionRules};
 pub use retention::{Pinned, Retained};
 pub use segment::open::Damage;

@@ -64,7 +64,8 @@ pub(super) fn run(args: &DumpArgs, format: Format) -> anyhow::Result<ExitCode> {
     for segment in segments(&args.folder)? {
         if let Some(why) = &segment.header_damage {
             code = report(&segment, 0, why);
-        } else if let Err(why) = check_start(&segment, next) {
+        }
+        if let Err(why) = check_start(&args.folder, &segment, next) {
             code = report(&segment, 0, &why);
         }
         let mut scanner = segment.scanner();

@@ -10,7 +10,7 @@ use serde::Serialize;
 use storage::{
     disk::{Disk, RealDisk},
     frame::{CancelFrame, ForgetFrame, HoldFrame},
-    log::{Remains, ScanItem, ScanStop, remains},
+    log::{Remains, ScanItem, ScanStop, missing_front, remains},
     units::Offset,
 };
 
@@ -98,7 +98,7 @@ fn check(folder: &Path, verdict: &mut Verdict) -> Result<(), String> {
         if let Some(why) = &segment.header_damage {
             return Err(format!("{}: {why}", segment.path.display()));
         }
-        check_start(segment, next).map_err(|why| format!("{}: {why}", at(0)))?;
+        check_start(folder, segment, next).map_err(|why| format!("{}: {why}", at(0)))?;
         let mut scanner = segment.scanner();
         while let Some(unit) = scanner.next_unit() {
             let unit = match unit {
@@ -120,14 +120,19 @@ fn check(folder: &Path, verdict: &mut Verdict) -> Result<(), String> {
     check_end(folder)
 }
 
-/// Fails unless a segment starts at the offset `next`, where the one before it has ended.
-pub(super) fn check_start(segment: &SegmentFile, next: Option<Offset>) -> Result<(), String> {
+/// Fails unless a segment starts at the offset `next`, where the one before it has ended, or else where the log begins.
+pub(super) fn check_start(
+    folder: &Path,
+    segment: &SegmentFile,
+    next: Option<Offset>,
+) -> Result<(), String> {
     let first = segment.first_offset;
     match next {
         Some(next) if next != first => Err(format!(
             "the segment starts at offset {first}, not at {next}; a segment before it may be missing"
         )),
-        _ => Ok(()),
+        Some(_) => Ok(()),
+        None => missing_front(&RealDisk, folder, first).map_or(Ok(()), Err),
     }
 }
 

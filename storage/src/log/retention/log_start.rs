@@ -66,13 +66,17 @@ impl LogStart {
         disk.exists(&dir.join(FILE))
     }
 
+    fn read_both(disk: &dyn Disk, dir: &Path) -> [Option<(Self, Vec<u8>)>; 2] {
+        [FILE, COPY].map(|name| {
+            let bytes = read_all(disk, &dir.join(name)).ok()?;
+            Some((sealed::unseal::<Self>(&bytes)?, bytes))
+        })
+    }
+
     /// Reads the file and its copy, and restores one from the other. Returns `None` if nothing was ever deleted from the log, or both are damaged.
     pub(crate) fn read(disk: &dyn Disk, dir: &Path) -> Option<Self> {
         let path = dir.join(FILE);
-        let [file, copy] = [FILE, COPY].map(|name| {
-            let bytes = read_all(disk, &dir.join(name)).ok()?;
-            Some((sealed::unseal::<Self>(&bytes)?, bytes))
-        });
+        let [file, copy] = Self::read_both(disk, dir);
         match (&file, &copy) {
             (Some((_, bytes)), _) if file != copy => write_copy(disk, dir, bytes),
             (None, Some((_, bytes))) => {
@@ -123,19 +127,30 @@ pub(crate) fn check_front(
     let Some(first) = files.first() else {
         return Ok(());
     };
+    let why = missing_before(disk, dir, begins, first.header.first_offset);
+    why.map_or(Ok(()), |why| Err(corrupt(&first.path, 0, why)))
+}
+
+/// Returns which segments a log lacks before its `first` one, if any. Changes nothing, so a node may have the log open.
+pub fn missing_front(disk: &dyn Disk, dir: &Path, first: Offset) -> Option<String> {
+    let [file, copy] = LogStart::read_both(disk, dir);
+    missing_before(disk, dir, file.or(copy).map(|(start, _)| start), first)
+}
+
+fn missing_before(
+    disk: &dyn Disk,
+    dir: &Path,
+    begins: Option<LogStart>,
+    first: Offset,
+) -> Option<String> {
     let expected = match begins {
         Some(begins) => begins.first_segment,
-        None if LogStart::is_there(disk, dir) => return Ok(()),
+        None if LogStart::is_there(disk, dir) => return None,
         None => 0,
     };
-    if first.header.first_offset.0 <= expected {
-        return Ok(());
-    }
-    let why = format!(
-        "it is the first segment, and begins at {}: those from {expected} on are missing, and were not taken by retention",
-        first.header.first_offset
-    );
-    Err(corrupt(&first.path, 0, why))
+    (first.0 > expected).then(|| {
+        format!("it is the first segment, and begins at {first}: those from {expected} on are missing, and were not taken by retention")
+    })
 }
 
 impl Log {

@@ -81,7 +81,8 @@ def test_the_loss_is_noticed_if_compaction_has_left_no_record_with_an_id(scratch
         assert lost(node) == [PARTITION]
 
 
-def test_giving_up_the_end_of_a_log_does_not_free_the_ids_before_it(scratch: Path) -> None:
+@pytest.mark.parametrize("opens_later", [False, True])
+def test_giving_up_the_end_of_a_log_does_not_free_the_ids_before_it(scratch: Path, opens_later: bool) -> None:
     with Node(scratch / "data", scratch / "node.log", [QUICK_RETENTION]) as node:
         removed_ids(node).send(["last"])
         assert node.stop(WAIT_S) == 0
@@ -89,7 +90,16 @@ def test_giving_up_the_end_of_a_log_does_not_free_the_ids_before_it(scratch: Pat
         *_, (at, _) = batches(segments(folder)[-1])
         os.truncate(segments(folder)[-1], at)
         (folder / "meta/checkpoint.json").unlink()
+        obstacle = node.data / "1/index/message-ids.lost.new"
+        if opens_later:
+            obstacle.mkdir()
         node.start()
+        if opens_later:
+            assert "partition is offline" in node.log(), "the ids stay until their loss is noted"
+            obstacle.rmdir()
+            wait_until("the ids are dropped", lambda: "message ids of another log" in node.log(), WAIT_S, 0.01)
+            node.kill()
+            node.start()
         expect_refusal_until(node, FREE)
 
 

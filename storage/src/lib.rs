@@ -13,6 +13,7 @@ pub mod frame;
 pub mod journal;
 pub mod kv;
 pub mod log;
+pub mod parallel;
 pub mod record;
 pub mod sealed;
 #[cfg(any(test, feature = "crash-disk"))]

@@ -194,7 +194,7 @@ pub(super) fn take_part(
         tasks.spawn("taking part in the cluster", run);
     } else {
         let (metadata, registry) = (broker.metadata.clone(), Arc::clone(&broker.registry));
-        let expire = cluster::single_node::expire_marks(metadata, registry, stopped);
-        tasks.spawn("expiring lost message ids", expire);
+        let update = cluster::single_node::update_marks(metadata, registry, stopped);
+        tasks.spawn("marking lost message ids", update);
     }
 }

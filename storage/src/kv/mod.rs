@@ -342,7 +342,8 @@ fn keep_room(store: &Path) {
     }
 }
 
-fn spare(store: &Path) -> PathBuf {
+/// Returns the file that reserves space for the next start of a store.
+pub fn spare(store: &Path) -> PathBuf {
     store.with_extension("spare")
 }
 

@@ -126,12 +126,12 @@ pub(super) async fn report_lost_ids(
     };
     let request = ControlRequest::SetLackingIds {
         node: registry.node_id(),
-        lacking: lacking.clone(),
+        lacking,
         expired: Vec::new(),
     };
     let is_reported = matches!(member.control(request).await, ControlResponse::Done { .. });
     if is_reported {
-        registry.forget_loss_of_ids(&lacking);
+        registry.forget_loss_of_index();
     }
     is_reported
 }

@@ -9,10 +9,10 @@ use tracing::debug;
 
 use crate::controller::decisions::{Draft, PartitionId};
 
-/// The interval at which marks are checked for their expiry.
-const EXPIRE_EVERY: Duration = Duration::from_secs(1);
+/// The interval at which marks are added and removed.
+const UPDATE_EVERY: Duration = Duration::from_secs(1);
 
-/// Marks the partitions whose ids were lost with the index. Returns whether it was lost: the partitions must then follow the metadata before clients come.
+/// Marks the partitions that have lost ids. Returns whether there was a loss: the partitions must then follow the metadata before clients come.
 pub async fn mark_lost_ids(
     metadata: &Metadata,
     registry: &Registry,
@@ -21,26 +21,22 @@ pub async fn mark_lost_ids(
         return Ok(false);
     };
     set_marks(metadata, registry.node_id(), &lost, &[]).await?;
-    registry.forget_loss_of_ids(&lost);
+    registry.forget_loss_of_index();
     Ok(true)
 }
 
-/// Removes marks when their ids do not count any more. Ends when there is none, since only a start adds some, or when the node stops.
-pub async fn expire_marks(metadata: Metadata, registry: Arc<Registry>, stopped: CancellationToken) {
+/// Marks partitions that open later, and removes marks when their ids do not count any more, until the node stops.
+pub async fn update_marks(metadata: Metadata, registry: Arc<Registry>, stopped: CancellationToken) {
     while !stopped.is_cancelled() {
         let image = metadata.image();
-        if image
-            .topics
-            .values()
-            .all(|topic| topic.partitions.iter().all(|p| p.lacking_ids.is_empty()))
-        {
-            return;
+        let (lost, expired) = (
+            registry.lost_ids(&image).unwrap_or_default(),
+            registry.expired_ids(&image),
+        );
+        if let Err(error) = set_marks(&metadata, registry.node_id(), &lost, &expired).await {
+            debug!(%error, "cannot note yet which message ids are lost");
         }
-        let expired = registry.expired_ids(&image);
-        if let Err(error) = set_marks(&metadata, registry.node_id(), &[], &expired).await {
-            debug!(%error, "cannot note yet that lost message ids have expired");
-        }
-        let _ = tokio::time::timeout(EXPIRE_EVERY, stopped.cancelled()).await;
+        let _ = tokio::time::timeout(UPDATE_EVERY, stopped.cancelled()).await;
     }
 }
 

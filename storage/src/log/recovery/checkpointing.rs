@@ -2,7 +2,7 @@
 
 use std::{
     io,
-    sync::{Arc, atomic::Ordering::Relaxed},
+    sync::{Arc, OnceLock, atomic::Ordering::Relaxed},
 };
 
 use super::checkpoint_file::{self, Captured, Checkpoint};
@@ -17,8 +17,12 @@ use crate::{
             open::Segment,
         },
     },
+    parallel::for_each_parallel,
     units::Offset,
 };
+
+/// The number of closed segments whose indexes are written at the same time. Each needs up to six syncs, and a stop waits for them.
+const INDEX_THREADS: usize = 16;
 
 impl Log {
     /// Syncs the log and writes a checkpoint at its end. With other replicas, the checkpoint only has what they have, too.
@@ -122,10 +126,7 @@ impl Log {
         let mark = captured.mark;
         let mut closed = self.writer().unindexed.clone();
         closed.retain(|segment| segment.first_offset < mark.segment);
-        for segment in &closed {
-            let index = segment.index.read().clone();
-            self.write_index(segment, &index)?;
-        }
+        self.write_indexes(&closed)?;
         let (segment, index) = &captured.active;
         self.write_index(segment, index)?;
         self.writer()
@@ -148,6 +149,22 @@ impl Log {
         checkpoint_file::write(&*self.disk, &meta, &at, &captured.producers)?;
         self.writer().checkpointed = Some(mark.high_watermark);
         Ok(())
+    }
+
+    fn write_indexes(&self, closed: &[Arc<Segment>]) -> io::Result<()> {
+        // A simulation must make the same calls in each run.
+        let is_parallel = closed.len() > 1 && self.disk.simulated_random().is_none();
+        let threads = if is_parallel { INDEX_THREADS } else { 1 };
+        let failed = OnceLock::new();
+        for_each_parallel(threads, closed, |segment| {
+            let index = segment.index.read().clone();
+            if failed.get().is_none()
+                && let Err(error) = self.write_index(segment, &index)
+            {
+                failed.get_or_init(|| error);
+            }
+        });
+        failed.into_inner().map_or(Ok(()), Err)
     }
 
     pub(crate) fn write_index(&self, segment: &Segment, index: &SegmentIndex) -> io::Result<()> {

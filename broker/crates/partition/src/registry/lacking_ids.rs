@@ -7,15 +7,19 @@ use metadata::Image;
 use replication::lacking_ids::{Lack, expiry};
 use settings::TopicConfig;
 use storage::{
+    kv::KvError,
     log::Log,
-    units::{Offset, PartitionKey},
+    units::{Offset, PartitionKey, TopicId},
 };
 
-use super::{IdMarks, Registry};
+use super::Registry;
 use crate::{
     Replica, Slot,
     message_ids::{IdPage, IncomingIds},
 };
+
+/// Partitions by topic and index, each with the wall time by which the records of its lacking ids were appended.
+type IdMarks = Vec<((TopicId, i32), i64)>;
 
 /// Returns the time by which the removed records of a log were appended; `None` if none of them can have had a message id.
 fn removed_by(log: &Log, config: &TopicConfig) -> Option<i64> {
@@ -42,26 +46,52 @@ impl Registry {
         (expiry(by, config.dedup_window_ms) > self.now().0).then_some(by)
     }
 
-    /// Notes the loss if a new leader is about to drop its index, because its log has lost records that the index covers. Returns what it lacks then.
+    /// Notes the loss if a new leader is about to drop its index, because its log has lost records that the index covers.
     pub(super) fn note_dropped_ids(
         &self,
         key: PartitionKey,
         log: &Arc<Log>,
         config: &TopicConfig,
-    ) -> Option<Lack> {
+    ) -> Result<(), KvError> {
         if self.ids_covered_to(key) <= log.offsets().log_end {
-            return None;
+            return Ok(());
         }
         log.has_message_ids();
-        let by = self.mark_of_loss(Some(log), config, self.now().0)?;
-        self.dropped_ids.lock().push(((key.topic, key.index), by));
-        self.has_ended_level.load(Relaxed).then_some(Lack::Lost)
+        self.mark_of_loss(Some(log), config, self.now().0)
+            .map_or(Ok(()), |by| self.options.dedup.loss.note_drop(key, by))
+    }
+
+    /// Returns the lack of a partition whose ids were dropped, until it follows its mark.
+    pub(super) fn unmarked_lack(&self, key: PartitionKey) -> Option<Lack> {
+        let dropped = self.options.dedup.loss.note().dropped;
+        let is_dropped = dropped.iter().any(|(of, _)| *of == key);
+        (is_dropped && self.has_ended_level.load(Relaxed)).then_some(Lack::Lost)
+    }
+
+    /// Forgets the drops whose marks are in an image that the partitions follow.
+    pub(super) fn forget_marked_losses(&self, image: &Image) {
+        let node = self.options.node_id;
+        let needs_mark = |(key, by): &(PartitionKey, i64)| {
+            image
+                .partition((key.topic, key.index))
+                .is_some_and(|state| {
+                    state.replicas.contains(&node) && state.lacking_ids.get(&node) < Some(by)
+                })
+        };
+        self.options
+            .dedup
+            .loss
+            .forget(|note| note.dropped.retain(needs_mark));
     }
 
     /// Returns the replicas that cannot read all ids of a lost index from their log again; `None` if there is no loss to report.
     pub fn lost_ids(&self, image: &Image) -> Option<IdMarks> {
-        let mut lost = self.dropped_ids.lock().clone();
-        let Some(at_ms) = self.options.dedup.loss.at_ms() else {
+        let note = self.options.dedup.loss.note();
+        let dropped = note.dropped.iter();
+        let mut lost: IdMarks = dropped
+            .map(|(key, by)| ((key.topic, key.index), *by))
+            .collect();
+        let Some(at_ms) = note.at_ms else {
             return (!lost.is_empty()).then_some(lost);
         };
         for topic in image.topics.values().filter(|topic| !topic.internal) {
@@ -102,11 +132,8 @@ impl Registry {
     }
 
     /// Notes that the metadata has the result of [`Self::lost_ids`].
-    pub fn forget_loss_of_ids(&self, reported: &IdMarks) {
-        self.dropped_ids
-            .lock()
-            .retain(|mark| !reported.contains(mark));
-        self.options.dedup.loss.forget();
+    pub fn forget_loss_of_index(&self) {
+        self.options.dedup.loss.forget(|note| note.at_ms = None);
     }
 
     /// Returns the replicas that must copy the message ids of their leader, as far as the metadata knows.

@@ -6,7 +6,6 @@ mod folder_owner;
 pub mod lacking_ids;
 pub(crate) mod missing_folder;
 mod open_failed;
-mod parallel;
 pub mod prepare;
 mod reconcile;
 mod removal;
@@ -40,9 +39,6 @@ use crate::{
     partition::Partition,
     replica::Replica,
 };
-
-/// Partitions by topic and index, each with the wall time by which the records of its lacking ids were appended.
-pub type IdMarks = Vec<((TopicId, i32), i64)>;
 
 /// A log gets a checkpoint when it has this many bytes since its last one. A start reads four such logs in less than 200 ms.
 pub const BUSY_LOG_BYTES: u64 = 64 << 20;
@@ -117,8 +113,6 @@ pub struct Registry {
     pub(super) lost: watch::Sender<BTreeSet<(TopicId, i32)>>,
     /// The partitions whose damaged last batch was cut off when they were opened.
     pub(super) cut_short: Mutex<BTreeSet<(TopicId, i32)>>,
-    /// The partitions whose message ids a new leader has dropped, until the metadata has their marks.
-    dropped_ids: Mutex<IdMarks>,
     pub(super) repairs: Mutex<Repairs>,
     /// The partitions that are not opened because their folder was missing or incomplete.
     pub(super) lost_folders: Mutex<BTreeSet<PartitionKey>>,
@@ -167,7 +161,6 @@ impl Registry {
             has_ended_level: AtomicBool::new(false),
             lost: watch::Sender::default(),
             cut_short: Mutex::default(),
-            dropped_ids: Mutex::default(),
             repairs: Mutex::default(),
             lost_folders: Mutex::default(),
             reconciled: watch::Sender::new(0),

@@ -15,13 +15,14 @@ use scheduler::{StoreOptions, TimerStore};
 use settings::{Config, TopicConfig};
 use storage::{
     log::{Log, LogOptions, NeededRecords, Remains, Role, remains},
+    parallel::for_each_parallel,
     units::{LeaderEpoch, Offset, PartitionKey, TopicId},
 };
 use tracing::{error, info, warn};
 
 use super::{
     BUSY_LOG_BYTES, Registry, Slot, folder_owner::claim, missing_folder::MissingFolder,
-    open_failed::OpenFailed, parallel::for_each_parallel,
+    open_failed::OpenFailed,
 };
 use crate::{
     dedup::DedupState,
@@ -67,6 +68,7 @@ impl Registry {
             }
         }
         self.open_topics(image, is_new_level);
+        self.forget_marked_losses(image);
         self.finish_repairs(image);
         self.reconciled.send_replace(image.version);
         removed
@@ -182,7 +184,7 @@ impl Registry {
             let mark = replica.lacking_ids.get(&self.options.node_id);
             let lack = mark.and_then(|_| image.rules(topic, replica).lack_of(self.options.node_id));
             if let Some(Slot::Online(partition)) = &slot {
-                partition.set_lack_of_ids(lack);
+                partition.set_lack_of_ids(lack.or(self.unmarked_lack(key)));
                 partition.held().set_other_copy(has_other_copy);
             }
             let lost = match slot {
@@ -428,7 +430,7 @@ impl Registry {
             },
             now: o.clock.wall(),
         };
-        let dropped = self.note_dropped_ids(key, log, config);
+        self.note_dropped_ids(key, log, config)?;
         let recent = message_ids::open(log, &o.dedup, rules)?;
         let waiting = held.size().records;
         held.set_ended_level(self.has_ended_level.load(Ordering::Relaxed));
@@ -439,7 +441,7 @@ impl Registry {
         };
         let metrics = o.metrics.topic(&topic.name);
         let partition = Partition::new(held, ids, *epoch, Arc::clone(config), metrics);
-        partition.set_lack_of_ids(missing.lack.or(dropped));
+        partition.set_lack_of_ids(missing.lack.or(self.unmarked_lack(key)));
         // The first retention pass finds out which records are needed.
         partition.set_needed([Some(NeededRecords::ALL); 3]);
         let partition = Arc::new(partition);

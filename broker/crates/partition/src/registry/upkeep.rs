@@ -4,13 +4,14 @@ use std::io;
 
 use storage::{
     log::Needs,
+    parallel::for_each_parallel,
     units::{Offset, TimestampMs},
 };
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
 use tracing::{error, info, warn};
 
-use super::{Registry, parallel::for_each_parallel};
+use super::Registry;
 use crate::{dedup::flush::flush_all, partition::Partition};
 
 /// Logs free their preallocated blocks when the disk has less than this many times the reserve left.

@@ -1,6 +1,6 @@
-//! Notices that the index was lost, and remembers that until the metadata says which replicas lack ids.
+//! Notices that message ids were lost, and remembers that until the metadata says which replicas lack ids.
 //!
-//! The empty file `message-ids.initialised` shows that there was an index. `index/message-ids.lost` has the wall time of its loss, in milliseconds.
+//! The empty file `message-ids.initialised` shows that there was an index. `index/message-ids.lost` has the [`Note`].
 
 use std::{
     fs, io,
@@ -8,15 +8,30 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use storage::{checkpoint, disk::RealDisk, kv::KvError};
+use serde::{Deserialize, Serialize};
+use storage::{
+    checkpoint,
+    disk::RealDisk,
+    kv::{self, KvError},
+    sealed,
+    units::PartitionKey,
+};
 use tracing::warn;
 
-/// A loss of the index that the controller may not know.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Note {
+    /// When a start has found the whole index lost. The ids of records that were removed by then are gone with it.
+    pub(crate) at_ms: Option<i64>,
+    /// The partitions whose ids were dropped, each with the time by which its removed records were appended.
+    pub(crate) dropped: Vec<(PartitionKey, i64)>,
+}
+
+/// The losses that the controller may not know.
 #[derive(Debug)]
 pub(crate) struct Loss {
     witness: PathBuf,
-    note: PathBuf,
-    at_ms: Mutex<Option<i64>>,
+    file: PathBuf,
+    note: Mutex<Note>,
 }
 
 impl Loss {
@@ -27,12 +42,18 @@ impl Loss {
         is_open: bool,
         now_ms: i64,
     ) -> Result<Self, KvError> {
-        let note = index.with_extension("lost");
-        let noted = || fs::read_to_string(&note).ok()?.parse().ok();
+        let file = index.with_extension("lost");
+        let noted = fs::read(&file)
+            .ok()
+            .and_then(|bytes| sealed::unseal(&bytes));
+        let note = noted.unwrap_or(Note {
+            at_ms: file.exists().then_some(now_ms),
+            dropped: Vec::new(),
+        });
         let loss = Self {
             witness: folder.join("message-ids.initialised"),
-            at_ms: Mutex::new(note.exists().then(|| noted().unwrap_or(now_ms))),
-            note,
+            file,
+            note: Mutex::new(note),
         };
         if is_open {
             loss.note_store();
@@ -51,13 +72,12 @@ impl Loss {
 
     fn note_loss(&self, index: &Path, now_ms: i64) {
         // On a full disk, the note needs this space.
-        let _ = fs::remove_file(index.with_extension("spare"));
-        *self.at_ms.lock() = Some(now_ms);
-        let noted = fs::create_dir_all(index).and_then(|()| {
-            checkpoint::replace(&RealDisk, &self.note, now_ms.to_string().as_bytes())
-        });
+        let _ = fs::remove_file(kv::spare(index));
+        let mut note = self.note.lock();
+        note.at_ms = Some(now_ms);
+        let noted = fs::create_dir_all(index).and_then(|()| self.write(&note));
         if let Err(error) = noted.and_then(|()| unless_missing(fs::remove_file(&self.witness))) {
-            warn!(file = %self.note.display(), %error, "the loss of the index of message ids cannot be noted");
+            warn!(file = %self.file.display(), %error, "the loss of the index of message ids cannot be noted");
         }
     }
 
@@ -70,17 +90,38 @@ impl Loss {
         }
     }
 
-    /// Returns when a start has found the index lost. The ids of records that were removed by then are gone with it.
-    pub(crate) fn at_ms(&self) -> Option<i64> {
-        *self.at_ms.lock()
+    /// Returns the losses.
+    pub(crate) fn note(&self) -> Note {
+        self.note.lock().clone()
     }
 
-    /// Forgets the loss.
-    pub(crate) fn forget(&self) {
-        *self.at_ms.lock() = None;
-        if let Err(error) = unless_missing(fs::remove_file(&self.note)) {
-            warn!(file = %self.note.display(), %error, "the note cannot be removed; the next start copies message ids again");
+    /// Notes durably that the ids of a partition are about to be dropped.
+    pub(crate) fn note_drop(&self, key: PartitionKey, appended_by: i64) -> Result<(), KvError> {
+        let mut note = self.note.lock();
+        note.dropped.push((key, appended_by));
+        self.write(&note).map_err(|source| KvError::Io {
+            path: self.file.clone(),
+            source,
+        })
+    }
+
+    /// Forgets the losses that `remove` takes from the note.
+    pub(crate) fn forget(&self, remove: impl FnOnce(&mut Note)) {
+        let mut note = self.note.lock();
+        let before = note.clone();
+        remove(&mut note);
+        if *note != before
+            && let Err(error) = self.write(&note)
+        {
+            warn!(file = %self.file.display(), %error, "the note cannot be changed; the next start reports the loss of message ids again");
         }
+    }
+
+    fn write(&self, note: &Note) -> io::Result<()> {
+        if *note == Note::default() {
+            return unless_missing(fs::remove_file(&self.file));
+        }
+        checkpoint::replace(&RealDisk, &self.file, &sealed::seal(note)?)
     }
 }
 

@@ -1,4 +1,4 @@
-//! Handles many partitions in parallel. Their work mostly waits for the disk, and parallel syncs share their commits.
+//! Handles many partitions or files in parallel. Their work mostly waits for the disk, and parallel syncs share their commits.
 
 use std::{
     sync::atomic::{AtomicUsize, Ordering},
@@ -6,7 +6,7 @@ use std::{
 };
 
 /// Calls `work` for each item on up to `threads` threads; returns when all calls are done.
-pub(super) fn for_each_parallel<T: Sync>(threads: usize, items: &[T], work: impl Fn(&T) + Sync) {
+pub fn for_each_parallel<T: Sync>(threads: usize, items: &[T], work: impl Fn(&T) + Sync) {
     let next = AtomicUsize::new(0);
     let work_on = || {
         while let Some(item) = items.get(next.fetch_add(1, Ordering::Relaxed)) {

@@ -36,11 +36,11 @@ def workers(broker: Broker, mode: str, **options: object) -> dict[str, Any]:
     return {**json.loads(result), "cpu_seconds": cpu - cpu_before, "rss": rss}
 
 
-def fill(broker: Broker, topic: str, records: int) -> None:
+def fill(broker: Broker, topic: str, records: int, keys: int = 0) -> None:
     """Creates a topic with records."""
     if broker.side != "nats" and broker.ctl("topic", "create", topic, "-p", "10") is None:
         raise Failed(f"{topic} was not created")
-    workers(broker, "fill", topic=topic, records=records)
+    workers(broker, "fill", topic=topic, records=records, keys=keys)
     settle()
 
 
@@ -59,6 +59,18 @@ def accept(broker: Broker, name: str, batch: int) -> dict[str, Any]:
     return workers(broker, "accept", group=name, batch=batch, records=int(BACKLOG * MEASURED))
 
 
+def keyed(broker: Broker, batch: int, per_key: int) -> dict[str, Any]:
+    """Lets new workers accept the backlog with keys."""
+    group = f"keyed-{batch}-{per_key}"
+    set_up(broker, group, f"chronos.share.key.concurrency={per_key}")
+    return workers(broker, "accept", topic="keyed", group=group, batch=batch, records=int(BACKLOG * MEASURED))
+
+
+def rate(run: dict[str, Any]) -> float:
+    """Returns the accepted records per second."""
+    return float(run["records"] / run["seconds"])
+
+
 def cpu_per_record(run: dict[str, Any]) -> float:
     """Returns the CPU time of all nodes for one delivery."""
     return float(run["cpu_seconds"] / run["records"])
@@ -74,7 +86,7 @@ def waiting(broker: Broker, records: int) -> dict[str, Any]:
 def session_delivery(broker: Broker, wanted: set[str]) -> Measured:
     """Runs all measures that a broker supports."""
     row = "queue3" if isinstance(broker, Cluster) else "queue1"
-    if broker.side != "nats" and wanted != {"retry"}:
+    if broker.side != "nats" and wanted & {"accept", "waiting"}:
         fill(broker, "jobs", BACKLOG)
     if "accept" in wanted:
         # The JVM compiles Kafka's code during these runs.
@@ -82,8 +94,13 @@ def session_delivery(broker: Broker, wanted: set[str]) -> Measured:
             accept(broker, f"warm-{number}", batch)
         for batch in (500, 10):
             run = accept(broker, f"batch-{batch}", batch)
-            yield f"{row}_{batch}_rate", run["records"] / run["seconds"], run
+            yield f"{row}_{batch}_rate", rate(run), run
             yield f"{row}_{batch}_cpu", cpu_per_record(run), run
+    if "order" in wanted and broker.side == "ours":
+        fill(broker, "keyed", BACKLOG, 10_000)
+        for batch in (500, 10):
+            free, run = keyed(broker, batch, 0), keyed(broker, batch, 1)
+            yield f"{row}_{batch}_order", rate(run) / rate(free), run
     if "retry" in wanted and broker.side != "peer":
         fill(broker, "retries", 0)
         if broker.side == "ours":
@@ -104,7 +121,7 @@ def session_delivery(broker: Broker, wanted: set[str]) -> Measured:
 
 HEARTBEATS = ["group.share.min.heartbeat.interval.ms=1000", "group.share.heartbeat.interval.ms=1000"]
 BY_NODES = {"1": [Chronos, Kafka, Nats], "3": [ChronosCluster, KafkaCluster, NatsCluster]}
-bench.MEASURES = {"accept", "retry", "waiting"}
+bench.MEASURES = {"accept", "order", "retry", "waiting"}
 bench.SESSIONS = {session_delivery: (bench.MEASURES, ["flush.policy=os", *HEARTBEATS], HEARTBEATS)}
 bench.BROKERS = [broker for nodes in os.environ.get("NODES", "1 3").split() for broker in BY_NODES[nodes]]
 

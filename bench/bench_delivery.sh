@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Compares work queues of ChronosDB, Apache Kafka and NATS JetStream on this machine, with one node and with three.
 #   bench/bench_delivery.sh               all measures
-#   bench/bench_delivery.sh MEASURE...    only these measures: accept retry waiting
+#   bench/bench_delivery.sh MEASURE...    only these measures: accept order retry waiting
 # ROUNDS (1), SCALE (1), NODES ("1 3"), SKIP_KAFKA (also skips NATS), NATS_SERVER (its binary; by default it is built). Needs Go.
 set -euo pipefail
 cd "$(dirname "$0")/.."

@@ -102,6 +102,7 @@ for prefix, nodes in (("queue1", "1 node"), ("queue3", "3 nodes")):
     for batch in (500, 10):
         ROWS[f"{prefix}_{batch}_rate"] = (f"{nodes}: accepted records, {batch} at once", "1/s", 1, HIGH, 2)
         ROWS[f"{prefix}_{batch}_cpu"] = ("CPU per million of them", "s", 1e6, LOW, 1 / 3)
+        ROWS[f"{prefix}_{batch}_order"] = (f"{nodes}: rate with order over 10,000 keys, beside that without, {batch} at once", "times", 1, HIGH, Own(0.5))
     ROWS[f"{prefix}_late_p50"] = (f"{nodes}: lateness of 200 retries a second, p50", "ms", 1e-3, LOW, None)
     ROWS[f"{prefix}_late_p99"] = ("their p99", "ms", 1e-3, LOW, Own(5))
     ROWS[f"{prefix}_waiting_rss"] = (f"{nodes}: memory for a million parked records", "MB", 1e-6, LOW, Own(100))

@@ -328,6 +328,13 @@ groups:
         annotations:
           summary: "a share group gets no new records, because too many are parked"
           description: "Find out why its records fail, or raise chronos.share.parked.max. docs/troubleshooting.md#chronossharegroupfull"
+      - alert: ChronosShareGroupStalls
+        expr: chronos_share_oldest_unfinished_age_seconds > 3600
+        for: 5m
+        labels: { severity: warn }
+        annotations:
+          summary: "the share group {{ $labels.group }} has a record that is unfinished after an hour"
+          description: "`chronosctl group records` shows whether it runs or waits. docs/troubleshooting.md#chronossharegroupstalls"
       - alert: ChronosShareGroupLosesRecords
         expr: increase(chronos_share_removed_records_total[1h]) > 0
         labels: { severity: warn }

@@ -1043,6 +1043,22 @@ tests:
             exp_annotations:
               summary: "a share group gets no new records, because too many are parked"
               description: "Find out why its records fail, or raise chronos.share.parked.max. docs/troubleshooting.md#chronossharegroupfull"
+  # ChronosShareGroupStalls fires five minutes after a record has become an hour old.
+  - interval: 1m
+    input_series:
+      - series: 'chronos_share_oldest_unfinished_age_seconds{instance="n1:9644",group="mailers"}'
+        values: "3000+60x20"
+    alert_rule_test:
+      - eval_time: 14m
+        alertname: ChronosShareGroupStalls
+        exp_alerts: []
+      - eval_time: 17m
+        alertname: ChronosShareGroupStalls
+        exp_alerts:
+          - exp_labels: { severity: "warn", instance: "n1:9644", group: "mailers" }
+            exp_annotations:
+              summary: "the share group mailers has a record that is unfinished after an hour"
+              description: "`chronosctl group records` shows whether it runs or waits. docs/troubleshooting.md#chronossharegroupstalls"
   # ChronosShareGroupLosesRecords fires if a record was removed.
   - interval: 1m
     input_series:

@@ -2,6 +2,8 @@ package main
 
 import (
 	"context"
+	"math/rand/v2"
+	"strconv"
 	"strings"
 	"time"
 
@@ -19,16 +21,24 @@ func connect(options ...kgo.Opt) *kgo.Client {
 
 // openKafka returns a queue whose producer has the batch size of the Java client.
 func openKafka() queue {
+	partitioner := kgo.RoundRobinPartitioner()
+	if *keys > 0 {
+		partitioner = kgo.StickyKeyPartitioner(nil)
+	}
 	return kafkaQueue{connect(
 		kgo.ProducerBatchMaxBytes(16<<10),
 		kgo.ProducerLinger(0),
 		kgo.ProducerBatchCompression(kgo.NoCompression()),
-		kgo.RecordPartitioner(kgo.RoundRobinPartitioner()),
+		kgo.RecordPartitioner(partitioner),
 	)}
 }
 
 func (q kafkaQueue) send(value []byte) {
-	q.producer.Produce(context.Background(), &kgo.Record{Topic: *topic, Value: value}, func(_ *kgo.Record, err error) { check(err) })
+	record := &kgo.Record{Topic: *topic, Value: value}
+	if *keys > 0 {
+		record.Key = []byte(strconv.Itoa(rand.IntN(*keys)))
+	}
+	q.producer.Produce(context.Background(), record, func(_ *kgo.Record, err error) { check(err) })
 }
 
 func (q kafkaQueue) flush() {

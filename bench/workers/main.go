@@ -23,6 +23,7 @@ var (
 	group   = flag.String("group", "", "the share group")
 	records = flag.Int64("records", 0, "the records to send, or the most to accept")
 	release = flag.Int64("release", 0, "the records to release before the measurement")
+	keys    = flag.Int("keys", 0, "the number of keys, of which each record gets a random one")
 	workers = flag.Int("workers", 10, "the workers, each with its own connections")
 	batch   = flag.Int("batch", 500, "the most records that a worker takes at once")
 	length  = flag.Duration("length", 15*time.Second, "the longest time of the measurement")

@@ -175,6 +175,12 @@ def test_a_dead_letter_is_redriven(cluster: Cluster, browser: Browser, name: str
         click(page, "Redrive")
         assert review(page) == f"chronosctl dlq redrive dlq.{name} 0:0"
         assert confirm(page) == "Redriven: 1 record."
+        page.goto(f"group?group={name}")
+        expect(page.locator("#letters")).to_contain_text("No open dead letter")
+        page.goto(f"topic?topic=dlq.{name}")
+        expect(page.locator("#records tbody")).to_contain_text("Redriven")
+        page.goto(f"delete-topic?topic=dlq.{name}")
+        expect(page.locator(".summary")).to_contain_text(f"The dead letters of {name} go to this topic")
     assert "job" in node.ctl("work", name, "-g", name, "--count", "1", "--", "cat").stdout
 
 

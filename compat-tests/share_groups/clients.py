@@ -1,7 +1,7 @@
 """Share groups whose workers use the share consumers of Java, librdkafka and franz-go.
 
-Each client has a small worker in ../suites. It prints `record VALUE DELIVERY_COUNT`, and reads `ACCEPT` or `RELEASE`. It prints the result of its
-acknowledgements as `confirmed` or `refused ERROR`.
+Each client has a small worker in ../suites. It prints `record VALUE DELIVERY_COUNT`, and reads `ACCEPT` or `RELEASE`; at another word,
+it closes its consumer and ends. It prints the result of its acknowledgements as `confirmed` or `refused ERROR`.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ import subprocess
 import sys
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import Any
 
@@ -38,6 +38,8 @@ SETTINGS = [
     "group.share.max.record.lock.duration.ms=600000", "group.share.record.lock.duration.ms=600000",
 ]
 STALE_FETCH_S = 2
+# The answer to each record, or a function of its value.
+Answer = str | Callable[[str], str] | None
 
 
 @dataclass
@@ -51,21 +53,21 @@ class Try:
 
 
 class WorkerProcess:
-    """A worker that gives each record the same answer. Without one, it waits for `accept`."""
+    """A worker that answers each record. Without an answer, it waits for `accept`."""
 
-    def __init__(self, command: list[str], tries: list[Try], ack: str | None) -> None:
+    def __init__(self, command: list[str], tries: list[Try], ack: Answer) -> None:
         self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0)
         self.results: list[str] = []
         self.reader = threading.Thread(target=self.read, args=(tries, ack), daemon=True)
         self.reader.start()
 
-    def read(self, tries: list[Try], ack: str | None) -> None:
+    def read(self, tries: list[Try], ack: Answer) -> None:
         for line in self.process.stdout:
             match line.decode().split():
                 case ["record", value, count]:
                     tries.append(Try(value, int(count), self, time.monotonic()))
                     if ack:
-                        self.process.stdin.write(f"{ack}\n".encode())
+                        self.process.stdin.write(f"{ack(value) if callable(ack) else ack}\n".encode())
                 case words:
                     self.results.append(" ".join(words))
 
@@ -95,16 +97,21 @@ class Group:
         output = run(chronosctl(), "--bootstrap", self.node.kafka, "--admin", self.node.grpc, "-o", "json", "group", command, self.name, *options)
         return [json.loads(line) for line in output.splitlines()]
 
-    def start(self, workers: int, ack: str | None, *options: str, partitions: int = 1) -> None:
+    def start(self, workers: int, ack: Answer, *options: str, partitions: int = 1) -> None:
         """Creates the topic, sets up the group with these options, and waits until each worker has its final partitions."""
         create_topic(self.node.kafka, self.name, partitions)
         self.ctl("setup", "--from", "earliest", *options)
-        self.workers += (WorkerProcess([*COMMANDS[self.client], self.node.kafka, self.name], self.tries, ack) for _ in range(workers))
+        for _ in range(workers):
+            self.add_worker(ack)
         # Java's consumer drops the acknowledgements for a partition that it has lost.
         wait_until("each worker has its final partitions", lambda: self.is_assigned(workers, partitions), WAIT_S, 0.1)
         if partitions > 1:
             # A fetch for a lost partition can still be waiting, and no request shows that.
             time.sleep(STALE_FETCH_S)
+
+    def add_worker(self, ack: Answer) -> WorkerProcess:
+        self.workers.append(WorkerProcess([*COMMANDS[self.client], self.node.kafka, self.name], self.tries, ack))
+        return self.workers[-1]
 
     def is_assigned(self, workers: int, partitions: int) -> bool:
         with contextlib.closing(connect(self.node.kafka)) as connection:

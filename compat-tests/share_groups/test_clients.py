@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from harness.clients import CONNECT_AT_ONCE, admin, create_topic, producer
+from harness.clients import CONNECT_AT_ONCE, admin, create_topic, producer, read_all
 from harness.node import Node
 from harness.waiting import WAIT_S, wait_until
 from share_groups.clients import COMMANDS, SETTINGS, Group, group_of
@@ -57,7 +57,6 @@ def test_a_lock_expires_and_the_late_accept_is_refused(group: Group) -> None:
     # A client that fetches ahead can lock the record again for the worker that hangs.
     assert first.value == second.value == value and 1 == first.count < second.count
     assert second.received_at >= sent_at + SHORT_LOCK_S * (second.count - 1)
-    # The order matters: as in Kafka, an acknowledgement below the start offset is ignored without an error.
     assert re.search("invalid_?record_?state", first.worker.accept(), re.IGNORECASE)
     assert second.worker.accept() == "confirmed"
     group.wait_for_no_lag()
@@ -91,3 +90,42 @@ def test_a_worker_continues_with_a_topic_that_is_created_again(group: Group) -> 
     # The first five have offsets that the group had finished.
     group.send(8, "new")
     group.expect_accepted_once(group.sent)
+
+
+def dead_letters(group: Group) -> list[str]:
+    group.wait_for_no_lag()
+    return [letter.value().decode() for letter in read_all(group.node.kafka, f"dlq.{group.name}", seconds=WAIT_S).values()]
+
+
+def test_a_record_on_which_workers_close_is_given_up_and_its_neighbors_lose_no_try(group: Group) -> None:
+    create_topic(group.node.kafka, group.name)
+    group.ctl("setup", "--topic", group.name, "--tries", "2", "--backoff", "1h", "--dead-letter-topic", f"dlq.{group.name}")
+    before, poison, *after = group.send(5)
+    # A client that fetches ahead can need a fourth start.
+    for _ in range(4):
+        group.add_worker(lambda value: "CLOSE" if value == poison else "ACCEPT").process.wait(WAIT_S)
+        if group.tries[-1].count == 2:
+            break
+    group.add_worker("ACCEPT")
+    assert dead_letters(group) == [poison]
+    assert {(one.value, one.count) for one in group.tries} == {(poison, 2), *((value, 1) for value in [before, poison, *after])}
+
+
+def test_a_failing_key_blocks_only_itself_and_all_keep_their_order(group: Group) -> None:
+    options = "--per-key", "1", "--tries", "2", "--backoff", "1h", "--dead-letter-topic", f"dlq.{group.name}"
+    group.start(2, lambda value: "RELEASE" if value.startswith("0-") else "ACCEPT", *options)
+    sender = producer(group.node.kafka, **{"compression.type": "lz4"})
+    for first in range(0, 1000, 10):
+        for step in range(3):
+            for key in range(first, first + 10):
+                sender.produce(group.name, f"{key}-{step}", str(key))
+    assert not sender.flush(WAIT_S)
+    wait_until("the other keys are finished", lambda: group.ctl("describe")[0]["lag"] == 3, WAIT_S, 0.2)
+    assert [(row["position"], row["state"]) for row in group.ctl("records")] == [("0:0", "waiting"), ("0:10", "blocked"), ("0:20", "blocked")]
+    group.ctl("setup", "--backoff", "10ms")
+    group.ctl("retry", group.name, "0:0")
+    assert dead_letters(group) == ["0-0", "0-1", "0-2"]
+    steps = [""] * 1000
+    for key, step in (one.value.split("-") for one in group.tries):
+        steps[int(key)] += step
+    assert steps == ["001122"] + ["012"] * 999

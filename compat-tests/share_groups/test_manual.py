@@ -22,21 +22,23 @@ COMMANDS = {"python": [sys.executable, "-u"], "java": ["java", "-cp", f"{INSTALL
 
 
 @pytest.mark.parametrize("language", COMMANDS)
-def test_the_worker_of_the_manual_accepts_a_record(cluster: Cluster, language: str, scratch: Path) -> None:
+def test_the_worker_of_the_manual_accepts_a_record_and_releases_a_failing_one(cluster: Cluster, language: str, scratch: Path) -> None:
     need_clients("node" if language == "js" else language)
     node = cluster.nodes[0]
     create_topic(cluster.bootstrap, "mails")
-    send_all(cluster.bootstrap, "mails", ["hello"], timeout_s=WAIT_S)
+    send_all(cluster.bootstrap, "mails", [None, "hello"], timeout_s=WAIT_S)
     [source] = re.findall(rf"```{language}\n(.*?)```", (REPOSITORY / "docs/delivery.md").read_text(), re.DOTALL)
     program = scratch / f"Worker.{language}"
     program.write_text(source.replace("127.0.0.1:9092", node.kafka).replace("127.0.0.1:9095", node.grpc).replace("mailers", language))
     if language == "go":
         subprocess.run(["go", "build", "-o", scratch / "worker", program], cwd=REPOSITORY / "compat-tests/suites/go", env=ENVIRONMENT, check=True)
         program = scratch / "worker"
-    node.ctl("group", "setup", language, "--from", "earliest").check_returncode()
+    node.ctl("group", "setup", language, "--topic", "mails", "--per-fetch", "1", "--tries", "2").check_returncode()
     with subprocess.Popen([*COMMANDS[language], program], cwd=REPOSITORY, env=ENVIRONMENT, stdout=subprocess.PIPE, text=True) as worker:
         try:
             wait_until(f"{language} accepts the record", lambda: [row["lag"] for row in node.rows("group", "describe", language)] == [0], WAIT_S, 0.2)
+            assert worker.poll() is None
+            assert sum(node.metric("chronos_share_failed_tries_total") for node in cluster.nodes) == 2
         finally:
             worker.kill()
         assert worker.communicate()[0].count("hello") == 1

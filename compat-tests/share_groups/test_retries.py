@@ -17,7 +17,7 @@ from confluent_kafka.admin import NewTopic
 from harness.clients import header, producer, read_all, send_all
 from harness.cluster import Cluster
 from harness.node import Node
-from harness.probes import ask
+from harness.probes import ask, health
 from harness.waiting import WAIT_S, now_ms, wait_until
 from harness.wire.scram import upsertion
 from share_groups import steps
@@ -64,6 +64,13 @@ def rpc(worker: Worker, method: str, **fields: Any) -> Any:
     """Calls a method for the group until it succeeds."""
     request = json.dumps({"group_id": worker.group, **fields})
     return wait_until(f"{method} succeeds", lambda: worker.cluster.leader(STATE).rows("rpc", f"GroupService/{method}", request), WAIT_S, 0.1)[0]
+
+
+def ctl(worker: Worker, *arguments: str) -> list[Any]:
+    """Runs a command that must succeed, and returns its rows."""
+    done = worker.cluster.nodes[0].ctl("-o", "json", *arguments)
+    assert not done.returncode, done.stderr
+    return [json.loads(line) for line in done.stdout.splitlines()]
 
 
 def failures(worker: Worker) -> dict[str, Any]:
@@ -328,6 +335,7 @@ def test_a_target_that_is_created_again_gets_the_unsent_dead_letters(cluster: Cl
     cluster.delete_topic(f"dlq.{name}")
     answer(worker, produce(worker, 2), REJECT)
     expect_problem(worker, "does not exist", 2)
+    assert ("DEAD_LETTERS_WAIT", f"{name}-0") in [(problem["reason"], problem.get("subject")) for problem in health(cluster.nodes[0])[1]]
     create(cluster, f"dlq.{name}", [cluster.leader(STATE)], {TARGET_ENABLE: "true"})
     expect_letters(worker, [4, 5])
 
@@ -424,3 +432,8 @@ def test_dead_letters_need_the_permissions_of_the_user_who_set_the_target(single
     acl("add", "other", "read", name)
     assert not alter_as("other", {"errors.deadletterqueue.copy.record.enable": "false"})
     assert [letter.value() for letter in expect_letters(worker, [0, 1])] == [b"v", None]
+    acl("add --deny", "other", "write", target)
+    for operation in "read", "describe":
+        node.ctl("acl", "add", "--user", "ANONYMOUS", "--operation", operation, "--group", name).check_returncode()
+    answer(worker, produce(worker, 1), REJECT)
+    expect_problem(worker, "you need DescribeConfigs", 1)

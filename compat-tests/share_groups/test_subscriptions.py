@@ -9,6 +9,7 @@ import os
 import subprocess
 import time
 from collections.abc import Iterator
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -227,3 +228,42 @@ def test_a_lost_response_of_a_leader_is_no_try(cluster: Cluster, name: str) -> N
         cluster.heal()
         second = stream.take()
         assert (second["offset"], second["deliveryCount"]) == ("1", 1), second
+
+
+def test_a_slow_last_try_does_not_idle_its_stream(cluster: Cluster, name: str) -> None:
+    begin(cluster, name, "60s", ["a"])
+    node = cluster.nodes[2]
+    with subscribe(node, name, credits=2) as stream:
+        assert not answer(node, "Nack", stream.take())
+        last = stream.take()
+        send_all(cluster.bootstrap, name, ["b"] * 15, 0, WAIT_S)
+        for _ in range(15):
+            assert not answer(node, "Ack", stream.take())
+        assert not answer(node, "Ack", last)
+
+
+def test_work_passes_headers_as_data_and_ends_a_command_at_its_timeout(cluster: Cluster, name: str) -> None:
+    begin(cluster, name, "60s")
+    send_all(cluster.bootstrap, name, ["a"], 0, WAIT_S, [("zero", b"\0"), ("large", "x" * 200_000), ("trace=id", "$(exit 1)")])
+    script = 'env | grep ^RECORD_HEADER; echo "no answer" >&2; sleep 600'
+    with running(cluster.nodes[0], "work", name, "-g", name, "--count", "2", "--timeout", "2s", "--", "sh", "-c", script) as worker:
+        code, errors = worker.end()
+        assert code == 0 and "2 of its key and headers" in errors and "no answer" in errors
+        assert worker.lines() == ["RECORD_HEADER_TRACE_ID=$(exit 1)"] * 2
+    assert finished(cluster, name) == [(b"a", "delivery count limit reached: timed out after 2s: no answer")]
+
+
+@pytest.mark.parametrize("fault", [Node.kill, Node.freeze])
+def test_work_turns_to_another_node_and_ends_a_command_that_has_lost_its_lock(cluster: Cluster, name: str, fault: Any) -> None:
+    begin(cluster, name, "6s", ["a"])
+    first = cluster.leader(name)
+    nodes = SimpleNamespace(data=first.data, grpc=",".join(node.grpc for node in [first, *cluster.others(first)]))
+    script = 'echo started; ! mkdir "$0" || sleep 600'
+    with running(nodes, "work", name, "-g", name, "--count", "2", "--end-on-lost-lock", "--", "sh", "-c", script, str(first.data.parent / name)) as worker:
+        wait_until("the first try", worker.lines, WAIT_S)
+        fault(first)
+        code, errors = worker.end()
+        assert code == 0 and "the lock is lost" in errors, errors
+    first.kill()
+    first.start()
+    assert not finished(cluster, name)

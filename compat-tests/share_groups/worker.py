@@ -20,11 +20,11 @@ class Refused(Exception):
 
 
 class Worker:
-    """A member that works on partition 0 of a topic. By default, its group has the topic's name."""
+    """A member that works on one partition of a topic. By default, its group has the topic's name."""
 
-    def __init__(self, cluster: Cluster, topic: str, group: str = "") -> None:
+    def __init__(self, cluster: Cluster, topic: str, group: str = "", partition: int = 0) -> None:
         self.cluster, self.name, self.group, self.id = cluster, topic, group or topic, str(uuid.uuid4())
-        self.topic_id, self.epoch = "", 0
+        self.topic_id, self.epoch, self.partition = "", 0, partition
         self.connection: Connection | None = None
 
     def ask_all(self, api: str, version: int, body: dict[str, Any], part: str = "") -> Any:
@@ -76,9 +76,9 @@ class Worker:
         """Sends the next request of the session. After an error, the next one opens a session with the leader."""
         batches = [{"FirstOffset": offset, "LastOffset": offset, "AcknowledgeTypes": [ack]} for offset, ack in sorted(acks.items())]
         body = {"GroupId": self.group, "MemberId": self.id, "ShareSessionEpoch": self.epoch, "IsRenewAck": RENEW in acks.values(),
-                "Topics": [{"TopicId": self.topic_id, "Partitions": [{"AcknowledgementBatches": batches}]}], **more}
+                "Topics": [{"TopicId": self.topic_id, "Partitions": [{"PartitionIndex": self.partition, "AcknowledgementBatches": batches}]}], **more}
         try:
-            self.connection = self.connection or connect(self.cluster.leader(self.name).kafka)
+            self.connection = self.connection or connect(self.cluster.leader(self.name, self.partition).kafka)
             response = self.connection.ask(api, 2, body)
         except (OSError, Closed, Silent, LookupError, StopIteration) as error:
             response = {"ErrorCode": repr(error), "Responses": []}

@@ -81,7 +81,9 @@ impl PartitionResult {
         if is_fetch {
             out = out.error(self.fetch_error, None);
         }
-        let (leader, epoch) = self.leader.unwrap_or_default();
+        // Kafka sends zeros in both cases. After a refusal, franz-go 1.21 follows them to a node 0.
+        let unknown = if self.ack_error.is_some() { -1 } else { 0 };
+        let (leader, epoch) = self.leader.unwrap_or((unknown, unknown));
         out = out.error(self.ack_error, self.ack_message.as_deref());
         out = out.i32(leader).i32(epoch).tags([]);
         if is_fetch {

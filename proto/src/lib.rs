@@ -9,6 +9,24 @@ pub mod admin {
     pub mod v1 {
         tonic::include_proto!("chronos.admin.v1");
 
+        impl GetDeadLetterTopicResponse {
+            /// Returns whether a dead letter is redriven.
+            pub fn is_redriven(&self, partition: i32, offset: i64) -> bool {
+                let bit = || {
+                    let behind = self.redriven.partition_point(|block| {
+                        (block.partition, block.first_offset) <= (partition, offset)
+                    });
+                    let block = self
+                        .redriven
+                        .get(behind.checked_sub(1)?)
+                        .filter(|block| block.partition == partition)?;
+                    let index = usize::try_from(offset - block.first_offset).ok()?;
+                    Some((block.bits.get(index / 8)? >> (index % 8)) & 1)
+                };
+                bit() == Some(1)
+            }
+        }
+
         impl std::ops::Add for Rates {
             type Output = Self;
 

@@ -25,13 +25,17 @@ consume | topic partition from from-beginning limit follow | from+from-beginning
 group list | state | |
 group describe | groups offsets members state | | g
 group seek | group to to-time shift topic partitions dry-run | shift+to shift+to-time to+to-time | g --to 1
-group setup | group from backoff max-backoff multiplier jitter tries lock dead-letter-topic set reset | | g
+group setup | group topic per-key per-fetch from backoff max-backoff multiplier jitter tries lock dead-letter-topic set reset | | g
+group pause | group | | g
+group resume | group | | g
+group records | group state limit | | g
+group retry | group topic position | | g t 0:0
 group delete | groups | | g
-dlq list | topic group limit | | t
+dlq list | topic group open limit | | t
 dlq show | topic position | | t 0:0
-dlq redrive | topic positions all group | all+positions | t --all
-dlq purge | topic yes | | t
-work | topic group jobs count command | | t --group g -- true
+dlq redrive | topic positions all group again | all+positions | t --all
+dlq purge | topic redriven yes | | t
+work | topic group jobs count timeout end-on-lost-lock command | | t --group g -- true
 txn list | state older-than | |
 txn describe | ids | | x
 txn abort | topic partition start-offset producer-id producer-epoch coordinator-epoch | producer-id+start-offset | -t t -p 0 --start-offset 1

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use metadata::Image;
+use metadata::{Image, level::Level};
 use settings::{
     Config, ConfigEntry, Synonym,
     consumer_groups::{ASSIGNMENT_INTERVAL, HEARTBEAT_INTERVAL, SESSION_TIMEOUT},
@@ -74,6 +74,12 @@ pub(super) fn check(
         .filter(|(name, _)| *name != delivery::DEAD_LETTER_OWNER)
     {
         check_value(name, value, config).map_err(invalid)?;
+        if share_groups::OF_LEVEL_3.contains(&name.as_str()) && !image.has_level(Level::WORK_QUEUES)
+        {
+            return Err(invalid(format!(
+                "{name} needs level 3 of the cluster; upgrade all nodes, and run chronosctl cluster finish-upgrade"
+            )));
+        }
         if !name.starts_with("consumer.") {
             image
                 .allow_share_groups()

@@ -100,7 +100,7 @@ impl Exchange {
                 let led = self.partition(*key).map_err(Refused::from);
                 acknowledged.push((
                     *key,
-                    led.and_then(|_| session.acknowledge(*key, batches, request.renews)),
+                    led.and_then(|_| session.acknowledge(*key, batches, request)),
                 ));
             } else if request.opens() || request.fetch.is_none() {
                 self.result(*key);
@@ -212,7 +212,7 @@ impl Exchange {
             let mut is_last = Instant::now() >= self.deadline;
             let has_enough =
                 is_last || sizes.min_bytes <= 1 || session.has_bytes(size(sizes.min_bytes));
-            let mut budget = Budget {
+            let wanted = Budget {
                 records: if has_enough {
                     sizes.max_records.into()
                 } else {
@@ -221,10 +221,10 @@ impl Exchange {
                 is_strict: sizes.acquire_mode == RECORD_LIMIT,
                 bytes: size(sizes.max_bytes),
                 range_len: sizes.batch_size.into(),
-                is_used: false,
-                is_busy: false,
+                ..Budget::default()
             };
             let (config, mut news) = (session.config(), FuturesUnordered::new());
+            let mut budget = session.plan(&mut keys, wanted, &config);
             keys.retain(|key| {
                 let fetched = self.partition(*key).and_then(|source| {
                     let fetched = session.fetch(&source, &mut budget, config)?;

@@ -101,6 +101,10 @@ pub enum Reason {
     CopiesDropped,
     /// No replica has the message ids of removed records, so records with ids are refused.
     IdsLost,
+    /// Dead letters of a share group cannot be written.
+    DeadLettersWait,
+    /// So many records wait for their key that a share group gets no new ones.
+    ShareGroupFull,
 }
 
 impl Reason {
@@ -132,6 +136,8 @@ impl Reason {
             Self::SetAside => "SET_ASIDE",
             Self::CopiesDropped => "COPIES_DROPPED",
             Self::IdsLost => "IDS_LOST",
+            Self::DeadLettersWait => "DEAD_LETTERS_WAIT",
+            Self::ShareGroupFull => "SHARE_GROUP_FULL",
         }
     }
 
@@ -162,6 +168,8 @@ impl Reason {
             | Self::DeliveriesPaused
             | Self::SetAside
             | Self::CopiesDropped
+            | Self::DeadLettersWait
+            | Self::ShareGroupFull
             | Self::ClockDiffers => Gravity::Degraded,
         }
     }
@@ -276,6 +284,21 @@ pub fn problems(broker: &Broker) -> Vec<Problem> {
         let waits = status.problems();
         let id = status.job.id.as_str();
         found.extend(waits.map(|why| problem(Reason::ForwardJobWaits, id, why)));
+    }
+    if broker.share_state().has_queue_level() {
+        for (group, partition, parked) in broker.shares.context.problems() {
+            let reason = if parked.names_key() {
+                Reason::ShareGroupFull
+            } else {
+                Reason::DeadLettersWait
+            };
+            let why = format!(
+                "share group {}: {}",
+                group.escape_debug(),
+                parked.problem.unwrap_or_default()
+            );
+            found.push(problem(reason, partition, why));
+        }
     }
     found.truncate(PROBLEMS_MAX);
     found

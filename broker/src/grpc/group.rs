@@ -540,6 +540,33 @@ impl GroupService for Service {
             .map(Response::new)
     }
 
+    async fn get_dead_letter_topic(
+        &self,
+        request: Request<pb::GetDeadLetterTopicRequest>,
+    ) -> Result<Response<pb::GetDeadLetterTopicResponse>, Status> {
+        share_group::dead_letters(&self.broker, &caller_of(&request), request.get_ref())
+            .await
+            .map(Response::new)
+    }
+
+    async fn list_unfinished_records(
+        &self,
+        request: Request<pb::ListUnfinishedRecordsRequest>,
+    ) -> Result<Response<pb::ListUnfinishedRecordsResponse>, Status> {
+        share_group::unfinished(&self.broker, request.get_ref())
+            .await
+            .map(Response::new)
+    }
+
+    async fn retry_record(
+        &self,
+        request: Request<pb::RetryRecordRequest>,
+    ) -> Result<Response<pb::RetryRecordResponse>, Status> {
+        share_group::retry(&self.broker, request.get_ref())
+            .await
+            .map(Response::new)
+    }
+
     async fn delete_group(
         &self,
         request: Request<pb::DeleteGroupRequest>,

@@ -75,6 +75,10 @@ impl ShareHost {
             "finding unsent dead letters",
             Arc::clone(&partitions).resume_dead_letters(),
         );
+        tasks.spawn(
+            "measuring the age of work queues",
+            Arc::clone(&partitions.context).measure_ages(),
+        );
         partitions
     }
 }

@@ -36,7 +36,12 @@ func runShareWorker(bootstrap, name string) {
 			fmt.Println("record", string(r.Value), r.DeliveryCount())
 			var answer string
 			must(fmt.Scanln(&answer))
-			r.Ack(acks[answer])
+			ack, isKnown := acks[answer]
+			if !isKnown {
+				consumer.Close()
+				return
+			}
+			r.Ack(ack)
 		}
 		do(consumer.FlushAcks(context.Background()))
 	}

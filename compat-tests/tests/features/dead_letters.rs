@@ -181,7 +181,11 @@ async fn a_dead_letter_is_listed_redriven_and_purged() {
     assert_eq!(worker.take(REJECT).await, 1);
     wait_for_progress(finished).await;
     rows(node, "topic trim mails -p 0 --before 1");
-    assert_refused(node, "dlq redrive dlq.mailers --all", "1 removed from");
+    check(
+        "dlq redrive dlq.mailers --all",
+        json!({"redriven": 1, "already_redriven": 2}),
+    );
+    assert!(rows(node, "dlq list dlq.mailers --open").is_empty());
 
     rows(node, "produce mails -v other");
     assert_refused(node, "dlq redrive mails --all", "no dead letter");

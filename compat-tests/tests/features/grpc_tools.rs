@@ -593,6 +593,17 @@ async fn groups(caller: &Caller<'_>) {
     let old = json!({"groupId": "readers", "topic": "read", "topicId": other_id, "records": [{}]});
     let redriven = caller.ask("GroupService/RedriveRecords", old);
     assert_eq!(redriven["results"][0], "REDRIVE_RESULT_REMOVED");
+    caller.ask("GroupService/GetDeadLetterTopic", json!({"topic": "read"}));
+    for method in [
+        "GroupService/ListUnfinishedRecords",
+        "GroupService/RetryRecord",
+    ] {
+        caller.refused(
+            method,
+            json!({"groupId": "readers", "topic": "read"}),
+            "GROUP_ID_NOT_FOUND",
+        );
+    }
     caller.ask("GroupService/DeleteGroup", id.clone());
     caller.refused("GroupService/GetGroup", id, "GROUP_ID_NOT_FOUND");
 }

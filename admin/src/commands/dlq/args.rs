@@ -7,13 +7,16 @@ use clap::{Args, Subcommand};
 /// A command about the dead letters of share groups.
 #[derive(Debug, Subcommand)]
 pub enum DlqCommand {
-    /// List dead letters with their source and reason
+    /// List dead letters with their state, source and reason
     List {
         /// The dead-letter topic
         topic: String,
         /// Only dead letters of this group
         #[arg(short, long)]
         group: Option<String>,
+        /// Only dead letters that are not redriven
+        #[arg(long)]
+        open: bool,
         /// Stop after this many dead letters
         #[arg(short = 'n', long, default_value_t = 100)]
         limit: usize,
@@ -26,12 +29,15 @@ pub enum DlqCommand {
         #[arg(value_name = "PARTITION:OFFSET", value_parser = position)]
         position: Position,
     },
-    /// Deliver the source records again, only to the group that gave them up; the dead letters stay
+    /// Deliver the records of open dead letters again, only to the group that gave them up
     Redrive(RedriveArgs),
-    /// Delete all records of a dead-letter topic, after a confirmation on a terminal
+    /// Delete the redriven dead letters of a topic, or all after a confirmation on a terminal
     Purge {
         /// The dead-letter topic
         topic: String,
+        /// Only delete up to the first open dead letter of each partition; needs no confirmation
+        #[arg(long)]
+        redriven: bool,
         /// Do not ask for a confirmation; needed without a terminal
         #[arg(short, long)]
         yes: bool,
@@ -46,15 +52,18 @@ pub struct RedriveArgs {
     /// Positions of dead letters, as `dlq list` shows them
     #[arg(value_name = "PARTITION:OFFSET", value_parser = position, required_unless_present = "all")]
     pub positions: Vec<Position>,
-    /// All dead letters that the topic has now
+    /// All open dead letters that the topic has now
     #[arg(long, conflicts_with = "positions")]
     pub all: bool,
     /// Only dead letters of this group
     #[arg(short, long)]
     pub group: Option<String>,
+    /// Also dead letters that are already redriven; their records run once more
+    #[arg(long)]
+    pub again: bool,
 }
 
-/// The position of a record in a dead-letter topic.
+/// The position of a record in its topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Position {
     /// The partition.
@@ -69,11 +78,12 @@ impl fmt::Display for Position {
     }
 }
 
-fn position(text: &str) -> Result<Position, &'static str> {
+/// Parses `PARTITION:OFFSET`.
+pub(in crate::commands) fn position(text: &str) -> Result<Position, &'static str> {
     let numbers = text.split_once(':');
     match numbers.map(|(partition, offset)| (partition.parse(), offset.parse())) {
         Some((Ok(partition @ 0..), Ok(offset @ 0..))) => Ok(Position { partition, offset }),
-        _ => Err("write PARTITION:OFFSET, such as 0:17; chronosctl dlq list shows the positions"),
+        _ => Err("write PARTITION:OFFSET, such as 0:17, as the list shows it"),
     }
 }
 

@@ -5,12 +5,15 @@ use output::{Format, dead_letter::DeadLetter, record::Content};
 use rdkafka::{Message, message::BorrowedMessage};
 use serde::Serialize;
 
-use super::{Position, TopicReader, dead_letter};
+use super::{Position, States, TopicReader, dead_letter};
 use crate::commands::consume;
+
+const OPEN: &str = "open";
 
 #[derive(Serialize)]
 struct Row {
     position: String,
+    state: Option<&'static str>,
     time: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     timestamp_ms: Option<i64>,
@@ -21,12 +24,19 @@ struct Row {
 }
 
 /// Returns a row without key, value and headers; `None` if the record is not a dead letter.
-fn row(format: Format, record: &BorrowedMessage<'_>) -> Option<Row> {
+fn row(states: Option<&States>, format: Format, record: &BorrowedMessage<'_>) -> Option<Row> {
     let (partition, offset) = (record.partition(), record.offset());
     let timestamp_ms = record.timestamp().to_millis();
     Some(Row {
         letter: dead_letter(record)?,
         position: Position { partition, offset }.to_string(),
+        state: states.map(|states| {
+            if states.is_redriven(partition, offset) {
+                "redriven"
+            } else {
+                OPEN
+            }
+        }),
         time: timestamp_ms.map(output::local_time),
         timestamp_ms: timestamp_ms.filter(|_| !format.is_for_people()),
         content: None,
@@ -35,15 +45,16 @@ fn row(format: Format, record: &BorrowedMessage<'_>) -> Option<Row> {
 
 pub(super) fn run(
     reader: &TopicReader,
+    states: Option<&States>,
     format: Format,
-    group: Option<&str>,
+    (group, only_open): (Option<&str>, bool),
     limit: usize,
 ) -> anyhow::Result<()> {
     let (mut rows, mut skipped, mut has_more) = (Vec::new(), 0_u64, false);
     for record in reader.all() {
-        match row(format, &record?) {
+        match row(states, format, &record?) {
             None => skipped += 1,
-            Some(row) if !row.letter.matches(group) => {}
+            Some(row) if !row.letter.matches(group) || only_open && row.state != Some(OPEN) => {}
             Some(row) if rows.len() < limit => rows.push(row),
             Some(_) => {
                 has_more = true;
@@ -63,9 +74,14 @@ pub(super) fn run(
     Ok(())
 }
 
-pub(super) fn show(reader: &TopicReader, format: Format, position: Position) -> anyhow::Result<()> {
+pub(super) fn show(
+    reader: &TopicReader,
+    states: Option<&States>,
+    format: Format,
+    position: Position,
+) -> anyhow::Result<()> {
     let record = reader.get(position)?;
-    let mut row = row(format, &record).with_context(|| {
+    let mut row = row(states, format, &record).with_context(|| {
         format!("the record at {position} has no __dlq.errors headers; chronosctl consume shows it")
     })?;
     let content = row.content.insert(consume::content(&record));

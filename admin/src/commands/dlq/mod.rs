@@ -9,16 +9,48 @@ mod redrive;
 
 use std::process::ExitCode;
 
+pub(super) use args::position;
 pub use args::{DlqCommand, Position, RedriveArgs};
 use output::{Format, dead_letter::DeadLetter};
+use proto::admin::v1::{self as pb, group_service_client::GroupServiceClient};
 use rdkafka::message::BorrowedMessage;
 use reader::TopicReader;
 
-use crate::{record_headers, target::Target};
+use crate::{grpc, kafka::TIMEOUT, record_headers, target::Target};
 
 /// Returns `None` if the record is not a dead letter.
 fn dead_letter(record: &BorrowedMessage<'_>) -> Option<DeadLetter> {
     DeadLetter::parse(record_headers::of(record)?)
+}
+
+/// Says which dead letters of a topic are redriven.
+type States = pb::GetDeadLetterTopicResponse;
+
+async fn states(target: &Target, topic: &str) -> anyhow::Result<States> {
+    let channel = grpc::connect(&target.admin().await?, Some(TIMEOUT)).await?;
+    let mut client = GroupServiceClient::new(channel).max_decoding_message_size(usize::MAX);
+    match client
+        .get_dead_letter_topic(pb::GetDeadLetterTopicRequest {
+            topic: topic.to_owned(),
+        })
+        .await
+    {
+        // An earlier release marks none.
+        Err(status) if status.code() == tonic::Code::Unimplemented => Ok(States::default()),
+        answer => Ok(answer.map_err(grpc::to_error)?.into_inner()),
+    }
+}
+
+/// Returns the states, or else warns: other brokers have no admin API.
+async fn known_states(target: &Target, topic: &str) -> Option<States> {
+    let states = states(target, topic).await;
+    states
+        .inspect_err(|error| {
+            output::warn(&format!(
+                "cannot tell which dead letters are redriven: {error:#}"
+            ));
+        })
+        .ok()
 }
 
 pub(super) async fn run(
@@ -31,20 +63,49 @@ pub(super) async fn run(
         DlqCommand::List {
             topic,
             group,
+            open,
             limit,
         } => {
             let reader = TopicReader::open(&bootstrap, &topic).await?;
-            list::run(&reader, format, group.as_deref(), limit)?;
+            let states = if open {
+                Some(states(target, &topic).await?)
+            } else {
+                known_states(target, &topic).await
+            };
+            list::run(
+                &reader,
+                states.as_ref(),
+                format,
+                (group.as_deref(), open),
+                limit,
+            )?;
         }
         DlqCommand::Show { topic, position } => {
             let reader = TopicReader::open(&bootstrap, &topic).await?;
-            list::show(&reader, format, position)?;
+            list::show(
+                &reader,
+                known_states(target, &topic).await.as_ref(),
+                format,
+                position,
+            )?;
         }
         DlqCommand::Redrive(args) => {
             let reader = TopicReader::open(&bootstrap, &args.topic).await?;
-            redrive::run(&reader, &target.admin().await?, format, &args).await?;
+            let states = states(target, &args.topic).await?;
+            redrive::run((&reader, &states), &target.admin().await?, format, &args).await?;
         }
-        DlqCommand::Purge { topic, yes } => purge::run(&bootstrap, format, &topic, yes).await?,
+        DlqCommand::Purge {
+            topic,
+            redriven,
+            yes,
+        } => {
+            let states = if redriven {
+                Some(states(target, &topic).await?)
+            } else {
+                None
+            };
+            purge::run(&bootstrap, format, &topic, states.as_ref(), yes).await?;
+        }
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -3,22 +3,26 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A partition from which a group got records.
+/// A partition from which a group got records, and the partition of their dead letters.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct SharePartition {
     pub(super) group: String,
     pub(super) topic: String,
     pub(super) topic_id: String,
     pub(super) partition: i32,
+    pub(super) letter_partition: i32,
 }
 
-/// A source record: its partition, offset and leader epoch.
-pub(super) type SourceRecord = (SharePartition, (i64, i32));
+/// The offset and the leader epoch of a source record, and the offset of its dead letter.
+pub(super) type Offsets = (i64, i32, i64);
+
+/// A source record with one of its dead letters.
+pub(super) type SourceRecord = (SharePartition, Offsets);
 
 /// The source records of one pass.
 #[derive(Default)]
 pub(super) struct Pass {
-    pub(super) records: BTreeMap<SharePartition, BTreeSet<(i64, i32)>>,
+    pub(super) records: BTreeMap<SharePartition, BTreeSet<Offsets>>,
     /// The last record of the previous pass.
     after: Option<SourceRecord>,
     capacity: usize,
@@ -79,7 +83,7 @@ mod tests {
                         partition,
                         ..SharePartition::default()
                     };
-                    pass.insert((source, (offset, 0)));
+                    pass.insert((source, (offset, 0, 0)));
                     assert!(pass.records.values().flatten().count() <= capacity);
                 }
                 for (source, positions) in &pass.records {

@@ -10,7 +10,7 @@ use kafka_protocol::messages::{
 use output::Format;
 use security::acl::{Operation, Resource};
 
-use super::reader;
+use super::{States, reader};
 use crate::{
     commands::{
         confirm,
@@ -21,10 +21,12 @@ use crate::{
     wire::{self, Cluster, Code, TopicPartition},
 };
 
+/// With `states`, deletes only the redriven dead letters before the first open one.
 pub(super) async fn run(
     bootstrap: &Endpoint,
     format: Format,
     topic: &str,
+    states: Option<&States>,
     is_confirmed: bool,
 ) -> anyhow::Result<()> {
     let mut cluster = Cluster::connect(bootstrap).await?;
@@ -39,10 +41,10 @@ pub(super) async fn run(
         enable.eq_ignore_ascii_case("true"),
         "{topic} is not a dead-letter topic: it lacks {DEAD_LETTER_ENABLE}=true; chronosctl topic trim deletes records of any topic"
     );
-    if !is_confirmed && !ranges.is_empty() {
+    if states.is_none() && !is_confirmed && !ranges.is_empty() {
         ensure!(
             confirm::is_possible(),
-            "this deletes all dead letters in {topic}; without a terminal, confirm it with --yes"
+            "this deletes all dead letters in {topic}; without a terminal, confirm it with --yes, or keep the open ones with --redriven"
         );
         let count: i64 = ranges.values().map(|range| range.end - range.start).sum();
         confirm::or_stop(&format!(
@@ -55,7 +57,29 @@ pub(super) async fn run(
         let Some(range) = ranges.get(&place.partition) else {
             continue;
         };
-        match delete(&mut cluster, leader, &place, range.end).await {
+        let first_open = states.and_then(|states| {
+            range
+                .clone()
+                .find(|offset| !states.is_redriven(place.partition, *offset))
+        });
+        if let Some(offset) = first_open {
+            output::note(
+                format,
+                &format!(
+                    "{0}:{offset} is not redriven, so it stays with all behind it; to give it up: chronosctl topic trim {topic} -p {0} --before {1}",
+                    place.partition,
+                    offset + 1
+                ),
+            );
+        }
+        match delete(
+            &mut cluster,
+            leader,
+            &place,
+            first_open.unwrap_or(range.end),
+        )
+        .await
+        {
             Ok(start_after) => rows.push(Trimmed {
                 topic: place.topic,
                 partition: place.partition,

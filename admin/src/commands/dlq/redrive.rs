@@ -9,14 +9,16 @@ use anyhow::ensure;
 use output::dead_letter::DeadLetter;
 use output::{Format, escape};
 use proto::admin::v1::{self as pb, RedriveResult, group_service_client::GroupServiceClient};
+use rdkafka::{Message, message::BorrowedMessage};
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
 use super::{
-    RedriveArgs, TopicReader, dead_letter,
-    pass::{Pass, SharePartition, SourceRecord},
+    RedriveArgs, States, TopicReader, dead_letter,
+    pass::{Offsets, Pass, SharePartition, SourceRecord},
 };
 use crate::{
+    commands::group::UPGRADE_ADVICE,
     endpoint::Endpoint,
     grpc::{self, Channel},
 };
@@ -29,8 +31,6 @@ const FULL_RETRY_AFTER: Duration = Duration::from_millis(200);
 const REQUEST_RECORDS_MAX: usize = 1_000;
 /// The most source records in memory. For more, the topic is read again.
 const PASS_RECORDS_MAX: usize = 1_000_000;
-/// The leader epoch in a dead letter whose source record was already removed.
-const REMOVED_EPOCH: i32 = -1;
 
 /// The numbers of source records, by result.
 #[derive(Default, Serialize)]
@@ -42,6 +42,8 @@ struct Counts {
     refused: usize,
     /// Records of the dead-letter topic that lack the headers.
     skipped: usize,
+    /// Dead letters that an earlier command has redriven.
+    already_redriven: usize,
 }
 
 impl Counts {
@@ -50,11 +52,11 @@ impl Counts {
         let reasons = [
             (
                 self.removed,
-                "removed from the source topic; chronosctl replay start copies dead letters back, for all groups",
+                "removed from the source topic, and their dead letters have no copy that the group can get; see chronosctl dlq show",
             ),
             (
                 self.too_many,
-                "above the group's chronos.share.parked.max; raise it, or let workers finish parked records sooner. Another redrive of all also delivers the redriven records again",
+                "still open, because the group has reached chronos.share.parked.max, or 4 MiB of copied records; start its workers, and redrive again",
             ),
             (self.refused, "refused by the node, or not confirmed"),
         ];
@@ -72,18 +74,25 @@ impl Counts {
 }
 
 pub(super) async fn run(
-    reader: &TopicReader,
+    letters: (&TopicReader, &States),
     admin: &Endpoint,
     format: Format,
     args: &RedriveArgs,
 ) -> anyhow::Result<()> {
     let mut counts = Counts::default();
-    let done = redrive(reader, admin, args, &mut counts).await;
+    let done = redrive(letters, admin, args, &mut counts).await;
     if done.is_ok() || counts.redriven > 0 {
         output::rows(format, &[&counts])?;
     }
     done.and_then(|()| counts.check())?;
-    if counts.redriven + counts.unfinished == 0 {
+    if counts.redriven + counts.unfinished > 0 {
+        return Ok(());
+    }
+    if counts.already_redriven > 0 {
+        output::warn(
+            "the dead letters are already redriven; --again delivers their records once more",
+        );
+    } else {
         let problem = "no dead letter matches; chronosctl dlq list shows them with their groups";
         // With `--all`, an empty topic is not a failure.
         ensure!(args.all && counts.skipped == 0, "{problem}");
@@ -93,77 +102,102 @@ pub(super) async fn run(
 }
 
 async fn redrive(
-    reader: &TopicReader,
+    letters: (&TopicReader, &States),
     admin: &Endpoint,
     args: &RedriveArgs,
     counts: &mut Counts,
 ) -> anyhow::Result<()> {
     let mut next = Some(Pass::first(PASS_RECORDS_MAX));
+    let mut is_first = true;
     while let Some(mut pass) = next {
-        counts.skipped = collect(reader, args, &mut pass)?;
+        let (skipped, redriven) = collect(letters, args, &mut pass)?;
+        if std::mem::take(&mut is_first) {
+            (counts.skipped, counts.already_redriven) = (skipped, redriven);
+        }
         // Reading blocks the runtime, so an older connection could have timed out.
         let mut client = GroupServiceClient::new(grpc::connect(admin, Some(TIMEOUT)).await?);
         for (source, positions) in &pass.records {
-            send(&mut client, source, positions, counts).await;
+            send(&mut client, args, source, positions, counts).await;
         }
         next = pass.into_next();
     }
     Ok(())
 }
 
-/// Adds the sources of the chosen dead letters to a pass. Returns the number of records that lack the headers.
-fn collect(reader: &TopicReader, args: &RedriveArgs, pass: &mut Pass) -> anyhow::Result<usize> {
+/// Adds the sources of the chosen dead letters to a pass. Returns the numbers of records that lack the headers, and of redriven ones.
+fn collect(
+    (reader, states): (&TopicReader, &States),
+    args: &RedriveArgs,
+    pass: &mut Pass,
+) -> anyhow::Result<(usize, usize)> {
     let all = args.all.then(|| reader.all()).into_iter().flatten();
     let named = args.positions.iter().map(|position| reader.get(*position));
-    let mut skipped = 0;
+    let (mut skipped, mut redriven) = (0, 0);
     for record in all.chain(named) {
-        match dead_letter(&record?) {
+        let record = record?;
+        let is_done =
+            args.all && !args.again && states.is_redriven(record.partition(), record.offset());
+        match dead_letter(&record) {
             Some(letter) if !letter.matches(args.group.as_deref()) => {}
-            letter => match letter.and_then(source_record) {
+            Some(_) if is_done => redriven += 1,
+            letter => match letter.and_then(|letter| source_record(letter, &record)) {
                 Some(source) => pass.insert(source),
                 None => skipped += 1,
             },
         }
     }
-    Ok(skipped)
+    Ok((skipped, redriven))
 }
 
-fn source_record(letter: DeadLetter) -> Option<SourceRecord> {
+fn source_record(letter: DeadLetter, record: &BorrowedMessage<'_>) -> Option<SourceRecord> {
     let partition = SharePartition {
         group: letter.group,
         topic: letter.source_topic,
         topic_id: letter.topic_id?,
         partition: letter.source_partition,
+        letter_partition: record.partition(),
     };
-    Some((partition, (letter.source_offset, letter.leader_epoch?)))
+    Some((
+        partition,
+        (letter.source_offset, letter.leader_epoch?, record.offset()),
+    ))
 }
 
-/// Redrives records of one partition, as fast as the group finishes its parked records. Stops at the first failed request, because repeating it
-/// could deliver a record twice.
+/// Redrives records of one partition, as fast as the group finishes its parked records. Stops at the first failed request.
 async fn send(
     client: &mut GroupServiceClient<Channel>,
+    args: &RedriveArgs,
     source: &SharePartition,
-    positions: &BTreeSet<(i64, i32)>,
+    positions: &BTreeSet<Offsets>,
     counts: &mut Counts,
 ) {
     let mut records: VecDeque<_> = positions
         .iter()
-        .map(|&(offset, leader_epoch)| pb::RecordPosition {
-            offset,
-            leader_epoch,
-        })
-        .filter(|record| record.leader_epoch != REMOVED_EPOCH)
+        .map(
+            |&(offset, leader_epoch, dead_letter_offset)| pb::RecordPosition {
+                offset,
+                leader_epoch,
+                dead_letter_offset,
+            },
+        )
         .collect();
-    counts.removed += positions.len() - records.len();
     let (mut advanced_at, mut has_waited) = (Instant::now(), false);
     while !records.is_empty() {
-        let chunk: Vec<_> = records.iter().take(REQUEST_RECORDS_MAX).copied().collect();
+        // The dead letters of one record go into one request, so that it runs once.
+        let len = records
+            .get(REQUEST_RECORDS_MAX)
+            .map(|next| records.partition_point(|record| record.offset < next.offset));
+        let len = len.filter(|len| *len > 0).unwrap_or(REQUEST_RECORDS_MAX);
+        let chunk: Vec<_> = records.iter().take(len).copied().collect();
         let request = pb::RedriveRecordsRequest {
             group_id: source.group.clone(),
             topic: source.topic.clone(),
             topic_id: source.topic_id.clone(),
             partition: source.partition,
             records: chunk.clone(),
+            dead_letter_topic: args.topic.clone(),
+            dead_letter_partition: source.letter_partition,
+            again: args.again,
         };
         let answer = match client.redrive_records(request).await {
             Ok(answer) => answer.into_inner(),
@@ -179,16 +213,24 @@ async fn send(
                 return;
             }
         };
+        if !answer.marked && counts.redriven == 0 && !has_waited {
+            output::warn(&format!(
+                "the dead letters stay open, so another redrive repeats their records; {UPGRADE_ADVICE}"
+            ));
+        }
         records.drain(..chunk.len());
         let (mut results, mut too_many) = (answer.results(), Vec::new());
+        let mut previous = None;
         for record in chunk {
+            let is_new = previous.replace(record.offset) != Some(record.offset);
             match results.next().unwrap_or_default() {
                 RedriveResult::Redriven => {
                     counts.redriven += 1;
                     advanced_at = Instant::now();
                 }
-                RedriveResult::Unfinished => counts.unfinished += 1,
-                RedriveResult::Removed => counts.removed += 1,
+                RedriveResult::Unfinished => counts.unfinished += usize::from(is_new),
+                RedriveResult::AlreadyRedriven => counts.already_redriven += 1,
+                RedriveResult::Removed => counts.removed += usize::from(is_new),
                 RedriveResult::TooMany => too_many.push(record),
                 RedriveResult::Unspecified => counts.refused += 1,
             }

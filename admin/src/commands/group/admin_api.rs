@@ -130,7 +130,10 @@ pub(super) fn lag(offsets: &Offsets) -> Option<i64> {
 }
 
 /// Connects to the admin API of this cluster. The default address can be that of a node that runs next to another broker.
-async fn connect(target: &Target, cluster_id: &str) -> anyhow::Result<GroupServiceClient<Channel>> {
+pub(super) async fn connect(
+    target: &Target,
+    cluster_id: &str,
+) -> anyhow::Result<GroupServiceClient<Channel>> {
     let admin = target.admin().await?;
     let channel = grpc::connect(&admin, Some(TIMEOUT)).await?;
     let mut client = ClusterServiceClient::new(channel.clone());

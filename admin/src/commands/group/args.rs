@@ -2,8 +2,11 @@
 
 use clap::{Args, Subcommand, builder::PossibleValuesParser};
 
-use super::SetupArgs;
-use crate::time::When;
+use super::{RecordsArgs, SetupArgs};
+use crate::{
+    commands::dlq::{Position, position},
+    time::When,
+};
 
 /// Explains in `--help` how lag is computed.
 const LAG: &str = "Lag is the end offset of a partition, as returned by ListOffsets, minus the group's committed offset; never below 0. It counts \
@@ -52,8 +55,30 @@ pub enum GroupCommand {
     },
     /// Set the committed offsets of a group, or the start offsets of a share group; refused while it has members
     Seek(SeekArgs),
-    /// Change and show the settings of a share group: start, retries, dead letters
-    Setup(SetupArgs),
+    /// Change and show the settings of a share group: start, order, retries, dead letters
+    Setup(Box<SetupArgs>),
+    /// Hand out no more records to a share group; running ones can finish
+    Pause {
+        /// The share group
+        group: String,
+    },
+    /// Let a paused share group get records again
+    Resume {
+        /// The share group
+        group: String,
+    },
+    /// List the records that a share group has begun and not finished
+    Records(RecordsArgs),
+    /// Try a waiting record of a share group now
+    Retry {
+        /// The share group
+        group: String,
+        /// The topic
+        topic: String,
+        /// Position of the record, as `group records` shows it
+        #[arg(value_name = "PARTITION:OFFSET", value_parser = position)]
+        position: Position,
+    },
     /// Delete groups and their committed offsets; refused while they have members
     Delete {
         /// The groups

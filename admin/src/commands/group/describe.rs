@@ -12,7 +12,7 @@ use serde::Serialize;
 use super::{
     admin_api::{self, Progress},
     described::{self, Group, Member},
-    lag,
+    lag, setup,
 };
 use crate::{
     target::Target,
@@ -96,6 +96,12 @@ pub(super) async fn run(
     for group in groups {
         let id = &group.id;
         let share = shares.get(id);
+        if group.is_share_group() && setup::is_paused(cluster, id).await {
+            output::warn(&format!(
+                "{} is paused; see chronosctl group resume",
+                output::escape::line(id)
+            ));
+        }
         let committed = if group.commits() {
             lag::committed(cluster, id).await?
         } else {

@@ -1,9 +1,10 @@
-//! `chronosctl group list|describe|seek|setup|delete`: groups of any Kafka broker, over Kafka's own protocol. Only the progress of share
+//! `chronosctl group`: groups of any Kafka broker, over Kafka's own protocol. Only the progress of share
 //! groups and the number of records that are left come from the admin API.
 
 mod admin_api;
 mod args;
 mod assignment;
+mod control;
 mod delete;
 mod describe;
 mod described;
@@ -17,6 +18,7 @@ use std::process::ExitCode;
 
 pub use args::{GroupCommand, SeekArgs, Target};
 pub(super) use assignment::places as assigned;
+pub use control::RecordsArgs;
 pub use setup::SetupArgs;
 pub(super) use setup::UPGRADE_ADVICE;
 
@@ -46,7 +48,26 @@ pub(super) async fn run(
             describe::run(target, &mut cluster, format, &groups, views).await
         }
         GroupCommand::Seek(args) => Box::pin(seek::run(target, &mut cluster, format, &args)).await,
-        GroupCommand::Setup(args) => setup::run(&mut cluster, format, &args).await,
+        GroupCommand::Setup(args) => Box::pin(setup::run(&mut cluster, format, &args)).await,
+        GroupCommand::Pause { group } => control::pause(&mut cluster, format, &group, true).await,
+        GroupCommand::Resume { group } => control::pause(&mut cluster, format, &group, false).await,
+        GroupCommand::Records(args) => {
+            Box::pin(control::records(target, &mut cluster, format, &args)).await
+        }
+        GroupCommand::Retry {
+            group,
+            topic,
+            position,
+        } => {
+            Box::pin(control::retry(
+                target,
+                &cluster,
+                format,
+                group,
+                (topic, position),
+            ))
+            .await
+        }
         GroupCommand::Delete { groups } => delete::run(&mut cluster, format, &groups).await,
     }
 }

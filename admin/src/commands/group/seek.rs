@@ -44,7 +44,7 @@ struct Row {
 
 /// The new position, as given by `--to`, `--to-time` or `--shift`.
 #[derive(Clone, Copy)]
-enum Goal {
+pub(super) enum Goal {
     To(Target),
     Time(i64),
     Shift(i64),
@@ -66,10 +66,7 @@ pub(super) async fn run(
     let goal = goal(args)?;
     let group = described::one(cluster, &args.group).await?;
     group.as_ref().map(check).transpose()?;
-    let is_share = match &group {
-        Some(group) => group.is_share_group(),
-        None => setup::has_settings(cluster, &args.group).await,
-    };
+    let is_share = setup::is_share_group(cluster, &args.group, group.as_ref()).await;
     let committed = match (is_share, &group) {
         (true, Some(_)) => start_offsets::read(cluster, &args.group).await?,
         (true, None) => BTreeMap::new(),
@@ -102,6 +99,44 @@ pub(super) async fn run(
     } else {
         ExitCode::FAILURE
     })
+}
+
+/// Gives a share group a start offset in each partition of these topics that has none.
+pub(super) async fn begin(
+    cluster: &mut Cluster,
+    group: &str,
+    topics: &[String],
+    goal: Goal,
+) -> anyhow::Result<()> {
+    let (mut places, found) = (
+        partitions_of(cluster, topics).await?,
+        described::one(cluster, group).await?,
+    );
+    if found.is_some() {
+        let begun = start_offsets::read(cluster, group).await?;
+        places.retain(|place| !begun.contains_key(place));
+    }
+    if places.is_empty() {
+        return Ok(());
+    }
+    found.as_ref().map(check).transpose()?;
+    let mut rows = plan(cluster, goal, &places, &BTreeMap::new()).await?;
+    apply(cluster, group, true, &mut rows).await?;
+    for Row {
+        topic,
+        partition,
+        done,
+        note,
+        ..
+    } in rows
+    {
+        ensure!(
+            done,
+            "cannot add {topic}-{partition}: {}",
+            note.unwrap_or_default()
+        );
+    }
+    Ok(())
 }
 
 fn goal(args: &SeekArgs) -> anyhow::Result<Goal> {
@@ -152,17 +187,10 @@ async fn places(
         args.partitions.is_empty() || args.topic.len() == 1,
         "--partitions needs exactly one --topic"
     );
-    let topics: BTreeSet<String> = args.topic.iter().cloned().collect();
-    let there = cluster.leaders(Some(&topics)).await?;
-    if let Some(missing) = topics
-        .iter()
-        .find(|topic| !there.keys().any(|place| place.topic == **topic))
-    {
-        bail!("there is no topic {missing}");
-    }
+    let there = partitions_of(cluster, &args.topic).await?;
     for partition in &args.partitions {
         ensure!(
-            there.keys().any(|place| place.partition == *partition),
+            there.iter().any(|place| place.partition == *partition),
             "topic {} has no partition {partition}",
             args.topic.join(", ")
         );
@@ -170,7 +198,23 @@ async fn places(
     let is_asked = |place: &TopicPartition| {
         args.partitions.is_empty() || args.partitions.contains(&place.partition)
     };
-    Ok(there.into_keys().filter(is_asked).collect())
+    Ok(there.into_iter().filter(is_asked).collect())
+}
+
+/// Returns all partitions of topics. Fails if one does not exist.
+pub(super) async fn partitions_of(
+    cluster: &mut Cluster,
+    topics: &[String],
+) -> anyhow::Result<BTreeSet<TopicPartition>> {
+    let topics: BTreeSet<String> = topics.iter().cloned().collect();
+    let there = cluster.leaders(Some(&topics)).await?;
+    if let Some(missing) = topics
+        .iter()
+        .find(|topic| !there.keys().any(|place| place.topic == **topic))
+    {
+        bail!("there is no topic {missing}");
+    }
+    Ok(there.into_keys().collect())
 }
 
 async fn plan(

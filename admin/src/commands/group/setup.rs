@@ -4,7 +4,7 @@ use std::{process::ExitCode, time::Duration};
 
 use anyhow::{Context, ensure};
 use clap::{Args, builder::NonEmptyStringValueParser};
-use jiff::SignedDuration;
+use jiff::{SignedDuration, Span, Timestamp, tz::TimeZone};
 use kafka_protocol::{
     error::ResponseError as Kafka,
     messages::{
@@ -15,7 +15,10 @@ use kafka_protocol::{
 use output::{Format, escape};
 use security::acl::{Operation, Resource};
 
-use super::described;
+use super::{
+    Target, described,
+    seek::{self, Goal},
+};
 use crate::{
     commands::{
         settings::{self, SettingRow},
@@ -30,6 +33,7 @@ use crate::{
 pub(in crate::commands) const UPGRADE_ADVICE: &str =
     "upgrade all nodes, and run chronosctl cluster finish-upgrade";
 const OFFSET_RESET: &str = "share.auto.offset.reset";
+pub(super) const PAUSED: &str = "chronos.share.paused";
 const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 /// The prefixes of the settings that apply to share groups.
 const PREFIXES: [&str; 3] = ["share.", "chronos.share.", "errors."];
@@ -42,7 +46,16 @@ const DELETE: i8 = 1;
 pub struct SetupArgs {
     /// The share group; it need not exist yet
     pub group: String,
-    /// Where the group begins in a partition that it has not read yet: earliest, latest, or an age such as 1h
+    /// A topic that belongs to the group at once, from its first record unless --from says otherwise; may be given several times
+    #[arg(short, long)]
+    pub topic: Vec<String>,
+    /// How many records of one key run at once: 1 keeps their order, 0 is no limit
+    #[arg(long, value_name = "N")]
+    pub per_key: Option<u32>,
+    /// Most records that a Kafka client gets at once; they share the time of one lock
+    #[arg(long, value_name = "N")]
+    pub per_fetch: Option<u32>,
+    /// Where the group begins in a topic that it has not read yet: earliest, latest, or an age such as 1h
     #[arg(long, value_name = "PLACE", value_parser = offset_reset)]
     pub from: Option<String>,
     /// Wait before the second try of a released record, such as 1s; 0s turns the back-off off
@@ -82,6 +95,14 @@ impl SetupArgs {
         let ms = |span: Duration| span.as_millis().to_string();
         let number = |number: f64| number.to_string();
         let options = [
+            (
+                "chronos.share.key.concurrency",
+                self.per_key.map(|n| n.to_string()),
+            ),
+            (
+                "chronos.share.fetch.max.records",
+                self.per_fetch.map(|n| n.to_string()),
+            ),
             (OFFSET_RESET, self.from.clone()),
             ("chronos.share.retry.backoff.ms", self.backoff.map(ms)),
             (
@@ -143,6 +164,9 @@ pub(super) async fn run(
             escape::line(name)
         );
     }
+    if !args.topic.is_empty() {
+        seek::partitions_of(cluster, &args.topic).await?;
+    }
     if !changes.is_empty() {
         let applied = apply(cluster, format, group, &changes).await;
         applied.with_context(|| format!("cannot set up group {}", escape::line(group)))?;
@@ -156,13 +180,58 @@ pub(super) async fn run(
         )),
         Ok(Some(_)) if args.from.is_some() => output::note(
             format,
-            "the group exists, so --from applies only to partitions that it has not read; chronosctl group seek moves it",
+            "the group exists, so --from applies only to topics that it has not read; chronosctl group seek moves it",
         ),
         _ => {}
+    }
+    if !args.topic.is_empty() {
+        seek::begin(cluster, group, &args.topic, start(&rows)?).await?;
+    }
+    if args.per_key > Some(0) {
+        output::note(
+            format,
+            "the order holds within a partition: added partitions move keys, and compaction can remove records that wait for their key",
+        );
     }
     rows.retain(is_of_share_groups);
     output::rows(format, &rows)?;
     Ok(ExitCode::SUCCESS)
+}
+
+/// Returns where a group with these settings begins in a `--topic`.
+fn start(rows: &[SettingRow]) -> anyhow::Result<Goal> {
+    let own = rows
+        .iter()
+        .find(|row| row.setting == OFFSET_RESET && row.source == "group");
+    let value = own
+        .and_then(|row| row.value.as_deref())
+        .unwrap_or_default()
+        .trim();
+    Ok(match value.strip_prefix("by_duration:") {
+        Some(age) => Goal::Time(
+            Timestamp::now()
+                .to_zoned(TimeZone::UTC)
+                .saturating_sub(age.parse::<Span>()?)
+                .timestamp()
+                .as_millisecond(),
+        ),
+        None if value == "latest" => Goal::To(Target::Latest),
+        None => Goal::To(Target::Earliest),
+    })
+}
+
+/// Returns whether a group is known to be paused.
+pub(super) async fn is_paused(cluster: &mut Cluster, group: &str) -> bool {
+    let rows = settings::read(cluster, settings::GROUP, group)
+        .await
+        .unwrap_or_default();
+    rows.iter().any(|row| {
+        row.setting == PAUSED
+            && row
+                .value
+                .as_ref()
+                .is_some_and(|value| value.eq_ignore_ascii_case("true"))
+    })
 }
 
 fn is_of_share_groups(row: &SettingRow) -> bool {
@@ -170,15 +239,22 @@ fn is_of_share_groups(row: &SettingRow) -> bool {
     prefixes.any(|prefix| row.setting.starts_with(prefix))
 }
 
-/// Returns whether a group is known to have settings of a share group.
-pub(super) async fn has_settings(cluster: &mut Cluster, group: &str) -> bool {
+/// Returns whether a group was `found` as a share group, or is new and has the settings of one.
+pub(super) async fn is_share_group(
+    cluster: &mut Cluster,
+    group: &str,
+    found: Option<&described::Group>,
+) -> bool {
+    if let Some(found) = found {
+        return found.is_share_group();
+    }
     let rows = settings::read(cluster, settings::GROUP, group).await;
     let is_own = |row: &SettingRow| row.source == "group" && is_of_share_groups(row);
     rows.is_ok_and(|rows| rows.iter().any(is_own))
 }
 
 /// Changes the settings. Creates a missing dead-letter topic only if the broker accepts everything else: it checks the topic last.
-async fn apply(
+pub(super) async fn apply(
     cluster: &mut Cluster,
     format: Format,
     group: &str,

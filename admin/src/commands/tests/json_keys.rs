@@ -60,12 +60,13 @@ admin/src/commands/dedup.rs: message_id state partition offset accepted accepted
 admin/src/commands/dedup.rs: topic window window_fill entries bytes copies new expired
 admin/src/commands/dedup.rs: entries bytes files in_memory filter_bytes filter_ready cache_bytes
 admin/src/commands/demo.rs: value offset due_ms arrived_ms lateness_ms
-admin/src/commands/dlq/list.rs: position time timestamp_ms? ..letter ..content
-admin/src/commands/dlq/redrive.rs: redriven unfinished removed too_many refused skipped
+admin/src/commands/dlq/list.rs: position state time timestamp_ms? ..letter ..content
+admin/src/commands/dlq/redrive.rs: redriven unfinished removed too_many refused skipped already_redriven
 admin/src/commands/forward/describe.rs: job topics to state records behind lag
 admin/src/commands/forward/describe.rs: job topics to state problem records behind lag_ms retained_bytes worker_host worker_process_id partitions
 admin/src/commands/forward/describe.rs: topic partition next_offset end_offset problem?
 admin/src/commands/forward/run.rs: topics to job all_records exactly_once
+admin/src/commands/group/control.rs: topic position state failed_tries until until_ms?
 admin/src/commands/group/describe.rs: group type protocol state coordinator assignor members lag
 admin/src/commands/group/describe.rs: group member instance client host epoch partitions assigned
 admin/src/commands/group/describe.rs: group topic partition committed end lag records member client host ..progress

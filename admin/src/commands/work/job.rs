@@ -1,14 +1,7 @@
 //! Runs the command for one record, and answers the delivery.
 
 use std::{
-    env,
-    ffi::{OsStr, OsString},
-    fs::File,
-    io::{self, Seek, Write},
-    os::unix::{ffi::OsStrExt, fs::PermissionsExt, process::ExitStatusExt},
-    path::PathBuf,
-    process::ExitStatus,
-    sync::Arc,
+    future::pending, os::unix::process::ExitStatusExt, process::ExitStatus, sync::Arc,
     time::Duration,
 };
 
@@ -16,75 +9,30 @@ use anyhow::{Context, ensure};
 use common::Retry;
 use futures::FutureExt;
 use proto::admin::v1 as pb;
-use rustix::{
-    event::{PollFd, PollFlags, Timespec, poll},
-    fs::{MemfdFlags, memfd_create},
-    process::{Pid, Signal, kill_process_group},
-};
+use rustix::process::Signal;
 use tokio::{
-    process::{Child, Command},
-    time::{Instant, sleep, timeout},
+    sync::Notify,
+    time::{Instant, sleep, sleep_until, timeout, timeout_at},
 };
 use tonic::Status;
 
-use super::{RETRY_AFTER, SAME_SIGNAL_WITHIN, State, Worker};
+use super::{
+    RETRY_AFTER, SAME_SIGNAL_WITHIN, State, Worker,
+    process::{Running, is_output_closed},
+};
 use crate::grpc;
 
 /// `EX_DATAERR` of sysexits.h: the input is wrong.
 const REJECT: i32 = 65;
-/// The kernel limits the size of a variable.
-const KEY_BYTES_MAX: usize = 64 << 10;
+const LOST_LOCK: &str = "ended, because the lock is lost";
 
-/// Fails if a command cannot be started. A typing error must not cost a record a try.
-pub(super) fn check_program(command: &[OsString]) -> anyhow::Result<()> {
-    let program = command.first().context("the command is missing")?;
-    let is_program = |path: PathBuf| {
-        path.metadata()
-            .is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0)
-    };
-    let is_found = if program.as_bytes().contains(&b'/') {
-        is_program(program.into())
-    } else {
-        env::var_os("PATH").is_none_or(|path| {
-            env::split_paths(&path).any(|folder| is_program(folder.join(program)))
-        })
-    };
-    ensure!(
-        is_found,
-        "cannot run {}: it does not exist or is not executable; for a line of the shell, write -- sh -c 'LINE'",
-        program.display()
-    );
-    Ok(())
-}
-
-/// Returns whether the reader of an output has ended, as `head` does.
-fn is_output_closed() -> bool {
-    let (output, errors) = (io::stdout(), io::stderr());
-    let mut both = [
-        PollFd::new(&output, PollFlags::empty()),
-        PollFd::new(&errors, PollFlags::empty()),
-    ];
-    poll(&mut both, Some(&Timespec::default())).is_ok_and(|closed| closed > 0)
-}
-
-/// Returns a file in memory that holds a value. A pipe would end in the middle of a large value if the worker is killed.
-fn input_file(value: &[u8]) -> io::Result<File> {
-    let mut file = File::from(memfd_create("record", MemfdFlags::CLOEXEC)?);
-    file.write_all(value)?;
-    file.rewind()?;
-    Ok(file)
-}
-
-/// A command. If it is dropped before its end, it is killed with the programs that it has started.
-struct Running(Child);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        if let Some(id) = self.0.id().and_then(|id| Pid::from_raw(id.cast_signed())) {
-            // An error means that they have ended.
-            let _ = kill_process_group(id, Signal::KILL);
-        }
-    }
+/// How a command has ended.
+#[derive(Clone, Default)]
+struct Outcome {
+    /// Its exit code, if it has ended by itself.
+    code: Option<i32>,
+    cause: String,
+    last_errors: String,
 }
 
 /// One try of a record.
@@ -96,38 +44,40 @@ pub(super) struct Job {
 impl Job {
     /// Runs the command when a slot is free. Fails, and stops the worker, if the command would fail for all records.
     pub(super) async fn run(self) -> anyhow::Result<()> {
+        let lost = Notify::new();
         let extend = async {
-            self.extend().await;
-            std::future::pending().await
+            sleep_until(self.extend().await).await;
+            lost.notify_one();
+            pending().await
         };
-        let execute = async {
-            let _slot = self.worker.slots.acquire().await?;
-            let status = self
-                .execute()
-                .await
-                .context("cannot run the command or its interpreter")?;
-            ensure!(
-                matches!(status.code(), Some(0 | REJECT)) || !is_output_closed(),
-                "the output of the command is closed"
-            );
-            Ok(status)
-        };
-        let ended: anyhow::Result<ExitStatus> = tokio::select! {
-            ended = execute => ended,
+        let ended = tokio::select! {
+            ended = self.execute(&lost) => ended,
             never = extend => never,
         };
-        let code = ended.as_ref().ok().and_then(ExitStatus::code);
-        let reason = ended
-            .as_ref()
-            .map_or_else(|why| format!("{why:#}"), ToString::to_string);
+        let Outcome {
+            code,
+            cause,
+            last_errors,
+        } = ended.as_ref().map_or_else(
+            |why| Outcome {
+                cause: format!("{why:#}"),
+                ..Outcome::default()
+            },
+            Outcome::clone,
+        );
         match code {
             Some(0) => {}
             Some(REJECT) => self.warn("the command has rejected the record"),
             _ => self.warn(&format!(
-                "try {} has failed: {reason}",
+                "try {} has failed: {cause}",
                 self.delivery.delivery_count
             )),
         }
+        let reason = if last_errors.is_empty() {
+            cause
+        } else {
+            format!("{cause}: {last_errors}")
+        };
         if ended.is_err() {
             self.worker.stop();
         }
@@ -149,10 +99,48 @@ impl Job {
         ended.map(drop)
     }
 
-    /// Runs the command. A signal for the worker's process group also ends a command that has not left the group yet; that one starts again.
-    async fn execute(&self) -> anyhow::Result<ExitStatus> {
-        let mut child = self.spawn()?;
-        let (started, status) = (Instant::now(), child.0.wait().await?);
+    /// Runs the command until it ends, its time is over, or its lock is `lost`.
+    async fn execute(&self, lost: &Notify) -> anyhow::Result<Outcome> {
+        let _slot = self.worker.slots.acquire().await?;
+        if lost.notified().now_or_never().is_some() {
+            return Ok(Outcome {
+                cause: LOST_LOCK.into(),
+                ..Outcome::default()
+            });
+        }
+        let (mut running, limit) = (
+            self.start()?,
+            self.worker.args.timeout.unwrap_or(Duration::MAX),
+        );
+        if running.left_out > 0 {
+            self.warn(&format!("{} of its key and headers are not passed: a variable cannot have a zero byte, and the key or all headers not more than 64 KiB", running.left_out));
+        }
+        let (code, cause) = tokio::select! {
+            biased;
+            status = self.wait(&mut running) => status.map(|status| (status.code(), status.to_string()))?,
+            () = sleep(limit) => (None, format!("timed out after {limit:?}")),
+            () = lost.notified(), if self.worker.args.end_on_lost_lock => (None, LOST_LOCK.into()),
+        };
+        running.end().await?;
+        ensure!(
+            matches!(code, Some(0 | REJECT)) || !is_output_closed(),
+            "the output of the command is closed"
+        );
+        Ok(Outcome {
+            code,
+            cause,
+            last_errors: running.last_errors().await,
+        })
+    }
+
+    fn start(&self) -> anyhow::Result<Running> {
+        Running::start(&self.worker.args, &self.delivery)
+            .context("cannot run the command or its interpreter")
+    }
+
+    /// Waits for the command. A signal for the worker's process group also ends a command that has not left the group yet; that one starts again.
+    async fn wait(&self, running: &mut Running) -> anyhow::Result<ExitStatus> {
+        let (started, status) = (Instant::now(), running.child.wait().await?);
         let signal = status.signal().and_then(Signal::from_named_raw);
         if matches!(signal, Some(Signal::INT | Signal::TERM | Signal::HUP))
             && started.elapsed() < SAME_SIGNAL_WITHIN
@@ -160,84 +148,69 @@ impl Job {
             let mut state = self.worker.state.subscribe();
             let stops = state.wait_for(|state| *state == State::Stopping).map(drop);
             if timeout(SAME_SIGNAL_WITHIN, stops).await.is_ok() {
-                return Ok(self.spawn()?.0.wait().await?);
+                *running = self.start()?;
+                return Ok(running.child.wait().await?);
             }
         }
         Ok(status)
     }
 
-    fn spawn(&self) -> anyhow::Result<Running> {
-        let (delivery, (program, arguments)) = (
-            &self.delivery,
-            self.worker
-                .args
-                .command
-                .split_first()
-                .context("it is missing")?,
+    /// Extends the lock until that fails for good. Returns when the lock ends.
+    async fn extend(&self) -> Instant {
+        let (mut pause, mut expiry) = (
+            self.lock_duration() / 3,
+            Instant::now() + self.lock_duration(),
         );
-        let key = delivery
-            .key
-            .as_deref()
-            .filter(|key| key.len() <= KEY_BYTES_MAX && !key.contains(&0));
-        let input = input_file(delivery.value.as_deref().unwrap_or_default())
-            .context("cannot store the value in memory")?;
-        let child = Command::new(program)
-            .args(arguments)
-            .env("RECORD_TOPIC", &self.worker.args.topic)
-            .env("RECORD_PARTITION", delivery.partition.to_string())
-            .env("RECORD_OFFSET", delivery.offset.to_string())
-            .env("RECORD_TRY", delivery.delivery_count.to_string())
-            .env_remove("RECORD_KEY")
-            .envs(key.map(|key| ("RECORD_KEY", OsStr::from_bytes(key))))
-            .stdin(input)
-            // Ctrl-C must not reach it.
-            .process_group(0)
-            .spawn()?;
-        Ok(Running(child))
-    }
-
-    /// Extends the lock until that is refused.
-    async fn extend(&self) {
-        let mut pause = self.lock_duration() / 3;
         loop {
             sleep(pause).await;
             let token = self.delivery.token.clone();
-            pause = match self
+            let call = self
                 .worker
-                .client
-                .clone()
-                .extend(pb::ExtendRequest { token })
-                .await
-            {
-                Ok(extended) => duration(extended.get_ref().lock_duration) / 3,
-                Err(status) if grpc::is_lost(&status) => RETRY_AFTER,
-                Err(status) => {
-                    return self.warn(&format!(
-                        "cannot extend the lock: {}",
-                        grpc::to_error(status)
-                    ));
+                .nodes
+                .call(|mut client| async move { client.extend(pb::ExtendRequest { token }).await });
+            let status = match timeout_at(expiry, call).await {
+                Ok(Ok(extended)) => {
+                    let lock = duration(extended.get_ref().lock_duration);
+                    (pause, expiry) = (lock / 3, Instant::now() + lock);
+                    continue;
                 }
+                Ok(Err(status)) if grpc::is_lost(&status) && Instant::now() < expiry => {
+                    pause = RETRY_AFTER;
+                    continue;
+                }
+                Ok(Err(status)) => status,
+                Err(_late) => Status::deadline_exceeded("no node has answered in time"),
+            };
+            let error = grpc::to_error(status);
+            self.warn(&format!("cannot extend the lock: {error}"));
+            return if grpc::has_reason(&error, "LOCK_LOST") {
+                Instant::now()
+            } else {
+                expiry
             };
         }
     }
 
     async fn answer(&self, code: Option<i32>, reason: String) -> Result<(), Status> {
-        let (mut client, token) = (self.worker.client.clone(), self.delivery.token.clone());
-        match code {
-            Some(0) => client.ack(pb::AckRequest { token }).await.map(drop),
-            Some(REJECT) => client
-                .reject(pb::RejectRequest { token, reason })
-                .await
-                .map(drop),
-            _ => client
-                .nack(pb::NackRequest {
-                    token,
-                    delay: None,
-                    reason,
-                })
-                .await
-                .map(drop),
-        }
+        let token = self.delivery.token.clone();
+        let call = self.worker.nodes.call(|mut client| async move {
+            match code {
+                Some(0) => client.ack(pb::AckRequest { token }).await.map(drop),
+                Some(REJECT) => client
+                    .reject(pb::RejectRequest { token, reason })
+                    .await
+                    .map(drop),
+                _ => client
+                    .nack(pb::NackRequest {
+                        token,
+                        delay: None,
+                        reason,
+                    })
+                    .await
+                    .map(drop),
+            }
+        });
+        call.await
     }
 
     fn lock_duration(&self) -> Duration {

@@ -1,12 +1,14 @@
 //! `chronosctl work`: runs a command for each record of a work queue.
 
 mod job;
+mod nodes;
+mod process;
 
 use std::{ffi::OsString, fs, process::ExitCode, sync::Arc, time::Duration};
 
-use anyhow::bail;
+use anyhow::{bail, ensure};
 use clap::{Args, value_parser};
-use proto::admin::v1::{self as pb, delivery_service_client::DeliveryServiceClient};
+use proto::admin::v1 as pb;
 use tokio::{
     signal::unix::{SignalKind, signal},
     sync::{Notify, Semaphore, watch},
@@ -15,14 +17,12 @@ use tokio::{
 };
 use tonic::{Code, Streaming};
 
-use self::job::Job;
+use self::{job::Job, nodes::Nodes};
 use super::group::UPGRADE_ADVICE;
-use crate::{endpoint::Endpoint, grpc, stop_requests::StopRequests};
+use crate::{grpc, stop_requests::StopRequests, target::Target, time};
 
 /// The pause before a node that cannot be reached is called again.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
-/// How long the node may take to begin a response.
-const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A worker that stops waits so long for deliveries that are on their way. They would lose a try.
 const QUIET_FOR: Duration = Duration::from_millis(500);
@@ -31,11 +31,10 @@ const QUIET_AFTER_DELIVERY: Duration = Duration::from_millis(100);
 /// Signals within this time count as one: timeout(1) signals its command, and then their process group.
 const SAME_SIGNAL_WITHIN: Duration = Duration::from_millis(100);
 
-const HELP: &str = "The command gets the value on its standard input, and the variables RECORD_TOPIC, RECORD_PARTITION, RECORD_OFFSET, RECORD_TRY and \
-    RECORD_KEY (if the key has at most 64 KiB and no zero byte). Exit code 0 accepts the record, 65 rejects it, and any other releases it. The lock is \
-    extended while the command runs. It cannot read from the terminal. After Ctrl-C or SIGTERM, running commands finish; a second signal kills them.";
-
-type Client = DeliveryServiceClient<grpc::Channel>;
+const HELP: &str = "The command gets the value on its standard input, and the variables RECORD_TOPIC, RECORD_PARTITION, RECORD_OFFSET, RECORD_TRY, \
+    RECORD_KEY and RECORD_HEADER_NAME, as in RECORD_HEADER_TRACE_ID for trace-id. Exit code 0 accepts the record, 65 rejects it, and any other releases \
+    it. The lock is extended while the command runs. It cannot read from the terminal. After Ctrl-C or SIGTERM, running commands finish; a second \
+    signal kills them. With several addresses in --admin, the worker uses any node that answers.";
 
 /// The options of `chronosctl work`.
 #[derive(Debug, Args)]
@@ -52,6 +51,12 @@ pub struct WorkArgs {
     /// Stop after so many tries
     #[arg(long, value_parser = value_parser!(u32).range(1..))]
     count: Option<u32>,
+    /// End a command that runs longer, and release its record: SIGTERM, and SIGKILL after 5s
+    #[arg(long, value_name = "SPAN", value_parser = time::span)]
+    timeout: Option<Duration>,
+    /// End a command in the same way when it has lost its lock, because another worker can get its record
+    #[arg(long)]
+    end_on_lost_lock: bool,
     /// The command and its arguments
     #[arg(last = true, required = true)]
     command: Vec<OsString>,
@@ -67,7 +72,7 @@ enum State {
 
 /// The state that all jobs share.
 struct Worker {
-    client: Client,
+    nodes: Nodes,
     args: WorkArgs,
     /// A command can outlive its lock, and then the node has a credit too many.
     slots: Semaphore,
@@ -77,11 +82,14 @@ struct Worker {
 
 type Jobs = JoinSet<anyhow::Result<()>>;
 
-pub(super) async fn run(admin: &Endpoint, args: WorkArgs) -> anyhow::Result<ExitCode> {
-    job::check_program(&args.command)?;
-    let client = Client::new(grpc::connect(admin, Some(CALL_TIMEOUT)).await?);
+pub(super) async fn run(target: &Target, args: WorkArgs) -> anyhow::Result<ExitCode> {
+    ensure!(
+        args.timeout != Some(Duration::ZERO),
+        "--timeout must be longer than 0s; leave it out for no limit"
+    );
+    process::check_program(&args.command)?;
     let worker = Arc::new(Worker {
-        client: client.max_decoding_message_size(usize::MAX),
+        nodes: Nodes::connect(target).await?,
         slots: Semaphore::new(args.jobs as usize),
         args,
         state: watch::Sender::new(State::Running),
@@ -113,6 +121,7 @@ pub(super) async fn run(admin: &Endpoint, args: WorkArgs) -> anyhow::Result<Exit
     };
     tokio::select! {
         ended = worker.run(&mut jobs) => return ended.map(|()| ExitCode::SUCCESS),
+        never = Box::pin(worker.nodes.supervise(target)) => match never {},
         () = second_signal => {}
     }
     jobs.shutdown().await;
@@ -166,19 +175,19 @@ impl Worker {
 
     /// Starts a job for each delivery. Subscribes again after the node was away.
     async fn start_jobs(self: &Arc<Self>, jobs: &mut Jobs) -> anyhow::Result<()> {
-        let (args, mut client) = (&self.args, self.client.clone());
+        let (args, nodes) = (&self.args, &self.nodes);
         let mut request = pb::SubscribeRequest {
             group_id: args.group.clone(),
             topic: args.topic.clone(),
             credits: args.jobs,
             max_deliveries: args.count.unwrap_or(0),
         };
-        let mut stream = subscribe(&mut client, &request).await?;
+        let mut stream = subscribe(nodes, &request).await?;
         while args.count.is_none() || request.max_deliveries > 0 {
             while let Some(ended) = jobs.try_join_next() {
                 ended??;
             }
-            match stream.message().await {
+            match nodes.call(|_| stream.message()).await {
                 Ok(Some(response)) => {
                     self.delivered.notify_waiters();
                     for delivery in response.deliveries {
@@ -200,7 +209,7 @@ impl Worker {
                     );
                     output::warn(&format!("subscribing again: {why}"));
                     sleep(RETRY_AFTER).await;
-                    stream = subscribe(&mut client, &request).await?;
+                    stream = subscribe(nodes, &request).await?;
                 }
             }
         }
@@ -208,14 +217,17 @@ impl Worker {
     }
 }
 
-/// Asks until the node responds.
+/// Asks until a node responds.
 async fn subscribe(
-    client: &mut Client,
+    nodes: &Nodes,
     request: &pb::SubscribeRequest,
 ) -> anyhow::Result<Streaming<pb::SubscribeResponse>> {
     let mut has_warned = false;
     loop {
-        match client.subscribe(request.clone()).await {
+        match nodes
+            .call(|mut client| async move { client.subscribe(request.clone()).await })
+            .await
+        {
             Err(status) if grpc::is_lost(&status) => {
                 if !std::mem::replace(&mut has_warned, true) {
                     output::warn(&format!("waiting for the node: {}", grpc::to_error(status)));

@@ -134,7 +134,8 @@ impl Handler for ClusterMember {
             | Kind::DeadLetters
             | Kind::Schedules
             | Kind::GroupPartitions
-            | Kind::Subscription => {
+            | Kind::Subscription
+            | Kind::ShareQuery => {
                 let handler = self.calls.get();
                 handler.ok_or("this node is starting")?(kind, payload).await
             }

@@ -33,6 +33,7 @@ pub(crate) struct Row {
     pub(crate) value: Option<Bytes>,
     pub(crate) value_len: usize,
     pub(crate) dead_letter: Option<DeadLetter>,
+    pub(crate) is_redriven: bool,
 }
 
 impl From<pb::ReplayRecord> for Row {
@@ -47,6 +48,7 @@ impl From<pb::ReplayRecord> for Row {
             value: record.value.as_ref().map(first),
             value_len: record.value.as_ref().map_or(0, Bytes::len),
             dead_letter: dead_letter(&record.headers),
+            is_redriven: false,
         }
     }
 }
@@ -58,6 +60,21 @@ pub(crate) fn dead_letter(headers: &[pb::Header]) -> Option<DeadLetter> {
             .iter()
             .map(|header| (header.key.as_bytes(), header.value.as_deref())),
     )
+}
+
+/// Returns the states of the dead letters in a topic.
+pub(crate) async fn letter_states(
+    api: &Api,
+    topic: &str,
+) -> Result<pb::GetDeadLetterTopicResponse> {
+    let request = pb::GetDeadLetterTopicRequest {
+        topic: topic.to_owned(),
+    };
+    Ok(api
+        .groups()
+        .get_dead_letter_topic(request)
+        .await?
+        .into_inner())
 }
 
 /// The state of a search in one partition.
@@ -75,6 +92,8 @@ struct Partition {
 pub(crate) struct Search {
     partitions: BTreeMap<i32, Partition>,
     is_backward: bool,
+    /// Its redriven dead letters are left out.
+    pub(crate) without: pb::GetDeadLetterTopicResponse,
     pub(crate) rows: Vec<Row>,
 }
 
@@ -97,6 +116,7 @@ impl Search {
         Self {
             partitions: partitions.collect(),
             is_backward,
+            without: pb::GetDeadLetterTopicResponse::default(),
             rows: Vec::new(),
         }
     }
@@ -160,7 +180,9 @@ impl Search {
         let mut responses = api.replay().stream_replay(request).await?.into_inner();
         while let Some(response) = responses.message().await? {
             for record in response.records {
-                self.keep(found.entry(record.partition).or_default(), record.into());
+                if !self.without.is_redriven(record.partition, record.offset) {
+                    self.keep(found.entry(record.partition).or_default(), record.into());
+                }
             }
         }
         Ok(found)

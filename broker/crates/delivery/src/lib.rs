@@ -1,9 +1,9 @@
-//! Gives each record of a topic to one member of a share group (KIP-932), until it is accepted or given up. See `docs/delivery.md` and ADRs 18 to 20.
+//! Gives each record of a topic to one member of a share group (KIP-932), until it is accepted or given up. See `docs/delivery.md` and ADRs 18 to 20, 27 and 28.
 //!
 //! ```text
 //! ShareFetch, ShareAcknowledge ──> Session ──> SharePartition, on the leader of the partition
 //! gRPC Subscribe ──> subscription/ ───────────^ ├─ window/   decides who has which record
-//!                                               ├─ reader    finds the records in the log
+//!                                               ├─ reader    finds the records in the log, and key_reader their keys
 //!                                               ├─ dead_letters/ ──> leader of the dead-letter topic, on any node
 //!                                               └─ writer ──> StateStore ──> shard of the group in `__share_group_state`, on any node
 //! ```
@@ -12,10 +12,13 @@
 mod acknowledgement;
 mod census;
 mod context;
+mod control;
 mod dead_letters;
+mod key_reader;
 mod lag;
 mod parking_groups;
 mod partitions;
+mod queries;
 mod reader;
 mod redrive;
 mod sessions;
@@ -31,9 +34,10 @@ pub use context::{DeliveryContext, Host};
 pub use dead_letters::{DEAD_LETTER_OWNER, check_dead_letter_topic};
 pub use lag::PartitionLag;
 pub use partitions::SharePartitions;
+pub use redrive::{Redrive, RedriveRecord};
 pub use sessions::{Session, Sessions};
 pub use share_partition::{Acquired, Fetched, PendingCommit, RESPONSE_BYTES_MAX};
-pub use state::{ParkedSummary, StateChange, StateStore};
+pub use state::{LetterPosition, LetterSet, ParkedSummary, StateChange, StateStore};
 pub use subscription::{Answer, Ended, InFlight, Locked, Subscriber, Subscription};
 pub use unconfirmed::Unconfirmed;
-pub use window::{Budget, Holder, Redriven};
+pub use window::{Budget, Holder, RecordState, Redriven, Unfinished};

@@ -1,27 +1,17 @@
 //! Asks all shards which groups park records, also if none of their members runs. Retention keeps their records, and leaders send their dead letters.
 
-use std::{
-    collections::{BTreeMap, BTreeSet, HashMap},
-    time::Duration,
-};
+use std::collections::BTreeMap;
 
 use futures::future::join_all;
-use metadata::{
-    SHARE_GROUP_STATE,
-    peers::{Kind, Payload},
-};
+use metadata::peers::{Kind, Payload};
 use partition::Partition;
 use serde::{Deserialize, Serialize};
 use storage::{
     log::NeededRecords,
     units::{Offset, PartitionKey},
 };
-use tokio::time::timeout;
 
-use crate::{context::DeliveryContext, state::encode};
-
-/// How long a shard may take to commit the state that it reports.
-const COMMIT_TIMEOUT: Duration = Duration::from_secs(3);
+use crate::{context::DeliveryContext, dead_letters::takes_dead_letters, state::encode};
 
 /// A group that has parked records in a partition, or has the settings for it.
 #[derive(Debug, Serialize, Deserialize)]
@@ -38,33 +28,12 @@ type ByShard = BTreeMap<i32, Vec<ParkingGroup>>;
 impl DeliveryContext {
     /// Returns the groups of the whole cluster, and whether all shards have responded.
     pub(crate) async fn parking_groups(&self) -> (Vec<ParkingGroup>, bool) {
-        let image = self.store.metadata.image();
-        let topic = image
-            .topics
-            .get(SHARE_GROUP_STATE)
-            .filter(|topic| topic.internal);
-        let shards = topic.map_or(&[][..], |topic| &topic.partitions);
-        let leaders = shards.iter().map(metadata::PartitionState::leader_id);
-        let others: BTreeSet<_> = leaders
-            .filter(|node| *node >= 0 && *node != self.store.registry.node_id())
-            .collect();
-        let calls = others.iter().map(|node| {
-            self.store
-                .call_node::<ByShard>(*node, Kind::ParkingGroups, &())
-        });
-        let responses = join_all(calls).await;
-        let (mut groups, mut responded) = (Vec::new(), BTreeSet::new());
-        // A deposed leader of a shard can respond, too.
-        for (shard, of_shard) in self
-            .parking_groups_here()
-            .await
-            .into_iter()
-            .chain(responses.into_iter().flatten().flatten())
-        {
-            responded.insert(shard);
-            groups.extend(of_shard);
-        }
-        (groups, responded.len() >= shards.len())
+        let here = self.parking_groups_here();
+        let (groups, is_complete) = self
+            .store
+            .of_all_shards(Kind::ParkingGroups, &(), here)
+            .await;
+        (groups.into_iter().flatten().collect(), is_complete)
     }
 
     /// Answers another node's call for the groups in the shards of this node.
@@ -86,28 +55,46 @@ impl DeliveryContext {
                     });
                 }
             });
-            timeout(COMMIT_TIMEOUT, read).await.ok()??;
+            read.await?;
             Some((shard, groups))
         });
         join_all(reads).await.into_iter().flatten().collect()
     }
 
-    /// Returns a function that finds the records of a partition that share groups need. If a shard does not respond, they may need all.
+    /// Returns a function that finds the records of a partition that share groups need: unfinished ones, and open dead letters. If a shard does not respond, they may need all.
     pub async fn needed(&self) -> impl Fn(&Partition) -> Option<NeededRecords> + Send + use<> {
         let (groups, is_complete) = self.parking_groups().await;
-        let mut starts = HashMap::new();
+        let mut starts = BTreeMap::new();
         for ParkingGroup { key, start, .. } in groups {
-            let known = starts.entry(key).or_insert(start);
+            let known = starts.entry((key.topic, key.index)).or_insert(start);
             *known = start.min(*known);
         }
         let config = self.config.get().groups.share;
+        let image = self.store.metadata.image();
+        let has_letters = self.store.has_queue_level()
+            && image.topics.values().any(|topic| takes_dead_letters(topic));
+        let mut redriven = None;
+        if has_letters {
+            redriven = Some(self.store.redriven(None).await.unwrap_or_default());
+        }
         move |partition| {
+            let PartitionKey { topic, index } = partition.key;
+            // The shards may not know an added partition yet.
+            let last = starts.range((topic, 0)..=(topic, i32::MAX)).next_back();
+            let is_unknown = !is_complete || last.is_some_and(|((_, last), _)| index > *last);
+            let unfinished = is_unknown
+                .then_some(0)
+                .or(starts.get(&(topic, index)).copied());
+            let open = redriven
+                .as_ref()
+                .filter(|_| {
+                    image
+                        .topic_by_id(topic)
+                        .is_some_and(|topic| takes_dead_letters(topic))
+                })
+                .map(|set| set.first_missing(partition.key, partition.offsets().log_start.0));
             Some(NeededRecords {
-                from: Offset(if is_complete {
-                    *starts.get(&partition.key)?
-                } else {
-                    0
-                }),
+                from: Offset(unfinished.into_iter().chain(open).min()?),
                 retention_ms: config.retention_ms,
                 retention_bytes: config.retention_bytes,
             })

@@ -7,10 +7,11 @@ use parking_lot::Mutex;
 use partition::Partition;
 use storage::{blocking, units::PartitionKey};
 use tokio::{runtime::Handle, time::sleep};
+use tracing::info;
 
 use crate::{
-    context::DeliveryContext, dead_letters::Sender, share_partition::SharePartition,
-    window::Holder, writer::Writer,
+    context::DeliveryContext, dead_letters::Sender, key_reader::KeyReader,
+    share_partition::SharePartition, window::Holder, writer::Writer,
 };
 
 /// How often a node looks for dead letters that an earlier leader has not sent.
@@ -100,15 +101,31 @@ impl SharePartitions {
         share
     }
 
-    /// Takes all locks from a holder. Its tries count only if it `has_failed`, and not because the node stops.
-    pub(crate) fn release_all(&self, group: &str, holder: Holder, has_failed: bool) {
-        let counts = has_failed
-            && !self.context.stopped.is_cancelled()
-            && self.context.store.registry.lease().is_valid();
+    /// Takes all locks from a holder that has lost its connection. Its tries count, unless the node stops or is cut off.
+    pub(crate) fn release_all(&self, group: &str, holder: Holder) {
+        let counts =
+            !self.context.stopped.is_cancelled() && self.context.store.registry.lease().is_valid();
         for share in self.of_group(group) {
             share.with_window(share.config(), |window, rules| {
                 window.release_all(holder, counts, rules);
             });
+        }
+    }
+
+    /// Takes all locks from a holder that closes its session.
+    pub(crate) fn close(&self, group: &str, holder: Holder) {
+        for share in self.of_group(group) {
+            if let Some(Some(offset)) =
+                share.with_window(share.config(), |window, rules| window.close(holder, rules))
+            {
+                info!(
+                    group,
+                    topic = &*share.topic,
+                    partition = share.key.index,
+                    offset,
+                    "a record loses a try, because a member has closed again without answering it"
+                );
+            }
         }
     }
 
@@ -121,6 +138,7 @@ impl SharePartitions {
         let work = async {
             tokio::select! {
                 ended = writer.run() => ended,
+                never = KeyReader::new(&share).run() => match never {},
                 never = Sender::new(&share).run() => match never {},
             }
         };

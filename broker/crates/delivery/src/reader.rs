@@ -1,14 +1,18 @@
 //! Finds the records of a log for a share group.
 
-use std::{fmt::Display, ops::Range};
+use std::{
+    fmt::Display,
+    ops::{ControlFlow, Range},
+};
 
 use kafka_compat::{protocol::error::ResponseError as Kafka, records};
 use partition::Partition;
 use settings::share_groups::{OffsetReset, ShareGroupConfig};
 use storage::{
-    batch::BatchView,
+    batch::{BatchHeader, BatchView},
     blocking,
     log::{AbortedTransaction, Batches, Offsets, ReadError, ReadUpTo},
+    record::RecordRef,
     units::{Offset, TimestampMs},
 };
 use tracing::error;
@@ -28,6 +32,18 @@ pub(crate) struct Found {
     /// The offsets of the records that the group gets.
     pub(crate) records: Vec<Range<i64>>,
     pub(crate) batch: Option<BatchView>,
+}
+
+impl Found {
+    /// Returns the stored copy of a record, as if the log had it.
+    pub(crate) fn of_copy(copy: &BatchView) -> Self {
+        let offsets = copy.header.base_offset..copy.header.base_offset + 1;
+        Self {
+            records: vec![offsets.clone()],
+            offsets,
+            batch: Some(copy.clone()),
+        }
+    }
 }
 
 /// Reads batches in the order of their offsets.
@@ -150,6 +166,72 @@ impl<'a> Reader<'a> {
             Ok(0) => nothing_until(end),
             Ok(_) => self.buffered(from),
         }
+    }
+
+    /// Calls `each` with the offset of each record that was found, and the record.
+    pub(crate) fn open(
+        &self,
+        found: &Found,
+        mut each: impl FnMut(i64, &BatchHeader, &RecordRef<'_>),
+    ) -> Result<(), Kafka> {
+        let Some(batch) = found.batch.as_ref().filter(|_| !found.records.is_empty()) else {
+            return Ok(());
+        };
+        let plain = records::plain(batch).map_err(|why| self.failed(&why))?;
+        for record in RecordRef::all(&plain) {
+            let record = record.map_err(|why| self.failed(&why))?;
+            each(
+                found.offsets.start + i64::from(record.offset_delta),
+                &batch.header,
+                &record,
+            );
+        }
+        Ok(())
+    }
+
+    /// Returns the result of `each` for each wanted record that the log has. Blocks on the disk.
+    pub(crate) fn pick<W, T>(
+        mut self,
+        wanted: &[W],
+        offset_of: impl Fn(&W) -> i64,
+        mut each: impl FnMut(&W, &BatchHeader, &RecordRef<'_>) -> T,
+    ) -> Result<Vec<Option<T>>, Kafka> {
+        let mut results: Vec<_> = wanted.iter().map(|_| None).collect();
+        let mut ascending: Vec<_> = wanted.iter().zip(&mut results).collect();
+        ascending.sort_by_key(|(one, _)| offset_of(one));
+        let mut rest = ascending.into_iter().peekable();
+        while let Some((first, _)) = rest.peek()
+            && let Some(found) = self.next(offset_of(first))?
+        {
+            self.open(&found, |offset, batch, record| {
+                while let Some((one, result)) = rest.next_if(|(one, _)| offset_of(one) <= offset) {
+                    *result = (offset_of(one) == offset).then(|| each(one, batch, record));
+                }
+            })?;
+            while rest
+                .next_if(|(one, _)| offset_of(one) < found.offsets.end)
+                .is_some()
+            {}
+        }
+        Ok(results)
+    }
+
+    /// Returns when the first record from an offset on was appended. Blocks on the disk.
+    pub(crate) fn append_time(mut self, from: i64) -> Option<i64> {
+        let mut found = self.next(from).ok()??;
+        while found.records.is_empty() {
+            found = self.next(found.offsets.end).ok()??;
+        }
+        let mut time = found.batch?.header.max_timestamp;
+        // A producer can choose any timestamp, and a held record keeps its own.
+        let walked =
+            self.partition
+                .log()
+                .walk(Offset(found.offsets.start), i64::MIN, &mut |_, appended| {
+                    time = time.min(appended.to_ms).max(appended.from_ms);
+                    ControlFlow::Break(())
+                });
+        walked.ok().map(|()| time)
     }
 
     /// Returns the number of bytes that were read.

@@ -1,76 +1,205 @@
-//! Delivers finished records to one group again.
+//! Delivers finished records to one group again. The same write marks their dead letters as redriven (ADR 28).
 
 use std::sync::Arc;
 
 use kafka_compat::protocol::error::ResponseError as Kafka;
 use partition::Partition;
-use storage::blocking::run_in_place;
+use storage::{
+    batch::{BatchHeader, BatchView},
+    blocking::run_in_place,
+    units::PartitionKey,
+};
+use tracing::info;
 
 use crate::{
+    dead_letters::{COPY_BYTES_MAX, Letter, LetterRequest, Wanted, copy_of},
     partitions::SharePartitions,
-    reader::{Found, Reader},
-    window::Redriven,
+    reader::Reader,
+    window::{Redriven, Source},
 };
 
+/// Retention learns within this time that a record is needed again.
+const RETENTION_MARGIN_MS: i64 = 600_000;
+
+/// Records of one partition that a group is to get again.
+#[derive(Debug)]
+pub struct Redrive {
+    /// The records.
+    pub records: Vec<RedriveRecord>,
+    /// The partition of their dead letters. It needs level 3; without it, none is read or marked.
+    pub letters: Option<PartitionKey>,
+    /// Whether dead letters count that are already redriven.
+    pub repeats: bool,
+}
+
+/// A record that a group is to get again.
+#[derive(Clone, Copy, Debug)]
+pub struct RedriveRecord {
+    /// Its offset.
+    pub offset: i64,
+    /// The leader epoch of its batch.
+    pub leader_epoch: i32,
+    /// The offset of its dead letter.
+    pub letter: i64,
+}
+
 impl SharePartitions {
-    /// Parks records again, due now and with all tries. Each is named by its offset and its leader epoch. Returns after the commit.
+    /// Parks records again, due now and with all tries. Returns after the commit.
     pub async fn redrive(
         self: &Arc<Self>,
         group: &str,
         source: &Arc<Partition>,
-        records: &[(i64, i32)],
+        redrive: Redrive,
     ) -> Result<Vec<Redriven>, Kafka> {
-        let states = self.context.store.states(group).await?;
-        if states
-            .get(&source.key)
-            .is_none_or(|state| state.progress.is_none())
-        {
-            return Err(Kafka::GroupIdNotFound);
-        }
-        if let Some(verified) = self.get(group, source.key).and_then(|old| old.verify()) {
-            let _fenced = verified.wait().await;
-        }
-        let share = self.open(&group.into(), source);
-        // The load commits the first version.
-        share.commit_of(1).wait().await?;
-        let exist = run_in_place(|| find(source, records))?;
+        let store = &self.context.store;
+        let share = self.load(group, source).await?;
+        let _one = share.redriving.lock().await;
+        // The shard must have the marks of an earlier call that was canceled.
+        share
+            .verify()
+            .ok_or(Kafka::NotLeaderOrFollower)?
+            .wait()
+            .await?;
+        let kept_ms = self.context.config.get().groups.share.retention_ms;
+        let mut sources = run_in_place(|| redrive.find(source, store.registry.now().0, kept_ms))?;
+        self.read_letters(group, source.key, &redrive, &mut sources)
+            .await?;
         let applied = share.with_window(share.config(), |window, rules| {
-            let results = records.iter().zip(exist).map(|((offset, _), exists)| {
-                if exists {
-                    window.redrive(*offset, rules)
-                } else {
-                    Redriven::Removed
+            let mut is_full = false;
+            let results = redrive.records.iter().zip(sources).map(|(record, source)| {
+                // A smaller record must not pass an earlier one of its key.
+                if is_full {
+                    return Redriven::TooMany;
                 }
+                let result = window.redrive(
+                    record.offset,
+                    source,
+                    redrive.letters.map(|key| (key, record.letter)),
+                    rules,
+                );
+                is_full = result == Redriven::TooMany;
+                result
             });
-            (results.collect(), window.raise_version())
+            (results.collect::<Vec<_>>(), window.raise_version())
         });
         let (results, version) = applied.ok_or(Kafka::NotLeaderOrFollower)?;
         share.commit_of(version).wait().await?;
+        let count = results
+            .iter()
+            .filter(|result| **result == Redriven::Done)
+            .count();
+        if count > 0 {
+            info!(
+                group,
+                topic = &*share.topic,
+                partition = share.key.index,
+                count,
+                "records are redriven"
+            );
+        }
         Ok(results)
+    }
+
+    /// Refuses the records whose dead letters are missing or redriven, and takes the removed ones from their dead letters.
+    async fn read_letters(
+        &self,
+        group: &str,
+        source: PartitionKey,
+        redrive: &Redrive,
+        sources: &mut [Source],
+    ) -> Result<(), Kafka> {
+        let (store, Some(partition)) = (&self.context.store, redrive.letters) else {
+            return Ok(());
+        };
+        let (redriven, mut wanted) = (store.redriven(Some(partition.topic)).await?, Vec::new());
+        for (record, source) in redrive.records.iter().zip(&mut *sources) {
+            if !redrive.repeats && redriven.contains((partition, record.letter)) {
+                *source = Source::Refused(Redriven::Before);
+            }
+            let needs_copy = matches!(source, Source::Refused(Redriven::Removed));
+            wanted.push(Wanted {
+                offset: record.letter,
+                source_offset: record.offset,
+                needs_copy,
+            });
+        }
+        let request = LetterRequest {
+            partition,
+            group: group.to_owned(),
+            source,
+            wanted,
+        };
+        let letters = store
+            .letters(request)
+            .await
+            .ok_or(Kafka::LeaderNotAvailable)?;
+        for (letter, source) in letters.into_iter().zip(sources) {
+            *source = match letter {
+                Letter::WithoutCopy => continue,
+                Letter::Missing => Source::Refused(Redriven::Removed),
+                Letter::Postponed => Source::Refused(Redriven::TooMany),
+                Letter::Copy(batch) => stored(batch),
+            };
+        }
+        Ok(())
     }
 }
 
-/// Returns for each record whether the log has it. Blocks on the disk.
-fn find(source: &Partition, records: &[(i64, i32)]) -> Result<Vec<bool>, Kafka> {
-    let mut ascending: Vec<_> = records.iter().zip(0..).collect();
-    ascending.sort_unstable();
-    let (mut reader, mut found, mut exist) = (Reader::of_all(source), Found::default(), Vec::new());
-    for ((offset, epoch), index) in ascending {
-        if *offset >= found.offsets.end {
-            found = reader.next(*offset)?.unwrap_or_default();
-        }
-        let has_epoch = found
-            .batch
-            .as_ref()
-            .is_some_and(|batch| batch.header.leader_epoch == *epoch);
-        exist.push((
-            index,
-            has_epoch && found.records.iter().any(|offsets| offsets.contains(offset)),
-        ));
+fn stored(copy: Vec<u8>) -> Source {
+    BatchView::parse(copy.into()).map_or(Source::Refused(Redriven::Removed), |copy| {
+        Source::Copy(Arc::new(copy))
+    })
+}
+
+impl Redrive {
+    /// Looks the records up in their log. Copies those that it may lose soon: their dead letters can be purged at once. The log keeps
+    /// unfinished records up to an age of `kept_ms`. Blocks on the disk.
+    fn find(
+        &self,
+        source: &Partition,
+        now: i64,
+        kept_ms: Option<i64>,
+    ) -> Result<Vec<Source>, Kafka> {
+        let (config, size) = (source.config(), source.log().size_bytes());
+        let may_be_removed = |batch: &BatchHeader| {
+            config.compaction.is_some()
+                || config
+                    .retention
+                    .retention_bytes
+                    .is_some_and(|max| size > max / 2)
+                || config.retention.retention_ms.is_some_and(|ms| {
+                    batch.max_timestamp.saturating_add(ms) < now + RETENTION_MARGIN_MS
+                        || kept_ms.is_some_and(|kept| {
+                            batch.max_timestamp.saturating_add(kept.max(ms) / 2) < now
+                        })
+                })
+        };
+        let mut bytes = 0;
+        let found = Reader::of_all(source).pick(
+            &self.records,
+            |wanted| wanted.offset,
+            |wanted, batch, record| {
+                (batch.leader_epoch == wanted.leader_epoch).then_some(())?;
+                let position = (wanted.offset, wanted.leader_epoch);
+                let copy = (self.letters.is_some() && may_be_removed(batch))
+                    .then(|| copy_of((batch, record), position, record.encoded_headers()));
+                Some(copy.flatten().map_or(Source::Log, |copy| {
+                    bytes += copy.len();
+                    if bytes > COPY_BYTES_MAX {
+                        Source::Refused(Redriven::TooMany)
+                    } else {
+                        stored(copy)
+                    }
+                }))
+            },
+        )?;
+        Ok(found
+            .into_iter()
+            .map(|source| {
+                source
+                    .flatten()
+                    .unwrap_or(Source::Refused(Redriven::Removed))
+            })
+            .collect())
     }
-    exist.sort_unstable();
-    Ok(exist
-        .into_iter()
-        .map(|(_, exists): (usize, _)| exists)
-        .collect())
 }

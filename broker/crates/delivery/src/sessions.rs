@@ -20,11 +20,11 @@ use storage::{blocking::lock_in_place, units::PartitionKey};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    acknowledgement,
+    acknowledgement::{self, Ack},
     context::CachedConfig,
     partitions::SharePartitions,
     share_partition::{Fetched, PendingCommit, SharePartition},
-    window::{Budget, Holder, not_acquired},
+    window::{Budget, Holder, Window, not_acquired},
 };
 
 /// The ids of a group and of its member.
@@ -154,7 +154,7 @@ impl Sessions {
                 _ => {}
             }
         }
-        session.end(true);
+        session.end(SharePartitions::release_all);
     }
 }
 
@@ -204,9 +204,12 @@ impl Session {
         &self,
         key: PartitionKey,
         batches: &[AckBatch],
-        renews: bool,
+        request: &ShareRequest,
     ) -> Result<PendingCommit, Refused> {
-        let acks = acknowledgement::parse(batches, renews).ok_or(Kafka::InvalidRequest)?;
+        let mut acks =
+            acknowledgement::parse(batches, request.renews).ok_or(Kafka::InvalidRequest)?;
+        // A client that closes also releases the records that it has fetched ahead.
+        acks.retain(|(_, ack)| !(request.closes() && *ack == Ack::Release));
         let share = self.partitions.get(&self.key.0, key);
         let applied = share.and_then(|share| share.acknowledge(self.holder, &acks, self.config()));
         applied.unwrap_or_else(|| Err(not_acquired(batches.first().map_or(0, |batch| batch.first))))
@@ -220,6 +223,54 @@ impl Session {
             .flatten()
             .filter_map(|used| used.share.available_bytes(wanted, config));
         bytes.sum::<usize>() >= wanted
+    }
+
+    /// Returns the budget of a fetch. Moves partitions with lone records to the front, so that a worker that starts gets those first.
+    pub fn plan(
+        &self,
+        keys: &mut [PartitionKey],
+        wanted: Budget,
+        config: &ShareGroupConfig,
+    ) -> Budget {
+        let group = &self.key.0;
+        let is_true_of = |key: &PartitionKey, test: fn(&Window) -> bool| {
+            self.partitions
+                .get(group, *key)
+                .is_some_and(|share| share.has(test))
+        };
+        let has_lone = keys
+            .iter()
+            .any(|key| is_true_of(key, Window::has_lone_records));
+        if has_lone {
+            keys.sort_by_cached_key(|key| !is_true_of(key, Window::offers_lone_record));
+        }
+        Budget {
+            records: wanted.records.min(config.fetch_max.unwrap_or(i64::MAX)),
+            is_strict: wanted.is_strict || config.fetch_max.is_some(),
+            // A record that becomes lone in this moment loses no try.
+            fetches_ahead: !has_lone
+                || self
+                    .partitions
+                    .of_group(group)
+                    .any(|share| share.has(|window| window.has_locks_of(self.holder))),
+            is_out_of_turn: has_lone && !self.has_turn(config),
+            ..wanted
+        }
+    }
+
+    /// A closing member loses a try on each node, although it has failed on one record at most. So the nodes take turns, each for the
+    /// duration of a lock, with the records that this has happened to.
+    fn has_turn(&self, config: &ShareGroupConfig) -> bool {
+        let store = &self.partitions.context.store;
+        let nodes = &store.metadata.image().brokers;
+        let turn =
+            usize::try_from(store.registry.now().0 / i64::from(config.lock_ms.max(1))).unwrap_or(0);
+        // The order differs between rounds, or a worker that starts at a fixed interval could always meet the same node.
+        let (count, round) = (nodes.len().max(1), turn / nodes.len().max(1));
+        nodes
+            .keys()
+            .nth((turn + round.count_ones() as usize) % count)
+            == Some(&store.registry.node_id())
     }
 
     /// Acquires records of a partition.
@@ -251,15 +302,14 @@ impl Session {
         share.fetch(self.holder, *version, budget, config)
     }
 
-    /// Closes the session. The records that the member has not acknowledged do not count as delivered: clients fetch ahead.
+    /// Closes the session.
     pub fn close(&self) {
-        self.end(false);
+        self.end(SharePartitions::close);
     }
 
-    fn end(&self, has_failed: bool) {
+    fn end(&self, release: fn(&SharePartitions, &str, Holder)) {
         let mut fetched = lock_in_place(&self.fetched);
-        self.partitions
-            .release_all(&self.key.0, self.holder, has_failed);
+        release(&self.partitions, &self.key.0, self.holder);
         fetched.clear();
         self.ended.cancel();
     }

@@ -28,7 +28,7 @@ use tokio::{
 use crate::{
     acknowledgement::Ack,
     context::{CachedConfig, DeliveryContext},
-    reader::Reader,
+    reader::{Found, Reader},
     unconfirmed::Unconfirmed,
     window::{Budget, Holder, Rules, Window},
 };
@@ -111,6 +111,8 @@ pub(crate) struct SharePartition {
     pub(crate) permit: Mutex<Option<WorkPermit>>,
     /// A confirmation of the leader that must arrive before more records are handed out.
     overdue: Mutex<Option<Confirmation>>,
+    /// Held by a redrive from its look at the dead letters until its commit.
+    pub(crate) redriving: tokio::sync::Mutex<()>,
     /// Wakes the writer.
     pub(crate) changed: Notify,
     pub(crate) stored: watch::Sender<Stored>,
@@ -134,6 +136,7 @@ impl SharePartition {
             window: Mutex::default(),
             permit: Mutex::default(),
             overdue: Mutex::default(),
+            redriving: tokio::sync::Mutex::default(),
             changed: Notify::new(),
             stored: watch::Sender::default(),
         }
@@ -197,6 +200,10 @@ impl SharePartition {
             due: self.context.host.delivery_time().0,
         };
         let deadline = window.next_deadline(&rules);
+        // The settings of the caller can be a second old.
+        if window.key_limit() != config.key_limit {
+            window.set_key_limit(self.config().key_limit);
+        }
         window.expire(&rules);
         if window.offer_due(&rules) {
             // This wakes the fetches that wait.
@@ -210,6 +217,20 @@ impl SharePartition {
             self.changed.notify_one();
         }
         Some(result)
+    }
+
+    /// Returns whether the window is loaded and passes a test.
+    pub(crate) fn has(&self, test: impl FnOnce(&Window) -> bool) -> bool {
+        blocking::lock_in_place(&self.window)
+            .as_ref()
+            .is_some_and(test)
+    }
+
+    /// Wakes the reader of keys if a member wants records, and the window has none.
+    pub(crate) fn on_demand(&self, window: &mut Window, rules: &Rules) {
+        if window.on_demand(rules) {
+            self.stored.send_modify(|_| {});
+        }
     }
 
     /// Applies acknowledgements; `None` if the window is not loaded.
@@ -256,6 +277,9 @@ impl SharePartition {
         {
             let read = self.with_window(config, |window, rules| {
                 *self.permit.lock() = Some(permit);
+                if budget.records > 0 && !budget.is_used {
+                    self.on_demand(window, rules);
+                }
                 acquired.fill(window, &mut reader, holder, budget, rules)
             });
             if acquired.ranges.is_empty() {
@@ -280,10 +304,13 @@ impl Acquired {
         budget: &mut Budget,
         rules: &Rules,
     ) -> Result<(), Kafka> {
-        let mut next = 0;
+        let (mut next, mut has_copy) = (0, false);
         while budget.records > 0
             && let Some(from) = window.next_wanted(next, rules)
-            && let Some(found) = reader.next(from)?
+            && let copy = window.copy_of(from)
+            // A batch of the log can begin before a copy, and those of a response must ascend.
+            && (copy.is_some() || !has_copy)
+            && let Some(found) = copy.as_ref().map_or_else(|| reader.next(from), |copy| Ok(Some(Found::of_copy(copy))))?
             && (found
                 .batch
                 .as_ref()
@@ -292,10 +319,13 @@ impl Acquired {
         {
             next = found.offsets.end;
             window.observe(from..next, &found.records, rules);
-            let ranges = window.acquire(found.offsets, holder, budget, rules);
+            let ranges = window.acquire((found.offsets, copy.is_some()), holder, budget, rules);
+            has_copy |= copy.is_some() && !ranges.is_empty();
             if let Some(batch) = found.batch.filter(|_| !ranges.is_empty()) {
-                // A retry, or the few records of a subscription, must not bring the whole batch along.
-                let is_cut = holder.is_subscription() || ranges.iter().all(|(_, count)| *count > 1);
+                // A retry, or a few chosen records, must not bring the whole batch along.
+                let is_cut = holder.is_subscription()
+                    || window.picks_records(rules)
+                    || ranges.iter().all(|(_, count)| *count > 1);
                 let cut =
                     is_cut.then(|| records::cut(&batch, ranges.iter().map(|(offsets, _)| offsets)));
                 let bytes = cut.flatten().unwrap_or(batch.bytes);

@@ -10,7 +10,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::{
     reader::Reader,
     share_partition::SharePartition,
-    state::{LogHistory, Operation, Pages, Progress, Response, Snapshot},
+    state::{LetterPosition, LogHistory, Operation, Pages, Progress, Response, Snapshot},
     window::Window,
 };
 
@@ -36,19 +36,24 @@ impl Writer<'_> {
         while let Some((changes, deadline, is_busy)) =
             share.with_window(share.config(), |window, rules| {
                 (
-                    window.uncommitted(),
+                    window
+                        .uncommitted()
+                        .map(|changes| (changes, window.uncommitted_letters())),
                     window.next_deadline(rules),
-                    window.has_locks() || window.has_dead_letters(),
+                    window.has_locks() || window.has_dead_letters() || window.has_lone_records(),
                 )
             })
         {
-            if let Some((version, progress, pages)) = changes {
-                if pages.is_empty() && snapshot.progress.as_ref() == Some(&progress) {
+            if let Some(((version, progress, pages), letters)) = changes {
+                if pages.is_empty()
+                    && letters.is_empty()
+                    && snapshot.progress.as_ref() == Some(&progress)
+                {
                     self.check(&snapshot).await?;
                 } else {
                     snapshot.number += 1;
                     snapshot.progress = Some(progress);
-                    self.write(&snapshot, pages).await?;
+                    self.write(&snapshot, pages, letters).await?;
                 }
                 share.with_window(share.config(), |window, _| self.on_commit(window, version));
                 share.stored.send_modify(|stored| stored.version = version);
@@ -128,7 +133,7 @@ impl Writer<'_> {
         snapshot.number += 1;
         if let Some((version, progress, pages)) = window.uncommitted() {
             snapshot.progress = Some(progress);
-            self.write(&snapshot, pages).await?;
+            self.write(&snapshot, pages, Vec::new()).await?;
             window.on_commit(version);
         }
         Ok((snapshot, window))
@@ -159,17 +164,22 @@ impl Writer<'_> {
             writer: snapshot.writer,
             ..Snapshot::default()
         };
-        self.write(&empty, Pages::new()).await
+        self.write(&empty, Pages::new(), Vec::new()).await
     }
 
-    async fn write(&self, snapshot: &Snapshot, pages: Pages) -> Result<(), Kafka> {
-        self.call(&Operation::Write(
-            self.share.key,
-            snapshot.clone().into(),
-            pages,
-        ))
-        .await
-        .map(drop)
+    async fn write(
+        &self,
+        snapshot: &Snapshot,
+        pages: Pages,
+        letters: Vec<LetterPosition>,
+    ) -> Result<(), Kafka> {
+        let (key, snapshot) = (self.share.key, snapshot.clone().into());
+        let write = if letters.is_empty() {
+            Operation::Write(key, snapshot, pages)
+        } else {
+            Operation::WriteRedrive(key, snapshot, pages, letters)
+        };
+        self.call(&write).await.map(drop)
     }
 
     /// Repeats a call until the shard has decided, or another node leads the partition.
@@ -188,7 +198,10 @@ impl Writer<'_> {
                 }
                 decided => return decided,
             }
-            let is_needed = matches!(operation, Operation::Write(..)) || (self.is_used)();
+            let is_needed = matches!(
+                operation,
+                Operation::Write(..) | Operation::WriteRedrive(..)
+            ) || (self.is_used)();
             self.share
                 .source()
                 .filter(|_| is_needed)

@@ -238,7 +238,7 @@ impl Image {
             state: partition.clone(),
             min_insync_replicas: self
                 .min_insync_replicas(&topic.configs, partition.replica_count()),
-            copies_ids: self.level >= Level::COPIED_IDS || !self.has_members(),
+            copies_ids: self.has_level(Level::COPIED_IDS),
         }
     }
 }

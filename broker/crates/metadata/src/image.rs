@@ -146,7 +146,12 @@ impl Image {
 
     /// Returns whether all nodes know copied headers and records that are set aside. A node that runs alone knows them at any level.
     pub fn has_copy_level(&self) -> bool {
-        self.level >= Level::COPIED_HEADERS || !self.has_members()
+        self.has_level(Level::COPIED_HEADERS)
+    }
+
+    /// Returns whether all nodes have a level. A node that runs alone has each.
+    pub fn has_level(&self, level: Level) -> bool {
+        self.level >= level || !self.has_members()
     }
 
     /// Returns the [level](Topic::level) of a new topic.

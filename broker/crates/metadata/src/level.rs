@@ -52,6 +52,8 @@ impl Level {
     pub const REPAIRS: Self = Self(3);
     /// Replicas copy the message ids of their leader, and the index has a key for each such partition.
     pub const COPIED_IDS: Self = Self(3);
+    /// Share groups keep the order of keys, can be paused, and remember which dead letters are redriven.
+    pub const WORK_QUEUES: Self = Self(3);
     /// The level of this release.
     pub const LATEST: Self = Self::COPIED_HEADERS;
 

@@ -15,6 +15,11 @@ const MULTIPLIER: &str = "chronos.share.retry.backoff.multiplier";
 const JITTER: &str = "chronos.share.retry.backoff.jitter";
 const RETRY_ON: &str = "chronos.share.retry.on";
 const PARKED_MAX: &str = "chronos.share.parked.max";
+const KEY_CONCURRENCY: &str = "chronos.share.key.concurrency";
+const FETCH_MAX: &str = "chronos.share.fetch.max.records";
+const PAUSED: &str = "chronos.share.paused";
+/// The settings that nodes below level 3 would ignore.
+pub const OF_LEVEL_3: [&str; 3] = [KEY_CONCURRENCY, FETCH_MAX, PAUSED];
 const COPY_RECORD: &str = "errors.deadletterqueue.copy.record.enable";
 /// The group's setting that names its dead-letter topic.
 pub const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
@@ -36,7 +41,7 @@ pub const OVERRIDES: [&str; 5] = [
 ];
 
 /// The settings that only a group has.
-pub const KEYS: [Key; 11] = [
+pub const KEYS: [Key; 14] = [
     dynamic(
         BACKOFF,
         WAIT,
@@ -71,7 +76,25 @@ pub const KEYS: [Key; 11] = [
         PARKED_MAX,
         Kind::Int(1, 1_000_000),
         "100000",
-        "A partition hands out no new records while so many wait for a try or for their dead letter.",
+        "A partition hands out no new records while so many wait for a try, for their key or for their dead letter.",
+    ),
+    dynamic(
+        KEY_CONCURRENCY,
+        Kind::Int(0, 1_000),
+        "0",
+        "How many records of one key are worked on at once. 1 keeps their order, and 0 is no limit.",
+    ),
+    dynamic(
+        FETCH_MAX,
+        Kind::Int(0, 1_000_000),
+        "0",
+        "The most records that a Kafka client gets with one fetch. 0 leaves it to the client.",
+    ),
+    dynamic(
+        PAUSED,
+        Kind::Bool,
+        "false",
+        "Whether the group gets no records. Its members can still acknowledge those that they have.",
     ),
     dynamic(
         DEAD_LETTER_TOPIC,
@@ -224,6 +247,14 @@ pub struct ShareGroupConfig {
     pub backoff: Backoff,
     /// `chronos.share.parked.max`
     pub parked_max: usize,
+    /// The bytes of copied records that one write to `__share_group_state` may have.
+    pub copy_bytes_max: usize,
+    /// `chronos.share.key.concurrency`
+    pub key_limit: usize,
+    /// `chronos.share.fetch.max.records`
+    pub fetch_max: Option<i64>,
+    /// `chronos.share.paused`
+    pub is_paused: bool,
     /// Whether `errors.deadletterqueue.topic.name` is set.
     pub has_dead_letters: bool,
     /// `errors.deadletterqueue.copy.record.enable`
@@ -236,9 +267,9 @@ impl ShareGroupConfig {
         std::time::Duration::from_millis(self.lock_ms.unsigned_abs().into())
     }
 
-    /// Returns whether records that fail are parked.
+    /// Returns whether the settings let records wait. Retention then keeps them.
     pub fn parks(&self) -> bool {
-        self.backoff.first_ms > 0.0 || self.has_dead_letters
+        self.backoff.first_ms > 0.0 || self.has_dead_letters || self.key_limit > 0 || self.is_paused
     }
 }
 
@@ -301,6 +332,10 @@ impl ShareConfig {
                 on_timeout: retry_on.contains(&"timeout"),
             },
             parked_max: value(PARKED_MAX).parse().unwrap_or(1),
+            copy_bytes_max: usize::try_from(self.topic_segment_bytes / 4).unwrap_or(0),
+            key_limit: value(KEY_CONCURRENCY).parse().unwrap_or(0),
+            fetch_max: value(FETCH_MAX).parse().ok().filter(|max| *max > 0),
+            is_paused: value(PAUSED).eq_ignore_ascii_case("true"),
             has_dead_letters: dead_letter_topic(own).is_some(),
             copies_records: value(COPY_RECORD).eq_ignore_ascii_case("true"),
         }

@@ -351,7 +351,23 @@ fn of_groups(call: &Call, method: &str) -> Row {
             Ok(group(Read, &r.group_id).into_iter().chain(topics).collect())
         }),
         "RedriveRecords" => changes(call, |r: &pb::RedriveRecordsRequest| {
+            let mut needs = worker(&r.group_id, &r.topic);
+            if !r.dead_letter_topic.is_empty() {
+                needs.extend(topic(Read, &r.dead_letter_topic));
+            }
+            Ok(needs)
+        }),
+        "RetryRecord" => changes(call, |r: &pb::RetryRecordRequest| {
             Ok(worker(&r.group_id, &r.topic))
+        }),
+        "ListUnfinishedRecords" => reads(call, |r: &pb::ListUnfinishedRecordsRequest| {
+            Ok(group(Describe, &r.group_id)
+                .into_iter()
+                .chain(topic(Describe, &r.topic))
+                .collect())
+        }),
+        "GetDeadLetterTopic" => reads(call, |r: &pb::GetDeadLetterTopicRequest| {
+            Ok(topic(Describe, &r.topic))
         }),
         "DeleteGroup" => changes(call, |r: &pb::DeleteGroupRequest| {
             Ok(group(Delete, &r.group_id))

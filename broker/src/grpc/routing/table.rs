@@ -65,6 +65,14 @@ fn route(method: &str) -> Option<Route> {
             r.topic,
             r.partition
         )),
+        "ListUnfinishedRecords" => by!(relay_to_leader, |r: pb::ListUnfinishedRecordsRequest| (
+            r.topic,
+            r.partition
+        )),
+        "RetryRecord" => by!(relay_to_leader, |r: pb::RetryRecordRequest| (
+            r.topic,
+            r.partition
+        )),
         "ResetGroupOffsets" => by!(reset_group_offsets),
         "DeleteGroup" => by!(relay_to_coordinator, |r: pb::DeleteGroupRequest| r.group_id),
 
@@ -88,6 +96,7 @@ fn route(method: &str) -> Option<Route> {
         | "CancelReplayJob"
         | "DeleteReplayJob"
         | "Subscribe"
+        | "GetDeadLetterTopic"
         | "PreviewSchedule"
         | "GetCluster"
         | "ListNodes"

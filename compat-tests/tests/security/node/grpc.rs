@@ -36,7 +36,7 @@ const ROWS: &[(&[&str], &str)] = &[
     ),
     (
         &["describe --topic secret"],
-        "GetTopic ListPartitions GetPartition ListOffsetsForTimes ListPartitionLeaders GetDedupStats GetScheduleStats WatchSchedule",
+        "GetTopic GetDeadLetterTopic ListPartitions GetPartition ListOffsetsForTimes ListPartitionLeaders GetDedupStats GetScheduleStats WatchSchedule",
     ),
     (
         &["read --topic secret"],
@@ -70,8 +70,12 @@ const ROWS: &[(&[&str], &str)] = &[
     ),
     (&["describe --group secret"], "GetGroup"),
     (
+        &["describe --group secret", "describe --topic secret"],
+        "ListUnfinishedRecords",
+    ),
+    (
         &["read --group secret", "read --topic secret"],
-        "ResetGroupOffsets RedriveRecords Subscribe Ack Nack Reject Extend",
+        "ResetGroupOffsets RedriveRecords RetryRecord Subscribe Ack Nack Reject Extend",
     ),
     (&["delete --group secret"], "DeleteGroup"),
     (&["delete --topic secret"], "TruncatePartition DeleteTopic"),

@@ -178,12 +178,19 @@ pub(super) async fn redrive(visit: &Visit) -> Result<Plan> {
         BTreeMap::<_, Vec<_>>::new(),
         Command::new("dlq redrive").argument(&topic),
     );
+    let states = browse::letter_states(&visit.api, &topic).await?;
     for (partition, offset) in positions {
+        if states.is_redriven(partition, offset) {
+            return Err(Error::invalid(format!(
+                "the dead letter {partition}:{offset} is already redriven; chronosctl dlq redrive --again repeats it"
+            )));
+        }
         let record = browse::record(&visit.api, &topic, partition, offset).await?;
         let source = browse::dead_letter(&record.headers).and_then(|letter| {
             let position = pb::RecordPosition {
                 offset: letter.source_offset,
                 leader_epoch: letter.leader_epoch?,
+                dead_letter_offset: offset,
             };
             Some((
                 (
@@ -191,6 +198,7 @@ pub(super) async fn redrive(visit: &Visit) -> Result<Plan> {
                     letter.source_topic,
                     letter.topic_id?,
                     letter.source_partition,
+                    partition,
                 ),
                 position,
             ))
@@ -202,7 +210,6 @@ pub(super) async fn redrive(visit: &Visit) -> Result<Plan> {
         };
         let (source, position) = source.ok_or_else(foreign)?;
         let records = sources.entry(source).or_default();
-        // A record that has failed again has two dead letters.
         if !records.contains(&position) {
             records.push(position);
         }
@@ -210,8 +217,8 @@ pub(super) async fn redrive(visit: &Visit) -> Result<Plan> {
     }
     let all = counted(sources.values().map(Vec::len).sum::<usize>(), "record");
     let summary = html! {
-        p { "This delivers " strong { (all) } " again, each only to the group that gave it up, and with all its tries. The dead letters stay." }
-        ul { @for ((group, topic, _, partition), records) in &sources {
+        p { "This delivers " strong { (all) } " again, each only to the group that gave it up, and with all its tries. The dead letters are marked as redriven." }
+        ul { @for ((group, topic, _, partition, _), records) in &sources {
             li { (counted(records.len(), "record")) " of " (topic_link(topic)) ", partition " (partition) ", to " (group_link(group)) }
         } }
     };
@@ -222,10 +229,14 @@ pub(super) async fn redrive(visit: &Visit) -> Result<Plan> {
         &format!("Redrive {all}"),
         async move {
             let (mut results, mut failure) = (Vec::new(), None);
-            for ((group_id, topic, topic_id, partition), records) in sources {
+            for ((group_id, source, topic_id, partition, dead_letter_partition), records) in sources
+            {
                 let request = pb::RedriveRecordsRequest {
                     group_id,
-                    topic,
+                    topic: source,
+                    dead_letter_topic: topic.clone(),
+                    dead_letter_partition,
+                    again: false,
                     topic_id,
                     partition,
                     records,
@@ -254,11 +265,12 @@ pub(super) async fn redrive(visit: &Visit) -> Result<Plan> {
 fn redriven(results: &[RedriveResult]) -> String {
     let kinds = [
         (RedriveResult::Redriven, "Redriven"),
+        (RedriveResult::AlreadyRedriven, "Redriven before"),
         (RedriveResult::Unfinished, "Still with their group"),
         (RedriveResult::Removed, "Gone from their topic"),
         (
             RedriveResult::TooMany,
-            "Refused by chronos.share.parked.max",
+            "Still open, because too many are parked",
         ),
     ];
     let sentences = kinds.into_iter().filter_map(|(kind, text)| {

@@ -5,12 +5,12 @@ use proto::{admin::v1 as pb, time::timestamp};
 
 use super::plan::{Done, Plan};
 use crate::{
-    Error, Link, Result, Visit,
+    Error, Link, Result, Visit, browse,
     command::Command,
     view::{
         form,
         numbers::{bytes, counted},
-        parts::topic_link,
+        parts::{group_link, topic_link},
         payload::name,
     },
 };
@@ -102,12 +102,28 @@ pub(super) async fn delete(visit: &Visit) -> Result<Plan> {
         .await?;
     let topic = checked.into_inner().topic.unwrap_or_default();
     let records = records_before(visit, &name, None).await;
+    let writers = browse::letter_states(&visit.api, &name)
+        .await
+        .unwrap_or_default()
+        .group_ids;
+    let lags = pb::ListGroupLagsRequest {
+        topics: vec![name.clone()],
+        ..Default::default()
+    };
+    let readers = visit
+        .api
+        .groups()
+        .list_group_lags(lags)
+        .await
+        .map_or(0, |found| found.get_ref().lags.len());
     let summary = html! {
         p {
             "This deletes the topic " (topic_link(&name)) " with " (bytes(topic.bytes)) ": "
             @if let Some(records) = records { "up to " strong { (counted(records, "record")) } } @else { "all its records" }
             ", and " strong { (counted(topic.held, "held record")) } ". That cannot be undone."
         }
+        @if readers > 0 { p { "It is read by " strong { (counted(readers, "group")) } "." } }
+        @for group in &writers { p.notice.warning { "The dead letters of " (group_link(group)) " go to this topic. They will wait until it exists again." } }
         @if topic.unavailable_partitions > 0 { p.notice.warning { "These numbers lack " (counted(topic.unavailable_partitions, "offline partition")) "." } }
     };
     let plan = Plan::new(

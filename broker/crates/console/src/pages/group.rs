@@ -69,7 +69,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Page> {
             (tile("State", groups::state(&summary), format!("{} group, {}", summary.r#type, counted(group.members.len(), "member"))))
             (tile("Lag", count(group.lag), if is_lag_known { "offsets" } else { "or more: a partition is offline" }))
             (tile("Time behind", behind.iter().flatten().max().map_or("–".into(), |ms| spoken(*ms)), "the most in the partitions below"))
-            @if is_share { (tile("Waiting for a retry", count(waiting), "records")) }
+            @if is_share { (tile("Waiting", count(waiting), "records, for a retry or their key")) }
         }
         (card("offsets", "Partitions", &html! {}, Ok(offsets)))
         (letters)
@@ -119,7 +119,7 @@ fn offset_table(
                 td.nowrap {
                     @if let Some(next) = &share.next_try_time { (visit.times.show_relative(millis(Some(next)))) } @else { "–" }
                     @if !share.problem.is_empty() {
-                        p.notice.bad.wrap { (counted(share.unsent_dead_letters, "dead letter")) " cannot be written: " (sentence(&share.problem)) }
+                        p.notice.bad.wrap { @if share.unsent_dead_letters > 0 { (counted(share.unsent_dead_letters, "unsent dead letter")) ". " } (sentence(&share.problem)) }
                     }
                 }
             }
@@ -170,6 +170,7 @@ async fn newest_letters(visit: &Visit, group: &str, topic: &str) -> Result<(Vec<
     };
     let readable = records::readable(visit, topic, None).await?;
     let mut search = Search::new(readable.offsets.clone(), true);
+    search.without = browse::letter_states(&visit.api, topic).await?;
     let is_complete = search.run(&visit.api, topic, Some(filter)).await?;
     search.rows.truncate(LETTERS_MAX);
     let warnings = html! {
@@ -189,7 +190,10 @@ async fn dead_letters(visit: &Visit, group: &str, topic: &str) -> Markup {
             "letters",
             "Dead letters",
             &html! {},
-            Ok(parts::empty("The group has no dead-letter topic.", &next)),
+            Ok(parts::empty(
+                "No dead-letter topic is set, or you may not see it.",
+                &next,
+            )),
         );
     }
     let rows = newest_letters(visit, group, topic).await;
@@ -203,7 +207,7 @@ async fn dead_letters(visit: &Visit, group: &str, topic: &str) -> Markup {
     let next = html! { "Records that fail all their tries go to " (topic_link(topic)) "." };
     let list = rows.map(|(rows, warnings)| html! {
         (warnings)
-        @if rows.is_empty() { (parts::empty("No dead letter was found.", &next)) } @else { (records::record_table(visit, topic, &rows)) }
+        @if rows.is_empty() { (parts::empty("No open dead letter was found.", &next)) } @else { (records::record_table(visit, topic, &rows)) }
     });
-    card("letters", "Newest dead letters", &buttons, list)
+    card("letters", "Newest open dead letters", &buttons, list)
 }

@@ -11,7 +11,7 @@ use proto::{admin::v1 as pb, time::timestamp};
 use super::record;
 use crate::{
     Error, Link, Result, Visit,
-    browse::{Row, Search},
+    browse::{self, Row, Search},
     link::positions,
     view::{
         form,
@@ -181,6 +181,13 @@ async fn list(visit: &Visit, topic: &str, is_forward: bool) -> Result<(Vec<Row>,
     }
     let mut search = Search::new(offsets, !is_forward);
     let is_complete = search.run(&visit.api, topic, visit.replay_filter()).await?;
+    if search.rows.iter().any(|row| row.dead_letter.is_some())
+        && let Ok(states) = browse::letter_states(&visit.api, topic).await
+    {
+        for row in &mut search.rows {
+            row.is_redriven = states.is_redriven(row.partition, row.offset);
+        }
+    }
     let (state, advice) = match visit.replay_filter() {
         _ if !is_complete => (
             "No record was found so far.",
@@ -225,11 +232,11 @@ fn redrive<'a>(topic: &str, rows: impl IntoIterator<Item = &'a Row>) -> Link {
         .with("positions", positions(letters))
 }
 
-/// Returns a link that redrives the dead letters among some records.
+/// Returns a link that redrives the open dead letters among some records.
 pub(super) fn redrive_all(visit: &Visit, topic: &str, rows: &[Row]) -> Markup {
     let letters: Vec<_> = rows
         .iter()
-        .filter(|row| row.dead_letter.is_some())
+        .filter(|row| row.dead_letter.is_some() && !row.is_redriven)
         .collect();
     let title = format!("Redrive these {}", letters.len());
     html! { @if letters.len() > 1 { (parts::action(visit, "small", &title, redrive(topic, letters))) } }
@@ -247,7 +254,7 @@ pub(super) fn record_table(visit: &Visit, topic: &str, records: &[Row]) -> Marku
                 td.cut.key { (record::source_of(letter)) }
                 td.number { (letter.tries.unwrap_or(0)) }
                 td.cut { (name(letter.reason.as_deref().unwrap_or_default())) }
-                td.number { (parts::action(visit, "small", "Redrive", redrive(topic, [row]))) }
+                td.number { @if row.is_redriven { span.muted { "Redriven" } } @else { (parts::action(visit, "small", "Redrive", redrive(topic, [row]))) } }
             } @else {
                 td.cut.key { (preview(row.key.as_deref())) }
                 td.cut { (preview(row.value.as_deref())) }

@@ -21,8 +21,8 @@ use crate::{
 const SOURCE_BYTES: usize = 128 << 10;
 /// The most records of a batch.
 pub(super) const RECORDS_MAX: usize = 256;
-const OWN_HEADERS: &[u8] = b"__dlq.";
-const RENAMED_HEADERS: &[u8] = b"__dlq.source.";
+pub(super) const OWN_HEADERS: &[u8] = b"__dlq.";
+pub(super) const RENAMED_HEADERS: &[u8] = b"__dlq.source.";
 
 /// The records of a batch of dead letters.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -82,9 +82,16 @@ impl Template {
                 }) {
                     source = Some(record?).filter(|record| i64::from(record.offset_delta) == delta);
                 }
+                let copy = parked
+                    .copy
+                    .as_ref()
+                    .map(|copy| (copy.records(), copy.header));
+                let copy = copy
+                    .as_ref()
+                    .and_then(|(bytes, header)| Some((RecordRef::read(bytes).ok()?, *header)));
                 // The log still has an aborted record that is removed for the group.
-                let source = source
-                    .zip(header)
+                let source = copy
+                    .or(source.zip(header))
                     .filter(|_| parked.given_up != Some(Reason::Removed));
                 bytes += source.map_or(0, |(record, _)| record.encoded.len());
                 if bytes > SOURCE_BYTES && letters.count > 0 && !are_planned {

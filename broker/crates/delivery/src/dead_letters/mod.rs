@@ -5,10 +5,13 @@
 //! leader of the target:                      target appends the batch, unless it has it
 //! ```
 
+mod copies;
 mod letters;
 mod sender;
 mod target;
 mod topic;
 
+pub(crate) use copies::{COPY_BYTES_MAX, Letter, LetterRequest, Wanted, copy_of};
 pub(crate) use sender::Sender;
+pub(crate) use topic::takes_dead_letters;
 pub use topic::{DEAD_LETTER_OWNER, check_dead_letter_topic};

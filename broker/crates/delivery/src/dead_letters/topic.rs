@@ -14,6 +14,14 @@ use crate::context::DeliveryContext;
 /// The entry in the settings of a group that has the login of the user who has set its dead-letter topic, as JSON. Clients neither see nor set it.
 pub const DEAD_LETTER_OWNER: &str = "chronos.share.dead.letter.owner";
 
+/// Returns whether a topic is enabled for dead letters.
+pub(crate) fn takes_dead_letters(topic: &Topic) -> bool {
+    topic
+        .configs
+        .get(DEAD_LETTER_ENABLE)
+        .is_some_and(|flag| flag.trim().eq_ignore_ascii_case("true"))
+}
+
 /// Returns a topic, or why it takes no dead letters.
 pub fn check_dead_letter_topic<'a>(
     name: &str,
@@ -26,11 +34,7 @@ pub fn check_dead_letter_topic<'a>(
             "does not exist; create it with {DEAD_LETTER_ENABLE}=true"
         ));
     };
-    if !topic
-        .configs
-        .get(DEAD_LETTER_ENABLE)
-        .is_some_and(|flag| flag.trim().eq_ignore_ascii_case("true"))
-    {
+    if !takes_dead_letters(topic) {
         return refuse(&format!(
             "is not enabled; set {DEAD_LETTER_ENABLE}=true for it"
         ));

@@ -3,13 +3,16 @@
 //! ```text
 //! key    type 1000 i16 | group | topic uuid | partition i32 | page i32
 //! value  version 0 i16 | records (offset i64, failed tries i16, state i8: 0 waits, 1 rejected, 2 exhausted, 3 removed, due time i64, text)
+//!        version 1: each record ends with its copy, which can be empty
 //! ```
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use kafka_compat::fields::{FieldReader, FieldWriter};
+use storage::batch::BatchView;
 
-const VERSION: i16 = 0;
+/// The version of a page with a copy. All others have version 0, which nodes of level 2 can read.
+const WITH_COPIES: i16 = 1;
 
 /// Encoded pages by their numbers. An empty one is removed.
 pub(crate) type Pages = BTreeMap<u16, Vec<u8>>;
@@ -24,8 +27,8 @@ pub(crate) enum Reason {
     Removed = 3,
 }
 
-/// A record that waits for its next try, or for its dead letter.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// A record that waits for its next try, for its key, or for its dead letter.
+#[derive(Clone, Debug)]
 pub(crate) struct ParkedRecord {
     pub(crate) offset: i64,
     pub(crate) failures: i16,
@@ -34,7 +37,9 @@ pub(crate) struct ParkedRecord {
     pub(crate) given_up: Option<Reason>,
     /// The reason in the words of the member. Few records have one, so it takes only one pointer.
     pub(crate) text: Option<Arc<String>>,
-    /// Whether members can acquire it, or have done so. This is not stored.
+    /// A batch with only this record, if it is redriven and the log may not have it.
+    pub(crate) copy: Option<Arc<BatchView>>,
+    /// Whether its wait is over: it is free, acquired, or blocked by its key. This is not stored.
     pub(crate) is_offered: bool,
 }
 
@@ -47,8 +52,14 @@ impl ParkedRecord {
             due,
             given_up: None,
             text: None,
+            copy: None,
             is_offered: false,
         }
+    }
+
+    /// Returns the bytes of its copy.
+    pub(crate) fn copy_bytes(&self) -> &[u8] {
+        self.copy.as_ref().map_or(&[], |copy| &copy.bytes)
     }
 
     /// Encodes a page.
@@ -56,15 +67,22 @@ impl ParkedRecord {
         if page.is_empty() {
             return Vec::new();
         }
+        let has_copies = page.iter().any(|record| record.copy.is_some());
         let out = FieldWriter::flexible()
-            .i16(VERSION)
+            .i16(if has_copies { WITH_COPIES } else { 0 })
             .array(page.iter(), |out, record| {
                 let state = record.given_up.map_or(0, |reason| reason as i8);
-                out.i64(record.offset)
+                let out = out
+                    .i64(record.offset)
                     .i16(record.failures)
                     .i8(state)
                     .i64(record.due)
-                    .nullable_string(record.text.as_deref().map(String::as_str))
+                    .nullable_string(record.text.as_deref().map(String::as_str));
+                if has_copies {
+                    out.bytes(record.copy_bytes())
+                } else {
+                    out
+                }
             });
         out.finish().into()
     }
@@ -72,7 +90,9 @@ impl ParkedRecord {
     /// Decodes a page; `None` if this release does not know its form.
     pub(crate) fn decode(page: Vec<u8>) -> Option<Vec<Self>> {
         let mut from = FieldReader::flexible(page.into());
-        from.i16().filter(|version| *version == VERSION)?;
+        let version = from
+            .i16()
+            .filter(|version| (0..=WITH_COPIES).contains(version))?;
         from.array(|from| {
             let (offset, failures) = (from.i64()?, from.i16()?);
             let given_up = match from.i8()? {
@@ -83,9 +103,17 @@ impl ParkedRecord {
                 _ => return None,
             };
             let (due, text) = (from.i64()?, from.nullable_string()?.map(Arc::new));
+            let mut copy = None;
+            if version == WITH_COPIES
+                && let bytes = from.bytes()?
+                && !bytes.is_empty()
+            {
+                copy = Some(Arc::new(BatchView::parse(bytes).ok()?));
+            }
             Some(Self {
                 given_up,
                 text,
+                copy,
                 ..Self::waiting(offset, failures, due)
             })
         })

@@ -18,13 +18,15 @@ use tracing::error;
 use uuid::Uuid;
 
 use super::{
+    missing::{self, PartitionCount},
     page::Pages,
+    redriven::{LetterPosition, LetterSet},
     snapshot::{self, Content, Progress, Snapshot},
 };
 
 /// How long a prepared change may take.
 const PREPARED_MS: i64 = 30_000;
-/// The most bytes of pages in a response.
+/// The most bytes of pages in a response, before its last page.
 const RESPONSE_BYTES_MAX: usize = 1_000_000;
 
 /// States of a group, by partition.
@@ -40,7 +42,7 @@ pub(crate) struct Response {
 /// A call about one group. Variants are sent by their position, so new ones go to the end.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Operation {
-    /// Creates the missing states of partitions that a member is about to get, and cancels a prepared change.
+    /// Creates the missing states in the topics of partitions that a member is about to get, and cancels a prepared change.
     Initialize(Vec<PartitionKey>),
     /// Returns a state to its leader in this epoch, and fences all earlier writers.
     Load(PartitionKey, i32),
@@ -54,6 +56,8 @@ pub(crate) enum Operation {
     Change(Uuid, StateChange),
     /// Returns some pages from this number on.
     ReadPages(PartitionKey, u16),
+    /// Works like `Write`, and notes in the same batch that dead letters are redriven. Needs level 3.
+    WriteRedrive(PartitionKey, Box<Snapshot>, Pages, Vec<LetterPosition>),
 }
 
 /// A change of a group without members.
@@ -71,6 +75,8 @@ pub enum StateChange {
 pub(super) struct StateShard {
     groups: HashMap<String, States>,
     pages: HashMap<(String, PartitionKey), Pages>,
+    /// The blocks of redriven dead letters, by group. They outlast the group, so that its dead letters do not become open again.
+    redriven: HashMap<String, BTreeMap<LetterPosition, Vec<u8>>>,
     /// The prepared change of each group. A new leader of the shard has none.
     prepared: HashMap<String, Uuid>,
     prepared_until: TimingWheel<String>,
@@ -84,6 +90,7 @@ impl StateShard {
         &mut self,
         group: &str,
         operation: Operation,
+        count: PartitionCount<'_>,
         now: Now,
     ) -> Result<(Vec<KeyValue>, Response), Kafka> {
         if self.is_incomplete {
@@ -96,8 +103,7 @@ impl StateShard {
         match operation {
             Operation::Initialize(keys) => {
                 self.prepared.remove(group);
-                let missing = keys.into_iter().filter(|key| !stored.contains_key(key));
-                written.extend(missing.map(|key| (key, Snapshot::default())));
+                written = missing::of_topics(stored, keys.into_iter(), count);
                 // Only a commit proves that no other node has the shard, and a prepared change in it.
                 written.extend(
                     stored
@@ -106,20 +112,24 @@ impl StateShard {
                 );
             }
             Operation::Load(key, leader_epoch) => {
-                let state = stored.get(&key).ok_or(Kafka::UnknownTopicOrPartition)?;
+                if !stored.contains_key(&key) {
+                    written = missing::of_group(stored, count);
+                }
+                let state = stored
+                    .get(&key)
+                    .or(written.get(&key))
+                    .ok_or(Kafka::UnknownTopicOrPartition)?;
                 if leader_epoch < state.leader_epoch {
                     return Err(Kafka::FencedLeaderEpoch);
                 }
-                written.insert(
-                    key,
-                    Snapshot {
-                        leader_epoch,
-                        writer: Uuid::new_v4(),
-                        number: 0,
-                        ..state.clone()
-                    },
-                );
-                response.states.clone_from(&written);
+                let loaded = Snapshot {
+                    leader_epoch,
+                    writer: Uuid::new_v4(),
+                    number: 0,
+                    ..state.clone()
+                };
+                response.states.insert(key, loaded.clone());
+                written.insert(key, loaded);
             }
             Operation::Write(key, new, pages) => {
                 let old = stored.get(&key).filter(|old| old.writer == new.writer);
@@ -134,7 +144,14 @@ impl StateShard {
                     );
                 }
             }
-            Operation::Describe => response.states.clone_from(stored),
+            Operation::WriteRedrive(key, new, pages, letters) => {
+                (records, _) = self.decide(group, Operation::Write(key, new, pages), count, now)?;
+                records.extend(self.mark_redriven(group, letters));
+            }
+            Operation::Describe => {
+                response.states = missing::of_group(stored, count);
+                response.states.extend(stored.clone());
+            }
             Operation::Prepare(id) => {
                 self.prepared.insert(group.to_owned(), id);
                 self.prepared_until
@@ -145,13 +162,17 @@ impl StateShard {
                     return Err(Kafka::CoordinatorLoadInProgress);
                 }
                 self.prepared.remove(group);
+                if let StateChange::Reset(offsets) = &change {
+                    written = missing::of_topics(stored, offsets.keys().copied(), count);
+                    written.retain(|key, _| !offsets.contains_key(key));
+                }
                 (records, response.states) = self.apply(change, group, stored, now);
             }
             Operation::ReadPages(key, from) => {
                 let mut bytes = 0;
                 let pages = self.pages_of(group, key, from).take_while(|(_, page)| {
                     bytes += page.len();
-                    bytes <= RESPONSE_BYTES_MAX
+                    bytes - page.len() < RESPONSE_BYTES_MAX
                 });
                 response.pages = pages
                     .map(|(number, page)| (*number, page.clone()))
@@ -167,15 +188,46 @@ impl StateShard {
     }
 
     /// Calls `each` with the progress of each group in each partition; `None` if the shard is not served.
-    pub(super) fn read(&self, mut each: impl FnMut(&str, PartitionKey, &Progress)) -> Option<()> {
+    pub(super) fn read(
+        &self,
+        count: PartitionCount<'_>,
+        mut each: impl FnMut(&str, PartitionKey, &Progress),
+    ) -> Option<()> {
         for (group, states) in &self.groups {
-            for (key, state) in states {
+            for (key, state) in states.iter().chain(&missing::of_group(states, count)) {
                 if let Some(progress) = &state.progress {
                     each(group, *key, progress);
                 }
             }
         }
         (!self.is_incomplete).then_some(())
+    }
+
+    /// Returns the redriven dead letters of all groups, in one topic or in all; `None` if the shard is not served.
+    pub(super) fn redriven(&self, topic: Option<TopicId>) -> Option<LetterSet> {
+        let mut all = LetterSet::default();
+        for (block, bits) in self.redriven.values().flatten() {
+            if topic.is_none_or(|topic| topic == block.0.topic) {
+                all.merge(*block, bits);
+            }
+        }
+        (!self.is_incomplete).then_some(all)
+    }
+
+    fn mark_redriven(&self, group: &str, letters: Vec<LetterPosition>) -> Vec<KeyValue> {
+        let mut changed = LetterSet::default();
+        for letter in letters {
+            changed.insert(letter);
+        }
+        for (block, bits) in self.redriven.get(group).into_iter().flatten() {
+            if changed.blocks.contains_key(block) {
+                changed.merge(*block, bits);
+            }
+        }
+        let blocks = changed.blocks.into_iter();
+        blocks
+            .map(|(block, bits)| snapshot::redriven(group, block, Some(bits)))
+            .collect()
     }
 
     fn pages_of<'a>(
@@ -262,6 +314,9 @@ impl Shard for StateShard {
             Some((group, key, Content::Page(number, page))) => {
                 put(&mut self.pages, (group, key), number, page);
             }
+            Some((group, key, Content::Redriven(first, bits))) => {
+                put(&mut self.redriven, group, (key, first), bits);
+            }
             None => self.is_incomplete = true,
         }
     }
@@ -288,7 +343,13 @@ impl Shard for StateShard {
             let gone = states.keys().filter(|key| is_gone("", Some(key.topic)));
             gone.flat_map(|key| self.removals(group, *key))
         });
-        removals.collect()
+        let of_letters = self.redriven.iter().flat_map(|(group, blocks)| {
+            let gone = blocks
+                .keys()
+                .filter(|(key, _)| is_gone("", Some(key.topic)));
+            gone.map(|block| snapshot::redriven(group, *block, None))
+        });
+        removals.chain(of_letters).collect()
     }
 
     fn after_commit(&mut self, task: Infallible, _: bool, _: Now) -> Decided<(), Infallible> {

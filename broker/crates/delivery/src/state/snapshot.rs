@@ -17,10 +17,11 @@ use serde::{Deserialize, Serialize};
 use storage::units::{PartitionKey, TimestampMs};
 use uuid::Uuid;
 
-use super::{history::LogHistory, summary::ParkedSummary};
+use super::{history::LogHistory, redriven::LetterPosition, summary::ParkedSummary};
 
 const SNAPSHOT: i16 = 0;
 const PAGE: i16 = 1000;
+const REDRIVEN: i16 = 1001;
 const VERSION: i16 = 0;
 const AVAILABLE: i8 = 0;
 const ACKNOWLEDGED: i8 = 2;
@@ -123,6 +124,7 @@ pub(crate) struct Snapshot {
 pub(super) enum Content {
     Snapshot(Option<Box<Snapshot>>),
     Page(u16, Option<Vec<u8>>),
+    Redriven(i64, Option<Vec<u8>>),
 }
 
 fn key_of(kind: i16, group: &str, key: PartitionKey) -> FieldWriter {
@@ -149,6 +151,18 @@ pub(super) fn page(group: &str, key: PartitionKey, number: u16, page: Vec<u8>) -
     }
 }
 
+/// Returns the record that stores or removes a block of redriven dead letters.
+pub(super) fn redriven(
+    group: &str,
+    (key, first): LetterPosition,
+    bits: Option<Vec<u8>>,
+) -> KeyValue {
+    KeyValue {
+        key: key_of(REDRIVEN, group, key).i64(first).finish(),
+        value: bits.map(Into::into),
+    }
+}
+
 /// Returns the group, the partition and the content of a record; `None` if this release does not know its type.
 pub(super) fn read(record: &KeyValue) -> Option<(String, PartitionKey, Content)> {
     let mut from = FieldReader::new(record.key.clone());
@@ -160,6 +174,7 @@ pub(super) fn read(record: &KeyValue) -> Option<(String, PartitionKey, Content)>
             from.i32()?.try_into().ok()?,
             value.as_deref().map(Vec::from),
         ),
+        (REDRIVEN, value) => Content::Redriven(from.i64()?, value.as_deref().map(Vec::from)),
         _ => return None,
     };
     Some((group, PartitionKey { topic, index }, content))

@@ -1,15 +1,22 @@
 //! Brings calls to the shard of a group, on this node or on another.
 
-use std::{collections::BTreeSet, ops::Range, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+    sync::Arc,
+    time::Duration,
+};
 
 use coordinators::{
     Coordinator, CoordinatorOptions,
     group::{Groups, Refused},
     node_of, partition_of,
 };
+use futures::future::join_all;
 use kafka_compat::protocol::error::ResponseError as Kafka;
 use metadata::{
     Metadata, SHARE_GROUP_STATE,
+    level::Level,
     peers::{Kind, Payload},
 };
 use partition::{Partition, Registry, Slot};
@@ -21,12 +28,15 @@ use tracing::debug;
 use uuid::Uuid;
 
 use super::{
+    redriven::LetterSet,
     shard::{Operation, Response, StateChange, StateShard, States},
     snapshot::Progress,
 };
 
 /// How long a call may take, with its commit.
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a shard may take to commit the state that it reports.
+const READ_TIMEOUT: Duration = Duration::from_secs(3);
 /// The error for a shard that cannot answer now. Clients ask the coordinator of the group again.
 const UNAVAILABLE: Kafka = Kafka::CoordinatorLoadInProgress;
 
@@ -115,7 +125,11 @@ impl StateStore {
         shard: i32,
         each: impl FnMut(&str, PartitionKey, &Progress),
     ) -> Option<()> {
-        self.shards.read(shard, |shard| shard.read(each)).ok()?
+        self.shards
+            .read(shard, |shard| {
+                shard.read(&|topic| self.partition_count(topic), each)
+            })
+            .ok()?
     }
 
     /// Reads a shard, and waits until the state that it has read is committed.
@@ -124,10 +138,68 @@ impl StateStore {
         shard: i32,
         each: impl FnMut(&str, PartitionKey, &Progress),
     ) -> Option<()> {
-        self.shards
-            .read_committed(shard, || self.read(shard, each))
+        let read = self.shards.read_committed(shard, || self.read(shard, each));
+        timeout(READ_TIMEOUT, read).await.ok()?.ok()?
+    }
+
+    /// Returns the committed redriven dead letters of a shard, in one topic or in all.
+    pub(crate) async fn read_redriven(
+        &self,
+        shard: i32,
+        topic: Option<TopicId>,
+    ) -> Option<LetterSet> {
+        let read = || {
+            self.shards
+                .read(shard, |shard| shard.redriven(topic))
+                .ok()?
+        };
+        timeout(READ_TIMEOUT, self.shards.read_committed(shard, read))
             .await
             .ok()?
+            .ok()?
+    }
+
+    /// Returns the results of `here` and of a call to the other leaders of shards, and whether all shards have responded.
+    pub(crate) async fn of_all_shards<T: DeserializeOwned>(
+        &self,
+        kind: Kind,
+        request: &impl Serialize,
+        here: impl Future<Output = BTreeMap<i32, T>>,
+    ) -> (Vec<T>, bool) {
+        let image = self.metadata.image();
+        let topic = image
+            .topics
+            .get(SHARE_GROUP_STATE)
+            .filter(|topic| topic.internal);
+        let shards = topic.map_or(&[][..], |topic| &topic.partitions);
+        let leaders = shards.iter().map(metadata::PartitionState::leader_id);
+        let others: BTreeSet<_> = leaders
+            .filter(|node| *node >= 0 && *node != self.registry.node_id())
+            .collect();
+        let calls = others
+            .iter()
+            .map(|node| self.call_node::<BTreeMap<i32, T>>(*node, kind, request));
+        let responses = join_all(calls).await;
+        // A deposed leader of a shard can respond, too.
+        let all = here
+            .await
+            .into_iter()
+            .chain(responses.into_iter().flatten().flatten());
+        let (responded, results): (BTreeSet<_>, _) = all.unzip();
+        (results, responded.len() >= shards.len())
+    }
+
+    /// Returns whether all nodes have [`Level::WORK_QUEUES`].
+    pub fn has_queue_level(&self) -> bool {
+        self.metadata.image().has_level(Level::WORK_QUEUES)
+    }
+
+    fn partition_count(&self, topic: TopicId) -> i32 {
+        let image = self.metadata.image();
+        image
+            .topic_by_id(topic)
+            .and_then(|topic| topic.partitions.len().try_into().ok())
+            .unwrap_or(0)
     }
 
     /// Returns a partition that this node leads.
@@ -192,7 +264,7 @@ impl StateStore {
                 {
                     Err(UNAVAILABLE)
                 }
-                _ => shard.decide(group, operation, now),
+                _ => shard.decide(group, operation, &|topic| self.partition_count(topic), now),
             }
             .into()
         });

@@ -11,18 +11,21 @@ use kafka_compat::fields::{FieldReader, FieldWriter};
 use serde::{Deserialize, Serialize};
 use storage::units::PartitionKey;
 
+/// The start of the problem that names the key with the most blocked records.
+pub(crate) const FULL_OF_KEY: &str = "chronos.share.parked.max is reached";
+
 /// The parked records of a group in a partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ParkedSummary {
     /// The lowest offset, with its failed tries.
     pub(crate) first: Option<(i64, i16)>,
-    /// The records that have another try.
+    /// The records that wait for another try, or for their key.
     pub waiting: i64,
     /// The records whose dead letters are not written yet.
     pub given_up: i64,
     /// When the next wait ends.
     pub next_try: Option<i64>,
-    /// Why dead letters cannot be written.
+    /// Why dead letters cannot be written, or else the key that fills the partition.
     pub problem: Option<String>,
     pub(crate) plan: Option<Plan>,
 }
@@ -41,6 +44,13 @@ pub(crate) struct Plan {
 }
 
 impl ParkedSummary {
+    /// Returns whether the problem names a key.
+    pub fn names_key(&self) -> bool {
+        self.problem
+            .as_ref()
+            .is_some_and(|text| text.starts_with(FULL_OF_KEY))
+    }
+
     pub(super) fn encode(&self) -> Bytes {
         let out = FieldWriter::flexible().array(self.first.iter(), |out, (offset, failures)| {
             out.i64(*offset).i16(*failures)

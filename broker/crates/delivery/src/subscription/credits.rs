@@ -23,7 +23,7 @@ pub(super) type Turn = (OwnedSemaphorePermit, Instant);
 pub(super) struct Credits {
     pub(super) total: usize,
     free: Semaphore,
-    /// Allows one acquisition at a time. Held from the wait for credits until its records are sent, and during a last try.
+    /// Allows one acquisition at a time. Held from the wait for credits until its records are sent, and at the start of a last try.
     turn: Arc<Semaphore>,
     /// The number of credits that did not return within `DRAIN_TIMEOUT`. Later last tries do not wait for them.
     slow: AtomicUsize,

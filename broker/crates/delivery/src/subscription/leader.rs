@@ -93,6 +93,11 @@ pub struct Locked {
 }
 
 impl Locked {
+    pub(super) fn has_last_try(&self, config: &ShareGroupConfig) -> bool {
+        let mut ranges = self.acquired.ranges.iter();
+        ranges.any(|(_, count)| i32::from(*count) >= config.delivery_limit)
+    }
+
     pub(super) fn count(&self) -> usize {
         self.acquired
             .ranges
@@ -198,6 +203,7 @@ impl SharePartitions {
                     (status.locks, status.expired) =
                         (status.locks + locks, status.expired + expired);
                     status.has_last_try |= window.has_last_try(poll.holder.member, rules);
+                    share.on_demand(window, rules);
                     let next = window.next_wanted(0, rules);
                     if may_work && next.is_some_and(|from| from < reader.end()) {
                         let is_last = window.offers_last_try(rules);
@@ -239,8 +245,8 @@ async fn acquire(
         is_strict: true,
         bytes: RESPONSE_BYTES_MAX,
         range_len: i64::MAX,
-        is_used: false,
         is_busy: poll.is_busy,
+        ..Budget::default()
     };
     let (mut acquired, mut has_error) = (Vec::new(), false);
     for share in &*shares {

@@ -46,6 +46,8 @@ use crate::{partitions::SharePartitions, window::Holder};
 const RETRY_AFTER: Duration = Duration::from_millis(200);
 /// After this time without a response of a leader, a client should try another node.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long a last try runs alone. A record that crashes its worker does so early, and a slow one must not stop the stream.
+const ALONE_MAX: Duration = Duration::from_secs(5);
 /// How long a join waits for the leaders to load the windows.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -217,8 +219,12 @@ impl Subscription {
             };
             (poll.known, responded_at) = (Some(status), Instant::now());
             turn.take_if(|_| status.offer == Offer::Nothing);
-            let used_turn = in_flight.as_ref().map(|sent| Arc::clone(&sent.turn));
-            last_try = used_turn.or(last_try).filter(|_| status.has_last_try);
+            if let Some(sent) = in_flight.as_ref().filter(|_| status.has_last_try) {
+                let config = shares.context.config_of(&poll.group);
+                let is_last = records.iter().any(|locked| locked.has_last_try(&config));
+                last_try = is_last.then(|| (Arc::clone(&sent.turn), responded_at));
+            }
+            last_try.take_if(|(_, began)| !status.has_last_try || began.elapsed() > ALONE_MAX);
             drop(credits.split(credits.num_permits().saturating_sub(status.locks)));
             let acquired = records.iter().map(Locked::count).sum::<usize>();
             if let Some(mut in_flight) = in_flight {

@@ -8,19 +8,6 @@ use super::{
 };
 use crate::state::{ParkedRecord, Plan, Reason};
 
-/// The result of delivering a finished record again.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Redriven {
-    /// The group gets the record again.
-    Done,
-    /// The group has not finished the record.
-    Unfinished,
-    /// The log does not have the record.
-    Removed,
-    /// Too many records are parked.
-    TooMany,
-}
-
 impl Window {
     /// Ends a try that has failed. The back-off applies only if it `may_wait`.
     pub(super) fn fail(
@@ -41,7 +28,7 @@ impl Window {
         } else if record.is_parked {
             self.park(offsets, |at| ParkedRecord::waiting(at, failures, rules.due));
         } else {
-            self.free(offsets, Record { failures, ..record });
+            self.free(offsets, Record { failures, ..record }, rules);
         }
     }
 
@@ -55,6 +42,7 @@ impl Window {
     ) {
         self.counts.given_up += offsets.end.abs_diff(offsets.start);
         if rules.config.has_dead_letters || reason == Reason::Removed {
+            self.end_tries(offsets.clone());
             self.park(offsets, |at| ParkedRecord {
                 given_up: Some(reason),
                 ..ParkedRecord::waiting(at, failures, 0)
@@ -64,11 +52,18 @@ impl Window {
         }
     }
 
-    fn park(&mut self, offsets: Range<i64>, parked: impl Fn(i64) -> ParkedRecord) {
+    pub(super) fn park(&mut self, offsets: Range<i64>, parked: impl Fn(i64) -> ParkedRecord) {
         let version = self.raise_version();
         self.runs.set(offsets.clone(), None);
         for offset in offsets {
-            self.parked.set(parked(offset), version);
+            let copy = self.copy_of(offset);
+            self.parked.set(
+                ParkedRecord {
+                    copy,
+                    ..parked(offset)
+                },
+                version,
+            );
         }
     }
 
@@ -82,32 +77,19 @@ impl Window {
         let before = self.runs.parked_records();
         while self.may_offer(rules)
             && self.parked.offer_due(rules.due, |due, version| {
+                if self.keys.blocks(due.offset) {
+                    return;
+                }
                 let record = Record {
                     failures: due.failures,
                     is_parked: true,
+                    is_copy: due.copy.is_some(),
                     lock: Lock::Free { version },
                 };
                 self.runs.set(due.offset..due.offset + 1, Some(record));
             })
         {}
         self.runs.parked_records() > before
-    }
-
-    /// Gives a finished record all its tries again.
-    pub(crate) fn redrive(&mut self, offset: i64, rules: &Rules) -> Redriven {
-        if offset >= self.end
-            || self.parked.get(offset).is_some()
-            || self.runs.within(offset..offset + 1).next().is_some()
-        {
-            return Redriven::Unfinished;
-        }
-        if self.parked.len() >= rules.config.parked_max {
-            return Redriven::TooMany;
-        }
-        self.park(offset..offset + 1, |at| {
-            ParkedRecord::waiting(at, 0, rules.due)
-        });
-        Redriven::Done
     }
 
     /// Returns whether a record waits for its dead letter.

@@ -5,11 +5,15 @@
 //!                        ^ ^──release, expiry──┤ └──reject, end of the last try──> given up ──dead letter──^
 //!                        └──due── waiting <────┘ with a back-off
 //! ```
-//! Records that wait or are given up are parked.
+//! Records that wait, are blocked by their key or are given up are parked.
 //! The window has only the unfinished records. Every other offset below its end is finished or has no record. Each change that must be stored
 //! raises its version; nothing is ever rolled back.
 
+mod closing;
+mod control;
 mod failures;
+mod keys;
+mod order;
 mod parked;
 mod rules;
 mod runs;
@@ -17,26 +21,31 @@ mod subscriptions;
 #[cfg(test)]
 mod tests;
 
-use std::ops::Range;
+use std::{collections::BTreeMap, ops::Range};
 
 use coordinators::group::Refused;
 use kafka_compat::protocol::error::ResponseError as Kafka;
 
-pub(crate) use self::rules::Rules;
-pub use self::{failures::Redriven, runs::Holder};
+pub(crate) use self::{control::Source, order::BatchKeys, rules::Rules};
+pub use self::{
+    control::{RecordState, Redriven, Unfinished},
+    runs::Holder,
+};
 use self::{
+    keys::Keys,
     parked::Parked,
     runs::{Lock, Record, Runs},
 };
 use crate::{
     acknowledgement::Ack,
-    state::{Pages, ParkedSummary, Plan, Progress, Reason},
+    state::{LetterPosition, Pages, ParkedSummary, Plan, Progress, Reason},
 };
 
 pub(crate) const ALL: Range<i64> = 0..i64::MAX;
 
 /// What a fetch may still acquire, in all its partitions.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent conditions")]
 pub struct Budget {
     /// The records that are left.
     pub records: i64,
@@ -50,6 +59,10 @@ pub struct Budget {
     pub is_used: bool,
     /// Whether a subscription works on other records, so that it gets no last try.
     pub is_busy: bool,
+    /// Whether a session has records of earlier fetches.
+    pub fetches_ahead: bool,
+    /// Whether it is the turn of another node to hand out records on which a closing member may have failed.
+    pub is_out_of_turn: bool,
 }
 
 /// Numbers of records that the metrics do not have yet.
@@ -66,6 +79,13 @@ pub(crate) struct Window {
     /// The records that are free or acquired.
     runs: Runs,
     parked: Parked,
+    keys: Keys,
+    /// Names the key with the most blocked records, while no more can be parked.
+    full_of_key: Option<String>,
+    /// The records that come one at a time, because a member has closed without answering them.
+    alone: BTreeMap<i64, closing::Lone>,
+    /// The dead letters that are redriven with a version that is not committed.
+    redriven: Vec<(u64, LetterPosition)>,
     /// The dead letters that may be on their way.
     plan: Option<Plan>,
     /// Why dead letters cannot be written.
@@ -82,6 +102,7 @@ pub(crate) struct Window {
 impl Window {
     /// Returns a window without locks, whose first version is not committed; `None` if a page has an unknown form.
     pub(crate) fn new(progress: Progress, pages: Pages) -> Option<Self> {
+        let names_key = progress.parked.names_key();
         let (mut parked, mut plan) = (Parked::new(pages)?, progress.parked.plan);
         // The log can have other records behind the end.
         while let Some(truncated) = parked.first(progress.end) {
@@ -96,8 +117,7 @@ impl Window {
                 offsets,
                 Some(Record {
                     failures,
-                    is_parked: false,
-                    lock: Lock::Free { version: 0 },
+                    ..Record::NEW
                 }),
             );
         }
@@ -107,8 +127,12 @@ impl Window {
             problem: progress
                 .parked
                 .problem
-                .filter(|_| parked.given_up().next().is_some()),
+                .filter(|_| !names_key && parked.given_up().next().is_some()),
             parked,
+            keys: Keys::default(),
+            full_of_key: None,
+            alone: BTreeMap::new(),
+            redriven: Vec::new(),
             counts: Counts::default(),
             expired: Vec::new(),
             end: progress.end,
@@ -131,7 +155,7 @@ impl Window {
                     .collect(),
                 parked: ParkedSummary {
                     plan: self.plan.clone(),
-                    problem: self.problem.clone(),
+                    problem: self.problem.as_ref().or(self.full_of_key.as_ref()).cloned(),
                     ..self.parked.summary()
                 },
             };
@@ -148,6 +172,14 @@ impl Window {
     pub(crate) fn on_commit(&mut self, version: u64) {
         self.committed = version;
         self.parked.on_commit(version);
+        self.keys.parked_limit = self
+            .keys
+            .parked_limit
+            .min(self.parked.len() + 2 * order::READ_AHEAD);
+        self.redriven.retain(|(with, _)| *with > version);
+        for offset in self.keys.on_commit(version) {
+            self.unblock(offset);
+        }
     }
 
     /// Raises the version, and returns it.
@@ -171,6 +203,11 @@ impl Window {
         self.runs.next_expiry().is_some()
     }
 
+    /// Returns whether a fetch may get only a few records of a batch, whatever it asks for.
+    pub(crate) fn picks_records(&self, rules: &Rules) -> bool {
+        self.is_ordered() || self.has_lone_records() || rules.config.fetch_max.is_some()
+    }
+
     /// Returns how many records can be begun.
     fn space(&self, rules: &Rules) -> i64 {
         if self.parked.len() >= rules.config.parked_max {
@@ -181,7 +218,10 @@ impl Window {
 
     /// Returns the first offset at or behind `from` that could be acquired.
     pub(crate) fn next_wanted(&self, from: i64, rules: &Rules) -> Option<i64> {
-        let has_space = self.space(rules) > 0;
+        if rules.config.is_paused || !self.knows_keys() {
+            return None;
+        }
+        let has_space = !self.is_ordered() && self.space(rules) > 0;
         let free = self
             .first_free(from..self.end)
             .map(|(offsets, _)| offsets.start);
@@ -200,8 +240,12 @@ impl Window {
             .into_iter()
             .chain(records.iter().map(|found| found.end));
         let ends = records.iter().map(|found| found.start).chain([span.end]);
-        for (start, end) in starts.zip(ends) {
+        for (mut start, end) in starts.zip(ends) {
             while let Some((removed, record)) = self.first_free(start..end) {
+                start = removed.end;
+                if record.is_copy {
+                    continue;
+                }
                 if record.is_parked || (record.failures > 0 && rules.config.has_dead_letters) {
                     self.give_up(removed, record.failures, Reason::Removed, rules);
                 } else {
@@ -209,35 +253,37 @@ impl Window {
                 }
             }
         }
+        // A record begins only with its key then.
+        if self.is_ordered() {
+            return;
+        }
         for found in records {
             let space = self.space(rules);
             let start = found.start.max(self.end);
             self.end = found.end.clamp(start, start + space);
             if start < self.end {
-                self.runs.set(
-                    start..self.end,
-                    Some(Record {
-                        failures: 0,
-                        is_parked: false,
-                        lock: Lock::Free { version: 0 },
-                    }),
-                );
+                self.runs.set(start..self.end, Some(Record::NEW));
             }
             if self.end < found.end {
                 return;
             }
         }
-        if self.end < span.end {
+        self.skip_to(span.end);
+    }
+
+    /// Passes offsets without records.
+    fn skip_to(&mut self, end: i64) {
+        if self.end < end {
             // No acknowledgement may follow, and the lag must not count these offsets.
-            self.end = span.end;
+            self.end = end;
             self.version += 1;
         }
     }
 
-    /// Locks free records of a batch that was just observed. Returns them with their delivery counts.
+    /// Locks free records of a batch that was just observed, and that `is_copy` or is from the log. Returns them with their delivery counts.
     pub(crate) fn acquire(
         &mut self,
-        batch: Range<i64>,
+        (batch, is_copy): (Range<i64>, bool),
         holder: Holder,
         budget: &mut Budget,
         rules: &Rules,
@@ -246,15 +292,30 @@ impl Window {
         while budget.records > 0
             && let Some((mut offsets, record)) = self.first_free(from..batch.end)
         {
+            let next_alone = self.alone.range(offsets.clone()).next().map(|(at, _)| *at);
+            let lone = self.alone.get_mut(&offsets.start);
+            offsets.end = next_alone.map_or(offsets.end, |at| at.max(offsets.start + 1));
+            if record.is_copy != is_copy
+                || lone.as_ref().is_some_and(|lone| lone.is_suspect) && budget.is_out_of_turn
+            {
+                from = offsets.end;
+                continue;
+            }
             if budget.is_strict {
                 offsets.end = offsets.end.min(offsets.start + budget.records);
             }
-            if let Some(max) = rules.suspects_max(record, batch.end - batch.start) {
+            if let Some(max) = rules
+                .suspects_max(record, batch.end - batch.start)
+                .or(lone.is_some().then_some(1))
+            {
                 budget.records = 0;
                 if budget.is_used || (budget.is_busy && rules.is_last_try(record)) {
                     break;
                 }
                 offsets.end = offsets.end.min(offsets.start + max);
+            }
+            if let Some(lone) = lone {
+                lone.is_fetched_ahead = budget.fetches_ahead;
             }
             budget.records -= offsets.end - offsets.start;
             budget.is_used = true;
@@ -278,12 +339,7 @@ impl Window {
         acks: &[(Range<i64>, Ack)],
         rules: &Rules,
     ) -> Result<u64, Refused> {
-        let start = self
-            .runs
-            .within(ALL)
-            .next()
-            .map_or(self.end, |(first, _)| first.start)
-            .min(self.parked.first(0).unwrap_or(self.end));
+        let has_unfinished = self.runs.records() > 0 || self.parked.len() > 0;
         let mut changes = Vec::new();
         for (offsets, ack) in acks {
             if *ack == Ack::Renew && !rules.config.may_renew {
@@ -292,14 +348,13 @@ impl Window {
                     "share.renew.acknowledge.enable is false for the group.".into(),
                 ));
             }
-            if offsets.end > self.end && start < self.end {
+            if offsets.end > self.end && has_unfinished {
                 return Err(Refused::new(
                     Kafka::InvalidRequest,
                     format!("Offset {} was not fetched.", offsets.end - 1),
                 ));
             }
-            // As in Kafka, offsets below the first unfinished one are ignored.
-            let mut next = offsets.start.max(start);
+            let mut next = offsets.start;
             for (part, record) in self.runs.within(offsets.clone()) {
                 if part.start > next || !is_held_by(record, holder) {
                     break;
@@ -352,28 +407,51 @@ impl Window {
         has_failed: bool,
         rules: &Rules,
     ) {
-        let held = self
-            .runs
-            .within(span)
-            .filter(|(_, record)| is_held_by(*record, holder));
-        for (offsets, record) in held.collect::<Vec<_>>() {
+        for (offsets, record) in self.held_by(span, holder) {
             if has_failed {
                 self.fail(offsets, record, rules.config.backoff.on_timeout, rules);
             } else {
-                self.free(offsets, record);
+                self.free(offsets, record, rules);
             }
         }
     }
 
-    fn free(&mut self, offsets: Range<i64>, record: Record) {
+    fn held_by(&self, span: Range<i64>, holder: Holder) -> Vec<(Range<i64>, Record)> {
+        self.runs
+            .within(span)
+            .filter(|(_, record)| is_held_by(*record, holder))
+            .collect()
+    }
+
+    fn free(&mut self, offsets: Range<i64>, record: Record, rules: &Rules) {
         let lock = Lock::Free {
             version: self.raise_version(),
         };
-        self.runs.set(offsets, Some(Record { lock, ..record }));
+        self.runs
+            .set(offsets.clone(), Some(Record { lock, ..record }));
+        if self.is_ordered() {
+            // A record that was locked before the limit was set can be without a place.
+            for offset in offsets {
+                if self.keys.blocks(offset) {
+                    self.block(offset, record.failures, rules);
+                }
+            }
+        }
+    }
+
+    /// Forgets what only matters for further tries of records.
+    fn end_tries(&mut self, offsets: Range<i64>) {
+        self.version += 1;
+        if self.is_ordered() || self.has_lone_records() {
+            for offset in offsets {
+                self.alone.remove(&offset);
+                self.keys.remove(offset, self.version);
+            }
+        }
     }
 
     fn finish(&mut self, offsets: Range<i64>) {
-        self.version += 1;
+        self.end_tries(offsets.clone());
         while let Some(parked) = self
             .parked
             .first(offsets.start)

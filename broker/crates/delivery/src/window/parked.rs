@@ -7,6 +7,8 @@ use scheduler::TimingWheel;
 use crate::state::{Pages, ParkedRecord, ParkedSummary};
 
 const PAGE_LEN: usize = 64;
+/// A page with so many bytes of copies is full. Each change writes all of it.
+const PAGE_COPY_BYTES: usize = 16 << 10;
 
 #[derive(Debug, Default)]
 pub(super) struct Parked {
@@ -16,6 +18,8 @@ pub(super) struct Parked {
     /// The first due time of each page that has records which are not offered yet.
     timers: TimingWheel<u16>,
     given_up: BTreeSet<i64>,
+    /// The size of all copies.
+    pub(super) copy_bytes: usize,
     /// The versions of the changes that are not committed, by page and offset.
     changes: BTreeMap<(u16, i64), u64>,
 }
@@ -45,7 +49,24 @@ impl Parked {
 
     /// Returns the lowest parked offset from `from` on.
     pub(super) fn first(&self, from: i64) -> Option<i64> {
-        self.page_of.range(from..).next().map(|(offset, _)| *offset)
+        self.offsets(from).next()
+    }
+
+    /// Returns the parked offsets from `from` on, ascending.
+    pub(super) fn offsets(&self, from: i64) -> impl Iterator<Item = i64> {
+        self.page_of.range(from..).map(|(offset, _)| *offset)
+    }
+
+    /// Lets a record be offered again when it is due.
+    pub(super) fn reset_offer(&mut self, offset: i64) {
+        let Some(number) = self.page_of.get(&offset).copied() else {
+            return;
+        };
+        let mut page = self.pages.get_mut(&number).into_iter().flatten();
+        if let Some(record) = page.find(|record| record.offset == offset) {
+            record.is_offered = false;
+        }
+        self.set_timer(number);
     }
 
     /// Returns the records that are given up, ascending.
@@ -67,11 +88,15 @@ impl Parked {
     pub(super) fn remove(&mut self, offset: i64, version: u64) -> Option<u16> {
         let number = self.page_of.remove(&offset)?;
         let page = self.pages.get_mut(&number)?;
-        page.retain(|record| record.offset != offset);
+        for removed in page.extract_if(.., |record| record.offset == offset) {
+            self.copy_bytes -= removed.copy_bytes().len();
+        }
+        if has_space(page, self.copy_bytes) {
+            self.with_space.insert(number);
+        }
         if page.is_empty() {
             self.pages.remove(&number);
         }
-        self.with_space.insert(number);
         self.given_up.remove(&offset);
         self.changes.insert((number, offset), version);
         self.set_timer(number);
@@ -121,6 +146,10 @@ impl Parked {
         changed
     }
 
+    pub(super) fn change_count(&self) -> usize {
+        self.changes.len()
+    }
+
     pub(super) fn on_commit(&mut self, committed: u64) {
         self.changes.retain(|_, version| *version > committed);
     }
@@ -139,7 +168,7 @@ impl Parked {
         }
     }
 
-    /// The limit of `chronos.share.parked.max` needs a quarter of the numbers.
+    /// The limit of `chronos.share.parked.max` needs half of the numbers.
     fn next_number(&self) -> u16 {
         self.pages
             .last_key_value()
@@ -150,8 +179,9 @@ impl Parked {
         self.page_of.insert(record.offset, number);
         self.given_up.extend(record.given_up.map(|_| record.offset));
         let page = self.pages.entry(number).or_default();
+        self.copy_bytes += record.copy_bytes().len();
         page.push(record);
-        if page.len() < PAGE_LEN {
+        if has_space(page, self.copy_bytes) {
             self.with_space.insert(number);
         } else {
             self.with_space.remove(&number);
@@ -170,6 +200,11 @@ impl Parked {
             None => self.timers.cancel(&number),
         }
     }
+}
+
+fn has_space(page: &[ParkedRecord], all_copy_bytes: usize) -> bool {
+    let bytes = page.iter().map(|record| record.copy_bytes().len());
+    page.len() < PAGE_LEN && (all_copy_bytes == 0 || bytes.sum::<usize>() < PAGE_COPY_BYTES)
 }
 
 fn waits(record: &ParkedRecord) -> bool {

@@ -31,7 +31,19 @@ pub(super) struct Record {
     pub(super) failures: i16,
     /// Whether the record is stored in a page. It stays parked until it is finished.
     pub(super) is_parked: bool,
+    /// Whether it is served from its page, and not from the log.
+    pub(super) is_copy: bool,
     pub(super) lock: Lock,
+}
+
+impl Record {
+    /// A record before its first try.
+    pub(super) const NEW: Self = Self {
+        failures: 0,
+        is_parked: false,
+        is_copy: false,
+        lock: Lock::Free { version: 0 },
+    };
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,6 +82,12 @@ impl Runs {
             (span.start.max(*start)..span.end.min(*end), *record)
         })
         .take_while(|(offsets, _)| !offsets.is_empty())
+    }
+
+    pub(super) fn get(&self, offset: i64) -> Option<Record> {
+        self.within(offset..offset.saturating_add(1))
+            .next()
+            .map(|(_, record)| record)
     }
 
     /// Sets the state of offsets that are new or lie in one run. `None` finishes them.

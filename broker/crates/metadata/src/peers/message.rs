@@ -84,6 +84,8 @@ pub enum Kind {
     Schedules = 57,
     /// The latest due times, or the records that groups have left, in partitions that another node leads.
     GroupPartitions = 58,
+    /// Dead letters, their states, or the ages of records, for share groups.
+    ShareQuery = 59,
 }
 
 impl Kind {
@@ -110,6 +112,7 @@ impl Kind {
             | Self::ParkingGroups
             | Self::DeadLetters
             | Self::Subscription => Level::SHARE_GROUPS,
+            Self::ShareQuery => Level::WORK_QUEUES,
             Self::Schedules => Level::SCHEDULES,
             Self::GroupPartitions => Level::GROUP_CALLS,
             Self::MessageIds => Level::COPIED_IDS,
@@ -119,7 +122,7 @@ impl Kind {
     }
 
     pub(super) fn of(number: u8) -> Option<Self> {
-        const ALL: [Kind; 26] = [
+        const ALL: [Kind; 27] = [
             Kind::Status,
             Kind::Join,
             Kind::AppendEntries,
@@ -146,6 +149,7 @@ impl Kind {
             Kind::Subscription,
             Kind::Schedules,
             Kind::GroupPartitions,
+            Kind::ShareQuery,
         ];
         ALL.into_iter().find(|kind| *kind as u8 == number)
     }

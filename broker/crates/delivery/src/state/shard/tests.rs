@@ -23,7 +23,7 @@ impl StateShard {
     }
 
     fn call(&mut self, operation: Operation) -> Result<Option<Snapshot>, Kafka> {
-        let (records, mut response) = self.decide("g", operation, NOW)?;
+        let (records, mut response) = self.decide("g", operation, &|_| 0, NOW)?;
         for record in &records {
             self.replay(record);
         }
@@ -157,7 +157,7 @@ fn pages_are_read_in_parts_and_go_with_their_state() {
             .unwrap();
         let read = |from| {
             shard
-                .decide("g", Operation::ReadPages(KEY, from), NOW)
+                .decide("g", Operation::ReadPages(KEY, from), &|_| 0, NOW)
                 .unwrap()
                 .1
                 .pages

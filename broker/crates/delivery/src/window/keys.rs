@@ -1,0 +1,94 @@
+//! Gives each key a number of places, and gives a free place to the oldest record of its key that has none.
+
+use std::collections::{BTreeSet, HashMap, VecDeque};
+
+/// The hash of a key. Keys with the same one only wait for each other.
+pub(crate) type KeyHash = u64;
+
+#[derive(Debug, Default)]
+struct Queue {
+    /// The places that are taken.
+    taken: usize,
+    /// The records that wait for a place.
+    blocked: BTreeSet<i64>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Keys {
+    /// The places of each key; 0 if keys do not matter.
+    pub(super) limit: usize,
+    /// The last version of the window that may finish a record with an unknown key.
+    pub(super) since: u64,
+    /// The unfinished records whose keys are not known yet.
+    pub(super) unread: BTreeSet<i64>,
+    /// New keys are read while fewer records are parked.
+    pub(super) parked_limit: usize,
+    key_of: HashMap<i64, KeyHash>,
+    queues: HashMap<KeyHash, Queue>,
+    /// The places that become free with the commit of a version, ascending.
+    left: VecDeque<(u64, KeyHash)>,
+}
+
+impl Keys {
+    /// Adds a record. Returns whether it has a place.
+    pub(super) fn add(&mut self, offset: i64, key: KeyHash) -> bool {
+        self.key_of.insert(offset, key);
+        let queue = self.queues.entry(key).or_default();
+        if queue.taken < self.limit {
+            queue.taken += 1;
+            return true;
+        }
+        queue.blocked.insert(offset);
+        false
+    }
+
+    /// Returns whether a record has no place, or may have none.
+    pub(super) fn blocks(&self, offset: i64) -> bool {
+        let queue = self
+            .key_of
+            .get(&offset)
+            .and_then(|key| self.queues.get(key));
+        queue.is_some_and(|queue| queue.blocked.contains(&offset)) || self.unread.contains(&offset)
+    }
+
+    /// Removes a record. Its place stays taken until `version` is committed: a new leader would deliver it again.
+    pub(super) fn remove(&mut self, offset: i64, version: u64) {
+        if self.unread.remove(&offset) {
+            self.since = version;
+        } else if let Some(key) = self.key_of.remove(&offset)
+            && self
+                .queues
+                .get_mut(&key)
+                .is_some_and(|queue| !queue.blocked.remove(&offset))
+        {
+            self.left.push_back((version, key));
+        }
+    }
+
+    /// Frees places, and returns the records that get them.
+    pub(super) fn on_commit(&mut self, committed: u64) -> Vec<i64> {
+        let mut placed = Vec::new();
+        let count = self
+            .left
+            .partition_point(|(version, _)| *version <= committed);
+        for (_, key) in self.left.drain(..count) {
+            let Some(queue) = self.queues.get_mut(&key) else {
+                continue;
+            };
+            match queue.blocked.pop_first() {
+                Some(next) => placed.push(next),
+                None if queue.taken > 1 => queue.taken -= 1,
+                None => drop(self.queues.remove(&key)),
+            }
+        }
+        placed
+    }
+
+    /// Returns the number of blocked records of the key with the most, and the last of them.
+    pub(super) fn longest_queue(&self) -> Option<(usize, i64)> {
+        let queues = self.queues.values();
+        queues
+            .filter_map(|queue| Some((queue.blocked.len(), *queue.blocked.last()?)))
+            .max()
+    }
+}

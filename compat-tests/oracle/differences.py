@@ -51,6 +51,8 @@ CHECKED = "every record of every batch is checked, also of an uncompressed one: 
 ONCE = "repeated names are described once: a small request must not cause a response of gigabytes"
 STORED = "a share group's start offset is stored at its first fetch and with each acknowledgement; Kafka stores it one acknowledgement later"
 RESET = "a share group that was reset or deleted begins anew at once; Kafka's leader keeps its old state here"
+ALONE = "records that a closing consumer has not acknowledged come back one at a time"
+NO_LOCK = "an acknowledgement without a lock is refused also below the start offset, where the record may be a dead letter"
 
 SHARE_GROUPS = [
     Difference("*", "*", "*.Configs.errors.deadletterqueue.*", "a setting of Kafka 4.4", "<absent>"),
@@ -74,6 +76,11 @@ SHARE_GROUPS = [
     Difference("ShareFetch", "full-window", "*.Responses[0]", "only unfinished records count towards share.partition.max.record.locks"),
     *(Difference("Share*", case, "*.Records*", "a retry is cut out of its batch") for case in ("suspects", "each-its-own")),
     Difference("ShareFetch", "closed-session", "*.DeliveryCount", "records that a closing consumer has not acknowledged do not count as delivered", "2", "1"),
+    Difference("ShareFetch", "closed-session", "2.*.Records[*]", ALONE, "*", "<absent>"),
+    Difference("ShareFetch", "closed-session", "2.*.LastOffset", ALONE, "5", "0"),
+    Difference("Share*", "*", "*.CurrentLeader.Leader*", "a refused acknowledgement names no leader; franz-go 1.21 follows Kafka's zeros to a node 0", "0", "-1"),
+    Difference("ShareAcknowledge", "twice", "*.Error*", NO_LOCK, codes=((0, 121),)),
+    Difference("ShareAcknowledge", "twice", "6.*.Lag", NO_LOCK, "3", "4"),
     Difference("ShareFetch", "read-committed", "*Records*", "markers are not acquired, and batches without an acquired record are not sent"),
     *(Difference("Share*", case, "*.Responses[0]", "a partition without records or acknowledgements gets a result, too", "<absent>") for case in ("no-records", "nothing")),
     *(Difference("ShareAcknowledge", "gap", path, "each acquired offset has a record, so a gap counts as a release", kafka, chronos)

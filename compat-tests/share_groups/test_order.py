@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import time
 
 import pytest
 from confluent_kafka import KafkaError
@@ -130,3 +131,19 @@ def test_nodes_take_turns_with_records_that_have_lost_a_try_by_a_close(cluster: 
     for worker in poisoned, other:
         answer(worker, [0], ACCEPT, 2)
     assert began // 3000 < now_ms() // 3000
+
+
+def test_a_member_that_closes_after_a_job_of_another_node_costs_no_try(cluster: Cluster, name: str) -> None:
+    create_topic(cluster.bootstrap, name, 2)
+    in_sync(cluster, name)
+    busy, ahead = (Worker(cluster, name, partition=partition) for partition in (0, 1))
+    ctl(busy, "group", "setup", name, "--topic", name, "--tries", "2")
+    ahead.id, ahead.topic_id = busy.id, busy.join().topic_id
+    produce(busy, 4)
+    send_all(cluster.bootstrap, name, ["v"], 1, WAIT_S)
+    for offset in range(4):
+        assert (ahead.take(), busy.take(1)) == ({0: 1}, {offset: 1})
+        time.sleep(0.5)  # the job
+        for worker, acks in (busy, {offset: ACCEPT}), (ahead, {0: RELEASE}):
+            worker.send("ShareAcknowledge", acks, ShareSessionEpoch=-1)
+            worker.disconnect()

@@ -267,3 +267,10 @@ def test_work_turns_to_another_node_and_ends_a_command_that_has_lost_its_lock(cl
     first.kill()
     first.start()
     assert not finished(cluster, name)
+
+
+def test_work_answers_and_lets_a_command_clean_up_while_nobody_reads_its_errors(cluster: Cluster, name: str) -> None:
+    begin(cluster, name, "60s", ["a"])
+    script = """sh -c 'trap "sleep 0.5; echo cleaned; exit" TERM; yes >&2 & wait'; true"""
+    with running(cluster.nodes[0], "work", name, "-g", name, "--timeout", "2s", "--", "sh", "-c", script) as worker:
+        assert len(finished(cluster, name)) == 1 and worker.lines() == ["cleaned"] * 2

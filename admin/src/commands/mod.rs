@@ -134,7 +134,7 @@ pub async fn run(cli: Cli) -> anyhow::Result<ExitCode> {
         Command::Replay(command) => replay::run(&target.admin().await?, format, command).await,
         Command::Schedule(command) => schedule::run(&target.admin().await?, format, command).await,
         Command::Forward(command) => forward::run(target, format, command).await,
-        Command::Work(args) => Box::pin(work::run(target, args)).await,
+        Command::Work(args) => work::run(target, args).await,
         Command::Wal { args } => wal::run(format, &args),
         Command::Demo { topic } => demo::run(&kafka::checked(target).await?, format, &topic).await,
     }

@@ -160,7 +160,7 @@ def of_another_member(t: Talk) -> None:
 
 @case(ACK)
 def twice(t: Talk) -> None:
-    """Offsets below the start offset are ignored, and others refused."""
+    """Kafka ignores offsets below the start offset, and refuses others."""
     worker(t).fetch().ack((0, 0, ACCEPT), (3, 3, ACCEPT)).ack((0, 0, ACCEPT)).ack((3, 3, ACCEPT)).ack((0, 1, ACCEPT)).offsets()
 
 

@@ -185,6 +185,14 @@ pub(super) async fn run(
         _ => {}
     }
     if !args.topic.is_empty() {
+        let letters = rows
+            .iter()
+            .find(|row| row.setting == DEAD_LETTER_TOPIC)
+            .and_then(|row| row.value.as_ref());
+        ensure!(
+            letters.is_none_or(|topic| !args.topic.contains(topic)),
+            "a group cannot read its own dead-letter topic; name another --topic"
+        );
         seek::begin(cluster, group, &args.topic, start(&rows)?).await?;
     }
     if args.per_key > Some(0) {

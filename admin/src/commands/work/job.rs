@@ -19,6 +19,7 @@ use tonic::Status;
 use super::{
     RETRY_AFTER, SAME_SIGNAL_WITHIN, State, Worker,
     process::{Running, is_output_closed},
+    warnings,
 };
 use crate::grpc;
 
@@ -218,7 +219,7 @@ impl Job {
     }
 
     fn warn(&self, text: &str) {
-        output::warn(&format!(
+        warnings::warn(&format!(
             "{}-{}, offset {}: {text}",
             self.worker.args.topic, self.delivery.partition, self.delivery.offset
         ));

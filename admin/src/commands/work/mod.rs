@@ -3,6 +3,7 @@
 mod job;
 mod nodes;
 mod process;
+mod warnings;
 
 use std::{ffi::OsString, fs, process::ExitCode, sync::Arc, time::Duration};
 
@@ -83,6 +84,12 @@ struct Worker {
 type Jobs = JoinSet<anyhow::Result<()>>;
 
 pub(super) async fn run(target: &Target, args: WorkArgs) -> anyhow::Result<ExitCode> {
+    let ended = Box::pin(work(target, args)).await;
+    warnings::flush().await;
+    ended
+}
+
+async fn work(target: &Target, args: WorkArgs) -> anyhow::Result<ExitCode> {
     ensure!(
         args.timeout != Some(Duration::ZERO),
         "--timeout must be longer than 0s; leave it out for no limit"
@@ -109,7 +116,7 @@ pub(super) async fn run(target: &Target, args: WorkArgs) -> anyhow::Result<ExitC
             () = signals.next() => {}
             Some(()) = hung_up => {}
         }
-        output::warn("stopping after the running commands; a second signal kills them");
+        warnings::warn("stopping after the running commands; a second signal kills them");
         worker.stop();
         let repeated = async {
             loop {
@@ -207,7 +214,7 @@ impl Worker {
                         || "the stream has ended".into(),
                         |status| grpc::to_error(status).to_string(),
                     );
-                    output::warn(&format!("subscribing again: {why}"));
+                    warnings::warn(&format!("subscribing again: {why}"));
                     sleep(RETRY_AFTER).await;
                     stream = subscribe(nodes, &request).await?;
                 }
@@ -230,7 +237,7 @@ async fn subscribe(
         {
             Err(status) if grpc::is_lost(&status) => {
                 if !std::mem::replace(&mut has_warned, true) {
-                    output::warn(&format!("waiting for the node: {}", grpc::to_error(status)));
+                    warnings::warn(&format!("waiting for the node: {}", grpc::to_error(status)));
                 }
                 sleep(RETRY_AFTER).await;
             }

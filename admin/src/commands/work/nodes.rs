@@ -12,6 +12,7 @@ use tokio::{
 };
 use tonic::Status;
 
+use super::warnings;
 use crate::{
     grpc::{self, Channel},
     target::Target,
@@ -63,7 +64,7 @@ impl Nodes {
                 && works(next.clone()).await
                 && !works(current).await
             {
-                output::warn(&format!("continuing with the node at {address}"));
+                warnings::warn(&format!("continuing with the node at {address}"));
                 self.0.send_replace(next);
             }
         }

@@ -17,12 +17,12 @@ use proto::admin::v1 as pb;
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
     fs::{MemfdFlags, memfd_create},
-    process::{Pid, Signal, kill_process_group},
+    process::{Pid, Signal, kill_process_group, test_kill_process_group},
 };
 use tokio::{
     process::{Child, Command},
     sync::watch,
-    time::timeout,
+    time::{sleep, timeout},
 };
 
 use super::WorkArgs;
@@ -169,7 +169,15 @@ impl Running {
     pub(super) async fn end(&mut self) -> io::Result<ExitStatus> {
         let group = self.group();
         signal(group, Signal::TERM);
-        let _ended = timeout(KILL_AFTER, self.child.wait()).await;
+        let all_ended = async {
+            // A shell can end before its programs.
+            while self.child.wait().await.is_ok()
+                && group.is_some_and(|group| test_kill_process_group(group).is_ok())
+            {
+                sleep(KILL_AFTER / 100).await;
+            }
+        };
+        let _ended = timeout(KILL_AFTER, all_ended).await;
         signal(group, Signal::KILL);
         self.child.wait().await
     }

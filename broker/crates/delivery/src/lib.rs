@@ -11,6 +11,7 @@
 
 mod acknowledgement;
 mod census;
+mod closed_sessions;
 mod context;
 mod control;
 mod dead_letters;

@@ -7,7 +7,6 @@ use parking_lot::Mutex;
 use partition::Partition;
 use storage::{blocking, units::PartitionKey};
 use tokio::{runtime::Handle, time::sleep};
-use tracing::info;
 
 use crate::{
     context::DeliveryContext, dead_letters::Sender, key_reader::KeyReader,
@@ -109,23 +108,6 @@ impl SharePartitions {
             share.with_window(share.config(), |window, rules| {
                 window.release_all(holder, counts, rules);
             });
-        }
-    }
-
-    /// Takes all locks from a holder that closes its session.
-    pub(crate) fn close(&self, group: &str, holder: Holder) {
-        for share in self.of_group(group) {
-            if let Some(Some(offset)) =
-                share.with_window(share.config(), |window, rules| window.close(holder, rules))
-            {
-                info!(
-                    group,
-                    topic = &*share.topic,
-                    partition = share.key.index,
-                    offset,
-                    "a record loses a try, because a member has closed again without answering it"
-                );
-            }
         }
     }
 

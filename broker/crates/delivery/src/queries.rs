@@ -1,6 +1,6 @@
-//! Reads dead letters, their states and the ages of records, on this node or on another.
+//! Reads dead letters, their states, the ages of records and the last answers of members, on this node or on another.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use futures::future::join_all;
 use kafka_compat::protocol::error::ResponseError as Kafka;
@@ -10,6 +10,7 @@ use storage::{
     blocking::run_in_place,
     units::{PartitionKey, TopicId},
 };
+use tokio::time::{Instant, timeout};
 
 use crate::{
     dead_letters::{Letter, LetterRequest},
@@ -17,12 +18,17 @@ use crate::{
     state::{LetterSet, StateStore, encode},
 };
 
+/// How long a close waits for another node. Its records stay locked meanwhile.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// Variants are sent by their position, so new ones go to the end.
 #[derive(Debug, Serialize, Deserialize)]
 enum Query {
     Redriven(Option<TopicId>),
     Letters(LetterRequest),
     AppendTimes(Vec<(PartitionKey, i64)>),
+    /// The time since the last answer of a member of a group, whose session is closed.
+    IdleTime(String, String),
 }
 
 impl StateStore {
@@ -30,9 +36,37 @@ impl StateStore {
     pub async fn answer_query(&self, payload: &[u8]) -> Result<Payload, String> {
         match postcard::from_bytes(payload).map_err(|e| e.to_string())? {
             Query::Redriven(topic) => encode(&self.redriven_here(topic).await),
+            Query::IdleTime(group, member) => encode(
+                &self
+                    .closed
+                    .answered_at(&group, &member)
+                    .map(|at| at.elapsed()),
+            ),
             Query::Letters(request) => encode(&self.letters_here(&request)),
             Query::AppendTimes(positions) => encode(&self.append_times_here(&positions)),
         }
+    }
+
+    /// Returns when a member that has closed has last answered a record of another node. It is now if one of them does not respond.
+    pub(crate) async fn answered_elsewhere(&self, group: &str, member: &str) -> Option<Instant> {
+        let (image, now) = (self.metadata.image(), Instant::now());
+        let query = &Query::IdleTime(group.to_owned(), member.to_owned());
+        let others = image
+            .brokers
+            .keys()
+            .filter(|node| **node != self.registry.node_id() && image.is_live(**node));
+        let calls = others.map(|node| async move {
+            match timeout(
+                CLOSE_TIMEOUT,
+                self.call_node::<Option<Duration>>(*node, Kind::ShareQuery, query),
+            )
+            .await
+            {
+                Ok(Some(idle)) => now.checked_sub(idle?),
+                _ => Some(now),
+            }
+        });
+        join_all(calls).await.into_iter().flatten().max()
     }
 
     /// Returns the redriven dead letters of one topic, or of all.

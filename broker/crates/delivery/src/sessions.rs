@@ -4,8 +4,9 @@ use std::{
     collections::{BTreeMap, HashMap},
     sync::{
         Arc,
-        atomic::{AtomicI32, AtomicU64, AtomicUsize, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicI32, AtomicU64, AtomicUsize, Ordering::Relaxed},
     },
+    time::Duration,
 };
 
 use coordinators::group::Refused;
@@ -17,18 +18,21 @@ use parking_lot::Mutex;
 use partition::Partition;
 use settings::share_groups::ShareGroupConfig;
 use storage::{blocking::lock_in_place, units::PartitionKey};
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
+use tracing::info;
 
 use crate::{
     acknowledgement::{self, Ack},
+    closed_sessions::MemberKey,
     context::CachedConfig,
     partitions::SharePartitions,
     share_partition::{Fetched, PendingCommit, SharePartition},
     window::{Budget, Holder, Window, not_acquired},
 };
 
-/// The ids of a group and of its member.
-type MemberKey = (Arc<str>, Arc<str>);
+/// The time in which the other nodes get the close of a member.
+const CLOSE_SPREAD: Duration = Duration::from_millis(500);
 
 /// The share sessions of this node.
 #[derive(Debug)]
@@ -51,6 +55,9 @@ pub struct Session {
     next_epoch: AtomicI32,
     /// The number of requests for records. The epoch also counts those that only acknowledge.
     fetches: AtomicUsize,
+    /// When the member has last answered a record.
+    answered_at: Mutex<Option<Instant>>,
+    is_closed: AtomicBool,
     partitions: Arc<SharePartitions>,
     /// Records are acquired under this lock, so none is acquired after the session has released its own.
     fetched: Mutex<BTreeMap<PartitionKey, Option<Attached>>>,
@@ -112,6 +119,8 @@ impl Sessions {
                 .unwrap_or_else(|| Holder::of_session(self.next_holder.fetch_add(1, Relaxed))),
             next_epoch: AtomicI32::new(1),
             fetches: AtomicUsize::new(0),
+            answered_at: Mutex::default(),
+            is_closed: AtomicBool::new(false),
             partitions: Arc::clone(&self.partitions),
             fetched: Mutex::default(),
         });
@@ -154,7 +163,10 @@ impl Sessions {
                 _ => {}
             }
         }
-        session.end(SharePartitions::release_all);
+        session.end();
+        if !session.is_closed.load(Relaxed) {
+            self.partitions.release_all(&session.key.0, session.holder);
+        }
     }
 }
 
@@ -210,6 +222,9 @@ impl Session {
             acknowledgement::parse(batches, request.renews).ok_or(Kafka::InvalidRequest)?;
         // A client that closes also releases the records that it has fetched ahead.
         acks.retain(|(_, ack)| !(request.closes() && *ack == Ack::Release));
+        if acks.iter().any(|(_, ack)| *ack != Ack::Renew) {
+            *self.answered_at.lock() = Some(Instant::now());
+        }
         let share = self.partitions.get(&self.key.0, key);
         let applied = share.and_then(|share| share.acknowledge(self.holder, &acks, self.config()));
         applied.unwrap_or_else(|| Err(not_acquired(batches.first().map_or(0, |batch| batch.first))))
@@ -258,7 +273,7 @@ impl Session {
         }
     }
 
-    /// A closing member loses a try on each node, although it has failed on one record at most. So the nodes take turns, each for the
+    /// A member that fails on one record and closes costs a record of each node a try. So the nodes take turns, each for the
     /// duration of a lock, with the records that this has happened to.
     fn has_turn(&self, config: &ShareGroupConfig) -> bool {
         let store = &self.partitions.context.store;
@@ -303,13 +318,54 @@ impl Session {
     }
 
     /// Closes the session.
-    pub fn close(&self) {
-        self.end(SharePartitions::close);
+    pub fn close(self: &Arc<Self>) {
+        self.is_closed.store(true, Relaxed);
+        self.end();
+        let (store, here) = (&self.partitions.context.store, *self.answered_at.lock());
+        if let Some(at) = here {
+            store.closed.add(self.key.clone(), at);
+        }
+        let may_lose_try =
+            |window: &Window| window.has_lone_records() && window.has_locks_of(self.holder);
+        if !store.metadata.image().has_members()
+            || !self
+                .partitions
+                .of_group(&self.key.0)
+                .any(|share| share.has(may_lose_try))
+        {
+            return self.release_closed(here);
+        }
+        let (session, store) = (Arc::clone(self), store.clone());
+        tokio::spawn(async move {
+            sleep(CLOSE_SPREAD).await;
+            let elsewhere = store
+                .answered_elsewhere(&session.key.0, &session.key.1)
+                .await;
+            session.release_closed(here.max(elsewhere));
+        });
     }
 
-    fn end(&self, release: fn(&SharePartitions, &str, Holder)) {
+    fn release_closed(&self, answered_at: Option<Instant>) {
+        for share in self.partitions.of_group(&self.key.0) {
+            let at = answered_at.and_then(|at| (at - share.created).as_millis().try_into().ok());
+            let failed = share.with_window(share.config(), |window, rules| {
+                window.close(self.holder, at, rules)
+            });
+            for offset in failed.into_iter().flatten() {
+                info!(
+                    group = &*share.group,
+                    topic = &*share.topic,
+                    partition = share.key.index,
+                    offset,
+                    "a record loses a try, because a member has closed again without answering it"
+                );
+            }
+        }
+    }
+
+    /// Ends the fetches. No record is acquired afterwards.
+    fn end(&self) {
         let mut fetched = lock_in_place(&self.fetched);
-        release(&self.partitions, &self.key.0, self.holder);
         fetched.clear();
         self.ended.cancel();
     }

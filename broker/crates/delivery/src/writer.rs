@@ -108,6 +108,9 @@ impl Writer<'_> {
             let log = source.offsets();
             // A log forgets the epochs below its start. Parked records there still get dead letters.
             progress.truncate(end.unwrap_or(log.visible_end.0).max(log.log_start.0));
+            if config.key_limit == 0 && progress.parked.names_key() {
+                progress.parked.problem = None;
+            }
             progress
         } else {
             let registry = &self.share.context.store.registry;

@@ -32,6 +32,7 @@ use super::{
     shard::{Operation, Response, StateChange, StateShard, States},
     snapshot::Progress,
 };
+use crate::closed_sessions::ClosedSessions;
 
 /// How long a call may take, with its commit.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -44,6 +45,7 @@ const UNAVAILABLE: Kafka = Kafka::CoordinatorLoadInProgress;
 #[derive(Clone, Debug)]
 pub struct StateStore {
     shards: Arc<Coordinator<StateShard>>,
+    pub(crate) closed: Arc<ClosedSessions>,
     pub(crate) metadata: Metadata,
     pub(crate) registry: Arc<Registry>,
 }
@@ -52,6 +54,7 @@ impl StateStore {
     /// Returns a store whose topic may not exist yet.
     pub fn new(options: CoordinatorOptions) -> Self {
         Self {
+            closed: Arc::default(),
             metadata: options.metadata.clone(),
             registry: Arc::clone(&options.registry),
             shards: Coordinator::new(options, StateShard::default),

@@ -102,7 +102,11 @@ pub(crate) struct Window {
 impl Window {
     /// Returns a window without locks, whose first version is not committed; `None` if a page has an unknown form.
     pub(crate) fn new(progress: Progress, pages: Pages) -> Option<Self> {
-        let names_key = progress.parked.names_key();
+        let full_of_key = progress
+            .parked
+            .problem
+            .clone()
+            .filter(|_| progress.parked.names_key());
         let (mut parked, mut plan) = (Parked::new(pages)?, progress.parked.plan);
         // The log can have other records behind the end.
         while let Some(truncated) = parked.first(progress.end) {
@@ -127,10 +131,10 @@ impl Window {
             problem: progress
                 .parked
                 .problem
-                .filter(|_| !names_key && parked.given_up().next().is_some()),
+                .filter(|_| full_of_key.is_none() && parked.given_up().next().is_some()),
             parked,
             keys: Keys::default(),
-            full_of_key: None,
+            full_of_key,
             alone: BTreeMap::new(),
             redriven: Vec::new(),
             counts: Counts::default(),
@@ -315,7 +319,7 @@ impl Window {
                 offsets.end = offsets.end.min(offsets.start + max);
             }
             if let Some(lone) = lone {
-                lone.is_fetched_ahead = budget.fetches_ahead;
+                (lone.is_fetched_ahead, lone.acquired_at) = (budget.fetches_ahead, rules.now);
             }
             budget.records -= offsets.end - offsets.start;
             budget.is_used = true;

@@ -41,10 +41,11 @@ impl Window {
         if limit == self.keys.limit {
             return;
         }
-        (self.keys, self.full_of_key) = (Keys::default(), None);
+        self.keys = Keys::default();
         (self.keys.limit, self.keys.since) = (limit, self.raise_version());
         let parked: Vec<_> = self.parked.offsets(0).collect();
         if limit == 0 {
+            self.full_of_key = None;
             for offset in parked {
                 self.unblock(offset);
             }

@@ -209,7 +209,7 @@ fn a_close_costs_only_the_first_record_that_came_alone_a_try() {
     let mut window = at(0);
     fetch(&mut window, 0..3);
     for (failed, count) in [(None, 1), (Some(0), 2), (Some(0), 3)] {
-        assert_eq!(window.close(A, &parking(0)), failed);
+        assert_eq!(window.close(A, None, &parking(0)).pop(), failed);
         window.on_commit(window.version);
         let fetches = [false, true].map(|fetches_ahead| {
             window.acquire(
@@ -224,4 +224,15 @@ fn a_close_costs_only_the_first_record_that_came_alone_a_try() {
         });
         assert_eq!(fetches, [[(0..1, count)], [(1..2, 1)]]);
     }
+}
+
+#[test]
+fn only_each_tenth_close_counts_while_members_answer_other_records() {
+    let mut window = at(0);
+    let failed = (0..=20).filter(|_| {
+        window.on_commit(window.version);
+        fetch(&mut window, 0..1);
+        window.close(A, Some(1), &rules(2)) == [0]
+    });
+    assert_eq!(failed.collect::<Vec<_>>(), [10, 20]);
 }

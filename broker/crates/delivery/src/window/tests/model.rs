@@ -220,8 +220,8 @@ impl Model {
                 self.unlock(has_failed.into(), |_, lock| lock.0 == holder);
             }
             Step::Close(holder) => {
-                let failed = self.window.close(holder, &(self.rules)(self.now));
-                self.unlock(1, |at, _| Some(at) == failed);
+                let failed = self.window.close(holder, None, &(self.rules)(self.now));
+                self.unlock(1, |at, _| failed.contains(&at));
                 self.unlock(0, |_, lock| lock.0 == holder);
             }
             Step::ReadKeys => self.read_keys(),

@@ -237,6 +237,13 @@ async fn all_metrics_of_the_alerts_and_the_dashboard_exist() {
     for value in ["1", "2", "3", "4", "5", "6", "7", "8"] {
         ctl::rows(&broker, &["produce", "t", "-v", value]).unwrap();
     }
+    ctl::rows(&broker, &["group", "setup", "queue", "--topic", "t"]).unwrap();
+    let has_age = tool::eventually(Duration::from_mins(1), || {
+        let (_, page) = tool::http_get(&broker.http, "/metrics")?;
+        anyhow::ensure!(page.contains("unfinished_age_seconds{group=\"queue\"}"));
+        Ok(())
+    });
+    has_age.await.unwrap();
     ctl::rows(&broker, &["topic", "create", "u", "-p", "1"]).unwrap();
     let slow = ["--into", "u", "--records-per-second", "1"];
     ctl::rows(&broker, &[&["replay", "start", "t"][..], &slow].concat()).unwrap();

@@ -62,7 +62,7 @@ SHARE_GROUPS = [
     # Kafka has the start offset from before the last acknowledgement.
     *(Difference(api, case, "*.StartOffset", STORED, str(before), str(after)) for api, case, before, after in (
         ("Share*", "accept", 0, 6), ("Share*", "closing", 0, 6), ("Share*", "reject", 0, 3), ("DescribeShareGroupOffsets", "without-members", 0, 6),
-        ("ShareAcknowledge", "each-its-own", 0, 1), ("ShareAcknowledge", "twice", 1, 2), ("ShareFetch", "until-the-limit", 0, 1),
+        ("ShareAcknowledge", "each-its-own", 0, 1), ("ShareFetch", "until-the-limit", 0, 1),
         ("ShareFetch", "from-the-latest", 6, 7))),
     Difference("Share*", "*", "*.Lag", STORED, "-1", "6"),
     *(Difference(api, case, "6.Responses*Records*", RESET, "<absent>") for api, case in (

@@ -36,7 +36,8 @@ def read_with_aiokafka(bootstrap: str, on_assign: Callable[[], None]) -> list[by
             on_assign()
 
     async def read() -> list[bytes]:
-        reader = AIOKafkaConsumer(bootstrap_servers=bootstrap, group_id="readers")
+        # A closing aiokafka 0.14 does not look for a moved coordinator, so it would repeat its last commit forever.
+        reader = AIOKafkaConsumer(bootstrap_servers=bootstrap, group_id="readers", enable_auto_commit=False)
         reader.subscribe(["orders"], listener=Listener())
         async with reader:
             return [(await asyncio.wait_for(reader.getone(), WAIT_S)).value]

@@ -20,6 +20,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
+from confluent_kafka import KafkaError
 
 from cluster import upgrade_headers
 from cluster.loads import FlushedTransactions, Records
@@ -27,11 +28,14 @@ from cluster.nemesis import PARTS, run_parts
 from cluster.scenarios import Run
 from harness import probes
 from harness.cluster import Cluster
+from harness.commands import refusal, rows
 from harness.environment import REPOSITORY, binary
 from harness.needs import need_kafka
 from harness.node import Node
 from harness.probes import CHANGE_S, PARTITIONS, Acks
 from harness.waiting import wait_until
+from share_groups.steps import accept
+from share_groups.worker import ACCEPT, GROUP, Worker
 from torture.loads.forward_jobs import ForwardJob
 from torture.loads.schedules import Schedules
 from torture.loads.share_groups import ShareGroups
@@ -271,12 +275,49 @@ def upgrade(cluster: Cluster, old: str, resources: contextlib.ExitStack) -> list
     return wrong
 
 
+def last_release() -> str:
+    """Returns the path of the node of the last release."""
+    return subprocess.check_output([REPOSITORY / "scripts/released.sh"], text=True).strip() + "/chronosdb"
+
+
+@pytest.mark.long
+def test_order_pauses_and_fetch_limits_need_a_finished_upgrade(scratch: Path, name: str) -> None:
+    settings = {"chronos.share.key.concurrency": "1", "chronos.share.paused": "true", "chronos.share.fetch.max.records": "2"}
+    cluster = Cluster(scratch, ["share.coordinator.state.topic.num.partitions=1"])
+    for node in cluster.nodes:
+        node.binary = last_release()
+    with cluster:
+        cluster.formed()
+        for node in cluster.nodes:
+            assert node.stop(CHANGE_S) == 0
+            node.binary = binary()
+            node.start()
+        rows(cluster, "topic", "create", name, "-p", 1)
+        for key in "aabc":
+            rows(cluster, "produce", name, "-k", key, "-v", "v")
+        worker = Worker(cluster, name).configure(auto_offset_reset="earliest").join()
+        for node in cluster.nodes:
+            for setting, value in settings.items():
+                code, why = upgrade_headers.alter(node, name, {setting: value}, GROUP)
+                assert code == KafkaError.INVALID_CONFIG and f"{setting} needs level 3" in why and upgrade_headers.ADVICE in why
+        for command in ("setup", name, "--per-key", "1"), ("pause", name), ("setup", name, "--per-fetch", "2"):
+            assert upgrade_headers.ADVICE in refusal(cluster, "group", *command)
+
+        assert rows(cluster, "cluster", "finish-upgrade") == [{"level": 3, "previous_level": 2}]
+        leader = cluster.leader(name)
+        wait_until("the settings are accepted", lambda: not upgrade_headers.alter(leader, name, settings, GROUP)[0], CHANGE_S)
+        assert not worker.fetch(wait_ms=1000)
+        rows(cluster, "group", "resume", name)
+        assert [worker.take(), worker.take(), worker.fetch()] == [{0: 1, 2: 1}, {3: 1}, {}]
+        worker.acknowledge({0: ACCEPT})
+        accept(worker, [1])
+
+
 @pytest.mark.long
 @pytest.mark.alone
 def test_an_upgrade_under_load_gives_clients_no_error(scratch: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     need_kafka()
-    released = subprocess.check_output([REPOSITORY / "scripts/released.sh"], text=True).strip()
-    old = f"{released}/chronosdb"
+    old = last_release()
     monkeypatch.setenv("RUST_LOG", LOG_LEVELS)
     cluster = Cluster(scratch, cuttable=True)
     for node in cluster.nodes:

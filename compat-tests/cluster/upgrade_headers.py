@@ -18,9 +18,9 @@ ID = "chronos-message-id"
 SETTINGS = ({"chronos.copied.headers": "ignore"}, {"chronos.invalid.headers": "set-aside"})
 
 
-def alter(node: Node, topic: str, settings: dict[str, str]) -> tuple[int, str | None]:
-    """Changes settings of a topic. Returns the error code and the message."""
-    response = ask(node, "IncrementalAlterConfigs", 1, alter_request(TOPIC, topic, settings), CHANGE_S)
+def alter(node: Node, name: str, settings: dict[str, str], kind: int = TOPIC) -> tuple[int, str | None]:
+    """Changes settings of a topic or a group. Returns the error code and the message."""
+    response = ask(node, "IncrementalAlterConfigs", 1, alter_request(kind, name, settings), CHANGE_S)
     assert response, f"node {node.number} does not answer {settings}"
     return response["Responses"][0]["ErrorCode"], response["Responses"][0]["ErrorMessage"]
 

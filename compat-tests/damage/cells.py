@@ -247,8 +247,8 @@ OF_METADATA = of_files(
     }
 )
 
-# Files without content, earlier and unfinished versions, the note of a lost index, and those that RocksDB has besides its logs, tables and manifest.
-WITHOUT_CELLS = ["lock", "*.new", "*.spare", "*-before", "*.initialised", "*.lost", "CURRENT", "IDENTITY", "LOCK", "LOG", "LOG.old.*", "OPTIONS-*"]
+# Files without content, earlier and unfinished versions, deleted segments, the note of a lost index, and those that RocksDB has besides its logs, tables and manifest.
+WITHOUT_CELLS = ["lock", "*.new", "*.spare", "*-before", "*.deleted", "*.initialised", "*.lost", "CURRENT", "IDENTITY", "LOCK", "LOG", "LOG.old.*", "OPTIONS-*"]
 
 
 def named(*names: str) -> list[Cell]:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections import Counter, defaultdict
 from concurrent.futures import ThreadPoolExecutor
 
@@ -13,6 +12,7 @@ from harness.clients import QUIET, consumer, producer
 from harness.cluster import Cluster
 from harness.node import Node
 from harness.waiting import now_ms, wait_until
+from share_groups import stored_queue
 from share_groups.worker import ACCEPT, Worker
 
 WAIT_S = 60
@@ -83,7 +83,7 @@ class Content:
         self.visible.append(f"committed-{name}")
 
     def write_old(self, replicas: list[int]) -> None:
-        """Creates the topics, fills a segment that ends with a HOLD, and begins the next one."""
+        """Creates the topics and a work queue, fills a segment that ends with a HOLD, and begins the next one."""
         compacted = [topic for topic in self.topics if topic.startswith(COMPACTED)]
         for created in self.admin.create_topics([NewTopic(topic, 1, replica_assignment=[replicas], config=COMPACTION if topic in compacted else {}) for topic in self.topics]).values():
             created.result(WAIT_S)
@@ -92,7 +92,9 @@ class Content:
         self.append(sender, "old-0", "old-1", "old-2")
         self.hold(sender, "kept-old", "cancelled-early", "cancelled-by-id", "cancelled-old")
         self.set_roll(AlterConfigOpType.SET)
-        time.sleep(ROLL_MS / 1000)
+        roll_at = now_ms() + ROLL_MS
+        stored_queue.write(self.cluster)
+        wait_until("the segments are old enough", lambda: now_ms() > roll_at)
         self.append(sender, "rolled")
         self.set_roll(AlterConfigOpType.DELETE)
         self.cancel(sender, "cancelled-early")
@@ -157,6 +159,7 @@ class Content:
                 found[committed.topic] = f"the committed offset is {committed.offset}"
         if (progress := self.worker.progress()) is None or progress[0] != OFFSET:
             found[self.worker.name] = f"the share group is at {progress}"
+        found |= stored_queue.wrong(node)
         reader.assign([TopicPartition(topic, 0, OFFSET_BEGINNING) for topic in self.topics])
         read: dict[str, Counter[str]] = defaultdict(Counter)
         expected, ended = Counter(self.visible), set[str]()

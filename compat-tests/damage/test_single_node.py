@@ -11,6 +11,7 @@ from harness.cluster import library
 from harness.node import Node
 from harness.probes import health
 from harness.waiting import wait_until
+from share_groups import stored_queue
 
 from .cells import OF_INDEXES, OF_PARTITION, OF_SMALL_FILES, Cell, named
 from .content import COMPACTED, PADDING, SETTINGS, WAIT_S, Content
@@ -44,6 +45,7 @@ def run(scratch: Path, of_partitions: list[Cell], of_node: list[Cell]) -> None:
         assert not content.wrong(node)
         content.deliver_held(node)
         assert not content.wrong(node)
+        stored_queue.finish(node)
 
 
 @pytest.mark.takes(seconds=10)

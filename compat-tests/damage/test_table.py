@@ -22,6 +22,7 @@ from harness.injection import injecting
 from harness.needs import need_programs, need_volumes
 from harness.node import DidNotStart, Node
 from harness.waiting import wait_until
+from share_groups import stored_queue
 
 from .cells import DAMAGES, EPOCH, OF_METADATA, OF_NODE, OF_PARTITION, Cell, batches, is_readable, named, overwrite, segments, without_row
 from .content import COMPACTED, SETTINGS, WAIT_S, Content
@@ -204,6 +205,8 @@ def run_cells(scratch: Path, record: Callable[[str, float], None], moment: str, 
         if not failed:
             content.deliver_held(victim)
             failed = content.wrong(victim)
+        if not failed:
+            stored_queue.finish(victim)
         record("whole_s", whole_s)
         record("failed", len(failed) if of_partitions else 0)
         assert not failed, "\n".join(f"{topic}: {why}" for topic, why in sorted(failed.items()))

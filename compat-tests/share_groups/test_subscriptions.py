@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 from confluent_kafka.admin import NewTopic
 
-from harness.clients import header, read_all, send_all
+from harness.clients import header, producer, read_all, send_all
 from harness.cluster import Cluster
 from harness.environment import chronosctl
 from harness.links import UNACKED_S
@@ -103,6 +103,35 @@ def test_credits_go_to_the_leaders_that_have_records(cluster: Cluster, name: str
         assert sorted(base64.b64decode(delivery["value"]).decode() for delivery in stream.deliveries()) == list("abcdef")
         assert delivery["headers"] == [{"key": "h", "value": "dg=="}]
     assert not finished(cluster, name)
+
+
+@pytest.mark.parametrize("codec", ["gzip", "zstd"])
+def test_a_stream_gets_the_records_of_each_key_in_order(cluster: Cluster, name: str, codec: str) -> None:
+    begin(cluster, name, "60s")
+    leader, keys = cluster.leader(name), "aabcb" + "cabca"
+    assert not leader.ctl("group", "setup", name, "--per-key", "1", "--tries", "5").returncode
+    sender = producer(cluster.bootstrap, **{"compression.type": codec, "batch.num.messages": 5, "linger.ms": 1000})
+    sender.list_topics(name, WAIT_S)
+    for offset, key in enumerate(keys):
+        sender.produce(name, str(offset) * 1000, key, partition=0)
+    assert not sender.flush(WAIT_S)
+    assert b"0" * 1000 not in min(leader.partition_dir(name).glob("segments/*.log")).read_bytes(), "the batches are not compressed"
+    node = cluster.others(leader)[0]
+    with subscribe(node, name, credits=len(keys)) as stream:
+        locked = {}
+
+        def expect(*offsets: int) -> None:
+            for offset in offsets:
+                delivery = locked[offset] = stream.take()
+                assert [base64.b64decode(delivery[field]).decode() for field in ("key", "value")] == [keys[offset], str(offset) * 1000]
+            assert not answer(node, "Extend", delivery) and len(stream.deliveries()) == stream.taken
+
+        expect(0, 2, 3)
+        for method, offset, following in ("Nack", 0, 0), ("Ack", 3, 5), ("Ack", 2, 4), ("Ack", 4, 7), ("Ack", 5, 8), ("Reject", 0, 1), ("Ack", 1, 6), ("Ack", 6, 9):
+            assert not answer(node, method, locked.pop(offset))
+            expect(following)
+        assert not any(answer(node, "Ack", delivery) for delivery in locked.values())
+    assert finished(cluster, name) == [(b"0" * 1000, "rejected by a member")]
 
 
 def test_a_wrong_or_late_answer_changes_nothing(cluster: Cluster, name: str) -> None:

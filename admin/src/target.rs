@@ -82,12 +82,17 @@ impl Target {
 
     /// Returns the addresses of the Kafka listeners, comma-separated.
     pub async fn bootstrap(&self) -> anyhow::Result<Endpoint> {
-        self.checked(Side::Kafka).await
+        self.checked(Side::Kafka, "").await
     }
 
     /// Returns the address of the admin API. Of several, it is the first that answers.
     pub async fn admin(&self) -> anyhow::Result<Endpoint> {
-        self.checked(Side::Admin).await
+        self.admin_after("").await
+    }
+
+    /// Returns the address of the admin API. Of several, those behind `last` are tried first.
+    pub async fn admin_after(&self, last: &str) -> anyhow::Result<Endpoint> {
+        self.checked(Side::Admin, last).await
     }
 
     /// Returns the options that were given without a context, for `context set`.
@@ -102,14 +107,20 @@ impl Target {
     }
 
     /// Returns an address. Fails if it is derived from the other one and belongs to another cluster.
-    async fn checked(&self, side: Side) -> anyhow::Result<Endpoint> {
+    async fn checked(&self, side: Side, last: &str) -> anyhow::Result<Endpoint> {
         let NodeAddress {
             address,
             derived_from,
         } = self.find(side, read_contexts)?;
         let mut endpoint = Endpoint::new(side.api(), &address, self.config()?);
         if let Side::Admin = side {
-            endpoint = grpc::choose(&endpoint).await?;
+            let mut all: Vec<_> = address.split(',').collect();
+            let first = all
+                .iter()
+                .position(|one| *one == last)
+                .map_or(0, |index| index + 1);
+            all.rotate_left(first);
+            endpoint = grpc::choose(&endpoint.at(&all.join(","))).await?;
         }
         if let Some(given) = derived_from {
             let option = side.option();

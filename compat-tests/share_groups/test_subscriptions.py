@@ -298,6 +298,18 @@ def test_work_turns_to_another_node_and_ends_a_command_that_has_lost_its_lock(cl
     assert not finished(cluster, name)
 
 
+def test_work_leaves_a_node_that_cannot_reach_a_leader(cluster: Cluster, name: str) -> None:
+    begin(cluster, name, "60s", ["a"])
+    leader = cluster.leader(name)
+    first, second = cluster.others(leader)
+    cluster.cut((first.number, leader.number, "replay_jobs"))
+    with running(SimpleNamespace(data=first.data, grpc=f"{first.grpc},{second.grpc}"), "work", name, "-g", name, "--count", "1", "--", "true") as worker:
+        code, errors = worker.end()
+    cluster.heal()
+    assert code == 0 and f"continuing with the node at {second.grpc}" in errors, errors
+    assert not finished(cluster, name)
+
+
 def test_work_answers_and_lets_a_command_clean_up_while_nobody_reads_its_errors(cluster: Cluster, name: str) -> None:
     begin(cluster, name, "60s", ["a"])
     script = """sh -c 'trap "sleep 0.5; echo cleaned; exit" TERM; yes >&2 & wait'; true"""

@@ -116,7 +116,10 @@ async fn redrive(
         }
         // Reading blocks the runtime, so an older connection could have timed out.
         let mut client = GroupServiceClient::new(grpc::connect(admin, Some(TIMEOUT)).await?);
-        for (source, positions) in &pass.records {
+        // After their topic has grown, the later dead letters of a source can be in a lower partition.
+        let mut oldest_first: Vec<_> = pass.records.iter().collect();
+        oldest_first.sort_by_key(|(_, positions)| positions.first());
+        for (source, positions) in oldest_first {
             send(&mut client, args, source, positions, counts).await;
         }
         next = pass.into_next();

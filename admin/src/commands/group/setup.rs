@@ -165,6 +165,15 @@ pub(super) async fn run(
         );
     }
     if !args.topic.is_empty() {
+        let changed = changes.iter().map(|(name, value)| (name, value));
+        let mut values = changed.chain(rows.iter().map(|row| (&row.setting, &row.value)));
+        let letters = values
+            .find(|(name, _)| *name == DEAD_LETTER_TOPIC)
+            .and_then(|(_, value)| value.as_ref());
+        ensure!(
+            letters.is_none_or(|topic| !args.topic.contains(topic)),
+            "a group cannot read its own dead-letter topic; name another --topic"
+        );
         seek::partitions_of(cluster, &args.topic).await?;
     }
     if !changes.is_empty() {
@@ -185,14 +194,6 @@ pub(super) async fn run(
         _ => {}
     }
     if !args.topic.is_empty() {
-        let letters = rows
-            .iter()
-            .find(|row| row.setting == DEAD_LETTER_TOPIC)
-            .and_then(|row| row.value.as_ref());
-        ensure!(
-            letters.is_none_or(|topic| !args.topic.contains(topic)),
-            "a group cannot read its own dead-letter topic; name another --topic"
-        );
         seek::begin(cluster, group, &args.topic, start(&rows)?).await?;
     }
     if args.per_key > Some(0) {

@@ -128,7 +128,7 @@ async fn work(target: &Target, args: WorkArgs) -> anyhow::Result<ExitCode> {
     };
     tokio::select! {
         ended = worker.run(&mut jobs) => return ended.map(|()| ExitCode::SUCCESS),
-        never = Box::pin(worker.nodes.supervise(target)) => match never {},
+        never = Box::pin(worker.nodes.supervise()) => match never {},
         () = second_signal => {}
     }
     jobs.shutdown().await;
@@ -209,6 +209,9 @@ impl Worker {
                     }
                 }
                 ended => {
+                    if let Err(status) = &ended {
+                        Box::pin(nodes.on_stream_error(status)).await;
+                    }
                     // If the cause lasts, the next call fails.
                     let why = ended.err().map_or_else(
                         || "the stream has ended".into(),

@@ -11,6 +11,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 use tonic::Status;
+use tonic_types::StatusExt;
 
 use super::warnings;
 use crate::{
@@ -24,10 +25,13 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The connection to the current node.
-pub(super) struct Nodes(watch::Sender<Channel>);
+pub(super) struct Nodes {
+    target: Target,
+    current: watch::Sender<(String, Channel)>,
+}
 
-async fn connect(target: &Target) -> anyhow::Result<(String, Channel)> {
-    let admin = target.admin().await?;
+async fn connect(target: &Target, last: &str) -> anyhow::Result<(String, Channel)> {
+    let admin = target.admin_after(last).await?;
     Ok((
         admin.address().to_owned(),
         grpc::connect(&admin, Some(CALL_TIMEOUT)).await?,
@@ -50,24 +54,43 @@ async fn works(channel: Channel) -> bool {
 
 impl Nodes {
     pub(super) async fn connect(target: &Target) -> anyhow::Result<Self> {
-        Ok(Self(watch::Sender::new(connect(target).await?.1)))
+        Ok(Self {
+            current: watch::Sender::new(connect(target, "").await?),
+            target: target.clone(),
+        })
     }
 
     /// Turns to another node whenever the current one does not work.
-    pub(super) async fn supervise(&self, target: &Target) -> Infallible {
+    pub(super) async fn supervise(&self) -> Infallible {
         loop {
             sleep(CHECK_INTERVAL).await;
-            let current = self.0.borrow().clone();
+            let (last, current) = self.current.borrow().clone();
             // A change costs the deliveries that are on their way a try, so a node that has recovered stays.
             if !works(current.clone()).await
-                && let Ok((address, next)) = connect(target).await
+                && let Ok((address, next)) = connect(&self.target, &last).await
                 && works(next.clone()).await
                 && !works(current).await
             {
-                warnings::warn(&format!("continuing with the node at {address}"));
-                self.0.send_replace(next);
+                self.turn_to(address, next);
             }
         }
+    }
+
+    /// Turns to the next node if the current one has ended a stream that it cannot serve, for example without a link to a leader.
+    pub(super) async fn on_stream_error(&self, status: &Status) {
+        let last = self.current.borrow().0.clone();
+        if grpc::is_lost(status)
+            && status.get_error_details().error_info().is_some()
+            && let Ok((address, next)) = connect(&self.target, &last).await
+            && address != last
+        {
+            self.turn_to(address, next);
+        }
+    }
+
+    fn turn_to(&self, address: String, channel: Channel) {
+        warnings::warn(&format!("continuing with the node at {address}"));
+        self.current.send_replace((address, channel));
     }
 
     /// Runs `work` with the current node. Fails as if its connection were lost when the worker turns to another one.
@@ -75,8 +98,8 @@ impl Nodes {
         &self,
         work: impl FnOnce(DeliveryServiceClient<Channel>) -> F,
     ) -> Result<T, Status> {
-        let mut current = self.0.subscribe();
-        let client = DeliveryServiceClient::new(current.borrow_and_update().clone())
+        let mut current = self.current.subscribe();
+        let client = DeliveryServiceClient::new(current.borrow_and_update().1.clone())
             .max_decoding_message_size(usize::MAX);
         tokio::select! {
             result = work(client) => result,

@@ -101,11 +101,9 @@ def test_a_record_on_which_workers_close_is_given_up_and_its_neighbors_lose_no_t
     create_topic(group.node.kafka, group.name)
     group.ctl("setup", "--topic", group.name, "--tries", "2", "--backoff", "1h", "--dead-letter-topic", f"dlq.{group.name}")
     before, poison, *after = group.send(5)
-    # A client that fetches ahead can need a fourth start.
+    # The first two closes cost no try.
     for _ in range(4):
         group.add_worker(lambda value: "CLOSE" if value == poison else "ACCEPT").process.wait(WAIT_S)
-        if group.tries[-1].count == 2:
-            break
     group.add_worker("ACCEPT")
     assert dead_letters(group) == [poison]
     assert {(one.value, one.count) for one in group.tries} == {(poison, 2), *((value, 1) for value in [before, poison, *after])}

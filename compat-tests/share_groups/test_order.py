@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import time
 
 import pytest
 from confluent_kafka import KafkaError
@@ -11,7 +10,7 @@ from confluent_kafka import KafkaError
 from harness.clients import create_topic, producer, send_all
 from harness.cluster import Cluster
 from harness.probes import health
-from harness.waiting import WAIT_S, now_ms, wait_until
+from harness.waiting import WAIT_S, wait_until
 from share_groups.steps import STATE, accept, answer, begin, in_sync, produce, trim
 from share_groups.test_retries import FIRST, HOUR_MS, SETTINGS, alter, create, ctl, expect_letters, failures, log_start, try_alter, with_target
 from share_groups.worker import ACCEPT, GROUP, REJECT, RELEASE, Refused, Worker, backoff
@@ -115,35 +114,6 @@ def test_a_group_without_members_has_an_added_partition_from_its_first_record(cl
     accept(worker.join(), [0])
 
 
-def test_nodes_take_turns_with_records_that_have_lost_a_try_by_a_close(cluster: Cluster, name: str) -> None:
-    create_topic(cluster.bootstrap, name, 2)
-    in_sync(cluster, name)
-    poisoned, other = (Worker(cluster, name, partition=partition) for partition in (0, 1))
-    ctl(poisoned, "group", "setup", name, "--topic", name, "--lock", "3s", "--tries", "4")
-    assert cluster.leader(name, 0) != cluster.leader(name, 1)
-    for worker in poisoned, other:
-        send_all(cluster.bootstrap, name, ["v"], worker.join().partition, WAIT_S)
-        for _ in range(2):
-            assert worker.take() == {0: 1}
-            worker.send("ShareAcknowledge", {}, ShareSessionEpoch=-1)
-            worker.disconnect()
-    began = now_ms()
-    for worker in poisoned, other:
-        answer(worker, [0], ACCEPT, 2)
-    assert began // 3000 < now_ms() // 3000
-
-
-def test_a_member_that_closes_after_a_job_of_another_node_costs_no_try(cluster: Cluster, name: str) -> None:
-    create_topic(cluster.bootstrap, name, 2)
-    in_sync(cluster, name)
-    busy, ahead = (Worker(cluster, name, partition=partition) for partition in (0, 1))
-    ctl(busy, "group", "setup", name, "--topic", name, "--tries", "2")
-    ahead.id, ahead.topic_id = busy.id, busy.join().topic_id
-    produce(busy, 4)
-    send_all(cluster.bootstrap, name, ["v"], 1, WAIT_S)
-    for offset in range(4):
-        assert (ahead.take(), busy.take(1)) == ({0: 1}, {offset: 1})
-        time.sleep(0.5)  # the job
-        for worker, acks in (busy, {offset: ACCEPT}), (ahead, {0: RELEASE}):
-            worker.send("ShareAcknowledge", acks, ShareSessionEpoch=-1)
-            worker.disconnect()
+def test_a_fetch_does_not_wait_for_the_answer_of_its_own_member(cluster: Cluster, name: str) -> None:
+    worker = ordered(cluster, name, "aa")
+    assert worker.take() == {4: 1} and not worker.fetch(wait_ms=HOUR_MS)

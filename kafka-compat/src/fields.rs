@@ -52,6 +52,7 @@ impl FieldWriter {
 
     /// Writes an 8-bit integer.
     #[must_use]
+    #[inline]
     pub fn i8(mut self, n: i8) -> Self {
         self.written.put_i8(n);
         self
@@ -59,6 +60,7 @@ impl FieldWriter {
 
     /// Writes a 16-bit integer.
     #[must_use]
+    #[inline]
     pub fn i16(mut self, n: i16) -> Self {
         self.written.put_i16(n);
         self
@@ -66,6 +68,7 @@ impl FieldWriter {
 
     /// Writes a 32-bit integer.
     #[must_use]
+    #[inline]
     pub fn i32(mut self, n: i32) -> Self {
         self.written.put_i32(n);
         self
@@ -73,6 +76,7 @@ impl FieldWriter {
 
     /// Writes a 64-bit integer.
     #[must_use]
+    #[inline]
     pub fn i64(mut self, n: i64) -> Self {
         self.written.put_i64(n);
         self

@@ -223,8 +223,9 @@ impl Exchange {
                 range_len: sizes.batch_size.into(),
                 ..Budget::default()
             };
-            let (config, mut news) = (session.config(), FuturesUnordered::new());
-            let mut budget = session.plan(&mut keys, wanted, &config);
+            let (mut budget, config) = session.plan(&keys, wanted).await;
+            // A claim can begin or end during the fetches.
+            let (next_plan, mut news) = (session.next_plan(), FuturesUnordered::new());
             keys.retain(|key| {
                 let fetched = self.partition(*key).and_then(|source| {
                     let fetched = session.fetch(&source, &mut budget, config)?;
@@ -243,7 +244,14 @@ impl Exchange {
                 break;
             }
             news.push(session.ended.clone().cancelled_owned().boxed());
-            let _woken = timeout_at(self.deadline, news.next()).await;
+            let sooner =
+                |time: Option<Instant>, end: Instant| time.map_or(end, |time| time.min(end));
+            self.deadline = sooner(session.early_deadline(&config), self.deadline);
+            let _woken = timeout_at(
+                sooner(next_plan.or(session.next_plan()), self.deadline),
+                news.next(),
+            )
+            .await;
         }
         self.confirm(acquired).await;
     }

@@ -169,7 +169,7 @@ pub(super) fn set_call_handler(member: Option<&Arc<ClusterMember>>, broker: &Arc
                 Kind::ParkingGroups => broker.shares.context.answer_parking_groups().await,
                 Kind::Subscription => broker.shares.answer_subscription(&payload).await,
                 Kind::DeadLetters => broker.shares.context.answer_dead_letters(&payload).await,
-                Kind::ShareQuery => broker.share_state().answer_query(&payload).await,
+                Kind::ShareQuery => broker.share_sessions.answer_query(&payload).await,
                 _ => transactional::answer_node(&broker, &payload).await,
             }
         }

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use storage::{
     batch::{BatchHeader, BatchView, build_batch},
     record::{Record, RecordIter, RecordRef},
+    varint::read_varint,
 };
 
 use crate::{
@@ -90,12 +91,21 @@ pub fn offsets(batch: &BatchView) -> Result<Vec<Range<i64>>, Unreadable> {
 /// Returns a stored batch with only the records at these ascending offsets; `None` if that saves nothing.
 pub fn cut<'a>(batch: &BatchView, offsets: impl Iterator<Item = &'a Range<i64>>) -> Option<Bytes> {
     let plain = plain_within(batch, CUT_BYTES_MAX).ok()??;
-    let (mut records, mut kept, mut records_count) =
-        (RecordRef::all(&plain).map_while(Result::ok), Vec::new(), 0);
+    let has_gaps = batch.header.records_count - 1 != batch.header.last_offset_delta;
+    let (mut rest, mut kept, mut records_count) = (&*plain, Vec::with_capacity(plain.len()), 0);
+    let mut records = (0..).map_while(|index| {
+        let mut body = rest;
+        let len = usize::try_from(read_varint(&mut body).ok()?).ok()?;
+        let record = rest.split_off(..rest.len() - body.len() + len)?;
+        let delta = if has_gaps {
+            RecordRef::read(record).ok()?.offset_delta
+        } else {
+            index
+        };
+        Some((batch.header.base_offset + i64::from(delta), record))
+    });
     for offset in offsets.cloned().flatten() {
-        let record = records
-            .find(|record| batch.header.base_offset + i64::from(record.offset_delta) == offset)?;
-        kept.extend_from_slice(record.encoded);
+        kept.extend_from_slice(records.find(|(at, _)| *at == offset)?.1);
         records_count += 1;
     }
     let header = BatchHeader {

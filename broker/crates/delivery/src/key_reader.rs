@@ -7,7 +7,7 @@ use std::{
 };
 
 use kafka_compat::protocol::error::ResponseError as Kafka;
-use storage::blocking::run_in_place;
+use storage::blocking::{run_briefly, run_in_place};
 use tokio::{
     task::yield_now,
     time::{Instant, sleep, timeout},
@@ -53,7 +53,9 @@ impl<'a> KeyReader<'a> {
             if self.share.config().key_limit == 0 && images.changed().await.is_ok() {
                 continue;
             }
-            if self.round().await.is_err() {
+            let error = self.round().await.err();
+            *self.share.key_error.lock() = error;
+            if error.is_some() {
                 sleep(CHECK_INTERVAL).await;
             }
             if checked_at.elapsed() >= CHECK_INTERVAL && !self.wants_keys() {
@@ -81,7 +83,7 @@ impl<'a> KeyReader<'a> {
             let _woken = timeout(CHECK_INTERVAL, news).await;
             return Ok(());
         }
-        let read = run_in_place(|| self.read(&mut reader));
+        let read = run_briefly(|| self.read(&mut reader));
         // This wakes the fetches that wait.
         share.stored.send_modify(|_| {});
         // A write must fit a segment, so it must not collect the pages of many rounds.

@@ -11,7 +11,6 @@
 
 mod acknowledgement;
 mod census;
-mod closed_sessions;
 mod context;
 mod control;
 mod dead_letters;

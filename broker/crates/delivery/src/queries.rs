@@ -1,72 +1,73 @@
-//! Reads dead letters, their states, the ages of records and the last answers of members, on this node or on another.
+//! Reads dead letters, their states and the ages of records, and claims members, on this node or on another.
 
 use std::{collections::BTreeMap, time::Duration};
 
 use futures::future::join_all;
 use kafka_compat::protocol::error::ResponseError as Kafka;
 use metadata::peers::{Kind, Payload};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use storage::{
     blocking::run_in_place,
     units::{PartitionKey, TopicId},
 };
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 use crate::{
     dead_letters::{Letter, LetterRequest},
     reader::Reader,
+    sessions::{Claim, Sessions},
     state::{LetterSet, StateStore, encode},
 };
 
-/// How long a close waits for another node. Its records stay locked meanwhile.
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a fetch waits for another node.
+const FETCH_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Variants are sent by their position, so new ones go to the end.
 #[derive(Debug, Serialize, Deserialize)]
-enum Query {
+pub(crate) enum Query {
     Redriven(Option<TopicId>),
     Letters(LetterRequest),
     AppendTimes(Vec<(PartitionKey, i64)>),
-    /// The time since the last answer of a member of a group, whose session is closed.
-    IdleTime(String, String),
+    /// Asks for the claim that a node would make for a new member of a group.
+    NextClaim(String),
+    /// Claims a member of a group.
+    Claim(String, String, Claim),
+}
+
+impl Sessions {
+    /// Answers the query of another node.
+    pub async fn answer_query(&self, payload: &[u8]) -> Result<Payload, String> {
+        let store = &self.partitions.context.store;
+        match postcard::from_bytes(payload).map_err(|e| e.to_string())? {
+            Query::Redriven(topic) => encode(&store.redriven_here(topic).await),
+            Query::Letters(request) => encode(&store.letters_here(&request)),
+            Query::AppendTimes(positions) => encode(&store.append_times_here(&positions)),
+            Query::NextClaim(group) => encode(&self.next_claim(&group)),
+            Query::Claim(group, member, claim) => encode(&self.claim(&group, &member, claim)),
+        }
+    }
 }
 
 impl StateStore {
-    /// Answers the query of another node.
-    pub async fn answer_query(&self, payload: &[u8]) -> Result<Payload, String> {
-        match postcard::from_bytes(payload).map_err(|e| e.to_string())? {
-            Query::Redriven(topic) => encode(&self.redriven_here(topic).await),
-            Query::IdleTime(group, member) => encode(
-                &self
-                    .closed
-                    .answered_at(&group, &member)
-                    .map(|at| at.elapsed()),
-            ),
-            Query::Letters(request) => encode(&self.letters_here(&request)),
-            Query::AppendTimes(positions) => encode(&self.append_times_here(&positions)),
-        }
-    }
-
-    /// Returns when a member that has closed has last answered a record of another node. It is now if one of them does not respond.
-    pub(crate) async fn answered_elsewhere(&self, group: &str, member: &str) -> Option<Instant> {
-        let (image, now) = (self.metadata.image(), Instant::now());
-        let query = &Query::IdleTime(group.to_owned(), member.to_owned());
+    /// Returns the responses of the other live nodes, and whether all have responded.
+    pub(crate) async fn ask_others<R: DeserializeOwned>(&self, query: &Query) -> (Vec<R>, bool) {
+        let image = self.metadata.image();
         let others = image
             .brokers
             .keys()
             .filter(|node| **node != self.registry.node_id() && image.is_live(**node));
         let calls = others.map(|node| async move {
-            match timeout(
-                CLOSE_TIMEOUT,
-                self.call_node::<Option<Duration>>(*node, Kind::ShareQuery, query),
+            self.has_queue_level().then_some(())?;
+            timeout(
+                FETCH_TIMEOUT,
+                self.call_node(*node, Kind::ShareQuery, query),
             )
             .await
-            {
-                Ok(Some(idle)) => now.checked_sub(idle?),
-                _ => Some(now),
-            }
+            .ok()?
         });
-        join_all(calls).await.into_iter().flatten().max()
+        let responses = join_all(calls).await;
+        let is_complete = responses.iter().all(Option::is_some);
+        (responses.into_iter().flatten().collect(), is_complete)
     }
 
     /// Returns the redriven dead letters of one topic, or of all.

@@ -1,6 +1,6 @@
 //! Delivers finished records to one group again. The same write marks their dead letters as redriven (ADR 28).
 
-use std::sync::Arc;
+use std::{collections::HashSet, sync::Arc};
 
 use kafka_compat::protocol::error::ResponseError as Kafka;
 use partition::Partition;
@@ -12,7 +12,7 @@ use storage::{
 use tracing::info;
 
 use crate::{
-    dead_letters::{COPY_BYTES_MAX, Letter, LetterRequest, Wanted, copy_of},
+    dead_letters::{Letter, LetterRequest, Wanted, copy_of},
     partitions::SharePartitions,
     reader::Reader,
     window::{Redriven, Source},
@@ -61,25 +61,42 @@ impl SharePartitions {
             .wait()
             .await?;
         let kept_ms = self.context.config.get().groups.share.retention_ms;
-        let mut sources = run_in_place(|| redrive.find(source, store.registry.now().0, kept_ms))?;
+        let mut sources = run_in_place(|| {
+            redrive.find(
+                source,
+                store.registry.now().0,
+                kept_ms,
+                share.config().copy_bytes_max,
+            )
+        })?;
         self.read_letters(group, source.key, &redrive, &mut sources)
             .await?;
         let applied = share.with_window(share.config(), |window, rules| {
-            let mut is_full = false;
-            let results = redrive.records.iter().zip(sources).map(|(record, source)| {
-                // A smaller record must not pass an earlier one of its key.
-                if is_full {
-                    return Redriven::TooMany;
-                }
-                let result = window.redrive(
-                    record.offset,
-                    source,
-                    redrive.letters.map(|key| (key, record.letter)),
-                    rules,
-                );
-                is_full = result == Redriven::TooMany;
-                result
-            });
+            let (mut is_full, mut done) = (false, HashSet::new());
+            let results = redrive
+                .records
+                .iter()
+                .zip(sources)
+                .map(|(record, mut source)| {
+                    if done.contains(&record.offset) {
+                        // A second dead letter of a record needs no space. If it stayed open, the record would run twice.
+                        if matches!(source, Source::Refused(Redriven::TooMany)) {
+                            source = Source::Log;
+                        }
+                    } else if is_full {
+                        // A smaller record must not pass an earlier one of its key.
+                        return Redriven::TooMany;
+                    }
+                    let result = window.redrive(
+                        record.offset,
+                        source,
+                        redrive.letters.map(|key| (key, record.letter)),
+                        rules,
+                    );
+                    is_full |= result == Redriven::TooMany;
+                    done.extend((result == Redriven::Done).then_some(record.offset));
+                    result
+                });
             (results.collect::<Vec<_>>(), window.raise_version())
         });
         let (results, version) = applied.ok_or(Kafka::NotLeaderOrFollower)?;
@@ -128,6 +145,7 @@ impl SharePartitions {
             group: group.to_owned(),
             source,
             wanted,
+            bytes_max: self.context.config_of(group).copy_bytes_max,
         };
         let letters = store
             .letters(request)
@@ -159,6 +177,7 @@ impl Redrive {
         source: &Partition,
         now: i64,
         kept_ms: Option<i64>,
+        bytes_max: usize,
     ) -> Result<Vec<Source>, Kafka> {
         let (config, size) = (source.config(), source.log().size_bytes());
         let may_be_removed = |batch: &BatchHeader| {
@@ -183,14 +202,17 @@ impl Redrive {
                 let position = (wanted.offset, wanted.leader_epoch);
                 let copy = (self.letters.is_some() && may_be_removed(batch))
                     .then(|| copy_of((batch, record), position, record.encoded_headers()));
-                Some(copy.flatten().map_or(Source::Log, |copy| {
-                    bytes += copy.len();
-                    if bytes > COPY_BYTES_MAX {
-                        Source::Refused(Redriven::TooMany)
-                    } else {
-                        stored(copy)
-                    }
-                }))
+                Some(
+                    copy.filter(|copy| copy.len() <= bytes_max)
+                        .map_or(Source::Log, |copy| {
+                            bytes += copy.len();
+                            if bytes > bytes_max {
+                                Source::Refused(Redriven::TooMany)
+                            } else {
+                                stored(copy)
+                            }
+                        }),
+                )
             },
         )?;
         Ok(found

@@ -35,6 +35,8 @@ use crate::{
 
 /// How long an acknowledgement waits for its commit. It can still take effect later.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(15);
+/// While a write takes longer, no member waits for a suspect of the partition.
+const SLOW_WRITE: Duration = Duration::from_secs(1);
 
 /// The most bytes of records in a response, unless its first batch is larger. The response is built in memory.
 pub const RESPONSE_BYTES_MAX: usize = 1 << 20;
@@ -111,6 +113,10 @@ pub(crate) struct SharePartition {
     pub(crate) permit: Mutex<Option<WorkPermit>>,
     /// A confirmation of the leader that must arrive before more records are handed out.
     overdue: Mutex<Option<Confirmation>>,
+    /// The start of the write that is not committed yet.
+    pub(crate) writing_since: Mutex<Option<Instant>>,
+    /// Why the last read of keys has failed.
+    pub(crate) key_error: Mutex<Option<Kafka>>,
     /// Held by a redrive from its look at the dead letters until its commit.
     pub(crate) redriving: tokio::sync::Mutex<()>,
     /// Wakes the writer.
@@ -136,6 +142,8 @@ impl SharePartition {
             window: Mutex::default(),
             permit: Mutex::default(),
             overdue: Mutex::default(),
+            writing_since: Mutex::default(),
+            key_error: Mutex::default(),
             redriving: tokio::sync::Mutex::default(),
             changed: Notify::new(),
             stored: watch::Sender::default(),
@@ -226,6 +234,17 @@ impl SharePartition {
             .is_some_and(test)
     }
 
+    /// Returns the closes and the offset of the suspect that a member could get now.
+    pub(crate) fn next_suspect(&self) -> Option<(u8, i64)> {
+        self.has(Window::has_lone_records).then_some(())?;
+        self.writing_since
+            .lock()
+            .is_none_or(|since| since.elapsed() < SLOW_WRITE)
+            .then_some(())?;
+        self.work_permit(&*self.source()?)?;
+        self.with_window(self.config(), |window, rules| window.next_suspect(rules))?
+    }
+
     /// Wakes the reader of keys if a member wants records, and the window has none.
     pub(crate) fn on_demand(&self, window: &mut Window, rules: &Rules) {
         if window.on_demand(rules) {
@@ -273,6 +292,7 @@ impl SharePartition {
         let mut reader = Reader::new(&source, &config);
         let (mut acquired, news) = (Acquired::default(), self.news(&reader));
         if self.stored.borrow().version >= version
+            && budget.suspect.is_none_or(|(key, _)| key == self.key)
             && let Some(permit) = self.work_permit(&source)
         {
             let read = self.with_window(config, |window, rules| {
@@ -280,15 +300,24 @@ impl SharePartition {
                 if budget.records > 0 && !budget.is_used {
                     self.on_demand(window, rules);
                 }
-                acquired.fill(window, &mut reader, holder, budget, rules)
+                let read = acquired.fill(window, &mut reader, holder, budget, rules);
+                if let (Err(_), Some((_, offset))) = (read, budget.suspect) {
+                    window.forget_closes(offset);
+                }
+                read
             });
             if acquired.ranges.is_empty() {
                 read.transpose()?;
+                self.key_error
+                    .lock()
+                    .filter(|_| config.key_limit > 0)
+                    .map_or(Ok(()), Err)?;
             }
         }
         let records = (!acquired.ranges.is_empty()).then(|| Unconfirmed {
             share: Arc::clone(self),
             holder,
+            lock_ms: config.lock_ms,
             acquired,
         });
         Ok(Fetched { records, news })
@@ -304,9 +333,11 @@ impl Acquired {
         budget: &mut Budget,
         rules: &Rules,
     ) -> Result<(), Kafka> {
-        let (mut next, mut has_copy) = (0, false);
+        let suspect = budget.suspect.map(|(_, offset)| offset);
+        let (mut next, mut has_copy) = (suspect.unwrap_or(0), false);
         while budget.records > 0
             && let Some(from) = window.next_wanted(next, rules)
+            && suspect.is_none_or(|offset| offset == from)
             && let copy = window.copy_of(from)
             // A batch of the log can begin before a copy, and those of a response must ascend.
             && (copy.is_some() || !has_copy)
@@ -319,7 +350,8 @@ impl Acquired {
         {
             next = found.offsets.end;
             window.observe(from..next, &found.records, rules);
-            let ranges = window.acquire((found.offsets, copy.is_some()), holder, budget, rules);
+            let offsets = suspect.map_or(found.offsets, |offset| offset..offset + 1);
+            let ranges = window.acquire((offsets, copy.is_some()), holder, budget, rules);
             has_copy |= copy.is_some() && !ranges.is_empty();
             if let Some(batch) = found.batch.filter(|_| !ranges.is_empty()) {
                 // A retry, or a few chosen records, must not bring the whole batch along.

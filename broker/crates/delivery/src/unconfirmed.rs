@@ -24,6 +24,7 @@ const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(8);
 pub struct Unconfirmed {
     pub(crate) share: Arc<SharePartition>,
     pub(crate) holder: Holder,
+    pub(crate) lock_ms: i32,
     pub(crate) acquired: Acquired,
 }
 
@@ -77,6 +78,7 @@ impl Unconfirmed {
             .collect();
         let config = ShareGroupConfig {
             may_renew: true,
+            lock_ms: self.lock_ms,
             ..self.share.config()
         };
         let renewed = self.share.acknowledge(self.holder, &renewals, config);

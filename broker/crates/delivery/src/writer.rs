@@ -182,7 +182,10 @@ impl Writer<'_> {
         } else {
             Operation::WriteRedrive(key, snapshot, pages, letters)
         };
-        self.call(&write).await.map(drop)
+        *self.share.writing_since.lock() = Some(Instant::now());
+        self.call(&write).await?;
+        *self.share.writing_since.lock() = None;
+        Ok(())
     }
 
     /// Repeats a call until the shard has decided, or another node leads the partition.

@@ -27,6 +27,8 @@ pub const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 pub const DEAD_LETTER_ENABLE: &str = "errors.deadletterqueue.group.enable";
 /// The node's setting with which the names of dead-letter topics begin.
 pub const DEAD_LETTER_PREFIX: &str = "errors.deadletterqueue.topic.name.prefix";
+/// The most bytes of copied records in a partition, whatever the size of segments.
+const COPY_BYTES_MAX: usize = 4 << 20;
 /// The longest wait between two tries.
 pub const WAIT_MS_MAX: i64 = 7 * 86_400_000;
 const WAIT: Kind = Kind::Int(0, WAIT_MS_MAX);
@@ -247,7 +249,7 @@ pub struct ShareGroupConfig {
     pub backoff: Backoff,
     /// `chronos.share.parked.max`
     pub parked_max: usize,
-    /// The bytes of copied records that one write to `__share_group_state` may have.
+    /// The most bytes of copied records in a partition. One write to `__share_group_state` can have all of them.
     pub copy_bytes_max: usize,
     /// `chronos.share.key.concurrency`
     pub key_limit: usize,
@@ -332,7 +334,9 @@ impl ShareConfig {
                 on_timeout: retry_on.contains(&"timeout"),
             },
             parked_max: value(PARKED_MAX).parse().unwrap_or(1),
-            copy_bytes_max: usize::try_from(self.topic_segment_bytes / 4).unwrap_or(0),
+            copy_bytes_max: usize::try_from(self.topic_segment_bytes / 4)
+                .unwrap_or(0)
+                .min(COPY_BYTES_MAX),
             key_limit: value(KEY_CONCURRENCY).parse().unwrap_or(0),
             fetch_max: value(FETCH_MAX).parse().ok().filter(|max| *max > 0),
             is_paused: value(PAUSED).eq_ignore_ascii_case("true"),

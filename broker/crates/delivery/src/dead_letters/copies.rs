@@ -12,9 +12,6 @@ use storage::{
 use super::letters::{OWN_HEADERS, RENAMED_HEADERS};
 use crate::reader::Reader;
 
-/// The most bytes of copies that a group stores for a partition. One write can have all of them.
-pub(crate) const COPY_BYTES_MAX: usize = 4 << 20;
-
 /// Asks for dead letters of one partition that a group has made of records of another.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct LetterRequest {
@@ -22,6 +19,8 @@ pub(crate) struct LetterRequest {
     pub(crate) group: String,
     pub(crate) source: PartitionKey,
     pub(crate) wanted: Vec<Wanted>,
+    /// The most bytes of one copy, and of all.
+    pub(crate) bytes_max: usize,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -43,12 +42,12 @@ pub(crate) enum Letter {
     Copy(#[serde(with = "serde_bytes")] Vec<u8>),
 }
 
-/// Returns a batch that has one record at `offset`, with these headers; `None` if it is too large to be stored.
+/// Returns a batch that has one record at `offset`, with these headers.
 pub(crate) fn copy_of(
     (batch, record): (&BatchHeader, &RecordRef<'_>),
     (offset, leader_epoch): (i64, i32),
     headers: (usize, &[u8]),
-) -> Option<Vec<u8>> {
+) -> Vec<u8> {
     let mut encoded = Vec::new();
     record.encode_with(0, 0, headers, &mut encoded);
     let header = BatchHeader {
@@ -56,7 +55,7 @@ pub(crate) fn copy_of(
         leader_epoch,
         ..BatchHeader::plain(1, batch.timestamp_of(record.timestamp_delta))
     };
-    Some(Vec::from(build_batch(header, &encoded))).filter(|copy| copy.len() <= COPY_BYTES_MAX)
+    build_batch(header, &encoded).into()
 }
 
 impl LetterRequest {
@@ -73,15 +72,17 @@ impl LetterRequest {
                 let copy = wanted
                     .needs_copy
                     .then(|| restore(batch, record, wanted.source_offset));
-                copy.flatten().map_or(Letter::WithoutCopy, |copy| {
-                    bytes += copy.len();
-                    // No record is redriven before the first one.
-                    if bytes > COPY_BYTES_MAX && Some(wanted.offset) != first {
-                        Letter::Postponed
-                    } else {
-                        Letter::Copy(copy)
-                    }
-                })
+                copy.flatten()
+                    .filter(|copy| copy.len() <= self.bytes_max)
+                    .map_or(Letter::WithoutCopy, |copy| {
+                        bytes += copy.len();
+                        // No record is redriven before the first one.
+                        if bytes > self.bytes_max && Some(wanted.offset) != first {
+                            Letter::Postponed
+                        } else {
+                            Letter::Copy(copy)
+                        }
+                    })
             },
         )?;
         Ok(letters
@@ -120,5 +121,5 @@ fn restore(batch: &BatchHeader, letter: &RecordRef<'_>, offset: i64) -> Option<V
         }
     }
     (count > 0 || letter.key_value() != (None, None)).then_some(())?;
-    copy_of((batch, letter), (offset, -1), (count, &headers))
+    Some(copy_of((batch, letter), (offset, -1), (count, &headers)))
 }

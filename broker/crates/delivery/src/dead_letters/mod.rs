@@ -11,7 +11,7 @@ mod sender;
 mod target;
 mod topic;
 
-pub(crate) use copies::{COPY_BYTES_MAX, Letter, LetterRequest, Wanted, copy_of};
+pub(crate) use copies::{Letter, LetterRequest, Wanted, copy_of};
 pub(crate) use sender::Sender;
 pub(crate) use topic::takes_dead_letters;
 pub use topic::{DEAD_LETTER_OWNER, check_dead_letter_topic};

@@ -32,7 +32,6 @@ use super::{
     shard::{Operation, Response, StateChange, StateShard, States},
     snapshot::Progress,
 };
-use crate::closed_sessions::ClosedSessions;
 
 /// How long a call may take, with its commit.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -45,7 +44,6 @@ const UNAVAILABLE: Kafka = Kafka::CoordinatorLoadInProgress;
 #[derive(Clone, Debug)]
 pub struct StateStore {
     shards: Arc<Coordinator<StateShard>>,
-    pub(crate) closed: Arc<ClosedSessions>,
     pub(crate) metadata: Metadata,
     pub(crate) registry: Arc<Registry>,
 }
@@ -54,7 +52,6 @@ impl StateStore {
     /// Returns a store whose topic may not exist yet.
     pub fn new(options: CoordinatorOptions) -> Self {
         Self {
-            closed: Arc::default(),
             metadata: options.metadata.clone(),
             registry: Arc::clone(&options.registry),
             shards: Coordinator::new(options, StateShard::default),

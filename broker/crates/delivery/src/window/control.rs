@@ -5,10 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use storage::batch::BatchView;
 
 use super::{Rules, Window, runs::Lock};
-use crate::{
-    dead_letters::COPY_BYTES_MAX,
-    state::{LetterPosition, ParkedRecord},
-};
+use crate::state::{LetterPosition, ParkedRecord};
 
 /// The result of delivering a finished record again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,8 +66,7 @@ impl Window {
         rules: &Rules,
     ) -> Redriven {
         let parked = self.parked.get(offset);
-        let is_unfinished =
-            offset >= self.end || parked.is_some() || self.runs.get(offset).is_some();
+        let is_unfinished = offset >= self.end || self.describe(offset, rules).is_some();
         let copy = match source {
             Source::Refused(Redriven::Before) if is_unfinished => return Redriven::Unfinished,
             Source::Refused(why) => return why,
@@ -93,8 +89,7 @@ impl Window {
         // Blocked records take each free place up to the limit.
         let parked_max = rules.config.parked_max * if self.is_ordered() { 2 } else { 1 };
         if self.parked.len() >= parked_max
-            || self.parked.copy_bytes + record.copy_bytes().len()
-                > COPY_BYTES_MAX.min(rules.config.copy_bytes_max)
+            || self.parked.copy_bytes + record.copy_bytes().len() > rules.config.copy_bytes_max
         {
             return Redriven::TooMany;
         }
@@ -141,6 +136,7 @@ impl Window {
         let offsets: BTreeSet<_> = begun
             .take(max)
             .chain(self.parked.offsets(from).take(max))
+            .chain(self.ahead.iter().copied().filter(|offset| *offset >= from))
             .collect();
         offsets
             .into_iter()
@@ -161,6 +157,7 @@ impl Window {
             (None, Some(at)) if at.given_up.is_some() => (at.failures, RecordState::GivenUp),
             (None, Some(at)) if at.due > rules.due => (at.failures, RecordState::Waiting(at.due)),
             (None, Some(at)) if self.keys.blocks(offset) => (at.failures, RecordState::Blocked),
+            (None, None) if self.ahead.binary_search(&offset).is_ok() => (0, RecordState::Blocked),
             (None, parked) => (parked?.failures, RecordState::Ready),
         };
         Some(Unfinished {

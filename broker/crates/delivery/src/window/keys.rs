@@ -1,6 +1,8 @@
 //! Gives each key a number of places, and gives a free place to the oldest record of its key that has none.
 
-use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
+
+use foldhash::HashMap;
 
 /// The hash of a key. Keys with the same one only wait for each other.
 pub(crate) type KeyHash = u64;
@@ -9,8 +11,8 @@ pub(crate) type KeyHash = u64;
 struct Queue {
     /// The places that are taken.
     taken: usize,
-    /// The records that wait for a place.
-    blocked: BTreeSet<i64>,
+    /// The records that wait for a place, ascending.
+    blocked: VecDeque<i64>,
 }
 
 #[derive(Debug, Default)]
@@ -21,8 +23,6 @@ pub(super) struct Keys {
     pub(super) since: u64,
     /// The unfinished records whose keys are not known yet.
     pub(super) unread: BTreeSet<i64>,
-    /// New keys are read while fewer records are parked.
-    pub(super) parked_limit: usize,
     key_of: HashMap<i64, KeyHash>,
     queues: HashMap<KeyHash, Queue>,
     /// The places that become free with the commit of a version, ascending.
@@ -38,7 +38,8 @@ impl Keys {
             queue.taken += 1;
             return true;
         }
-        queue.blocked.insert(offset);
+        let index = queue.blocked.partition_point(|other| *other < offset);
+        queue.blocked.insert(index, offset);
         false
     }
 
@@ -48,7 +49,8 @@ impl Keys {
             .key_of
             .get(&offset)
             .and_then(|key| self.queues.get(key));
-        queue.is_some_and(|queue| queue.blocked.contains(&offset)) || self.unread.contains(&offset)
+        queue.is_some_and(|queue| queue.blocked.binary_search(&offset).is_ok())
+            || self.unread.contains(&offset)
     }
 
     /// Removes a record. Its place stays taken until `version` is committed: a new leader would deliver it again.
@@ -56,16 +58,16 @@ impl Keys {
         if self.unread.remove(&offset) {
             self.since = version;
         } else if let Some(key) = self.key_of.remove(&offset)
-            && self
-                .queues
-                .get_mut(&key)
-                .is_some_and(|queue| !queue.blocked.remove(&offset))
+            && let Some(queue) = self.queues.get_mut(&key)
         {
-            self.left.push_back((version, key));
+            match queue.blocked.binary_search(&offset) {
+                Ok(index) => drop(queue.blocked.remove(index)),
+                Err(_) => self.left.push_back((version, key)),
+            }
         }
     }
 
-    /// Frees places, and returns the records that get them.
+    /// Frees places, and returns the records that get them, ascending.
     pub(super) fn on_commit(&mut self, committed: u64) -> Vec<i64> {
         let mut placed = Vec::new();
         let count = self
@@ -75,12 +77,13 @@ impl Keys {
             let Some(queue) = self.queues.get_mut(&key) else {
                 continue;
             };
-            match queue.blocked.pop_first() {
+            match queue.blocked.pop_front() {
                 Some(next) => placed.push(next),
                 None if queue.taken > 1 => queue.taken -= 1,
                 None => drop(self.queues.remove(&key)),
             }
         }
+        placed.sort_unstable();
         placed
     }
 
@@ -88,7 +91,7 @@ impl Keys {
     pub(super) fn longest_queue(&self) -> Option<(usize, i64)> {
         let queues = self.queues.values();
         queues
-            .filter_map(|queue| Some((queue.blocked.len(), *queue.blocked.last()?)))
+            .filter_map(|queue| Some((queue.blocked.len(), *queue.blocked.back()?)))
             .max()
     }
 }

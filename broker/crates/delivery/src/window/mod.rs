@@ -25,6 +25,7 @@ use std::{collections::BTreeMap, ops::Range};
 
 use coordinators::group::Refused;
 use kafka_compat::protocol::error::ResponseError as Kafka;
+use storage::units::PartitionKey;
 
 pub(crate) use self::{control::Source, order::BatchKeys, rules::Rules};
 pub use self::{
@@ -59,10 +60,10 @@ pub struct Budget {
     pub is_used: bool,
     /// Whether a subscription works on other records, so that it gets no last try.
     pub is_busy: bool,
-    /// Whether a session has records of earlier fetches.
-    pub fetches_ahead: bool,
-    /// Whether it is the turn of another node to hand out records on which a closing member may have failed.
-    pub is_out_of_turn: bool,
+    /// The only record that may be acquired.
+    pub suspect: Option<(PartitionKey, i64)>,
+    /// Whether all nodes give the member no other record.
+    pub is_isolated: bool,
 }
 
 /// Numbers of records that the metrics do not have yet.
@@ -80,6 +81,8 @@ pub(crate) struct Window {
     runs: Runs,
     parked: Parked,
     keys: Keys,
+    /// The new records that are blocked and not parked, ascending. They are stored like free ones.
+    ahead: Vec<i64>,
     /// Names the key with the most blocked records, while no more can be parked.
     full_of_key: Option<String>,
     /// The records that come one at a time, because a member has closed without answering them.
@@ -134,6 +137,7 @@ impl Window {
                 .filter(|_| full_of_key.is_none() && parked.given_up().next().is_some()),
             parked,
             keys: Keys::default(),
+            ahead: Vec::new(),
             full_of_key,
             alone: BTreeMap::new(),
             redriven: Vec::new(),
@@ -148,15 +152,9 @@ impl Window {
     /// Returns the version and what must be stored of it; `None` if it is committed.
     pub(crate) fn uncommitted(&self) -> Option<(u64, Progress, Pages)> {
         self.has_changes().then(|| {
-            let unfinished = self
-                .runs
-                .within(ALL)
-                .filter(|(_, record)| !record.is_parked);
             let progress = Progress {
                 end: self.end,
-                unfinished: unfinished
-                    .map(|(offsets, record)| (offsets, record.failures))
-                    .collect(),
+                unfinished: self.unparked(),
                 parked: ParkedSummary {
                     plan: self.plan.clone(),
                     problem: self.problem.as_ref().or(self.full_of_key.as_ref()).cloned(),
@@ -165,6 +163,27 @@ impl Window {
             };
             (self.version, progress, self.parked.changed_pages())
         })
+    }
+
+    /// Returns the unfinished records that are not parked, ascending, with their failed tries.
+    fn unparked(&self) -> Vec<(Range<i64>, i16)> {
+        let runs = self
+            .runs
+            .within(ALL)
+            .filter(|(_, record)| !record.is_parked);
+        let mut all: Vec<_> = runs
+            .map(|(offsets, record)| (offsets, record.failures))
+            .chain(order::ranges(&self.ahead).map(|offsets| (offsets, 0)))
+            .collect();
+        all.sort_by_key(|(offsets, _)| offsets.start);
+        all.dedup_by(|(next, failures), (last, of_last)| {
+            let joins = (last.end, *of_last) == (next.start, *failures);
+            if joins {
+                last.end = next.end;
+            }
+            joins
+        });
+        all
     }
 
     /// Returns whether the version is not committed.
@@ -176,14 +195,8 @@ impl Window {
     pub(crate) fn on_commit(&mut self, version: u64) {
         self.committed = version;
         self.parked.on_commit(version);
-        self.keys.parked_limit = self
-            .keys
-            .parked_limit
-            .min(self.parked.len() + 2 * order::READ_AHEAD);
         self.redriven.retain(|(with, _)| *with > version);
-        for offset in self.keys.on_commit(version) {
-            self.unblock(offset);
-        }
+        self.pass_places(version);
     }
 
     /// Raises the version, and returns it.
@@ -214,10 +227,12 @@ impl Window {
 
     /// Returns how many records can be begun.
     fn space(&self, rules: &Rules) -> i64 {
-        if self.parked.len() >= rules.config.parked_max {
+        if self.parked.len() + self.ahead.len() >= rules.config.parked_max {
             return 0;
         }
-        (i64::from(rules.config.max_locks) - self.runs.records()).max(0)
+        (i64::from(rules.config.max_locks) - self.runs.records())
+            .saturating_sub_unsigned(self.ahead.len() as u64)
+            .max(0)
     }
 
     /// Returns the first offset at or behind `from` that could be acquired.
@@ -233,7 +248,7 @@ impl Window {
     }
 
     fn first_free(&self, span: Range<i64>) -> Option<(Range<i64>, Record)> {
-        let mut runs = self.runs.within(span);
+        let mut runs = (!span.is_empty()).then(|| self.runs.within(span))?;
         runs.find(|(_, record)| matches!(record.lock, Lock::Free { version } if version <= self.committed))
     }
 
@@ -299,9 +314,7 @@ impl Window {
             let next_alone = self.alone.range(offsets.clone()).next().map(|(at, _)| *at);
             let lone = self.alone.get_mut(&offsets.start);
             offsets.end = next_alone.map_or(offsets.end, |at| at.max(offsets.start + 1));
-            if record.is_copy != is_copy
-                || lone.as_ref().is_some_and(|lone| lone.is_suspect) && budget.is_out_of_turn
-            {
+            if record.is_copy != is_copy {
                 from = offsets.end;
                 continue;
             }
@@ -319,7 +332,7 @@ impl Window {
                 offsets.end = offsets.end.min(offsets.start + max);
             }
             if let Some(lone) = lone {
-                (lone.is_fetched_ahead, lone.acquired_at) = (budget.fetches_ahead, rules.now);
+                lone.is_isolated = budget.is_isolated;
             }
             budget.records -= offsets.end - offsets.start;
             budget.is_used = true;
@@ -344,7 +357,7 @@ impl Window {
         rules: &Rules,
     ) -> Result<u64, Refused> {
         let has_unfinished = self.runs.records() > 0 || self.parked.len() > 0;
-        let mut changes = Vec::new();
+        let mut changes = Vec::with_capacity(acks.len());
         for (offsets, ack) in acks {
             if *ack == Ack::Renew && !rules.config.may_renew {
                 return Err(Refused::new(
@@ -392,7 +405,7 @@ impl Window {
 
     /// Ends the tries whose locks are over.
     pub(crate) fn expire(&mut self, rules: &Rules) {
-        while let Some((offsets, record)) = self.runs.pop_expired(rules.now) {
+        for (offsets, record) in self.runs.expired(rules.now) {
             self.count_expired(offsets.clone(), record);
             self.fail(offsets, record, rules.config.backoff.on_timeout, rules);
         }

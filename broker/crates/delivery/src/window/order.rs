@@ -1,4 +1,7 @@
-//! Keeps the order of each key (ADR 27). A record without a place is *blocked*: it is parked and due, but not offered.
+//! Keeps the order of each key (ADR 27). A record without a place is *blocked*. Most get one soon, so they are only listed as *read ahead*.
+//! When a member finds no record, they are parked, as due but not offered, and more keys are read.
+
+use std::{mem::take, ops::Range};
 
 use super::{
     ALL, Rules, Window,
@@ -7,14 +10,21 @@ use super::{
 };
 use crate::state::ParkedRecord;
 
-/// So many more records may be blocked each time a member finds none. Without a limit, each record of a backlog would be parked.
-pub(super) const READ_AHEAD: usize = 500;
+/// No more keys are read with so many records read ahead. With more, the records of a fetch would be spread over more batches.
+const READ_AHEAD: usize = 500;
+
+/// Returns ascending offsets as ranges.
+pub(super) fn ranges(offsets: &[i64]) -> impl Iterator<Item = Range<i64>> {
+    offsets
+        .chunk_by(|a, b| a + 1 == *b)
+        .filter_map(|run| Some(*run.first()?..run.last()? + 1))
+}
 
 /// The keys of a batch.
 #[derive(Debug, Default)]
 pub(crate) struct BatchKeys {
     /// The offsets that have no other records than these.
-    pub(crate) span: std::ops::Range<i64>,
+    pub(crate) span: Range<i64>,
     /// The offsets and the keys of the records, ascending.
     pub(crate) records: Vec<(i64, Option<KeyHash>)>,
 }
@@ -41,6 +51,8 @@ impl Window {
         if limit == self.keys.limit {
             return;
         }
+        let ahead = take(&mut self.ahead);
+        self.begin(&ahead);
         self.keys = Keys::default();
         (self.keys.limit, self.keys.since) = (limit, self.raise_version());
         let parked: Vec<_> = self.parked.offsets(0).collect();
@@ -65,19 +77,46 @@ impl Window {
 
     /// Notes that a member wants records. Returns whether more keys are to be read because there are none.
     pub(crate) fn on_demand(&mut self, rules: &Rules) -> bool {
-        let reads_more = self.is_ordered()
-            && !rules.config.is_paused
-            && self.parked.len() >= self.keys.parked_limit
-            && self.first_free(ALL).is_none();
-        if reads_more {
-            self.keys.parked_limit = self.parked.len() + READ_AHEAD;
+        if self.ahead.is_empty() || rules.config.is_paused || self.first_free(ALL).is_some() {
+            return false;
         }
-        reads_more
+        for offset in take(&mut self.ahead) {
+            self.block(offset, 0, rules);
+        }
+        true
+    }
+
+    /// Gives the places that a commit frees to the next records.
+    pub(super) fn pass_places(&mut self, committed: u64) {
+        let mut placed = self.keys.on_commit(committed);
+        let mut unparked = Vec::with_capacity(placed.len());
+        let mut next = placed.iter().peekable();
+        unparked.extend(self.ahead.extract_if(.., |offset| {
+            while next.next_if(|at| **at < *offset).is_some() {}
+            next.peek().is_some_and(|at| **at == *offset)
+        }));
+        self.begin(&unparked);
+        if unparked.len() < placed.len() {
+            placed.retain(|offset| unparked.binary_search(offset).is_err());
+            for offset in placed {
+                self.unblock(offset);
+            }
+        }
+    }
+
+    /// Makes new records free.
+    fn begin(&mut self, ascending: &[i64]) {
+        for offsets in ranges(ascending) {
+            self.runs.set(offsets, Some(Record::NEW));
+        }
     }
 
     /// Returns the offset whose key is needed next.
     pub(crate) fn next_unread(&self, rules: &Rules) -> Option<i64> {
-        let wants_new = self.parked.len() < self.keys.parked_limit && self.space(rules) > 0;
+        let wants_new = self.is_ordered()
+            && !rules.config.is_paused
+            && self.ahead.len() < READ_AHEAD
+            && self.space(rules) > 0;
         self.keys
             .unread
             .first()
@@ -112,26 +151,24 @@ impl Window {
 
     /// Begins the new records of a batch while there is space.
     fn begin_keyed(&mut self, batch: &BatchKeys, rules: &Rules) {
-        // Neighbors that have places become one run.
-        let mut placed = 0..0;
-        for (offset, key) in batch.starting_at(self.end) {
-            if self.space(rules) <= placed.end - placed.start {
-                return self.runs.set(placed, Some(Record::NEW));
-            }
+        let (mut placed, mut records) = (Vec::new(), batch.starting_at(self.end));
+        let parkable = rules
+            .config
+            .parked_max
+            .saturating_sub(self.parked.len() + self.ahead.len());
+        let space = usize::try_from(self.space(rules)).unwrap_or(0);
+        for (offset, key) in records.by_ref().take(space.min(parkable)) {
             self.end = offset + 1;
-            if key.is_some_and(|key| !self.keys.add(offset, key)) {
-                self.block(offset, 0, rules);
-            } else if placed.end == offset {
-                placed.end += 1;
+            if key.is_none_or(|key| self.keys.add(offset, key)) {
+                placed.push(offset);
             } else {
-                self.runs.set(
-                    std::mem::replace(&mut placed, offset..offset + 1),
-                    Some(Record::NEW),
-                );
+                self.ahead.push(offset);
             }
         }
-        self.runs.set(placed, Some(Record::NEW));
-        self.skip_to(batch.span.end);
+        self.begin(&placed);
+        if records.next().is_none() {
+            self.skip_to(batch.span.end);
+        }
     }
 
     /// Returns the version, if more than so many changes of parked records are not committed.
@@ -146,7 +183,7 @@ impl Window {
         });
     }
 
-    pub(super) fn unblock(&mut self, offset: i64) {
+    fn unblock(&mut self, offset: i64) {
         if self.runs.get(offset).is_none() {
             self.parked.reset_offer(offset);
         }

@@ -1,8 +1,10 @@
-//! The unfinished records of a window, as runs of offsets that have the same state, and the timers of their locks.
+//! The unfinished records of a window, as runs of offsets that have the same state, and the ends of their locks.
 
-use std::{collections::BTreeMap, ops::Range};
+use std::{
+    collections::{BTreeMap, btree_map::Entry},
+    ops::Range,
+};
 
-use scheduler::TimingWheel;
 use serde::{Deserialize, Serialize};
 
 /// Identifies the holder of locks.
@@ -58,8 +60,8 @@ pub(super) enum Lock {
 pub(super) struct Runs {
     /// The first offset and the state of each run, by its end.
     by_end: BTreeMap<i64, (i64, Record)>,
-    /// The ends of the runs that are acquired.
-    locks: TimingWheel<i64>,
+    /// The number of acquired records, by the end of their locks. All records of a fetch share one entry.
+    locks: BTreeMap<i64, i64>,
     records: i64,
     parked_records: i64,
 }
@@ -92,61 +94,70 @@ impl Runs {
 
     /// Sets the state of offsets that are new or lie in one run. `None` finishes them.
     pub(super) fn set(&mut self, offsets: Range<i64>, new: Option<Record>) {
-        let next = self.by_end.range(offsets.end..).next();
-        if let Some((&end, &(start, old))) = next.filter(|(_, (start, _))| *start < offsets.end) {
-            self.remove(start..end);
-            self.insert(start..offsets.start, old);
-            self.insert(offsets.end..end, old);
-        }
-        if let Some(new) = new {
-            self.insert(offsets, new);
-        }
-    }
-
-    /// Returns a run whose lock is over. The caller must set its state.
-    pub(super) fn pop_expired(&mut self, now: i64) -> Option<(Range<i64>, Record)> {
-        let end = self.locks.pop(now)?;
-        self.by_end
-            .get(&end)
-            .map(|(start, record)| (*start..end, *record))
-    }
-
-    /// Returns when the first lock can be over; `None` if no record is acquired.
-    pub(super) fn next_expiry(&self) -> Option<i64> {
-        self.locks.next()
-    }
-
-    fn insert(&mut self, mut offsets: Range<i64>, record: Record) {
-        if offsets.is_empty() {
+        let Range { mut start, end } = offsets;
+        if start >= end {
             return;
         }
-        if let Some(&(start, _)) = self
-            .by_end
-            .get(&offsets.start)
-            .filter(|(_, before)| *before == record)
-        {
-            self.remove(start..offsets.start);
-            offsets.start = start;
+        let mut near = self.by_end.range_mut(start..).peekable();
+        let before = near.next_if(|(at, _)| **at == start).map(|(_, run)| *run);
+        let old = near
+            .next()
+            .filter(|(_, (first, _))| *first < end)
+            .map(|(_, run)| {
+                let old = *run;
+                // Its rest begins here. An empty one is replaced or removed below.
+                run.0 = end;
+                old
+            });
+        for (record, change) in [
+            (old.map(|(_, record)| record), start - end),
+            (new, end - start),
+        ] {
+            if let Some(record) = record {
+                self.count(record, change);
+            }
+        }
+        let head = old.filter(|(first, _)| *first < start);
+        if let Some((first, _)) = head.or(before).filter(|(_, record)| Some(*record) == new) {
+            self.by_end.remove(&start);
+            start = first;
+        } else if let Some(head) = head {
+            self.by_end.insert(start, head);
+        }
+        match new {
+            Some(new) => self.by_end.insert(end, (start, new)),
+            None => self.by_end.remove(&end),
+        };
+    }
+
+    /// Returns the runs whose locks are over.
+    pub(super) fn expired(&self, now: i64) -> Vec<(Range<i64>, Record)> {
+        if self.next_expiry().is_none_or(|first| first > now) {
+            return Vec::new();
+        }
+        self.within(super::ALL)
+            .filter(
+                |(_, record)| matches!(record.lock, Lock::Acquired { until, .. } if until <= now),
+            )
+            .collect()
+    }
+
+    /// Returns when the first lock is over; `None` if no record is acquired.
+    pub(super) fn next_expiry(&self) -> Option<i64> {
+        self.locks.keys().next().copied()
+    }
+
+    fn count(&mut self, record: Record, change: i64) {
+        if record.is_parked {
+            self.parked_records += change;
+        } else {
+            self.records += change;
         }
         if let Lock::Acquired { until, .. } = record.lock {
-            self.locks.set(offsets.end, until);
-        }
-        *self.count_of(record) += offsets.end - offsets.start;
-        self.by_end.insert(offsets.end, (offsets.start, record));
-    }
-
-    fn remove(&mut self, run: Range<i64>) {
-        if let Some((_, record)) = self.by_end.remove(&run.end) {
-            *self.count_of(record) -= run.end - run.start;
-        }
-        self.locks.cancel(&run.end);
-    }
-
-    fn count_of(&mut self, record: Record) -> &mut i64 {
-        if record.is_parked {
-            &mut self.parked_records
-        } else {
-            &mut self.records
+            match self.locks.entry(until) {
+                Entry::Occupied(count) if count.get() + change == 0 => drop(count.remove()),
+                count => *count.or_default() += change,
+            }
         }
     }
 }

@@ -27,8 +27,8 @@ impl Window {
     ) -> Result<u64, Refused> {
         if !self
             .runs
-            .within(offset..offset + 1)
-            .any(|(_, record)| is_held_by(record, holder))
+            .get(offset)
+            .is_some_and(|record| is_held_by(record, holder))
         {
             return Err(not_acquired(offset));
         }

@@ -205,34 +205,55 @@ fn the_late_answer_of_a_try_does_not_reach_the_next_one() {
 }
 
 #[test]
-fn a_close_costs_only_the_first_record_that_came_alone_a_try() {
-    let mut window = at(0);
-    fetch(&mut window, 0..3);
-    for (failed, count) in [(None, 1), (Some(0), 2), (Some(0), 3)] {
-        assert_eq!(window.close(A, None, &parking(0)).pop(), failed);
+fn a_close_costs_a_try_only_if_the_member_was_isolated() {
+    let (mut window, rules) = (at(0), parking(0));
+    for (end, suspect) in [(3, None), (1, Some((2, 0))), (1, Some((3, 0)))] {
+        assert_eq!(fetch(&mut window, 0..3), [(0..end, 1)]);
+        assert!(window.close(A, &rules).is_empty());
+        assert_eq!(window.next_suspect(&rules), suspect);
         window.on_commit(window.version);
-        let fetches = [false, true].map(|fetches_ahead| {
-            window.acquire(
-                (0..3, false),
-                A,
-                &mut Budget {
-                    fetches_ahead,
-                    ..budget(9)
-                },
-                &rules(0),
-            )
-        });
-        assert_eq!(fetches, [[(0..1, count)], [(1..2, 1)]]);
     }
+    window.acquire(
+        (0..1, false),
+        A,
+        &mut Budget {
+            is_isolated: true,
+            ..budget(9)
+        },
+        &rules,
+    );
+    assert_eq!(window.next_suspect(&rules), None);
+    assert_eq!(fetch(&mut window, 0..3), [(1..2, 1)]);
+    assert_eq!(window.close(A, &rules), [0]);
+    assert_eq!(window.next_suspect(&rules), Some((4, 0)));
 }
 
 #[test]
-fn only_each_tenth_close_counts_while_members_answer_other_records() {
-    let mut window = at(0);
-    let failed = (0..=20).filter(|_| {
-        window.on_commit(window.version);
-        fetch(&mut window, 0..1);
-        window.close(A, Some(1), &rules(2)) == [0]
-    });
-    assert_eq!(failed.collect::<Vec<_>>(), [10, 20]);
+fn blocked_records_are_parked_only_when_a_member_finds_none() {
+    let (mut window, rules) = (at(0), rules(0));
+    window.set_key_limit(1);
+    window.on_commit(window.version);
+    window.learn(
+        &BatchKeys {
+            span: 0..99,
+            records: (0..99).map(|at| (at, Some(7))).collect(),
+        },
+        false,
+        &rules,
+    );
+    for offset in 0..2 {
+        assert!(!window.on_demand(&rules));
+        assert_eq!(fetch(&mut window, 0..99), [(offset..offset + 1, 1)]);
+        commit(&mut window, offset..offset + 1, Ack::Accept);
+    }
+    fetch(&mut window, 0..99);
+    assert_eq!(
+        (window.unparked(), window.parked.len()),
+        (vec![(2..12, 0)], 0)
+    );
+    assert!(window.on_demand(&rules));
+    assert_eq!(
+        (window.unparked(), window.parked.len()),
+        (vec![(2..3, 0)], 9)
+    );
 }

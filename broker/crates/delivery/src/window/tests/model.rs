@@ -113,7 +113,7 @@ impl Model {
     fn fetch(&mut self, holder: Holder, max: i64) -> Vec<i64> {
         let (rules, mut budget, mut next, mut all) =
             ((self.rules)(self.now), budget(max), 0, Vec::new());
-        budget.fetches_ahead = self.window.has_locks_of(holder);
+        budget.is_isolated = !self.window.has_locks_of(holder);
         self.window.offer_due(&rules);
         self.window.on_demand(&rules);
         while budget.records > 0
@@ -220,7 +220,7 @@ impl Model {
                 self.unlock(has_failed.into(), |_, lock| lock.0 == holder);
             }
             Step::Close(holder) => {
-                let failed = self.window.close(holder, None, &(self.rules)(self.now));
+                let failed = self.window.close(holder, &(self.rules)(self.now));
                 self.unlock(1, |at, _| failed.contains(&at));
                 self.unlock(0, |_, lock| lock.0 == holder);
             }

@@ -1,12 +1,13 @@
 //! Share sessions: the partitions from which a member fetches on this node. Its locks end with its session.
 
+mod isolation;
+
 use std::{
     collections::{BTreeMap, HashMap},
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicI32, AtomicU64, AtomicUsize, Ordering::Relaxed},
     },
-    time::Duration,
 };
 
 use coordinators::group::Refused;
@@ -18,26 +19,33 @@ use parking_lot::Mutex;
 use partition::Partition;
 use settings::share_groups::ShareGroupConfig;
 use storage::{blocking::lock_in_place, units::PartitionKey};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::info;
 
+pub(crate) use self::isolation::Claim;
+use self::isolation::{Claims, Drain};
 use crate::{
     acknowledgement::{self, Ack},
-    closed_sessions::MemberKey,
     context::CachedConfig,
     partitions::SharePartitions,
     share_partition::{Fetched, PendingCommit, SharePartition},
-    window::{Budget, Holder, Window, not_acquired},
+    window::{Budget, Holder, not_acquired},
 };
 
-/// The time in which the other nodes get the close of a member.
-const CLOSE_SPREAD: Duration = Duration::from_millis(500);
+/// Java and franz-go fetch from each node again while the program works on the last response.
+const FETCHES_PER_NODE: usize = 2;
+/// A fetch that can wait for its own member ends after this part of the time for which that has had its records.
+const WAIT_DIVISOR: u32 = 4;
+
+/// The ids of a group and of its member.
+type MemberKey = (Arc<str>, Arc<str>);
 
 /// The share sessions of this node.
 #[derive(Debug)]
 pub struct Sessions {
-    partitions: Arc<SharePartitions>,
+    pub(crate) partitions: Arc<SharePartitions>,
+    claims: Arc<Claims>,
     open: Mutex<HashMap<MemberKey, Arc<Session>>>,
     next_holder: AtomicU64,
 }
@@ -55,8 +63,12 @@ pub struct Session {
     next_epoch: AtomicI32,
     /// The number of requests for records. The epoch also counts those that only acknowledge.
     fetches: AtomicUsize,
-    /// When the member has last answered a record.
-    answered_at: Mutex<Option<Instant>>,
+    /// When the member has last got a record.
+    acquired_at: Mutex<Option<Instant>>,
+    drain: Mutex<Drain>,
+    /// Whether the other nodes were asked for their suspects.
+    has_asked: AtomicBool,
+    claims: Arc<Claims>,
     is_closed: AtomicBool,
     partitions: Arc<SharePartitions>,
     /// Records are acquired under this lock, so none is acquired after the session has released its own.
@@ -76,6 +88,7 @@ impl Sessions {
     pub fn new(partitions: Arc<SharePartitions>) -> Arc<Self> {
         Arc::new(Self {
             partitions,
+            claims: Arc::default(),
             open: Mutex::default(),
             next_holder: AtomicU64::new(0),
         })
@@ -119,7 +132,10 @@ impl Sessions {
                 .unwrap_or_else(|| Holder::of_session(self.next_holder.fetch_add(1, Relaxed))),
             next_epoch: AtomicI32::new(1),
             fetches: AtomicUsize::new(0),
-            answered_at: Mutex::default(),
+            acquired_at: Mutex::default(),
+            drain: Mutex::default(),
+            has_asked: AtomicBool::new(false),
+            claims: Arc::clone(&self.claims),
             is_closed: AtomicBool::new(false),
             partitions: Arc::clone(&self.partitions),
             fetched: Mutex::default(),
@@ -188,9 +204,17 @@ fn key_of(request: &ShareRequest) -> MemberKey {
 }
 
 impl Session {
-    /// Returns the current settings of the group.
+    /// Returns the current settings of the group. With a limit for each fetch, a lock also covers the fetches that can be before it in the client.
     pub fn config(&self) -> ShareGroupConfig {
-        self.config.get(&self.partitions.context, &self.key.0)
+        let context = &self.partitions.context;
+        let mut config = self.config.get(context, &self.key.0);
+        if config.fetch_max.is_some() {
+            let fetches = FETCHES_PER_NODE * context.store.metadata.image().brokers.len().max(1);
+            config.lock_ms = config
+                .lock_ms
+                .saturating_mul(fetches.try_into().unwrap_or(i32::MAX));
+        }
+        config
     }
 
     /// Adds and removes the partitions that a ShareFetch request names. Returns all of them.
@@ -222,9 +246,6 @@ impl Session {
             acknowledgement::parse(batches, request.renews).ok_or(Kafka::InvalidRequest)?;
         // A client that closes also releases the records that it has fetched ahead.
         acks.retain(|(_, ack)| !(request.closes() && *ack == Ack::Release));
-        if acks.iter().any(|(_, ack)| *ack != Ack::Renew) {
-            *self.answered_at.lock() = Some(Instant::now());
-        }
         let share = self.partitions.get(&self.key.0, key);
         let applied = share.and_then(|share| share.acknowledge(self.holder, &acks, self.config()));
         applied.unwrap_or_else(|| Err(not_acquired(batches.first().map_or(0, |batch| batch.first))))
@@ -240,52 +261,34 @@ impl Session {
         bytes.sum::<usize>() >= wanted
     }
 
-    /// Returns the budget of a fetch. Moves partitions with lone records to the front, so that a worker that starts gets those first.
-    pub fn plan(
+    /// Returns the budget of a fetch from these partitions, and the settings for it.
+    pub async fn plan(
         &self,
-        keys: &mut [PartitionKey],
-        wanted: Budget,
-        config: &ShareGroupConfig,
-    ) -> Budget {
-        let group = &self.key.0;
-        let is_true_of = |key: &PartitionKey, test: fn(&Window) -> bool| {
-            self.partitions
-                .get(group, *key)
-                .is_some_and(|share| share.has(test))
-        };
-        let has_lone = keys
-            .iter()
-            .any(|key| is_true_of(key, Window::has_lone_records));
-        if has_lone {
-            keys.sort_by_cached_key(|key| !is_true_of(key, Window::offers_lone_record));
+        keys: &[PartitionKey],
+        mut budget: Budget,
+    ) -> (Budget, ShareGroupConfig) {
+        self.isolate(keys, &mut budget).await;
+        let config = self.config();
+        if let Some(max) = config.fetch_max {
+            (budget.records, budget.is_strict) = (budget.records.min(max), true);
         }
-        Budget {
-            records: wanted.records.min(config.fetch_max.unwrap_or(i64::MAX)),
-            is_strict: wanted.is_strict || config.fetch_max.is_some(),
-            // A record that becomes lone in this moment loses no try.
-            fetches_ahead: !has_lone
-                || self
-                    .partitions
-                    .of_group(group)
-                    .any(|share| share.has(|window| window.has_locks_of(self.holder))),
-            is_out_of_turn: has_lone && !self.has_turn(config),
-            ..wanted
-        }
+        (budget, config)
     }
 
-    /// A member that fails on one record and closes costs a record of each node a try. So the nodes take turns, each for the
-    /// duration of a lock, with the records that this has happened to.
-    fn has_turn(&self, config: &ShareGroupConfig) -> bool {
-        let store = &self.partitions.context.store;
-        let nodes = &store.metadata.image().brokers;
-        let turn =
-            usize::try_from(store.registry.now().0 / i64::from(config.lock_ms.max(1))).unwrap_or(0);
-        // The order differs between rounds, or a worker that starts at a fixed interval could always meet the same node.
-        let (count, round) = (nodes.len().max(1), turn / nodes.len().max(1));
-        nodes
-            .keys()
-            .nth((turn + round.count_ones() as usize) % count)
-            == Some(&store.registry.node_id())
+    /// Returns when a fetch without records must end, if the answers of its member could free some. Clients send them only after the response.
+    pub fn early_deadline(&self, config: &ShareGroupConfig) -> Option<Instant> {
+        let acquired_at = (*self.acquired_at.lock())?;
+        ((config.key_limit > 0 || self.is_claimed()) && self.has_locks())
+            .then(|| Instant::now() + acquired_at.elapsed() / WAIT_DIVISOR)
+    }
+
+    /// Returns whether the member has a record of its partitions on this node.
+    fn has_locks(&self) -> bool {
+        let fetched = lock_in_place(&self.fetched);
+        fetched
+            .values()
+            .flatten()
+            .any(|used| used.share.has(|window| window.has_locks_of(self.holder)))
     }
 
     /// Acquires records of a partition.
@@ -314,42 +317,24 @@ impl Session {
                 version: version.unwrap_or(0),
             }
         });
-        share.fetch(self.holder, *version, budget, config)
+        if !self.may_acquire(budget) {
+            budget.records = 0;
+        }
+        let result = share.fetch(self.holder, *version, budget, config)?;
+        if result.records.is_some() {
+            *self.acquired_at.lock() = Some(Instant::now());
+            self.drain.lock().since = None;
+        }
+        Ok(result)
     }
 
     /// Closes the session.
-    pub fn close(self: &Arc<Self>) {
+    pub fn close(&self) {
         self.is_closed.store(true, Relaxed);
         self.end();
-        let (store, here) = (&self.partitions.context.store, *self.answered_at.lock());
-        if let Some(at) = here {
-            store.closed.add(self.key.clone(), at);
-        }
-        let may_lose_try =
-            |window: &Window| window.has_lone_records() && window.has_locks_of(self.holder);
-        if !store.metadata.image().has_members()
-            || !self
-                .partitions
-                .of_group(&self.key.0)
-                .any(|share| share.has(may_lose_try))
-        {
-            return self.release_closed(here);
-        }
-        let (session, store) = (Arc::clone(self), store.clone());
-        tokio::spawn(async move {
-            sleep(CLOSE_SPREAD).await;
-            let elsewhere = store
-                .answered_elsewhere(&session.key.0, &session.key.1)
-                .await;
-            session.release_closed(here.max(elsewhere));
-        });
-    }
-
-    fn release_closed(&self, answered_at: Option<Instant>) {
         for share in self.partitions.of_group(&self.key.0) {
-            let at = answered_at.and_then(|at| (at - share.created).as_millis().try_into().ok());
             let failed = share.with_window(share.config(), |window, rules| {
-                window.close(self.holder, at, rules)
+                window.close(self.holder, rules)
             });
             for offset in failed.into_iter().flatten() {
                 info!(
@@ -357,7 +342,7 @@ impl Session {
                     topic = &*share.topic,
                     partition = share.key.index,
                     offset,
-                    "a record loses a try, because a member has closed again without answering it"
+                    "a record loses a try, because a member that had only this one has closed without answering it"
                 );
             }
         }

@@ -65,3 +65,17 @@ def test_a_busy_member_gets_nothing_more_until_it_has_the_suspect(member: tuple[
     far.send("ShareAcknowledge", {0: RELEASE}, ShareSessionEpoch=-1)
     far.disconnect()
     assert far.take() == {0: 2} and not far.fetch(wait_ms=HOUR_MS)
+
+
+@pytest.mark.parametrize("step", ["works", "has answered", "has closed", "is disconnected"])
+def test_a_member_that_ends_after_one_job_costs_the_suspect_no_try(member: tuple[Worker, Worker], step: str) -> None:
+    near, far = member
+    produce(near, 1)
+    assert near.take() == {0: 1}
+    if step != "works":
+        near.send("ShareAcknowledge", {0: ACCEPT}, ShareSessionEpoch=-1 if step == "has closed" else near.epoch)
+    if step in ("has closed", "is disconnected"):
+        near.disconnect()
+    assert not far.fetch(wait_ms=1200)
+    restart(near, far)
+    assert far.take() == {0: 1}

@@ -298,6 +298,29 @@ def test_work_turns_to_another_node_and_ends_a_command_that_has_lost_its_lock(cl
     assert not finished(cluster, name)
 
 
+def test_work_ends_a_command_before_it_runs_its_record_again(cluster: Cluster, name: str) -> None:
+    begin(cluster, name, "60s", ["a"])
+    leader = cluster.leader(name)
+    script = """trap 'echo ended; exit 1' TERM; echo started; ! mkdir "$0" || { sleep 600 & wait; }"""
+    options = "--jobs", "2", "--count", "2", "--end-on-lost-lock"
+    with running(cluster.others(leader)[0], "work", name, "-g", name, *options, "--", "sh", "-c", script, str(leader.data.parent / name)) as worker:
+        wait_until("the first try", worker.lines, WAIT_S)
+        leader.kill()
+        assert worker.end()[0] == 0 and worker.lines() == ["started", "ended", "started"]
+    leader.start()
+    assert not finished(cluster, name)
+
+
+def test_work_refuses_a_script_without_its_interpreter(cluster: Cluster, name: str) -> None:
+    script = cluster.nodes[0].data.parent / name
+    script.touch(0o755)
+    for line, named in (b"/bin/sh\r", "/bin/sh\\r"), (b" /usr/bin/env no-such-shell", "no-such-shell"):
+        script.write_bytes(b"#!" + line + b"\ntrue\n")
+        with running(cluster.nodes[0], "work", name, "-g", name, "--", str(script)) as worker:
+            code, errors = worker.end()
+        assert code == 1 and f'its interpreter "{named}" does not exist' in errors, errors
+
+
 def test_work_leaves_a_node_that_cannot_reach_a_leader(cluster: Cluster, name: str) -> None:
     begin(cluster, name, "60s", ["a"])
     leader = cluster.leader(name)

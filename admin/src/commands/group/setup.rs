@@ -187,9 +187,9 @@ pub(super) async fn run(
             "{} is a consumer group, which ignores these settings; choose another id, or use chronosctl group delete",
             escape::line(group)
         )),
-        Ok(Some(_)) if args.from.is_some() => output::note(
+        Ok(Some(_)) if args.from.is_some() || !args.topic.is_empty() => output::note(
             format,
-            "the group exists, so --from applies only to topics that it has not read; chronosctl group seek moves it",
+            "the group exists, so --topic and --from apply only to topics that it has not read; chronosctl group seek moves it",
         ),
         _ => {}
     }

@@ -1,8 +1,8 @@
 //! Runs the command for one record, and answers the delivery.
 
 use std::{
-    future::pending, os::unix::process::ExitStatusExt, process::ExitStatus, sync::Arc,
-    time::Duration,
+    collections::HashMap, future::pending, os::unix::process::ExitStatusExt, process::ExitStatus,
+    sync::Arc, time::Duration,
 };
 
 use anyhow::{Context, ensure};
@@ -11,7 +11,7 @@ use futures::FutureExt;
 use proto::admin::v1 as pb;
 use rustix::process::Signal;
 use tokio::{
-    sync::Notify,
+    sync::{Mutex, Notify, oneshot},
     time::{Instant, sleep, sleep_until, timeout, timeout_at},
 };
 use tonic::Status;
@@ -36,6 +36,30 @@ struct Outcome {
     last_errors: String,
 }
 
+/// The signals of a try.
+struct Try {
+    lost: Arc<Notify>,
+    ended: oneshot::Receiver<()>,
+}
+
+/// The latest try of each running record, by partition and offset.
+#[derive(Default)]
+pub(super) struct Tries(Mutex<HashMap<(i32, i64), Try>>);
+
+impl Tries {
+    /// Ends the earlier try of a record, and waits for its command. The new delivery proves that it has lost its lock.
+    async fn replace(&self, delivery: &pb::Delivery, new: Try) {
+        let mut all = self.0.lock().await;
+        all.retain(|_, known| Arc::strong_count(&known.lost) > 1);
+        let earlier = all.insert((delivery.partition, delivery.offset), new);
+        drop(all);
+        if let Some(earlier) = earlier {
+            earlier.lost.notify_one();
+            let _dropped = earlier.ended.await;
+        }
+    }
+}
+
 /// One try of a record.
 pub(super) struct Job {
     pub(super) worker: Arc<Worker>,
@@ -45,7 +69,7 @@ pub(super) struct Job {
 impl Job {
     /// Runs the command when a slot is free. Fails, and stops the worker, if the command would fail for all records.
     pub(super) async fn run(self) -> anyhow::Result<()> {
-        let lost = Notify::new();
+        let lost = Arc::new(Notify::new());
         let extend = async {
             sleep_until(self.extend().await).await;
             lost.notify_one();
@@ -101,7 +125,20 @@ impl Job {
     }
 
     /// Runs the command until it ends, its time is over, or its lock is `lost`.
-    async fn execute(&self, lost: &Notify) -> anyhow::Result<Outcome> {
+    async fn execute(&self, lost: &Arc<Notify>) -> anyhow::Result<Outcome> {
+        let (_running, ended) = oneshot::channel();
+        if self.worker.args.end_on_lost_lock {
+            self.worker
+                .tries
+                .replace(
+                    &self.delivery,
+                    Try {
+                        lost: Arc::clone(lost),
+                        ended,
+                    },
+                )
+                .await;
+        }
         let _slot = self.worker.slots.acquire().await?;
         if lost.notified().now_or_never().is_some() {
             return Ok(Outcome {

@@ -79,6 +79,7 @@ struct Worker {
     slots: Semaphore,
     state: watch::Sender<State>,
     delivered: Notify,
+    tries: job::Tries,
 }
 
 type Jobs = JoinSet<anyhow::Result<()>>;
@@ -101,6 +102,7 @@ async fn work(target: &Target, args: WorkArgs) -> anyhow::Result<ExitCode> {
         args,
         state: watch::Sender::new(State::Running),
         delivered: Notify::new(),
+        tries: job::Tries::default(),
     });
     let (mut signals, mut jobs) = (StopRequests::new(false)?, Jobs::new());
     let mut hangup = if is_hangup_ignored() {

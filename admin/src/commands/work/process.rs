@@ -36,24 +36,47 @@ const TAIL_BYTES: usize = 200;
 const TAIL_TIMEOUT: Duration = Duration::from_millis(200);
 /// The time between SIGTERM and SIGKILL.
 const KILL_AFTER: Duration = Duration::from_secs(5);
+/// The kernel reads so much of the first line of a script.
+const FIRST_LINE_BYTES: u64 = 256;
 
 /// Fails if a command cannot be started. A typing error must not cost a record a try.
 pub(super) fn check_program(command: &[OsString]) -> anyhow::Result<()> {
     let program = command.first().context("the command is missing")?;
-    let is_program = |path: PathBuf| {
+    let is_program = |path: &PathBuf| {
         path.metadata()
             .is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0)
     };
-    let is_found = if program.as_bytes().contains(&b'/') {
-        is_program(program.into())
-    } else {
-        env::var_os("PATH").is_none_or(|path| {
-            env::split_paths(&path).any(|folder| is_program(folder.join(program)))
-        })
+    let find = |name: &OsStr| {
+        if name.as_bytes().contains(&b'/') {
+            return Some(name.into()).filter(is_program);
+        }
+        let folders = env::var_os("PATH").unwrap_or_else(|| "/bin:/usr/bin".into());
+        env::split_paths(&folders)
+            .map(|folder| folder.join(name))
+            .find(is_program)
+    };
+    let path = find(program).with_context(|| format!("cannot run {}: it does not exist or is not executable; for a line of the shell, write -- sh -c 'LINE'", program.display()))?;
+    let mut start = Vec::new();
+    // A program need not be readable.
+    let _read =
+        File::open(path).and_then(|file| file.take(FIRST_LINE_BYTES).read_to_end(&mut start));
+    let start = String::from_utf8_lossy(&start);
+    let line = start
+        .strip_prefix("#!")
+        .and_then(|rest| rest.split('\n').next())
+        .unwrap_or_default();
+    let interpreter = match line
+        .split([' ', '\t'])
+        .filter(|word| !word.is_empty())
+        .collect::<Vec<_>>()[..]
+    {
+        ["/usr/bin/env", name] if !name.starts_with('-') => name,
+        [name, ..] => name,
+        [] => return Ok(()),
     };
     ensure!(
-        is_found,
-        "cannot run {}: it does not exist or is not executable; for a line of the shell, write -- sh -c 'LINE'",
+        find(interpreter.as_ref()).is_some(),
+        "cannot run {}: its interpreter {interpreter:?} does not exist; fix its first line, and save it with Unix line endings",
         program.display()
     );
     Ok(())

@@ -3,7 +3,11 @@
 //! The node of the suspect *claims* the member on all nodes, which then give it nothing else. It repeats that until the member has answered all
 //! its records. A claim ends by itself.
 
-use std::{collections::HashMap, sync::atomic::Ordering::Relaxed, time::Duration};
+use std::{
+    collections::{HashMap, VecDeque},
+    sync::atomic::Ordering::Relaxed,
+    time::Duration,
+};
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -15,8 +19,10 @@ use crate::{queries::Query, window::Budget};
 
 /// Within this time, a program has the suspect, so that later records cannot pass it.
 const CLAIM_DURATION: Duration = Duration::from_secs(1);
-/// A member whose records have just ended may be closing, with a fetch still open.
-const IDLE_TIME: Duration = Duration::from_secs(1);
+/// A member that has had records may be about to close, with a fetch still open. It must wait so long for a suspect.
+const IDLE_TIME: Duration = Duration::from_secs(3);
+/// So many closed sessions are remembered. Their members are about to close on the other nodes.
+const CLOSED_MAX: usize = 1_000;
 /// How often a waiting fetch repeats its claim, or looks whether that of another node has ended.
 const CLAIM_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -28,14 +34,25 @@ pub(crate) struct Claim {
     node: i32,
 }
 
-/// The claim for each member, with its end. The member may have no session here yet.
+/// Knows members that may have no session here.
 #[derive(Debug, Default)]
-pub(super) struct Claims(Mutex<HashMap<MemberKey, (Claim, Instant)>>);
+pub(super) struct Claims {
+    /// The claim for each member, with its end.
+    current: Mutex<HashMap<MemberKey, (Claim, Instant)>>,
+    /// The members whose sessions have ended. The latest are first.
+    closed: Mutex<VecDeque<MemberKey>>,
+}
 
 impl Claims {
+    pub(super) fn on_end(&self, member: &MemberKey) {
+        let mut closed = self.closed.lock();
+        closed.push_front(member.clone());
+        closed.truncate(CLOSED_MAX);
+    }
+
     /// Sets or renews a claim. Returns false if another node has a greater one.
     fn set(&self, member: &MemberKey, claim: Claim) -> bool {
-        let (mut all, now) = (self.0.lock(), Instant::now());
+        let (mut all, now) = (self.current.lock(), Instant::now());
         all.retain(|_, (_, end)| *end > now);
         let wins = all
             .get(member)
@@ -48,39 +65,58 @@ impl Claims {
 
     /// Returns the node that has claimed a member.
     fn node_of(&self, member: &MemberKey) -> Option<i32> {
-        let (claim, end) = *self.0.lock().get(member)?;
+        let (claim, end) = *self.current.lock().get(member)?;
         (end > Instant::now()).then_some(claim.node)
     }
 }
 
+/// The state of a member on a node. In the cluster, it is the highest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum Activity {
+    /// It has had no record.
+    New,
+    Idle,
+    /// It has records, or another node has claimed it.
+    Busy,
+}
+
 /// The wait of a suspect until a member has answered its other records.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Drain {
-    pub(super) since: Option<Instant>,
-    /// When the member was last seen with a record.
-    busy_at: Option<Instant>,
+    since: Instant,
+    idle_since: Instant,
 }
 
 impl Drain {
+    fn new(now: Instant) -> Self {
+        Self {
+            since: now,
+            idle_since: now,
+        }
+    }
+
     /// Notes the result of a claim. Returns whether the member gets the suspect now.
-    fn is_over(&mut self, wins: bool, is_busy: bool, lock: Duration) -> bool {
-        let now = Instant::now();
-        self.since = wins.then(|| self.since.unwrap_or(now));
-        self.busy_at = is_busy.then_some(now).or(self.busy_at);
+    fn is_over(&mut self, activity: Activity, now: Instant, lock: Duration) -> bool {
+        if activity == Activity::Busy {
+            self.idle_since = now;
+        }
         // Only renewed locks last longer, and they may never end.
-        self.since.is_some_and(|since| {
-            self.busy_at.is_none_or(|at| now - at >= IDLE_TIME) || now - since > lock + IDLE_TIME
-        })
+        activity == Activity::New || now >= self.idle_since.min(self.since + lock) + IDLE_TIME
     }
 }
 
 impl Sessions {
-    /// Applies the claim of another node. Returns whether it wins, and the member has no record here.
-    pub(crate) fn claim(&self, group: &str, member: &str, claim: Claim) -> bool {
+    /// Applies the claim of another node.
+    pub(crate) fn claim(&self, group: &str, member: &str, claim: Claim) -> Activity {
         let key = (group.into(), member.into());
         let wins = self.claims.set(&key, claim);
         let session = self.open.lock().get(&key).cloned();
-        wins && session.is_none_or(|session| !session.has_locks())
+        match session {
+            _ if !wins => Activity::Busy,
+            Some(session) => session.activity(),
+            None if self.claims.closed.lock().contains(&key) => Activity::Idle,
+            None => Activity::New,
+        }
     }
 
     /// Returns the claim that this node would make for a new member.
@@ -114,26 +150,41 @@ impl Session {
             .iter()
             .filter_map(|key| Some((self.partitions.get(group, *key)?.next_suspect()?, *key)));
         let Some(((closes, offset), key)) = suspects.max() else {
-            self.drain.lock().since = None;
+            *self.drain.lock() = None;
             return;
         };
         let claim = Claim {
             closes,
             node: store.registry.node_id(),
         };
-        let (are_idle, is_complete) = store
-            .ask_others::<bool>(&Query::Claim(group.to_string(), member.to_string(), claim))
+        let (elsewhere, is_complete) = store
+            .ask_others::<Activity>(&Query::Claim(group.to_string(), member.to_string(), claim))
             .await;
-        let is_busy = are_idle.contains(&false) || self.has_locks();
-        let wins = self.claims.set(&self.key, claim);
-        if !self
-            .drain
-            .lock()
-            .is_over(wins, is_busy, self.config().lock_duration())
+        let activity = elsewhere.into_iter().fold(self.activity(), Ord::max);
+        let (wins, now, lock) = (
+            self.claims.set(&self.key, claim),
+            Instant::now(),
+            self.config().lock_duration(),
+        );
+        let mut drain = self.drain.lock();
+        drain.take_if(|_| !wins);
+        if !drain
+            .get_or_insert(Drain::new(now))
+            .is_over(activity, now, lock)
         {
             budget.records = 0;
         }
         (budget.suspect, budget.is_isolated) = (Some((key, offset)), is_complete);
+    }
+
+    fn activity(&self) -> Activity {
+        if self.has_locks() {
+            Activity::Busy
+        } else if self.acquired_at.lock().is_some() || self.ended.is_cancelled() {
+            Activity::Idle
+        } else {
+            Activity::New
+        }
     }
 
     /// Returns whether the claim for the member fits a budget: none for other records, and that of this node for a suspect.
@@ -158,22 +209,23 @@ impl Session {
 mod tests {
     use super::*;
 
-    #[tokio::test(start_paused = true)]
-    async fn a_suspect_waits_until_its_member_stays_idle_or_renews_locks() {
-        let (idle, busy, lost) = ((true, false), (true, true), (false, true));
-        for claims in [
-            &[idle][..],
-            &[busy, idle, idle],
-            &[busy; 6],
-            &[busy, busy, lost, busy, busy, busy, busy, busy, busy],
+    #[test]
+    fn only_a_new_member_gets_a_suspect_at_once() {
+        use Activity::{Busy, Idle, New};
+        for seen in [
+            &[New][..],
+            &[Idle; 3],
+            &[Idle, Busy, Idle, Idle],
+            &[Busy; 7],
         ] {
-            let mut drain = Drain::default();
-            for (index, (wins, is_busy)) in claims.iter().enumerate() {
+            let mut now = Instant::now();
+            let mut drain = Drain::new(now);
+            for (index, activity) in seen.iter().enumerate() {
                 assert_eq!(
-                    drain.is_over(*wins, *is_busy, IDLE_TIME),
-                    index + 1 == claims.len()
+                    drain.is_over(*activity, now, 2 * IDLE_TIME),
+                    index + 1 == seen.len()
                 );
-                tokio::time::advance(IDLE_TIME / 2).await;
+                now += IDLE_TIME / 2;
             }
         }
     }

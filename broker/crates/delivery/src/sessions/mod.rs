@@ -65,7 +65,7 @@ pub struct Session {
     fetches: AtomicUsize,
     /// When the member has last got a record.
     acquired_at: Mutex<Option<Instant>>,
-    drain: Mutex<Drain>,
+    drain: Mutex<Option<Drain>>,
     /// Whether the other nodes were asked for their suspects.
     has_asked: AtomicBool,
     claims: Arc<Claims>,
@@ -171,6 +171,7 @@ impl Sessions {
 
     async fn remove_at_end(self: Arc<Self>, session: Arc<Session>) {
         session.ended.cancelled().await;
+        self.claims.on_end(&session.key);
         {
             let mut open = self.open.lock();
             match open.get(&session.key) {
@@ -323,7 +324,7 @@ impl Session {
         let result = share.fetch(self.holder, *version, budget, config)?;
         if result.records.is_some() {
             *self.acquired_at.lock() = Some(Instant::now());
-            self.drain.lock().since = None;
+            *self.drain.lock() = None;
         }
         Ok(result)
     }

@@ -50,8 +50,11 @@ impl<'a> KeyReader<'a> {
         let (mut images, mut checked_at) =
             (self.share.context.store.metadata.watch(), Instant::now());
         loop {
-            if self.share.config().key_limit == 0 && images.changed().await.is_ok() {
-                continue;
+            if self.share.config().key_limit == 0 {
+                self.share.recent.clear();
+                if images.changed().await.is_ok() {
+                    continue;
+                }
             }
             let error = self.round().await.err();
             *self.share.key_error.lock() = error;
@@ -60,6 +63,8 @@ impl<'a> KeyReader<'a> {
             }
             if checked_at.elapsed() >= CHECK_INTERVAL && !self.wants_keys() {
                 checked_at = Instant::now();
+                // Only partitions at work take memory for batches.
+                self.share.recent.clear();
                 self.name_longest_queue();
             }
         }
@@ -119,6 +124,7 @@ impl<'a> KeyReader<'a> {
                     break;
                 };
                 (self.last, read_to) = (self.hash(reader, from, &found)?, found.offsets.end);
+                share.recent.add(found);
             }
             let batch = copy.as_ref().unwrap_or(&self.last);
             share.with_window(config, |window, rules| {

@@ -20,6 +20,7 @@ mod parking_groups;
 mod partitions;
 mod queries;
 mod reader;
+mod recent_batches;
 mod redrive;
 mod sessions;
 mod share_partition;

@@ -25,7 +25,7 @@ const READ_BYTES: usize = 64 << 10;
 const TOTAL_BYTES_MAX: usize = 8 << 20;
 
 /// The next batch of a log, or a span without any.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Found {
     /// The offsets of the batch. Those between the wanted offset and their start have no records.
     pub(crate) offsets: Range<i64>,
@@ -89,6 +89,11 @@ impl<'a> Reader<'a> {
     /// Returns the end of the records that can be read.
     pub(crate) fn end(&self) -> i64 {
         self.offsets.end(self.upto).0
+    }
+
+    /// Returns whether an offset is between the start of the log and that end.
+    pub(crate) fn can_read(&self, offset: i64) -> bool {
+        (self.offsets.log_start.0..self.end()).contains(&offset)
     }
 
     /// Returns the offset at which a new group begins. Blocks on the disk.

@@ -29,6 +29,7 @@ use crate::{
     acknowledgement::Ack,
     context::{CachedConfig, DeliveryContext},
     reader::{Found, Reader},
+    recent_batches::RecentBatches,
     unconfirmed::Unconfirmed,
     window::{Budget, Holder, Rules, Window},
 };
@@ -117,6 +118,7 @@ pub(crate) struct SharePartition {
     pub(crate) writing_since: Mutex<Option<Instant>>,
     /// Why the last read of keys has failed.
     pub(crate) key_error: Mutex<Option<Kafka>>,
+    pub(crate) recent: RecentBatches,
     /// Held by a redrive from its look at the dead letters until its commit.
     pub(crate) redriving: tokio::sync::Mutex<()>,
     /// Wakes the writer.
@@ -144,6 +146,7 @@ impl SharePartition {
             overdue: Mutex::default(),
             writing_since: Mutex::default(),
             key_error: Mutex::default(),
+            recent: RecentBatches::default(),
             redriving: tokio::sync::Mutex::default(),
             changed: Notify::new(),
             stored: watch::Sender::default(),
@@ -300,7 +303,7 @@ impl SharePartition {
                 if budget.records > 0 && !budget.is_used {
                     self.on_demand(window, rules);
                 }
-                let read = acquired.fill(window, &mut reader, holder, budget, rules);
+                let read = acquired.fill(window, &mut reader, &self.recent, holder, budget, rules);
                 if let (Err(_), Some((_, offset))) = (read, budget.suspect) {
                     window.forget_closes(offset);
                 }
@@ -329,6 +332,7 @@ impl Acquired {
         &mut self,
         window: &mut Window,
         reader: &mut Reader<'_>,
+        recent: &RecentBatches,
         holder: Holder,
         budget: &mut Budget,
         rules: &Rules,
@@ -341,7 +345,8 @@ impl Acquired {
             && let copy = window.copy_of(from)
             // A batch of the log can begin before a copy, and those of a response must ascend.
             && (copy.is_some() || !has_copy)
-            && let Some(found) = copy.as_ref().map_or_else(|| reader.next(from), |copy| Ok(Some(Found::of_copy(copy))))?
+            && let known = copy.as_deref().map(Found::of_copy).or_else(|| recent.get(from, reader))
+            && let Some(found) = known.map_or_else(|| reader.next(from), |found| Ok(Some(found)))?
             && (found
                 .batch
                 .as_ref()

@@ -13,7 +13,8 @@ from share_groups.steps import in_sync, produce
 from share_groups.test_retries import HOUR_MS, SETTINGS, ctl
 from share_groups.worker import ACCEPT, RELEASE, Worker
 
-pytestmark = pytest.mark.cluster(SETTINGS)
+# A claim lasts a second, and a node must respond to it in half of that.
+pytestmark = [pytest.mark.cluster(SETTINGS), pytest.mark.alone]
 
 
 def restart(*sessions: Worker) -> None:

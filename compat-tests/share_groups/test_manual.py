@@ -22,7 +22,7 @@ ENVIRONMENT = {**os.environ, "NODE_PATH": f"{INSTALLED}/node/node_modules", "PAT
 COMMANDS = {"python": [sys.executable, "-u"], "java": ["java", "-cp", f"{INSTALLED}/java/deps/*"], "js": ["node"], "go": []}
 # The jobs that a client has at once take longer than a lock.
 SLOW_JOBS = {"python": ("  # the job", "; __import__('time').sleep(1)"), "java": ("// the job", "java.util.concurrent.locks.LockSupport.parkNanos(1_000_000_000);"),
-             "js": ("console.log(value.toString())", "(console.log(value.toString()), new Promise((done) => setTimeout(done, 3000)))"),
+             "js": ("console.log(value.toString())", "(console.log(value.toString()), new Promise((done) => setTimeout(done, 4000)))"),
              "go": ("return nil", "time.Sleep(time.Second); return nil")}
 
 
@@ -42,7 +42,7 @@ def test_the_worker_of_the_manual_does_slow_jobs_once_and_releases_a_failing_one
     if language == "go":
         subprocess.run(["go", "build", "-o", scratch / "worker", program], cwd=REPOSITORY / "compat-tests/suites/go", env=ENVIRONMENT, check=True)
         program = scratch / "worker"
-    node.ctl("group", "setup", language, "--topic", "mails", "--per-fetch", "1", "--tries", "2", "--lock", "2s").check_returncode()
+    node.ctl("group", "setup", language, "--topic", "mails", "--per-fetch", "1", "--tries", "2", "--lock", "3s").check_returncode()
     with subprocess.Popen([*COMMANDS[language], program], cwd=REPOSITORY, env=ENVIRONMENT, stdout=subprocess.PIPE, text=True) as worker:
         try:
             wait_until(f"{language} accepts the records", lambda: [row["lag"] for row in node.rows("group", "describe", language)] == [0] * 3, WAIT_S, 0.2)

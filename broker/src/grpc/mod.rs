@@ -131,6 +131,7 @@ impl Services {
 /// serves Kafka clients, is busy. `local` is set when the services exist.
 pub async fn serve(
     listener: TcpListener,
+    of_nodes: mpsc::Receiver<security::tls::Stream>,
     broker: Arc<Broker>,
     local: Arc<SetOnce<LocalApi>>,
     port: Handle,
@@ -212,10 +213,7 @@ pub async fn serve(
     };
     let sources = Connections {
         clients: Acceptor::new(listener, &broker.auth.listeners.grpc),
-        nodes: match &broker.member {
-            Some(member) => member.grpc_connections(),
-            None => mpsc::channel(1).1,
-        },
+        nodes: of_nodes,
     };
     let calls = Calls { routes, streams };
     // Nothing else sets it.

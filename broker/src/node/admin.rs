@@ -6,6 +6,7 @@ use std::{io, sync::Arc};
 use tokio::{
     net::TcpListener,
     runtime::{Handle, Runtime},
+    sync::mpsc,
     task::JoinHandle,
 };
 use tokio_util::sync::CancellationToken;
@@ -50,9 +51,15 @@ impl AdminThreads {
         let (port, runtime) = (Handle::current(), self.0.as_ref()?);
         let local = Arc::default();
         let console = console::routes(&broker, Arc::clone(&local), runtime.handle().clone());
+        // On a busy machine, the threads can begin after the node has become a leader. Connections must wait for them.
+        let of_nodes = match &broker.member {
+            Some(member) => member.grpc_connections(),
+            None => mpsc::channel(1).1,
+        };
         let serving = async move {
             let _watched = storage::tasks::watch("serving the gRPC API");
-            if let Err(error) = grpc::serve(listener, broker, local, port, stopped).await {
+            if let Err(error) = grpc::serve(listener, of_nodes, broker, local, port, stopped).await
+            {
                 error!(%error, "the gRPC server stopped; restart the node");
             }
         };

@@ -14,7 +14,7 @@ use tokio::{
     signal::unix::{SignalKind, signal},
     sync::{Notify, Semaphore, watch},
     task::JoinSet,
-    time::{sleep, timeout},
+    time::{Instant, sleep, timeout},
 };
 use tonic::{Code, Streaming};
 
@@ -29,6 +29,8 @@ const RETRY_AFTER: Duration = Duration::from_millis(500);
 const QUIET_FOR: Duration = Duration::from_millis(500);
 /// After `QUIET_FOR`, a worker ends its stream when no delivery has arrived for this long, at the latest when all credits are used.
 const QUIET_AFTER_DELIVERY: Duration = Duration::from_millis(100);
+/// How long a node may refuse a subscription before the next one is tried.
+const SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Signals within this time count as one: timeout(1) signals its command, and then their process group.
 const SAME_SIGNAL_WITHIN: Duration = Duration::from_millis(100);
 
@@ -234,13 +236,17 @@ async fn subscribe(
     nodes: &Nodes,
     request: &pb::SubscribeRequest,
 ) -> anyhow::Result<Streaming<pb::SubscribeResponse>> {
-    let mut has_warned = false;
+    let (mut has_warned, mut since) = (false, Instant::now());
     loop {
         match nodes
             .call(|mut client| async move { client.subscribe(request.clone()).await })
             .await
         {
             Err(status) if grpc::is_lost(&status) => {
+                if since.elapsed() >= SUBSCRIBE_TIMEOUT {
+                    Box::pin(nodes.on_stream_error(&status)).await;
+                    since = Instant::now();
+                }
                 if !std::mem::replace(&mut has_warned, true) {
                     warnings::warn(&format!("waiting for the node: {}", grpc::to_error(status)));
                 }

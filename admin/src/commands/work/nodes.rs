@@ -76,7 +76,7 @@ impl Nodes {
         }
     }
 
-    /// Turns to the next node if the current one has ended a stream that it cannot serve, for example without a link to a leader.
+    /// Turns to the next node if the current one cannot begin or continue a stream, for example without a link to a leader or coordinator.
     pub(super) async fn on_stream_error(&self, status: &Status) {
         let last = self.current.borrow().0.clone();
         if grpc::is_lost(status)

@@ -75,7 +75,7 @@ SHARE_GROUPS = [
       for path, kafka, chronos in (("[0].LastOffset", "2", "5"), ("[1]", "{'FirstOffset': 3, 'LastOffset': 5,*", "<absent>"))),
     Difference("ShareFetch", "full-window", "*.Responses[0]", "only unfinished records count towards share.partition.max.record.locks"),
     *(Difference("Share*", case, "*.Records*", "a retry is cut out of its batch") for case in ("suspects", "each-its-own")),
-    Difference("ShareFetch", "closed-session", "*.DeliveryCount", "records that a closing consumer has not acknowledged do not count as delivered", "2", "1"),
+    Difference("ShareFetch", "closed-session", "*.DeliveryCount", "the first two consumers that close without acknowledging a record cost it no try", "2", "1"),
     Difference("ShareFetch", "closed-session", "2.*.Records[*]", ALONE, "*", "<absent>"),
     Difference("ShareFetch", "closed-session", "2.*.LastOffset", ALONE, "5", "0"),
     Difference("Share*", "*", "*.CurrentLeader.Leader*", "a refused acknowledgement names no leader; franz-go 1.21 follows Kafka's zeros to a node 0", "0", "-1"),

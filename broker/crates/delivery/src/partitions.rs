@@ -72,8 +72,21 @@ impl SharePartitions {
 
     /// Returns the share partitions of a group in their current leader epochs.
     pub(crate) fn of_group(&self, group: &str) -> impl Iterator<Item = Arc<SharePartition>> {
-        let all = self.by_group.lock().get(group).cloned().unwrap_or_default();
-        all.into_values().filter(|share| share.source().is_some())
+        self.select(group, |_| true)
+    }
+
+    /// Returns the share partitions of a group that pass a test, which must not wait.
+    pub(crate) fn select(
+        &self,
+        group: &str,
+        test: impl Fn(&SharePartition) -> bool,
+    ) -> impl Iterator<Item = Arc<SharePartition>> {
+        let by_group = self.by_group.lock();
+        let all = by_group.get(group).into_iter().flat_map(HashMap::values);
+        let selected: Vec<_> = all.filter(|share| test(share)).cloned().collect();
+        selected
+            .into_iter()
+            .filter(|share| share.source().is_some())
     }
 
     /// Returns a share partition of the current leader epoch, and begins to load it if there is none.

@@ -2,7 +2,10 @@
 
 use std::{
     ops::Range,
-    sync::{Arc, Weak},
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
@@ -110,6 +113,8 @@ pub(crate) struct SharePartition {
     pub(crate) created: Instant,
     /// `None` before the load and after the end.
     pub(crate) window: Mutex<Option<Window>>,
+    /// A copy of [`Window::has_lone_records`], which each fetch reads without the lock.
+    has_lone_records: AtomicBool,
     /// Delays a planned change of the leader. It changes under the lock of the window.
     pub(crate) permit: Mutex<Option<WorkPermit>>,
     /// A confirmation of the leader that must arrive before more records are handed out.
@@ -142,6 +147,7 @@ impl SharePartition {
             source: Arc::downgrade(source),
             created: Instant::now(),
             window: Mutex::default(),
+            has_lone_records: AtomicBool::new(false),
             permit: Mutex::default(),
             overdue: Mutex::default(),
             writing_since: Mutex::default(),
@@ -221,6 +227,8 @@ impl SharePartition {
             self.stored.send_modify(|_| {});
         }
         let result = work(window, &rules);
+        self.has_lone_records
+            .store(window.has_lone_records(), Relaxed);
         if !window.has_locks() && !window.has_changes() {
             *self.permit.lock() = None;
         }
@@ -237,9 +245,12 @@ impl SharePartition {
             .is_some_and(test)
     }
 
+    pub(crate) fn has_lone_records(&self) -> bool {
+        self.has_lone_records.load(Relaxed)
+    }
+
     /// Returns the closes and the offset of the suspect that a member could get now.
     pub(crate) fn next_suspect(&self) -> Option<(u8, i64)> {
-        self.has(Window::has_lone_records).then_some(())?;
         self.writing_since
             .lock()
             .is_none_or(|since| since.elapsed() < SLOW_WRITE)

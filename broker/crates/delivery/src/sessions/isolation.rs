@@ -15,7 +15,7 @@ use storage::units::PartitionKey;
 use tokio::time::Instant;
 
 use super::{MemberKey, Session, Sessions};
-use crate::{queries::Query, window::Budget};
+use crate::{queries::Query, share_partition::SharePartition, window::Budget};
 
 /// Within this time, a program has the suspect, so that later records cannot pass it.
 const CLAIM_DURATION: Duration = Duration::from_secs(1);
@@ -53,10 +53,12 @@ impl Claims {
     /// Sets or renews a claim. Returns false if another node has a greater one.
     fn set(&self, member: &MemberKey, claim: Claim) -> bool {
         let (mut all, now) = (self.current.lock(), Instant::now());
-        all.retain(|_, (_, end)| *end > now);
+        if !all.contains_key(member) {
+            all.retain(|_, (_, end)| *end > now);
+        }
         let wins = all
             .get(member)
-            .is_none_or(|(other, _)| other.node == claim.node || *other < claim);
+            .is_none_or(|(other, end)| *end <= now || other.node == claim.node || *other < claim);
         if wins {
             all.insert(member.clone(), (claim, now + CLAIM_DURATION));
         }
@@ -84,24 +86,29 @@ pub(crate) enum Activity {
 #[derive(Debug)]
 pub(super) struct Drain {
     since: Instant,
-    idle_since: Instant,
+    /// The first claim that found the member without records. It can have answered just before.
+    idle_since: Option<Instant>,
 }
 
 impl Drain {
     fn new(now: Instant) -> Self {
         Self {
             since: now,
-            idle_since: now,
+            idle_since: None,
         }
     }
 
     /// Notes the result of a claim. Returns whether the member gets the suspect now.
     fn is_over(&mut self, activity: Activity, now: Instant, lock: Duration) -> bool {
-        if activity == Activity::Busy {
-            self.idle_since = now;
+        match activity {
+            Activity::New => true,
+            Activity::Idle => now >= *self.idle_since.get_or_insert(now) + IDLE_TIME,
+            Activity::Busy => {
+                self.idle_since = None;
+                // Only renewed locks last longer, and they may never end.
+                now >= self.since + lock + IDLE_TIME
+            }
         }
-        // Only renewed locks last longer, and they may never end.
-        activity == Activity::New || now >= self.idle_since.min(self.since + lock) + IDLE_TIME
     }
 }
 
@@ -123,7 +130,7 @@ impl Sessions {
     pub(crate) fn next_claim(&self, group: &str) -> Option<Claim> {
         let (closes, _) = self
             .partitions
-            .of_group(group)
+            .select(group, SharePartition::has_lone_records)
             .filter_map(|share| share.next_suspect())
             .max()?;
         Some(Claim {
@@ -146,9 +153,12 @@ impl Session {
                 self.claims.set(&self.key, claim);
             }
         }
-        let suspects = keys
-            .iter()
-            .filter_map(|key| Some((self.partitions.get(group, *key)?.next_suspect()?, *key)));
+        let suspects = self
+            .partitions
+            .select(group, |share| {
+                share.has_lone_records() && keys.contains(&share.key)
+            })
+            .filter_map(|share| Some((share.next_suspect()?, share.key)));
         let Some(((closes, offset), key)) = suspects.max() else {
             *self.drain.lock() = None;
             return;
@@ -215,7 +225,8 @@ mod tests {
         for seen in [
             &[New][..],
             &[Idle; 3],
-            &[Idle, Busy, Idle, Idle],
+            &[Idle, Busy, Idle, Idle, Idle],
+            &[Busy, Busy, Busy, Busy, Busy, Busy, Idle, Idle, Idle],
             &[Busy; 7],
         ] {
             let mut now = Instant::now();

@@ -283,13 +283,12 @@ impl Session {
             .then(|| Instant::now() + acquired_at.elapsed() / WAIT_DIVISOR)
     }
 
-    /// Returns whether the member has a record of its partitions on this node.
+    /// Returns whether the member has a record on this node, also of a partition that it does not fetch any more.
     fn has_locks(&self) -> bool {
-        let fetched = lock_in_place(&self.fetched);
-        fetched
-            .values()
-            .flatten()
-            .any(|used| used.share.has(|window| window.has_locks_of(self.holder)))
+        let _no_fetch = lock_in_place(&self.fetched);
+        self.partitions
+            .of_group(&self.key.0)
+            .any(|share| share.has(|window| window.has_locks_of(self.holder)))
     }
 
     /// Acquires records of a partition.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 import uuid
 
 import pytest
@@ -15,15 +16,14 @@ from share_groups.worker import ACCEPT, RELEASE, Worker
 
 # A claim lasts a second, and a node must respond to it in half of that.
 pytestmark = [pytest.mark.cluster(SETTINGS), pytest.mark.alone]
+SLOW_JOB_S = 4
 
 
 def restart(*sessions: Worker) -> None:
     """Closes the sessions of a member, and makes them those of a new one."""
     member = str(uuid.uuid4())
     for session in sessions:
-        if session.connection:
-            session.send("ShareAcknowledge", {}, ShareSessionEpoch=-1)
-        session.disconnect()
+        session.close()
         session.id = member
 
 
@@ -80,3 +80,20 @@ def test_a_member_that_ends_after_one_job_costs_the_suspect_no_try(member: tuple
     assert not far.fetch(wait_ms=1200)
     restart(near, far)
     assert far.take() == {0: 1}
+
+
+def test_the_time_of_a_slow_job_does_not_count_as_idle(member: tuple[Worker, Worker]) -> None:
+    near, far = member
+    produce(near, 1)
+    assert near.take() == {0: 1} and not far.fetch()
+    time.sleep(SLOW_JOB_S)
+    near.acknowledge({0: ACCEPT})
+    assert not far.fetch()
+
+
+def test_a_member_is_busy_with_a_record_of_a_partition_that_it_has_lost(member: tuple[Worker, Worker]) -> None:
+    near, far = member
+    produce(near, 1)
+    assert near.take() == {0: 1}
+    near.send("ShareFetch", {}, Topics=[], ForgottenTopicsData=[{"TopicId": near.topic_id, "Partitions": [0]}])
+    assert not far.fetch(wait_ms=SLOW_JOB_S * 1000)

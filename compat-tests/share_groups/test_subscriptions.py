@@ -23,6 +23,7 @@ from harness.node import Node
 from harness.waiting import WAIT_S, wait_until
 from share_groups import steps
 from share_groups.steps import SETTINGS, STATE, in_sync
+from share_groups.worker import Worker
 
 pytestmark = pytest.mark.cluster(SETTINGS, cuttable=True)
 
@@ -321,10 +322,14 @@ def test_work_refuses_a_script_without_its_interpreter(cluster: Cluster, name: s
         assert code == 1 and f'its interpreter "{named}" does not exist' in errors, errors
 
 
-def test_work_leaves_a_node_that_cannot_reach_a_leader(cluster: Cluster, name: str) -> None:
-    begin(cluster, name, "60s", ["a"])
-    leader = cluster.leader(name)
-    first, second = cluster.others(leader)
+@pytest.mark.parametrize("is_coordinator", [False, True])
+def test_work_leaves_a_node_that_cannot_reach_a_leader(cluster: Cluster, name: str, is_coordinator: bool) -> None:
+    begin(cluster, name, "60s")
+    coordinator = cluster.node(Worker(cluster, name).ask_all("FindCoordinator", 3, {"Key": name})["NodeId"])
+    first, other = cluster.others(coordinator)
+    leader, second = (coordinator, other) if is_coordinator else (other, coordinator)
+    wait_until("the preferred replica leads", lambda: cluster.leader(name, leader.number - 1) == leader, WAIT_S)
+    send_all(cluster.bootstrap, name, ["a"], leader.number - 1, WAIT_S)
     cluster.cut((first.number, leader.number, "replay_jobs"))
     with running(SimpleNamespace(data=first.data, grpc=f"{first.grpc},{second.grpc}"), "work", name, "-g", name, "--count", "1", "--", "true") as worker:
         code, errors = worker.end()

@@ -72,6 +72,12 @@ class Worker:
             self.connection.close()
         self.connection, self.epoch = None, 0
 
+    def close(self) -> None:
+        """Closes the session, if there is one."""
+        if self.connection:
+            self.send("ShareAcknowledge", {}, ShareSessionEpoch=-1)
+        self.disconnect()
+
     def send(self, api: str, acks: dict[int, int], **more: Any) -> list[Any]:
         """Sends the next request of the session. After an error, the next one opens a session with the leader."""
         batches = [{"FirstOffset": offset, "LastOffset": offset, "AcknowledgeTypes": [ack]} for offset, ack in sorted(acks.items())]

@@ -28,13 +28,13 @@ use crate::{
 };
 
 /// The pauses between requests while a broker is not ready.
-const RETRY: Retry = Retry::every(Duration::from_millis(100));
+pub(super) const RETRY: Retry = Retry::every(Duration::from_millis(100));
 
 /// How long a broker may take to create a topic. Until then, Apache Kafka returns `UNKNOWN_TOPIC_OR_PARTITION`.
 const CREATION_TIMEOUT: Duration = Duration::from_millis(800);
 
 /// How long a lost broker may stay in the metadata.
-const LOSS_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const LOSS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A partition of a topic.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

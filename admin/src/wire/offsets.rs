@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
+use kafka_protocol::error::ResponseError as Kafka;
 use kafka_protocol::messages::{
     ListOffsetsRequest, OffsetForLeaderEpochRequest,
     list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
@@ -10,7 +11,7 @@ use kafka_protocol::messages::{
 
 use super::{
     Cluster, Code, TopicPartition,
-    cluster::{leaders_of, partitions_of},
+    cluster::{LOSS_TIMEOUT, RETRY, leaders_of, partitions_of},
     topic,
 };
 
@@ -34,6 +35,31 @@ impl Cluster {
     /// Returns offsets of partitions: at [`EARLIEST`], at [`LATEST`], or of the first record at or after a time, -1 if there is none. Leaves out
     /// partitions that do not exist, have no leader, or that the user may not describe.
     pub async fn offsets(
+        &mut self,
+        asked: &[(TopicPartition, i64)],
+    ) -> anyhow::Result<HashMap<TopicPartition, Result<i64, Code>>> {
+        // The metadata names a leader before that has opened its partition.
+        let is_early = |code: Code| {
+            matches!(
+                code.error(),
+                Some(
+                    Kafka::NotLeaderOrFollower
+                        | Kafka::UnknownTopicOrPartition
+                        | Kafka::OffsetNotAvailable
+                        | Kafka::LeaderNotAvailable
+                )
+            )
+        };
+        let mut retry = RETRY.within(LOSS_TIMEOUT);
+        loop {
+            let offsets = self.list_offsets(asked).await?;
+            if !offsets.values().any(|offset| offset.is_err_and(is_early)) || !retry.pause().await {
+                return Ok(offsets);
+            }
+        }
+    }
+
+    async fn list_offsets(
         &mut self,
         asked: &[(TopicPartition, i64)],
     ) -> anyhow::Result<HashMap<TopicPartition, Result<i64, Code>>> {

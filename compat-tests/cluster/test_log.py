@@ -46,7 +46,7 @@ def test_a_leader_that_is_killed_and_returns_has_a_few_lines(cluster: Cluster, c
     cluster.in_sync()
     marks = {node: len(node.log()) for node in cluster.nodes}
     lost.kill()
-    why = f'why="node {lost.number} is lost: it (refuses connections|does not respond)" count={count} partitions="orders-0 \\(epoch 1\\), orders-1'
+    why = f'why="node {lost.number} is lost: it (refuses connections|does not respond)" count={count} partitions="orders-0 \\(epoch \\d+\\), orders-1'
     wait_for_line(controller, f"leader changed from={lost.number} to={other.number} {why}", marks[controller])
     wait_for_line(controller, f"replica left the ISR node={lost.number} {why}", marks[controller])
     wait_for_line(other, f"this node leads count={count} ", marks[other])

@@ -221,7 +221,7 @@ def run(scratch: Path, record_property: Callable[[str, float], None]) -> Run:
 @pytest.mark.takes(seconds=25)
 @pytest.mark.parametrize("moment", ["unseen", "killed", "power", "power-of-two"])
 def test_a_sample_of_damaged_logs_costs_nothing(run: Run, moment: str) -> None:
-    names = ["old.epoch", "first-of-epoch.earlier", "hold.body", "hold-by-id.offset", "new.epoch-high", "last.epoch", "last.epoch-2", "last.checksum", "new.sector", "active-segment.sector", "active-segment.shortened", "closed-segment.missing"]
+    names = ["old.epoch", "first-of-epoch.earlier", "hold.body", "hold-by-id.offset", "new.epoch-high", "last.epoch", "last.epoch-2", "last.epoch-middle", "last.checksum", "new.sector", "active-segment.sector", "active-segment.shortened", "closed-segment.missing"]
     run(moment, 3, named(*names), named("offsets-topic.bit"))
 
 

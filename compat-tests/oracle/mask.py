@@ -65,8 +65,8 @@ def _producer(value: Any, talk: Talk) -> Any:
 
 
 def _given_producer(value: Any, talk: Talk) -> Any:
-    """An id that InitProducerId gives is remembered, so that the same id is known again later."""
-    if value >= 0 and value not in talk.producers and value < 900_000:
+    """An id that InitProducerId gives is remembered, so that the same id is known again later. Those of Kafka are below the made-up ones, and ours above."""
+    if value >= 0 and value not in talk.producers and not 900_000 <= value < 2**40:
         talk.producers[value] = f"<pid {len(talk.producers) + 1}>"
     return talk.producers.get(value, value)
 

@@ -151,7 +151,7 @@ impl Partitions {
         let has_ended = leader_epoch.is_some_and(|epoch| epoch < epoch_end.current_epoch);
         // A log that lacks the whole epoch differs from its start on.
         let lacks_from = epoch_start.filter(|_| leader_epoch > Some(epoch_end.epoch));
-        // A restored cluster uses the epochs after its backup again, for other records. Their ends do not show where the log differs.
+        // A restored cluster below level 3 uses the epochs after its backup again. Their ends do not show where the log differs.
         let of_backup = of_node.filter(|known| known.leader_epoch < leader_epoch);
         let of_node = of_node.map(|known| known.next_offset);
         let truncated = epoch_end

@@ -256,6 +256,7 @@ impl ClusterMember {
                 self.config.timeouts,
                 Arc::clone(&self.liveness),
                 Arc::clone(&self.replicas),
+                Arc::clone(&self.clock),
             ),
         });
     }

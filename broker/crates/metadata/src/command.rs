@@ -117,6 +117,9 @@ pub enum Command {
     AllocateProducerIds {
         /// The number of ids.
         count: i64,
+        /// The lowest id of the block. It is set from [`Level::TIMED_IDS`] on.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        not_below: Option<i64>,
     },
     /// Changes brokers and partitions of a cluster of several nodes.
     ChangeCluster(ClusterChange),
@@ -208,7 +211,7 @@ impl fmt::Display for Command {
             Self::AlterClientMetricsConfig { subscription, .. } => {
                 write!(f, "alter config of client metrics {subscription:?}")
             }
-            Self::AllocateProducerIds { count } => write!(f, "allocate {count} producer ids"),
+            Self::AllocateProducerIds { count, .. } => write!(f, "allocate {count} producer ids"),
             Self::ChangeCluster(change) => write!(
                 f,
                 "change {} brokers and {} partitions",

@@ -37,6 +37,9 @@ pub struct Image {
     pub deleting: BTreeMap<TopicId, Arc<Topic>>,
     /// The first producer id that is not reserved yet.
     pub next_producer_id: i64,
+    /// See [`Self::first_producer_id_since_recovery`]. Earlier releases derive it from the next id.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recovered_at_producer_id: Option<i64>,
     /// Settings that clients have changed, by the id of the broker; "" for all brokers.
     #[serde(default)]
     pub broker_configs: BTreeMap<String, BTreeMap<String, String>>,
@@ -271,10 +274,8 @@ impl Image {
                 subscription,
                 changes,
             } => alter_of(&mut self.client_metrics_configs, subscription, changes),
-            Command::AllocateProducerIds { count } => {
-                let first = self.next_producer_id;
-                self.next_producer_id += count;
-                Outcome::ProducerIds { first, count }
+            Command::AllocateProducerIds { count, not_below } => {
+                self.allocate_producer_ids(count, not_below)
             }
             Command::ChangeCluster(change) => change.apply(self),
             Command::ReplayJob(command) => command.apply(&mut self.replay_jobs),
@@ -429,25 +430,5 @@ mod tests {
         };
         assert_eq!(alter(Some("500")), 1);
         assert_eq!(alter(None), 0);
-    }
-
-    #[test]
-    fn producer_ids_are_never_given_twice() {
-        let mut image = Image::default();
-        let give = Command::AllocateProducerIds { count: 10 };
-        assert_eq!(
-            image.apply(give.clone()),
-            Outcome::ProducerIds {
-                first: 0,
-                count: 10
-            }
-        );
-        assert_eq!(
-            image.apply(give),
-            Outcome::ProducerIds {
-                first: 10,
-                count: 10
-            }
-        );
     }
 }

@@ -54,6 +54,8 @@ impl Level {
     pub const COPIED_IDS: Self = Self(3);
     /// Share groups keep the order of keys, can be paused, and remember which dead letters are redriven.
     pub const WORK_QUEUES: Self = Self(3);
+    /// Producer ids and leader epochs follow the clock.
+    pub const TIMED_IDS: Self = Self(3);
     /// The level of this release.
     pub const LATEST: Self = Self::COPIED_HEADERS;
 

@@ -100,7 +100,10 @@ async fn agreed_changes_survive_a_restart_and_snapshots() {
         let create = create(&format!("t{round}"), round.into());
         assert_eq!(metadata.propose(create).await.unwrap(), Outcome::Done);
         for _ in 0..300 {
-            let give = Command::AllocateProducerIds { count: 1 };
+            let give = Command::AllocateProducerIds {
+                count: 1,
+                not_below: None,
+            };
             metadata.propose(give).await.unwrap();
         }
         let given = i64::from(round + 1) * 300;

@@ -11,6 +11,7 @@ mod logs;
 mod membership;
 mod silence;
 mod starts;
+mod timed_epochs;
 mod upgrade;
 mod voters;
 
@@ -36,6 +37,7 @@ use self::{
     silence::Verdict,
 };
 use crate::{
+    clock::ClusterClock,
     control::{ControlRequest, ControlResponse},
     layout,
     liveness::Liveness,
@@ -69,6 +71,7 @@ pub(super) struct Controller {
     /// Held while the nodes of the metadata log change. Only one change can be under way.
     changing_members: tokio::sync::Mutex<()>,
     started: Instant,
+    clock: Arc<ClusterClock>,
 }
 
 impl Controller {
@@ -77,8 +80,10 @@ impl Controller {
         timeouts: ClusterTimeouts,
         liveness: Arc<Mutex<Liveness>>,
         replicas: Arc<OnceLock<Arc<ReplicaManager>>>,
+        clock: Arc<ClusterClock>,
     ) -> Self {
         Self {
+            clock,
             metadata,
             deciding: tokio::sync::Mutex::default(),
             timeouts,
@@ -290,6 +295,7 @@ impl Controller {
         let mut draft = Draft::new(&image, &last_choice);
         let result = decide(&mut draft, &image);
         let mut change = draft.finish();
+        timed_epochs::raise(&mut change, &image, self.clock.for_new_waits());
         Box::pin(self.drain_leaders(&image, &mut change)).await;
         if !change.is_empty() {
             let changes = Changes::of(&image, &change);

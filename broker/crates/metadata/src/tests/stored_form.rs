@@ -140,6 +140,7 @@ fn the_image_keeps_its_names() {
         "topics": {"orders": topic},
         "deleting": {"00000000-0000-0000-0000-000000000003": topic},
         "next_producer_id": 1000,
+        "recovered_at_producer_id": 0,
         "broker_configs": {"": {"log.retention.ms": "5"}},
         "group_configs": {"g": {"consumer.session.timeout.ms": "50000"}},
         "client_metrics_configs": {"s": {"interval.ms": "500"}},

@@ -27,5 +27,6 @@ pytest compat-tests/crashes/test_disk_faults.py
 pytest compat-tests/limits/test_malformed.py
 pytest compat-tests/limits/test_connections.py
 CHRONOS_FIRE_KILLS=400 pytest compat-tests/held_records/test_fire_kill.py
+pytest compat-tests/held_records/test_copies.py
 CHRONOS_STREAMS_ROUNDS=10 pytest compat-tests/streams -k 'not three_nodes'
 CHRONOS_CHAOS_ROUNDS=100 pytest compat-tests/crashes/test_kills.py

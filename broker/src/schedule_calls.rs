@@ -147,13 +147,13 @@ async fn search(broker: &Broker, topic: TopicId, partitions: Vec<i32>) -> Result
 }
 
 /// Returns the keys of those cancels for the partition `own` whose recurring schedules are in other partitions only, with these partitions. A leader
-/// that cannot be asked is left out: nearly all such cancels are for one-time records, and must not depend on other partitions.
+/// that cannot be asked is left out, and the second result says why.
 pub(crate) async fn find_elsewhere(
     broker: &Broker,
     topic: &Topic,
     own: &Partition,
     mut cancels: Vec<MisplacedCancel>,
-) -> HashMap<Bytes, i32> {
+) -> (HashMap<Bytes, i32>, Option<String>) {
     let (index, mut loader) = (own.key.index, Loader::new(own.held()));
     run_in_place(|| {
         cancels.retain(|cancel| matches!(loader.load_keyed(&cancel.key, true), Ok(None)));
@@ -178,7 +178,7 @@ pub(crate) async fn find_elsewhere(
             return find_keys(broker, topic.id, led, keys.clone()).await;
         }
         if node < 0 || !image.has_copy_level() {
-            return Ok(FoundKeys::new());
+            return Err("a partition has no leader that can be asked".to_owned());
         }
         ask(
             broker,
@@ -188,16 +188,17 @@ pub(crate) async fn find_elsewhere(
         )
         .await
     });
-    let mut found = HashMap::new();
+    let (mut found, mut failure) = (HashMap::new(), None);
     for answer in join_all(answers).await {
         match answer {
             Ok(keys) => found.extend(keys.into_iter().map(|(key, index)| (key.into(), index))),
             Err(why) => {
-                tracing::debug!(topic = %topic.name, why, "cancels are accepted without a search in other partitions");
+                tracing::debug!(topic = %topic.name, why, "some partitions are not searched for schedule keys");
+                failure = Some(why);
             }
         }
     }
-    found
+    (found, failure)
 }
 
 /// Searches partitions that this node leads for the recurring schedules with these keys. One that has ended is no reason to refuse a

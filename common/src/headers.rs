@@ -36,6 +36,8 @@ pub const OCCURRENCE_AT: &str = "chronos-occurrence-at";
 pub const MISSED: &str = "chronos-missed";
 /// The message id: of all records with the same id, the first is stored. Stored in logs.
 pub const MESSAGE_ID: &str = "chronos-message-id";
+/// The message id of the record from which `schedule copy` has made this one.
+pub const COPIED_ID: &str = "chronos-copied-id";
 /// The schedule id of a held record to cancel, or `key` for the one with the schedule key. The broker cancels it and does not store the record with this header.
 pub const CANCEL: &str = "chronos-cancel";
 /// The schedule key: a new held record replaces the held record with the same key (debounce). Stored in logs.

@@ -1,7 +1,5 @@
 """Runs rounds of `make torture` with fixed seeds."""
 
-import math
-
 import pytest
 
 from harness.needs import need_kafka, need_programs
@@ -9,7 +7,7 @@ from torture.load import all_loads
 from torture.run import run_in_process
 
 # On two slow cores, debug builds cannot keep up with all loads at once, even without a fault.
-PARTS = 3
+PARTS = 4
 
 
 def passes(seed: int, *arguments: str) -> bool:
@@ -24,8 +22,7 @@ def passes(seed: int, *arguments: str) -> bool:
 @pytest.mark.parametrize("part", range(PARTS))
 def test_each_replica_can_lead_after_random_faults(part: int) -> None:
     names = [load.name for load in all_loads("")]
-    size = math.ceil(len(names) / PARTS)
-    assert passes(1, "--loads", ",".join(names[part * size :][:size]))
+    assert passes(1, "--loads", ",".join(names[part::PARTS]))
 
 
 @pytest.mark.long

@@ -60,6 +60,7 @@ const BYTES_MAX: [(usize, &[&str]); 4] = [
             "reason",
             "remove_headers",
             "set",
+            "set_aside_reason",
             "settings",
             "token",
         ],

@@ -403,6 +403,11 @@ async fn held(caller: &Caller<'_>) {
         matched["cancelled"].is_null() || matched["cancelled"] == "0",
         "{matched}"
     );
+    let undo = json!({"filter": {"topic": "t", "partitions": [0]}, "cancelled": {"startTime": "2020-01-01T00:00:00Z"}, "dryRun": true});
+    assert_eq!(
+        caller.ask("ScheduleService/CopyScheduledMessages", undo)["copied"],
+        "1"
+    );
     let stats = caller.ask("ScheduleService/GetScheduleStats", at);
     assert!(stats["pending"].as_str().is_some(), "{stats}");
     let every = json!({"interval": "0.1s"});

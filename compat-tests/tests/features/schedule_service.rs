@@ -191,6 +191,7 @@ async fn every_call_of_the_schedule_service() -> anyhow::Result<()> {
     let mut bulk = pb::BatchCancelScheduledMessagesRequest {
         filter: Some(filter()),
         dry_run: true,
+        ..Default::default()
     };
     bulk.filter.as_mut().unwrap().key = Some("v5".into());
     let counted = client
@@ -319,7 +320,7 @@ async fn implausible_times_are_refused() -> anyhow::Result<()> {
             deliver_before: before,
             ..filter()
         }),
-        dry_run: false,
+        ..Default::default()
     };
     let wrong = [
         between(at(now / 1_000), None),

@@ -1,7 +1,7 @@
 //! Recognizes ChronosDB headers by their names, also if they are misspelled.
 
 use super::{
-    CANCEL, DELIVER_AFTER, DELIVER_AT, DELIVER_BY, DELIVER_SPREAD, MESSAGE_ID, MISSED,
+    CANCEL, COPIED_ID, DELIVER_AFTER, DELIVER_AT, DELIVER_BY, DELIVER_SPREAD, MESSAGE_ID, MISSED,
     OCCURRENCE_AT, OCCURRENCE_OF, PREFIX, REPEAT, REPEAT_COUNT, REPEAT_JITTER, REPEAT_MISSED,
     REPEAT_UNTIL, REPEAT_ZONE, RESERVED, SCHEDULE_KEY, values::unquoted,
 };
@@ -33,7 +33,8 @@ const FAMILIES: [(&str, &str); 5] = [
     ("schedule", SCHEDULE_KEY),
 ];
 /// Further names that ChronosDB defines. They are no commands for the broker; forward jobs use the last five.
-const PASSIVE: [&str; 7] = [
+const PASSIVE: [&str; 8] = [
+    COPIED_ID,
     OCCURRENCE_OF,
     OCCURRENCE_AT,
     "chronos-target-topic",

@@ -3,19 +3,16 @@
 use std::{ffi::OsString, path::PathBuf, time::Duration};
 
 use clap::{Args, Subcommand};
-use proto::admin::v1 as pb;
 
-use super::{RecordChoice, Repeat, place::schedule_id};
+use super::{RecordChoice, Repeat, copy::CopyArgs, filter::Filter, place::schedule_id};
 use crate::{
     key_value::key_value,
-    time::{When, span, timestamp},
+    time::{When, span},
 };
 
 /// The options of a [`Filter`] that cannot be combined with ids. `--topic` and `--partition` can: they say which partition the ids belong to.
 const FILTERS_WITHOUT_IDS: [&str; 6] =
     ["after", "before", "key", "header", "recurring", "set_aside"];
-/// The due time of records that are set aside: the start of the year 9999.
-const SET_ASIDE_DUE_MS: i64 = 253_370_764_800_000;
 
 /// A command about held records and recurring schedules.
 #[derive(Debug, Subcommand)]
@@ -59,6 +56,8 @@ pub enum ScheduleCommand {
         #[arg(long, conflicts_with_all = ["ids", "ids_from"])]
         all: bool,
     },
+    /// Undo cancels, or copy the held records of another node; repeating it doubles nothing
+    Copy(CopyArgs),
     /// Change the delivery time of a held record
     Reschedule {
         /// The record
@@ -215,63 +214,4 @@ pub struct Next {
     /// Number of times
     #[arg(short = 'n', long, default_value_t = 5, value_parser = clap::value_parser!(i32).range(1..=1_000))]
     pub(super) limit: i32,
-}
-
-/// The options that choose held records.
-#[derive(Debug, Args)]
-pub struct Filter {
-    /// The topic
-    #[arg(short, long)]
-    pub(super) topic: String,
-    /// A partition; may be given several times. With ids, one is required if the topic has several partitions
-    #[arg(short, long)]
-    pub(super) partition: Vec<i32>,
-    /// Records due at or after this time: epoch milliseconds, RFC 3339, or +1h from now
-    #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
-    after: Option<When>,
-    /// Records due before this time
-    #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
-    before: Option<When>,
-    /// Records with this key
-    #[arg(short, long)]
-    key: Option<String>,
-    /// Records with this header
-    #[arg(short = 'H', long, value_name = "NAME=VALUE", value_parser = key_value)]
-    header: Option<(String, String)>,
-    /// Only recurring schedules; without this option, a filter cancels only one-time records
-    #[arg(long)]
-    pub(super) recurring: bool,
-    /// Only records that are set aside, because they have an invalid header
-    #[arg(long, conflicts_with_all = ["after", "before", "recurring"])]
-    set_aside: bool,
-}
-
-impl Filter {
-    pub(super) fn names_more_than_a_topic(&self) -> bool {
-        !self.partition.is_empty()
-            || self.after.is_some()
-            || self.before.is_some()
-            || self.key.is_some()
-            || self.header.is_some()
-            || self.set_aside
-    }
-
-    pub(super) fn into_message(self) -> pb::ScheduleFilter {
-        let at = |when: When| timestamp(when.ms());
-        pb::ScheduleFilter {
-            recurring: self.recurring,
-            topic: self.topic,
-            partitions: self.partition,
-            deliver_after: self
-                .after
-                .map(at)
-                .or(self.set_aside.then(|| timestamp(SET_ASIDE_DUE_MS))),
-            deliver_before: self.before.map(at),
-            key: self.key.map(Into::into),
-            header: self.header.map(|(key, value)| pb::Header {
-                key,
-                value: Some(value.into()),
-            }),
-        }
-    }
 }

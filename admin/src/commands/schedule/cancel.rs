@@ -87,11 +87,12 @@ pub(super) async fn run(
     let place = (filter.topic.as_str(), partition);
     let mut outcomes = Vec::with_capacity(ids.len());
     let mut failure = None;
-    for some in ids.chunks(IDS_AT_ONCE) {
+    let request_id = new_request(format, &filter, dry_run || !is_listed);
+    for (part, some) in ids.chunks(IDS_AT_ONCE).enumerate() {
         let done = if dry_run {
             look_up(&client, place, some).await
         } else {
-            cancel_some(&mut client, place, some).await
+            cancel_some(&mut client, place, some, format!("{request_id}/{part}")).await
         };
         match done {
             Ok(done) => outcomes.extend(done),
@@ -138,6 +139,7 @@ async fn by_filter(
     }
     let is_recurring = filter.recurring;
     let request = pb::BatchCancelScheduledMessagesRequest {
+        request_id: new_request(format, &filter, dry_run),
         filter: Some(filter.into_message()),
         dry_run,
     };
@@ -167,6 +169,18 @@ async fn by_filter(
     Ok(ExitCode::SUCCESS)
 }
 
+/// Returns the id for a request. It is printed before the request, which the user may interrupt.
+fn new_request(format: Format, filter: &Filter, is_silent: bool) -> String {
+    let id = uuid::Uuid::new_v4().to_string();
+    if !is_silent && format.is_for_people() {
+        output::warn(&format!(
+            "to undo this: chronosctl schedule copy -t {} --request {id}",
+            filter.topic
+        ));
+    }
+    id
+}
+
 /// Returns the partition that the ids belong to.
 async fn partition_of(channel: &Channel, filter: &Filter, ids: &[i64]) -> anyhow::Result<i32> {
     match (filter.partition.as_slice(), ids) {
@@ -181,12 +195,13 @@ async fn cancel_some(
     client: &mut Client,
     (topic, partition): (&str, i32),
     ids: &[i64],
+    request_id: String,
 ) -> anyhow::Result<Vec<Outcome>> {
     let request = pb::CancelScheduledMessagesRequest {
         topic: topic.to_owned(),
         partition,
         schedule_ids: ids.to_vec(),
-        request_id: String::new(),
+        request_id,
     };
     let answer = client.cancel_scheduled_messages(request).await;
     let outcomes = answer.map_err(grpc::to_error)?.into_inner().outcomes;

@@ -4,6 +4,8 @@ mod args;
 mod by_key;
 mod cancel;
 mod client;
+mod copy;
+mod filter;
 mod get;
 mod list;
 mod place;
@@ -19,10 +21,7 @@ use output::Format;
 
 pub(super) use self::repeat::Repeat;
 use self::{args::KeyChoice, by_key::Change, cancel::Records, client::Client};
-pub use self::{
-    args::{Filter, ScheduleCommand},
-    place::RecordChoice,
-};
+pub use self::{args::ScheduleCommand, filter::Filter, place::RecordChoice};
 use crate::{endpoint::Endpoint, grpc};
 
 /// The longest time for a call: statistics of a hundred million held records take long.
@@ -84,6 +83,7 @@ pub(super) async fn run(
             };
             cancel::run(client, &channel, format, (filter, records), dry_run).await
         }
+        ScheduleCommand::Copy(args) => Box::pin(copy::run(admin, format, args)).await,
         ScheduleCommand::Reschedule {
             place,
             to,

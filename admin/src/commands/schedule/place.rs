@@ -53,18 +53,7 @@ impl RecordChoice {
 /// Returns partition 0 if the topic has no other partition, and else an error with the partitions that hold a record with this id. Does not
 /// guess: the intended record may be delivered while another partition holds one with the same id.
 pub(super) async fn only_partition(channel: &Channel, topic: &str, id: i64) -> anyhow::Result<i32> {
-    let request = pb::GetTopicRequest {
-        topic: topic.to_owned(),
-    };
-    let answer = TopicServiceClient::new(channel.clone())
-        .get_topic(request)
-        .await
-        .map_err(grpc::to_error)?;
-    let partitions = answer
-        .into_inner()
-        .topic
-        .unwrap_or_default()
-        .partition_count;
+    let partitions = self::topic(channel, topic).await?.partition_count;
     if partitions == 1 {
         return Ok(0);
     }
@@ -92,4 +81,18 @@ pub(super) async fn only_partition(channel: &Channel, topic: &str, id: i64) -> a
 
 pub(super) fn name(topic: &str, partition: i32, id: i64) -> String {
     format!("topics/{topic}/partitions/{partition}/scheduledMessages/{id}")
+}
+
+pub(super) async fn topic(channel: &Channel, name: &str) -> anyhow::Result<pb::Topic> {
+    let request = pb::GetTopicRequest {
+        topic: name.to_owned(),
+    };
+    let answer = TopicServiceClient::new(channel.clone())
+        .get_topic(request)
+        .await;
+    Ok(answer
+        .map_err(grpc::to_error)?
+        .into_inner()
+        .topic
+        .unwrap_or_default())
 }

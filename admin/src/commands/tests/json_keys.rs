@@ -86,6 +86,7 @@ admin/src/commands/schedule/by_key.rs: due due_ms? due_in
 admin/src/commands/schedule/cancel.rs: schedule_id result delivered_offset
 admin/src/commands/schedule/cancel.rs: result records
 admin/src/commands/schedule/cancel.rs: matched cancelled dry_run
+admin/src/commands/schedule/copy.rs: copied duplicate key_changed overdue gone too_old invalid dry_run
 admin/src/commands/schedule/get.rs: name due due_ms due_in created key value headers key_base64? value_base64? headers_base64?
 admin/src/commands/schedule/list.rs: partition schedule_id due due_ms? due_in key value_bytes value key_base64? value_base64? recurring? set_aside?
 admin/src/commands/schedule/reschedule.rs: name due due_in

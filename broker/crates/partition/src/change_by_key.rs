@@ -15,7 +15,10 @@ use crate::{
     OffsetAndEpoch, Partition,
     firing::fire::is_dropped,
     held::{
-        HeldError, HeldState, accept::Accepted, change_request::Change, own_unit::OwnUnit,
+        HeldError, HeldState,
+        accept::Accepted,
+        change_request::Change,
+        own_unit::{OwnUnit, encoded},
         read::HeldRecord,
     },
 };
@@ -68,6 +71,7 @@ impl Partition {
         &self,
         key: &Bytes,
         change: KeyChange,
+        request_id: &[u8],
         now: TimestampMs,
     ) -> Result<Option<HeldRecord>, HeldError> {
         let (mut state, found) = self.held.lock_key(key)?;
@@ -79,6 +83,7 @@ impl Partition {
             HeldError::Frame(timer.place.hold, FrameError::Entry(index))
         };
         let (mut unit, mut missed) = (OwnUnit::default(), 0);
+        unit.request_id = Bytes::copy_from_slice(request_id);
         if change == KeyChange::Cancel {
             unit.cancel(&timer, CancelAction::Cancelled);
         } else {
@@ -133,10 +138,4 @@ fn one_time_copy(record: &Record, key: &Bytes, now: TimestampMs) -> Record {
         (OCCURRENCE_AT.into(), Some(now.0.to_string().into())),
     ]);
     copy
-}
-
-fn encoded(record: &Record) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(record.encoded_len());
-    record.encode(&mut bytes);
-    bytes
 }

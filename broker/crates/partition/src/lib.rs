@@ -13,6 +13,7 @@
 //! | [`registry`] | opens, closes and removes partitions |
 //! | [`produce`] | appends the batch of a producer |
 //! | [`held`], [`firing`] | know the held records of a partition; deliver them |
+//! | [`copies`] | holds cancelled records again, and those of another topic |
 //! | [`message_ids`], [`dedup`] | the index of message ids; their use by a partition |
 //! | [`background`] | compaction, the search for damage, changes of time zones, and the writes to that index |
 
@@ -21,6 +22,7 @@ mod by_time;
 mod change;
 mod change_by_key;
 mod confirmations;
+pub mod copies;
 mod copy_forward;
 mod dedup;
 mod ended_schedules;

@@ -26,6 +26,23 @@ struct Remembered<A> {
     answered: A,
 }
 
+/// Begins a stored request id that many changes share. No client has such an id, since it is not UTF-8.
+const LABEL: &[u8] = b"\xfe";
+
+/// Returns a request id that only marks changes in the log. It is not remembered.
+pub fn label(text: &[u8]) -> bytes::Bytes {
+    if text.is_empty() {
+        bytes::Bytes::new()
+    } else {
+        [LABEL, text].concat().into()
+    }
+}
+
+/// Returns the text of a [`label`].
+pub(crate) fn label_of(request_id: &[u8]) -> Option<&[u8]> {
+    request_id.strip_prefix(LABEL)
+}
+
 impl<A> Default for Requests<A> {
     fn default() -> Self {
         Self {
@@ -68,7 +85,7 @@ impl<A: Clone> Requests<A> {
 
     /// Remembers a response with its number of outcomes.
     pub fn remember(&mut self, request_id: &[u8], fingerprint: u64, outcomes: usize, answered: &A) {
-        if request_id.is_empty() {
+        if request_id.is_empty() || label_of(request_id).is_some() {
             return;
         }
         self.outcomes += outcomes;

@@ -195,7 +195,8 @@ async fn append_records(
             None => {}
             Some(Err(ProduceError::Misplaced(cancels))) => {
                 let found = schedule_calls::find_elsewhere(broker, topic, partition, cancels);
-                held_elsewhere = Some(found.await);
+                // Nearly all such cancels are for one-time records, and must not depend on other partitions.
+                held_elsewhere = Some(found.await.0);
             }
             Some(result) => return (now, result),
         }

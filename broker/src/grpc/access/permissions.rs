@@ -254,10 +254,19 @@ fn hide_record(request: &mut pb::ProduceRecordRequest) {
     request.headers.iter_mut().for_each(hide_header);
 }
 
+fn hide_filter(filter: &mut pb::ScheduleFilter) {
+    filter.key.iter_mut().for_each(hide);
+    filter.header.iter_mut().for_each(hide_header);
+}
+
 fn hide_cancels(request: &mut pb::BatchCancelScheduledMessagesRequest) {
-    if let Some(filter) = &mut request.filter {
-        filter.key.iter_mut().for_each(hide);
-        filter.header.iter_mut().for_each(hide_header);
+    request.filter.iter_mut().for_each(hide_filter);
+}
+
+fn hide_copies(request: &mut pb::CopyScheduledMessagesRequest) {
+    request.filter.iter_mut().for_each(hide_filter);
+    if let Some(pb::copy_scheduled_messages_request::Source::Held(held)) = &mut request.source {
+        held.records.clear();
     }
 }
 
@@ -438,6 +447,11 @@ fn of_held_records(call: &Call, method: &str) -> Row {
         // Applications cancel records as they produce them, so this is not audited.
         "CancelScheduledMessages" => reads(call, |r: &pb::CancelScheduledMessagesRequest| {
             Ok(topic(Write, &r.topic))
+        }),
+        "CopyScheduledMessages" => changes_records(call, hide_copies, |r| {
+            let mut needs = filtered(Write, r.filter.as_ref())?;
+            needs.extend(filtered(Read, r.filter.as_ref())?);
+            Ok(needs)
         }),
         "BatchCancelScheduledMessages" => {
             changes_records(call, hide_cancels, |r| {

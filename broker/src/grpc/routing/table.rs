@@ -146,6 +146,13 @@ fn of_held_records(method: &str) -> Option<Route> {
             relay_to_leader,
             |r: pb::CancelScheduledMessagesRequest| (r.topic, r.partition)
         ),
+        "CopyScheduledMessages" => by!(relay_to_leader, |r: pb::CopyScheduledMessagesRequest| {
+            let filter = r.filter.unwrap_or_default();
+            (
+                filter.topic,
+                filter.partitions.first().copied().unwrap_or(0),
+            )
+        }),
         "ListScheduledMessages" => by!(divide::<pb::ListScheduledMessagesRequest>),
         "BatchCancelScheduledMessages" => by!(divide::<pb::BatchCancelScheduledMessagesRequest>),
         "GetScheduleStats" => by!(divide::<pb::GetScheduleStatsRequest>),

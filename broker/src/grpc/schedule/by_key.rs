@@ -108,7 +108,7 @@ pub(super) async fn change(
     let found = blocking(move || {
         let (mut found, mut has_one_time) = (Vec::new(), false);
         for partition in searched {
-            match partition.change_by_key(&key, change, now) {
+            match partition.change_by_key(&key, change, b"", now) {
                 Ok(None) => {}
                 Ok(Some(held)) => {
                     fire.watch(&partition);
@@ -142,6 +142,7 @@ pub(super) async fn change(
 pub(super) async fn cancel_matching(
     broker: &Broker,
     filter: Arc<Filter>,
+    label: Bytes,
     dry_run: bool,
 ) -> Result<pb::BatchCancelScheduledMessagesResponse, Status> {
     let (now, of) = (broker.now(), Arc::clone(&filter));
@@ -156,7 +157,7 @@ pub(super) async fn cancel_matching(
                     counts.matched += 1;
                     if !dry_run
                         && partition
-                            .change_by_key(key, KeyChange::Cancel, now)?
+                            .change_by_key(key, KeyChange::Cancel, &label, now)?
                             .is_some()
                     {
                         counts.cancelled += 1;

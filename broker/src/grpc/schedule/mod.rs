@@ -1,6 +1,7 @@
 //! `ScheduleService`: lists, cancels and reschedules held records, and manages recurring schedules. [`partition`] does the work.
 
 mod by_key;
+mod copy;
 mod counts;
 mod filter;
 mod key_pages;
@@ -57,6 +58,8 @@ pub(super) struct Service {
     stopped: CancellationToken,
     /// The memory of a page is counted only when it is complete, so few pages with values are read at the same time.
     large_pages: Arc<Semaphore>,
+    /// Limits the pages of records that are copied at the same time.
+    copies: Arc<Semaphore>,
 }
 
 impl Service {
@@ -64,6 +67,7 @@ impl Service {
         Self {
             broker,
             stopped,
+            copies: Arc::new(Semaphore::new(LARGE_PAGES_MAX)),
             large_pages: Arc::new(Semaphore::new(LARGE_PAGES_MAX)),
         }
     }
@@ -286,8 +290,10 @@ impl ScheduleService for Service {
         let request = request.into_inner();
         let filter = Filter::new(&self.broker, request.filter.as_ref())?;
         let filter = Arc::new(filter.without_set_aside());
+        let label = partition::request_ids::label(checked_request_id(&request.request_id)?);
         if filter.is_recurring {
-            let counts = by_key::cancel_matching(&self.broker, filter, request.dry_run).await?;
+            let counts =
+                by_key::cancel_matching(&self.broker, filter, label, request.dry_run).await?;
             return Ok(Response::new(counts));
         }
         let mut answer = pb::BatchCancelScheduledMessagesResponse::default();
@@ -306,7 +312,7 @@ impl ScheduleService for Service {
                 answer.kept_schedules += schedules;
                 answer.matched += to_i64(ids.len() as u64);
                 if !request.dry_run && !ids.is_empty() {
-                    let outcomes = partition.cancel(&ids, b"", self.now()).await;
+                    let outcomes = partition.cancel(&ids, &label, self.now()).await;
                     let outcomes = outcomes.map_err(|e| held_status(&e))?;
                     let done = outcomes.iter().filter(|o| **o == Outcome::Done).count();
                     answer.cancelled += to_i64(done as u64);
@@ -319,6 +325,16 @@ impl ScheduleService for Service {
             }
         }
         Ok(Response::new(answer))
+    }
+
+    async fn copy_scheduled_messages(
+        &self,
+        request: Request<pb::CopyScheduledMessagesRequest>,
+    ) -> Result<Response<pb::CopyScheduledMessagesResponse>, Status> {
+        let turn = Arc::clone(&self.copies).acquire_owned().await.ok();
+        copy::respond(Arc::clone(&self.broker), turn, request.into_inner())
+            .await
+            .map(Response::new)
     }
 
     async fn get_schedule_stats(

@@ -48,7 +48,7 @@ const ROWS: &[(&[&str], &str)] = &[
     ),
     (
         &["write --topic secret", "read --topic secret"],
-        "CancelSchedule",
+        "CancelSchedule CopyScheduledMessages",
     ),
     (
         &["alter --topic secret", "read --topic secret"],

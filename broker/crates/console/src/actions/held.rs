@@ -170,6 +170,7 @@ async fn cancel_all(visit: &Visit) -> Result<Plan> {
     let request = |dry_run| pb::BatchCancelScheduledMessagesRequest {
         filter: Some(filter.clone()),
         dry_run,
+        request_id: String::new(),
     };
     let (request, dry_run, mut client) = (request(false), request(true), visit.api.schedule());
     let found = client

@@ -52,7 +52,7 @@ fn replan(
             (record.recurring(zones), record.schedule_key())
             && schedule.replan(held, 0) != held
         {
-            match partition.change_by_key(key, KeyChange::Replan, registry.now()) {
+            match partition.change_by_key(key, KeyChange::Replan, b"", registry.now()) {
                 Ok(_) | Err(HeldError::NotRecurring) => changed += 1,
                 Err(error) => return Err(error),
             }

@@ -74,6 +74,12 @@ pub enum HeldError {
     /// The rule of a stored schedule cannot be parsed, for example because this node lacks its zone.
     #[error("{0}")]
     Rule(String),
+    /// Message ids cannot be taken at the moment.
+    #[error("{0}; try again")]
+    Busy(String),
+    /// Copies would exceed the limit of the topic that the text names.
+    #[error("{0}")]
+    Limit(String),
     /// Too many records are rescheduled: their due times are kept in memory.
     #[error(
         "a million records of the partition wait for a time that they were moved to: cancel them, and hold new ones instead"

@@ -10,11 +10,14 @@ use storage::{
     batch::BatchHeader,
     frame::{CancelAction, CancelEntry, CancelFrame, EXPIRED, Hold, Holds},
     log::{Frame, Unit},
-    record::{RecordError, RecordRef},
+    record::{Record, RecordError, RecordRef},
     units::{DueTime, TimestampMs},
 };
 
-use super::accept::{NewHolds, opened_by_hold};
+use super::{
+    accept::{NewHolds, opened_by_hold},
+    read::HeldRecord,
+};
 
 /// The records that a unit holds and drops.
 #[derive(Debug, Default)]
@@ -23,7 +26,8 @@ pub(crate) struct OwnUnit {
     holds: Vec<(Hold, Vec<u8>)>,
     hold_bytes: usize,
     dropped: Vec<CancelEntry>,
-    has_expired: bool,
+    /// The request id of the CANCEL frame.
+    pub(crate) request_id: Bytes,
 }
 
 impl OwnUnit {
@@ -70,6 +74,18 @@ impl OwnUnit {
         self.holds.push((hold, encoded));
     }
 
+    /// Holds a record with its own times and schedule key.
+    pub(crate) fn hold_record(&mut self, held: &HeldRecord) {
+        self.hold(
+            encoded(&held.record),
+            held.schedule_key().map(Bytes::as_ref),
+            (held.due, held.created),
+        );
+        if let Some((hold, _)) = self.holds.last_mut() {
+            hold.repeats = held.repeats();
+        }
+    }
+
     /// Drops a held record.
     pub(crate) fn cancel(&mut self, timer: &TimerEntry, action: CancelAction) {
         let TimerKey { due, id } = timer.key;
@@ -79,7 +95,7 @@ impl OwnUnit {
 
     /// Drops a held record that has missed its deadline.
     pub(crate) fn expire(&mut self, timer: &TimerEntry) {
-        self.has_expired = true;
+        self.request_id = Bytes::from_static(EXPIRED);
         self.cancel(timer, CancelAction::Cancelled);
     }
 
@@ -106,11 +122,17 @@ impl OwnUnit {
             offsets += 1;
         }
         let cancel = CancelFrame {
-            request_id: Bytes::from_static(if self.has_expired { EXPIRED } else { b"" }),
+            request_id: self.request_id,
             entries: self.dropped,
         };
         let header = BatchHeader::plain(offsets.max(1), now.0);
         let frames = opened_by_hold(&header, &holds, (cancel, fire), None, now);
         Ok((Unit { frames }, NewHolds::of(&holds)))
     }
+}
+
+pub(crate) fn encoded(record: &Record) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(record.encoded_len());
+    record.encode(&mut bytes);
+    bytes
 }

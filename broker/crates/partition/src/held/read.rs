@@ -55,7 +55,7 @@ impl HeldRecords {
     }
 
     /// Keeps a damaged record from counting as absent while another replica would still deliver it.
-    fn read_failed(&self, error: HeldError) -> HeldError {
+    pub fn read_failed(&self, error: HeldError) -> HeldError {
         let is_unreadable = matches!(&error, HeldError::Read(cause) if cause.is_damage());
         if (error.is_damage() || is_unreadable) && self.has_other_copy() {
             HeldError::DamagedReplica(Box::new(error))

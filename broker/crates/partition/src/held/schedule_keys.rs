@@ -125,6 +125,17 @@ impl HeldRecords {
         Ok(Some(waiting))
     }
 
+    /// Returns whether a schedule key has a record that is held, is being fired, or remembers an ended schedule. Blocks on the disk.
+    pub(crate) fn holds_key(
+        &self,
+        state: &mut HeldState,
+        key: &Bytes,
+    ) -> Result<bool, AppendError> {
+        let found =
+            self.waiting_under(state, std::slice::from_ref(key), &KeyedRecords::default())?;
+        Ok(found.is_none_or(|timers| !timers.is_empty()))
+    }
+
     /// Locks the held records, and reads the one with a schedule key. Waits while the fire loop is firing it. Blocks on the disk.
     pub(crate) fn lock_key(
         &self,

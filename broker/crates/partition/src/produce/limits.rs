@@ -1,5 +1,6 @@
 //! Checks a batch against the topic's limits of held records, and against the disk's reserve.
 
+use settings::TopicConfig;
 use storage::log::AppendError;
 
 use super::{ProduceError, ProducedBatch};
@@ -29,20 +30,7 @@ impl ProducedBatch<'_> {
         if accepted.held() == 0 || (records.is_none() && bytes.is_none()) {
             return Ok(None);
         }
-        let exceeded = |after: PendingSize| {
-            let limits = [
-                (
-                    "chronos.schedule.max.pending.records",
-                    records,
-                    after.records,
-                ),
-                ("chronos.schedule.max.pending.bytes", bytes, after.bytes),
-            ];
-            limits.into_iter().find_map(|(name, limit, after)| {
-                let limit = limit.filter(|limit| after > *limit)?;
-                Some(format!("{after} would be held, and {name} is {limit}"))
-            })
-        };
+        let exceeded = |after| exceeded_limit(config, after);
         let mut after = self.registry.pending_size(self.partition.key.topic) + accepted.held_size();
         if exceeded(after).is_none() {
             return Ok(None);
@@ -62,4 +50,21 @@ impl ProducedBatch<'_> {
         after.bytes = rest(after.bytes, added.bytes, settled.bytes);
         Ok(exceeded(after))
     }
+}
+
+/// Returns the limit of a topic that held records of this size exceed.
+pub(crate) fn exceeded_limit(config: &TopicConfig, after: PendingSize) -> Option<String> {
+    let (records, bytes) = (config.max_pending_records, config.max_pending_bytes);
+    let limits = [
+        (
+            "chronos.schedule.max.pending.records",
+            records,
+            after.records,
+        ),
+        ("chronos.schedule.max.pending.bytes", bytes, after.bytes),
+    ];
+    limits.into_iter().find_map(|(name, limit, after)| {
+        let limit = limit.filter(|limit| after > *limit)?;
+        Some(format!("{after} would be held, and {name} is {limit}"))
+    })
 }

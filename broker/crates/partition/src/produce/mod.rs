@@ -1,7 +1,7 @@
 //! Appends the batch of a producer: checks its records and the limits, and leaves out duplicates.
 
 mod duplicates;
-mod limits;
+pub(crate) mod limits;
 
 use bytes::Bytes;
 use kafka_compat::records::{self, MisplacedCancel, RecordRules, Refusal};

@@ -72,7 +72,9 @@ fn first_headers(world: &World) -> Vec<String> {
 }
 
 pub(super) fn change(world: &World, change: KeyChange) -> bool {
-    let found = world.partition.change_by_key(&KEY, change, world.now());
+    let found = world
+        .partition
+        .change_by_key(&KEY, change, b"", world.now());
     found.unwrap().is_some()
 }
 
@@ -128,7 +130,7 @@ async fn a_schedule_is_paused_triggered_resumed_and_cancelled() {
     );
     let refused = world
         .partition
-        .change_by_key(&KEY, KeyChange::Pause, world.now());
+        .change_by_key(&KEY, KeyChange::Pause, b"", world.now());
     assert!(matches!(refused, Err(HeldError::NotRecurring)));
     send(&world, cancel_by_key(), "");
     assert_eq!(world.pending(), 0);

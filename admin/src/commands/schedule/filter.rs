@@ -1,0 +1,71 @@
+//! The options that select held records.
+
+use clap::Args;
+use proto::admin::v1 as pb;
+
+use crate::{
+    key_value::key_value,
+    time::{When, timestamp},
+};
+
+/// The due time of records that are set aside: the start of the year 9999.
+const SET_ASIDE_DUE_MS: i64 = 253_370_764_800_000;
+
+/// The options that choose held records.
+#[derive(Debug, Args)]
+pub struct Filter {
+    /// The topic
+    #[arg(short, long)]
+    pub(super) topic: String,
+    /// A partition; may be given several times. With ids, one is required if the topic has several partitions
+    #[arg(short, long)]
+    pub(super) partition: Vec<i32>,
+    /// Records due at or after this time: epoch milliseconds, RFC 3339, or +1h from now
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
+    after: Option<When>,
+    /// Records due before this time
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
+    before: Option<When>,
+    /// Records with this key
+    #[arg(short, long)]
+    key: Option<String>,
+    /// Records with this header
+    #[arg(short = 'H', long, value_name = "NAME=VALUE", value_parser = key_value)]
+    header: Option<(String, String)>,
+    /// Only recurring schedules; without this option, a filter cancels only one-time records
+    #[arg(long)]
+    pub(super) recurring: bool,
+    /// Only records that are set aside, because they have an invalid header
+    #[arg(long, conflicts_with_all = ["after", "before", "recurring"])]
+    set_aside: bool,
+}
+
+impl Filter {
+    pub(super) fn names_more_than_a_topic(&self) -> bool {
+        !self.partition.is_empty()
+            || self.after.is_some()
+            || self.before.is_some()
+            || self.key.is_some()
+            || self.header.is_some()
+            || self.set_aside
+    }
+
+    pub(super) fn into_message(self) -> pb::ScheduleFilter {
+        let at = |when: When| timestamp(when.ms());
+        pb::ScheduleFilter {
+            recurring: self.recurring,
+            topic: self.topic,
+            partitions: self.partition,
+            deliver_after: self
+                .after
+                .map(at)
+                .or(self.set_aside.then(|| timestamp(SET_ASIDE_DUE_MS))),
+            deliver_before: self.before.map(at),
+            key: self.key.map(Into::into),
+            header: self.header.map(|(key, value)| pb::Header {
+                key,
+                value: Some(value.into()),
+            }),
+        }
+    }
+}

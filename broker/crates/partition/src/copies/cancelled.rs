@@ -1,0 +1,249 @@
+//! Finds cancelled records: first their entries in CANCEL frames, then their HOLD frames. A page has the lowest schedule ids.
+
+use std::{
+    collections::{BTreeMap, HashSet},
+    ops::{ControlFlow, Range},
+};
+
+use bytes::Bytes;
+use scheduler::ENDED;
+use storage::{
+    batch::{BatchHeader, BatchView},
+    frame::{CancelAction, CancelFrame, EXPIRED, FrameError, HoldFrame},
+    log::Log,
+    record::Record,
+    units::{DueTime, Offset, ScheduleId, TimestampMs},
+};
+
+use super::{Originals, record::Original};
+use crate::{
+    Partition,
+    held::{HeldError, read::HeldRecord},
+    request_ids::label_of,
+};
+
+/// The most records and about the most memory of a page. Each page reads the log again.
+const PAGE_RECORDS_MAX: usize = 100_000;
+const PAGE_BYTES_MAX: usize = 64 << 20;
+
+/// Selects cancels.
+#[derive(Debug)]
+pub struct Cancels {
+    /// When they were made.
+    pub times: Range<i64>,
+    /// The id of their request; empty for all.
+    pub request_id: Bytes,
+    /// The schedule ids of their records; empty for all.
+    pub ids: HashSet<ScheduleId>,
+    /// When their records were due.
+    pub due: Range<DueTime>,
+}
+
+/// The end of a record that was not delivered.
+#[derive(Clone, Copy, Debug)]
+struct Cancel {
+    unit: Offset,
+    time: i64,
+    due: DueTime,
+    /// A cancel by key has the same entry as a newer record of that key.
+    may_be_replaced: bool,
+}
+
+/// The cancels of a page, and the first schedule id of the next one.
+#[derive(Debug, Default)]
+struct Page {
+    cancels: BTreeMap<ScheduleId, Cancel>,
+    next: Option<ScheduleId>,
+}
+
+impl Cancels {
+    /// Returns the cancelled records from a schedule id on that pass `fits`, and the start of the next page. Blocks on the disk.
+    pub fn read(
+        &self,
+        partition: &Partition,
+        from: ScheduleId,
+        fits: &dyn Fn(&HeldRecord) -> bool,
+        now: TimestampMs,
+    ) -> Result<(Originals, Option<ScheduleId>), HeldError> {
+        let (log, config) = (partition.log(), partition.config());
+        let mut page = self.page(
+            log,
+            self.ids
+                .iter()
+                .min()
+                .map_or(from, |lowest| from.max(*lowest)),
+        )?;
+        let mut records = page.load(log, fits)?;
+        let mut all = Originals {
+            topic: partition.key.topic,
+            ..Originals::default()
+        };
+        for (id, cancel) in &page.cancels {
+            if let Some(key) = records
+                .get(id)
+                .and_then(|held| held.as_ref()?.schedule_key())
+            {
+                all.history.watch(key, cancel.unit);
+            }
+        }
+        all.history.catch_up(log)?;
+        for (id, cancel) in page.cancels {
+            let is_no_cancel = |held: &HeldRecord| {
+                held.schedule_key()
+                    .is_some_and(|key| all.history.is_replaced(key, cancel.unit))
+                    || cancel.may_be_replaced && !all.history.is_known_from(cancel.unit)
+                    || matches!(held.recurring(&config.zones), Ok(Some((schedule, last))) if schedule.has_ended(last.state))
+            };
+            match records
+                .remove(&id)
+                .map(|held| held.filter(|held| !is_no_cancel(held)))
+            {
+                None => all.counts.gone += i64::from(!cancel.may_be_replaced),
+                Some(None) => {}
+                Some(Some(_)) if now.0 - cancel.time >= config.dedup_window_ms => {
+                    all.counts.too_old += 1;
+                }
+                Some(Some(held)) => all.records.push(Original {
+                    held,
+                    cancelled_at: Some(cancel.unit),
+                }),
+            }
+        }
+        Ok((all, page.next))
+    }
+
+    fn has_request(&self, stored: &[u8]) -> bool {
+        let part = label_of(stored)
+            .unwrap_or(stored)
+            .strip_prefix(&*self.request_id);
+        self.request_id.is_empty() || matches!(part, Some([] | [b'/', ..]))
+    }
+
+    fn page(&self, log: &Log, from: ScheduleId) -> Result<Page, HeldError> {
+        let mut page = Page::default();
+        let wanted = |header: &BatchHeader| {
+            CancelFrame::may_be(header) && self.times.contains(&header.max_timestamp)
+        };
+        scan(log, from, &wanted, |frame| {
+            let cancel = CancelFrame::parse(frame)?.filter(|cancel| {
+                cancel.request_id != EXPIRED && self.has_request(&cancel.request_id)
+            });
+            for entry in cancel.into_iter().flat_map(|cancel| cancel.entries) {
+                if let Some(due) = entry
+                    .due
+                    .filter(|due| self.due.contains(due) && !ENDED.contains(due))
+                    && !matches!(entry.action, CancelAction::Rescheduled(_))
+                    && entry.id >= from
+                    && page.next.is_none_or(|next| entry.id < next)
+                    && (self.ids.is_empty() || self.ids.contains(&entry.id))
+                {
+                    let (unit, time) =
+                        (Offset(frame.header.base_offset), frame.header.max_timestamp);
+                    page.cancels.insert(
+                        entry.id,
+                        Cancel {
+                            unit,
+                            time,
+                            due,
+                            may_be_replaced: entry.action == CancelAction::Replaced,
+                        },
+                    );
+                    if page.cancels.len() > PAGE_RECORDS_MAX {
+                        page.next = page.cancels.pop_last().map(|(id, _)| id);
+                    }
+                }
+            }
+            Ok(())
+        })?;
+        Ok(page)
+    }
+}
+
+impl Page {
+    /// Returns the records that the log has, with `None` for those that do not pass `fits`. Shortens the page if they are too large.
+    fn load(
+        &mut self,
+        log: &Log,
+        fits: &dyn Fn(&HeldRecord) -> bool,
+    ) -> Result<BTreeMap<ScheduleId, Option<HeldRecord>>, HeldError> {
+        let (mut found, mut bytes) = (BTreeMap::new(), 0);
+        let Some(first) = self.cancels.keys().next().copied() else {
+            return Ok(found);
+        };
+        let size = |held: Option<&HeldRecord>| {
+            held.map_or(0, |held| {
+                held.record.encoded_len() + size_of_val(held.record.headers.as_slice())
+            })
+        };
+        // A HOLD with records that were copied forward has a header like a CANCEL.
+        let wanted = |header: &BatchHeader| {
+            let offsets = ScheduleId(header.base_offset)
+                ..=ScheduleId(header.last_offset().max(header.base_offset));
+            CancelFrame::may_be(header)
+                || header.is_hidden() && self.cancels.range(offsets).next().is_some()
+        };
+        scan(log, first, &wanted, |frame| {
+            let Some(hold) = HoldFrame::parse(frame)? else {
+                return Ok(());
+            };
+            for (entry, record) in hold.entries.iter().zip(hold.records()) {
+                if let Some(cancel) = self.cancels.get(&entry.id)
+                    && self.next.is_none_or(|next| entry.id < next)
+                    && !found.contains_key(&entry.id)
+                {
+                    let held = HeldRecord {
+                        id: entry.id,
+                        due: cancel.due,
+                        created: entry.created,
+                        record: detached(record?),
+                    };
+                    let held = Some(held).filter(fits);
+                    bytes += size(held.as_ref());
+                    found.insert(entry.id, held);
+                }
+                while bytes > PAGE_BYTES_MAX
+                    && found.len() > 1
+                    && let Some((id, last)) = found.pop_last()
+                {
+                    (self.next, bytes) = (Some(id), bytes - size(last.as_ref()));
+                }
+            }
+            Ok(())
+        })?;
+        self.cancels
+            .retain(|id, _| self.next.is_none_or(|next| *id < next));
+        Ok(found)
+    }
+}
+
+/// Returns a record that does not keep its frame in memory.
+fn detached(mut record: Record) -> Record {
+    let headers = record
+        .headers
+        .iter_mut()
+        .flat_map(|(name, value)| [name].into_iter().chain(value));
+    for bytes in headers.chain(&mut record.key).chain(&mut record.value) {
+        *bytes = Bytes::copy_from_slice(bytes);
+    }
+    record
+}
+
+/// Calls `each` with the wanted frames from the HOLD of a record on.
+fn scan(
+    log: &Log,
+    from: ScheduleId,
+    wanted: &dyn Fn(&BatchHeader) -> bool,
+    mut each: impl FnMut(&BatchView) -> Result<(), FrameError>,
+) -> Result<(), HeldError> {
+    let mut result = Ok(());
+    log.scan_special_where(Offset(from.0), wanted, &mut |frame| {
+        result =
+            each(&frame).map_err(|error| HeldError::Frame(Offset(frame.header.base_offset), error));
+        if result.is_ok() {
+            ControlFlow::Continue(())
+        } else {
+            ControlFlow::Break(())
+        }
+    })?;
+    result
+}

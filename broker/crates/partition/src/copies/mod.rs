@@ -1,0 +1,269 @@
+//! Holds copies of records: of cancelled ones from this log, or of held ones from another topic (ADR 31).
+//!
+//! [`cancelled`] finds the cancelled records, [`key_history`] says which of their schedule keys have changed since, and [`record`] makes the
+//! copies. The message id of a copy names its original, so each is held once.
+
+mod cancelled;
+mod key_history;
+mod record;
+
+use std::collections::{HashMap, HashSet};
+
+use bytes::Bytes;
+use kafka_compat::message_ids::MessageIdHash;
+use storage::{
+    log::AppendError,
+    units::{Offset, TimestampMs, TopicId},
+};
+
+pub use self::{cancelled::Cancels, record::Overdue};
+use self::{
+    key_history::KeyHistory,
+    record::{Original, RecordCopy},
+};
+use crate::{
+    NotAppended, Once, Partition, Registry,
+    held::{HeldError, HeldState, accept::PendingSize, own_unit::OwnUnit, read::HeldRecord},
+    message_ids::{Seen, Taken},
+    produce::limits::exceeded_limit,
+};
+
+/// The most records and about the most bytes of a unit. Producers wait while it is appended.
+const UNIT_RECORDS_MAX: usize = 256;
+const UNIT_BYTES_MAX: usize = 512 << 10;
+
+/// The number of records with each result.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CopyCounts {
+    /// A copy is held now.
+    pub copied: i64,
+    /// The partition has had a copy before.
+    pub duplicate: i64,
+    /// The schedule key has had another record since.
+    pub key_changed: i64,
+    /// The delivery time has passed.
+    pub overdue: i64,
+    /// The log lacks the record, or the history of its schedule key.
+    pub gone: i64,
+    /// The cancel is older than the message ids, so an earlier copy would not be recognized.
+    pub too_old: i64,
+    /// The topic does not accept the record.
+    pub invalid: i64,
+    /// The reason of the first invalid record.
+    pub problem: Option<String>,
+}
+
+/// Records to copy into a partition.
+#[derive(Debug, Default)]
+pub struct Originals {
+    topic: TopicId,
+    records: Vec<Original>,
+    history: KeyHistory,
+    counts: CopyCounts,
+}
+
+impl Originals {
+    /// Returns held records of another topic, without those that the partition does not accept.
+    pub fn of_other_topic(
+        topic: TopicId,
+        records: Vec<HeldRecord>,
+        target: &Partition,
+        latest_due: i64,
+    ) -> Self {
+        let (mut all, config) = (
+            Self {
+                topic,
+                ..Self::default()
+            },
+            target.config(),
+        );
+        for held in records {
+            match record::check(&held, &config, latest_due) {
+                Ok(()) => all.records.push(Original {
+                    held,
+                    cancelled_at: None,
+                }),
+                Err(why) => {
+                    all.counts.invalid += 1;
+                    all.counts
+                        .problem
+                        .get_or_insert_with(|| format!("schedule id {}: {why}", held.id.0));
+                }
+            }
+        }
+        all
+    }
+
+    /// Returns the keys of the recurring schedules.
+    pub fn recurring_keys(&self) -> Vec<Bytes> {
+        let recurring = self
+            .records
+            .iter()
+            .filter(|original| original.held.repeats());
+        recurring
+            .filter_map(|original| original.held.schedule_key().cloned())
+            .collect()
+    }
+}
+
+/// Where and how copies are held.
+#[derive(Debug)]
+pub struct CopyTarget<'a> {
+    /// The partitions of this node.
+    pub registry: &'a Registry,
+    /// The partition, which this node leads.
+    pub partition: &'a Partition,
+    /// The hash of its message ids.
+    pub hash: MessageIdHash,
+    /// The keys of recurring schedules in other partitions of the topic.
+    pub held_elsewhere: HashSet<Bytes>,
+    /// The rule for records whose time has passed.
+    pub overdue: Overdue,
+    /// Whether the records are only counted.
+    pub is_dry_run: bool,
+    /// The time of the appends.
+    pub now: TimestampMs,
+}
+
+impl CopyTarget<'_> {
+    /// Holds the copies. `on_unit` tells the fire loop, and the caller waits for [`Partition::confirm_changes`]. Blocks on the disk.
+    pub fn hold(&self, originals: Originals, on_unit: impl Fn()) -> Result<CopyCounts, HeldError> {
+        let Originals {
+            topic,
+            records,
+            mut history,
+            mut counts,
+        } = originals;
+        let (config, source) = (self.partition.config(), (topic, self.partition.key.index));
+        let (mut records, mut unit, mut bytes) = (records.into_iter().peekable(), Vec::new(), 0);
+        while let Some(original) = records.next() {
+            bytes += original.held.record.encoded_len();
+            unit.push(original.into_copy(
+                source,
+                &self.hash,
+                &config.zones,
+                (self.overdue, self.now),
+            ));
+            if unit.len() == UNIT_RECORDS_MAX || bytes >= UNIT_BYTES_MAX || records.peek().is_none()
+            {
+                counts = loop {
+                    if let Some(counts) = self.try_unit(&unit, &mut history, counts.clone())? {
+                        break counts;
+                    }
+                };
+                on_unit();
+                (unit, bytes) = (Vec::new(), 0);
+            }
+        }
+        Ok(counts)
+    }
+
+    /// Decides about some copies, and appends them. Returns `None` if the message ids have changed meanwhile.
+    fn try_unit(
+        &self,
+        copies: &[RecordCopy],
+        history: &mut KeyHistory,
+        mut counts: CopyCounts,
+    ) -> Result<Option<CopyCounts>, HeldError> {
+        let partition = self.partition;
+        let ids: Vec<_> = copies.iter().flat_map(RecordCopy::known_ids).collect();
+        let seen = partition
+            .seen_ids(&ids, self.now)
+            .map_err(HeldError::Append)?;
+        let mut taken: HashMap<_, _> = ids
+            .into_iter()
+            .zip(seen)
+            .filter_map(|(id, seen)| match seen {
+                Seen::Never => None,
+                Seen::Taken(Taken { offset, .. }) | Seen::Open { offset, .. } => Some((id, offset)),
+            })
+            .collect();
+        let has_limit = partition
+            .config()
+            .max_pending_records
+            .or(partition.config().max_pending_bytes)
+            .is_some();
+        let before = has_limit.then(|| self.registry.pending_size(partition.key.topic));
+        let lacks_space = self.registry.lacks_space(self.now);
+        // The second call reads only what was appended during the first one.
+        history.catch_up(partition.log())?;
+        let mut state = partition.held.lock();
+        history.catch_up(partition.log())?;
+        let (mut new, mut keys) = (Vec::new(), HashSet::new());
+        for copy in copies {
+            let key = copy.held.schedule_key();
+            let cancel = key.zip(copy.cancelled_at);
+            let count = if copy.is_duplicate(&taken) {
+                &mut counts.duplicate
+            } else if let Some(key) = key
+                && (cancel.is_some_and(|(key, at)| history.has_changed(key, at))
+                    || self.held_elsewhere.contains(key)
+                    || !keys.insert(key)
+                    || partition
+                        .held
+                        .holds_key(&mut state, key)
+                        .map_err(HeldError::Append)?)
+            {
+                &mut counts.key_changed
+            } else if cancel.is_some_and(|(_, at)| !history.is_known_from(at)) {
+                &mut counts.gone
+            } else if copy.is_left_out {
+                &mut counts.overdue
+            } else {
+                taken.extend(copy.ids.iter().map(|id| (*id, Offset(0))));
+                new.push(copy);
+                &mut counts.copied
+            };
+            *count += 1;
+        }
+        if new.is_empty() || self.is_dry_run {
+            return Ok(Some(counts));
+        }
+        if lacks_space {
+            return Err(HeldError::Append(AppendError::StorageFull));
+        }
+        Ok(self
+            .append(&mut state, &new, before.unwrap_or_default())?
+            .then_some(counts))
+    }
+
+    /// Appends copies to a topic whose held records have the size `before`. Returns false if the message ids have changed since their lookup.
+    fn append(
+        &self,
+        state: &mut HeldState,
+        copies: &[&RecordCopy],
+        before: PendingSize,
+    ) -> Result<bool, HeldError> {
+        let (partition, mut unit, mut ids) = (self.partition, OwnUnit::default(), Vec::new());
+        if state.closed || partition.is_leaving() {
+            return Err(HeldError::Closed);
+        }
+        for (place, copy) in (0..).zip(copies) {
+            unit.hold_record(&copy.held);
+            ids.extend(copy.ids.iter().map(|id| (place, *id)));
+        }
+        let added = PendingSize {
+            records: copies.len() as u64,
+            bytes: unit.hold_bytes() as u64,
+        };
+        if let Some(why) = exceeded_limit(&partition.config(), before + added) {
+            return Err(HeldError::Limit(why));
+        }
+        let stored = partition.stored_ids(&ids).map_err(HeldError::Append)?;
+        let once = Once {
+            ids: &ids,
+            stored: &stored,
+            checked: &ids,
+            duplicates: &[],
+            producer_id: None,
+        };
+        match partition.once(&once, self.now, || {
+            partition.append_unit(state, unit, None, self.now)
+        }) {
+            Ok(_) => Ok(true),
+            Err(NotAppended::Changed) => Ok(false),
+            Err(NotAppended::Log(error)) => Err(HeldError::Append(error)),
+            Err(error) => Err(HeldError::Busy(error.to_string())),
+        }
+    }
+}

@@ -1,0 +1,223 @@
+//! Responds to `CopyScheduledMessages`. [`partition::copies`] does the work.
+
+use std::{collections::HashSet, sync::Arc};
+
+use bytes::Bytes;
+use kafka_compat::records::MisplacedCancel;
+use metadata::level::Level;
+use partition::{
+    Partition,
+    copies::{Cancels, CopyTarget, Originals, Overdue},
+    held::read::HeldRecord,
+};
+use proto::admin::v1::{self as pb, copy_scheduled_messages_request::Source};
+use storage::units::{DueTime, ScheduleId, TimestampMs, TopicId};
+use tokio::sync::OwnedSemaphorePermit;
+use tonic::{Code, Status};
+use tracing::info;
+
+use super::{blocking, filter::Filter};
+use crate::{
+    Broker,
+    grpc::{
+        conversions::{optional_wall_ms, to_ms},
+        errors::{held_status, invalid, status, unavailable},
+        produce,
+    },
+    schedule_calls::find_elsewhere,
+};
+
+/// So many schedule keys are sought in the other partitions with one call.
+const KEYS_PER_SEARCH: usize = 200;
+
+/// The `turn` is kept while the records are in memory, also if the client goes away.
+pub(super) async fn respond(
+    broker: Arc<Broker>,
+    turn: Option<OwnedSemaphorePermit>,
+    request: pb::CopyScheduledMessagesRequest,
+) -> Result<pb::CopyScheduledMessagesResponse, Status> {
+    let filter = Filter::new(&broker, request.filter.as_ref())?;
+    let [partition] = filter.partitions.as_slice() else {
+        return Err(invalid("filter.partitions", "must have one partition"));
+    };
+    let (partition, image, now) = (Arc::clone(partition), broker.metadata.image(), broker.now());
+    if image.has_members() {
+        let allowed = image
+            .level
+            .require(Level::COPIED_IDS, format_args!("copying held records"));
+        allowed.map_err(|error| {
+            status(Code::FailedPrecondition, "LEVEL_TOO_LOW", error.to_string())
+        })?;
+    }
+    let is_internal = image
+        .topic_by_id(partition.key.topic)
+        .is_some_and(|topic| topic.internal);
+    let Some(hash) = partition
+        .id_hash()
+        .filter(|_| partition.config().schedule_enable && !is_internal)
+    else {
+        let why = "the topic keeps no message ids, so a repeated copy would double records; set chronos.dedup.window.ms and chronos.schedule.enable";
+        return Err(status(Code::FailedPrecondition, "NO_MESSAGE_IDS", why));
+    };
+    let overdue = match request.overdue() {
+        pb::OverdueAction::Unspecified => Overdue::Undecided,
+        pb::OverdueAction::Deliver => Overdue::Deliver,
+        pb::OverdueAction::Drop => Overdue::Drop,
+    };
+    let is_dry_run = request.dry_run;
+    let check_replicas = || {
+        let why = "the partition has fewer replicas in sync than min.insync.replicas";
+        (is_dry_run || partition.has_enough_replicas())
+            .then_some(())
+            .ok_or_else(|| unavailable("PARTITION_OFFLINE", why))
+    };
+    check_replicas()?;
+    let turn = Arc::new(turn);
+    let (originals, next) = match request.source {
+        Some(Source::Cancelled(cancelled)) => {
+            let (from, of) = (
+                ScheduleId(cancelled.from_schedule_id.max(0)),
+                Arc::clone(&partition),
+            );
+            let (cancels, turn) = (cancels(cancelled, &filter)?, Arc::clone(&turn));
+            blocking(move || {
+                let _turn = turn;
+                cancels
+                    .read(&of, from, &|held| filter.fits(held), now)
+                    .map_err(|error| of.held().read_failed(error))
+            })
+            .await?
+        }
+        Some(Source::Held(held)) => (of_other_topic(&broker, &partition, held, &filter)?, None),
+        None => return Err(invalid("source", "set cancelled or held")),
+    };
+    let held_elsewhere = held_elsewhere(&broker, &partition, originals.recurring_keys()).await?;
+    let of = Arc::clone(&partition);
+    let counts = blocking(move || {
+        let target = CopyTarget {
+            registry: &broker.registry,
+            partition: &of,
+            hash,
+            held_elsewhere,
+            overdue,
+            is_dry_run,
+            now,
+        };
+        let _turn = turn;
+        target.hold(originals, || broker.fire.watch(&of))
+    })
+    .await?;
+    if !is_dry_run {
+        partition
+            .confirm_changes()
+            .await
+            .map_err(|error| held_status(&error))?;
+    }
+    check_replicas()?;
+    if !is_dry_run && counts.copied > 0 {
+        info!(topic = %partition.topic, partition = partition.key.index, records = counts.copied, "copies of records are held");
+    }
+    Ok(pb::CopyScheduledMessagesResponse {
+        copied: counts.copied,
+        duplicate: counts.duplicate,
+        key_changed: counts.key_changed,
+        overdue: counts.overdue,
+        gone: counts.gone,
+        too_old: counts.too_old,
+        invalid: counts.invalid,
+        problem: counts.problem.unwrap_or_default(),
+        next_schedule_id: next.map(|id| id.0),
+    })
+}
+
+fn cancels(request: pb::CancelledRecords, filter: &Filter) -> Result<Cancels, Status> {
+    let start = optional_wall_ms("cancelled.start_time", request.start_time.as_ref())?;
+    let end = optional_wall_ms("cancelled.end_time", request.end_time.as_ref())?;
+    if start.is_none() && request.request_id.is_empty() && request.schedule_ids.is_empty() {
+        return Err(invalid(
+            "cancelled",
+            "set start_time, request_id or schedule_ids",
+        ));
+    }
+    let times = start.unwrap_or(0)..end.unwrap_or(i64::MAX);
+    if times.is_empty() {
+        return Err(invalid("cancelled.end_time", "must be after start_time"));
+    }
+    Ok(Cancels {
+        times,
+        request_id: request.request_id.into(),
+        ids: request.schedule_ids.into_iter().map(ScheduleId).collect(),
+        due: filter.after..filter.before,
+    })
+}
+
+fn of_other_topic(
+    broker: &Broker,
+    partition: &Partition,
+    held: pb::HeldRecords,
+    filter: &Filter,
+) -> Result<Originals, Status> {
+    let topic: TopicId = held
+        .topic_id
+        .parse()
+        .map_err(|_| invalid("held.topic_id", "must be a UUID"))?;
+    if topic == partition.key.topic {
+        let why = "the source is a copy of this very topic, which still holds its records, or has delivered or cancelled them; undo cancels without a source";
+        return Err(status(Code::FailedPrecondition, "SAME_TOPIC", why));
+    }
+    let mut records = Vec::new();
+    for message in held.records {
+        let due = message
+            .deliver_time
+            .ok_or_else(|| invalid("held.records.deliver_time", "this field is required"))?;
+        if message.value.is_none() && message.value_bytes > 0 {
+            return Err(invalid(
+                "held.records.value",
+                "is missing; list the records with their values",
+            ));
+        }
+        records.push(HeldRecord {
+            id: ScheduleId(message.schedule_id),
+            due: DueTime(to_ms("held.records.deliver_time", &due)?),
+            created: TimestampMs(proto::time::millis(message.create_time.as_ref())),
+            record: produce::record(message.key, message.value, message.headers),
+        });
+    }
+    records.retain(|held| filter.fits(held));
+    let latest_due = broker
+        .now()
+        .0
+        .saturating_add(broker.config.get().schedule_max_delay_ms);
+    Ok(Originals::of_other_topic(
+        topic, records, partition, latest_due,
+    ))
+}
+
+/// Returns the keys whose schedules were created again in other partitions.
+async fn held_elsewhere(
+    broker: &Broker,
+    partition: &Partition,
+    keys: Vec<Bytes>,
+) -> Result<HashSet<Bytes>, Status> {
+    let (image, mut found) = (broker.metadata.image(), HashSet::new());
+    if let Some(topic) = image
+        .topic_by_id(partition.key.topic)
+        .filter(|_| partition.config().checks_partition)
+    {
+        for keys in keys.chunks(KEYS_PER_SEARCH) {
+            let sought = keys.iter().map(|key| MisplacedCancel {
+                key: key.clone(),
+                expected: None,
+            });
+            let (keys, failure) = find_elsewhere(broker, topic, partition, sought.collect()).await;
+            if let Some(why) = failure {
+                return Err(unavailable(
+                    "PARTITION_OFFLINE",
+                    format!("cannot look for the schedules in the other partitions: {why}"),
+                ));
+            }
+            found.extend(keys.into_keys());
+        }
+    }
+    Ok(found)
+}

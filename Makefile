@@ -128,7 +128,7 @@ test-containers: build ## CASES=...: the image with Testcontainers for Java, Pyt
 torture: build ## SEED=N MINUTES=10: all features at once on three to five nodes under random faults; then each replica leads: anomalies = 0
 	@scripts/packages.sh tests
 	@$(ENV) scripts/clients.sh
-	$(call timed,torture,$(with_release) scripts/python.sh -m torture.run --minutes $(MINUTES) $(if $(SEED),--seed $(SEED)))
+	$(call timed,torture,$(with_release) scripts/python.sh -m torture.run --minutes $(MINUTES) --logs "$${CARGO_TARGET_DIR:-target}" $(if $(SEED),--seed $(SEED)))
 
 forward-soak: build ## a million held records forwarded to Apache Kafka, while it and the node are killed ten times each; then three nodes as the source
 	@scripts/packages.sh tests

@@ -56,6 +56,7 @@ class Part:
             try:
                 work(*arguments)
             except Exception as error:
+                traceback.print_exc()
                 self.wrong(f"{work.__name__}{arguments} ended by {type(error).__name__}: {error}")
 
         self.threads.append(threading.Thread(target=guarded, daemon=True))
@@ -123,8 +124,14 @@ def read_topic(bootstrap, topic, partitions, **settings):
 
 def ends(bootstrap, topic, partitions, isolation="read_uncommitted"):
     c = consumer(bootstrap, **{"isolation.level": isolation})
+
+    def ask():
+        with contextlib.suppress(KafkaException):
+            return [c.get_watermark_offsets(TopicPartition(topic, p), timeout=5)[1] for p in range(partitions)]
+        return None
+
     try:
-        return [c.get_watermark_offsets(TopicPartition(topic, p), timeout=5)[1] for p in range(partitions)]
+        return wait_until(f"the leaders of {topic} return its ends", ask, TIMEOUT_S, 0.2)
     finally:
         c.close()
 

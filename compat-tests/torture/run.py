@@ -22,6 +22,8 @@ import tempfile
 import time
 from pathlib import Path
 
+from confluent_kafka import KafkaException
+
 from harness.cluster import Cluster
 from harness.disks import SmallDisk, Volume
 from harness.environment import IS_CI
@@ -79,7 +81,7 @@ def torture(world: World, loads: list[Load], options: argparse.Namespace) -> lis
         replicas.at_once(loads, lambda load: load.halt())
         wrong += replicas.compare_disks(world) + replicas.compare_idle_cpu(world) + replicas.lead_in_turn(world, loads)
         replicas.at_once(loads, lambda load: load.finish())
-    except (TimeoutError, subprocess.TimeoutExpired, AssertionError, DidNotStart) as error:
+    except (TimeoutError, subprocess.TimeoutExpired, AssertionError, DidNotStart, KafkaException) as error:
         wrong.append(f"{type(error).__name__}: {error}")
     return [*(what for load in loads for what in load.anomalies), *wrong, *world.cluster.panics(), *world.crashes()]
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import json
 import random
+import re
 import time
 from collections import Counter
 from collections.abc import Iterator, Sequence
@@ -61,8 +62,8 @@ class World:
             self.unplanned_spans.append((began, time.time()))
 
     def unplanned_times(self) -> list[tuple[float, float]]:
-        """Returns the wall times between which records with acks=1 may be lost."""
-        lines = (line for node in self.cluster.nodes for line in node.log_since(0, UNPLANNED))
+        """Returns the wall times between which records with acks=1 may be lost. The logs of removed nodes count, too."""
+        lines = (line for log in self.cluster.scratch.glob("node-*.log") for line in log.read_text(errors="replace").splitlines() if re.search(UNPLANNED, line))
         moments = [datetime.fromisoformat(line.split()[0]).timestamp() for line in lines if "it refuses connections" not in line]
         return [(began - AROUND_FAULT_S, ended + AROUND_FAULT_S) for began, ended in [*self.unplanned_spans, *zip(moments, moments)]]
 

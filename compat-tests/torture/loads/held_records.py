@@ -64,8 +64,10 @@ class HeldRecords(Load):
         """Produces a held record."""
         number, due_ms = len(self.held), now_ms() + delay_ms
         headers = {"chronos-deliver-at": str(due_ms), **({"chronos-schedule-key": schedule_key} if schedule_key else {})}
-        self.held.append(Held(self.send(p, self.name, f"{number}{PADDING}", key=str(number % 5), headers=headers), due_ms))
-        return self.held[-1]
+        # On a busy machine, the consumer can have the record before `send` returns.
+        self.held.append(held := Held(Sent("", now_ms() / 1000), due_ms))
+        held.sent = self.send(p, self.name, f"{number}{PADDING}", key=str(number % 5), headers=headers)
+        return held
 
     def change(self, p: Producer) -> None:
         """Holds a record, and cancels or replaces an earlier one."""

@@ -64,7 +64,7 @@ def test_a_request_is_undone_once_through_any_node_and_leader(cluster: Cluster, 
     old.kill()
     leader = cluster.new_leader(name, 0, old)
     assert copy(leader, name, *request) == {"duplicate": 599}
-    assert copy(leader, name, "-p", "0", "5") == {"copied": 1}
+    assert copy(leader, name, "-p", "0", "5", "99999", fails="no matching cancel") == {"copied": 1}
 
 
 def test_only_the_last_record_of_an_unchanged_key_returns(node: Node, name: str) -> None:
@@ -136,6 +136,16 @@ def test_a_record_returns_until_retention_has_removed_its_last_hold(node: Node, 
     run(node, "cancel", name, "1")
     assert copy(node, name, *RECENT, fails="gone") == {"copied": 1, "gone": 1}
     assert [value for value, _ in held(node, name)] == ["moved"]
+
+
+@pytest.mark.node(["log.retention.check.interval.ms=200"])
+def test_an_undo_says_that_retention_has_removed_its_cancels(node: Node, name: str) -> None:
+    create_topic(node.kafka, name, 1, {"segment.bytes": "1048576", "retention.bytes": "500000"})
+    send(node, name, {"removed": LATER})
+    request = run(node, "cancel", name, "--all").split()[-1]
+    send(node, name, {str(number) * 600_000: {} for number in range(3)})
+    wait_until("the first segment is removed", lambda: not list(node.partition_dir(name).glob("segments/*000000.log")), WAIT_S)
+    assert not copy(node, name, "--request", request, fails="retention has removed a part")
 
 
 @pytest.mark.parametrize(("setting", "why"), [("dedup.window.ms=0", "no message ids"), ("dedup.window.ms=1", "older than"), ("schedule.max.pending.records=1", "POLICY_VIOLATION")])

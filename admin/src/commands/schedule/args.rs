@@ -56,7 +56,7 @@ pub enum ScheduleCommand {
         #[arg(long, conflicts_with_all = ["ids", "ids_from"])]
         all: bool,
     },
-    /// Undo cancels, or copy the held records of another node; repeating it doubles nothing
+    /// Undo cancels, or copy the held records of another node; it can be repeated within chronos.dedup.window.ms
     Copy(CopyArgs),
     /// Change the delivery time of a held record
     Reschedule {

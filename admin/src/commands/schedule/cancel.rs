@@ -171,7 +171,7 @@ async fn by_filter(
 
 /// Returns the id for a request. It is printed before the request, which the user may interrupt.
 fn new_request(format: Format, filter: &Filter, is_silent: bool) -> String {
-    let id = uuid::Uuid::new_v4().to_string();
+    let id = super::copy::new_request_id();
     if !is_silent && format.is_for_people() {
         output::warn(&format!(
             "to undo this: chronosctl schedule copy -t {} --request {id}",

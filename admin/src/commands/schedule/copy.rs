@@ -1,6 +1,6 @@
 //! `chronosctl schedule copy`: undoes cancels, or copies the held records of another node.
 
-use std::{path::PathBuf, process::ExitCode, time::Duration};
+use std::{collections::HashSet, path::PathBuf, process::ExitCode, time::Duration};
 
 use anyhow::{Context, ensure};
 use clap::{ArgGroup, Args, ValueEnum, builder::NonEmptyStringValueParser};
@@ -22,7 +22,7 @@ use crate::{
     endpoint::Endpoint,
     grpc,
     target::{Named, Target},
-    time::{When, now_ms, timestamp},
+    time::{When, millis, now_ms, timestamp},
 };
 
 /// The limits of a request: its records and their headers, and the bytes of a key or value.
@@ -44,7 +44,7 @@ pub struct CopyArgs {
     #[arg(group = "records", value_parser = schedule_id)]
     ids: Vec<i64>,
     /// Undo the cancels of this span: FROM..TO or FROM.., each epoch milliseconds, RFC 3339 with offset, or -10m from now
-    #[arg(long, group = "records", value_name = "SPAN", allow_hyphen_values = true, value_parser = time_span)]
+    #[arg(long, group = "records", value_name = "FROM..TO", allow_hyphen_values = true, value_parser = time_span)]
     cancelled: Option<(i64, Option<i64>)>,
     /// Undo the cancels of this request, which `schedule cancel` has printed
     #[arg(long, group = "records", value_name = "ID", value_parser = NonEmptyStringValueParser::new())]
@@ -69,6 +69,19 @@ enum Overdue {
     Deliver,
     /// Leave them out; schedules continue with their next occurrences
     Drop,
+}
+
+/// Returns an id for a request that cancels. It has the time, which shows whether retention may have removed the cancels.
+pub(super) fn new_request_id() -> String {
+    format!(
+        "cancel-{}-{:08x}",
+        now_ms(),
+        uuid::Uuid::new_v4().as_fields().0
+    )
+}
+
+fn time_of_request(id: &str) -> Option<i64> {
+    id.strip_prefix("cancel-")?.split_once('-')?.0.parse().ok()
 }
 
 fn time_span(text: &str) -> anyhow::Result<(i64, Option<i64>)> {
@@ -104,6 +117,12 @@ struct Copies {
     counts: Counts,
     problem: Option<String>,
     is_dry_run: bool,
+    /// The earliest time of the wanted cancels, if it is known.
+    since_ms: Option<i64>,
+    /// Whether the log of a partition begins after that time.
+    is_log_short: bool,
+    /// The number of schedule ids that the user has named.
+    named: i64,
     /// The first failure since the last success.
     failed_at: Option<Instant>,
 }
@@ -129,6 +148,13 @@ pub(super) async fn run(
         },
         counts: Counts::default(),
         problem: None,
+        since_ms: args
+            .request
+            .as_deref()
+            .and_then(time_of_request)
+            .max(args.cancelled.map(|(from, _)| from)),
+        is_log_short: false,
+        named: args.ids.iter().collect::<HashSet<_>>().len().try_into()?,
         failed_at: None,
         is_dry_run: args.dry_run,
     };
@@ -301,6 +327,9 @@ impl Copies {
             }
         };
         self.failed_at = None;
+        self.is_log_short |= self
+            .since_ms
+            .is_some_and(|since| since < millis(done.log_start_time.as_ref()));
         let counts = &mut self.counts;
         counts.copied += done.copied;
         counts.duplicate += done.duplicate;
@@ -329,7 +358,21 @@ impl Copies {
             "the topic does not accept some records, for example: {}",
             self.problem.unwrap_or_default()
         );
+        let found = counts.copied
+            + counts.duplicate
+            + counts.key_changed
+            + counts.overdue
+            + counts.gone
+            + counts.too_old;
         let problems = [
+            (
+                self.is_log_short,
+                "retention has removed a part of the log from that time, so more records may be gone than are counted",
+            ),
+            (
+                found < self.named,
+                "the log has no matching cancel for some of the schedule ids",
+            ),
             (
                 is_empty,
                 "no record matches; check the topic and the options",

@@ -20,7 +20,7 @@ use super::{blocking, filter::Filter};
 use crate::{
     Broker,
     grpc::{
-        conversions::{optional_wall_ms, to_ms},
+        conversions::{optional_wall_ms, timestamp, to_ms},
         errors::{held_status, invalid, status, unavailable},
         produce,
     },
@@ -126,8 +126,19 @@ pub(super) async fn respond(
         too_old: counts.too_old,
         invalid: counts.invalid,
         problem: counts.problem.unwrap_or_default(),
+        log_start_time: log_start_ms(&partition).map(timestamp),
         next_schedule_id: next.map(|id| id.0),
     })
+}
+
+/// Returns when the first segment was created, if there was one before it.
+fn log_start_ms(partition: &Partition) -> Option<i64> {
+    let first = partition.log().first_kept();
+    partition
+        .log()
+        .describe(first, first)
+        .first_kept_ms
+        .filter(|_| first.0 > 0)
 }
 
 fn cancels(request: pb::CancelledRecords, filter: &Filter) -> Result<Cancels, Status> {

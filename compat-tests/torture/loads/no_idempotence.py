@@ -42,7 +42,10 @@ class WithoutIdempotence(Load):
             wait_until("the last record is visible", lambda: any(value in acked[-1:] for _, _, value in show(self.bootstrap, self.name).records), COMMIT_S, 0.2)
         times = Counter(value for _, _, value in show(self.bootstrap, self.name).records)
         lost = [sent for sent in self.sent if sent.acked_at and not times[sent.value] and not (self.ACKS == "1" and is_excused(sent))]
+        # If one request reaches the timeout of the socket, librdkafka closes the connection, and resends the younger ones, too.
+        closes = [at for sent in self.sent if (at := sent.sent_at + PATIENT["socket.timeout.ms"] / 1000) <= (sent.acked_at or 0) and times[sent.value] > 1]
         doubled = [sent for sent in self.sent if times[sent.value] > 1 and not is_excused(sent) and not has_timed_out(sent)]
+        doubled = [sent for sent in doubled if not any(sent.sent_at <= at <= (sent.acked_at or at) for at in closes)]
         for what, records in [("lost", lost), ("doubled", doubled)]:
             if records:
                 self.wrong(f"{len(records)} records are {what}: {records[:3]}")

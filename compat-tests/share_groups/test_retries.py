@@ -268,7 +268,10 @@ def test_dead_letters_are_written_once_when_a_leader_is_killed(cluster: Cluster,
 def test_dead_letters_are_written_once_when_a_leader_is_cut_off(cluster: Cluster, name: str) -> None:
     for group, topic in [(f"{name}.1", f"{name}.1"), (f"{name}.2", f"dlq.{name}.2"), (f"{name}.3", STATE)]:
         with letters_in_flight(cluster, group, topic) as leader:
+            mark = len(leader.log())
             cluster.isolate(leader)
+            # Until its lease ends, it gives consumers an old high watermark.
+            wait_until("the node stops serving", lambda: "this node stops serving" in leader.log()[mark:], WAIT_S)
 
 
 def test_a_dead_letter_names_its_source_and_has_renamed_headers(cluster: Cluster, name: str) -> None:

@@ -59,6 +59,8 @@ class Load(Part):
         self.world = world
         # The settings of its topics.
         self.topics: dict[str, dict[str, str]] = {}
+        # The highest offset of a confirmed DeleteRecords, by topic.
+        self.deleted_before: dict[str, int] = {}
         # The wall times at which retention has overtaken the consumer of `follow`, and at which that consumer has read again.
         self.overtaken: list[float] = []
 

@@ -92,10 +92,13 @@ def let_lead(world: World, leader: Node) -> None:
         wait_until(f"node {leader.number} leads", leads, IN_SYNC_S, 0.1)
 
 
-def differences(before: Shown, now: Shown, config: dict[str, str]) -> list[str]:
+def differences(before: Shown, now: Shown, config: dict[str, str], deleted_before: int = 0) -> list[str]:
     """Compares what two leaders show. Retention and compaction continue between them."""
     found = []
-    may_advance = "retention.ms" in config
+    # A log starts behind its last deleted record. If a deletion is repeated on the next leader, compaction may have removed that one there.
+    may_advance = "retention.ms" in config or now.log_start <= deleted_before
+    if deleted := [offset for side in (before, now) for offset, _, _ in side.records if offset < deleted_before]:
+        found.append(f"the deleted offsets {deleted[:3]}")
     if now.end != before.end or now.log_start < before.log_start or (now.log_start > before.log_start and not may_advance):
         found.append(f"the offsets {now.log_start} to {now.end}, not {before.log_start} to {before.end}")
     start = max(before.log_start, now.log_start)
@@ -110,6 +113,7 @@ def differences(before: Shown, now: Shown, config: dict[str, str]) -> list[str]:
 def lead_in_turn(world: World, loads: list[Load]) -> list[str]:
     """Lets each node lead, and compares what it shows with what the one before has shown. The loads have compared the first with their models."""
     configs = {topic: config for load in loads if not load.writes_in_turns for topic, config in load.topics.items()}
+    deleted = {topic: offset for load in loads for topic, offset in load.deleted_before.items()}
     described = world.cluster.metadata().topics
     partitions = [(topic, index) for topic in configs for index in described[topic].partitions]
 
@@ -125,7 +129,7 @@ def lead_in_turn(world: World, loads: list[Load]) -> list[str]:
         at_once(loads, lambda load: load.probe(node.number))
         before, held_before, (shown, held) = shown, held, look()
         for (topic, index), old, new in zip(partitions, before, shown, strict=True):
-            wrong += [f"replicas: of {topic}-{index}, node {node.number} shows {what}" for what in differences(old, new, configs[topic])]
+            wrong += [f"replicas: of {topic}-{index}, node {node.number} shows {what}" for what in differences(old, new, configs[topic], deleted.get(topic, 0))]
         for topic, old_ids, new_ids in zip(configs, held_before, held, strict=True):
             if old_ids != new_ids:
                 wrong.append(f"replicas: in {topic}, node {node.number} also holds {sorted(new_ids - old_ids)[:3]}, and not {sorted(old_ids - new_ids)[:3]}")

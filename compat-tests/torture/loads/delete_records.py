@@ -58,6 +58,7 @@ class DeleteRecords(Load):
         self.unconfirmed_to = max(self.unconfirmed_to, offset)
         (deleted,) = a.delete_records([TopicPartition(self.name, 0, offset)], request_timeout=5, operation_timeout=4).values()
         self.deleted_to = max(self.deleted_to, deleted.result().low_watermark)
+        self.deleted_before[self.name] = max(self.deleted_before.get(self.name, 0), offset)
         self.counts["deletions"] += 1
         if offset == self.unconfirmed_to:
             self.unconfirmed_to = 0

@@ -145,7 +145,8 @@ pub(super) fn batch(
     build_batch(header, &body)
 }
 
-const SEQUENCES: i64 = 1 << 31;
+/// Sequence numbers tell only so many offsets apart. A restore skips more.
+pub(super) const SEQUENCES: i64 = 1 << 31;
 
 /// Returns the sequence number that encodes an offset.
 fn low(offset: i64) -> i32 {

@@ -75,6 +75,8 @@ struct Source {
     ready: VecDeque<Replayed>,
     /// The next offset to read.
     next: i64,
+    /// The position in the saved progress.
+    saved: i64,
     end: i64,
     /// Whether the source was read to its end.
     is_read: bool,
@@ -116,6 +118,8 @@ pub(super) struct Round {
     pub(super) not_before: Option<i64>,
     /// Whether a source may have more records that could be appended now.
     pub(super) has_more: bool,
+    /// Whether a source continues only after the progress is saved.
+    pub(super) needs_save: bool,
     /// Whether all records of the job are appended.
     pub(super) is_over: bool,
 }
@@ -256,6 +260,11 @@ impl Runner {
                 source.ready.push_front(replayed);
                 break;
             }
+            if replayed.offset.0 - source.saved >= republish::SEQUENCES {
+                (round.needs_save, round.has_more) = (true, true);
+                source.ready.push_front(replayed);
+                break;
+            }
             let to = republish::partition_of(spec, &replayed, self.targets.len());
             // The target already has the record: the job was interrupted before the progress was saved.
             let written = source.written.get(&to);
@@ -300,6 +309,13 @@ impl Runner {
             }
         }
         Ok(())
+    }
+
+    /// Notes the positions from which the job would continue after a crash.
+    pub(super) fn set_saved(&mut self, positions: &[i64]) {
+        for (source, saved) in self.sources.iter_mut().zip(positions) {
+            source.saved = *saved;
+        }
     }
 
     /// Returns the progress of the job. All appended records are committed.
@@ -373,6 +389,7 @@ fn sources(job: &ReplayJob, begun: &[(PartitionKey, Begun)]) -> Vec<Source> {
             producer_id: *producer_id,
             ready: VecDeque::new(),
             next,
+            saved: next,
             end: span.end,
             is_read: false,
             written: written.collect(),

@@ -169,7 +169,8 @@ impl ReplayJobs {
                     .save_progress(&job, progress, Some(JobState::Completed))
                     .await;
             }
-            if saved.elapsed() >= SAVE_INTERVAL {
+            if round.needs_save || saved.elapsed() >= SAVE_INTERVAL {
+                runner.set_saved(&progress.next);
                 saved = pace::now();
                 self.save_progress(&job, progress, None).await?;
             }

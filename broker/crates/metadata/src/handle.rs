@@ -144,10 +144,15 @@ impl Metadata {
     /// Returns the metadata of a node that has run alone, and closes it again.
     pub async fn read_alone(dir: &Path, node_id: i32) -> Result<Arc<Image>, MetadataError> {
         let id = NodeId::from(node_id.unsigned_abs());
-        let (metadata, _store) = Self::start(dir, id, None).await?;
+        let (metadata, store) = Self::start(dir, id, None).await?;
         metadata.lead(id, RaftNode::default()).await?;
         let image = metadata.image();
         metadata.stop().await;
+        drop(metadata);
+        // The tasks of Raft end a moment later, and the store can be open only once.
+        while Arc::strong_count(&store) > 1 {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
         Ok(image)
     }
 

@@ -109,7 +109,7 @@ test-upgrade: build ## three nodes of the last release are upgraded under load, 
 test-damage: build ## CASES=...: each file of one node is damaged in each way, while it runs and after stops, kills and power losses: cells failed = 0
 	@scripts/packages.sh tests
 	@$(ENV) scripts/clients.sh python
-	$(call timed,test-damage,$(with_release) $(long_pytest) compat-tests/damage --numprocesses=$$((2 * $(WORKERS))) --maxschedchunk=1 --verbose $(if $(CASES),-k '$(CASES)'))
+	$(call timed,test-damage,$(with_release) $(long_pytest) compat-tests/damage compat-tests/backups --numprocesses=$$((2 * $(WORKERS))) --maxschedchunk=1 --verbose $(if $(CASES),-k '$(CASES)'))
 
 test-ecosystem: build ## CASES=...: the guides for Streams, Spring, Debezium, MirrorMaker, Flink and others with Apache Kafka, one node and three: program, version, result
 	@scripts/packages.sh tests

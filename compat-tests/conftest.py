@@ -21,7 +21,7 @@ from pathlib import Path
 import pytest
 
 # The failed assertions of these packages show their values, too. This must come before their first import.
-pytest.register_assert_rewrite("harness", "console", "share_groups")
+pytest.register_assert_rewrite("harness", "backups", "console", "share_groups")
 
 from harness import logs, processes  # noqa: E402
 from harness.cluster import Cluster, Links  # noqa: E402

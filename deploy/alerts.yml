@@ -268,6 +268,13 @@ groups:
 
   - name: chronosdb-admin
     rules:
+      - alert: ChronosBackupLate
+        expr: chronos_backup_age_seconds > chronos_backup_age_limit_seconds
+        for: 5m
+        labels: { severity: warn }
+        annotations:
+          summary: "the backup has had no complete point for {{ $value | humanizeDuration }}"
+          description: "`chronosctl backup status` shows why. docs/troubleshooting.md#chronosbackuplate"
       # Errors that are caused by the caller do not count.
       - alert: ChronosAdminErrors
         expr: >-

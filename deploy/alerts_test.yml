@@ -966,6 +966,24 @@ tests:
             exp_annotations:
               summary: "the forward job default waits: records do not reach the other cluster"
               description: "`chronosctl forward status` shows why. Nothing is lost while the records are kept. docs/troubleshooting.md#chronosforwardwaits"
+  # ChronosBackupLate fires for a backup that has stopped, and is silent for one that is on time.
+  - interval: 1m
+    input_series:
+      - series: 'chronos_backup_age_seconds{instance="n1:9644"}'
+        values: "30x9 0+60x20"
+      - series: 'chronos_backup_age_limit_seconds{instance="n1:9644"}'
+        values: "180x30"
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: ChronosBackupLate
+        exp_alerts: []
+      - eval_time: 20m
+        alertname: ChronosBackupLate
+        exp_alerts:
+          - exp_labels: { severity: "warn", instance: "n1:9644" }
+            exp_annotations:
+              summary: "the backup has had no complete point for 10m 0s"
+              description: "`chronosctl backup status` shows why. docs/troubleshooting.md#chronosbackuplate"
   # ChronosForwardLosesRecords fires if the oldest record has reached four fifths of the limit.
   - interval: 1m
     input_series:

@@ -13,10 +13,10 @@ use security::client_settings::without_secret;
 
 use crate::{
     commands::{
-        AclCommand, BenchCommand, ClockCommand, ClusterCommand, ConfigCommand, ConsumeArgs,
-        ContextCommand, DebugCommand, DedupCommand, DlqCommand, ForwardCommand, GroupCommand,
-        ProduceArgs, QuotaCommand, ReplayCommand, RpcArgs, ScheduleCommand, TopArgs, TopicCommand,
-        TxnCommand, UserCommand, WorkArgs,
+        AclCommand, BackupCommand, BenchCommand, ClockCommand, ClusterCommand, ConfigCommand,
+        ConsumeArgs, ContextCommand, DebugCommand, DedupCommand, DlqCommand, ForwardCommand,
+        GroupCommand, ProduceArgs, QuotaCommand, ReplayCommand, RpcArgs, ScheduleCommand, TopArgs,
+        TopicCommand, TxnCommand, UserCommand, WorkArgs,
     },
     contexts::Node,
     target::{Named, Target},
@@ -259,6 +259,9 @@ pub enum Command {
     /// Show the settings of a node, and reload its configuration file
     #[command(subcommand)]
     Config(ConfigCommand),
+    /// Show the state of the backup, and back up now
+    #[command(subcommand)]
+    Backup(BackupCommand),
     /// Show the clock of a node, and move that of a node for tests
     #[command(subcommand)]
     Clock(ClockCommand),

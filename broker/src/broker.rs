@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use backup::Backups;
 use cluster::ClusterMember;
 use coordinators::{group::Groups, transaction::Transactions};
 use delivery::{Sessions, SharePartitions, StateStore};
@@ -70,6 +71,8 @@ pub struct Broker {
     pub for_tests: Option<Arc<ForTests>>,
     /// The forward jobs.
     pub forward_jobs: ForwardJobs,
+    /// The backups.
+    pub backups: Arc<Backups>,
     /// The replay jobs.
     pub replay_jobs: ReplayJobs,
     /// The index of message ids.

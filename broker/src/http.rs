@@ -207,6 +207,11 @@ pub fn scrape(broker: &Broker, groups: &Census) -> Result<Vec<u8>, prometheus::E
         }
     }
     let metrics = &broker.metrics;
+    let backup = broker.backups.status();
+    metrics.backup.set(
+        backup.map(|backup| backup.age).unwrap_or_default(),
+        broker.backups.age_limit(),
+    );
     metrics.scrape(logs, groups, &broker.dedup.stats(), &node, &forward)
 }
 

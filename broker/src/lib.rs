@@ -34,6 +34,7 @@
 //! | `forward::in_settings` | 1 | the job that the settings define | a timer, reloads | shutdown |
 //! | `background::message_ids` | 1 | writing message ids to their index | number of ids in memory, a timer | shutdown |
 //! | `auth::listeners` | 1 | reading certificates and token keys again | a timer, reloads | shutdown |
+//! | `backup` thread | 1 with `backup.url` | uploads; on the controller, the rounds | a timer, calls | shutdown |
 //! | `retention::run` | 1 | removing expired records | a timer | shutdown |
 //! | `groups::expiry` | 1 | removing expired offsets and groups | a timer | shutdown |
 //! | `log-counts` thread (in `telemetry`) | 1 while log lines are left out | writing their counts | a timer | when all are written |

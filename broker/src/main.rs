@@ -6,12 +6,12 @@ use std::process::ExitCode;
 
 use broker::{
     auth::{OpenListeners, bootstrap::Bootstrap, user_file},
-    cli::{Cli, Command, ConfigCommand, Settings, UserCommand, recover, reference, wal},
+    cli::{Cli, Command, ConfigCommand, Settings, UserCommand, backup, recover, reference, wal},
     for_tests,
     process::{allocator, run},
 };
 use clap::Parser;
-use settings::{Config, ConfigError, LiveConfig, Sources};
+use settings::{BackupUrl, Config, ConfigError, LiveConfig, Sources};
 
 #[global_allocator]
 static ALLOCATOR: allocator::Allocator = allocator::Allocator;
@@ -38,6 +38,9 @@ fn main() -> ExitCode {
                         OpenListeners::open(&config)?;
                         Bootstrap::read(&config.access)?;
                         config.cluster.iter().try_for_each(cluster::validate)?;
+                        if matches!(config.backup.url, Some(BackupUrl::S3 { .. })) {
+                            config.backup.read_keys()?;
+                        }
                         for warning in config.effective().warnings() {
                             say_error(&format!("warning: {warning}"));
                         }
@@ -56,6 +59,13 @@ fn main() -> ExitCode {
         Some(Command::Recover(args)) => {
             output::outlast_reader();
             return with_config(&cli.settings, |config| recover::run(&config.get(), args));
+        }
+        Some(Command::Backup { command }) => {
+            return with_config(&cli.settings, |config| backup::list(&config.get(), command));
+        }
+        Some(Command::Restore(args)) => {
+            output::outlast_reader();
+            return with_config(&cli.settings, |config| backup::restore(&config.get(), args));
         }
         Some(Command::Wal { command, output }) => wal::run(&command, output),
         Some(Command::Completions { shell }) => {

@@ -33,6 +33,9 @@ pub(crate) async fn run(broker: Arc<Broker>, stopped: CancellationToken) {
 
 /// Removes the records that are expired, and that nobody needs.
 pub(crate) async fn apply(broker: &Arc<Broker>) {
+    if broker.config.get().backup.restore_pending {
+        return;
+    }
     let shares = &broker.shares.context;
     let Some(by_shares) = shares.stopped.run_until_cancelled(shares.needed()).await else {
         return;

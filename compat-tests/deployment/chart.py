@@ -28,7 +28,7 @@ ALL_OPTIONS: Object = {
     "image": {"tag": "1.2.3", "pullPolicy": "Always"},
     "imagePullSecrets": [{"name": "registry"}],
     "replicas": 5,
-    "existingSecrets": {"cluster": "a", "admin": "b", "tls": "c"},
+    "existingSecrets": {"cluster": "a", "admin": "b", "tls": "c", "backup": "d"},
     "settings": {"log.retention.ms": 604800000, "auto.create.topics.enable": False, "super.users": "User:a;User:b"},
     "storage": {"size": "1Ti", "className": "fast"},
     "resources": {"limits": {"memory": "8Gi"}},

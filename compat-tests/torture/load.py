@@ -9,6 +9,7 @@ import threading
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any
 
 from confluent_kafka import OFFSET_BEGINNING, KafkaError, KafkaException, Message, Producer, TopicPartition
@@ -63,6 +64,11 @@ class Load(Part):
         self.deleted_before: dict[str, int] = {}
         # The wall times at which retention has overtaken the consumer of `follow`, and at which that consumer has read again.
         self.overtaken: list[float] = []
+
+    @staticmethod
+    def settings(scratch: Path) -> list[str]:
+        """Returns the settings that it needs on all nodes."""
+        return []
 
     def create(self, topic: str, config: dict[str, str], partitions: int = 1) -> None:
         """Creates a topic, whose replicas are compared at the end."""

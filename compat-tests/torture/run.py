@@ -100,7 +100,8 @@ def run_round(options: argparse.Namespace) -> bool:
             number: stack.enter_context(Volume(scratch, DISK_BYTES >> 20, f"disk-{number}") if can_lose_power else SmallDisk(scratch / f"disk-{number}", DISK_BYTES))
             for number in numbers
         }
-        cluster = stack.enter_context(Cluster(scratch, SETTINGS, cuttable=True, disks=disks, wrapper=BEFORE_CLIENTS))
+        settings = [*SETTINGS, *(setting for load in all_loads(options.loads) for setting in load.settings(scratch))]
+        cluster = stack.enter_context(Cluster(scratch, settings, cuttable=True, disks=disks, wrapper=BEFORE_CLIENTS))
         world = World(cluster, random.Random(options.seed), stack)
         loads = [load(world) for load in all_loads(options.loads)]
         wrong = torture(world, loads, options)

@@ -30,6 +30,9 @@ pub const FORMAT: u32 = 3;
 /// The format of a new data folder. It stays until [`DataDir::raise_format`], so that earlier releases can open the folder.
 const FIRST_FORMAT: u32 = 1;
 
+/// The folder in `<data>` that has the folder of a node while it is restored.
+pub const RESTORING: &str = "restoring";
+
 /// Why a data folder cannot be used.
 #[derive(Debug, Error)]
 pub enum DataDirError {

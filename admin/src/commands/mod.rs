@@ -1,6 +1,7 @@
 //! The commands of `chronosctl`, one file or folder per command.
 
 mod acl;
+mod backup;
 mod bench;
 mod clock;
 mod cluster;
@@ -42,6 +43,7 @@ pub use bench::{
 };
 use output::confirm;
 
+pub use backup::BackupCommand;
 pub use clock::ClockCommand;
 pub use cluster::ClusterCommand;
 pub use config::ConfigCommand;
@@ -114,6 +116,7 @@ pub async fn run(cli: Cli) -> anyhow::Result<ExitCode> {
         Command::User(command) => user::run(&target.bootstrap().await?, format, command).await,
         Command::Acl(command) => acl::run(&target.bootstrap().await?, format, command).await,
         Command::Quota(command) => quota::run(&target.bootstrap().await?, format, command).await,
+        Command::Backup(command) => backup::run(&target.admin().await?, format, command).await,
         Command::Clock(command) => clock::run(&target.admin().await?, format, command).await,
         Command::Config(command) => config::run(&target.admin().await?, format, command).await,
         Command::Debug(command) => debug::run(&target.admin().await?, format, command).await,

@@ -105,6 +105,8 @@ quota list | user default-user client-id default-client-id ip default-ip | defau
 quota delete | user default-user client-id default-client-id ip default-ip quotas | default-user+user client-id+default-client-id default-ip+ip ip+user default-user+ip client-id+ip default-client-id+ip default-ip+user default-ip+default-user client-id+default-ip default-client-id+default-ip | -u u
 config get | names changed | |
 config reload | dry-run | |
+backup status | | |
+backup now | full | |
 clock show | | |
 clock advance | step | | 3d
 debug log-level | change for | |

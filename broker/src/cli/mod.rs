@@ -1,5 +1,6 @@
 //! The command line of `chronosdb`.
 
+pub mod backup;
 pub mod recover;
 pub mod reference;
 pub mod wal;
@@ -9,7 +10,11 @@ use std::path::PathBuf;
 use clap::{Args, Parser, Subcommand};
 use output::Format;
 
-use self::{recover::RecoverArgs, wal::WalCommand};
+use self::{
+    backup::{BackupCommand, RestoreArgs},
+    recover::RecoverArgs,
+    wal::WalCommand,
+};
 
 /// A Kafka-compatible broker that can deliver records later.
 #[derive(Debug, Parser)]
@@ -68,6 +73,14 @@ pub enum Command {
     },
     /// Continue a cluster from the disk of this stopped node, after most nodes have lost theirs
     Recover(RecoverArgs),
+    /// Show the backups in a bucket or a folder
+    Backup {
+        /// The command.
+        #[command(subcommand)]
+        command: BackupCommand,
+    },
+    /// Build the data folder of a single node from a backup
+    Restore(RestoreArgs),
     /// Print a shell completion script
     Completions {
         /// The shell

@@ -22,7 +22,7 @@ pub use self::{
 };
 
 use ::cluster::{ClusterMember, Excluded, NotServing};
-use metadata::JobState;
+use metadata::{JobState, level::Level};
 use partition::{Offline, Partition};
 
 use crate::Broker;
@@ -105,6 +105,8 @@ pub enum Reason {
     DeadLettersWait,
     /// So many records wait for their key that a share group gets no new ones.
     ShareGroupFull,
+    /// The backup has no recent complete point.
+    BackupLate,
 }
 
 impl Reason {
@@ -138,6 +140,7 @@ impl Reason {
             Self::IdsLost => "IDS_LOST",
             Self::DeadLettersWait => "DEAD_LETTERS_WAIT",
             Self::ShareGroupFull => "SHARE_GROUP_FULL",
+            Self::BackupLate => "BACKUP_LATE",
         }
     }
 
@@ -170,6 +173,7 @@ impl Reason {
             | Self::CopiesDropped
             | Self::DeadLettersWait
             | Self::ShareGroupFull
+            | Self::BackupLate
             | Self::ClockDiffers => Gravity::Degraded,
         }
     }
@@ -300,8 +304,26 @@ pub fn problems(broker: &Broker) -> Vec<Problem> {
             found.push(problem(reason, partition, why));
         }
     }
+    found.extend(late_backup(broker));
     found.truncate(PROBLEMS_MAX);
     found
+}
+
+fn late_backup(broker: &Broker) -> Option<Problem> {
+    let status = broker.backups.status().filter(|status| status.is_late)?;
+    let point = status.point.map_or_else(
+        || "has no complete point".into(),
+        |_| format!("is {} s old", status.age.as_secs()),
+    );
+    let cause = status
+        .problem
+        .unwrap_or_else(|| "a round is under way".into());
+    let why = format!("the backup {point}: {cause}");
+    broker
+        .metadata
+        .image()
+        .has_level(Level::BACKUPS)
+        .then(|| problem(Reason::BackupLate, "", why))
 }
 
 /// Returns for how many milliseconds the first held record has been due, if that is too long. Records may wait for the limit of their topic.

@@ -31,6 +31,9 @@ pub(crate) async fn run(broker: Arc<Broker>, stopped: CancellationToken) {
 }
 
 async fn check(broker: &Broker) -> anyhow::Result<()> {
+    if broker.config.get().backup.restore_pending {
+        return Ok(());
+    }
     let groups = broker.groups.clone();
     let topics = tokio::task::spawn_blocking(move || groups.topics_without_due_time()).await?;
     let due_times = due_times(broker, topics).await;

@@ -1,4 +1,4 @@
-//! `MaintenanceService`: settings, levels of log lines, the support bundle, the version, the clock.
+//! `MaintenanceService`: settings, levels of log lines, the support bundle, the version, the clock, the backup.
 
 use std::{collections::HashMap, pin::Pin, sync::Arc, time::Duration};
 
@@ -10,7 +10,7 @@ use tonic::{Code, Request, Response, Status};
 
 use super::{
     conversions,
-    errors::{invalid, status},
+    errors::{invalid, not_leader, status},
     settings,
 };
 use crate::{
@@ -32,6 +32,26 @@ pub(super) struct Service {
 impl Service {
     pub(super) fn new(broker: Arc<Broker>) -> Self {
         Self { broker }
+    }
+
+    fn backup(&self) -> Result<pb::Backup, Status> {
+        let url = self.broker.backups.url();
+        let url = url
+            .map_err(|why| status(Code::FailedPrecondition, "BACKUP_OFF", why.to_string()))?
+            .to_string();
+        let state = self
+            .broker
+            .backups
+            .status()
+            .ok_or_else(|| not_leader("the controller is changing; try again"))?;
+        Ok(pb::Backup {
+            url,
+            point_time: state.point.map(|at| conversions::timestamp(at.0)),
+            late: state.is_late,
+            problem: state.problem.unwrap_or_default(),
+            generations: state.generations,
+            earlier_generations: state.earlier_generations,
+        })
     }
 
     fn levels(&self) -> Vec<pb::LogLevel> {
@@ -74,6 +94,32 @@ fn clock_status(error: &ClockError) -> Status {
 
 #[tonic::async_trait]
 impl MaintenanceService for Service {
+    async fn get_backup(
+        &self,
+        _: Request<pb::GetBackupRequest>,
+    ) -> Result<Response<pb::GetBackupResponse>, Status> {
+        Ok(Response::new(pb::GetBackupResponse {
+            backup: Some(self.backup()?),
+        }))
+    }
+
+    async fn create_backup_point(
+        &self,
+        request: Request<pb::CreateBackupPointRequest>,
+    ) -> Result<Response<pb::CreateBackupPointResponse>, Status> {
+        // Only a controller with a bucket takes the request.
+        self.backup()?;
+        let created = self
+            .broker
+            .backups
+            .create_point(request.into_inner().full)
+            .await;
+        created.map_err(|why| status(Code::FailedPrecondition, "BACKUP_FAILED", why))?;
+        Ok(Response::new(pb::CreateBackupPointResponse {
+            backup: Some(self.backup()?),
+        }))
+    }
+
     async fn get_config(
         &self,
         request: Request<pb::GetConfigRequest>,

@@ -9,7 +9,7 @@ use metadata::peers::{Kind, Transport};
 use scheduler::Clock;
 use security::Listener;
 use settings::{ClusterConfig, Config};
-use storage::data_dir::DataDir;
+use storage::data_dir::{DataDir, RESTORING};
 use tokio::{net::TcpListener, task::JoinHandle};
 use tokio_util::sync::CancellationToken;
 
@@ -22,7 +22,7 @@ use crate::{
     grpc, http, schedule_calls,
 };
 
-/// Refuses to start an empty node in the data folder of Apache Kafka, or in that of a node of a cluster whose `node.id` and `cluster.seeds` were forgotten.
+/// Refuses to start an empty node in the data folder of Apache Kafka, of an unfinished restore, or of a node of a cluster whose `node.id` and `cluster.seeds` were forgotten.
 pub(super) fn check_node_id(config: &Config) -> anyhow::Result<()> {
     let own = config.node_id.to_string();
     if config.data_dir.join(&own).exists() {
@@ -32,6 +32,13 @@ pub(super) fn check_node_id(config: &Config) -> anyhow::Result<()> {
         bail!(
             "log.dirs: {} has the data of Apache Kafka, which ChronosDB cannot read; name another folder",
             config.data_dir.display()
+        );
+    }
+    let restoring = config.data_dir.join(RESTORING);
+    if restoring.exists() {
+        bail!(
+            "log.dirs: a restore has not finished; repeat it, or remove {} to start without data",
+            restoring.display()
         );
     }
     if config.cluster.is_some() {
@@ -151,7 +158,7 @@ pub(super) fn delivery_clock(
     }
 }
 
-/// Lets the other nodes ask this one about transactions, replay jobs, share groups, schedules and its state.
+/// Lets the other nodes ask this one about transactions, replay jobs, share groups, schedules, backups and its state.
 pub(super) fn set_call_handler(member: Option<&Arc<ClusterMember>>, broker: &Arc<Broker>) {
     let Some(member) = member else { return };
     let broker = Arc::downgrade(broker);
@@ -170,6 +177,7 @@ pub(super) fn set_call_handler(member: Option<&Arc<ClusterMember>>, broker: &Arc
                 Kind::Subscription => broker.shares.answer_subscription(&payload).await,
                 Kind::DeadLetters => broker.shares.context.answer_dead_letters(&payload).await,
                 Kind::ShareQuery => broker.share_sessions.answer_query(&payload).await,
+                Kind::Backup => broker.backups.answer(&payload).await,
                 _ => transactional::answer_node(&broker, &payload).await,
             }
         }

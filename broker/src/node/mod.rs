@@ -16,6 +16,7 @@ mod tasks;
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
+use backup::Backups;
 use cluster::{ClusterMember, WaitReason, replicas::ReplicaManager};
 use coordinators::{
     CoordinatorOptions,
@@ -161,6 +162,7 @@ impl Node {
             fire,
             share_sessions: Sessions::new(Arc::clone(&shares)),
             shares,
+            backups: Backups::new(&metadata, &registry, &transactions, &live),
             transactions,
             producer_ids: context.producer_ids,
             clock,
@@ -175,7 +177,7 @@ impl Node {
         bootstrap.apply(&broker, data_dir.path()).await?;
         let admin = ports.serve(&broker, &mut tasks, &stopped)?;
         let addresses = NodeAddresses::new(&config, &at.kafka, at.grpc, &data_dir);
-        maintain(&mut tasks, &broker, addresses, &stopped);
+        maintain(&mut tasks, &broker, addresses, &stopped)?;
         let partitions = Arc::clone(&registry);
         let follow = follow::run(partitions, metadata.clone(), live, replicas.clone());
         let reconcile = tokio::spawn(storage::tasks::watched("opening partitions", follow));
@@ -337,13 +339,13 @@ fn start_delivery(
     tasks.spawn_thread(NAME, "show", show_loop.run())
 }
 
-/// Starts the tasks that run forward jobs, maintain logs and watch the clock.
+/// Starts the tasks that run forward jobs and backups, maintain logs and watch the clock.
 fn maintain(
     tasks: &mut Tasks,
     broker: &Arc<Broker>,
     own: NodeAddresses,
     stopped: &CancellationToken,
-) {
+) -> std::io::Result<()> {
     let run_workers = broker.forward_jobs.clone().run(own, stopped.clone());
     tasks.spawn("running forward jobs", run_workers);
     let watch_clock = clock_watch::run(stopped.clone());
@@ -373,6 +375,15 @@ fn maintain(
         "applying retention",
         retention::run(Arc::clone(broker), stopped()),
     );
+    if live.get().backup.url.is_some() {
+        // Checksums, TLS and a folder that hangs must not use up the threads that serve clients.
+        tasks.spawn_thread(
+            "backing up",
+            "backup",
+            Arc::clone(&broker.backups).run(stopped()),
+        )?;
+    }
+    Ok(())
 }
 
 /// Writes checkpoints of all logs every `log.flush.offset.checkpoint.interval.ms`, and more often of logs with many

@@ -6,4 +6,5 @@ pub mod capacity;
 mod run;
 mod service_manager;
 
+pub(crate) use run::raise_file_limit;
 pub use run::run;

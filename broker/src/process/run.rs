@@ -162,7 +162,7 @@ async fn first(one: &mut Signal, other: &mut Signal) {
 
 /// Raises the soft limit of open files to the hard limit, because each connection and each segment needs an open file.
 /// The soft limit is low only for programs that use `select`.
-fn raise_file_limit() {
+pub(crate) fn raise_file_limit() {
     let mut limit = getrlimit(Resource::Nofile);
     if limit.current != limit.maximum {
         limit.current = limit.maximum;

@@ -680,6 +680,12 @@ fn maintenance(caller: &Caller<'_>) {
     assert_eq!(clock["clock"]["ahead"], "0s", "{clock}");
     let day = json!({"span": "86400s"});
     caller.refused("MaintenanceService/AdvanceClock", day, "NOT_FOR_TESTS");
+    caller.refused("MaintenanceService/GetBackup", json!({}), "BACKUP_OFF");
+    caller.refused(
+        "MaintenanceService/CreateBackupPoint",
+        json!({}),
+        "BACKUP_OFF",
+    );
     let one = json!({"names": ["num.partitions"]});
     let config = caller.ask("MaintenanceService/GetConfig", one);
     assert_eq!(config["settings"][0]["value"], "1", "{config}");

@@ -25,6 +25,8 @@ existingSecrets:
   admin: ""
   # Keys: `tls.key`, `tls.crt` and `ca.crt`.
   tls: ""
+  # The login for the bucket of the setting `backup.url`; never generated. Keys: `access-key` and `secret-key`.
+  backup: ""
 
 # Settings of the nodes, for example `num.partitions: 6`. They win over those of the chart. $(POD_NAME) and $(CHRONOS_NODE_ID) are replaced.
 settings: {}

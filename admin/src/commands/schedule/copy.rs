@@ -55,7 +55,7 @@ pub struct CopyArgs {
     /// File with the TLS and SASL settings for the source, like --command-config
     #[arg(long, value_name = "FILE", conflicts_with_all = ["ids", "cancelled", "request"])]
     source_config: Option<PathBuf>,
-    /// What to do with records whose time has passed [default: leave them out, and fail]
+    /// The treatment of records whose time has passed [default: leave them out, and fail]
     #[arg(long, value_name = "ACTION")]
     overdue: Option<Overdue>,
     /// Count the records, and copy nothing

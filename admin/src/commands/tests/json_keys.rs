@@ -6,6 +6,7 @@ use std::{fs, path::Path};
 /// struct. **Keys stay**: to rename a field, keep its key by `#[serde(rename = "…")]`. New keys are added here.
 const KEYS: &str = "
 admin/src/commands/acl/mod.rs: principal permission operation resource_type name pattern host
+admin/src/commands/backup.rs: url point_ms late problem generations earlier_generations
 admin/src/commands/bench/args.rs: topic_config set broker_pid
 admin/src/commands/bench/args.rs: ..common records seconds value_bytes batch_bytes linger_ms acks codec target_records_per_second header held_over_ms message_ids key_bytes keys payload producers sample_every
 admin/src/commands/bench/args.rs: ..common records
@@ -109,6 +110,7 @@ admin/src/forward/progress.rs: next_offset topic_id leader_epoch? epoch_start? l
 admin/src/forward/progress.rs: worker
 admin/src/contexts.rs: current contexts
 admin/src/contexts.rs: bootstrap admin command_config
+broker/src/cli/backup.rs: generation first_point last_point complete_points bytes problem
 broker/src/cli/wal/dump.rs: segment position kind base_offset last_offset bytes records codec leader_epoch producer_id producer_epoch base_sequence max_timestamp entries?
 broker/src/cli/wal/dump.rs: offset due? action? timestamp? key? value? headers? key_base64? value_base64?
 broker/src/cli/wal/verify.rs: partition ok segments frames held_records bytes next_offset damage

@@ -135,7 +135,8 @@ impl Handler for ClusterMember {
             | Kind::Schedules
             | Kind::GroupPartitions
             | Kind::Subscription
-            | Kind::ShareQuery => {
+            | Kind::ShareQuery
+            | Kind::Backup => {
                 let handler = self.calls.get();
                 handler.ok_or("this node is starting")?(kind, payload).await
             }

@@ -40,6 +40,9 @@ pub struct Image {
     /// See [`Self::first_producer_id_since_recovery`]. Earlier releases derive it from the next id.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recovered_at_producer_id: Option<i64>,
+    /// The last restore from a backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restore: Option<Restore>,
     /// Settings that clients have changed, by the id of the broker; "" for all brokers.
     #[serde(default)]
     pub broker_configs: BTreeMap<String, BTreeMap<String, String>>,
@@ -71,6 +74,16 @@ pub struct Image {
     /// The names of `topics` by id. Derived, not stored.
     #[serde(skip)]
     names: BTreeMap<TopicId, String>,
+}
+
+/// The kind of restore that a cluster comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Restore {
+    /// The cluster replaces the original. The random number keeps their backups apart.
+    Life(u32),
+    /// The cluster runs beside the original, and uploads nothing.
+    Drill,
 }
 
 /// A topic.
@@ -109,6 +122,18 @@ impl Image {
     /// Returns the id of the node that leads a partition.
     pub fn leader_of(&self, key: PartitionKey) -> Option<i32> {
         self.partition((key.topic, key.index))?.leader
+    }
+
+    /// Sets a setting for all nodes, in the metadata of a node that does not run.
+    pub fn set_for_all_nodes(&mut self, name: &str, value: &str) {
+        // A value for one node would win over that for all.
+        for own in self.broker_configs.values_mut() {
+            own.remove(name);
+        }
+        self.apply(Command::AlterBrokerConfig {
+            broker: String::new(),
+            changes: BTreeMap::from([(name.into(), Some(value.into()))]),
+        });
     }
 
     /// Returns the topic with this id.

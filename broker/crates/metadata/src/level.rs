@@ -56,6 +56,8 @@ impl Level {
     pub const WORK_QUEUES: Self = Self(3);
     /// Producer ids and leader epochs follow the clock.
     pub const TIMED_IDS: Self = Self(3);
+    /// The controller calls the nodes for backups.
+    pub const BACKUPS: Self = Self(3);
     /// The level of this release.
     pub const LATEST: Self = Self::COPIED_HEADERS;
 

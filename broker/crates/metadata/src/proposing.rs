@@ -159,9 +159,11 @@ impl Metadata {
         let member = image.brokers.get(&id).and_then(|b| b.member.as_ref());
         let address = &member.ok_or_else(unknown)?.address;
         let purpose = match kind {
-            Kind::ReplayJob | Kind::DeadLetters | Kind::Subscription | Kind::ShareQuery => {
-                Purpose::ReplayJobs
-            }
+            Kind::ReplayJob
+            | Kind::DeadLetters
+            | Kind::Subscription
+            | Kind::ShareQuery
+            | Kind::Backup => Purpose::ReplayJobs,
             Kind::ShareState | Kind::ParkingGroups => Purpose::ShareGroups,
             _ => Purpose::Control,
         };

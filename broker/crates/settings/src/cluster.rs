@@ -119,7 +119,7 @@ impl ClusterConfig {
 }
 
 /// Returns a secret, from the file or variable that its setting may name.
-fn read_secret(key: &str, given: &Secret) -> anyhow::Result<Secret> {
+pub(super) fn read_secret(key: &str, given: &Secret) -> anyhow::Result<Secret> {
     let given = given.expose();
     let secret = security::secret::read(given, |name| std::env::var(name).ok());
     let secret = secret.map_err(|why| anyhow!("{key}: {why}"))?;

@@ -6,9 +6,9 @@ use kafka_compat::record_headers::Alias;
 use recurrence::Zones;
 
 use crate::{
-    AccessConfig, CleanerConfig, ClusterConfig, ConfigEntry, ConfigError, ConsoleConfig,
-    DELIVERIES_PAUSED, ForwardConfig, GroupConfig, Key, Kind, Layer, Listeners, Loaded, Overrides,
-    Synonym, TransactionConfig, find_key, keys,
+    AccessConfig, BackupConfig, CleanerConfig, ClusterConfig, ConfigEntry, ConfigError,
+    ConsoleConfig, DELIVERIES_PAUSED, ForwardConfig, GroupConfig, Key, Kind, Layer, Listeners,
+    Loaded, Overrides, Synonym, TransactionConfig, find_key, keys,
     shared_names::{DEFAULT_REPLICAS, NUM_PARTITIONS, RETENTION_MS, ROLL_MS, SettingValues},
     source,
     throttles::CopyRates,
@@ -33,6 +33,8 @@ pub struct Config {
     pub copy_rates: CopyRates,
     /// [`DELIVERIES_PAUSED`]
     pub deliveries_paused: bool,
+    /// `backup.*`
+    pub backup: BackupConfig,
     /// `forward.*`
     pub forward: ForwardConfig,
     /// `group.*`, `offset.*`, `offsets.*`
@@ -152,6 +154,7 @@ impl Config {
             rack: Some(l.text("broker.rack").to_owned()).filter(|rack| !rack.is_empty()),
             copy_rates: CopyRates::read(l)?,
             deliveries_paused: l.flag(DELIVERIES_PAUSED)?,
+            backup: BackupConfig::read(l)?,
             loaded,
             agreed: SettingValues::new(),
         })

@@ -13,6 +13,7 @@
 mod access;
 mod address;
 mod altered;
+mod backup;
 mod cleaner;
 mod cluster;
 mod cluster_timeouts;
@@ -49,6 +50,7 @@ mod values;
 
 pub use access::{AccessConfig, Password};
 pub use address::join_address;
+pub use backup::{BackupConfig, BackupUrl};
 pub use cleaner::CleanerConfig;
 pub use cluster::ClusterConfig;
 pub use cluster_timeouts::ClusterTimeouts;
@@ -65,12 +67,12 @@ pub use kind::{Kind, list_items};
 pub use limited::node_setting_of;
 pub use listeners::{ListenerConfig, Listeners, PLAINTEXT};
 pub use live::LiveConfig;
-pub use load::{Change, ConfigError, Layer, Loaded, warn_of_unknown_variables};
+pub use load::{Change, ConfigError, Layer, Loaded, has_secret, warn_of_unknown_variables};
 pub use overrides::Overrides;
 pub use protection::{Protection, SaslConfig};
 pub use shared_names::{
     COPY_RATE, DEFAULT_REPLICAS, DELIVERIES_PAUSED, FOLLOWER_RATE, LEADER_RATE, MIN_INSYNC,
-    OF_CONTROLLER, SettingValues, UNCLEAN_ELECTIONS,
+    OF_CONTROLLER, RESTORE_PENDING, SettingValues, UNCLEAN_ELECTIONS,
 };
 pub use sources::{Sources, load};
 pub use suggest::nearest;

@@ -143,6 +143,14 @@ pub fn warn_of_unknown_variables() {
     }
 }
 
+/// Returns whether a setting is a secret, or its value has one in it: a private key, or an address with a password.
+pub fn has_secret(key: &str, value: &str) -> bool {
+    find_key(key).is_some_and(|key| matches!(key.kind, Kind::Secret))
+        || value.contains("PRIVATE KEY")
+        || value.contains("jaas")
+        || (value.contains("://") && value.contains('@'))
+}
+
 impl Loaded {
     pub(super) fn defaults() -> Self {
         Self(
@@ -359,15 +367,9 @@ impl Loaded {
             .map(|key| (key.as_str(), self.shown(key), self.get(key).1))
     }
 
-    /// Returns whether a setting is a secret, or has one in it: a private key, or an address with a password.
+    /// Returns whether a setting is a secret, or has one in any of its values.
     pub(super) fn is_secret(&self, key: &str) -> bool {
-        let has_secret = |value: &str| {
-            value.contains("PRIVATE KEY")
-                || value.contains("jaas")
-                || (value.contains("://") && value.contains('@'))
-        };
-        find_key(key).is_some_and(|key| matches!(key.kind, Kind::Secret))
-            || self.layers(key).any(|(value, _)| has_secret(value))
+        has_secret(key, "") || self.layers(key).any(|(value, _)| has_secret(key, value))
     }
 
     /// Returns the value in force of a setting, or [`HIDDEN`] if it is a secret.

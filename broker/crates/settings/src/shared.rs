@@ -60,6 +60,14 @@ impl Config {
         let mut values = SettingValues::from([
             ("authorizer.class.name".into(), authorizer.into()),
             (
+                "backup.url".into(),
+                self.backup
+                    .url
+                    .as_ref()
+                    .map(ToString::to_string)
+                    .unwrap_or_default(),
+            ),
+            (
                 "allow.everyone.if.no.acl.found".into(),
                 access.allow_if_no_acl.to_string(),
             ),

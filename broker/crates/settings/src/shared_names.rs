@@ -26,6 +26,8 @@ pub const LEADER_RATE: &str = "leader.replication.throttled.rate";
 pub const FOLLOWER_RATE: &str = "follower.replication.throttled.rate";
 /// The setting that pauses all deliveries of held records.
 pub const DELIVERIES_PAUSED: &str = "schedule.deliveries.paused";
+/// The setting that keeps restored data as it is.
+pub const RESTORE_PENDING: &str = "restore.pending";
 /// The setting that lets `KAFKA_*` variables apply.
 pub(super) const VARIABLES_ENABLE: &str = "kafka.variables.enable";
 /// The setting that allows listeners without logins beyond loopback.

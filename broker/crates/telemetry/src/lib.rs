@@ -1,5 +1,6 @@
 //! Logs and metrics.
 
+mod backup_metrics;
 mod compaction_metrics;
 mod dedup_metrics;
 mod forward_metrics;
@@ -20,6 +21,7 @@ mod schedule_metrics;
 mod security_metrics;
 mod share_metrics;
 
+pub use backup_metrics::BackupMetrics;
 pub use dedup_metrics::{Checks, DedupMetrics, IndexStats};
 pub use forward_metrics::{ForwardFacts, ForwardJobFacts};
 pub use group_census::{Census, VisibleEnds};

@@ -15,6 +15,7 @@ use storage::log::Synced;
 
 use crate::{
     Census, IndexStats,
+    backup_metrics::BackupMetrics,
     compaction_metrics::CompactionMetrics,
     dedup_metrics::{Checks, DedupMetrics, TopicChecks},
     forward_metrics::{ForwardFacts, ForwardMetrics},
@@ -202,6 +203,8 @@ pub struct Metrics {
     resident_bytes: IntGauge,
     node: NodeMetrics,
     forward: ForwardMetrics,
+    /// The metrics of backups.
+    pub backup: BackupMetrics,
     rpc: RpcMetrics,
     security: SecurityMetrics,
     described: Vec<Described>,
@@ -309,6 +312,7 @@ impl Metrics {
             )?,
             node: NodeMetrics::new(&r)?,
             forward: ForwardMetrics::new(&r)?,
+ backup: BackupMetrics::new(&r)?,
             rpc: RpcMetrics::new(&r)?,
 security: SecurityMetrics::new(&r)?,
             described: Vec::new(),

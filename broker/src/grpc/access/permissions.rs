@@ -394,6 +394,8 @@ fn of_maintenance(call: &Call, method: &str) -> Row {
             Ok(cluster(AlterConfigs))
         }),
         "SetLogLevel" => changes(call, |_: &pb::SetLogLevelRequest| Ok(cluster(AlterConfigs))),
+        "GetBackup" => fixed(cluster(Describe)),
+        "CreateBackupPoint" => alters_cluster::<pb::CreateBackupPointRequest>(call),
         // A bundle has the log, the settings and the ACLs.
         "CreateSupportBundle" => fixed(cluster(Alter)),
         _ => None,

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use metadata::Command;
 use proto::admin::v1 as pb;
 use replication::takeover::FIRE_AHEAD_MS_MAX;
-use settings::{COPY_RATE, DELIVERIES_PAUSED};
+use settings::{COPY_RATE, DELIVERIES_PAUSED, RESTORE_PENDING};
 use tokio::time::{Instant, sleep};
 use tonic::{Code, Status};
 
@@ -32,7 +32,8 @@ pub(super) async fn update(
     let paused = request
         .deliveries_paused
         .map(|is_paused| (DELIVERIES_PAUSED, is_paused.then_some("true")));
-    let changes: Vec<_> = rate.into_iter().chain(paused).collect();
+    let restore = (request.deliveries_paused == Some(false)).then_some((RESTORE_PENDING, None));
+    let changes: Vec<_> = rate.into_iter().chain(paused).chain(restore).collect();
     if broker.member.is_some() {
         operations::member(broker).await?;
     }

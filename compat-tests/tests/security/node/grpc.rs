@@ -22,11 +22,11 @@ const ROWS: &[(&[&str], &str)] = &[
     ),
     (
         &["describe --cluster"],
-        "ListNodes GetNode GetHealth GetRaftStatus ListReassignments PlanMoves CheckStop GetForwardJob ListForwardJobs",
+        "ListNodes GetNode GetHealth GetRaftStatus ListReassignments PlanMoves CheckStop GetBackup GetForwardJob ListForwardJobs",
     ),
     (
         &["alter --cluster"],
-        "ReplicateTopics MovePartition Rebalance CancelReassignments DrainNode RemoveNode FinishUpgrade CreateForwardJob PauseForwardJob ResumeForwardJob DeleteForwardJob CreateSupportBundle AdvanceClock",
+        "ReplicateTopics MovePartition Rebalance CancelReassignments DrainNode RemoveNode FinishUpgrade CreateForwardJob PauseForwardJob ResumeForwardJob DeleteForwardJob CreateSupportBundle AdvanceClock CreateBackupPoint",
     ),
     (&["cluster-action --cluster"], "ReportForwardProgress"),
     (&["describe-configs --cluster"], "GetConfig ListLogLevels"),

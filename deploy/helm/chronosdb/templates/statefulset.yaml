@@ -123,6 +123,12 @@ spec:
             - name: CHRONOS_INSECURE_LISTEN_ANYWHERE
               value: "true"
             {{- end }}
+            {{- with .Values.existingSecrets.backup }}
+            - name: CHRONOS_BACKUP_S3_ACCESS_KEY
+              valueFrom: { secretKeyRef: { name: {{ quote . }}, key: access-key } }
+            - name: CHRONOS_BACKUP_S3_SECRET_KEY
+              valueFrom: { secretKeyRef: { name: {{ quote . }}, key: secret-key } }
+            {{- end }}
             {{- with .Values.extraEnv }}
             {{- toYaml . | nindent 12 }}
             {{- end }}

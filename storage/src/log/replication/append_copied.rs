@@ -110,6 +110,26 @@ impl Log {
         self.request_sync(&mut writer, policy);
         Ok(self.offsets())
     }
+
+    /// Closes the active segment, unless it is empty. The next one counts as created at this time.
+    pub fn begin_segment(&self, created_ms: i64) -> Result<(), AppendError> {
+        let (mut writer, config) = (self.writer(), *self.config.read());
+        writer.check_open()?;
+        let end = writer.state.log_end;
+        self.roll_if_due(&mut writer, 0, end, &config, (true, created_ms))
+    }
+
+    /// Appends frames without records up to `end`, so that no record gets these offsets. The log must not lead.
+    pub fn skip_to(&self, end: Offset, epoch: LeaderEpoch, now_ms: i64) -> Result<(), AppendError> {
+        let mut first = self.offsets().log_end;
+        while first < end {
+            let next = end.min(first.plus(i32::MAX.into()));
+            let frame = removed_offsets(first.0, next.0 - 1, epoch.0)?;
+            self.append_copied(frame.bytes, &LogDescription::default(), epoch, now_ms)?;
+            first = next;
+        }
+        Ok(())
+    }
 }
 
 impl Writer {
@@ -141,15 +161,15 @@ fn end_of(unit: &ScanItem) -> Option<Offset> {
 }
 
 /// Units of the leader that were verified.
-struct CopiedUnits {
-    units: Vec<ScanItem>,
+pub(super) struct CopiedUnits {
+    pub(super) units: Vec<ScanItem>,
     /// All their bytes.
     parts: Vec<Bytes>,
 }
 
 impl CopiedUnits {
     /// Reads the units that follow `log_end`, whose epochs are from `latest` to `epoch`.
-    fn read(
+    pub(super) fn read(
         mut bytes: Bytes,
         log_end: Offset,
         latest: LeaderEpoch,

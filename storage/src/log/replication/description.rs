@@ -71,7 +71,14 @@ impl LogDescription {
 impl Log {
     /// Describes the log to a replica that gets the units from `from` up to `to`.
     pub fn describe(&self, from: Offset, to: Offset) -> LogDescription {
-        let append_times = self.append_times(from, to);
+        self.describe_with(from, self.append_times(from, to))
+    }
+
+    pub(super) fn describe_with(
+        &self,
+        from: Offset,
+        append_times: Vec<AppendMark>,
+    ) -> LogDescription {
         // Retention and compaction replace the segments while they hold the writer.
         let writer = self.writer();
         let first_kept = self.first_kept();

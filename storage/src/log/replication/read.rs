@@ -61,52 +61,62 @@ impl Log {
                 log_end,
             });
         }
-        for (i, segment) in segments.iter().enumerate() {
-            let (size, next_offset) = {
-                let index = segment.index.read();
-                (index.size, index.next_offset)
-            };
-            let Some(unit) = find_unit(segment, from, size)? else {
-                if from < next_offset {
-                    return Err(corrupt(
-                        segment,
-                        size,
-                        format!("no batch has offset {from}"),
-                    ));
-                }
-                continue;
-            };
-            let max_end = unit.position + max_bytes as u64;
-            let (end, next) = if size <= max_end {
-                (size, next_offset)
-            } else if unit.end > max_end && !min_one {
-                return Ok(ReadResult::default());
-            } else {
-                // The index has the start of a unit for each few KiB.
-                let known = segment.index.read().last_start_up_to(max_end);
-                known
-                    .filter(|(at, _)| *at > unit.end)
-                    .unwrap_or((unit.end, unit.next))
-            };
-            if let Some(damage) = segment.damage_after(unit.position).filter(|at| *at < end) {
-                return Err(corrupt(segment, damage, "a scrub found damage".into()));
-            }
-            let bytes = usize::try_from(end - unit.position).map_err(io::Error::other)?;
-            return Ok(ReadResult {
-                chunks: vec![Chunk::File(FileSlice {
-                    file: Arc::clone(&segment.file),
-                    position: unit.position,
-                    len: bytes,
-                })],
-                first_offset: Some(unit.first),
-                bytes,
-                end: next,
-                has_more: i + 1 < segments.len(),
-                segment: Some(Arc::clone(segment)),
-            });
-        }
-        Ok(ReadResult::default())
+        read_units(&segments, from, max_bytes, min_one)
     }
+}
+
+/// Reads from the first of these segments that has a unit with `from` or behind it.
+pub(super) fn read_units(
+    segments: &[Arc<Segment>],
+    from: Offset,
+    max_bytes: usize,
+    min_one: bool,
+) -> Result<ReadResult, ReadError> {
+    for (i, segment) in segments.iter().enumerate() {
+        let (size, next_offset) = {
+            let index = segment.index.read();
+            (index.size, index.next_offset)
+        };
+        let Some(unit) = find_unit(segment, from, size)? else {
+            if from < next_offset {
+                return Err(corrupt(
+                    segment,
+                    size,
+                    format!("no batch has offset {from}"),
+                ));
+            }
+            continue;
+        };
+        let max_end = unit.position + max_bytes as u64;
+        let (end, next) = if size <= max_end {
+            (size, next_offset)
+        } else if unit.end > max_end && !min_one {
+            return Ok(ReadResult::default());
+        } else {
+            // The index has the start of a unit for each few KiB.
+            let known = segment.index.read().last_start_up_to(max_end);
+            known
+                .filter(|(at, _)| *at > unit.end)
+                .unwrap_or((unit.end, unit.next))
+        };
+        if let Some(damage) = segment.damage_after(unit.position).filter(|at| *at < end) {
+            return Err(corrupt(segment, damage, "a scrub found damage".into()));
+        }
+        let bytes = usize::try_from(end - unit.position).map_err(io::Error::other)?;
+        return Ok(ReadResult {
+            chunks: vec![Chunk::File(FileSlice {
+                file: Arc::clone(&segment.file),
+                position: unit.position,
+                len: bytes,
+            })],
+            first_offset: Some(unit.first),
+            bytes,
+            end: next,
+            has_more: i + 1 < segments.len(),
+            segment: Some(Arc::clone(segment)),
+        });
+    }
+    Ok(ReadResult::default())
 }
 
 /// Finds the unit that has `from`, or the next one behind it.

@@ -88,7 +88,7 @@ async fn own_data(dir: &Path, node_id: i32) -> anyhow::Result<Option<ClusterName
         return Ok(None);
     }
     let image = Metadata::read_alone(dir, node_id).await?;
-    Ok(has_data(&image).then(|| ClusterName::new(&image.cluster_id, 0)))
+    Ok(has_data(&image).then(|| ClusterName::of(&image, 0)))
 }
 
 /// Opens the metadata. Waits until the node belongs to a cluster.
@@ -193,7 +193,7 @@ async fn found(member: &ClusterMember, dir: &Path) -> anyhow::Result<(Metadata, 
     let metadata = Metadata::found(dir, options(member, raft_id)).await?;
     let now = UNIX_EPOCH.elapsed().unwrap_or_default();
     let generation = u32::try_from(now.as_secs()).unwrap_or(u32::MAX);
-    let cluster = ClusterName::new(&metadata.image().cluster_id, generation);
+    let cluster = ClusterName::of(&metadata.image(), generation);
     let file = MemberFile::create(dir, cluster.clone(), raft_id, false)?;
     info!(cluster = cluster.id, "formed the cluster");
     member.set_member(cluster, &metadata);

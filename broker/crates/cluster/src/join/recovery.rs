@@ -1,7 +1,7 @@
 //! Makes a stopped node the only voter of its cluster, after most voters have lost their disks (ADR 23).
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -9,7 +9,7 @@ use std::{
 use anyhow::{Context, bail, ensure};
 use futures::future::join_all;
 use metadata::{
-    Command, Image, PartitionState, RaftNode, StoppedMetadata,
+    Image, PartitionState, RaftNode, StoppedMetadata, leader_epochs,
     level::Level,
     peers::{CallError, Identity, Peers, Transport, outdated_node},
 };
@@ -20,9 +20,6 @@ use super::{
     awaited_nodes::AwaitedNodes, member_file::MemberFile, names::addresses_of, other_members,
     seeds::ask_at,
 };
-
-/// Leader epochs rise by this much. Clients ignore an epoch below one that they know, and the node may have missed elections.
-const EPOCH_STEP: i32 = 1_000;
 
 /// What a node has of the partitions of its cluster.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -184,20 +181,15 @@ fn recovered(mut image: Image, node: i32) -> Image {
         }
     }
     image.skip_producer_ids();
-    // A value for one node would win over that for all.
-    for own in image.broker_configs.values_mut() {
-        own.remove(DELIVERIES_PAUSED);
-    }
-    image.apply(Command::AlterBrokerConfig {
-        broker: String::new(),
-        changes: BTreeMap::from([(DELIVERIES_PAUSED.into(), Some("true".into()))]),
-    });
+    image.set_for_all_nodes(DELIVERIES_PAUSED, "true");
     image
 }
 
 fn keep_only(partition: &mut PartitionState, node: i32) {
     partition.leader = None;
-    partition.leader_epoch = partition.leader_epoch.saturating_add(EPOCH_STEP);
+    partition.leader_epoch = partition
+        .leader_epoch
+        .saturating_add(leader_epochs::RECOVERY_STEP);
     partition.partition_epoch += 1;
     partition.isr = partition
         .replicas
@@ -221,6 +213,9 @@ fn keep_only(partition: &mut PartitionState, node: i32) {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
+    use metadata::Command;
     use storage::units::TopicId;
 
     use super::*;

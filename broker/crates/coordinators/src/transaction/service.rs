@@ -1,7 +1,7 @@
 //! Handles the requests of Kafka's transaction APIs. It finds the shard of a transactional id, gets new producer ids,
 //! and writes the markers at the end of a transaction.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use kafka_compat::protocol::error::ResponseError as Kafka;
 use metadata::{Metadata, MetadataError, ProducerIds};
@@ -12,7 +12,10 @@ use storage::{
     control::{Marker, MarkerKind},
     units::Producer,
 };
-use tokio::{sync::mpsc, time::timeout};
+use tokio::{
+    sync::{OwnedRwLockWriteGuard, RwLock, mpsc},
+    time::timeout,
+};
 use tokio_util::sync::CancellationToken;
 use tracing::{error, warn};
 
@@ -31,6 +34,9 @@ use crate::{Coordinator, CoordinatorError, CoordinatorOptions, Now, group::Group
 const END_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long to wait before a marker that could not be written is tried again.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
+
+/// The interval at which a pause of commits looks for missing markers.
+const MARKERS_CHECK_EVERY: Duration = Duration::from_millis(2);
 
 /// The parts of the node that transactions use.
 #[derive(Clone, Debug)]
@@ -59,6 +65,8 @@ struct Inner {
     context: TransactionContext,
     /// Clients that wait for the end of a transaction.
     waiting: EndWaiters,
+    /// A decision to commit needs a read guard.
+    commits: Arc<RwLock<()>>,
     endings: Mutex<Option<mpsc::UnboundedReceiver<Ending>>>,
 }
 
@@ -76,6 +84,7 @@ impl Transactions {
             coordinator: Coordinator::new(options, make),
             context,
             waiting: EndWaiters::default(),
+            commits: Arc::default(),
             endings: Mutex::new(Some(endings)),
         }))
     }
@@ -241,9 +250,35 @@ impl Transactions {
             };
             s.end(id, request, now)
         };
+        let permit = match kind {
+            MarkerKind::Commit => Some(self.0.commits.read().await),
+            MarkerKind::Abort => None,
+        };
         let next = self.write_with_fresh_id(shard, end).await?;
+        drop(permit);
         self.wait_for_end(shard, id).await;
         Ok(next)
+    }
+
+    /// Holds back decisions to commit until the guard is dropped. Returns when the decided commits of this node have all their markers.
+    pub async fn pause_commits(&self) -> Result<OwnedRwLockWriteGuard<()>, CoordinatorError> {
+        let guard = Arc::clone(&self.0.commits).write_owned().await;
+        self.finish_commits().await?;
+        Ok(guard)
+    }
+
+    /// Waits until the commits that this node has decided so far have all their markers.
+    pub async fn finish_commits(&self) -> Result<(), CoordinatorError> {
+        let committing = || self.0.coordinator.read_all(TransactionShard::committing);
+        let decided: HashSet<_> = committing()?.into_iter().flatten().collect();
+        while committing()?
+            .iter()
+            .flatten()
+            .any(|commit| decided.contains(commit))
+        {
+            tokio::time::sleep(MARKERS_CHECK_EVERY).await;
+        }
+        Ok(())
     }
 
     /// Waits until the markers of an id's transaction are written, but at most for [`END_TIMEOUT`]. The response is

@@ -112,6 +112,15 @@ impl TransactionShard {
         })
     }
 
+    /// Returns the producer and the time of each decided commit that may lack markers.
+    pub(super) fn committing(&self) -> Vec<(Producer, i64)> {
+        let decided = self
+            .ids
+            .values()
+            .filter(|t| t.state == State::PrepareCommit);
+        decided.map(|t| (t.producer(), t.updated_ms)).collect()
+    }
+
     /// Assigns a transactional id to a producer.
     pub(super) fn init(
         &mut self,

@@ -204,7 +204,10 @@ impl ForwardJobs {
             in_settings,
             node: self.config.get().node_id,
             created_ms: self.clock.wall().0,
-            is_paused: false,
+            // A drill with the settings of production must not take over its job.
+            is_paused: in_settings
+                && (self.config.get().backup.restore_pending
+                    || self.metadata.image().restore == Some(metadata::Restore::Drill)),
             progress: ForwardProgress::default(),
         }
     }

@@ -26,7 +26,7 @@ use super::{
     peer::Purpose,
     transport::Transport,
 };
-use crate::level::Level;
+use crate::{Image, Restore, level::Level};
 
 /// The version of the handshake. A node speaks with nodes of the version before and after its own. New calls get a [`Level`] instead.
 const VERSION: u32 = 1;
@@ -44,6 +44,9 @@ pub struct ClusterName {
     /// How often the cluster was recovered from one node. Each recovery also draws a random generation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recoveries: Option<u32>,
+    /// The last restore from a backup. Recoveries are counted from there.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restore: Option<Restore>,
 }
 
 impl ClusterName {
@@ -53,12 +56,22 @@ impl ClusterName {
             id: id.to_owned(),
             generation,
             recoveries: None,
+            restore: None,
+        }
+    }
+
+    /// Returns the name of a cluster that begins with this metadata.
+    pub fn of(image: &Image, generation: u32) -> Self {
+        Self {
+            restore: image.restore,
+            ..Self::new(&image.cluster_id, generation)
         }
     }
 
     /// Returns whether this cluster is a later recovery of the other one.
     pub fn replaces(&self, other: &Self) -> bool {
         self.id == other.id
+            && self.restore == other.restore
             && self.generation != other.generation
             && self.recoveries > other.recoveries
     }

@@ -86,6 +86,8 @@ pub enum Kind {
     GroupPartitions = 58,
     /// Dead letters, their states, or the ages of records, for share groups.
     ShareQuery = 59,
+    /// A step of a backup round.
+    Backup = 60,
 }
 
 impl Kind {
@@ -113,6 +115,7 @@ impl Kind {
             | Self::DeadLetters
             | Self::Subscription => Level::SHARE_GROUPS,
             Self::ShareQuery => Level::WORK_QUEUES,
+            Self::Backup => Level::BACKUPS,
             Self::Schedules => Level::SCHEDULES,
             Self::GroupPartitions => Level::GROUP_CALLS,
             Self::MessageIds => Level::COPIED_IDS,
@@ -122,7 +125,7 @@ impl Kind {
     }
 
     pub(super) fn of(number: u8) -> Option<Self> {
-        const ALL: [Kind; 27] = [
+        const ALL: [Kind; 28] = [
             Kind::Status,
             Kind::Join,
             Kind::AppendEntries,
@@ -150,6 +153,7 @@ impl Kind {
             Kind::Schedules,
             Kind::GroupPartitions,
             Kind::ShareQuery,
+            Kind::Backup,
         ];
         ALL.into_iter().find(|kind| *kind as u8 == number)
     }

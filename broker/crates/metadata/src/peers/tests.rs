@@ -386,3 +386,16 @@ async fn a_proxy_between_nodes_can_neither_decrypt_nor_remove_tls() {
         assert!(error.contains(why), "{error}");
     }
 }
+
+#[test]
+fn a_recovery_from_before_a_restore_does_not_replace_the_restored_cluster() {
+    let old = ClusterName {
+        recoveries: Some(1),
+        ..ClusterName::new("a", 1)
+    };
+    let restored = ClusterName {
+        restore: Some(crate::Restore::Life(7)),
+        ..ClusterName::new("a", 2)
+    };
+    assert!(!old.replaces(&restored) && !restored.replaces(&old));
+}

@@ -1,4 +1,4 @@
-//! Reads and replaces the metadata of a node that does not run, for a recovery after the loss of most voters.
+//! Reads and replaces the metadata of a node that does not run, for a recovery or a restore.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,7 +16,11 @@ use super::{
     state_machine::{SNAPSHOT, StoredSnapshot},
     types::{Entry, LogId, RaftNode, SnapshotMeta, StoredMembership},
 };
-use crate::{error::MetadataError, handle::not_agreed, image::Image};
+use crate::{
+    error::MetadataError,
+    handle::{Metadata, not_agreed},
+    image::Image,
+};
 
 /// The metadata in the folder of a stopped node.
 #[derive(Debug)]
@@ -60,6 +64,12 @@ impl StoppedMetadata {
             image,
             voters: members.voter_ids().collect(),
         })
+    }
+
+    /// Gives the empty folder of a single node this metadata.
+    pub async fn create(dir: &Path, node_id: i32, image: Image) -> Result<(), MetadataError> {
+        Metadata::read_alone(dir, node_id).await?;
+        Self::read(dir)?.replace(image, node_id.unsigned_abs().into(), RaftNode::default())
     }
 
     /// Replaces the log by a snapshot of `image` in which the log with this id is the only voter. That is one atomic write.

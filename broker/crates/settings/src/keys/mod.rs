@@ -1,5 +1,6 @@
 //! The table of all settings of the node. Parsing, checks, DescribeConfigs and the reference page use it.
 
+mod backup;
 mod cleanup;
 mod cluster;
 mod console;
@@ -17,7 +18,7 @@ mod transactions;
 pub(crate) use key::dynamic;
 pub use key::{CODECS, Key};
 
-static AREAS: [&[Key]; 13] = [
+static AREAS: [&[Key]; 14] = [
     &node::KEYS,
     &cluster::KEYS,
     &network::KEYS,
@@ -31,6 +32,7 @@ static AREAS: [&[Key]; 13] = [
     &share_groups::KEYS,
     &transactions::KEYS,
     &forward::KEYS,
+    &backup::KEYS,
 ];
 
 /// Returns all settings of the node, grouped by area.

@@ -1,0 +1,260 @@
+//! The controller's side of a round. The order of its steps makes a point consistent (ADR 32).
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use anyhow::{Context, Error, ensure};
+use futures::future::join_all;
+use metadata::{Image, TRANSACTION_STATE, Topic, peers::Kind};
+use storage::{
+    sealed,
+    units::{LeaderEpoch, PartitionKey},
+};
+use tokio::time::{sleep, timeout};
+use tracing::debug;
+use uuid::Uuid;
+
+use crate::{
+    bucket::{Bucket, REQUEST_TIMEOUT},
+    cuts::{Node, STEP_TIMEOUT, Step},
+    format::{Point, StoredMetadata, VERSION},
+    generation::Generation,
+    upload::{UPLOAD_TIME, Uploaded},
+};
+
+/// After so many inconsistent cuts, the point is partial.
+const ATTEMPTS: usize = 3;
+/// Commits continue for this time between two attempts.
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+/// A node opens the bucket, and can write two packs at the end of its time.
+const UPLOAD_TIMEOUT: Duration = UPLOAD_TIME.saturating_add(REQUEST_TIMEOUT.saturating_mul(2));
+
+/// One attempt to cut the cluster.
+struct Round<'a> {
+    node: &'a Arc<Node>,
+    id: Uuid,
+    image: Arc<Image>,
+    /// The first reason why the point is partial.
+    problem: Option<String>,
+}
+
+/// Returns the leader and the leader epoch of each partition of some topics.
+fn leaders(
+    image: &Image,
+    is_wanted: impl Fn(&Topic) -> bool,
+) -> BTreeMap<PartitionKey, (Option<i32>, LeaderEpoch)> {
+    let topics = image.topics.values().filter(|topic| is_wanted(topic));
+    let all = topics.flat_map(|topic| {
+        (0..).zip(&topic.partitions).map(|(index, state)| {
+            (
+                PartitionKey {
+                    topic: topic.id,
+                    index,
+                },
+                (state.leader, LeaderEpoch(state.leader_epoch)),
+            )
+        })
+    });
+    all.collect()
+}
+
+/// Returns the problem of a partition without a live leader.
+fn leaderless(image: &Image) -> Option<String> {
+    image.topics.values().find_map(|topic| {
+        let index = topic
+            .partitions
+            .iter()
+            .position(|state| !state.leader.is_some_and(|node| image.is_live(node)))?;
+        Some(format!("partition {}-{index} has no leader", topic.name))
+    })
+}
+
+fn without_secrets(mut image: Image) -> Image {
+    for settings in image.broker_configs.values_mut() {
+        settings.retain(|name, value| !settings::has_secret(name, value));
+    }
+    for job in image.forward_jobs.values_mut() {
+        Arc::make_mut(job).options = job.options.without_secrets();
+    }
+    image
+}
+
+/// Returns metadata with all acked changes. Fails if this node is not the controller.
+async fn latest_image(node: &Node) -> anyhow::Result<Arc<Image>> {
+    let confirmed = timeout(STEP_TIMEOUT, node.metadata.catch_up()).await;
+    ensure!(
+        matches!(confirmed, Ok(Ok(()))),
+        "the controller is changing"
+    );
+    Ok(node.metadata.image())
+}
+
+async fn call(node: Arc<Node>, id: i32, round: Uuid, step: Step) -> anyhow::Result<Uploaded> {
+    let time = if matches!(step, Step::Upload { .. }) {
+        UPLOAD_TIMEOUT
+    } else {
+        STEP_TIMEOUT
+    };
+    if id == node.registry.node_id() {
+        return timeout(time, node.take(round, step)).await?;
+    }
+    let response = node.metadata.call_unless_fenced(
+        id,
+        Kind::Backup,
+        serde_json::to_vec(&(round, step))?.into(),
+        time,
+    );
+    Ok(serde_json::from_slice(
+        &response.await.map_err(Error::msg)?,
+    )?)
+}
+
+impl<'a> Round<'a> {
+    async fn cut(node: &'a Arc<Node>) -> anyhow::Result<Self> {
+        let image = latest_image(node).await?;
+        let mut round = Self {
+            node,
+            id: Uuid::new_v4(),
+            problem: leaderless(&image),
+            image: Arc::clone(&image),
+        };
+        round.on_all(|_| Step::Begin(image.version)).await;
+        let pauses = round.problem.is_none() && image.topics.contains_key(TRANSACTION_STATE);
+        if pauses {
+            round.on_all(|_| Step::Pause).await;
+        }
+        // Groups come first, so that none is ahead of its topics.
+        for internal in [true, false] {
+            let partitions = leaders(&image, |topic| {
+                topic.internal == internal && topic.name != TRANSACTION_STATE
+            });
+            let led_by = |node| {
+                partitions
+                    .iter()
+                    .filter_map(|(key, (leader, epoch))| {
+                        (*leader == Some(node)).then_some((*key, *epoch))
+                    })
+                    .collect()
+            };
+            round.on_all(|node| Step::Cut(led_by(node))).await;
+        }
+        if pauses {
+            round.on_all(|_| Step::Resume).await;
+        }
+        if leaders(&*latest_image(node).await?, |_| true) != leaders(&image, |_| true) {
+            round
+                .problem
+                .get_or_insert_with(|| "partitions or their leaders keep changing".into());
+        }
+        Ok(round)
+    }
+
+    /// Lets all live nodes take a step, and returns the results of those that succeed.
+    async fn on_all(&mut self, step_of: impl Fn(i32) -> Step) -> Vec<(i32, Uploaded)> {
+        let ids: Vec<_> = self.image.live_brokers().map(|(id, _)| id).collect();
+        // A connection runs where it was opened, and the thread of backups blocks.
+        let calls: Vec<_> = ids
+            .iter()
+            .map(|id| {
+                self.node
+                    .runtime
+                    .spawn(call(Arc::clone(self.node), *id, self.id, step_of(*id)))
+            })
+            .collect();
+        let mut results = Vec::new();
+        for (id, result) in ids.into_iter().zip(join_all(calls).await) {
+            match result.map_err(Error::new).flatten() {
+                Ok(uploaded) => results.push((id, uploaded)),
+                Err(error) => self.note(id, &format!("{error:#}")),
+            }
+        }
+        results
+    }
+
+    fn note(&mut self, node: i32, why: &str) {
+        self.problem
+            .get_or_insert_with(|| format!("node {node}: {why}"));
+    }
+}
+
+/// Adds a point to a generation. Returns whether a node has more to upload. After an error, the bucket may have a point that `generation` lacks.
+pub(crate) async fn add_point(
+    node: &Arc<Node>,
+    bucket: &Bucket,
+    generation: &mut Generation,
+) -> anyhow::Result<bool> {
+    let mut round = Round::cut(node).await?;
+    for _ in 1..ATTEMPTS {
+        let Some(why) = &round.problem else { break };
+        debug!(why, "the backup cuts the logs again");
+        sleep(RETRY_AFTER).await;
+        round = Round::cut(node).await?;
+    }
+    let (name, number, image) = (
+        &generation.name,
+        generation.points.len(),
+        Arc::clone(&round.image),
+    );
+    let mut of_node = node.config.get().own_values();
+    // A restored node may have another bucket.
+    of_node.remove("backup.url");
+    let metadata = StoredMetadata {
+        image: without_secrets((*image).clone()),
+        defaults: node.config.get().shared_values(),
+        of_node,
+    };
+    let mut point = Point {
+        version: VERSION,
+        name: name.point(number),
+        time: node.registry.now(),
+        problem: None,
+        metadata: (metadata != generation.metadata).then_some(metadata),
+        chains: Vec::new(),
+        packs: Vec::new(),
+    };
+    let upload = |node| {
+        let led = generation
+            .chains
+            .iter()
+            .filter(|(key, _)| image.leader_of(**key) == Some(node));
+        Step::Upload {
+            generation: name.clone(),
+            point: number,
+            chains: led.map(|(key, chain)| (*key, chain.clone())).collect(),
+        }
+    };
+    let mut behind = None;
+    for (id, uploaded) in round.on_all(upload).await {
+        if let Some(pack) = uploaded.packs.last()
+            && !bucket.has(&name.pack(pack)).await?
+        {
+            round.note(id, "its uploads are not in the controller's backup; all nodes need the same bucket, or a shared folder");
+            continue;
+        }
+        if let Some(why) = uploaded.problem {
+            round.note(id, &why);
+        }
+        if uploaded.is_behind {
+            behind = Some(format!(
+                "node {id} has more to upload; if this lasts, raise backup.max.bytes.per.second"
+            ));
+        }
+        point.chains.extend(uploaded.chains);
+        point.packs.extend(uploaded.packs);
+    }
+    point.problem = round.problem.or(behind.clone());
+    let content = sealed::seal(&point).context("cannot encode a point")?;
+    let bytes = content.len();
+    ensure!(
+        bucket.create(&point.name, content.into()).await?,
+        "another controller has written {}",
+        point.name
+    );
+    debug!(
+        point = point.name,
+        packs = point.packs.len(),
+        problem = point.problem,
+        "wrote a point of the backup"
+    );
+    generation.add(point, bytes);
+    Ok(behind.is_some())
+}

@@ -117,6 +117,7 @@ def test_a_kill_after_each_write_to_the_bucket_leaves_a_backup(s3: S3, scratch: 
         assert values(node, "t") == expected
 
 
+@pytest.mark.takes(seconds=10)
 def test_a_late_point_of_a_replaced_controller_changes_nothing(s3: S3, scratch: Path) -> None:
     with Cluster(scratch, [*s3.settings, "backup.interval.ms=500"]) as cluster:
         cluster.formed()

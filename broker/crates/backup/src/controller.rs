@@ -140,7 +140,9 @@ impl Controller {
         let (mut own, earlier): (Vec<_>, Vec<_>) =
             names.into_iter().partition(|name| name.life == life);
         self.status.earlier_generations = earlier.iter().map(ToString::to_string).collect();
-        if !self.is_current(&bucket).await? {
+        // A restore prefers the latest generation, also if a replaced controller has begun it.
+        let is_latest = own.last() <= self.open.last().map(|open| &open.name);
+        if !is_latest || !self.is_current(&bucket).await? {
             bucket.check_conditional_writes(&image.cluster_id).await?;
             self.open = read_open(&bucket, &own).await?;
         }

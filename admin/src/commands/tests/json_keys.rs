@@ -118,8 +118,8 @@ output/src/dead_letter.rs: group source_topic source_partition source_offset tri
 output/src/record.rs: key value headers key_base64? value_base64? headers_base64?
 ";
 
-/// The folders with what `chronosctl` prints. `chronosctl wal` prints what `chronosdb wal` does.
-const FOLDERS: [&str; 3] = ["admin/src", "broker/src/cli/wal", "output/src"];
+/// The folders with the output of `chronosctl` and `chronosdb`.
+const FOLDERS: [&str; 3] = ["admin/src", "broker/src/cli", "output/src"];
 
 /// Adds a line for each struct of a folder's sources: its file and its keys.
 fn collect(root: &Path, folder: &str, found: &mut Vec<String>) {

@@ -335,6 +335,7 @@ mod tests {
                 "forward.job",
                 "forward.retention.ms",
                 "forward.retention.bytes",
+                "restore.pending",
             ]
         );
     }

@@ -37,14 +37,14 @@ pub(crate) const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 const PAUSE_ALONE: Duration = Duration::from_secs(1);
 /// Cuts without an upload are dropped after this time.
 const ROUND_TIMEOUT: Duration = STEP_TIMEOUT.saturating_mul(7);
-const SLOW_COMMIT: &str = "the commit of a transaction waits for a partition";
+const SLOW_COMMIT: &str = "the commit of a transaction, or a dead letter, waits for a partition";
 
 /// A step of a round.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Step {
     /// Follow this version of the metadata. Fails if a commit is stuck: a pause would only stop the others.
     Begin(u64),
-    /// Pause commits.
+    /// Pause commits and dead letters.
     Pause,
     /// Cut these partitions, if this node leads them in these epochs.
     Cut(Vec<(PartitionKey, LeaderEpoch)>),
@@ -187,7 +187,11 @@ impl Node {
             .as_ref()
             .map_or(PAUSE_ALONE, |cluster| cluster.timeouts.session / 2);
         let until = Instant::now() + pause;
-        let guard = timeout_at(until, self.transactions.pause_commits())
+        let paused = async {
+            let guard = Arc::clone(&self.registry.cut_lock).write_owned().await;
+            self.transactions.finish_commits().await.map(|()| guard)
+        };
+        let guard = timeout_at(until, paused)
             .await
             .ok()
             .context(SLOW_COMMIT)??;

@@ -4,7 +4,10 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use anyhow::{Context, Error, ensure};
 use futures::future::join_all;
-use metadata::{Image, TRANSACTION_STATE, Topic, peers::Kind};
+use metadata::{
+    Image, SHARE_GROUP_STATE, TRANSACTION_STATE, Topic,
+    peers::{Kind, json},
+};
 use storage::{
     sealed,
     units::{LeaderEpoch, PartitionKey},
@@ -100,7 +103,7 @@ async fn call(node: Arc<Node>, id: i32, round: Uuid, step: Step) -> anyhow::Resu
     let response = node.metadata.call_unless_fenced(
         id,
         Kind::Backup,
-        serde_json::to_vec(&(round, step))?.into(),
+        json(&(round, step)).map_err(Error::msg)?,
         time,
     );
     Ok(serde_json::from_slice(
@@ -118,7 +121,10 @@ impl<'a> Round<'a> {
             image: Arc::clone(&image),
         };
         round.on_all(|_| Step::Begin(image.version)).await;
-        let pauses = round.problem.is_none() && image.topics.contains_key(TRANSACTION_STATE);
+        let pauses = round.problem.is_none()
+            && [TRANSACTION_STATE, SHARE_GROUP_STATE]
+                .iter()
+                .any(|name| image.topics.contains_key(*name));
         if pauses {
             round.on_all(|_| Step::Pause).await;
         }

@@ -12,10 +12,7 @@ use storage::{
     control::{Marker, MarkerKind},
     units::Producer,
 };
-use tokio::{
-    sync::{OwnedRwLockWriteGuard, RwLock, mpsc},
-    time::timeout,
-};
+use tokio::{sync::mpsc, time::timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::{error, warn};
 
@@ -65,8 +62,6 @@ struct Inner {
     context: TransactionContext,
     /// Clients that wait for the end of a transaction.
     waiting: EndWaiters,
-    /// A decision to commit needs a read guard.
-    commits: Arc<RwLock<()>>,
     endings: Mutex<Option<mpsc::UnboundedReceiver<Ending>>>,
 }
 
@@ -84,7 +79,6 @@ impl Transactions {
             coordinator: Coordinator::new(options, make),
             context,
             waiting: EndWaiters::default(),
-            commits: Arc::default(),
             endings: Mutex::new(Some(endings)),
         }))
     }
@@ -251,20 +245,13 @@ impl Transactions {
             s.end(id, request, now)
         };
         let permit = match kind {
-            MarkerKind::Commit => Some(self.0.commits.read().await),
+            MarkerKind::Commit => Some(self.0.context.registry.cut_lock.read().await),
             MarkerKind::Abort => None,
         };
         let next = self.write_with_fresh_id(shard, end).await?;
         drop(permit);
         self.wait_for_end(shard, id).await;
         Ok(next)
-    }
-
-    /// Holds back decisions to commit until the guard is dropped. Returns when the decided commits of this node have all their markers.
-    pub async fn pause_commits(&self) -> Result<OwnedRwLockWriteGuard<()>, CoordinatorError> {
-        let guard = Arc::clone(&self.0.commits).write_owned().await;
-        self.finish_commits().await?;
-        Ok(guard)
     }
 
     /// Waits until the commits that this node has decided so far have all their markers.

@@ -75,6 +75,8 @@ impl DeliveryContext {
         let Some((plan, letters)) = &request.batch else {
             return Ok(partition.offsets().high_watermark.0);
         };
+        // A backup must not have the batch without its plan.
+        let uncut = self.store.registry.cut_lock.read().await;
         let appended = run_in_place(|| {
             let _locked = self.dead_letter_lock.lock();
             if !has_batch(&partition, plan)? {
@@ -90,6 +92,7 @@ impl DeliveryContext {
             }
             Ok(partition.in_epoch(partition.offsets().log_end))
         });
+        drop(uncut);
         let decided = async {
             match &appended {
                 Ok(end) => partition.committed(*end).await,

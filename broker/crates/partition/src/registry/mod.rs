@@ -118,6 +118,8 @@ pub struct Registry {
     pub(super) lost_folders: Mutex<BTreeSet<PartitionKey>>,
     /// The version of the last image.
     pub(super) reconciled: watch::Sender<u64>,
+    /// A backup has the write guard while it cuts the logs. Changes that no cut may divide need a read guard: commits, and dead letters.
+    pub cut_lock: Arc<tokio::sync::RwLock<()>>,
 }
 
 /// A partition that cannot be read or written.
@@ -156,6 +158,7 @@ impl Registry {
             options,
             slots: RwLock::default(),
             followed: Mutex::default(),
+            cut_lock: Arc::default(),
             retaining: Mutex::default(),
             removal_failed: AtomicBool::new(false),
             has_ended_level: AtomicBool::new(false),

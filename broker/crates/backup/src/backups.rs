@@ -14,7 +14,7 @@ use storage::units::TimestampMs;
 use tokio::{
     runtime::Handle,
     sync::{Notify, oneshot},
-    time::{Instant, timeout_at},
+    time::{Instant, sleep_until, timeout_at},
 };
 use tokio_util::sync::CancellationToken;
 
@@ -25,6 +25,8 @@ use crate::{
 
 /// The interval at which a node checks whether it is the controller.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
+/// Requests cause at most one round in this time, since each pauses commits.
+const REQUESTED_EVERY: Duration = Duration::from_secs(1);
 /// The longest time until a failed round is repeated.
 const RETRY_AFTER: Duration = Duration::from_secs(15);
 /// A backup is late after two intervals and this time for the uploads.
@@ -164,8 +166,16 @@ impl Backups {
                 self.wait(due.min(now + CHECK_EVERY)).await;
                 continue;
             }
-            controller.wants_full |= requests.iter().any(|request| request.is_full);
-            waiting.extend(requests);
+            for request in requests {
+                if request.is_full
+                    && let Err(why) = controller.request_full(self.node.registry.now())
+                {
+                    // The client may have left.
+                    let _ = request.done.send(Err(why));
+                } else {
+                    waiting.push(request);
+                }
+            }
             waiting.retain(|request| !request.done.is_closed());
             let is_behind = controller.back_up(&self.node).await;
             *self.status.lock() = Some((controller.status.clone(), since));
@@ -180,6 +190,7 @@ impl Backups {
                 // The client may have left.
                 let _ = request.done.send(problem.clone().map_or(Ok(()), Err));
             }
+            sleep_until(due.min(now + REQUESTED_EVERY)).await;
         }
     }
 }

@@ -177,11 +177,11 @@ impl Bucket {
     pub(crate) async fn check_conditional_writes(&self, folder: &str) -> anyhow::Result<()> {
         let name = format!("{folder}/check-{}", Uuid::new_v4());
         self.create(&name, "first".into()).await?;
-        let is_overwritten = self.create(&name, "second".into()).await?;
+        let is_overwritten = self.create(&name, "second".into()).await;
         self.request("delete from", self.store.delete(&name.into()))
             .await?;
         ensure!(
-            !is_overwritten,
+            !is_overwritten?,
             "{} ignores conditional writes (If-None-Match), which backups need",
             self.url
         );

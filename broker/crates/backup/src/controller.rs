@@ -19,8 +19,11 @@ use crate::{
 const GROWTH_MAX: u64 = 4;
 /// Smaller logs count as this large.
 const LOG_BYTES_MIN: u64 = 256 << 20;
+/// Operators can ask for so many full copies a day. The bucket keeps each for the whole retention.
+const FULL_REQUESTS_MAX: usize = 10;
+const DAY_MS: i64 = 24 * 3_600_000;
 /// A full copy that takes longer is late.
-const FULL_COPY_MS_MAX: i64 = 2 * 24 * 3_600_000;
+const FULL_COPY_MS_MAX: i64 = 2 * DAY_MS;
 
 /// The state of the backup.
 #[derive(Clone, Debug, Default)]
@@ -47,7 +50,9 @@ pub(crate) struct Controller {
     /// The times of the last points of earlier generations.
     ended: BTreeMap<GenerationName, TimestampMs>,
     /// Whether an operator has asked for a new generation.
-    pub(crate) wants_full: bool,
+    wants_full: bool,
+    /// The times of such requests within the last day.
+    full_requests: Vec<TimestampMs>,
     pub(crate) status: Status,
 }
 
@@ -56,6 +61,19 @@ fn can_continue(generation: &Generation) -> bool {
         warn!(why, "a generation of the backup cannot be continued");
     }
     generation.damage.is_none()
+}
+
+fn problem_with_progress(generation: &Generation) -> Option<String> {
+    let (why, done, total) = (
+        generation.problem()?,
+        generation.bytes >> 20,
+        generation.log_bytes() >> 20,
+    );
+    Some(if generation.is_complete() || done >= total {
+        why.clone()
+    } else {
+        format!("the full copy has {done} of {total} MiB: {why}")
+    })
 }
 
 /// Reads the generations that can get further points.
@@ -95,11 +113,27 @@ async fn end_of(
 }
 
 impl Controller {
+    /// Lets the next round begin a full copy, unless one is under way.
+    pub(crate) fn request_full(&mut self, now: TimestampMs) -> Result<(), String> {
+        if self.wants_full || self.open.last().is_some_and(|last| !last.is_complete()) {
+            return Ok(());
+        }
+        self.full_requests.retain(|at| now.0 - at.0 < DAY_MS);
+        if self.full_requests.len() >= FULL_REQUESTS_MAX {
+            return Err(format!(
+                "the limit is {FULL_REQUESTS_MAX} requested full copies a day; a point needs none"
+            ));
+        }
+        self.full_requests.push(now);
+        self.wants_full = true;
+        Ok(())
+    }
+
     /// Adds a point to each open generation, and deletes old ones. Returns whether there is more to upload.
     pub(crate) async fn back_up(&mut self, node: &Arc<Node>) -> bool {
         let result = self.try_back_up(node).await;
         let problem = match &result {
-            Ok(_) => self.open.iter().find_map(Generation::problem).cloned(),
+            Ok(_) => self.open.iter().find_map(problem_with_progress),
             Err(error) => Some(format!("{error:#}")),
         };
         let is_behind = result.unwrap_or(false);
@@ -149,6 +183,8 @@ impl Controller {
         for generation in &mut self.open {
             generation.damage = generation.find_loss(&bucket).await?;
             if let Some(why) = &generation.damage {
+                // A bucket that refuses all reads has lost nothing.
+                bucket.check_conditional_writes(&image.cluster_id).await?;
                 // The next controller reads only the points.
                 bucket
                     .put(&generation.name.loss_note(), why.clone().into())

@@ -163,7 +163,7 @@ pub fn restore(config: &Config, args: RestoreArgs) -> anyhow::Result<()> {
          1. Make sure that no node of the original runs, and start this one.\n\
          2. Records that were delivered after the point are held again. To skip those that do not recur, run chronosctl schedule cancel -t TOPIC --before TIME.\n\
          3. Run chronosctl cluster resume-deliveries, and check chronosctl backup status.\n\
-         4. Resume the forward and replay jobs, and restart the clients."
+         4. Resume the forward and replay jobs, and restart the clients without their local state, such as state.dir of Kafka Streams."
     };
     output::text(&format!(
         "node {} is restored in {}, with paused deliveries and jobs. {next}",

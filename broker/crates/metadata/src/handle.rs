@@ -149,8 +149,9 @@ impl Metadata {
         let image = metadata.image();
         metadata.stop().await;
         drop(metadata);
-        // The tasks of Raft end a moment later, and the store can be open only once.
-        while Arc::strong_count(&store) > 1 {
+        // The tasks of Raft end a moment later, and the store can be open only once: if they hang, its next opening fails.
+        let began = tokio::time::Instant::now();
+        while Arc::strong_count(&store) > 1 && began.elapsed() < Duration::from_secs(30) {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
         Ok(image)

@@ -12,7 +12,7 @@ use storage::{
     disk::{Disk, OpenMode, RealDisk},
 };
 
-/// A locked folder, which is removed unless it is published.
+/// A locked folder, which is removed unless it is published. Its empty parent then keeps the node from starting without data.
 pub(super) struct NewFolder {
     pub(super) dir: DataDir,
     data: PathBuf,
@@ -66,13 +66,16 @@ impl NewFolder {
         self.dir.raise_format(FORMAT)?;
         rustix::fs::syncfs(File::open(self.dir.path())?)?;
         RealDisk.rename(self.dir.path(), &self.data.join(self.node.to_string()))?;
-        Ok(RealDisk.sync_dir(&self.data)?)
+        RealDisk.sync_dir(&self.data)?;
+        // A node that has its folder starts anyway.
+        let _ = fs::remove_dir_all(self.data.join(RESTORING));
+        Ok(())
     }
 }
 
 impl Drop for NewFolder {
     fn drop(&mut self) {
         // The next restore removes what is left.
-        let _ = fs::remove_dir_all(self.data.join(RESTORING));
+        let _ = fs::remove_dir_all(self.dir.path());
     }
 }

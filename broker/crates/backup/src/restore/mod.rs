@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use anyhow::{Context, bail, ensure};
 use bytes::Bytes;
 use futures::{StreamExt, stream};
-use metadata::{Restore, StoppedMetadata, TRANSACTION_STATE, leader_epochs};
+use metadata::{Restore, StoppedMetadata, leader_epochs};
 use settings::{Config, SettingValues};
 use storage::units::{LeaderEpoch, Offset, PartitionKey, TimestampMs};
 use uuid::Uuid;
@@ -52,7 +52,6 @@ impl Plan {
             bail!(why);
         }
         let image = &mut generation.metadata.image;
-        image.topics.remove(TRANSACTION_STATE);
         if let Some(topic) = topic {
             image.topics.retain(|name, _| name == topic);
             ensure!(

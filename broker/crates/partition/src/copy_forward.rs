@@ -5,7 +5,7 @@
 //! left out, and the copies are appended, so each copied record is held at that point of the log. When the copies are committed, the timers
 //! get the new places. Until then, and if anything fails, the old places count and keep their segments.
 
-use std::{io, sync::atomic::Ordering, time::Duration};
+use std::{collections::BTreeMap, io, sync::atomic::Ordering, time::Duration};
 
 use scheduler::{HoldPlace, Snapshot, StoreError, TimerKey};
 use storage::{
@@ -198,7 +198,8 @@ impl Partition {
     ) -> Result<Copied, CopyError> {
         let mut holds = HoldCache::new(HOLDS_BYTES_MAX);
         let mut copied = Copied::default();
-        let mut batch = Batch::default();
+        // After a restore, the ids of records with similar times can be far apart.
+        let mut batches = BTreeMap::<_, Batch>::new();
         let mut failed = None;
         let mut copy = |batch| {
             if !has_space() {
@@ -210,8 +211,9 @@ impl Partition {
             if entry.place.hold >= below {
                 return true;
             }
+            let batch = batches.entry(Batch::range_of(entry.key.id)).or_default();
             if !batch.takes(&entry) {
-                let full = std::mem::take(&mut batch);
+                let full = std::mem::take(batch);
                 if let Err(error) = copy(full) {
                     failed = Some(error);
                     return false;
@@ -223,7 +225,7 @@ impl Partition {
         if let Some(error) = failed {
             return Err(error);
         }
-        copy(batch)?;
+        batches.into_values().try_for_each(copy)?;
         Ok(copied)
     }
 

@@ -70,28 +70,22 @@ pub fn worth_emptying(pinned: &[Pinned], held: &[Survivors], room: u64) -> usize
 pub struct Batch {
     entries: Vec<TimerEntry>,
     bytes: u64,
-    ids: Option<(ScheduleId, ScheduleId)>,
 }
 
 impl Batch {
-    /// Returns whether another record fits.
+    /// Returns a number that all records of a batch must share. The frame has ids as differences from the smallest one, in 31 bits.
+    pub fn range_of(id: ScheduleId) -> i64 {
+        id.0 >> 31
+    }
+
+    /// Returns whether another record of the range fits.
     pub fn takes(&self, entry: &TimerEntry) -> bool {
-        let Some((first, last)) = self.ids else {
-            return true;
-        };
-        let id = entry.key.id;
-        // The frame has ids as differences from the smallest one, in 32 bits.
-        let span = last.max(id).0 - first.min(id).0;
-        self.entries.len() < RECORDS_MAX
-            && self.bytes + size(entry.place) <= BYTES_MAX
-            && i32::try_from(span).is_ok()
+        self.entries.is_empty()
+            || self.entries.len() < RECORDS_MAX && self.bytes + size(entry.place) <= BYTES_MAX
     }
 
     /// Adds a record.
     pub fn push(&mut self, entry: TimerEntry) {
-        let id = entry.key.id;
-        let (first, last) = self.ids.unwrap_or((id, id));
-        self.ids = Some((first.min(id), last.max(id)));
         self.bytes += size(entry.place);
         self.entries.push(entry);
     }

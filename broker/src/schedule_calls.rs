@@ -191,7 +191,10 @@ pub(crate) async fn find_elsewhere(
     let (mut found, mut failure) = (HashMap::new(), None);
     for answer in join_all(answers).await {
         match answer {
-            Ok(keys) => found.extend(keys.into_iter().map(|(key, index)| (key.into(), index))),
+            Ok((keys, closed)) => {
+                found.extend(keys.into_iter().map(|(key, index)| (key.into(), index)));
+                failure = failure.or(closed.map(|index| format!("partition {index} is not open")));
+            }
             Err(why) => {
                 tracing::debug!(topic = %topic.name, why, "some partitions are not searched for schedule keys");
                 failure = Some(why);
@@ -202,18 +205,19 @@ pub(crate) async fn find_elsewhere(
 }
 
 /// Searches partitions that this node leads for the recurring schedules with these keys. One that has ended is no reason to refuse a
-/// cancel: its key may be in use in another partition since.
+/// cancel: its key may be in use in another partition since. Also returns a partition that is not open.
 async fn find_keys(
     broker: &Broker,
     topic: TopicId,
     partitions: Vec<i32>,
     keys: SoughtKeys,
-) -> Result<FoundKeys, String> {
+) -> Result<(FoundKeys, Option<i32>), String> {
     let registry = Arc::clone(&broker.registry);
     let found = tokio::task::spawn_blocking(move || {
-        let mut found = FoundKeys::new();
+        let (mut found, mut closed) = (FoundKeys::new(), None);
         for index in partitions {
             let Some(Slot::Online(partition)) = registry.get(PartitionKey { topic, index }) else {
+                closed = Some(index);
                 continue;
             };
             let mut loader = Loader::new(partition.held());
@@ -226,7 +230,7 @@ async fn find_keys(
                 }
             }
         }
-        Ok(found)
+        Ok((found, closed))
     });
     found.await.map_err(|error| error.to_string())?
 }

@@ -59,11 +59,11 @@ forward status | job | |
 forward pause | job | |
 forward resume | job | |
 forward stop | job | |
-forward run | topics to job prefix all-records config dead-letter-topic at-least-once progress-file until-input-ends | | t --to ADDRESS
+forward run | topics to job prefix all-records ignore-target-headers config dead-letter-topic at-least-once progress-file until-input-ends | | t --to ADDRESS
 schedule list | topic partition after before key header recurring set-aside limit held-twice | after+set-aside before+set-aside held-twice+set-aside recurring+set-aside | -t t
 schedule get | topic partition id schedule-key | id+schedule-key | -t t 1
 schedule cancel | topic partition after before key header recurring set-aside ids ids-from schedule-key dry-run all | after+ids after+ids-from after+schedule-key after+set-aside all+ids all+ids-from all+schedule-key before+ids before+ids-from before+schedule-key before+set-aside header+ids header+ids-from header+schedule-key ids+ids-from ids+key ids+recurring ids+schedule-key ids+set-aside ids-from+key ids-from+recurring ids-from+schedule-key ids-from+set-aside key+schedule-key recurring+schedule-key recurring+set-aside schedule-key+set-aside | -t t 1
-schedule copy | topic partition after before key header set-aside ids cancelled request source source-config overdue dry-run recurring | after+set-aside before+set-aside cancelled+source cancelled+source-config ids+source ids+source-config recurring+set-aside request+source request+source-config | -t t 1
+schedule copy | topic partition after before key header set-aside ids cancelled request source source-config overdue dry-run recurring | after+set-aside before+set-aside recurring+set-aside | -t t 1
 schedule reschedule | topic partition id to expected | | -t t 1 +1h
 schedule fire | topic partition id | | -t t 1
 schedule upsert | topic schedule-key zone until count jitter missed start value key header repeat | | -t t -s k --repeat @daily -v v

@@ -20,6 +20,8 @@ pub struct Routing {
     pub prefix: String,
     /// Whether ordinary records are forwarded, too, and not only those with a delivery time.
     pub all_records: bool,
+    /// Whether headers that name another topic or key have no effect.
+    pub ignores_target_headers: bool,
 }
 
 /// The decision for a record.
@@ -54,6 +56,7 @@ impl Routing {
                 DELIVER_AT | DELIVER_AFTER | DELIVER_SPREAD | SCHEDULER_EPOCH => {
                     has_delivery_time |= value.is_some();
                 }
+                _ if self.ignores_target_headers => {}
                 // The last one counts, as for all headers of ChronosDB.
                 TARGET_TOPIC | SCHEDULER_TARGET_TOPIC => target = value.or(target),
                 SCHEDULER_TARGET_KEY => key = value.or(key),
@@ -156,6 +159,7 @@ mod tests {
         let routing = Routing {
             prefix: "p.".into(),
             all_records: true,
+            ..Routing::default()
         };
         let topic = routing.topic("t");
         assert_eq!(topic, "p.t");

@@ -26,6 +26,7 @@ use crate::{
 
 /// The options of `chronosctl forward run`.
 #[derive(Debug, Args)]
+#[expect(clippy::struct_excessive_bools, reason = "flags")]
 pub struct RunArgs {
     /// The topics of the node [default: those of the job that --job names, with its other options]
     #[arg(required_unless_present = "job", requires = "to", value_name = "TOPIC")]
@@ -47,6 +48,9 @@ pub struct RunArgs {
     /// Forward ordinary records, too, and not only those with a delivery time
     #[arg(long, requires = "to")]
     all_records: bool,
+    /// Keep the topic and the key of each record, also if its headers name others; for the copy of a restored topic
+    #[arg(long, requires = "to")]
+    ignore_target_headers: bool,
     /// A setting of the target's client, for example security.protocol; may be given several times. The value is read from a file with `file:PATH`, and from an environment variable with `env:NAME`
     #[arg(short, long = "config", requires = "to", value_name = "KEY=VALUE", value_parser = key_value)]
     config: Vec<(String, String)>,
@@ -106,7 +110,8 @@ pub(super) async fn run(
         "--progress-file needs --at-least-once; otherwise the target stores the progress"
     );
     let options = args.options();
-    let settings = settings(&options, bootstrap, cluster_id, job, args.progress_file)?;
+    let mut settings = settings(&options, bootstrap, cluster_id, job, args.progress_file)?;
+    settings.routing.ignores_target_headers = args.ignore_target_headers;
     settings.check()?;
     let assignment = Assignment {
         topics: settings.topics.iter().cloned().collect(),
@@ -173,6 +178,7 @@ fn settings(
         routing: Routing {
             prefix: options.topic_prefix.clone(),
             all_records: options.all_records,
+            ignores_target_headers: false,
         },
         client: ClientSettings::read(&client, |name| std::env::var(name).ok())?,
         dead_letter_topic: Some(dead_letter_topic).filter(|topic| !topic.is_empty()),

@@ -1,6 +1,11 @@
 //! `chronosctl schedule copy`: undoes cancels, or copies the held records of another node.
 
-use std::{collections::HashSet, path::PathBuf, process::ExitCode, time::Duration};
+use std::{
+    collections::{HashMap, HashSet},
+    path::PathBuf,
+    process::ExitCode,
+    time::Duration,
+};
 
 use anyhow::{Context, ensure};
 use clap::{ArgGroup, Args, ValueEnum, builder::NonEmptyStringValueParser};
@@ -14,14 +19,12 @@ use tonic::Code;
 use super::{
     client::Client,
     filter::Filter,
+    other_node::OtherNode,
     place::{self, schedule_id},
 };
 use crate::{
-    address::{self, ADMIN_PORT},
-    contexts::Node,
     endpoint::Endpoint,
     grpc,
-    target::{Named, Target},
     time::{When, millis, now_ms, timestamp},
 };
 
@@ -33,6 +36,7 @@ const REQUEST_BYTES_MAX: usize = 3 << 20;
 /// A call is repeated for so long, while a partition gets its next leader.
 const RETRY_FOR: Duration = Duration::from_secs(20);
 const RETRY_AFTER: Duration = Duration::from_millis(500);
+const SOURCE_FAILED: &str = "cannot read the source";
 
 /// The options of `chronosctl schedule copy`.
 #[derive(Debug, Args)]
@@ -49,11 +53,11 @@ pub struct CopyArgs {
     /// Undo the cancels of this request, which `schedule cancel` has printed
     #[arg(long, group = "records", value_name = "ID", value_parser = NonEmptyStringValueParser::new())]
     request: Option<String>,
-    /// Copy the records that the topic of this name holds on another node: the address of its admin API
-    #[arg(long, group = "records", value_name = "HOST:PORT", conflicts_with_all = ["ids", "cancelled", "request"])]
+    /// Copy the records that the topic of this name holds on another node: the address of its admin API. With cancels to undo, it is a restore from before them, and has the records that are gone here
+    #[arg(long, group = "records", value_name = "HOST:PORT")]
     source: Option<String>,
     /// File with the TLS and SASL settings for the source, like --command-config
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["ids", "cancelled", "request"])]
+    #[arg(long, value_name = "FILE", requires = "source")]
     source_config: Option<PathBuf>,
     /// The treatment of records whose time has passed [default: leave them out, and fail]
     #[arg(long, value_name = "ACTION")]
@@ -158,29 +162,35 @@ pub(super) async fn run(
         failed_at: None,
         is_dry_run: args.dry_run,
     };
-    let done = if let Some(source) = args.source {
-        let node = Node {
-            admin: Some(address::complete_list(&source, ADMIN_PORT)?),
-            command_config: args.source_config,
-            ..Node::default()
-        };
-        let source = Target::new(
-            Named {
-                node,
-                context: None,
-            },
-            Named::default(),
-        );
-        Box::pin(copies.copy_held(&source, &topic)).await
-    } else {
-        let cancelled = pb::CancelledRecords {
-            start_time: args.cancelled.map(|(from, _)| timestamp(from)),
-            end_time: args.cancelled.and_then(|(_, to)| to).map(timestamp),
-            request_id: args.request.unwrap_or_default(),
-            schedule_ids: args.ids,
-            from_schedule_id: 0,
-        };
-        copies.undo(&cancelled, &topic).await
+    let cancelled = pb::CancelledRecords {
+        start_time: args.cancelled.map(|(from, _)| timestamp(from)),
+        end_time: args.cancelled.and_then(|(_, to)| to).map(timestamp),
+        request_id: args.request.unwrap_or_default(),
+        schedule_ids: args.ids,
+        from_schedule_id: 0,
+        originals: None,
+    };
+    ensure!(
+        cancelled.schedule_ids.is_empty() || copies.partitions(&topic)?.len() == 1,
+        "schedule ids belong to one partition: give a single -p"
+    );
+    let source = match args.source {
+        Some(address) => Some(
+            Box::pin(OtherNode::connect(
+                &address,
+                args.source_config,
+                &topic.name,
+            ))
+            .await
+            .context(SOURCE_FAILED)?,
+        ),
+        None => None,
+    };
+    let done = match &source {
+        Some(source) if cancelled == pb::CancelledRecords::default() => {
+            copies.copy_held(source, &topic).await
+        }
+        source => copies.undo(&cancelled, &topic, source.as_ref()).await,
     };
     copies.report(format, done)
 }
@@ -206,71 +216,82 @@ impl Copies {
         &mut self,
         cancelled: &pb::CancelledRecords,
         topic: &pb::Topic,
+        source: Option<&OtherNode>,
     ) -> anyhow::Result<()> {
-        let partitions = self.partitions(topic)?;
         ensure!(
-            cancelled.schedule_ids.is_empty() || partitions.len() == 1,
-            "schedule ids belong to one partition: give a single -p"
+            source.is_none_or(|source| source.topic.topic_id == topic.topic_id),
+            "the source has another topic of this name; to copy its held records, name no cancels"
         );
         let mut result = Ok(());
-        for partition in partitions {
-            self.filter.partitions = vec![partition];
-            let mut next = Some(0);
-            while let Some(from_schedule_id) = next {
-                let sent = self
-                    .send(Source::Cancelled(pb::CancelledRecords {
-                        from_schedule_id,
-                        ..cancelled.clone()
-                    }))
-                    .await;
-                next = sent.as_ref().ok().copied().flatten();
-                // Retention may be about to remove the records of the other partitions.
-                result = result.and(
-                    sent.map(drop)
-                        .with_context(|| format!("partition {partition}")),
-                );
-            }
+        for partition in self.partitions(topic)? {
+            let source = source.filter(|source| partition < source.topic.partition_count);
+            let undone = self.undo_in(partition, cancelled, source).await;
+            // Retention may be about to remove the records of the other partitions.
+            result = result.and(undone.with_context(|| format!("partition {partition}")));
         }
         result
     }
 
-    async fn copy_held(&mut self, source: &Target, target: &pb::Topic) -> anyhow::Result<()> {
-        let failed = "cannot read the source";
-        let channel = grpc::connect(&source.admin().await.context(failed)?, None)
-            .await
-            .context(failed)?;
-        let topic = place::topic(&channel, &target.name).await.context(failed)?;
-        let (count, own) = (topic.partition_count, target.partition_count);
+    /// Takes the records from the log, and those that it lacks from the source.
+    async fn undo_in(
+        &mut self,
+        partition: i32,
+        cancelled: &pb::CancelledRecords,
+        source: Option<&OtherNode>,
+    ) -> anyhow::Result<()> {
+        self.filter.partitions = vec![partition];
+        let (mut next, mut removed) = (Some(0), HashMap::new());
+        while let Some(from_schedule_id) = next {
+            let done = self
+                .send(Source::Cancelled(pb::CancelledRecords {
+                    from_schedule_id,
+                    ..cancelled.clone()
+                }))
+                .await?;
+            next = done.next_schedule_id;
+            removed.extend(done.removed);
+        }
+        let Some(source) = source.filter(|_| !removed.is_empty()) else {
+            return Ok(());
+        };
+        // A record can have another time there.
+        let mut pages = source.list(source.all_of(partition));
+        while let Some(mut page) = pages.next().await.context(SOURCE_FAILED)? {
+            page.retain(|record| {
+                removed
+                    .remove(&record.schedule_id)
+                    .inspect(|is_gone| self.counts.gone -= i64::from(*is_gone))
+                    .is_some()
+            });
+            for records in self.requests(page) {
+                let originals = Some(source.with_topic(records));
+                self.send(Source::Cancelled(pb::CancelledRecords {
+                    originals,
+                    ..cancelled.clone()
+                }))
+                .await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn copy_held(&mut self, source: &OtherNode, target: &pb::Topic) -> anyhow::Result<()> {
+        let (count, own) = (source.topic.partition_count, target.partition_count);
         ensure!(
             count == own,
             "the topic has {count} partitions on the source and {own} here, so keys belong to other partitions; add partitions to the smaller one"
         );
-        let mut source = Client::new(channel).max_decoding_message_size(usize::MAX);
-        for partition in self.partitions(&topic)? {
+        for partition in self.partitions(target)? {
             self.filter.partitions = vec![partition];
-            let mut list = pb::ListScheduledMessagesRequest {
-                filter: Some(self.filter.clone()),
-                page_size: ENTRIES_MAX.try_into()?,
-                page_token: String::new(),
-                with_values: true,
-            };
-            loop {
-                let page = source
-                    .list_scheduled_messages(list.clone())
-                    .await
-                    .map_err(grpc::to_error)
-                    .context(failed)?
-                    .into_inner();
-                for records in self.requests(page.messages) {
-                    self.send(Source::Held(pb::HeldRecords {
-                        topic_id: topic.topic_id.clone(),
-                        records,
-                    }))
-                    .await?;
-                }
-                list.page_token = page.next_page_token;
-                if list.page_token.is_empty() {
-                    break;
+            let copied = source.copied_to(self.client.clone(), partition).await?;
+            let mut pages = source.list(self.filter.clone());
+            while let Some(mut page) = pages.next().await.context(SOURCE_FAILED)? {
+                let duplicates = page
+                    .extract_if(.., |record| copied.contains(&record.schedule_id))
+                    .count();
+                self.counts.duplicate += i64::try_from(duplicates)?;
+                for records in self.requests(page) {
+                    self.send(Source::Held(source.with_topic(records))).await?;
                 }
             }
         }
@@ -306,8 +327,7 @@ impl Copies {
         requests
     }
 
-    /// Returns the schedule id at which the next request continues.
-    async fn send(&mut self, source: Source) -> anyhow::Result<Option<i64>> {
+    async fn send(&mut self, source: Source) -> anyhow::Result<pb::CopyScheduledMessagesResponse> {
         let request = pb::CopyScheduledMessagesRequest {
             filter: Some(self.filter.clone()),
             source: Some(source),
@@ -339,9 +359,9 @@ impl Copies {
         counts.too_old += done.too_old;
         counts.invalid += done.invalid;
         if done.invalid > 0 {
-            self.problem.get_or_insert(done.problem);
+            self.problem.get_or_insert_with(|| done.problem.clone());
         }
-        Ok(done.next_schedule_id)
+        Ok(done)
     }
 
     fn report(self, format: Format, done: anyhow::Result<()>) -> anyhow::Result<ExitCode> {
@@ -383,7 +403,7 @@ impl Copies {
             ),
             (
                 counts.gone > 0,
-                "some records are gone: retention, compaction or damage has removed them",
+                "some records are gone: retention, compaction or damage has removed them, or the history of their schedule keys; for removed records, --source can name a restore that holds them",
             ),
             (
                 counts.too_old > 0,

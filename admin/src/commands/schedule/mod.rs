@@ -8,6 +8,7 @@ mod copy;
 mod filter;
 mod get;
 mod list;
+mod other_node;
 mod place;
 mod repeat;
 mod reschedule;

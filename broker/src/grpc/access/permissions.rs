@@ -264,8 +264,17 @@ fn hide_cancels(request: &mut pb::BatchCancelScheduledMessagesRequest) {
 }
 
 fn hide_copies(request: &mut pb::CopyScheduledMessagesRequest) {
+    use pb::copy_scheduled_messages_request::Source;
+
     request.filter.iter_mut().for_each(hide_filter);
-    if let Some(pb::copy_scheduled_messages_request::Source::Held(held)) = &mut request.source {
+    if let Some(
+        Source::Held(held)
+        | Source::Cancelled(pb::CancelledRecords {
+            originals: Some(held),
+            ..
+        }),
+    ) = &mut request.source
+    {
         held.records.clear();
     }
 }

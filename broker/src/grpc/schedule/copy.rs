@@ -73,24 +73,19 @@ pub(super) async fn respond(
     };
     check_replicas()?;
     let turn = Arc::new(turn);
-    let (originals, next) = match request.source {
-        Some(Source::Cancelled(cancelled)) => {
-            let (from, of) = (
-                ScheduleId(cancelled.from_schedule_id.max(0)),
-                Arc::clone(&partition),
-            );
-            let (cancels, turn) = (cancels(cancelled, &filter)?, Arc::clone(&turn));
-            blocking(move || {
-                let _turn = turn;
-                cancels
-                    .read(&of, from, &|held| filter.fits(held), now)
-                    .map_err(|error| of.held().read_failed(error))
-            })
-            .await?
-        }
-        Some(Source::Held(held)) => (of_other_topic(&broker, &partition, held, &filter)?, None),
-        None => return Err(invalid("source", "set cancelled or held")),
-    };
+    let (originals, next) = originals(
+        &broker,
+        &partition,
+        request.source,
+        filter,
+        Arc::clone(&turn),
+    )
+    .await?;
+    let removed = originals
+        .removed
+        .iter()
+        .map(|(id, is_gone)| (id.0, *is_gone))
+        .collect();
     let held_elsewhere = held_elsewhere(&broker, &partition, originals.recurring_keys()).await?;
     let of = Arc::clone(&partition);
     let counts = blocking(move || {
@@ -128,7 +123,60 @@ pub(super) async fn respond(
         problem: counts.problem.unwrap_or_default(),
         log_start_time: log_start_ms(&partition).map(timestamp),
         next_schedule_id: next.map(|id| id.0),
+        removed,
     })
+}
+
+/// Returns the records to copy, and the start of the next page.
+async fn originals(
+    broker: &Broker,
+    partition: &Arc<Partition>,
+    source: Option<Source>,
+    filter: Filter,
+    turn: Arc<Option<OwnedSemaphorePermit>>,
+) -> Result<(Originals, Option<ScheduleId>), Status> {
+    let is_own = |held: &pb::HeldRecords| {
+        held.topic_id
+            .parse::<TopicId>()
+            .is_ok_and(|id| id == partition.key.topic)
+    };
+    let mut cancelled = match source {
+        Some(Source::Cancelled(cancelled)) => cancelled,
+        Some(Source::Held(held)) if is_own(&held) => {
+            let why = "the source is a copy of this very topic, which still holds its records, or has delivered or cancelled them; name the cancels to undo";
+            return Err(status(Code::FailedPrecondition, "SAME_TOPIC", why));
+        }
+        Some(Source::Held(held)) => {
+            return Ok((
+                of_other_node(broker, partition, held, |held| filter.fits(held))?,
+                None,
+            ));
+        }
+        None => return Err(invalid("source", "set cancelled or held")),
+    };
+    let restored = match cancelled.originals.take() {
+        Some(held) if is_own(&held) => Some(of_other_node(broker, partition, held, |_| true)?),
+        Some(_) => {
+            return Err(invalid(
+                "cancelled.originals",
+                "the source is no backup of this topic",
+            ));
+        }
+        None => None,
+    };
+    let (from, now) = (ScheduleId(cancelled.from_schedule_id.max(0)), broker.now());
+    let (cancels, of) = (cancels(cancelled, &filter)?, Arc::clone(partition));
+    blocking(move || {
+        let _turn = turn;
+        let found = match restored {
+            Some(restored) => cancels
+                .select(&of, restored, &|held| filter.fits(held), now)
+                .map(|originals| (originals, None)),
+            None => cancels.read(&of, from, &|held| filter.fits(held), now),
+        };
+        found.map_err(|error| of.held().read_failed(error))
+    })
+    .await
 }
 
 /// Returns when the first segment was created, if there was one before it.
@@ -162,20 +210,16 @@ fn cancels(request: pb::CancelledRecords, filter: &Filter) -> Result<Cancels, St
     })
 }
 
-fn of_other_topic(
+fn of_other_node(
     broker: &Broker,
     partition: &Partition,
     held: pb::HeldRecords,
-    filter: &Filter,
+    fits: impl Fn(&HeldRecord) -> bool,
 ) -> Result<Originals, Status> {
     let topic: TopicId = held
         .topic_id
         .parse()
         .map_err(|_| invalid("held.topic_id", "must be a UUID"))?;
-    if topic == partition.key.topic {
-        let why = "the source is a copy of this very topic, which still holds its records, or has delivered or cancelled them; undo cancels without a source";
-        return Err(status(Code::FailedPrecondition, "SAME_TOPIC", why));
-    }
     let mut records = Vec::new();
     for message in held.records {
         let due = message
@@ -194,12 +238,12 @@ fn of_other_topic(
             record: produce::record(message.key, message.value, message.headers),
         });
     }
-    records.retain(|held| filter.fits(held));
+    records.retain(fits);
     let latest_due = broker
         .now()
         .0
         .saturating_add(broker.config.get().schedule_max_delay_ms);
-    Ok(Originals::of_other_topic(
+    Ok(Originals::of_other_node(
         topic, records, partition, latest_due,
     ))
 }

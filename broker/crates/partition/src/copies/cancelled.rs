@@ -15,7 +15,7 @@ use storage::{
     units::{DueTime, Offset, ScheduleId, TimestampMs},
 };
 
-use super::{Originals, record::Original};
+use super::{CopyCounts, Originals, record::Original};
 use crate::{
     Partition,
     held::{HeldError, read::HeldRecord},
@@ -65,7 +65,7 @@ impl Cancels {
         fits: &dyn Fn(&HeldRecord) -> bool,
         now: TimestampMs,
     ) -> Result<(Originals, Option<ScheduleId>), HeldError> {
-        let (log, config) = (partition.log(), partition.config());
+        let log = partition.log();
         let mut page = self.page(
             log,
             self.ids
@@ -73,43 +73,39 @@ impl Cancels {
                 .min()
                 .map_or(from, |lowest| from.max(*lowest)),
         )?;
-        let mut records = page.load(log, fits)?;
-        let mut all = Originals {
-            topic: partition.key.topic,
-            ..Originals::default()
+        let records = page.load(log, fits)?;
+        let next = page.next;
+        Ok((
+            page.into_originals(records, partition, CopyCounts::default(), now)?,
+            next,
+        ))
+    }
+
+    /// Returns those of some records from a backup that are cancelled, and pass `fits`. Blocks on the disk.
+    pub fn select(
+        mut self,
+        partition: &Partition,
+        restored: Originals,
+        fits: &dyn Fn(&HeldRecord) -> bool,
+        now: TimestampMs,
+    ) -> Result<Originals, HeldError> {
+        let ids = restored.records.iter().map(|original| original.held.id);
+        self.ids = ids
+            .filter(|id| self.ids.is_empty() || self.ids.contains(id))
+            .collect();
+        let page = match self.ids.iter().min() {
+            Some(first) => self.page(partition.log(), ScheduleId(first.0.max(0)))?,
+            None => Page::default(),
         };
-        for (id, cancel) in &page.cancels {
-            if let Some(key) = records
-                .get(id)
-                .and_then(|held| held.as_ref()?.schedule_key())
-            {
-                all.history.watch(key, cancel.unit);
-            }
-        }
-        all.history.catch_up(log)?;
-        for (id, cancel) in page.cancels {
-            let is_no_cancel = |held: &HeldRecord| {
-                held.schedule_key()
-                    .is_some_and(|key| all.history.is_replaced(key, cancel.unit))
-                    || cancel.may_be_replaced && !all.history.is_known_from(cancel.unit)
-                    || matches!(held.recurring(&config.zones), Ok(Some((schedule, last))) if schedule.has_ended(last.state))
-            };
-            match records
-                .remove(&id)
-                .map(|held| held.filter(|held| !is_no_cancel(held)))
-            {
-                None => all.counts.gone += i64::from(!cancel.may_be_replaced),
-                Some(None) => {}
-                Some(Some(_)) if now.0 - cancel.time >= config.dedup_window_ms => {
-                    all.counts.too_old += 1;
-                }
-                Some(Some(held)) => all.records.push(Original {
-                    held,
-                    cancelled_at: Some(cancel.unit),
-                }),
-            }
-        }
-        Ok((all, page.next))
+        let records = restored
+            .records
+            .into_iter()
+            .filter_map(|Original { held, .. }| {
+                let due = page.cancels.get(&held.id)?.due;
+                Some((held.id, Some(HeldRecord { due, ..held }).filter(fits)))
+            })
+            .collect();
+        page.into_originals(records, partition, restored.counts, now)
     }
 
     fn has_request(&self, stored: &[u8]) -> bool {
@@ -160,6 +156,56 @@ impl Cancels {
 }
 
 impl Page {
+    /// Joins the cancels with their records, and leaves out those that were replaced or have ended.
+    fn into_originals(
+        self,
+        mut records: BTreeMap<ScheduleId, Option<HeldRecord>>,
+        partition: &Partition,
+        counts: CopyCounts,
+        now: TimestampMs,
+    ) -> Result<Originals, HeldError> {
+        let (log, config) = (partition.log(), partition.config());
+        let mut all = Originals {
+            topic: partition.key.topic,
+            counts,
+            ..Originals::default()
+        };
+        for (id, cancel) in &self.cancels {
+            if let Some(key) = records
+                .get(id)
+                .and_then(|held| held.as_ref()?.schedule_key())
+            {
+                all.history.watch(key, cancel.unit);
+            }
+        }
+        all.history.catch_up(log)?;
+        for (id, cancel) in self.cancels {
+            let is_no_cancel = |held: &HeldRecord| {
+                held.schedule_key()
+                    .is_some_and(|key| all.history.is_replaced(key, cancel.unit))
+                    || matches!(held.recurring(&config.zones), Ok(Some((schedule, last))) if schedule.has_ended(last.state))
+            };
+            match records
+                .remove(&id)
+                .map(|held| held.filter(|held| !is_no_cancel(held)))
+            {
+                None => {
+                    all.counts.gone += i64::from(!cancel.may_be_replaced);
+                    all.removed.push((id, !cancel.may_be_replaced));
+                }
+                Some(None) => {}
+                Some(Some(_)) if now.0 - cancel.time >= config.dedup_window_ms => {
+                    all.counts.too_old += 1;
+                }
+                Some(Some(held)) => all.records.push(Original {
+                    held,
+                    cancelled_at: Some(cancel.unit),
+                }),
+            }
+        }
+        Ok(all)
+    }
+
     /// Returns the records that the log has, with `None` for those that do not pass `fits`. Shortens the page if they are too large.
     fn load(
         &mut self,

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use kafka_compat::message_ids::MessageIdHash;
 use storage::{
     log::AppendError,
-    units::{Offset, TimestampMs, TopicId},
+    units::{Offset, ScheduleId, TimestampMs, TopicId},
 };
 
 pub use self::{cancelled::Cancels, record::Overdue};
@@ -60,11 +60,13 @@ pub struct Originals {
     records: Vec<Original>,
     history: KeyHistory,
     counts: CopyCounts,
+    /// The cancelled records that the log lacks, and whether each is counted as gone.
+    pub removed: Vec<(ScheduleId, bool)>,
 }
 
 impl Originals {
-    /// Returns held records of another topic, without those that the partition does not accept.
-    pub fn of_other_topic(
+    /// Returns held records of another node, without those that the partition does not accept.
+    pub fn of_other_node(
         topic: TopicId,
         records: Vec<HeldRecord>,
         target: &Partition,
@@ -133,6 +135,7 @@ impl CopyTarget<'_> {
             records,
             mut history,
             mut counts,
+            ..
         } = originals;
         let (config, source) = (self.partition.config(), (topic, self.partition.key.index));
         let (mut records, mut unit, mut bytes) = (records.into_iter().peekable(), Vec::new(), 0);

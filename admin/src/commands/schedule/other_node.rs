@@ -1,0 +1,129 @@
+//! Reads the held records of the node that `schedule copy --source` names.
+
+use std::{collections::HashSet, path::PathBuf};
+
+use proto::admin::v1 as pb;
+
+use super::{client::Client, place};
+use crate::{
+    address::{self, ADMIN_PORT},
+    contexts::Node,
+    grpc,
+    record_headers::MESSAGE_ID,
+    target::{Named, Target},
+};
+
+/// A topic on another node.
+pub(super) struct OtherNode {
+    client: Client,
+    pub(super) topic: pb::Topic,
+}
+
+impl OtherNode {
+    pub(super) async fn connect(
+        address: &str,
+        command_config: Option<PathBuf>,
+        topic: &str,
+    ) -> anyhow::Result<Self> {
+        let node = Node {
+            admin: Some(address::complete_list(address, ADMIN_PORT)?),
+            command_config,
+            ..Node::default()
+        };
+        let target = Target::new(
+            Named {
+                node,
+                context: None,
+            },
+            Named::default(),
+        );
+        let channel = grpc::connect(&target.admin().await?, None).await?;
+        Ok(Self {
+            topic: place::topic(&channel, topic).await?,
+            client: Client::new(channel),
+        })
+    }
+
+    pub(super) fn all_of(&self, partition: i32) -> pb::ScheduleFilter {
+        pb::ScheduleFilter {
+            topic: self.topic.name.clone(),
+            partitions: vec![partition],
+            ..pb::ScheduleFilter::default()
+        }
+    }
+
+    pub(super) fn list(&self, filter: pb::ScheduleFilter) -> Pages {
+        Pages::new(self.client.clone(), filter)
+    }
+
+    pub(super) fn with_topic(&self, records: Vec<pb::ScheduledMessage>) -> pb::HeldRecords {
+        pb::HeldRecords {
+            topic_id: self.topic.topic_id.clone(),
+            records,
+        }
+    }
+
+    /// Returns the schedule ids of the records whose copies the target holds. Their message ids are free after the window.
+    pub(super) async fn copied_to(
+        &self,
+        target: Client,
+        partition: i32,
+    ) -> anyhow::Result<HashSet<i64>> {
+        let (mut pages, mut ids) = (Pages::new(target, self.all_of(partition)), HashSet::new());
+        let prefix = format!("copy/{}/{partition}/", self.topic.topic_id);
+        while let Some(page) = pages.next().await? {
+            let headers = page
+                .iter()
+                .flat_map(|record| &record.headers)
+                .filter(|header| header.key == MESSAGE_ID);
+            ids.extend(headers.filter_map(|header| {
+                str::from_utf8(header.value.as_deref()?)
+                    .ok()?
+                    .strip_prefix(&prefix)?
+                    .parse::<i64>()
+                    .ok()
+            }));
+        }
+        Ok(ids)
+    }
+}
+
+/// Lists held records with their values, 1,000 at a time.
+pub(super) struct Pages {
+    client: Client,
+    request: Option<pb::ListScheduledMessagesRequest>,
+}
+
+impl Pages {
+    fn new(client: Client, filter: pb::ScheduleFilter) -> Self {
+        let request = pb::ListScheduledMessagesRequest {
+            filter: Some(filter),
+            page_size: 1_000,
+            page_token: String::new(),
+            with_values: true,
+        };
+        Self {
+            client: client.max_decoding_message_size(usize::MAX),
+            request: Some(request),
+        }
+    }
+
+    pub(super) async fn next(&mut self) -> anyhow::Result<Option<Vec<pb::ScheduledMessage>>> {
+        let Some(request) = self.request.take() else {
+            return Ok(None);
+        };
+        let page = self
+            .client
+            .list_scheduled_messages(request.clone())
+            .await
+            .map_err(grpc::to_error)?
+            .into_inner();
+        if !page.next_page_token.is_empty() {
+            self.request = Some(pb::ListScheduledMessagesRequest {
+                page_token: page.next_page_token,
+                ..request
+            });
+        }
+        Ok(Some(page.messages))
+    }
+}

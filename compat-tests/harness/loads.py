@@ -236,6 +236,11 @@ class Groups(Part):
                 pending.clear()
                 committed = time.monotonic()
         with self.leaving if "group.protocol" in settings else contextlib.nullcontext():
+            # A revocation within close() can hang while it holds Python's lock.
+            c.unsubscribe()
+            revoked_by = time.monotonic() + 2
+            while c.assignment() and time.monotonic() < revoked_by:
+                c.poll(0.01)
             c.close()
 
     def commit(self, c, group, pending):

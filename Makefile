@@ -188,6 +188,11 @@ bench-delivery: build-dist ## work queues of ours, Apache Kafka 4.3.1 and NATS J
 	@scripts/packages.sh tests
 	$(call timed,bench-delivery,bench/bench_delivery.sh)
 
+bench-backup: build ## CASES=...: backups of three nodes: latency, CPU, requests, and the restore of a lost cluster
+	@scripts/packages.sh tests
+	@$(ENV) scripts/clients.sh python
+	$(call timed,bench-backup,$(with_release) scripts/python.sh -u bench/bench_backup.py $(CASES))
+
 fuzz-smoke: packages ## each fuzz target for 20 seconds
 	$(call timed,fuzz,scripts/fuzz.sh smoke)
 
@@ -200,4 +205,4 @@ fix: ## format, and let clippy fix what it can
 clean: ## remove what was built here; RocksDB's build outside the checkout stays
 	cargo clean
 
-.PHONY: help packages build build-dist dist run cluster cluster-node secure demo verify check test test-cluster test-links test-upgrade test-damage test-ecosystem test-chart test-containers torture simulate soak oracle docs screenshots forward-soak bench bench-forward bench-held bench-native bench-groups bench-cluster bench-cost bench-delivery fuzz-smoke fuzz fix clean chaos-single
+.PHONY: help packages build build-dist dist run cluster cluster-node secure demo verify check test test-cluster test-links test-upgrade test-damage test-ecosystem test-chart test-containers torture simulate soak oracle docs screenshots forward-soak bench bench-forward bench-held bench-native bench-groups bench-cluster bench-cost bench-delivery bench-backup fuzz-smoke fuzz fix clean chaos-single

@@ -8,17 +8,20 @@ import os
 import subprocess
 import threading
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 
 from backups.s3 import S3, Request, writes
 from backups.steps import back_up, ctl, new_node, offline, restored, values
+from backups.test_restores import CLEANING, is_stored
+from harness.clients import create_topic
 from harness.cluster import Cluster
 from harness.node import Node
 from harness.probes import health
 from harness.waiting import WAIT_S, wait_until
-from held_records.test_copies import AFTER, send
+from held_records.test_copies import AFTER, LATER, held, send
 
 # Only the first round runs without a request.
 RARELY = "backup.interval.ms=3600000"
@@ -59,6 +62,10 @@ def test_a_bucket_that_cannot_be_used_is_named_and_stops_nothing(s3: S3, scratch
         lost = iter(["500 Lost"])
         s3.before, s3.after = lambda _: None, lambda request: next(lost, None) if writes(request, "points") else None
         assert not ctl(node, "backup", "now")[0]["late"] and "sesame" not in node.log()
+        s3.before = lambda request: FORBIDDEN if request["REQUEST_METHOD"] == "GET" and not request["QUERY_STRING"] else None
+        assert "cannot read" in node.ctl("backup", "now").stderr
+        s3.before = lambda _: None
+        assert len(back_up(node)["generations"]) == 1
     offline(new_node(scratch, s3.settings), "restore", "s3://missing", fails="NoSuchBucket")
     with restored(scratch, s3.settings) as node:
         assert values(node, "t") == ["kept"]
@@ -135,3 +142,22 @@ def test_a_late_point_of_a_replaced_controller_changes_nothing(s3: S3, scratch: 
         wait_until("the old controller loses", lambda: any("another controller has written" in node.log() for node in cluster.nodes), WAIT_S)
     with restored(scratch, s3.settings) as node:
         assert values(node, "t") == ["first", "second"]
+
+
+def test_retention_and_copy_forward_during_an_upload_change_no_point(s3: S3, scratch: Path) -> None:
+    with new_node(scratch, [*s3.settings, *CLEANING, RARELY, "backup.max.bytes.per.second=1000000"]) as node, ThreadPoolExecutor() as pool:
+        create_topic(node.kafka, "t", 1, {"segment.bytes": "1048576"})
+        back_up(node)
+        for number in "01234":
+            send(node, "t", {f"held {number}": LATER, number * 600_000: {}})
+        before = held(node, "t")
+        arrived, released = hang_at(s3, lambda request: writes(request, "packs"))
+        first = pool.submit(back_up, node)
+        assert arrived.wait(WAIT_S)
+        ctl(node, "topic", "alter", "t", "-c", "retention.bytes=500000")
+        wait_until("segments are removed before their upload", lambda: not is_stored(node, "t", b"3" * 100), WAIT_S)
+        released.set()
+        points = {"01234": first.result()["point_ms"], "4": back_up(node)["point_ms"]}
+    for numbers, point_ms in points.items():
+        with restored(scratch, s3.settings, "--drill", "--at", point_ms) as node:
+            assert ("".join(value[0] for value in values(node, "t")), held(node, "t")) == (numbers, before)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import shutil
+import subprocess
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -13,12 +14,14 @@ import pytest
 
 from backups.ledger import Ledger
 from backups.steps import SMALL, back_up, ctl, files, folder_settings, new_node, offline, restored, values
+from cluster import test_restored_folders
+from harness.addresses import free_port
 from harness.clients import create_topic, header, producer, read_all, send_all
 from harness.cluster import Cluster
-from harness.environment import COMPAT_TESTS
-from harness.node import Node
+from harness.environment import COMPAT_TESTS, chronosctl
+from harness.node import Node, node_command
 from harness.waiting import WAIT_S, wait_until
-from held_records.test_copies import AFTER, ID, KEY, LATER, copy, held, send
+from held_records.test_copies import AFTER, ID, KEY, LATER, copy, held, run, send
 from share_groups import stored_queue
 from share_groups.test_single_node import as_cluster
 
@@ -123,7 +126,8 @@ def test_two_restores_of_one_point_use_no_offset_or_epoch_twice(scratch: Path, s
 
 def test_a_deleted_topic_is_merged_from_a_drill_that_changes_nothing(scratch: Path, settings: list[str]) -> None:
     with new_node(scratch, settings) as node:
-        send(node, "t", {"delivered": {}, "held": LATER})
+        send(node, "t", {"delivered": {AFTER: "300", "chronos-target-topic": "elsewhere"}, "held": LATER})
+        wait_until("the delivery", lambda: values(node, "t"), WAIT_S)
         before, point_ms = held(node, "t"), back_up(node)["point_ms"]
         ctl(node, "topic", "delete", "t")
         back_up(node)
@@ -137,7 +141,90 @@ def test_a_deleted_topic_is_merged_from_a_drill_that_changes_nothing(scratch: Pa
             ctl(side, "cluster", "resume-deliveries")
             assert "drill" in side.ctl("backup", "now").stderr
             wait_until("the job is paused", lambda: "paused" in side.ctl("forward", "status").stdout, WAIT_S)
-        assert files(scratch / "backup") == objects and not values(node, "t")
+            assert files(scratch / "backup") == objects and not values(node, "t")
+            merge = ["forward", "run", "t", "--job", "merge", "--all-records", "--ignore-target-headers", "--to", node.kafka]
+            with subprocess.Popen([chronosctl(), "-b", side.kafka, *merge, "--until-input-ends"], stdin=subprocess.PIPE):
+                wait_until("the records are merged", lambda: values(node, "t") == ["delivered"], WAIT_S)
+            assert [header(record, "chronos-schedule-id") for record in read_all(node.kafka, "t").values()] == ["0"]
+            ctl(node, "topic", "alter", "t", "-c", "chronos.dedup.window.ms=1")
+            assert copy(node, "t", "--source", side.grpc) == {"duplicate": 1}
+
+
+def test_cancelled_records_that_retention_has_removed_return_from_a_restore(scratch: Path, settings: list[str]) -> None:
+    with new_node(scratch, [*settings, *CLEANING]) as node:
+        create_topic(node.kafka, "t", 1, {"segment.bytes": "1048576"})
+        send(node, "t", {"meant": LATER, "moved": LATER, "keyed": {**LATER, KEY: "k"}, "changed": {**LATER, KEY: "c"}})
+        back_up(node)
+        send(node, "t", {"in neither": LATER})
+        send(node, "t", {str(number) * 600_000: {} for number in range(3)})
+        send(node, "t", {"recent": LATER})
+        run(node, "cancel", "t", "0")
+        run(node, "reschedule", "t", "1", "+9d")
+        before = [row for row in held(node, "t") if row[0] not in ("changed", "in neither")]
+        request = ("--request", run(node, "cancel", "t", "--all").split()[-1])
+        send(node, "t", {"newer": {KEY: "c"}})
+        ctl(node, "topic", "alter", "t", "-c", "retention.bytes=500000")
+        wait_until("the records are removed", lambda: not is_stored(node, "t", b"moved"), WAIT_S)
+        assert copy(node, "t", *request, "--dry-run", fails="--source") == {"copied": 1, "gone": 4, "dry_run": True}
+        with restored(scratch, settings, "--topic", "t") as side:
+            request += ("--source", side.grpc)
+            assert copy(node, "t", *request, "--after", "+5d") == {"copied": 1}
+            assert copy(node, "t", *request, fails="gone") == {"copied": 2, "duplicate": 1, "key_changed": 1, "gone": 1}
+        assert held(node, "t") == before
+
+
+def test_running_producers_and_their_logins_outlast_two_restores(scratch: Path, settings: list[str]) -> None:
+    node, secured, clients = new_node(scratch, settings), f"127.0.0.1:{free_port()}", []
+    node.settings += [f"listeners=PLAINTEXT://{node.kafka},SASL_PLAINTEXT://{secured}", "grpc.security.protocol=PLAINTEXT"]
+    node.command = lambda: node_command(node.data, None, node.settings, http=node.http, grpc=node.grpc)
+    login = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "SCRAM-SHA-512", "sasl.username": "shop", "sasl.password": "a long sesame"}
+    with node:
+        subprocess.run([chronosctl(), "-b", node.kafka, "--admin", node.grpc, "user", "add", "shop"], input=login["sasl.password"], text=True, check=True)
+        for topic in "abc":
+            create_topic(node.kafka, topic)
+        back_up(node)
+        for topic in "abc":
+            if clients:
+                node.kill()
+                shutil.rmtree(node.data)
+                offline(node, "restore")
+                node.start()
+            clients.append(producer(secured, **login))
+            for client in clients:
+                test_restored_folders.send(client, topic)
+            assert len(values(node, topic)) == len(clients)
+
+
+@pytest.mark.takes(seconds=20)
+def test_points_from_before_and_after_a_recovery_are_restored(scratch: Path, settings: list[str]) -> None:
+    with Cluster(scratch, [*SMALL, *settings]) as cluster:
+        cluster.formed()
+        survivor, other, _ = cluster.nodes
+        send(other, "t", {"common": {}})
+        cluster.in_sync()
+        survivor.stop()
+        send(other, "t", {"lost": {}})
+        point_ms = back_up(other)["point_ms"]
+        for node in cluster.others(survivor):
+            node.kill()
+            shutil.rmtree(node.data)
+        offline(survivor, "recover", "--force", "--yes")
+        survivor.start()
+        cluster.start_all()
+        send(survivor, "t", {"other": {}})
+        back_up(survivor)
+    for options, last in [((), "other"), (("--at", point_ms), "lost")]:
+        with restored(scratch, settings, *options) as node:
+            assert values(node, "t") == ["common", last]
+
+
+@pytest.mark.takes(seconds=12)
+def test_requested_full_copies_are_limited(scratch: Path, settings: list[str]) -> None:
+    with new_node(scratch, settings) as node:
+        back_up(node)
+        for _ in range(10):
+            ctl(node, "backup", "now", "--full")
+        assert "10 requested full copies" in node.ctl("backup", "now", "--full").stderr and len(back_up(node)["generations"]) == 11
 
 
 @pytest.mark.parametrize("policy", ["compact", "delete"])
@@ -200,7 +287,8 @@ def test_each_damaged_object_is_refused_and_a_lost_one_is_replaced(scratch: Path
             path.write_bytes(content)
         (pack := min(objects)).unlink()
         offline(empty, "restore", fails=f"{pack.name} is missing")
-        assert not list(empty.data.iterdir())
+        assert not files(empty.data)
+        offline(empty, "start", fails="a restore has not finished")
         assert len(back_up(node)["generations"]) == 2
         offline(empty, "restore", "--dry-run")
         offline(node, "restore", fails="is not empty")

@@ -22,6 +22,7 @@ from pathlib import Path
 import pytest
 from confluent_kafka import KafkaError
 
+from backups.steps import back_up, folder_settings, restored, values
 from cluster import upgrade_headers
 from cluster.loads import FlushedTransactions, Records
 from cluster.nemesis import PARTS, run_parts
@@ -281,7 +282,7 @@ def last_release() -> str:
 
 
 @pytest.mark.long
-def test_order_pauses_and_fetch_limits_need_a_finished_upgrade(scratch: Path, name: str) -> None:
+def test_order_pauses_fetch_limits_and_backups_need_a_finished_upgrade(scratch: Path, name: str) -> None:
     settings = {"chronos.share.key.concurrency": "1", "chronos.share.paused": "true", "chronos.share.fetch.max.records": "2"}
     cluster = Cluster(scratch, ["share.coordinator.state.topic.num.partitions=1"])
     for node in cluster.nodes:
@@ -291,7 +292,9 @@ def test_order_pauses_and_fetch_limits_need_a_finished_upgrade(scratch: Path, na
         for node in cluster.nodes:
             assert node.stop(CHANGE_S) == 0
             node.binary = binary()
+            node.settings += folder_settings(scratch)
             node.start()
+        wait_until("backups wait", lambda: upgrade_headers.ADVICE in refusal(cluster, "backup", "now"), CHANGE_S)
         rows(cluster, "topic", "create", name, "-p", 1)
         for key in "aabc":
             rows(cluster, "produce", name, "-k", key, "-v", "v")
@@ -311,6 +314,9 @@ def test_order_pauses_and_fetch_limits_need_a_finished_upgrade(scratch: Path, na
         assert [worker.take(), worker.take(), worker.fetch()] == [{0: 1, 2: 1}, {3: 1}, {}]
         worker.acknowledge({0: ACCEPT})
         accept(worker, [1])
+        back_up(leader)
+    with restored(scratch, folder_settings(scratch)) as node:
+        assert values(node, name) == ["v"] * 4
 
 
 @pytest.mark.long

@@ -129,3 +129,15 @@ fn a_log_that_is_opened_again_withholds_nothing() {
     let again = try_open(&disk.crash(0), ack()).unwrap().0;
     assert_eq!(high_watermark(&again), 1);
 }
+
+/// A held record is acked when it is durable, so a backup needs it.
+#[test]
+fn a_cut_has_the_durable_units_behind_a_withheld_one() {
+    let log = try_open(&empty_disk(), ack()).unwrap().0;
+    withhold(&log, "later");
+    log.append(plain(7, &["synced"]), EPOCH, NOW_MS).unwrap();
+    assert!(log.sync_round(0));
+    log.append(plain(7, &["unsynced"]), EPOCH, NOW_MS).unwrap();
+    let read = log.cut(EPOCH).read(Offset(0), None, 1 << 20).unwrap();
+    assert_eq!((high_watermark(&log), read.end), (0, Offset(2)));
+}

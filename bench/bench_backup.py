@@ -19,9 +19,11 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
+from confluent_kafka import TopicPartition
+
 from backups.s3 import S3
 from backups.steps import back_up, ctl, folder_settings, values
-from harness.clients import create_topic, producer
+from harness.clients import consumer, create_topic, producer
 from harness.cluster import Cluster
 from harness.environment import chronosctl, setting
 from harness.node import Node
@@ -98,14 +100,17 @@ def s3() -> None:
         print(f"requests of 60 idle rounds with {int(30 * SCALE) * 100} partitions: {sum(hourly.values())} {hourly}")
 
 
-def write_times(cluster: Cluster, acked: list[int], stop: threading.Event) -> None:
-    """Writes the time 100 times a second, as a record and as a reminder for one minute later."""
-    sender = producer(cluster.bootstrap)
+def write_times(cluster: Cluster, acked: list[int], delivered: set[str], stop: threading.Event) -> None:
+    """Writes the time 100 times a second, as a record and as a reminder for one minute later. Reads the reminders."""
+    sender, reader = producer(cluster.bootstrap), consumer(cluster.bootstrap)
+    reader.assign([TopicPartition("reminders", 0, 0)])
     while not stop.wait(0.01):
         sender.produce("times", str(now_ms()), on_delivery=lambda error, record: error or acked.append(int(record.value())))
         sender.produce("reminders", str(now_ms()), headers={"chronos-deliver-after": "1m"})
         sender.poll(0)
+        delivered.update(record.value().decode() for record in reader.consume(1000, 0) if not record.error())
     sender.purge()
+    reader.close()
 
 
 def restore(node: Node) -> str:
@@ -125,18 +130,18 @@ def restore(node: Node) -> str:
 def lose(share: float) -> None:
     held, records = int(1e6 * share), int(5e6 * share)
     acked: list[int] = []
+    delivered: set[str] = set()
     with running() as cluster, ThreadPoolExecutor() as pool:
         node, stop = cluster.nodes[0], threading.Event()
         for topic in "times", "reminders":
             create_topic(cluster.bootstrap, topic)
-        pool.submit(write_times, cluster, acked, stop)
+        pool.submit(write_times, cluster, acked, delivered, stop)
         try:
             bench(cluster, "produce", "-t", "held", "-p", 6, "-n", held, "--size", 100, "--held-over", "30d")
             bench(cluster, "produce", "-t", "data", "-p", 6, "-n", records, "--size", 1000)
             filled_ms = now_ms()
             point_ms = wait_until("a regular point", lambda: [row["point_ms"] for row in node.rows("backup", "status") if (row["point_ms"] or 0) > filled_ms], PATIENCE_S, 1)[0]
             time.sleep(max(0, 30 + (point_ms - now_ms()) / 1000))
-            delivered = set(values(node, "reminders"))
             for lost in cluster.nodes:
                 lost.kill()
         finally:

@@ -63,7 +63,8 @@ def test_a_single_node_refuses_ids_until_the_lost_ones_do_not_count(scratch: Pat
         expect_refusal_until(node, setting)
 
 
-def test_the_loss_is_noticed_if_compaction_has_left_no_record_with_an_id(scratch: Path) -> None:
+@pytest.mark.parametrize("is_during_swap", [False, True])
+def test_the_loss_is_noticed_if_compaction_has_left_no_record_with_an_id(scratch: Path, is_during_swap: bool) -> None:
     with Node(scratch / "data", scratch / "node.log", ["log.cleaner.backoff.ms=100"]) as node:
         create_topic(node.kafka, TOPIC, config={"cleanup.policy": "compact", "segment.ms": "100", "min.cleanable.dirty.ratio": "0"})
         sender = producer(node.kafka)
@@ -76,6 +77,9 @@ def test_the_loss_is_noticed_if_compaction_has_left_no_record_with_an_id(scratch
 
         wait_until("the first record is removed", is_replaced, WAIT_S, 0.2)
         node.kill()
+        if is_during_swap:
+            # Without the index of the compacted segment, the checkpoint does not fit.
+            (node.partition_dir(TOPIC) / f"index/{0:020}.index").unlink(missing_ok=True)
         shutil.rmtree(node.data / "1/index")
         node.start()
         assert lost(node) == [PARTITION]

@@ -155,6 +155,10 @@ pub(super) fn recover(
         recovered.begin_at(begins, &files)?;
     }
     if !has_start {
+        // Compaction or retention may have removed all records with ids, so reading the log does not show that it had some.
+        if checkpoint_file::read_position(disk, &meta).is_some_and(|at| at.message_ids) {
+            recovered.no_ids_below = None;
+        }
         // If the log grows to the size that the checkpoint has, it would seem to fit.
         checkpoint_file::remove(disk, &meta).map_err(io_at(&meta))?;
     }

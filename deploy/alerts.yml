@@ -251,6 +251,20 @@ groups:
 
   - name: chronosdb-forward
     rules:
+      - alert: ChronosPullWaits
+        expr: chronos_pull_problems > 0
+        for: 2m
+        labels: { severity: page }
+        annotations:
+          summary: "the pull job {{ $labels.pull_job }} waits: reminders and cancels do not act"
+          description: "`chronosctl pull status` shows why. docs/troubleshooting.md#chronospullwaits"
+      - alert: ChronosPullLags
+        expr: chronos_pull_lag_seconds > 60
+        for: 2m
+        labels: { severity: warn }
+        annotations:
+          summary: "the pull job {{ $labels.pull_job }} is more than a minute behind: cancels can come too late"
+          description: "`chronosctl pull status` shows why. docs/troubleshooting.md#chronospulllags"
       - alert: ChronosForwardWaits
         expr: chronos_forward_problems > 0
         for: 5m

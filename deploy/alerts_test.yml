@@ -950,6 +950,38 @@ tests:
       - eval_time: 20m
         alertname: ChronosGroupLagUnknown
         exp_alerts: []
+  # ChronosPullWaits fires after two minutes.
+  - interval: 1m
+    input_series:
+      - series: 'chronos_pull_problems{instance="n1:9644",pull_job="later"}'
+        values: "0x4 1x9"
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: ChronosPullWaits
+        exp_alerts: []
+      - eval_time: 8m
+        alertname: ChronosPullWaits
+        exp_alerts:
+          - exp_labels: { severity: "page", instance: "n1:9644", pull_job: "later" }
+            exp_annotations:
+              summary: "the pull job later waits: reminders and cancels do not act"
+              description: "`chronosctl pull status` shows why. docs/troubleshooting.md#chronospullwaits"
+  # ChronosPullLags fires after two minutes.
+  - interval: 1m
+    input_series:
+      - series: 'chronos_pull_lag_seconds{instance="n1:9644",pull_job="later"}'
+        values: "60x4 61x9"
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: ChronosPullLags
+        exp_alerts: []
+      - eval_time: 8m
+        alertname: ChronosPullLags
+        exp_alerts:
+          - exp_labels: { severity: "warn", instance: "n1:9644", pull_job: "later" }
+            exp_annotations:
+              summary: "the pull job later is more than a minute behind: cancels can come too late"
+              description: "`chronosctl pull status` shows why. docs/troubleshooting.md#chronospulllags"
   # ChronosForwardWaits fires if a job has had a problem for five minutes.
   - interval: 1m
     input_series:

@@ -1,15 +1,19 @@
-# ChronosDB beside an Apache Kafka, to try out: records that are sent to ChronosDB appear in Kafka when they are due.
+# ChronosDB beside an Apache Kafka, to try out: records of Kafka's topic orders.later appear in its topic orders when they are due.
 #   docker load -i dist/chronosdb-*-image-*.tar && docker compose -f deploy/compose-kafka.yml up
-#   echo later | kcat -P -b localhost:9092 -t orders -H chronos-deliver-after=5s
-#   kcat -C -b localhost:9093 -t orders
-# To use your own Kafka, set CHRONOS_FORWARD_BOOTSTRAP_SERVERS to its address and remove the service `kafka`. docs/beside-kafka.md has the rest.
+#   echo later | kcat -P -b localhost:9093 -t orders.later -H chronos-deliver-after=5s
+#   kcat -C -b localhost:9093 -t orders -X allow.auto.create.topics=true
+# To use your own Kafka, set CHRONOS_PULL_BOOTSTRAP_SERVERS to its address and remove the service `kafka`. docs/beside-kafka.md has the rest.
 name: chronosdb-beside-kafka
 services:
   chronosdb:
     image: chronosdb:latest
     environment:
-      CHRONOS_FORWARD_BOOTSTRAP_SERVERS: kafka:9092
-      CHRONOS_FORWARD_TOPICS: "*"
+      CHRONOS_PULL_BOOTSTRAP_SERVERS: kafka:9092
+      CHRONOS_PULL_INBOX: orders.later
+      CHRONOS_PULL_TOPIC: orders
+      CHRONOS_PULL_BACK: "true"
+      CHRONOS_PULL_START: earliest
+      CHRONOS_PULL_OVERDUE: deliver
       # Clients are not authenticated. The ports below can be reached only from this machine.
       CHRONOS_INSECURE_LISTEN_ANYWHERE: "true"
     ports: ["127.0.0.1:9092:9092", "127.0.0.1:9095:9095", "127.0.0.1:9644:9644"]

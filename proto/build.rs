@@ -12,6 +12,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "chronos/admin/v1/forward.proto",
         "chronos/admin/v1/group.proto",
         "chronos/admin/v1/maintenance.proto",
+        "chronos/admin/v1/pull.proto",
         "chronos/admin/v1/replay.proto",
         "chronos/admin/v1/schedule.proto",
         "chronos/admin/v1/setting.proto",

@@ -15,8 +15,8 @@ use crate::{
     commands::{
         AclCommand, BackupCommand, BenchCommand, ClockCommand, ClusterCommand, ConfigCommand,
         ConsumeArgs, ContextCommand, DebugCommand, DedupCommand, DlqCommand, ForwardCommand,
-        GroupCommand, ProduceArgs, QuotaCommand, ReplayCommand, RpcArgs, ScheduleCommand, TopArgs,
-        TopicCommand, TxnCommand, UserCommand, WorkArgs,
+        GroupCommand, ProduceArgs, PullCommand, QuotaCommand, ReplayCommand, RpcArgs,
+        ScheduleCommand, TopArgs, TopicCommand, TxnCommand, UserCommand, WorkArgs,
     },
     contexts::Node,
     target::{Named, Target},
@@ -241,6 +241,9 @@ pub enum Command {
     /// Write delivered records to another Kafka cluster
     #[command(subcommand)]
     Forward(ForwardCommand),
+    /// Take records and their commands from a topic of another Kafka cluster
+    #[command(subcommand)]
+    Pull(PullCommand),
     /// List, count, cancel and reschedule held records
     #[command(subcommand)]
     Schedule(ScheduleCommand),

@@ -18,6 +18,9 @@ pub const SCHEDULER_TARGET_KEY: &str = "scheduler-target-key";
 /// The topic of the target to which `chronosctl forward` writes the record.
 pub const TARGET_TOPIC: &str = "chronos-target-topic";
 
+/// An inbox that the record has passed, as `<cluster id>/<topic>`. No forward job writes the record there.
+pub const PULLED_FROM: &str = "__pull.source";
+
 /// The name and the value of a header.
 pub type Header<'a> = (&'a [u8], Option<&'a [u8]>);
 
@@ -74,4 +77,12 @@ pub fn of<'a>(record: &'a BorrowedMessage<'_>) -> Option<impl Iterator<Item = He
             })
         }
     }))
+}
+
+/// Returns the leader epoch in which a record was appended.
+#[expect(unsafe_code, reason = "rdkafka has no safe way to read the epoch")]
+pub fn leader_epoch(record: &BorrowedMessage<'_>) -> Option<i32> {
+    // SAFETY: The record is valid while it is borrowed.
+    let epoch = unsafe { bindings::rd_kafka_message_leader_epoch(record.ptr()) };
+    (epoch >= 0).then_some(epoch)
 }

@@ -148,6 +148,7 @@ fn facts<'a>(image: &metadata::Image, partition: &'a Partition, now: TimestampMs
 fn job_facts(status: &JobStatus) -> ForwardJobFacts {
     ForwardJobFacts {
         id: status.job.id.clone(),
+        is_pull: status.job.options.pull.is_some(),
         created_ms: status.job.created_ms,
         records: status.records,
         behind: status.behind,

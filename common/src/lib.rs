@@ -1,5 +1,7 @@
 //! The mechanisms and names that several crates need, so that each exists once. This crate uses no other crate of the workspace.
 
+pub mod applied;
+pub mod header_values;
 pub mod headers;
 mod memory;
 mod rate_limit;
@@ -14,4 +16,9 @@ pub use self::{
 /// Returns whether the name of a topic, a job or a setting may have this character.
 pub fn is_name_char(c: char) -> bool {
     c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-')
+}
+
+/// Returns the topic for the records of a pull job that the node refuses.
+pub fn pull_dead_letter_topic(job: &str) -> String {
+    format!("dlq.pull.{job}")
 }

@@ -142,10 +142,12 @@ def test_a_deleted_topic_is_merged_from_a_drill_that_changes_nothing(scratch: Pa
             assert "drill" in side.ctl("backup", "now").stderr
             wait_until("the job is paused", lambda: "paused" in side.ctl("forward", "status").stdout, WAIT_S)
             assert files(scratch / "backup") == objects and not values(node, "t")
-            merge = ["forward", "run", "t", "--job", "merge", "--all-records", "--ignore-target-headers", "--to", node.kafka]
-            with subprocess.Popen([chronosctl(), "-b", side.kafka, *merge, "--until-input-ends"], stdin=subprocess.PIPE):
-                wait_until("the records are merged", lambda: values(node, "t") == ["delivered"], WAIT_S)
-            assert [header(record, "chronos-schedule-id") for record in read_all(node.kafka, "t").values()] == ["0"]
+            with restored(scratch, settings, "--topic", "t", "--at", point_ms) as second:
+                for source in side, second:
+                    ctl(node, "pull", "start", "t", "--from", source.kafka, "--into", "t.restored", "--start", "earliest", "--overdue", "deliver")
+                    wait_until("the records are merged", lambda: ctl(node, "pull", "status")[0]["behind"] == 0, WAIT_S)
+                    ctl(node, "pull", "stop")
+                    assert [(record.value(), header(record, "chronos-schedule-id")) for record in read_all(node.kafka, "t.restored").values()] == [(b"delivered", "0")]
             ctl(node, "topic", "alter", "t", "-c", "chronos.dedup.window.ms=1")
             assert copy(node, "t", "--source", side.grpc) == {"duplicate": 1}
 

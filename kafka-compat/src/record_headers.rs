@@ -12,7 +12,7 @@ mod repeat;
 mod set_aside;
 mod values;
 
-pub use common::headers::*;
+pub use common::{header_values::MILLIS_MIN, headers::*};
 use recurrence::Zones;
 use storage::{
     record::{Header, HeaderRef, RecordError, RecordRef},
@@ -40,9 +40,7 @@ const RESERVED: [&str; 6] = [
     REPEAT_STATE,
     SET_ASIDE,
 ];
-/// A smaller number is probably a time in seconds: as milliseconds it is before 1973, as seconds it is up to the year
-/// 5138.
-pub const MILLIS_MIN: i64 = 100_000_000_000;
+
 /// The longest message id or schedule key, in bytes.
 pub const ID_LEN_MAX: usize = 256;
 

@@ -41,6 +41,7 @@ const RECORD_ERRORS_SHOWN: usize = 3;
 
 /// The rules for the records of a Produce request: settings of the topic, and properties of the request.
 #[derive(Clone, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub struct RecordRules {
     /// The version of the Produce request. Batches with zstd need version 7.
     pub produce_version: i16,
@@ -62,6 +63,8 @@ pub struct RecordRules {
     pub max_delay_ms: i64,
     /// Whether all nodes know schedules, spreads and deadlines.
     pub is_upgraded: bool,
+    /// Whether records are held also if their time has passed. After a restore, their cancels may still be on their way.
+    pub holds_overdue: bool,
     /// The rules for recurring schedules; `None` refuses them.
     pub schedules: Option<ScheduleRules>,
     /// Whether `message.timestamp.type` is LogAppendTime.

@@ -52,7 +52,10 @@ pub use context::ContextCommand;
 pub use debug::DebugCommand;
 pub use dedup::DedupCommand;
 pub use dlq::{DlqCommand, Position as DlqPosition, RedriveArgs};
-pub use forward::{ForwardCommand, RunArgs as ForwardRunArgs, StartArgs as ForwardStartArgs};
+pub use forward::{
+    ForwardCommand, RunArgs as ForwardRunArgs, StartArgs as ForwardStartArgs,
+    pull::{PullCommand, StartArgs as PullStartArgs},
+};
 pub use group::{GroupCommand, RecordsArgs, SeekArgs, SetupArgs, Target as SeekTarget};
 pub use produce::ProduceArgs;
 pub use quota::{QuotaClients, QuotaCommand};
@@ -137,6 +140,7 @@ pub async fn run(cli: Cli) -> anyhow::Result<ExitCode> {
         Command::Replay(command) => replay::run(&target.admin().await?, format, command).await,
         Command::Schedule(command) => schedule::run(&target.admin().await?, format, command).await,
         Command::Forward(command) => forward::run(target, format, command).await,
+        Command::Pull(command) => forward::pull::run(target, format, command).await,
         Command::Work(args) => work::run(target, args).await,
         Command::Wal { args } => wal::run(format, &args),
         Command::Demo { topic } => demo::run(&kafka::checked(target).await?, format, &topic).await,

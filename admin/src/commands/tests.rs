@@ -59,7 +59,13 @@ forward status | job | |
 forward pause | job | |
 forward resume | job | |
 forward stop | job | |
-forward run | topics to job prefix all-records ignore-target-headers config dead-letter-topic at-least-once progress-file until-input-ends | | t --to ADDRESS
+forward run | topics to job prefix all-records config dead-letter-topic at-least-once progress-file until-input-ends | | t --to ADDRESS
+pull start | inbox from into back start overdue key-is-schedule-key job config replace external-worker | | t --from ADDRESS
+pull status | job | |
+pull pause | job | |
+pull resume | job accept-duplicates skip-lost | |
+pull stop | job | |
+pull run | job until-input-ends | | --job j
 schedule list | topic partition after before key header recurring set-aside limit held-twice | after+set-aside before+set-aside held-twice+set-aside recurring+set-aside | -t t
 schedule get | topic partition id schedule-key | id+schedule-key | -t t 1
 schedule cancel | topic partition after before key header recurring set-aside ids ids-from schedule-key dry-run all | after+ids after+ids-from after+schedule-key after+set-aside all+ids all+ids-from all+schedule-key before+ids before+ids-from before+schedule-key before+set-aside header+ids header+ids-from header+schedule-key ids+ids-from ids+key ids+recurring ids+schedule-key ids+set-aside ids-from+key ids-from+recurring ids-from+schedule-key ids-from+set-aside key+schedule-key recurring+schedule-key recurring+set-aside schedule-key+set-aside | -t t 1
@@ -88,7 +94,7 @@ cluster moves | | |
 cluster cancel-move | partition all | all+partition | --all
 cluster throttle | rate | |
 cluster pause-deliveries | | |
-cluster resume-deliveries | | |
+cluster resume-deliveries | force | |
 cluster recover | args | | -
 cluster rebalance | no-wait dry-run | |
 cluster remove | node no-wait dry-run | | 1

@@ -5,7 +5,7 @@ use std::time::Duration;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
 use tokio::time::Instant;
 
-use super::events;
+use crate::job::events;
 
 /// Why a call of the target did not succeed.
 #[derive(Debug)]

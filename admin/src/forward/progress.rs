@@ -6,38 +6,11 @@ use anyhow::ensure;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+pub(super) use crate::job::progress::Progress;
 use crate::wire::TopicPartition;
 
 /// The topic of the target that stores the progress of all jobs.
 pub(super) const TOPIC: &str = "chronos-forward-progress";
-
-/// How far a partition is forwarded.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Progress {
-    /// The first offset that is not forwarded.
-    pub(super) next_offset: i64,
-    /// The id of the source topic. A topic that was deleted and created again has another one.
-    pub(super) topic_id: Uuid,
-    /// The leader epoch of the last record before `next_offset`, if it is known.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) leader_epoch: Option<i32>,
-    /// The value of `next_offset` before the first record of that epoch was read, if it is known.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) epoch_start: Option<i64>,
-    /// The timestamp of the last record before `next_offset`, if it is known. A restored log can have another record there.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) last_timestamp: Option<i64>,
-}
-
-impl Progress {
-    /// Returns whether this is older than `other`. After an unclean election, a later epoch can have lower offsets.
-    fn is_before(&self, other: &Self) -> bool {
-        match (self.leader_epoch, other.leader_epoch) {
-            (Some(own), Some(theirs)) if own != theirs => own < theirs,
-            _ => self.next_offset < other.next_offset,
-        }
-    }
-}
 
 /// The worker that last started. An earlier worker finds out here whether another worker has replaced it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -14,11 +14,10 @@ use tokio::{runtime::Handle, time::Instant};
 use uuid::Uuid;
 
 use super::{
-    events::Events,
     failure::{self, Failure},
     progress::{Job, Stored, TOPIC},
-    stop::Stop,
 };
+use crate::job::{events::Events, stop::Stop};
 
 /// How long the target may take for one answer.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);

@@ -2,7 +2,7 @@
 
 use super::progress;
 use crate::record_headers::{
-    DELIVER_AFTER, DELIVER_AT, DELIVER_SPREAD, Header, SCHEDULE_ID, SCHEDULER_EPOCH,
+    DELIVER_AFTER, DELIVER_AT, DELIVER_SPREAD, Header, PULLED_FROM, SCHEDULE_ID, SCHEDULER_EPOCH,
     SCHEDULER_TARGET_KEY, SCHEDULER_TARGET_TOPIC, TARGET_TOPIC,
 };
 
@@ -20,8 +20,6 @@ pub struct Routing {
     pub prefix: String,
     /// Whether ordinary records are forwarded, too, and not only those with a delivery time.
     pub all_records: bool,
-    /// Whether headers that name another topic or key have no effect.
-    pub ignores_target_headers: bool,
 }
 
 /// The decision for a record.
@@ -56,7 +54,7 @@ impl Routing {
                 DELIVER_AT | DELIVER_AFTER | DELIVER_SPREAD | SCHEDULER_EPOCH => {
                     has_delivery_time |= value.is_some();
                 }
-                _ if self.ignores_target_headers => {}
+
                 // The last one counts, as for all headers of ChronosDB.
                 TARGET_TOPIC | SCHEDULER_TARGET_TOPIC => target = value.or(target),
                 SCHEDULER_TARGET_KEY => key = value.or(key),
@@ -78,6 +76,22 @@ impl Routing {
         }
         Route::To(topic, key)
     }
+}
+
+/// Returns whether a record was pulled from this topic, so that writing it there would let it circle. An unknown cluster can be any.
+pub(super) fn was_pulled_from<'a>(
+    mut headers: impl Iterator<Item = Header<'a>>,
+    cluster: Option<&str>,
+    topic: &str,
+) -> bool {
+    headers.any(|(name, value)| {
+        let source = value
+            .filter(|_| name == PULLED_FROM.as_bytes())
+            .and_then(|value| str::from_utf8(value).ok()?.rsplit_once('/'));
+        source.is_some_and(|(id, inbox)| {
+            inbox == topic && cluster.is_none_or(|cluster| cluster == id)
+        })
+    })
 }
 
 /// Fails if a topic of the target has a name that cannot work. The names of source topics may be patterns with `*`.
@@ -159,7 +173,6 @@ mod tests {
         let routing = Routing {
             prefix: "p.".into(),
             all_records: true,
-            ..Routing::default()
         };
         let topic = routing.topic("t");
         assert_eq!(topic, "p.t");

@@ -166,7 +166,7 @@ impl<'w, 'a> Session<'w, 'a> {
         }
         if self
             .partitions
-            .has_new_leader(&origin.place, source::leader_epoch(record))
+            .has_new_leader(&origin.place, record_headers::leader_epoch(record))
         {
             self.refreshed_at = None;
             return self.commit();
@@ -206,6 +206,11 @@ impl<'w, 'a> Session<'w, 'a> {
                 Ok(())
             }
             Route::Refuse(cause) => self.refuse(record, place, &cause),
+            Route::To(topic, _) if self.would_circle(record, topic) => self.refuse(
+                record,
+                place,
+                &format!("it was pulled from the topic {topic}, and would circle"),
+            ),
             Route::To(topic, key) => match self.partition_count(topic) {
                 Ok(count) => {
                     let source_count = self.topics.get(&place.topic);
@@ -228,9 +233,18 @@ impl<'w, 'a> Session<'w, 'a> {
         }
     }
 
+    fn would_circle(&self, record: &BorrowedMessage<'_>, topic: &str) -> bool {
+        record_headers::of(record).is_some_and(|headers| {
+            routing::was_pulled_from(headers, self.target.cluster_id.as_deref(), topic)
+        })
+    }
+
     /// Notes that a record is skipped or in the open transaction.
     fn note_read(&mut self, place: &TopicPartition, record: &BorrowedMessage<'_>) {
-        let (epoch, timestamp) = (source::leader_epoch(record), record.timestamp().to_millis());
+        let (epoch, timestamp) = (
+            record_headers::leader_epoch(record),
+            record.timestamp().to_millis(),
+        );
         self.partitions
             .read(place, record.offset(), epoch, timestamp);
     }
@@ -283,7 +297,11 @@ impl<'w, 'a> Session<'w, 'a> {
     ) -> Result<(), Failure> {
         let offset = record.offset();
         let settings = self.worker.settings;
-        let Some(topic) = &settings.dead_letter_topic else {
+        let Some(topic) = settings
+            .dead_letter_topic
+            .as_ref()
+            .filter(|topic| !self.would_circle(record, topic))
+        else {
             self.wait(place, offset, cause);
             return Ok(());
         };

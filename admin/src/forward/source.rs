@@ -6,7 +6,7 @@ use std::{
 };
 
 use anyhow::ensure;
-use rdkafka::{Offset, TopicPartitionList, bindings, consumer::Consumer, message::BorrowedMessage};
+use rdkafka::{Offset, TopicPartitionList, consumer::Consumer};
 use tokio::{runtime::Handle, time::timeout};
 
 use super::partitions::Bounds;
@@ -43,14 +43,6 @@ pub(super) fn assign<'a>(
         assigned.add_partition_offset(&place.topic, place.partition, Offset::Offset(next))?;
     }
     Ok(reader.assign(&assigned)?)
-}
-
-/// Returns the leader epoch in which a record was appended.
-#[expect(unsafe_code, reason = "rdkafka has no safe way to read the epoch")]
-pub(super) fn leader_epoch(record: &BorrowedMessage<'_>) -> Option<i32> {
-    // SAFETY: The record is valid while it is borrowed.
-    let epoch = unsafe { bindings::rd_kafka_message_leader_epoch(record.ptr()) };
-    (epoch >= 0).then_some(epoch)
 }
 
 /// Asks the node for topics and offsets, over a connection that is opened again when it fails.

@@ -14,13 +14,17 @@ use tokio::time::Instant;
 
 pub(super) use self::connection::{Claim, Connection};
 use super::{
-    events::{self, Events},
     failure::{self, Failure},
-    outage::Outage,
     progress::{Progress, TOPIC},
     progress_file::ProgressFile,
 };
-use crate::wire::TopicPartition;
+use crate::{
+    job::{
+        events::{self, Events},
+        outage::Outage,
+    },
+    wire::TopicPartition,
+};
 
 /// How long one attempt may take, before the worker looks whether it shall stop.
 const ATTEMPT: Duration = Duration::from_secs(1);
@@ -56,6 +60,7 @@ pub(super) struct Outgoing<'a> {
 
 /// A producer, and the place where it stores the progress.
 pub(super) struct Target<'a> {
+    pub(super) cluster_id: Option<String>,
     connection: Connection<'a>,
     producer: BaseProducer<Events>,
     storage: Storage,
@@ -79,6 +84,7 @@ impl<'a> Target<'a> {
             producer,
             storage,
             partition_counts: HashMap::new(),
+            cluster_id: None,
             waited_in_vain: None,
         }
     }
@@ -136,9 +142,13 @@ impl<'a> Target<'a> {
     }
 
     /// Fails if the target is the source: records would go round in circles.
-    fn check_cluster(&self) -> Result<(), Failure> {
-        let id = self.producer.client().fetch_cluster_id(METADATA_TIMEOUT);
-        if id.is_some_and(|id| self.connection.job.is_from(&id)) {
+    fn check_cluster(&mut self) -> Result<(), Failure> {
+        self.cluster_id = self.producer.client().fetch_cluster_id(METADATA_TIMEOUT);
+        if self
+            .cluster_id
+            .as_ref()
+            .is_some_and(|id| self.connection.job.is_from(id))
+        {
             return Err(Failure::Final(format!(
                 "--to {} is the node that the records come from; give the address of another cluster",
                 self.connection.bootstrap

@@ -4,25 +4,30 @@
 use std::{collections::BTreeSet, path::PathBuf, sync::Arc, time::Duration};
 
 use anyhow::bail;
-use tokio::{runtime::Handle, sync::watch};
+use tokio::runtime::Handle;
 use uuid::Uuid;
 
 use super::{
-    assignment::Assignment,
     batch::BatchLimit,
-    client_settings::ClientSettings,
     failure::{Failure, THROTTLED, Throttling},
-    outage::{Outage, Unreadable},
     progress::{Job, TOPIC},
     refused::RefusedRecords,
     routing::{self, Routing},
     session::Session,
     source::Catalog,
-    status::Status,
-    stop::Stop,
     target::{Claim, Connection},
 };
-use crate::endpoint::Endpoint;
+use crate::{
+    endpoint::Endpoint,
+    job::{
+        Control,
+        assignment::Assignment,
+        client_settings::ClientSettings,
+        outage::{Outage, Unreadable},
+        status::Status,
+        stop::Stop,
+    },
+};
 
 /// The pause before a new session.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -67,17 +72,6 @@ pub enum Guarantee {
     ExactlyOnce,
     /// At least once. The progress is in this file.
     AtLeastOnce(PathBuf),
-}
-
-/// Connects a worker's thread with the tasks around it.
-#[derive(Clone, Debug)]
-pub struct Control {
-    /// Tells the worker to end.
-    pub stop: Arc<Stop>,
-    /// Has how far the worker is.
-    pub status: Arc<Status>,
-    /// Has what the worker forwards.
-    pub assignment: watch::Receiver<Assignment>,
 }
 
 /// Forwards records until a stop is requested. `started` is called when the target has answered for the first time.

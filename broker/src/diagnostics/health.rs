@@ -67,6 +67,8 @@ pub enum Reason {
     ReplayJobFailed,
     /// A forward job or one of its partitions waits.
     ForwardJobWaits,
+    /// A pull job or one of its partitions waits.
+    PullJobWaits,
     /// A node does not take part in the cluster.
     NodeLost,
     /// Fewer replicas of a partition are in sync than `min.insync.replicas`.
@@ -121,6 +123,7 @@ impl Reason {
             Self::Overdue => "OVERDUE",
             Self::ReplayJobFailed => "REPLAY_JOB_FAILED",
             Self::ForwardJobWaits => "FORWARD_JOB_WAITS",
+            Self::PullJobWaits => "PULL_JOB_WAITS",
             Self::NodeLost => "NODE_LOST",
             Self::UnderMinIsr => "UNDER_MIN_ISR",
             Self::NotInSync => "NOT_IN_SYNC",
@@ -157,6 +160,7 @@ impl Reason {
             | Self::Overdue
             | Self::ReplayJobFailed
             | Self::ForwardJobWaits
+            | Self::PullJobWaits
             | Self::NodeLost
             | Self::NotInSync
             | Self::OneReplica
@@ -287,7 +291,12 @@ pub fn problems(broker: &Broker) -> Vec<Problem> {
     for status in broker.forward_jobs.list() {
         let waits = status.problems();
         let id = status.job.id.as_str();
-        found.extend(waits.map(|why| problem(Reason::ForwardJobWaits, id, why)));
+        let reason = if status.job.options.pull.is_some() {
+            Reason::PullJobWaits
+        } else {
+            Reason::ForwardJobWaits
+        };
+        found.extend(waits.map(|why| problem(reason, id, why)));
     }
     if broker.share_state().has_queue_level() {
         for (group, partition, parked) in broker.shares.context.problems() {

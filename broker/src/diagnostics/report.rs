@@ -69,6 +69,9 @@ pub struct NodeReport {
     pub own_settings: SettingValues,
     /// The forward job that the settings of the node define.
     pub forward_job: Option<String>,
+    /// The pull job that the settings of the node define.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pull_job: Option<String>,
     /// Hashes of the first schedule keys in the partitions that the node leads.
     pub key_samples: Vec<KeySample>,
     /// The rates of the partitions that the node leads. Earlier releases send none.
@@ -134,6 +137,7 @@ pub fn own(broker: &Broker) -> NodeReport {
         level: Level::LATEST,
         shared_settings: file.shared_values(),
         own_settings,
+        pull_job: (broker.config.get().pull_job.as_ref()).map(|(id, _)| id.clone()),
         forward_job: (broker.config.get().forward.job.as_ref()).map(|(id, _)| id.clone()),
         problems: health::problems(broker),
         behind: member.map_or_else(Vec::new, |member| member.replicas_behind()),

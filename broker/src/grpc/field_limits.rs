@@ -25,6 +25,7 @@ const BYTES_MAX: [(usize, &[&str]); 4] = [
         &[
             "dead_letter_topic",
             "host",
+            "inbox",
             "job_id",
             "level",
             "logger",

@@ -1,11 +1,11 @@
-//! `ForwardService`: checks requests, and converts jobs to messages. [`jobs::forward`] manages the jobs.
+//! `ForwardService` and `PullService`: checks requests, and converts jobs to messages. [`jobs::forward`] manages the jobs.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use jobs::forward::{ForwardError, JobStatus, PartitionReport, Report, Worker};
 use metadata::MetadataError;
 use proto::admin::v1 as pb;
-use settings::ForwardOptions;
+use settings::{ForwardOptions, PullOptions};
 use storage::units::TopicId;
 use tonic::{Code, Request, Response, Status};
 
@@ -67,8 +67,14 @@ impl pb::forward_service_server::ForwardService for Service {
             all_records,
             ..
         } = &options;
+        let job = match &options.pull {
+            Some(pull) => format!("pull job {job_id} from {bootstrap_servers}, {pull:?}"),
+            None => format!(
+                "forward job {job_id} of {topics:?} to {bootstrap_servers}, all_records={all_records}"
+            ),
+        };
         caller.audit(&format!(
-            "requested the forward job {job_id} of {topics:?} to {bootstrap_servers}, all_records={all_records}, with the settings {:?}",
+            "requested the {job}, with the settings {:?}",
             client_settings.keys()
         ));
         let created = self
@@ -97,7 +103,8 @@ impl pb::forward_service_server::ForwardService for Service {
         let jobs = self.broker.forward_jobs.clone();
         let jobs = run_blocking(move || jobs.list()).await?;
         let (jobs, next_page_token) = pages::page(
-            jobs.iter(),
+            jobs.iter()
+                .filter(|status| status.job.options.pull.is_some() == request.pull),
             |status| status.job.id.clone(),
             to_proto,
             (request.page_size, &request.page_token),
@@ -121,7 +128,20 @@ impl pb::forward_service_server::ForwardService for Service {
         &self,
         request: Request<pb::ResumeForwardJobRequest>,
     ) -> Result<Response<pb::ResumeForwardJobResponse>, Status> {
-        let job = self.set_paused(request.into_inner().job_id, false).await?;
+        let pb::ResumeForwardJobRequest {
+            job_id,
+            accept_duplicates,
+            skip_lost,
+        } = request.into_inner();
+        if accept_duplicates || skip_lost {
+            let allowed = self
+                .broker
+                .forward_jobs
+                .let_pull_continue(&job_id, accept_duplicates, skip_lost)
+                .await;
+            allowed.map_err(|error| to_status(&error))?;
+        }
+        let job = self.set_paused(job_id, false).await?;
         Ok(Response::new(pb::ResumeForwardJobResponse { job }))
     }
 
@@ -145,6 +165,74 @@ impl pb::forward_service_server::ForwardService for Service {
         reported.map_err(|error| to_status(&error))?;
         let job = self.job(id).await?;
         Ok(Response::new(pb::ReportForwardProgressResponse { job }))
+    }
+}
+
+#[tonic::async_trait]
+impl pb::pull_service_server::PullService for Service {
+    async fn get_pull_state(
+        &self,
+        request: Request<pb::GetPullStateRequest>,
+    ) -> Result<Response<pb::GetPullStateResponse>, Status> {
+        let pb::GetPullStateRequest { job_id, options } = request.into_inner();
+        let options = read_pull(options.unwrap_or_default());
+        let state = self.broker.forward_jobs.pull_state(&job_id, &options);
+        let state = state.map_err(|error| to_status(&error))?;
+        Ok(Response::new(pb::GetPullStateResponse {
+            version: state.version,
+            value: state.value.clone(),
+            accept_duplicates: state.accepts_duplicates,
+            skip_lost: state.skips_lost,
+            has_back_job: self
+                .broker
+                .metadata
+                .image()
+                .forward_jobs
+                .contains_key(&options.back_id()),
+        }))
+    }
+
+    async fn save_pull_state(
+        &self,
+        request: Request<pb::SavePullStateRequest>,
+    ) -> Result<Response<pb::SavePullStateResponse>, Status> {
+        let request = request.into_inner();
+        let options = read_pull(request.options.clone().unwrap_or_default());
+        let saved = self
+            .broker
+            .forward_jobs
+            .save_pull_state(&options, request)
+            .await;
+        saved.map_err(|error| to_status(&error))?;
+        Ok(Response::new(pb::SavePullStateResponse {}))
+    }
+}
+
+fn read_pull(options: pb::PullOptions) -> PullOptions {
+    PullOptions {
+        drops_overdue: (options.overdue() != pb::OverdueAction::Unspecified)
+            .then(|| options.overdue() == pb::OverdueAction::Drop),
+        inbox: options.inbox,
+        topic: options.topic,
+        back: options.back,
+        start: options.start,
+        key_is_schedule_key: options.key_is_schedule_key,
+    }
+}
+
+fn pull_to_proto(options: PullOptions) -> pb::PullOptions {
+    let overdue = match options.drops_overdue {
+        None => pb::OverdueAction::Unspecified,
+        Some(false) => pb::OverdueAction::Deliver,
+        Some(true) => pb::OverdueAction::Drop,
+    };
+    pb::PullOptions {
+        inbox: options.inbox,
+        topic: options.topic,
+        back: options.back,
+        start: options.start,
+        overdue: overdue.into(),
+        key_is_schedule_key: options.key_is_schedule_key,
     }
 }
 
@@ -178,6 +266,7 @@ fn report(request: pb::ReportForwardProgressRequest) -> Result<Report, Status> {
         },
         job_created_ms: conversions::to_wall_ms("job_create_time", created)?,
         problem: request.problem,
+        pull: request.pull,
         records: u64::try_from(request.records).unwrap_or(0),
         earlier_records: request
             .earlier_records
@@ -194,6 +283,7 @@ fn read_options(options: pb::ForwardJobOptions) -> ForwardOptions {
         all_records: options.all_records,
         dead_letter_topic: options.dead_letter_topic,
         client_settings: options.client_settings,
+        pull: options.pull.map(read_pull),
         at_least_once: options.at_least_once,
         external_worker: options.external_worker,
     }
@@ -208,6 +298,7 @@ fn options_to_proto(options: &ForwardOptions) -> pb::ForwardJobOptions {
         all_records: options.all_records,
         dead_letter_topic: options.dead_letter_topic,
         client_settings: BTreeMap::from_iter(options.client_settings),
+        pull: options.pull.map(pull_to_proto),
         at_least_once: options.at_least_once,
         external_worker: options.external_worker,
     }
@@ -252,6 +343,7 @@ fn to_proto(status: &JobStatus) -> pb::ForwardJob {
         worker,
         records: conversions::to_i64(status.records),
         behind: status.behind,
+        pull: status.pull.clone(),
         retained_bytes: conversions::to_i64(status.retained_bytes),
         partitions: partitions.collect(),
         lag,
@@ -264,11 +356,17 @@ fn to_status(error: &ForwardError) -> Status {
         ForwardError::Exists(_) => status(Code::AlreadyExists, "JOB_EXISTS", message),
         ForwardError::NotFound(_) => status(Code::NotFound, "JOB_NOT_FOUND", message),
         ForwardError::TooMany => status(Code::ResourceExhausted, "TOO_MANY_JOBS", message),
-        ForwardError::InSettings(_) => status(Code::FailedPrecondition, "JOB_IN_SETTINGS", message),
+        ForwardError::Conflict(_) => status(Code::FailedPrecondition, "JOB_CONFLICT", message),
+        ForwardError::StateChanged => status(Code::Aborted, "STATE_CHANGED", message),
+        ForwardError::InSettings(..) => {
+            status(Code::FailedPrecondition, "JOB_IN_SETTINGS", message)
+        }
         ForwardError::Replaced(_) => status(Code::FailedPrecondition, "WORKER_REPLACED", message),
         ForwardError::Metadata(MetadataError::StorageFull) => {
             errors::unavailable("STORAGE", message)
         }
-        ForwardError::Metadata(_) => status(Code::Internal, "STORAGE", message),
+        ForwardError::Unsynced | ForwardError::Metadata(_) => {
+            status(Code::Internal, "STORAGE", message)
+        }
     }
 }

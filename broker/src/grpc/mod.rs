@@ -11,7 +11,7 @@
 //! | [`self::delivery`], [`delivery_token`], [`share_group`] | work queues |
 //! | [`schedule`] | held records |
 //! | [`replay`] | replay and replay jobs |
-//! | [`forward`] | forward jobs, and the reports of their workers |
+//! | [`forward`] | forward jobs, pull jobs, and the reports of their workers |
 //! | [`dedup`], [`cluster`], [`maintenance`], [`settings`] | message ids; the cluster; settings, log levels, the support bundle |
 //! | [`routing`] | in a cluster: calls about partitions that other nodes lead |
 //! | [`errors`], [`names`], [`lookup`], [`conversions`], [`blocking_pool`] | shared: errors, resource names, partitions, times, tasks that block |
@@ -60,8 +60,8 @@ use proto::admin::v1::{
     cluster_service_server::ClusterServiceServer, dedup_service_server::DedupServiceServer,
     delivery_service_server::DeliveryServiceServer, forward_service_server::ForwardServiceServer,
     group_service_server::GroupServiceServer, maintenance_service_server::MaintenanceServiceServer,
-    replay_service_server::ReplayServiceServer, schedule_service_server::ScheduleServiceServer,
-    topic_service_server::TopicServiceServer,
+    pull_service_server::PullServiceServer, replay_service_server::ReplayServiceServer,
+    schedule_service_server::ScheduleServiceServer, topic_service_server::TopicServiceServer,
 };
 use tokio::{
     net::TcpListener,
@@ -171,6 +171,9 @@ pub async fn serve(
         .await;
     services
         .add(limited!(ForwardServiceServer(forward::Service::new(b()))))
+        .await;
+    services
+        .add(limited!(PullServiceServer(forward::Service::new(b()))))
         .await;
     services
         .add(limited!(GroupServiceServer(group::Service::new(

@@ -178,6 +178,21 @@ fn forward(caller: &Caller<'_>) {
     assert_eq!(listed["jobs"][0]["jobId"], "f", "{listed}");
     caller.ask("ForwardService/DeleteForwardJob", of_job());
     caller.refused("ForwardService/GetForwardJob", of_job(), "JOB_NOT_FOUND");
+    let pull = json!({"inbox": "in", "topic": "t"});
+    let options = json!({"pull": pull, "bootstrapServers": "kafka:9092", "externalWorker": true});
+    caller.ask(
+        "ForwardService/CreateForwardJob",
+        json!({"jobId": "f", "options": options}),
+    );
+    let save = json!({"jobId": "f", "options": pull, "value": "first"});
+    caller.ask("PullService/SavePullState", save.clone());
+    caller.refused("PullService/SavePullState", save, "STATE_CHANGED");
+    let state = caller.ask(
+        "PullService/GetPullState",
+        json!({"jobId": "f", "options": pull}),
+    );
+    assert_eq!(state["value"], "first", "{state}");
+    caller.ask("ForwardService/DeleteForwardJob", of_job());
 }
 
 /// Returns the names of all methods that the node reports.

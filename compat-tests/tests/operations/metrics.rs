@@ -247,6 +247,15 @@ async fn all_metrics_of_the_alerts_and_the_dashboard_exist() {
     ctl::rows(&broker, &["topic", "create", "u", "-p", "1"]).unwrap();
     let slow = ["--into", "u", "--records-per-second", "1"];
     ctl::rows(&broker, &[&["replay", "start", "t"][..], &slow].concat()).unwrap();
+    let pull = [
+        "pull",
+        "start",
+        "in",
+        "--from",
+        "127.0.0.1:1",
+        "--external-worker",
+    ];
+    ctl::rows(&broker, &pull).unwrap();
     let forward = ["forward", "start", "t", "--to", "127.0.0.1:1"];
     ctl::text(&broker, &[&forward[..], &["--external-worker"]].concat()).unwrap();
     // The command calls the admin API, so that its metrics exist.

@@ -29,6 +29,7 @@ existingSecrets:
   backup: ""
 
 # Settings of the nodes, for example `num.partitions: 6`. They win over those of the chart. $(POD_NAME) and $(CHRONOS_NODE_ID) are replaced.
+# For a pull job: {pull.bootstrap.servers: "kafka:9092", pull.inbox: orders.later, pull.topic: orders, pull.back: true}
 settings: {}
 
 # The volume of each node. Kubernetes does not let an upgrade change these values.

@@ -26,6 +26,7 @@ pub fn run(data: &[u8]) {
         aliases: [].into(),
         arrival: Arrival::at(NOW_MS),
         max_delay_ms: 366 * 86_400_000,
+        holds_overdue: false,
         is_upgraded: true,
         schedules: Some(records::ScheduleRules {
             zones: recurrence::Zones::bundled(),

@@ -1,35 +1,12 @@
 //! Writes and reads the header `chronos-applied`, by which the broker recognizes commands that a consumer has copied (ADR 24).
-//!
-//! The value is **a disk format**. It has nine bytes for each command of the record: the letter of its header, and the CRC32C of its value without
-//! quotation marks in hex. A command with another value is a new one.
 
-use super::{
-    ChronosHeaders, DELIVER_AFTER, DELIVER_AT, DELIVER_BY, DELIVER_SPREAD, values::unquoted,
-};
+use common::applied::{self, AFTER, AT, DEADLINE, ENTRY_LEN, ID, KEY, SPREAD, entry};
 
-const ENTRY_LEN: usize = 9;
-const ID: u8 = b'i';
-const KEY: u8 = b'k';
-const AT: u8 = b't';
-const AFTER: u8 = b'a';
-const SPREAD: u8 = b's';
-const DEADLINE: u8 = b'b';
+use super::{ChronosHeaders, DELIVER_AFTER, DELIVER_AT, DELIVER_BY, DELIVER_SPREAD};
 
 /// Returns the value of the header for a record whose only command is this message id.
 pub fn applied_id(id: &[u8]) -> [u8; ENTRY_LEN] {
     entry(ID, id)
-}
-
-fn entry(letter: u8, value: &[u8]) -> [u8; ENTRY_LEN] {
-    let crc = crc32c::crc32c(unquoted(value));
-    let mut entry = [letter; ENTRY_LEN];
-    for (digit, shift) in entry.iter_mut().rev().zip((0..32).step_by(4)) {
-        *digit = match (crc >> shift).to_le_bytes()[0] & 0xf {
-            nibble @ ..10 => b'0' + nibble,
-            nibble => b'a' + nibble - 10,
-        };
-    }
-    entry
 }
 
 impl ChronosHeaders<'_> {
@@ -53,10 +30,7 @@ impl ChronosHeaders<'_> {
     }
 
     fn is_copied(&self, letter: u8, value: Option<&[u8]>) -> bool {
-        self.applied.zip(value).is_some_and(|(applied, value)| {
-            let (entries, _) = unquoted(applied).as_chunks();
-            entries.contains(&entry(letter, value))
-        })
+        applied::is_copied(self.applied, letter, value)
     }
 
     /// Returns whether the message id has acted before.

@@ -23,6 +23,7 @@ fn rules() -> RecordRules {
         aliases: [].into(),
         arrival: Arrival::at(NOW_MS),
         max_delay_ms: 366 * 86_400_000,
+        holds_overdue: false,
         is_upgraded: true,
         schedules: Some(crate::records::ScheduleRules {
             zones: recurrence::Zones::bundled(),

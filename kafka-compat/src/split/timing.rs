@@ -33,7 +33,7 @@ pub(super) fn of(
     let now = rules.arrival.now_ms;
     let due = parsed.due_time(&rules.aliases, rules.arrival, rules.max_delay_ms)?;
     let once = |due: i64| {
-        if due > now {
+        if due > now || rules.holds_overdue {
             Timing::Once(DueTime(due))
         } else {
             Timing::Now

@@ -114,7 +114,11 @@ pub enum ClusterCommand {
     /// Deliver no held record of any topic, until resume-deliveries
     PauseDeliveries,
     /// Deliver held records again, after pause-deliveries or a recovery
-    ResumeDeliveries,
+    ResumeDeliveries {
+        /// After a restore, do not wait until the pull jobs have read the cancels in their inboxes
+        #[arg(long)]
+        force: bool,
+    },
     /// Continue from the disk of one stopped node, after most nodes have lost theirs (runs the chronosdb binary)
     #[command(disable_help_flag = true)]
     Recover {
@@ -235,8 +239,10 @@ pub(super) async fn run(
             moves::cancel(client, format, partition).await?;
         }
         ClusterCommand::Throttle { rate } => settings::throttle(client, format, rate).await?,
-        ClusterCommand::PauseDeliveries => settings::pause(client, format, true).await?,
-        ClusterCommand::ResumeDeliveries => settings::pause(client, format, false).await?,
+        ClusterCommand::PauseDeliveries => settings::pause(client, format, true, false).await?,
+        ClusterCommand::ResumeDeliveries { force } => {
+            settings::pause(client, format, false, force).await?;
+        }
         ClusterCommand::Rebalance { options } => {
             replicas::rebalance(client, format, options).await?;
         }

@@ -1,9 +1,12 @@
 //! `chronosctl cluster throttle|pause-deliveries|resume-deliveries`.
 
+use std::time::Duration;
+
 use anyhow::ensure;
 use output::{Format, size};
 use proto::admin::v1 as pb;
 use serde::Serialize;
+use tonic_types::StatusExt;
 
 use super::client::Client;
 use crate::grpc;
@@ -28,10 +31,19 @@ async fn update(
     request: pb::UpdateClusterRequest,
 ) -> anyhow::Result<SettingsRow> {
     if request != pb::UpdateClusterRequest::default() {
-        client
-            .update_cluster(request)
-            .await
-            .map_err(grpc::to_error)?;
+        let mut is_announced = false;
+        while let Err(status) = client.update_cluster(request).await {
+            if status
+                .get_details_error_info()
+                .is_none_or(|info| info.reason != "PULL_JOB_BEHIND")
+            {
+                return Err(grpc::to_error(status));
+            }
+            if !std::mem::replace(&mut is_announced, true) {
+                output::warn(&format!("waiting: {}", status.message()));
+            }
+            tokio::time::sleep(Duration::from_millis(250)).await;
+        }
     }
     let cluster = client.get_cluster(pb::GetClusterRequest {}).await;
     let cluster = cluster.map_err(grpc::to_error)?.into_inner();
@@ -50,6 +62,7 @@ pub(super) async fn throttle(
     let request = pb::UpdateClusterRequest {
         copy_bytes_per_second: rate,
         deliveries_paused: None,
+        force: false,
     };
     let row = update(client, request).await?;
     let text = match row.copy_bytes_per_second {
@@ -72,10 +85,12 @@ pub(super) async fn pause(
     client: &mut Client,
     format: Format,
     is_paused: bool,
+    force: bool,
 ) -> anyhow::Result<()> {
     let request = pb::UpdateClusterRequest {
         copy_bytes_per_second: None,
         deliveries_paused: Some(is_paused),
+        force,
     };
     let row = update(client, request).await?;
     let text = if is_paused {

@@ -1,4 +1,4 @@
-//! Prints forward jobs, without their client settings, which may be secret.
+//! Prints jobs, without their client settings, which may be secret.
 
 use output::Format;
 use proto::admin::v1 as pb;
@@ -11,6 +11,8 @@ use crate::time::{duration_ms, spoken};
 struct Row {
     job: String,
     topics: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    from: Option<String>,
     to: String,
     state: &'static str,
     records: i64,
@@ -23,6 +25,8 @@ struct Row {
 pub(super) struct Described {
     job: String,
     topics: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    from: Option<String>,
     to: String,
     state: &'static str,
     problem: Option<String>,
@@ -30,6 +34,8 @@ pub(super) struct Described {
     behind: i64,
     lag_ms: Option<i64>,
     retained_bytes: i64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    dead_letters: Option<u64>,
     worker_host: Option<String>,
     worker_process_id: Option<i64>,
     partitions: Vec<PartitionRow>,
@@ -51,7 +57,11 @@ pub(super) fn jobs(format: Format, jobs: &[pb::ForwardJob]) -> anyhow::Result<()
         return output::rows(format, &jobs.iter().map(describe).collect::<Vec<_>>());
     }
     output::rows(format, &jobs.iter().map(row).collect::<Vec<_>>())?;
-    for problem in jobs.iter().flat_map(problems) {
+    for problem in jobs
+        .iter()
+        .flat_map(problems)
+        .chain(jobs.iter().filter_map(dead_letters))
+    {
         output::text(&problem);
     }
     Ok(())
@@ -69,10 +79,24 @@ pub(super) fn job(format: Format, job: &pb::ForwardJob) -> anyhow::Result<()> {
         ..describe_partition(partition)
     });
     output::rows(format, &partitions.collect::<Vec<_>>())?;
-    for problem in problems(job).into_iter().chain(missing_topics(job)) {
+    for problem in problems(job)
+        .into_iter()
+        .chain(missing_topics(job))
+        .chain(dead_letters(job))
+    {
         output::text(&problem);
     }
     Ok(())
+}
+
+fn dead_letters(job: &pb::ForwardJob) -> Option<String> {
+    let (id, count) = (&job.job_id, job.pull.as_ref()?.dead_letters);
+    (count > 0).then(|| {
+        format!(
+            "job {id}: refused records: {count}; `chronosctl consume {}` shows them",
+            common::pull_dead_letter_topic(id)
+        )
+    })
 }
 
 /// Returns the sentence for a job that works.
@@ -137,13 +161,27 @@ fn state(job: &pb::ForwardJob) -> &'static str {
     }
 }
 
-fn row(job: &pb::ForwardJob) -> Row {
+/// Returns the topics that a job reads, their cluster if it is another one, and where the records go.
+fn route(job: &pb::ForwardJob) -> (Vec<String>, Option<String>, String) {
     let options = job.options.clone().unwrap_or_default();
+    match options.pull {
+        Some(pull) => (
+            vec![pull.inbox],
+            Some(options.bootstrap_servers),
+            pull.topic,
+        ),
+        None => (options.topics, None, options.bootstrap_servers),
+    }
+}
+
+fn row(job: &pb::ForwardJob) -> Row {
+    let (topics, from, to) = route(job);
     let lag = job.lag.as_ref().map(duration_ms);
     Row {
         job: job.job_id.clone(),
-        topics: options.topics,
-        to: options.bootstrap_servers,
+        topics,
+        from,
+        to,
         state: state(job),
         records: job.records,
         behind: job.behind,
@@ -153,18 +191,20 @@ fn row(job: &pb::ForwardJob) -> Row {
 
 /// Returns a job for JSON and YAML.
 pub(super) fn describe(job: &pb::ForwardJob) -> Described {
-    let options = job.options.clone().unwrap_or_default();
+    let (topics, from, to) = route(job);
     let worker = job.worker.as_ref();
     Described {
         job: job.job_id.clone(),
-        topics: options.topics,
-        to: options.bootstrap_servers,
+        topics,
+        from,
+        to,
         state: state(job),
         problem: problem(job),
         records: job.records,
         behind: job.behind,
         lag_ms: job.lag.as_ref().map(duration_ms),
         retained_bytes: job.retained_bytes,
+        dead_letters: job.pull.as_ref().map(|pull| pull.dead_letters),
         worker_host: worker.map(|worker| worker.host.clone()),
         worker_process_id: worker.map(|worker| worker.process_id),
         partitions: job.partitions.iter().map(describe_partition).collect(),

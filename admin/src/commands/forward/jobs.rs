@@ -1,4 +1,4 @@
-//! `chronosctl forward status|pause|resume|stop`: manages forward jobs.
+//! The commands `status`, `pause`, `resume` and `stop` of forward jobs and pull jobs.
 
 use std::process::ExitCode;
 
@@ -6,7 +6,7 @@ use anyhow::bail;
 use output::Format;
 use proto::admin::v1 as pb;
 
-use super::{Client, describe, get, start};
+use super::{Client, Direction, describe, get, pull_options};
 use crate::grpc;
 
 /// The name of a job that was given none.
@@ -15,81 +15,110 @@ pub(super) const DEFAULT: &str = "default";
 pub(super) async fn status(
     mut client: Client,
     format: Format,
+    direction: Direction,
     job: Option<String>,
 ) -> anyhow::Result<ExitCode> {
     match job {
-        Some(job) => describe::job(format, &get(&mut client, &job).await?)?,
-        None => describe::jobs(format, &list(&mut client).await?)?,
+        Some(_) => describe::job(format, &find(&mut client, direction, job).await?)?,
+        None => describe::jobs(format, &list(&mut client, direction).await?)?,
     }
     Ok(ExitCode::SUCCESS)
 }
 
 pub(super) async fn pause(
-    mut client: Client,
-    format: Format,
+    client: &mut Client,
+    direction: Direction,
     job: Option<String>,
-) -> anyhow::Result<ExitCode> {
-    let job_id = choose(job, &list(&mut client).await?)?;
+) -> anyhow::Result<pb::ForwardJob> {
+    let job_id = find(client, direction, job).await?.job_id;
     let answer = client
         .pause_forward_job(pb::PauseForwardJobRequest { job_id })
         .await;
-    let job = answer.map_err(grpc::to_error)?.into_inner().job;
-    start::print(&mut client, format, job.unwrap_or_default()).await
+    Ok(answer
+        .map_err(grpc::to_error)?
+        .into_inner()
+        .job
+        .unwrap_or_default())
 }
 
 pub(super) async fn resume(
-    mut client: Client,
-    format: Format,
+    client: &mut Client,
+    direction: Direction,
     job: Option<String>,
-) -> anyhow::Result<ExitCode> {
-    let job_id = choose(job, &list(&mut client).await?)?;
-    let answer = client
-        .resume_forward_job(pb::ResumeForwardJobRequest { job_id })
-        .await;
-    let job = answer.map_err(grpc::to_error)?.into_inner().job;
-    start::print(&mut client, format, job.unwrap_or_default()).await
+    mut request: pb::ResumeForwardJobRequest,
+) -> anyhow::Result<pb::ForwardJob> {
+    request.job_id = find(client, direction, job).await?.job_id;
+    let answer = client.resume_forward_job(request).await;
+    Ok(answer
+        .map_err(grpc::to_error)?
+        .into_inner()
+        .job
+        .unwrap_or_default())
 }
 
 pub(super) async fn stop(
     mut client: Client,
     format: Format,
+    direction: Direction,
     job: Option<String>,
 ) -> anyhow::Result<ExitCode> {
-    let jobs = list(&mut client).await?;
-    let job_id = choose(job, &jobs)?;
-    let options = jobs
-        .iter()
-        .find(|job| job.job_id == job_id)
-        .and_then(|job| job.options.as_ref());
-    let caveat = if options.is_some_and(|options| options.at_least_once) {
-        ", but only on the node that ran its worker: on another one, it forwards everything again"
+    let job = find(&mut client, direction, job).await?;
+    let same = if direction == Direction::Pull {
+        "topics"
     } else {
-        ""
+        "name and target"
     };
-    let request = pb::DeleteForwardJobRequest {
-        job_id: job_id.clone(),
-    };
-    let answer = client.delete_forward_job(request).await;
-    answer.map_err(grpc::to_error)?;
+    let caveat = match pull_options(&job) {
+Some(pull) if pull.back => format!(". The forward job {}.back keeps writing the held records back", pull.topic),
+_ if job.options.as_ref().is_some_and(|options| options.at_least_once) => ", but only on the node that ran its worker: on another one, it forwards everything again".into(),
+_ => String::new(),
+};
+    delete(&mut client, &job).await?;
     output::note(
         format,
         &format!(
-            "stopped the job {job_id}; `chronosctl forward start` with the same name and target continues where it was{caveat}"
+            "stopped the job {}; `chronosctl {} start` with the same {same} continues where it was{caveat}",
+            job.job_id,
+            direction.command()
         ),
     );
     Ok(ExitCode::SUCCESS)
 }
 
-async fn list(client: &mut Client) -> anyhow::Result<Vec<pb::ForwardJob>> {
+pub(super) async fn delete(client: &mut Client, job: &pb::ForwardJob) -> anyhow::Result<()> {
+    let answer = client
+        .delete_forward_job(pb::DeleteForwardJobRequest {
+            job_id: job.job_id.clone(),
+        })
+        .await;
+    answer.map(drop).map_err(grpc::to_error)
+}
+
+async fn find(
+    client: &mut Client,
+    direction: Direction,
+    given: Option<String>,
+) -> anyhow::Result<pb::ForwardJob> {
+    let jobs = if given.is_some() {
+        Vec::new()
+    } else {
+        list(client, direction).await?
+    };
+    direction.check(get(client, &choose(direction, given, &jobs)?).await?)
+}
+
+async fn list(client: &mut Client, direction: Direction) -> anyhow::Result<Vec<pb::ForwardJob>> {
     let (mut jobs, mut page_token) = (Vec::new(), String::new());
     loop {
         let request = pb::ListForwardJobsRequest {
             page_size: 0,
+            pull: direction == Direction::Pull,
             page_token,
         };
         let answer = client.list_forward_jobs(request).await;
         let page = answer.map_err(grpc::to_error)?.into_inner();
-        jobs.extend(page.jobs);
+        // An earlier release always lists the forward jobs.
+        jobs.extend(page.jobs.into_iter().flat_map(|job| direction.check(job)));
         page_token = page.next_page_token;
         if page_token.is_empty() {
             return Ok(jobs);
@@ -98,13 +127,20 @@ async fn list(client: &mut Client) -> anyhow::Result<Vec<pb::ForwardJob>> {
 }
 
 /// Returns the given name, or that of the only job, or the default name.
-fn choose(given: Option<String>, jobs: &[pb::ForwardJob]) -> anyhow::Result<String> {
+fn choose(
+    direction: Direction,
+    given: Option<String>,
+    jobs: &[pb::ForwardJob],
+) -> anyhow::Result<String> {
     if let Some(given) = given {
         return Ok(given);
     }
     let names: Vec<&str> = jobs.iter().map(|job| job.job_id.as_str()).collect();
     match names[..] {
-        [] => bail!("there is no job; `chronosctl forward start` starts one"),
+        [] => bail!(
+            "there is no job; `chronosctl {} start` starts one",
+            direction.command()
+        ),
         [only] => Ok(only.to_owned()),
         _ if names.contains(&DEFAULT) => Ok(DEFAULT.to_owned()),
         _ => bail!("there are several jobs, name one: {}", names.join(", ")),
@@ -123,7 +159,8 @@ mod tests {
                 ..pb::ForwardJob::default()
             });
             let jobs: Vec<_> = jobs.collect();
-            choose(given.map(str::to_owned), &jobs).unwrap_or_else(|error| error.to_string())
+            choose(Direction::Forward, given.map(str::to_owned), &jobs)
+                .unwrap_or_else(|error| error.to_string())
         };
         assert_eq!(chosen(Some("x"), &["a"]), "x");
         assert_eq!(chosen(None, &["a"]), "a");

@@ -1,9 +1,11 @@
-//! `chronosctl forward`: writes delivered records to another Kafka cluster.
+//! `chronosctl forward` and `chronosctl pull`: the jobs that move records to and from another Kafka cluster.
 
 mod describe;
 mod jobs;
+pub(super) mod pull;
 mod run;
 mod start;
+mod worker;
 
 use std::{process::ExitCode, time::Duration};
 
@@ -56,22 +58,68 @@ pub(super) async fn run(
     format: Format,
     command: ForwardCommand,
 ) -> anyhow::Result<ExitCode> {
+    let connect = async || client(&target.admin().await?).await;
+    let direction = Direction::Forward;
     match command {
         ForwardCommand::Run(args) => run::run(target, format, args).await,
         ForwardCommand::Start(args) => start::run(&target.admin().await?, format, args).await,
         ForwardCommand::Status { job } => {
-            jobs::status(client(&target.admin().await?).await?, format, job).await
+            jobs::status(connect().await?, format, direction, job).await
         }
         ForwardCommand::Pause { job } => {
-            jobs::pause(client(&target.admin().await?).await?, format, job).await
+            let mut client = connect().await?;
+            let job = jobs::pause(&mut client, direction, job).await?;
+            start::print(&mut client, format, job).await
         }
         ForwardCommand::Resume { job } => {
-            jobs::resume(client(&target.admin().await?).await?, format, job).await
+            let mut client = connect().await?;
+            let job = jobs::resume(
+                &mut client,
+                direction,
+                job,
+                pb::ResumeForwardJobRequest::default(),
+            )
+            .await?;
+            start::print(&mut client, format, job).await
         }
-        ForwardCommand::Stop { job } => {
-            jobs::stop(client(&target.admin().await?).await?, format, job).await
+        ForwardCommand::Stop { job } => jobs::stop(connect().await?, format, direction, job).await,
+    }
+}
+
+/// The kind of a job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Direction {
+    Forward,
+    Pull,
+}
+
+impl Direction {
+    const fn command(self) -> &'static str {
+        match self {
+            Self::Forward => "forward",
+            Self::Pull => "pull",
         }
     }
+
+    /// Fails if a job is of the other kind.
+    fn check(self, job: pb::ForwardJob) -> anyhow::Result<pb::ForwardJob> {
+        let own = if pull_options(&job).is_some() {
+            Self::Pull
+        } else {
+            Self::Forward
+        };
+        anyhow::ensure!(
+            own == self,
+            "{} is a job of `chronosctl {}`",
+            job.job_id,
+            own.command()
+        );
+        Ok(job)
+    }
+}
+
+fn pull_options(job: &pb::ForwardJob) -> Option<&pb::PullOptions> {
+    job.options.as_ref()?.pull.as_ref()
 }
 
 async fn client(admin: &Endpoint) -> anyhow::Result<Client> {

@@ -7,16 +7,17 @@ use clap::Args;
 use output::Format;
 use proto::admin::v1 as pb;
 use serde::Serialize;
-use tokio::{runtime::Handle, sync::watch, task};
+use tokio::sync::watch;
 
-use super::{client, describe, get};
+use super::{
+    describe,
+    worker::{self, Work},
+};
 use crate::{
     address::{self, KAFKA_PORT},
     endpoint::Endpoint,
-    forward::{
-        self, Assignment, ClientSettings, Control, End, Guarantee, Job, Reporter, Routing,
-        Settings, Status, Stop,
-    },
+    forward::{self, Guarantee, Job, Routing, Settings},
+    job::{Assignment, ClientSettings, Control},
     kafka,
     key_value::key_value,
     stop_requests::StopRequests,
@@ -26,7 +27,6 @@ use crate::{
 
 /// The options of `chronosctl forward run`.
 #[derive(Debug, Args)]
-#[expect(clippy::struct_excessive_bools, reason = "flags")]
 pub struct RunArgs {
     /// The topics of the node [default: those of the job that --job names, with its other options]
     #[arg(required_unless_present = "job", requires = "to", value_name = "TOPIC")]
@@ -48,9 +48,7 @@ pub struct RunArgs {
     /// Forward ordinary records, too, and not only those with a delivery time
     #[arg(long, requires = "to")]
     all_records: bool,
-    /// Keep the topic and the key of each record, also if its headers name others; for the copy of a restored topic
-    #[arg(long, requires = "to")]
-    ignore_target_headers: bool,
+
     /// A setting of the target's client, for example security.protocol; may be given several times. The value is read from a file with `file:PATH`, and from an environment variable with `env:NAME`
     #[arg(short, long = "config", requires = "to", value_name = "KEY=VALUE", value_parser = key_value)]
     config: Vec<(String, String)>,
@@ -94,24 +92,35 @@ pub(super) async fn run(
     let name = args.job.clone().unwrap_or_else(|| "default".to_owned());
     let job = Job::new(&cluster_id, &name)?;
     if args.to.is_none() {
-        let worker = JobWorker {
-            // The gRPC API mostly listens on 127.0.0.1, for which no public authority signs a certificate.
-            admin: target.admin().await?.with_host_of(&bootstrap),
-            bootstrap,
-            cluster_id,
-            job,
-            progress_file: args.progress_file,
-            format,
+        let admin = worker::admin(target, &bootstrap).await?;
+        let work_of = |defined: &pb::ForwardJob| {
+            let options = defined.options.clone().unwrap_or_default();
+            let mut settings = settings(
+                &options,
+                bootstrap.clone(),
+                cluster_id.clone(),
+                job.clone(),
+                args.progress_file.clone(),
+            )?;
+            // The node says which topics match.
+            settings.topics.clear();
+            Ok(work(settings, &options, format))
         };
-        return worker.run(&mut stop).await;
+        return worker::run_job(
+            &admin,
+            (super::Direction::Forward, &name),
+            &mut stop,
+            &work_of,
+        )
+        .await;
     }
     ensure!(
         args.at_least_once || args.progress_file.is_none(),
         "--progress-file needs --at-least-once; otherwise the target stores the progress"
     );
     let options = args.options();
-    let mut settings = settings(&options, bootstrap, cluster_id, job, args.progress_file)?;
-    settings.routing.ignores_target_headers = args.ignore_target_headers;
+    let settings = settings(&options, bootstrap, cluster_id, job, args.progress_file)?;
+
     settings.check()?;
     let assignment = Assignment {
         topics: settings.topics.iter().cloned().collect(),
@@ -122,11 +131,9 @@ pub(super) async fn run(
         status: Arc::default(),
         assignment: watch::channel(assignment).1,
     };
-    let started = Started::new(&name, &settings.to, &options);
-    forward_until(
-        settings,
+    worker::run_until(
+        work(settings, &options, format),
         control,
-        (format, started),
         &mut stop,
         future::pending(),
     )
@@ -146,6 +153,7 @@ impl RunArgs {
             client_settings: self.config.iter().cloned().collect(),
             at_least_once: self.at_least_once,
             external_worker: true,
+            pull: None,
         }
     }
 }
@@ -178,7 +186,6 @@ fn settings(
         routing: Routing {
             prefix: options.topic_prefix.clone(),
             all_records: options.all_records,
-            ignores_target_headers: false,
         },
         client: ClientSettings::read(&client, |name| std::env::var(name).ok())?,
         dead_letter_topic: Some(dead_letter_topic).filter(|topic| !topic.is_empty()),
@@ -186,104 +193,14 @@ fn settings(
     })
 }
 
-/// A worker whose options the node has.
-struct JobWorker {
-    bootstrap: Endpoint,
-    admin: Endpoint,
-    cluster_id: String,
-    job: Job,
-    progress_file: Option<PathBuf>,
-    format: Format,
-}
-
-impl JobWorker {
-    /// Forwards until a stop is requested. Starts again when the options of the job change.
-    async fn run(self, stop: &mut StopRequests) -> anyhow::Result<ExitCode> {
-        let name = self.job.to_string();
-        loop {
-            match self.run_with_current_options(&name, stop).await? {
-                None => return Ok(ExitCode::SUCCESS),
-                Some(End::Changed) => {
-                    output::warn(&format!("the options of the job {name} have changed"));
-                }
-                Some(End::Deleted) => bail!(
-                    "the job {name} was deleted, or has another target; for a new target, start a worker with a new --progress-file if it has one"
-                ),
-                Some(End::Refused) => bail!(
-                    "the node refuses the reports of the job {name}; check the login in the file of --command-config, and that its user has ClusterAction on the cluster"
-                ),
-                Some(End::Replaced) => bail!("another worker has taken over the job {name}"),
-            }
-        }
-    }
-
-    async fn run_with_current_options(
-        &self,
-        name: &str,
-        stop: &mut StopRequests,
-    ) -> anyhow::Result<Option<End>> {
-        let mut client = client(&self.admin).await?;
-        let job = get(&mut client, name).await?;
-        let options = job.options.clone().unwrap_or_default();
-        let status = Arc::new(Status::of_job(&job));
-        let (mut reporter, assignment) = Reporter::new(client, job, Arc::clone(&status));
-        let settings = settings(
-            &options,
-            self.bootstrap.clone(),
-            self.cluster_id.clone(),
-            self.job.clone(),
-            self.progress_file.clone(),
-        );
-        let ended = match settings {
-            Ok(mut settings) => {
-                // The node says which topics match.
-                settings.topics.clear();
-                let control = Control {
-                    stop: Arc::default(),
-                    status,
-                    assignment,
-                };
-                let started = (self.format, Started::new(name, &settings.to, &options));
-                forward_until(settings, control, started, stop, reporter.run()).await
-            }
-            Err(error) => Err(error),
-        };
-        match &ended {
-            Ok(None) => reporter.end(String::new()).await,
-            Ok(Some(_)) => {}
-            Err(error) => reporter.end(format!("{error:#}")).await,
-        }
-        ended
-    }
-}
-
-/// Forwards until a stop is requested, or until `end` says why the worker must not go on.
-async fn forward_until(
-    settings: Settings,
-    control: Control,
-    (format, started): (Format, Started),
-    stop: &mut StopRequests,
-    end: impl Future<Output = End>,
-) -> anyhow::Result<Option<End>> {
-    let worker_stop: Arc<Stop> = Arc::clone(&control.stop);
-    let runtime = Handle::current();
-    let mut worker = task::spawn_blocking(move || {
-        forward::run(&settings, &control, &runtime, || {
+fn work(settings: Settings, options: &pb::ForwardJobOptions, format: Format) -> Work {
+    let started = Started::new(&settings.job.to_string(), &settings.to, options);
+    Box::new(move |control, runtime| {
+        forward::run(&settings, control, runtime, || {
             // A closed standard output ends the program; other failures are not possible here.
             let _ = output::row(format, &started, &started.text());
         })
-    });
-    let end = tokio::select! {
-        done = &mut worker => return done?.map(|()| None),
-        () = stop.next() => None,
-        end = end => Some(end),
-    };
-    worker_stop.request();
-    tokio::select! {
-        done = worker => done??,
-        _ = stop.interrupt.recv() => output::warn("stopped before the last transaction was committed; the next start forwards its records"),
-    }
-    Ok(end)
+    })
 }
 
 impl Started {

@@ -12,8 +12,8 @@ use super::{Client, client, describe, get, jobs};
 use crate::{
     address::{self, KAFKA_PORT},
     endpoint::Endpoint,
-    forward::{self, ClientSettings},
-    grpc,
+    forward, grpc,
+    job::ClientSettings,
     key_value::key_value,
     time::millis,
 };
@@ -76,6 +76,7 @@ impl StartArgs {
                 client_settings: self.config.into_iter().collect(),
                 at_least_once: self.at_least_once,
                 external_worker: self.external_worker,
+                pull: None,
             }),
             replace: self.replace,
         })
@@ -106,7 +107,7 @@ pub(super) async fn run(
 }
 
 /// Returns whether a job with new options still shows what the node's worker for the old ones has reported.
-fn has_old_report(job: &pb::ForwardJob, old: &pb::ForwardJob) -> bool {
+pub(super) fn has_old_report(job: &pb::ForwardJob, old: &pb::ForwardJob) -> bool {
     let is_same = match &old.worker {
         Some(_) => job.worker == old.worker,
         None => !old.problem.is_empty() && job.problem == old.problem,
@@ -131,7 +132,7 @@ pub(super) async fn print(
 }
 
 /// Asks for a job again while it lacks a report of its worker, for [`REPORT_TIMEOUT`] at most.
-async fn wait_while(
+pub(super) async fn wait_while(
     client: &mut Client,
     mut job: pb::ForwardJob,
     lacks_report: impl Fn(&pb::ForwardJob) -> bool,

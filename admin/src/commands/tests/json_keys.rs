@@ -63,8 +63,8 @@ admin/src/commands/dedup.rs: entries bytes files in_memory filter_bytes filter_r
 admin/src/commands/demo.rs: value offset due_ms arrived_ms lateness_ms
 admin/src/commands/dlq/list.rs: position state time timestamp_ms? ..letter ..content
 admin/src/commands/dlq/redrive.rs: redriven unfinished removed too_many refused skipped already_redriven
-admin/src/commands/forward/describe.rs: job topics to state records behind lag
-admin/src/commands/forward/describe.rs: job topics to state problem records behind lag_ms retained_bytes worker_host worker_process_id partitions
+admin/src/commands/forward/describe.rs: job topics from? to state records behind lag
+admin/src/commands/forward/describe.rs: job topics from? to state problem records behind lag_ms retained_bytes dead_letters? worker_host worker_process_id partitions
 admin/src/commands/forward/describe.rs: topic partition next_offset end_offset problem?
 admin/src/commands/forward/run.rs: topics to job all_records exactly_once
 admin/src/commands/group/control.rs: topic position state failed_tries until until_ms?
@@ -106,7 +106,11 @@ admin/src/commands/txn/find_hanging.rs: topic partition producer_id producer_epo
 admin/src/commands/txn/list.rs: transactional_id coordinator producer_id state
 admin/src/commands/user.rs: user mechanisms
 admin/src/commands/version.rs: program version commit rustc profile data_format kafka
-admin/src/forward/progress.rs: next_offset topic_id leader_epoch? epoch_start? last_timestamp?
+admin/src/pull/state.rs: cluster_id inbox_id topic_id job_created_ms start dead_letters goes_back drops_before drops_below partitions
+admin/src/pull/state.rs: mark sent_since earlier
+admin/src/pull/state.rs: next last own
+admin/src/pull/state.rs: offset epoch timestamp
+admin/src/job/progress.rs: next_offset topic_id leader_epoch? epoch_start? last_timestamp?
 admin/src/forward/progress.rs: worker
 admin/src/contexts.rs: current contexts
 admin/src/contexts.rs: bootstrap admin command_config

@@ -10,15 +10,14 @@ use tokio::runtime::Handle;
 use uuid::Uuid;
 
 use super::{ATTEMPT, Storage, Target};
-use crate::forward::{
-    client_settings::ClientSettings,
-    events::Events,
-    failure::Failure,
-    outage::Outage,
-    progress::{Job, Owner, Stored, TOPIC},
-    progress_file::ProgressFile,
-    progress_topic,
-    stop::Stop,
+use crate::{
+    forward::{
+        failure::Failure,
+        progress::{Job, Owner, Stored, TOPIC},
+        progress_file::ProgressFile,
+        progress_topic,
+    },
+    job::{client_settings::ClientSettings, events::Events, outage::Outage, stop::Stop},
 };
 
 /// After this time, the target aborts a transaction whose worker is gone. Until then, consumers wait for it.
@@ -90,7 +89,7 @@ impl<'a> Connection<'a> {
             .set("transactional.id", self.job.transactional_id())
             .set("transaction.timeout.ms", TRANSACTION_TIMEOUT_MS);
         let producer = self.producer(&config)?;
-        let target = Target::new(self, producer, Storage::Transactions);
+        let mut target = Target::new(self, producer, Storage::Transactions);
         // A worker that was replaced must not fence its successor, whichever error has ended its last session.
         if claim.is_stored {
             target.wait_for_answer(outage)?;
@@ -129,7 +128,7 @@ impl<'a> Connection<'a> {
         let producer = self.producer(&config)?;
         let file = ProgressFile::open(path).map_err(|e| Failure::Final(format!("{e:#}")))?;
         let stored = file.stored(self.job);
-        let target = Target::new(self, producer, Storage::File(file));
+        let mut target = Target::new(self, producer, Storage::File(file));
         target.wait_for_answer(outage)?;
         target.check_cluster()?;
         Ok((target, stored))

@@ -127,6 +127,13 @@ pub enum Command {
     ReplayJob(JobCommand),
     /// Creates or changes a forward job.
     ForwardJob(ForwardCommand),
+    /// Replaces the state of a pull job.
+    SavePullState {
+        /// See [`settings::PullOptions::state_key`].
+        key: String,
+        /// The new state.
+        state: crate::pull_state::PullState,
+    },
     /// Changes users, ACLs or quotas.
     Access(AccessCommand),
     /// Raises the level of the cluster. Only `Metadata::raise_level` proposes it.
@@ -150,6 +157,12 @@ impl Command {
     /// Returns the level from which on all nodes can apply the command.
     pub(super) fn level(&self) -> Level {
         match self {
+            Self::ForwardJob(ForwardCommand::Create { job } | ForwardCommand::Define { job })
+                if job.options.pull.is_some() =>
+            {
+                Level::PULL_JOBS
+            }
+            Self::SavePullState { .. } => Level::PULL_JOBS,
             Self::InitCluster { .. }
             | Self::RegisterBroker { .. }
             | Self::DeleteTopic { .. }
@@ -220,6 +233,7 @@ impl fmt::Display for Command {
             ),
             Self::ReplayJob(command) => write!(f, "replay job: {command}"),
             Self::ForwardJob(command) => write!(f, "forward job: {command}"),
+            Self::SavePullState { key, .. } => write!(f, "save the pull state {key}"),
             Self::Access(command) => command.fmt(f),
             Self::RaiseLevel { level, .. } => write!(f, "raise the level to {level}"),
             Self::DeclareSettings { node, .. } => write!(f, "declare the settings of node {node}"),

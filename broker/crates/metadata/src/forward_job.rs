@@ -8,7 +8,7 @@ use storage::units::{Offset, PartitionKey, TopicId};
 
 use crate::outcome::Outcome;
 
-/// A forward job: its worker writes records of this cluster to another Kafka cluster, the target.
+/// A forward job: its worker writes records of this cluster to another Kafka cluster, the target. With `options.pull`, it is a pull job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ForwardJob {
     /// The id of the job.
@@ -67,7 +67,7 @@ pub enum ForwardCommand {
     },
     /// Gives a job the options that the settings define. Creates the job if there is none.
     Define {
-        /// The job. An existing one stays paused. If the target is the same, it also keeps its creation time and its progress.
+        /// The job. An existing one stays paused. If the target, or both topics of a pull job, are the same, it also keeps its creation time and its progress.
         job: Box<ForwardJob>,
     },
     /// Pauses or resumes a job.
@@ -124,7 +124,13 @@ impl ForwardCommand {
                 let mut job = *job;
                 if let Some(known) = jobs.get(&job.id) {
                     job.is_paused = known.is_paused;
-                    if known.options.bootstrap_servers == job.options.bootstrap_servers {
+                    let identity = |options: &ForwardOptions| {
+                        options.pull.as_ref().map_or_else(
+                            || options.bootstrap_servers.clone(),
+                            settings::PullOptions::state_key,
+                        )
+                    };
+                    if identity(&known.options) == identity(&job.options) {
                         job.created_ms = known.created_ms;
                         job.progress = known.progress.clone();
                     }

@@ -12,10 +12,11 @@ use crate::{
     access::Access,
     cluster_change::Broker,
     command::Command,
-    forward_job::ForwardJob,
+    forward_job::{ForwardCommand, ForwardJob},
     internal_topics::{SHARE_GROUP_STATE, is_internal},
     level::{Level, LevelTooLow},
     outcome::Outcome,
+    pull_state::PullState,
     replay_job::ReplayJob,
     shared_settings::SharedSettings,
 };
@@ -55,9 +56,12 @@ pub struct Image {
     /// The replay jobs by id.
     #[serde(default)]
     pub replay_jobs: BTreeMap<String, Arc<ReplayJob>>,
-    /// The forward jobs by id.
+    /// The forward jobs and pull jobs by id.
     #[serde(default)]
     pub forward_jobs: BTreeMap<String, Arc<ForwardJob>>,
+    /// The states of pull jobs, by [`settings::PullOptions::state_key`].
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub pull_states: BTreeMap<String, Arc<PullState>>,
     /// The users, ACLs and quotas.
     #[serde(default, skip_serializing_if = "Access::is_unused")]
     pub access: Arc<Access>,
@@ -149,10 +153,34 @@ impl Image {
         self
     }
 
+    /// Changes a forward or pull job, and removes the states that have neither a job nor a topic.
+    fn change_job(&mut self, command: ForwardCommand) -> Outcome {
+        let jobs = self
+            .forward_jobs
+            .values()
+            .filter_map(|job| job.options.pull.as_ref());
+        let used: Vec<_> = jobs.map(settings::PullOptions::state_key).collect();
+        self.pull_states.retain(|key, _| {
+            used.contains(key)
+                || key
+                    .split_once('/')
+                    .is_some_and(|(topic, _)| self.topics.contains_key(topic))
+        });
+        command.apply(&mut self.forward_jobs)
+    }
+
     /// Fails if the level of the cluster does not allow a command.
     pub(super) fn check_level(&self, command: &Command) -> Result<(), LevelTooLow> {
         if matches!(command, Command::CreateShareStateTopic { .. }) {
             return self.allow_share_groups();
+        }
+        if !self.has_members()
+            && matches!(
+                command,
+                Command::ForwardJob(_) | Command::SavePullState { .. }
+            )
+        {
+            return Ok(());
         }
         self.level
             .require(command.level(), format_args!("the change '{command}'"))
@@ -304,7 +332,8 @@ impl Image {
             }
             Command::ChangeCluster(change) => change.apply(self),
             Command::ReplayJob(command) => command.apply(&mut self.replay_jobs),
-            Command::ForwardJob(command) => command.apply(&mut self.forward_jobs),
+            Command::ForwardJob(command) => self.change_job(command),
+            Command::SavePullState { key, state } => state.apply(key, &mut self.pull_states),
             Command::Access(command) => command.apply(Arc::make_mut(&mut self.access)),
             Command::RaiseLevel { level, settings } => self.raise_level(level, settings),
             Command::DeclareSettings { node, settings } => self.declare_settings(node, settings),

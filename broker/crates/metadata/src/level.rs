@@ -58,6 +58,8 @@ impl Level {
     pub const TIMED_IDS: Self = Self(3);
     /// The controller calls the nodes for backups.
     pub const BACKUPS: Self = Self(3);
+    /// The metadata has pull jobs and their states.
+    pub const PULL_JOBS: Self = Self(3);
     /// The level of this release.
     pub const LATEST: Self = Self::COPIED_HEADERS;
 

@@ -26,6 +26,7 @@ mod outcome;
 pub mod peers;
 mod producer_ids;
 mod proposing;
+mod pull_state;
 mod quorum;
 mod raft;
 mod replay_job;
@@ -48,6 +49,7 @@ pub use internal_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE
 pub use membership::Members;
 pub use outcome::Outcome;
 pub use producer_ids::ProducerIds;
+pub use pull_state::PullState;
 pub use quorum::{Quorum, QuorumReplica};
 pub use raft::{stopped::StoppedMetadata, types::RaftNode};
 pub use replay_job::{JobCommand, JobDeliver, JobProgress, JobSpan, JobSpec, JobState, ReplayJob};

@@ -279,6 +279,7 @@ impl World {
             aliases: [].into(),
             arrival: kafka_compat::record_headers::Arrival::at(now.0),
             max_delay_ms: 3_660 * DAY,
+            holds_overdue: false,
             is_upgraded: true,
             schedules: Some(records::ScheduleRules {
                 zones: recurrence::Zones::bundled(),

@@ -37,6 +37,8 @@ pub struct Config {
     pub backup: BackupConfig,
     /// `forward.*`
     pub forward: ForwardConfig,
+    /// The job that `pull.*` defines: its id and its options.
+    pub pull_job: Option<(String, crate::ForwardOptions)>,
     /// `group.*`, `offset.*`, `offsets.*`
     pub groups: GroupConfig,
     /// `transaction.*`, `transactional.*`
@@ -150,6 +152,7 @@ impl Config {
             transactions: TransactionConfig::read(l)?,
             cleaner: CleanerConfig::read(l)?,
             forward: ForwardConfig::read(l)?,
+            pull_job: crate::pull::job(l)?,
             cluster: ClusterConfig::read(l)?,
             rack: Some(l.text("broker.rack").to_owned()).filter(|rack| !rack.is_empty()),
             copy_rates: CopyRates::read(l)?,

@@ -48,6 +48,7 @@ fn job(l: &Loaded) -> Result<Option<(String, ForwardOptions)>, ConfigError> {
         client_settings: client_settings(l.text(CLIENT)),
         at_least_once: l.flag("forward.at.least.once")?,
         external_worker: false,
+        pull: None,
     };
     // Secrets must not get into the settings that the node shows, even if they define no job.
     options
@@ -84,7 +85,7 @@ fn job(l: &Loaded) -> Result<Option<(String, ForwardOptions)>, ConfigError> {
     Ok(Some((id.to_owned(), options)))
 }
 
-fn list(text: &str) -> Vec<String> {
+pub(super) fn list(text: &str) -> Vec<String> {
     let items = text.split([',', ' ']).map(str::trim);
     items
         .filter(|item| !item.is_empty())
@@ -99,7 +100,7 @@ fn is_client_setting(text: &str) -> bool {
 
 /// Parses `KEY=VALUE`, separated by commas. A part that does not begin with the name of a setting belongs to the value before it, as in
 /// `debug=broker,security`.
-fn client_settings(text: &str) -> BTreeMap<String, String> {
+pub(super) fn client_settings(text: &str) -> BTreeMap<String, String> {
     let mut settings: Vec<(String, String)> = Vec::new();
     for part in text.split(',') {
         let pair = part.split_once('=');
@@ -119,25 +120,28 @@ fn client_settings(text: &str) -> BTreeMap<String, String> {
     settings.into_iter().collect()
 }
 
-/// Returns the part of `forward.client` that a setting is: all of it, or one such as `forward.client.sasl.mechanism`. Returns `None` for other
-/// settings.
-pub(super) fn client_part(name: &str, value: &str) -> Option<String> {
-    match name.strip_prefix(CLIENT)? {
-        "" => Some(value.to_owned()),
-        rest => Some(format!("{}={value}", rest.strip_prefix('.')?)),
+/// Returns the list of client settings that a setting belongs to, and its part: all of it, or one such as `forward.client.sasl.mechanism`.
+pub(super) fn client_part(name: &str, value: &str) -> Option<(&'static str, String)> {
+    let list = [CLIENT, "pull.client"]
+        .into_iter()
+        .find(|list| name.starts_with(list))?;
+    match name.strip_prefix(list)? {
+        "" => Some((list, value.to_owned())),
+        rest => Some((list, format!("{}={value}", rest.strip_prefix('.')?))),
     }
 }
 
-/// Returns the part of `forward.client` for an environment variable such as `CHRONOS_FORWARD_CLIENT_SASL_MECHANISM`. A secret stays in the
+/// Returns the [`client_part`] for an environment variable such as `CHRONOS_FORWARD_CLIENT_SASL_MECHANISM`. A secret stays in the
 /// variable, where the worker reads it.
-pub(super) fn client_part_of_env(variable: &str, value: &str) -> Option<String> {
-    let name = variable.strip_prefix("CHRONOS_FORWARD_CLIENT_")?;
+pub(super) fn client_part_of_env(variable: &str, value: &str) -> Option<(&'static str, String)> {
+    let name = variable.strip_prefix("CHRONOS_")?;
     let name = name.to_ascii_lowercase().replace('_', ".");
-    Some(if is_secret(&name) && !is_reference(value) {
-        format!("{name}=env:{variable}")
+    let (_, of_client) = name.split_once(".client.")?;
+    if is_secret(of_client) && !is_reference(value) {
+        client_part(&name, &format!("env:{variable}"))
     } else {
-        format!("{name}={value}")
-    })
+        client_part(&name, value)
+    }
 }
 
 #[cfg(test)]

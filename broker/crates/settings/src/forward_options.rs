@@ -1,4 +1,4 @@
-//! The options of forward jobs, and their checks. The metadata stores the options, so the names of their fields must not change.
+//! The options of forward jobs and pull jobs, and their checks. The metadata stores the options, so the names of their fields must not change.
 
 use std::collections::BTreeMap;
 
@@ -100,7 +100,9 @@ impl ForwardOptions {
     pub fn check(&self) -> Result<(), InvalidOption> {
         let invalid = |field| move |why| InvalidOption { field, why };
         let topics = invalid("topics");
-        if !(1..=LIST_MAX).contains(&self.topics.len()) {
+        if let Some(pull) = &self.pull {
+            pull.check(self)?;
+        } else if !(1..=LIST_MAX).contains(&self.topics.len()) {
             return Err(topics(format!(
                 "name 1 to {LIST_MAX} topics, or a pattern with *"
             )));
@@ -163,6 +165,121 @@ pub struct ForwardOptions {
     pub at_least_once: bool,
     /// Whether the worker runs elsewhere, so that the node does not start it.
     pub external_worker: bool,
+    /// The options of a pull job, which reads the other cluster instead, and has no `topics`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pull: Option<PullOptions>,
+}
+
+/// The end and the beginning of a log, as ListOffsets names them.
+pub(crate) const LATEST: i64 = -1;
+pub(crate) const EARLIEST: i64 = -2;
+
+/// The options that only a pull job has.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PullOptions {
+    /// The topic of the other cluster.
+    pub inbox: String,
+    /// The topic of this cluster.
+    pub topic: String,
+    /// Whether a forward job writes the topic to the other cluster.
+    pub back: bool,
+    /// Where the job begins, as a timestamp of ListOffsets.
+    pub start: Option<i64>,
+    /// Whether records that were due before the start are dropped; `None` if the user has not decided.
+    pub drops_overdue: Option<bool>,
+    /// Whether the record key is the schedule key.
+    pub key_is_schedule_key: bool,
+}
+
+impl PullOptions {
+    /// Returns the key of the job's state. The next job with these topics continues with it.
+    pub fn state_key(&self) -> String {
+        format!("{}/{}", self.topic, self.inbox)
+    }
+
+    /// Returns the id of the forward job for `back`.
+    pub fn back_id(&self) -> String {
+        format!("{}.back", self.topic)
+    }
+
+    fn check(&self, job: &ForwardOptions) -> Result<(), InvalidOption> {
+        const NAME: &str = "is not a topic name: use up to 249 letters, digits, '.', '_' and '-', without __ at the beginning";
+        let is_topic = |name: &str| {
+            (1..=249).contains(&name.len())
+                && name.chars().all(is_name_char)
+                && !name.starts_with("__")
+        };
+        let (field, why) = if self.inbox.is_empty() || self.inbox.contains(',') {
+            ("pull.inbox", "a job needs exactly one inbox")
+        } else if self.topic.starts_with("dlq.pull.") {
+            ("pull.topic", "is the name of a topic for dead letters")
+        } else if !is_topic(&self.inbox) {
+            ("pull.inbox", NAME)
+        } else if !is_topic(&self.topic) {
+            ("pull.topic", NAME)
+        } else if self.back && self.topic == self.inbox {
+            (
+                "pull.back",
+                "would write the records to the inbox again; name another topic with --into or pull.topic",
+            )
+        } else if self.back && !ForwardOptions::is_job_id(&self.back_id()) {
+            ("pull.back", "needs a topic name of up to 95 characters")
+        } else if self.start.is_some_and(|start| start < EARLIEST) {
+            ("pull.start", "is not a valid time")
+        } else if self.start.is_some_and(|start| start != LATEST) && self.drops_overdue.is_none() {
+            (
+                "pull.overdue",
+                "old records may be overdue; choose deliver or drop with --overdue or pull.overdue",
+            )
+        } else if (ForwardOptions {
+            pull: None,
+            ..job.clone()
+        }) != job.connection()
+        {
+            (
+                "pull",
+                "excludes the topics and other options of a forward job",
+            )
+        } else {
+            return Ok(());
+        };
+        Err(InvalidOption {
+            field,
+            why: why.into(),
+        })
+    }
+}
+
+impl ForwardOptions {
+    fn connection(&self) -> Self {
+        Self {
+            bootstrap_servers: self.bootstrap_servers.clone(),
+            client_settings: self.client_settings.clone(),
+            external_worker: self.external_worker,
+            ..Self::default()
+        }
+    }
+
+    /// Returns the id and the options of the forward job that a pull job needs.
+    pub fn back_job(&self) -> Option<(String, Self)> {
+        let pull = self.pull.as_ref().filter(|pull| pull.back)?;
+        let options = Self {
+            topics: vec![pull.topic.clone()],
+            all_records: true,
+            dead_letter_topic: format!("dlq.{}", pull.back_id()),
+            ..self.connection()
+        };
+        Some((pull.back_id(), options))
+    }
+
+    /// Returns the word for the job in commands and settings.
+    pub fn direction(&self) -> &'static str {
+        if self.pull.is_some() {
+            "pull"
+        } else {
+            "forward"
+        }
+    }
 }
 
 #[cfg(test)]

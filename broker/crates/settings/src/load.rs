@@ -183,8 +183,8 @@ impl Loaded {
             }
             if let Some(key) = env_key(name) {
                 self.put(&key, value.clone(), Layer::Env)?;
-            } else if let Some(part) = client_part_of_env(name, value.trim()) {
-                self.add_client_part(&part, Layer::Env);
+            } else if let Some((list, part)) = client_part_of_env(name, value.trim()) {
+                self.add_client_part(list, &part, Layer::Env);
             }
         }
         for text in set {
@@ -204,10 +204,10 @@ impl Loaded {
         warnings
     }
 
-    /// Adds a part to the list `forward.client`. Each layer has the parts of the earlier ones, too, so that a secret from the environment
+    /// Adds a part to a list such as `forward.client`. Each layer has the parts of the earlier ones, too, so that a secret from the environment
     /// completes the file.
-    fn add_client_part(&mut self, part: &str, layer: Layer) {
-        let layers = self.0.entry("forward.client".into()).or_default();
+    fn add_client_part(&mut self, list: &str, part: &str, layer: Layer) {
+        let layers = self.0.entry(list.into()).or_default();
         let before = layers.last().map_or("", |(value, _)| value.as_str());
         let value = [before, part]
             .into_iter()
@@ -232,8 +232,8 @@ impl Loaded {
         value: String,
         layer: Layer,
     ) -> Result<(), ConfigError> {
-        if let Some(part) = client_part(name, &value) {
-            self.add_client_part(&part, layer);
+        if let Some((list, part)) = client_part(name, &value) {
+            self.add_client_part(list, &part, layer);
             return Ok(());
         }
         if let Some(why) = replacement(name) {

@@ -6,7 +6,7 @@ use crate::{
 };
 
 /// Names of settings in other programs and earlier releases of Kafka.
-const OTHER_NAMES: [(&str, &str); 12] = [
+const OTHER_NAMES: [(&str, &str); 14] = [
     ("listen", "listeners"),
     ("port", "listeners"),
     ("host", "listeners"),
@@ -19,6 +19,8 @@ const OTHER_NAMES: [(&str, &str); 12] = [
     ("advertised.port", "advertised.listeners"),
     ("data.dir", "log.dirs"),
     ("data.dirs", "log.dirs"),
+    ("pull.into", "pull.topic"),
+    ("pull.from", "pull.bootstrap.servers"),
 ];
 
 /// The beginnings of Kafka's names for its controller, threads, buffers, plugins and copies of logs. This broker needs none of them.

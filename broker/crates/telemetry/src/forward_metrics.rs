@@ -1,4 +1,4 @@
-//! Metrics of forward jobs.
+//! Metrics of forward jobs and pull jobs.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -21,6 +21,8 @@ pub struct ForwardFacts {
 pub struct ForwardJobFacts {
     /// The id of the job.
     pub id: String,
+    /// Whether it is a pull job.
+    pub is_pull: bool,
     /// When the job was created, in milliseconds of wall time.
     pub created_ms: i64,
     /// The number of forwarded records.
@@ -46,6 +48,9 @@ pub(super) struct ForwardMetrics {
     problems: IntGaugeVec,
     retained_bytes: IntGaugeVec,
     retention: Gauge,
+    pull_behind: IntGaugeVec,
+    pull_lag: GaugeVec,
+    pull_problems: IntGaugeVec,
     /// The records of each job that the counters include.
     counted: Mutex<HashMap<(String, i64), u64>>,
 }
@@ -82,6 +87,21 @@ impl ForwardMetrics {
                 "chronos_forward_retention_seconds",
                 "The setting forward.retention.ms: older records are removed even if they are not forwarded. 0 if there is no limit.",
             )?,
+            pull_behind: r.gauges(
+                "chronos_pull_behind_records",
+                "Offsets of the inbox that a pull job has not pulled yet. In a cluster, only the controller counts them.",
+                &["pull_job"],
+            )?,
+            pull_lag: r.floats(
+                "chronos_pull_lag_seconds",
+                "Time since a pull job last had all records of its inbox, or since the start of its worker.",
+                &["pull_job"],
+            )?,
+            pull_problems: r.gauges(
+                "chronos_pull_problems",
+                "Reasons why a pull job or some of its partitions wait.",
+                &["pull_job"],
+            )?,
             counted: Mutex::default(),
         })
     }
@@ -89,19 +109,33 @@ impl ForwardMetrics {
     pub(super) fn update(&self, facts: &ForwardFacts, started_ms: i64) {
         let to_i64 = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
         self.retention.set(seconds(facts.retention_ms.unwrap_or(0)));
-        for gauges in [&self.behind, &self.problems, &self.retained_bytes] {
+        for gauges in [
+            &self.behind,
+            &self.problems,
+            &self.retained_bytes,
+            &self.pull_behind,
+            &self.pull_problems,
+        ] {
             gauges.reset();
         }
         self.lag.reset();
+        self.pull_lag.reset();
         let mut counted = self.counted.lock();
         for job in &facts.jobs {
             let label = [job.id.as_str()];
-            self.behind.with_label_values(&label).set(job.behind);
-            self.lag
+            let (behind, lag, problems) = if job.is_pull {
+                (&self.pull_behind, &self.pull_lag, &self.pull_problems)
+            } else {
+                (&self.behind, &self.lag, &self.problems)
+            };
+            behind.with_label_values(&label).set(job.behind);
+            lag.with_label_values(&label).set(job.lag.as_secs_f64());
+            problems
                 .with_label_values(&label)
-                .set(job.lag.as_secs_f64());
-            let problems = i64::try_from(job.problems).unwrap_or(i64::MAX);
-            self.problems.with_label_values(&label).set(problems);
+                .set(to_i64(job.problems as u64));
+            if job.is_pull {
+                continue;
+            }
             self.retained_bytes
                 .with_label_values(&label)
                 .set(to_i64(job.retained_bytes));

@@ -293,6 +293,7 @@ fn rules(
             delay_start_ms: request.broker.wait_start().0,
         },
         is_upgraded: request.is_upgraded,
+        holds_overdue: settings.backup.restore_pending,
         schedules: Some(ScheduleRules {
             zones: config.zones.clone(),
             checked_partition: (config.checks_partition)

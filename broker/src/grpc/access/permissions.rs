@@ -120,7 +120,7 @@ impl Needs {
             ("ClusterService", method) => of_cluster(call, method),
             ("DedupService", method) => of_message_ids(call, method),
             ("DeliveryService", method) => of_delivery(call, method),
-            ("ForwardService", method) => of_forward_jobs(call, method),
+            ("ForwardService" | "PullService", method) => of_forward_jobs(call, method),
             ("GroupService", method) => of_groups(call, method),
             ("MaintenanceService", method) => of_maintenance(call, method),
             ("ReplayService", method) => of_replay(call, method, image, caller),
@@ -332,7 +332,7 @@ fn of_forward_jobs(call: &Call, method: &str) -> Row {
         "PauseForwardJob" => alters_cluster::<pb::PauseForwardJobRequest>(call),
         "ResumeForwardJob" => alters_cluster::<pb::ResumeForwardJobRequest>(call),
         "DeleteForwardJob" => alters_cluster::<pb::DeleteForwardJobRequest>(call),
-        "ReportForwardProgress" => fixed(cluster(ClusterAction)),
+        "ReportForwardProgress" | "GetPullState" | "SavePullState" => fixed(cluster(ClusterAction)),
         _ => None,
     }
 }

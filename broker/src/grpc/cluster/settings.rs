@@ -33,6 +33,16 @@ pub(super) async fn update(
         .deliveries_paused
         .map(|is_paused| (DELIVERIES_PAUSED, is_paused.then_some("true")));
     let restore = (request.deliveries_paused == Some(false)).then_some((RESTORE_PENDING, None));
+    if restore.is_some()
+        && !request.force
+        && broker.config.get().backup.restore_pending
+        && let Some(job) = broker.forward_jobs.pull_job_behind()
+    {
+        let why = format!(
+            "the pull job {job} has not caught up, so cancelled records could be delivered; chronosctl pull status shows why, and --force does not wait"
+        );
+        return Err(status(Code::FailedPrecondition, "PULL_JOB_BEHIND", why));
+    }
     let changes: Vec<_> = rate.into_iter().chain(paused).chain(restore).collect();
     if broker.member.is_some() {
         operations::member(broker).await?;

@@ -83,6 +83,13 @@ impl Cluster {
     }
 
     async fn add_leaders(&self, job: &mut pb::ForwardJob, controller: i32) {
+        if job
+            .options
+            .as_ref()
+            .is_some_and(|options| options.pull.is_some())
+        {
+            return;
+        }
         let image = self.image();
         self.name_leader(job, controller, &image);
         let (leaders, _) = all_leaders(&image);

@@ -84,7 +84,8 @@ fn route(method: &str) -> Option<Route> {
         "PauseForwardJob" => by!(forward_jobs::<pb::PauseForwardJobResponse>),
         "ResumeForwardJob" => by!(forward_jobs::<pb::ResumeForwardJobResponse>),
         "ReportForwardProgress" => by!(report_forward_progress),
-        "DeleteForwardJob" | "GetBackup" | "CreateBackupPoint" => by!(relay_to_controller),
+        "DeleteForwardJob" | "GetPullState" | "SavePullState" | "GetBackup"
+        | "CreateBackupPoint" => by!(relay_to_controller),
 
         "FinishUpgrade" => by!(finish_upgrade),
         // These need only the metadata, ask other nodes by themselves, or are about the node that is called.

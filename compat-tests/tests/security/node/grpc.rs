@@ -28,7 +28,10 @@ const ROWS: &[(&[&str], &str)] = &[
         &["alter --cluster"],
         "ReplicateTopics MovePartition Rebalance CancelReassignments DrainNode RemoveNode FinishUpgrade CreateForwardJob PauseForwardJob ResumeForwardJob DeleteForwardJob CreateSupportBundle AdvanceClock CreateBackupPoint",
     ),
-    (&["cluster-action --cluster"], "ReportForwardProgress"),
+    (
+        &["cluster-action --cluster"],
+        "ReportForwardProgress GetPullState SavePullState",
+    ),
     (&["describe-configs --cluster"], "GetConfig ListLogLevels"),
     (
         &["alter-configs --cluster"],

@@ -47,7 +47,8 @@ pub(super) fn of_single_node(
         Arc::make_mut(topic).partitions.fill(alone.clone());
     }
     for job in image.forward_jobs.values_mut() {
-        Arc::make_mut(job).is_paused = true;
+        // A pull job must read the cancels since the point before anything is delivered.
+        Arc::make_mut(job).is_paused |= restore == Restore::Drill || job.options.pull.is_none();
     }
     for job in image
         .replay_jobs
@@ -77,10 +78,19 @@ pub(super) fn of_single_node(
         .filter(|(name, value)| own.get(*name) != Some(value));
     differing.extend(lacking.map(|(name, value)| (name.clone(), value.clone())));
     // The node would remove the job.
-    let defined = image
-        .forward_jobs
-        .values()
-        .find(|job| job.in_settings && config.forward.job.is_none());
-    differing.extend(defined.map(|job| ("forward.topics".into(), job.options.topics.join(","))));
+    let defined = image.forward_jobs.values().filter(|job| job.in_settings);
+    differing.extend(defined.filter_map(|job| {
+        match &job.options.pull {
+            Some(pull) => config
+                .pull_job
+                .is_none()
+                .then(|| ("pull.inbox".into(), pull.inbox.clone())),
+            None => config
+                .forward
+                .job
+                .is_none()
+                .then(|| ("forward.topics".into(), job.options.topics.join(","))),
+        }
+    }));
     (image.restored(), differing)
 }

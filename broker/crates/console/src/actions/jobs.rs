@@ -174,14 +174,17 @@ pub(super) async fn change_forward(visit: &Visit) -> Result<Plan> {
         "resume" => false,
         _ => return Err(Error::invalid("change: allowed values: pause, resume")),
     };
-    let (name, button) = if pauses {
-        ("forward pause", "Pause the job")
-    } else {
-        ("forward resume", "Resume the job")
+    let is_pull = job.options.is_some_and(|options| options.pull.is_some());
+    let (name, button) = match (is_pull, pauses) {
+        (false, true) => ("forward pause", "Pause the job"),
+        (false, false) => ("forward resume", "Resume the job"),
+        (true, true) => ("pull pause", "Pause the job"),
+        (true, false) => ("pull resume", "Resume the job"),
     };
     let summary = html! {
-        p { "The job " strong { (job_id) } " has up to " (counted(job.behind, "record")) " to forward." }
-        p { "During a pause, the node keeps its records up to " code { "forward.retention.ms" } " and " code { "forward.retention.bytes" } "." }
+        p { "The job " strong { (job_id) } " has up to " (counted(job.behind, "record")) @if is_pull { " to pull." } @else { " to forward." } }
+        @if is_pull { p { "During a pause, held records are delivered although their cancels wait in the inbox." } }
+        @else { p { "During a pause, the node keeps its records up to " code { "forward.retention.ms" } " and " code { "forward.retention.bytes" } "." } }
     };
     Ok(Plan::new(
         summary,
@@ -194,7 +197,10 @@ pub(super) async fn change_forward(visit: &Visit) -> Result<Plan> {
                     .await?;
             } else {
                 client
-                    .resume_forward_job(pb::ResumeForwardJobRequest { job_id })
+                    .resume_forward_job(pb::ResumeForwardJobRequest {
+                        job_id,
+                        ..Default::default()
+                    })
                     .await?;
             }
             Ok(Done::new(if pauses {

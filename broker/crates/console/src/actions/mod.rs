@@ -126,7 +126,12 @@ pub(crate) fn find(path: &str) -> Option<Action> {
             jobs::replay
         ),
         "replay-job" => action!(Jobs, "Change a replay job", None, jobs::change_replay),
-        "forward-job" => action!(Jobs, "Change a forward job", None, jobs::change_forward),
+        "forward-job" => action!(
+            Jobs,
+            "Change a forward or pull job",
+            None,
+            jobs::change_forward
+        ),
         _ => return None,
     })
 }

@@ -1,4 +1,4 @@
-//! Replay jobs and forward jobs.
+//! Replay jobs, forward jobs and pull jobs.
 
 use maud::{Markup, html};
 use output::time::spoken;
@@ -18,10 +18,15 @@ use crate::{
 };
 
 pub(super) async fn page(visit: &Visit) -> Result<Page> {
-    let (replays, forwards) = futures::join!(replay_jobs(visit), forward_jobs(visit));
+    let (replays, forwards, pulls) = futures::join!(
+        replay_jobs(visit),
+        forward_jobs(visit, false),
+        forward_jobs(visit, true)
+    );
     let body = html! {
         (card("replays", "Replay jobs", &html! {}, replays))
         (card("forwards", "Forward jobs", &html! {}, forwards))
+        (card("pulls", "Pull jobs", &html! {}, pulls))
     };
     let start = parts::action(visit, "primary", "Start a replay", Link::to("replay"));
     Ok(Page::new(Section::Jobs, "Jobs", body)
@@ -84,9 +89,17 @@ fn change_link(visit: &Visit, path: &str, job: &str, change: &str) -> Markup {
     )
 }
 
-async fn forward_jobs(visit: &Visit) -> Result<Markup> {
+async fn forward_jobs(visit: &Visit, pull: bool) -> Result<Markup> {
     // A cluster has no more jobs than one page.
-    let request = pb::ListForwardJobsRequest::default();
+    let request = pb::ListForwardJobsRequest {
+        pull,
+        ..Default::default()
+    };
+    let (word, effect) = if pull {
+        ("pull", " takes records from")
+    } else {
+        ("forward", " writes delivered records to")
+    };
     let jobs = visit
         .api
         .forward()
@@ -95,12 +108,13 @@ async fn forward_jobs(visit: &Visit) -> Result<Markup> {
         .into_inner()
         .jobs;
     if jobs.is_empty() {
-        let next = html! { code { "chronosctl forward start" } " writes delivered records to another Kafka cluster." };
-        return Ok(parts::empty("There is no forward job.", &next));
+        let next =
+            html! { code { "chronosctl " (word) " start" } (effect) " another Kafka cluster." };
+        return Ok(parts::empty(&format!("There is no {word} job."), &next));
     }
     let rows = html! { @for job in &jobs { (forward_row(visit, job)) } };
     Ok(table(
-        "Table of forward jobs",
+        &format!("Table of {word} jobs"),
         &["Job", "Topics", "State", "#Records", "#Behind", "#Actions"],
         &rows,
     ))
@@ -114,7 +128,10 @@ fn forward_row(visit: &Visit, job: &pb::ForwardJob) -> Markup {
         .chain(job.partitions.iter().map(|partition| &partition.problem));
     html! { tr {
         td.wrap { (job.job_id) }
-        td.wrap { (name(&options.topics.join(", "))) " → " (name(&options.bootstrap_servers)) }
+        td.wrap {
+            @if let Some(pull) = &options.pull { (name(&pull.inbox)) " at " (name(&options.bootstrap_servers)) " → " (name(&pull.topic)) }
+            @else { (name(&options.topics.join(", "))) " → " (name(&options.bootstrap_servers)) }
+        }
         td.wrap {
             @if is_paused { (badge(Tone::Warning, "paused")) }
             @else if let Some(problem) = problems.find(|problem| !problem.is_empty()) { (badge(Tone::Bad, "waits")) " " (sentence(problem)) }

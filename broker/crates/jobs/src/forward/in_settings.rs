@@ -17,24 +17,31 @@ use super::{ForwardJobs, topics::matches_any};
 /// The interval at which the settings are compared. Clients can change settings, too, and nothing reports that.
 const INTERVAL: Duration = Duration::from_secs(2);
 
-/// The part of a node's report that names the forward job in its settings.
+/// The part of a node's report that names the jobs in its settings.
 #[derive(Default, Deserialize)]
 struct DefinedJob {
     forward_job: Option<String>,
+    pull_job: Option<String>,
 }
 
 impl ForwardJobs {
-    /// Makes the jobs in the metadata match the settings. Never returns.
-    pub(super) async fn follow_settings(&self) {
+    /// Makes the jobs of a direction in the metadata match the settings. Never returns.
+    pub(super) async fn follow_settings(&self, direction: &str) {
         let mut reloads = self.config.reloads();
         let mut followed = None;
         loop {
-            let defined = self.config.get().forward.job.clone();
-            let changes = self.changes(defined.as_ref(), followed != defined).await;
+            let defined = if direction == "pull" {
+                self.config.get().pull_job.clone()
+            } else {
+                self.config.get().forward.job.clone()
+            };
+            let changes = self
+                .changes(direction, defined.as_ref(), followed != defined)
+                .await;
             followed = defined;
             for change in changes {
                 if let Err(error) = self.propose("", change).await {
-                    warn!(%error, "cannot apply the settings forward.*; trying again");
+                    warn!(%error, "cannot apply the settings {direction}.*; trying again");
                     followed = None;
                 }
             }
@@ -45,6 +52,7 @@ impl ForwardJobs {
     /// Returns the changes of the metadata. `is_new` says whether this node has started, or its settings have changed.
     async fn changes(
         &self,
+        direction: &str,
         defined: Option<&(String, ForwardOptions)>,
         is_new: bool,
     ) -> Vec<ForwardCommand> {
@@ -56,11 +64,21 @@ impl ForwardJobs {
         };
         let mut changes = Vec::new();
         for job in image.forward_jobs.values() {
-            if job.in_settings && is_own(job) && defined.is_none_or(|(id, _)| *id != job.id) {
+            if job.options.direction() == direction
+                && job.in_settings
+                && is_own(job)
+                && defined.is_none_or(|(id, _)| *id != job.id)
+            {
                 changes.extend(self.give_up(job, &image).await);
             }
         }
         if let Some((id, options)) = defined.cloned() {
+            if let Err(error) = self.check_fit(&id, &options) {
+                if is_new {
+                    error!(job = id, %error, "the settings {direction}.* are not applied yet");
+                }
+                return changes;
+            }
             let known = image.forward_jobs.get(&id);
             let is_dropped = |topic: &String| !matches_any(&options.topics, topic);
             if known
@@ -99,9 +117,12 @@ impl ForwardJobs {
         .await;
         let mut nodes = others.iter().zip(&reports);
         let heir = nodes.find(|(_, report)| {
-            report
-                .as_ref()
-                .is_ok_and(|report| report.forward_job.as_ref() == Some(&job.id))
+            report.as_ref().is_ok_and(|report| {
+                [&report.forward_job, &report.pull_job]
+                    .into_iter()
+                    .flatten()
+                    .any(|id| *id == job.id)
+            })
         });
         if let Some((node, _)) = heir {
             let job = Box::new(ForwardJob {
@@ -113,7 +134,8 @@ impl ForwardJobs {
         reports.iter().all(Result::is_ok).then(|| {
             info!(
                 job = job.id,
-                "no node has this forward job in its settings any more; removing it"
+                "no node has this {} job in its settings any more; removing it",
+                job.options.direction()
             );
             ForwardCommand::Remove { id: job.id.clone() }
         })

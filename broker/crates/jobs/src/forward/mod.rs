@@ -8,10 +8,14 @@
 //! The node does not link a Kafka client: only the worker writes to the target, where it also finds its progress. The node knows the progress
 //! from the worker's reports. It needs it to keep records that are not forwarded yet. In a cluster, the controller runs the workers and saves the
 //! progress, and each node gets the reports.
+//!
+//! A pull job is a job of the same list, whose worker reads the other cluster. `pull.rs` stores its progress.
 
+mod conflicts;
 mod in_settings;
 mod process;
 mod progress;
+mod pull;
 mod stalls;
 mod status;
 mod supervisor;
@@ -49,16 +53,23 @@ pub enum ForwardError {
     )]
     Exists(String),
     /// There is no job with this id.
-    #[error("there is no forward job {0}")]
+    #[error("there is no job {0}")]
     NotFound(String),
     /// The highest number of jobs is reached.
     #[error("there are {JOBS_MAX} forward jobs; stop some of them")]
     TooMany,
     /// The settings of the node define the job.
-    #[error(
-        "the settings of the node define the job {0}; remove forward.topics and forward.bootstrap.servers there, or pause it"
-    )]
-    InSettings(String),
+    #[error("the settings of the node define the job {0}; remove {1} there, or pause it")]
+    InSettings(String, &'static str),
+    /// The job does not fit the other jobs.
+    #[error("{0}")]
+    Conflict(String),
+    /// The state of a pull job has another version.
+    #[error("an operator or a worker has just changed the state of the job; try again")]
+    StateChanged,
+    /// Pulled records are not on the disk.
+    #[error("a partition of the job cannot be synced; see chronosctl cluster health")]
+    Unsynced,
     /// Another worker has started for the job.
     #[error("another worker has started for the job {0}")]
     Replaced(String),
@@ -67,7 +78,17 @@ pub enum ForwardError {
     Metadata(#[from] MetadataError),
 }
 
-/// All forward jobs of a node. All clones share the same state.
+/// Fails if the settings define a job.
+fn check_changeable(job: &ForwardJob) -> Result<(), ForwardError> {
+    let keys = match job.options.pull {
+        _ if !job.in_settings => return Ok(()),
+        Some(_) => "pull.inbox and pull.bootstrap.servers",
+        None => "forward.topics and forward.bootstrap.servers",
+    };
+    Err(ForwardError::InSettings(job.id.clone(), keys))
+}
+
+/// All forward jobs and pull jobs of a node. All clones share the same state.
 #[derive(Clone, Debug)]
 pub struct ForwardJobs {
     metadata: Metadata,
@@ -141,6 +162,11 @@ impl ForwardJobs {
         if !self.runs_workers() {
             status.problem.clear();
         }
+        if let Some(pull) = &live.pull
+            && self.runs_workers()
+        {
+            status.add_pull(pull);
+        }
         // Time in which the job is known to wait does not count.
         let is_explained = job.is_paused || live.worker().is_none() || !live.problem.is_empty();
         let mut stalls = self.stalls.lock();
@@ -170,6 +196,7 @@ impl ForwardJobs {
         options: ForwardOptions,
         replace: bool,
     ) -> Result<Arc<ForwardJob>, ForwardError> {
+        self.check_fit(id, &options)?;
         let known = |job: Arc<ForwardJob>| {
             if job.options == options {
                 Ok(job)
@@ -181,9 +208,7 @@ impl ForwardJobs {
             if !replace || job.options == options {
                 return known(job);
             }
-            if job.in_settings {
-                return Err(ForwardError::InSettings(id.to_owned()));
-            }
+            check_changeable(&job)?;
             let job = Box::new(self.new_job(id, options.clone(), false));
             self.propose(id, ForwardCommand::Define { job }).await?;
             return self.job(id).and_then(known);
@@ -197,17 +222,38 @@ impl ForwardJobs {
         self.job(id).and_then(known)
     }
 
+    /// Fails if the level of the cluster or another job excludes a job.
+    fn check_fit(&self, id: &str, options: &ForwardOptions) -> Result<(), ForwardError> {
+        let image = self.metadata.image();
+        if options.pull.is_some() && image.has_members() {
+            let allowed = image.level.require(
+                metadata::level::Level::PULL_JOBS,
+                format_args!("a pull job"),
+            );
+            allowed.map_err(|error| ForwardError::Conflict(error.to_string()))?;
+        }
+        let conflict = image
+            .forward_jobs
+            .values()
+            .find_map(|job| conflicts::between((id, options), (&job.id, &job.options)));
+        conflict.map_or(Ok(()), |why| Err(ForwardError::Conflict(why)))
+    }
+
+    fn is_drill(&self) -> bool {
+        self.metadata.image().restore == Some(metadata::Restore::Drill)
+    }
+
     fn new_job(&self, id: &str, options: ForwardOptions, in_settings: bool) -> ForwardJob {
         ForwardJob {
             id: id.to_owned(),
-            options,
             in_settings,
             node: self.config.get().node_id,
             created_ms: self.clock.wall().0,
             // A drill with the settings of production must not take over its job.
             is_paused: in_settings
-                && (self.config.get().backup.restore_pending
-                    || self.metadata.image().restore == Some(metadata::Restore::Drill)),
+                && (self.is_drill()
+                    || self.config.get().backup.restore_pending && options.pull.is_none()),
+            options,
             progress: ForwardProgress::default(),
         }
     }
@@ -221,8 +267,16 @@ impl ForwardJobs {
 
     /// Deletes a job.
     pub async fn remove(&self, id: &str) -> Result<(), ForwardError> {
-        if self.job(id)?.in_settings {
-            return Err(ForwardError::InSettings(id.to_owned()));
+        check_changeable(&*self.job(id)?)?;
+        let image = self.metadata.image();
+        let mut jobs = image.forward_jobs.values();
+        if let Some(pull) =
+            jobs.find(|job| job.options.back_job().is_some_and(|(back, _)| back == id))
+        {
+            return Err(ForwardError::Conflict(format!(
+                "the pull job {} needs the job {id}; stop that one first",
+                pull.id
+            )));
         }
         self.propose(id, ForwardCommand::Remove { id: id.to_owned() })
             .await

@@ -23,6 +23,8 @@ const PROGRAM: &str = "chronosctl";
 pub(super) struct WorkerCommand {
     pub(super) program: PathBuf,
     pub(super) job: String,
+    /// `forward` or `pull`.
+    pub(super) direction: &'static str,
     /// The file with the login of the worker.
     pub(super) client_config: Option<PathBuf>,
     /// The addresses of this node for Kafka and gRPC clients.
@@ -47,7 +49,7 @@ impl WorkerCommand {
         let mut command = Command::new(&self.program);
         command
             .args(["--bootstrap", &self.kafka, "--admin", &self.grpc])
-            .args(["forward", "run", &format!("--job={}", self.job), "--until-input-ends"])
+            .args([self.direction, "run", &format!("--job={}", self.job), "--until-input-ends"])
             // The input ends when the node stops or dies, and the worker ends with it.
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
@@ -78,10 +80,15 @@ impl WorkerCommand {
         info!(
             job = self.job,
             process = child.id(),
-            "started a forward worker"
+            "started a {} worker",
+            self.direction
         );
         let input = child.stdin.take();
-        let last_line = tokio::spawn(log_lines(self.job.clone(), child.stderr.take()));
+        let last_line = tokio::spawn(log_lines(
+            self.job.clone(),
+            self.direction,
+            child.stderr.take(),
+        ));
         let ended = tokio::select! {
             biased;
             () = stop.cancelled() => None,
@@ -110,21 +117,21 @@ impl WorkerCommand {
 /// Waits until the worker has ended, and kills it if it takes too long. The target then aborts its last transaction.
 async fn end(child: &mut Child, job: &str) {
     if timeout(STOP_TIMEOUT, child.wait()).await.is_err() {
-        warn!(job, "the forward worker does not end; killing it");
+        warn!(job, "the worker does not end; killing it");
         // An error means that it has ended.
         let _ = child.kill().await;
     }
 }
 
 /// Writes the messages of a worker to the log. Returns the one that says why it ended.
-async fn log_lines(job: String, output: Option<ChildStderr>) -> String {
+async fn log_lines(job: String, direction: &str, output: Option<ChildStderr>) -> String {
     let mut last = String::new();
     let Some(output) = output else { return last };
     let mut lines = BufReader::new(output).lines();
     while let Ok(Some(line)) = lines.next_line().await {
         let text = line.strip_prefix("chronosctl: ").unwrap_or(&line);
         if !text.trim().is_empty() {
-            info!(job, "forward worker: {text}");
+            info!(job, "{direction} worker: {text}");
             // Behind an error, wrong arguments are explained.
             if !last.starts_with("error: ") {
                 text.clone_into(&mut last);

@@ -7,6 +7,7 @@ use std::{
 
 use metadata::{ForwardJob, ForwardProgress};
 use partition::Partition;
+use proto::admin::v1::PullStatus;
 use storage::units::{LeaderEpoch, Offset, PartitionKey, TopicId};
 use tokio::time::Instant;
 
@@ -46,6 +47,8 @@ pub struct Report {
     pub earlier_records: Option<u64>,
     /// The progress in each partition.
     pub partitions: Vec<PartitionReport>,
+    /// The status of a pull job.
+    pub pull: Option<PullStatus>,
 }
 
 /// The progress in a partition.
@@ -69,6 +72,7 @@ pub(super) struct Live {
     created_ms: i64,
     pub(super) progress: ForwardProgress,
     pub(super) problem: String,
+    pub(super) pull: Option<PullStatus>,
     pub(super) partition_problems: PartitionProblems,
     worker: Option<(Worker, Instant)>,
     /// The ids of earlier workers, which must not go on.
@@ -89,6 +93,7 @@ impl Live {
             problem: String::new(),
             partition_problems: PartitionProblems::new(),
             worker: None,
+            pull: None,
             replaced: VecDeque::new(),
             failure: None,
             since: Instant::now(),
@@ -174,6 +179,7 @@ impl Live {
             }
         }
         self.problem = report.problem;
+        self.pull = report.pull;
         self.failure = None;
         self.since = Instant::now();
         self.worker = Some((report.worker, self.since));

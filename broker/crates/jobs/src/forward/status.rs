@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use metadata::{ForwardJob, Image};
 use partition::{Registry, Slot};
+use proto::admin::v1::PullStatus;
 use storage::units::{Offset, PartitionKey, TimestampMs, TopicId};
 
 use super::{
@@ -37,6 +38,8 @@ pub struct JobStatus {
     pub retained_bytes: u64,
     /// The partitions of all topics that match, sorted by topic and number.
     pub partitions: Vec<PartitionStatus>,
+    /// The last report of a pull job. Only the node that watches the worker has it.
+    pub pull: Option<PullStatus>,
 }
 
 /// The state of a partition.
@@ -76,6 +79,7 @@ impl JobStatus {
             records: live.progress.records,
             behind: 0,
             lag: None,
+            pull: None,
             retained_bytes: 0,
             partitions: Vec::new(),
             job,
@@ -131,6 +135,36 @@ impl JobStatus {
         status
     }
 
+    /// Adds the partitions of a pull job's inbox.
+    pub(super) fn add_pull(&mut self, pull: &PullStatus) {
+        let Some(options) = &self.job.options.pull else {
+            return;
+        };
+        for (index, reported) in (0..).zip(&pull.partitions) {
+            self.behind = self.behind.saturating_add(
+                reported
+                    .end_offset
+                    .saturating_sub(reported.next_offset)
+                    .max(0),
+            );
+            self.partitions.push(PartitionStatus {
+                topic: options.inbox.clone(),
+                key: PartitionKey {
+                    topic: TopicId::default(),
+                    index,
+                },
+                next: Some(Offset(reported.next_offset)),
+                leader_epoch: None,
+                end: Offset(reported.end_offset),
+                is_counted: true,
+                waits_at: None,
+                problem: reported.problem.clone(),
+            });
+        }
+        self.lag = pull.lag.and_then(|lag| lag.try_into().ok());
+        self.pull = Some(pull.clone());
+    }
+
     fn add(
         &mut self,
         first: Option<Unforwarded>,
@@ -168,7 +202,7 @@ impl JobStatus {
 }
 
 fn problem(job: &ForwardJob, live: &Live) -> String {
-    if job.is_paused {
+    if job.is_paused && (job.options.pull.is_none() || live.worker().is_none()) {
         String::new()
     } else if let Some(failure) = &live.failure {
         failure.clone()
@@ -176,7 +210,8 @@ fn problem(job: &ForwardJob, live: &Live) -> String {
         live.problem.clone()
     } else if job.options.external_worker {
         format!(
-            "no worker has reported; start one with `chronosctl forward run --job {}`",
+            "no worker has reported; start one with `chronosctl {} run --job {}`",
+            job.options.direction(),
             job.id
         )
     } else if live.is_silent() {

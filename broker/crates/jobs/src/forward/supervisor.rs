@@ -107,8 +107,12 @@ fn reachable(mut address: SocketAddr) -> String {
 impl ForwardJobs {
     /// Runs the workers of all jobs until the node stops.
     pub async fn run(self, node: NodeAddresses, stopped: CancellationToken) {
-        let follow_settings = stopped.run_until_cancelled(self.follow_settings());
-        tokio::join!(follow_settings, self.run_workers(node, stopped.clone()));
+        let follow = |direction| stopped.run_until_cancelled(self.follow_settings(direction));
+        tokio::join!(
+            follow("forward"),
+            follow("pull"),
+            self.run_workers(node, stopped.clone())
+        );
     }
 
     async fn run_workers(&self, node: NodeAddresses, stopped: CancellationToken) {
@@ -124,8 +128,12 @@ impl ForwardJobs {
                 self.live.lock().retain(|_, live| live.is_recent());
             }
             is_owner = self.runs_workers();
-            let should_run =
-                |job: &ForwardJob| is_owner && !job.is_paused && !job.options.external_worker;
+            // Only its worker can count how far a paused pull job is behind.
+            let should_run = |job: &ForwardJob| {
+                is_owner
+                    && !job.options.external_worker
+                    && (!job.is_paused || job.options.pull.is_some() && !self.is_drill())
+            };
             for (id, supervised) in &running {
                 let job = jobs.get(id);
                 if !job.is_some_and(|job| should_run(job) && supervised.is_for(job)) {
@@ -202,6 +210,7 @@ impl ForwardJobs {
             program: chronosctl_path(self.config.get().forward.worker.as_deref()),
             client_config: self.config.get().forward.worker_config.clone(),
             job: job.id.clone(),
+            direction: job.options.direction(),
             kafka: node.kafka,
             grpc: node.grpc,
             progress_file,
@@ -218,7 +227,7 @@ impl ForwardJobs {
                 retry = RESTART;
             }
             let pause = retry.next_pause();
-            warn!(job = job.id, why, again_in = ?pause, "a forward worker ended");
+            warn!(job = job.id, why, again_in = ?pause, "a {} worker ended", command.direction);
             self.end_worker(&job, Some(why));
             tokio::select! {
                 () = stop.cancelled() => {

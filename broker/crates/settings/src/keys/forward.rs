@@ -74,6 +74,6 @@ pub(super) const KEYS: [Key; 12] = [
         "forward.worker",
         Kind::Text,
         "",
-        "Path of the program chronosctl, which the node starts for each forward job. Without one, the node looks in its own folder, then in PATH.",
+        "Path of the program chronosctl, which the node starts for each forward or pull job. Without one, the node looks in its own folder, then in PATH.",
     ),
 ];

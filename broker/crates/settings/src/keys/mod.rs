@@ -10,6 +10,7 @@ mod key;
 mod log;
 mod network;
 mod node;
+mod pull;
 mod records;
 mod security;
 mod share_groups;
@@ -18,7 +19,7 @@ mod transactions;
 pub(crate) use key::dynamic;
 pub use key::{CODECS, Key};
 
-static AREAS: [&[Key]; 14] = [
+static AREAS: [&[Key]; 15] = [
     &node::KEYS,
     &cluster::KEYS,
     &network::KEYS,
@@ -32,6 +33,7 @@ static AREAS: [&[Key]; 14] = [
     &share_groups::KEYS,
     &transactions::KEYS,
     &forward::KEYS,
+    &pull::KEYS,
     &backup::KEYS,
 ];
 

@@ -141,6 +141,7 @@ impl TopicConfig {
             aliases: Arc::default(),
             arrival: Arrival::at(now_ms),
             max_delay_ms,
+            holds_overdue: false,
             is_upgraded: true,
             schedules: None,
             log_append_time: self.log_append_time,

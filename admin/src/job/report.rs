@@ -111,6 +111,7 @@ impl Reporter {
             partitions: snapshot.partitions,
             job_create_time: self.job.create_time,
             earlier_records: None,
+            pull: snapshot.pull,
         };
         let error = match self.client.report_forward_progress(request).await {
             Ok(response) => {

@@ -25,6 +25,7 @@ struct Known {
     /// The problems of clusters, by the name of the cluster.
     problems: BTreeMap<String, String>,
     records: usize,
+    pull: Option<pb::PullStatus>,
     partitions: BTreeMap<TopicPartition, Partition>,
     /// Counts the changes of partitions.
     version: u64,
@@ -40,13 +41,14 @@ struct Partition {
 
 /// A copy of the status.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Snapshot {
+pub(crate) struct Snapshot {
     /// Why nothing can be forwarded; empty if there is no problem.
-    pub(super) problem: String,
-    pub(super) records: i64,
+    pub(crate) problem: String,
+    pub(crate) records: i64,
+    pub(crate) pull: Option<pb::PullStatus>,
     /// The partitions that have changed or have a problem.
-    pub(super) partitions: Vec<pb::ForwardPartition>,
-    pub(super) version: u64,
+    pub(crate) partitions: Vec<pb::ForwardPartition>,
+    pub(crate) version: u64,
 }
 
 impl Status {
@@ -67,12 +69,14 @@ impl Status {
             Some((place, progress))
         });
         let status = Self::default();
-        status.set_progress(&progress.collect::<Vec<_>>());
+        if job.pull.is_none() {
+            status.set_progress(&progress.collect::<Vec<_>>());
+        }
         status
     }
 
     /// Returns the committed progress of all partitions.
-    pub(super) fn progress(&self) -> Vec<(TopicPartition, Progress)> {
+    pub(crate) fn progress(&self) -> Vec<(TopicPartition, Progress)> {
         let known = self.known();
         let partitions = known.partitions.iter();
         partitions
@@ -85,18 +89,18 @@ impl Status {
     }
 
     /// Waits until a problem begins or ends.
-    pub(super) async fn problem_changed(&self) {
+    pub(crate) async fn problem_changed(&self) {
         self.problem_changed.notified().await;
     }
 
     /// Notes that the target has answered.
-    pub(super) fn start(&self) {
+    pub(crate) fn start(&self) {
         self.known().is_started = true;
         self.problem_changed.notify_one();
     }
 
     /// Notes why a cluster cannot be used, or that it can be used again.
-    pub(super) fn set_problem(&self, cluster: &str, problem: Option<String>) {
+    pub(crate) fn set_problem(&self, cluster: &str, problem: Option<String>) {
         let mut known = self.known();
         if known.problems.get(cluster) == problem.as_ref() {
             return;
@@ -111,13 +115,19 @@ impl Status {
         self.problem_changed.notify_one();
     }
 
+    /// Notes how far a pull job is.
+    pub(crate) fn set_pull(&self, pull: pb::PullStatus) {
+        self.known().pull = Some(pull);
+        self.start();
+    }
+
     /// Counts records that are committed in the target.
-    pub(super) fn add_records(&self, count: usize) {
+    pub(crate) fn add_records(&self, count: usize) {
         self.known().records += count;
     }
 
     /// Notes the committed progress of partitions.
-    pub(super) fn set_progress<'a>(
+    pub(crate) fn set_progress<'a>(
         &self,
         progress: impl IntoIterator<Item = &'a (TopicPartition, Progress)>,
     ) {
@@ -139,7 +149,7 @@ impl Status {
     }
 
     /// Notes why a partition waits, or with an empty text that it does not.
-    pub(super) fn set_partition_problem(&self, place: &TopicPartition, problem: &str) {
+    pub(crate) fn set_partition_problem(&self, place: &TopicPartition, problem: &str) {
         let known = &mut *self.known();
         let Some(partition) = known.partitions.get_mut(place) else {
             return;
@@ -153,14 +163,14 @@ impl Status {
     }
 
     /// Forgets the partitions that the worker does not forward any more.
-    pub(super) fn retain(&self, is_forwarded: impl Fn(&TopicPartition) -> bool) {
+    pub(crate) fn retain(&self, is_forwarded: impl Fn(&TopicPartition) -> bool) {
         self.known()
             .partitions
             .retain(|place, _| is_forwarded(place));
     }
 
     /// Returns the status, with the partitions that have a problem or have changed after `version`. Returns nothing before the target has answered or failed.
-    pub(super) fn changes_since(&self, version: u64) -> Option<Snapshot> {
+    pub(crate) fn changes_since(&self, version: u64) -> Option<Snapshot> {
         let known = self.known();
         let partitions = known
             .partitions
@@ -179,6 +189,7 @@ impl Status {
         let problems: Vec<&str> = known.problems.values().map(String::as_str).collect();
         known.is_started.then(|| Snapshot {
             problem: problems.join("; "),
+            pull: known.pull.clone(),
             records: i64::try_from(known.records).unwrap_or(i64::MAX),
             partitions: partitions.collect(),
             version: known.version,

@@ -13,7 +13,7 @@ use rdkafka::{
 
 /// The reports of one client.
 #[derive(Debug, Default)]
-pub(super) struct Events(Mutex<Reports>);
+pub(crate) struct Events(Mutex<Reports>);
 
 #[derive(Debug, Default)]
 struct Reports {
@@ -28,35 +28,35 @@ impl Events {
     }
 
     /// Returns why the last connection failed.
-    pub(super) fn connection_failure(&self) -> Option<String> {
+    pub(crate) fn connection_failure(&self) -> Option<String> {
         self.reports().connection.clone()
     }
 
     /// Forgets why connections and logins failed, because the target has answered.
-    pub(super) fn forget_connection_failures(&self) {
+    pub(crate) fn forget_connection_failures(&self) {
         let mut reports = self.reports();
         reports.connection = None;
         reports.authentication = None;
     }
 
     /// Returns why the target refused the credentials.
-    pub(super) fn authentication_failure(&self) -> Option<String> {
+    pub(crate) fn authentication_failure(&self) -> Option<String> {
         self.reports().authentication.clone()
     }
 
     /// Returns why a record of the transaction was not written, if one was not.
-    pub(super) fn delivery_failure(&self) -> Option<Code> {
+    pub(crate) fn delivery_failure(&self) -> Option<Code> {
         self.reports().delivery
     }
 
     /// Forgets the failures of the last transaction.
-    pub(super) fn forget_delivery_failure(&self) {
+    pub(crate) fn forget_delivery_failure(&self) {
         self.reports().delivery = None;
     }
 }
 
 /// Returns whether the target will refuse the record again.
-pub(super) fn is_refusal(code: Code) -> bool {
+pub(crate) fn is_refusal(code: Code) -> bool {
     matches!(
         code,
         Code::MessageSizeTooLarge
@@ -81,7 +81,8 @@ fn is_outage(reason: &str) -> bool {
 /// Shortens a reason of librdkafka to what helps.
 fn readable(reason: &str) -> String {
     if reason.contains("Invalid response size") {
-        return "it does not speak Kafka's protocol; check --to, and security.protocol (-c)".into();
+        return "it does not speak Kafka's protocol; check its address, and security.protocol (-c)"
+            .into();
     }
     if reason.contains("closed by peer") {
         return "it closed the connection; if this lasts, check security.protocol, and set message.max.bytes below its socket.request.max.bytes (-c)".into();

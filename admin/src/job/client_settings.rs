@@ -1,4 +1,4 @@
-//! Settings for the clients of the target: security, and whatever else librdkafka offers.
+//! Settings for the clients of the other cluster: security, and whatever else librdkafka offers.
 
 use anyhow::{anyhow, ensure};
 use rdkafka::{ClientConfig, config::RDKafkaLogLevel, error::KafkaError, types::RDKafkaConfRes};
@@ -65,8 +65,8 @@ impl ClientSettings {
         Ok(())
     }
 
-    /// Returns the configuration of a client of the target.
-    pub(super) fn config(&self, bootstrap: &str) -> ClientConfig {
+    /// Returns the configuration of a client of the other cluster.
+    pub(crate) fn config(&self, bootstrap: &str) -> ClientConfig {
         let mut config = ClientConfig::new();
         config
             .set("client.id", "chronosctl-forward")
@@ -87,7 +87,7 @@ impl ClientSettings {
     }
 
     /// Returns the message for a client that could not be created, without the values of settings.
-    pub(super) fn explain(&self, error: &KafkaError) -> String {
+    pub(crate) fn explain(&self, error: &KafkaError) -> String {
         let (text, key) = match error {
             KafkaError::ClientConfig(_, why, key, _) => (why.clone(), Some(key)),
             KafkaError::ClientCreation(why) => (why.clone(), None),
@@ -98,8 +98,12 @@ impl ClientSettings {
             .filter(|value| !value.is_empty())
             .fold(text, |text, value| text.replace(value, "…"));
         match key {
-            Some(key) => format!("the client of the target does not accept -c {key}: {text}"),
-            None => format!("the client of the target does not accept its settings (-c): {text}"),
+            Some(key) => {
+                format!("the client of the other cluster does not accept -c {key}: {text}")
+            }
+            None => {
+                format!("the client of the other cluster does not accept its settings (-c): {text}")
+            }
         }
     }
 }

@@ -8,7 +8,7 @@ use super::status::Status;
 
 /// The outages of a cluster.
 #[derive(Debug)]
-pub(super) struct Outage {
+pub(crate) struct Outage {
     /// The cluster, as messages name it.
     name: String,
     since: Option<Instant>,
@@ -16,7 +16,7 @@ pub(super) struct Outage {
 }
 
 impl Outage {
-    pub(super) fn new(name: String, status: Arc<Status>) -> Self {
+    pub(crate) fn new(name: String, status: Arc<Status>) -> Self {
         Self {
             name,
             since: None,
@@ -25,7 +25,7 @@ impl Outage {
     }
 
     /// Reports the cause of an outage. Logs it if the outage begins.
-    pub(super) fn begin(&mut self, cause: &str) {
+    pub(crate) fn begin(&mut self, cause: &str) {
         let problem = format!("{} is not available: {cause}", self.name);
         if self.since.is_none() {
             self.since = Some(Instant::now());
@@ -35,7 +35,7 @@ impl Outage {
     }
 
     /// Logs that the outage ends, if one has begun.
-    pub(super) fn end(&mut self) {
+    pub(crate) fn end(&mut self) {
         if let Some(since) = self.since.take() {
             self.status.set_problem(&self.name, None);
             output::warn(&format!(
@@ -52,7 +52,7 @@ const SILENCE: Duration = Duration::from_secs(10);
 
 /// Records of the node that cannot be read. The client tries again and again, and reports each failure.
 #[derive(Debug)]
-pub(super) struct Unreadable {
+pub(crate) struct Unreadable {
     last: Option<Instant>,
     status: Arc<Status>,
 }
@@ -60,12 +60,12 @@ pub(super) struct Unreadable {
 impl Unreadable {
     const NAME: &str = "reading";
 
-    pub(super) fn new(status: Arc<Status>) -> Self {
+    pub(crate) fn new(status: Arc<Status>) -> Self {
         Self { last: None, status }
     }
 
     /// Reports that records cannot be read. Logs it the first time.
-    pub(super) fn begin(&mut self, cause: &str) {
+    pub(crate) fn begin(&mut self, cause: &str) {
         let problem = format!(
             "cannot read records of the node: {cause}; other partitions continue. `chronosdb wal verify` finds damaged records"
         );
@@ -77,7 +77,7 @@ impl Unreadable {
     }
 
     /// Ends the problem if there was no failure for a while.
-    pub(super) fn end_after_silence(&mut self) {
+    pub(crate) fn end_after_silence(&mut self) {
         if self.last.take_if(|last| last.elapsed() > SILENCE).is_some() {
             self.status.set_problem(Self::NAME, None);
         }

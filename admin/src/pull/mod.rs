@@ -1,0 +1,43 @@
+//! The worker `chronosctl pull run`: it produces the records of another Kafka cluster's topic, the inbox, in this cluster (ADR 33).
+//!
+//! `inbox.rs` is the source, and `topic.rs` the sink. `start.rs` joins them with the stored `state.rs`, `session.rs` watches them, and
+//! `transfer.rs` moves the records. These files are pure: `cursor.rs` (where a partition continues), `record.rs` (what a record becomes), and
+//! `batch.rs` (its bytes). After any failure, a new session begins with the stored state. Message ids make its repeats duplicates.
+
+mod batch;
+mod cursor;
+mod inbox;
+mod record;
+mod session;
+mod start;
+mod state;
+mod topic;
+mod transfer;
+
+use std::time::Duration;
+
+use self::session::{Session, Worker};
+pub(crate) use self::start::Settings;
+use crate::job::Control;
+
+/// The pause after a failure.
+const PAUSE: Duration = Duration::from_millis(500);
+
+/// Pulls records until a stop is requested. Blocks its thread.
+pub(crate) async fn run(settings: &Settings, control: &Control) {
+    let mut worker = Worker::new(control);
+    while !control.stop.is_requested() {
+        if let Err(error) = Box::pin(run_session(settings, &mut worker)).await {
+            worker.set_problem(Some(format!("{error:#}")));
+            control.stop.wait(PAUSE);
+        }
+    }
+}
+
+async fn run_session(settings: &Settings, worker: &mut Worker<'_>) -> anyhow::Result<()> {
+    let mut session = Session::open(settings).await?;
+    let ended = transfer::run(&mut session, worker).await;
+    // If this fails, the next session repeats the last records, and reports a cause that lasts.
+    let _ = session.save(false).await;
+    ended
+}

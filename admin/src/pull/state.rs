@@ -1,0 +1,127 @@
+//! The progress of a job, as the node stores it. **This is a disk format.**
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+/// The progress of a job.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct State {
+    /// The cluster of the inbox.
+    pub(super) cluster_id: String,
+    /// Nil if that cluster has no topic ids.
+    pub(super) inbox_id: Uuid,
+    pub(super) topic_id: String,
+    /// The creation time of the last job.
+    pub(super) job_created_ms: i64,
+    /// The option with which the progress has begun.
+    pub(super) start: i64,
+    pub(super) dead_letters: u64,
+    /// Whether a job has had `--back`.
+    pub(super) goes_back: bool,
+    /// Records that were due before this time are dropped.
+    pub(super) drops_before: Option<i64>,
+    /// The ends of the partitions at that time. No later record is dropped.
+    pub(super) drops_below: BTreeMap<i32, i64>,
+    pub(super) partitions: Vec<Partition>,
+}
+
+/// The progress in a partition.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Partition {
+    pub(super) mark: Mark,
+    /// The time from which records behind the mark may have been sent; `None` if none was.
+    pub(super) sent_since: Option<i64>,
+    /// Earlier values of both, for a log that loses its end. The oldest comes first.
+    pub(super) earlier: Vec<(Mark, i64)>,
+}
+
+/// A position in the inbox, and the position of our log that has everything before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Mark {
+    /// The first offset that is not pulled.
+    pub(super) next: i64,
+    /// The last pulled record. Without one, this has the offset -1 and the time of the start.
+    pub(super) last: Origin,
+    /// The leader epoch and the end of our log.
+    pub(super) own: Option<(i32, i64)>,
+}
+
+/// Tells a record from others that its partition has had at the same offset.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Origin {
+    pub(super) offset: i64,
+    pub(super) epoch: Option<i32>,
+    pub(super) timestamp: i64,
+}
+
+impl State {
+    /// Returns whether a topic with the inbox's name is the inbox. A restored cluster keeps its topic ids, and an upgraded one can gain them.
+    pub(super) fn is_inbox(&self, cluster_id: &str, id: Uuid) -> bool {
+        if id.is_nil() || self.inbox_id.is_nil() {
+            cluster_id == self.cluster_id
+        } else {
+            id == self.inbox_id
+        }
+    }
+}
+
+impl Partition {
+    pub(super) fn starting_at(next: i64, now: i64) -> Self {
+        let mark = Mark {
+            next,
+            last: Origin {
+                offset: -1,
+                epoch: None,
+                timestamp: now,
+            },
+            own: None,
+        };
+        Self {
+            mark,
+            sent_since: None,
+            earlier: vec![(mark, now)],
+        }
+    }
+
+    /// Notes that our topic is another one, which has no record of the job.
+    pub(super) fn forget_own_log(&mut self, now: i64) {
+        self.mark.own = None;
+        self.sent_since = None;
+        self.earlier = vec![(self.mark, now)];
+    }
+}
+
+impl Mark {
+    /// Returns whether a record is not pulled. After a truncation, such records can have lower offsets.
+    pub(super) fn lacks(&self, record: Origin) -> bool {
+        record.offset >= self.next
+            || match record.epoch.zip(self.last.epoch) {
+                Some((epoch, last)) => epoch > last,
+                None => record.timestamp > self.last.timestamp,
+            }
+    }
+
+    pub(super) fn pass(&mut self, record: Origin) {
+        (self.next, self.last) = (record.offset + 1, record);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn stored_names_do_not_change() {
+        let mark =
+            json!({"next": 8, "last": {"offset": 6, "epoch": 1, "timestamp": 5}, "own": [2, 9]});
+        let stored = json!({
+            "cluster_id": "c", "inbox_id": Uuid::nil(), "topic_id": "t", "job_created_ms": 1, "start": -2, "dead_letters": 3, "goes_back": true,
+            "drops_before": 1, "drops_below": {"0": 4}, "partitions": [{"mark": mark, "sent_since": 4, "earlier": [[mark, 4]]}],
+        });
+        assert_eq!(json!(State::deserialize(&stored).unwrap()), stored);
+    }
+}

@@ -1,0 +1,151 @@
+//! Stores the states of pull jobs, and starts the forward jobs that write their records back.
+
+use std::sync::Arc;
+
+use metadata::{Command, ForwardCommand, Outcome, PullState};
+use partition::Slot;
+use proto::admin::v1::SavePullStateRequest;
+use settings::PullOptions;
+use storage::units::PartitionKey;
+
+use super::{ForwardError, ForwardJobs};
+
+/// The most states, with those of stopped jobs.
+const STATES_MAX: usize = 200;
+
+impl ForwardJobs {
+    /// Returns the state of a job. Fails if the worker's options are for other topics.
+    pub fn pull_state(
+        &self,
+        id: &str,
+        of_worker: &PullOptions,
+    ) -> Result<Arc<PullState>, ForwardError> {
+        let key = of_worker.state_key();
+        if self
+            .job(id)?
+            .options
+            .pull
+            .as_ref()
+            .is_none_or(|own| own.state_key() != key)
+        {
+            return Err(ForwardError::NotFound(id.to_owned()));
+        }
+        Ok(self
+            .metadata
+            .image()
+            .pull_states
+            .get(&key)
+            .cloned()
+            .unwrap_or_default())
+    }
+
+    /// Replaces the state with this version, also for a job that was just stopped or changed. The worker of the current job has checked the other
+    /// cluster by then, so its call also defines the job for the way back.
+    pub async fn save_pull_state(
+        &self,
+        of_worker: &PullOptions,
+        request: SavePullStateRequest,
+    ) -> Result<(), ForwardError> {
+        let (id, version) = (request.job_id.as_str(), request.version);
+        let image = self.metadata.image();
+        if version == 0
+            && self.pull_state(id, of_worker)?.version == 0
+            && image.pull_states.len() >= STATES_MAX
+        {
+            return Err(ForwardError::Conflict(format!(
+                "the cluster has the progress of {STATES_MAX} pull jobs; delete the topics of stopped ones"
+            )));
+        }
+        if let Some(job) = image.forward_jobs.get(id)
+            && job.options.pull.as_ref() == Some(of_worker)
+            && job.options.bootstrap_servers == request.bootstrap_servers
+            && job.options.client_settings == request.client_settings
+            && let Some((back, options)) = job.options.back_job()
+            && !self.job(&back).is_ok_and(|job| job.options == options)
+        {
+            tracing::info!(job = id, back, "defining the forward job of a pull job");
+            let job = Box::new(self.new_job(&back, options, false));
+            self.propose(&back, ForwardCommand::Define { job }).await?;
+        }
+        if !self.registry.is_member() {
+            // No leader epoch would show the worker that a power loss has shortened these logs.
+            let slot = |name: &str, index| {
+                self.registry.get(PartitionKey {
+                    topic: image.topics.get(name)?.id,
+                    index,
+                })
+            };
+            let dead_letters = slot(&common::pull_dead_letter_topic(id), 0)
+                .filter(|slot| matches!(slot, Slot::Online(_)));
+            let slots: Vec<_> = request
+                .partitions
+                .iter()
+                .filter_map(|index| slot(&of_worker.topic, *index))
+                .chain(dead_letters)
+                .collect();
+            let synced = tokio::task::spawn_blocking(move || {
+                slots
+                    .iter()
+                    .all(|slot| matches!(slot, Slot::Online(partition) if partition.log().sync()))
+            });
+            if !synced.await.unwrap_or(false) {
+                return Err(ForwardError::Unsynced);
+            }
+        }
+        let state = PullState {
+            version: version.saturating_add(1),
+            value: request.value,
+            ..PullState::default()
+        };
+        self.propose_state(of_worker, state).await
+    }
+
+    /// Lets the partitions of a pull job continue that wait for the decision of an operator.
+    pub async fn let_pull_continue(
+        &self,
+        id: &str,
+        accepts_duplicates: bool,
+        skips_lost: bool,
+    ) -> Result<(), ForwardError> {
+        let options = self.job(id)?.options.pull.clone().unwrap_or_default();
+        let mut state = Arc::unwrap_or_clone(self.pull_state(id, &options)?);
+        state.version += 1;
+        state.accepts_duplicates |= accepts_duplicates;
+        state.skips_lost |= skips_lost;
+        self.propose_state(&options, state).await
+    }
+
+    async fn propose_state(
+        &self,
+        options: &PullOptions,
+        state: PullState,
+    ) -> Result<(), ForwardError> {
+        match self
+            .metadata
+            .propose(Command::SavePullState {
+                key: options.state_key(),
+                state,
+            })
+            .await?
+        {
+            Outcome::Done => Ok(()),
+            _ => Err(ForwardError::StateChanged),
+        }
+    }
+
+    /// Returns the id of a pull job whose inbox may have unread cancels.
+    pub fn pull_job_behind(&self) -> Option<String> {
+        let image = self.metadata.image();
+        let mut jobs = image
+            .forward_jobs
+            .values()
+            .filter(|job| job.options.pull.is_some() && !(job.is_paused && self.is_drill()));
+        let behind = jobs.find(|job| {
+            let live = self.live(job);
+            live.worker().is_none()
+                || !live.problem.is_empty()
+                || !live.pull.is_some_and(|status| status.caught_up)
+        });
+        behind.map(|job| job.id.clone())
+    }
+}

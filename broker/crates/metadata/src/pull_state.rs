@@ -1,0 +1,31 @@
+//! The progress of pull jobs. It outlasts its job, and a backup has it as it was before the logs were cut (ADR 33).
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use serde::{Deserialize, Serialize};
+
+use crate::outcome::Outcome;
+
+/// The state of the job for an inbox and a topic.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PullState {
+    /// The number of changes.
+    pub version: u64,
+    /// The progress, which only workers read.
+    pub value: String,
+    /// Whether an operator lets the worker repeat records whose message ids may have expired.
+    pub accepts_duplicates: bool,
+    /// Whether an operator lets the worker skip records that the inbox has lost.
+    pub skips_lost: bool,
+}
+
+impl PullState {
+    /// Replaces the state that has the version before this one.
+    pub(super) fn apply(self, key: String, all: &mut BTreeMap<String, Arc<Self>>) -> Outcome {
+        if all.get(&key).map_or(0, |known| known.version) + 1 != self.version {
+            return Outcome::WrongState;
+        }
+        all.insert(key, Arc::new(self));
+        Outcome::Done
+    }
+}

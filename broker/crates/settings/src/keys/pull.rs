@@ -1,0 +1,61 @@
+//! The settings of pulling from another Kafka cluster.
+
+use super::key::{Key, key};
+use crate::kind::Kind;
+
+pub(super) const KEYS: [Key; 9] = [
+    key(
+        "pull.bootstrap.servers",
+        Kind::Text,
+        "",
+        "Addresses of another Kafka cluster: HOST:PORT, separated by commas. With pull.inbox, this defines a pull job.",
+    ),
+    key(
+        "pull.inbox",
+        Kind::Text,
+        "",
+        "Topic of the other cluster whose records are pulled.",
+    ),
+    key(
+        "pull.topic",
+        Kind::Text,
+        "",
+        "Topic of this cluster that gets them. Without one, it has the name of the inbox.",
+    ),
+    key(
+        "pull.back",
+        Kind::Bool,
+        "false",
+        "Forward all records of pull.topic to the topic of that name in the other cluster.",
+    ),
+    key(
+        "pull.client",
+        Kind::Text,
+        "",
+        "Settings of librdkafka for the connection to the other cluster, written like forward.client.",
+    ),
+    key(
+        "pull.start",
+        Kind::Text,
+        "",
+        "Where a job without progress begins: latest, earliest, or a time. Without one, it begins with the records from its creation on.",
+    ),
+    key(
+        "pull.overdue",
+        Kind::Text,
+        "",
+        "The rule for records that were due before the job began: deliver or drop. Required unless the start is latest.",
+    ),
+    key(
+        "pull.key.is.schedule.key",
+        Kind::Bool,
+        "false",
+        "The record key is the schedule key, and a tombstone cancels.",
+    ),
+    key(
+        "pull.job",
+        Kind::Text,
+        "",
+        "Name of the pull job that the settings define. Without one, it has the name of the inbox.",
+    ),
+];

@@ -1,0 +1,60 @@
+//! Reads the pull job that the settings define.
+
+use common::header_values::time_ms;
+
+use crate::{
+    ConfigError, ForwardOptions, InvalidOption, Loaded, PullOptions,
+    forward::{client_settings, list},
+    forward_options::{EARLIEST, LATEST},
+};
+
+pub(super) fn job(l: &Loaded) -> Result<Option<(String, ForwardOptions)>, ConfigError> {
+    let inbox = l.text("pull.inbox");
+    let start = l.given("pull.start").map(|text| match text {
+        "latest" => Ok(LATEST),
+        "earliest" => Ok(EARLIEST),
+        _ => time_ms(text.as_bytes()).ok_or_else(|| {
+            l.invalid(
+                "pull.start",
+                "allowed values: latest, earliest, epoch milliseconds, or RFC 3339 with offset",
+            )
+        }),
+    });
+    let drops_overdue = l.given("pull.overdue").map(|text| match text {
+        "deliver" | "drop" => Ok(text == "drop"),
+        _ => Err(l.invalid("pull.overdue", "allowed values: deliver, drop")),
+    });
+    let options = ForwardOptions {
+        bootstrap_servers: list(l.text("pull.bootstrap.servers")).join(","),
+        client_settings: client_settings(l.text("pull.client")),
+        pull: Some(PullOptions {
+            inbox: inbox.to_owned(),
+            topic: l.given("pull.topic").unwrap_or(inbox).to_owned(),
+            back: l.flag("pull.back")?,
+            start: start.transpose()?,
+            drops_overdue: drops_overdue.transpose()?,
+            key_is_schedule_key: l.flag("pull.key.is.schedule.key")?,
+        }),
+        ..ForwardOptions::default()
+    };
+    options
+        .check_client_settings()
+        .map_err(|why| l.invalid_hidden("pull.client", &why))?;
+    if inbox.is_empty() && options.bootstrap_servers.is_empty() {
+        return Ok(None);
+    }
+    options.check().map_err(|InvalidOption { field, why }| {
+        l.invalid(
+            &field.replace("bootstrap_servers", "pull.bootstrap.servers"),
+            &why,
+        )
+    })?;
+    let id = l.given("pull.job").unwrap_or(inbox);
+    if !ForwardOptions::is_job_id(id) {
+        return Err(l.invalid(
+            "pull.job",
+            "must have up to 100 letters, digits, '.', '_' and '-'",
+        ));
+    }
+    Ok(Some((id.to_owned(), options)))
+}

@@ -136,6 +136,16 @@ forward-soak: build ## a million held records forwarded to Apache Kafka, while i
 	$(call timed,forward-soak,$(with_release) CHRONOS_FORWARD_RECORDS=1000000 CHRONOS_FORWARD_NODE_KILLS=10 CHRONOS_FORWARD_ROUNDS=10 $(long_nextest) --test features forward_held::)
 	$(call timed,forward-soak of a cluster,$(with_release) CHRONOS_FORWARD_ROUNDS=10 $(long_pytest) compat-tests/forwarding)
 
+pull-soak: build ## 200,000 reminders and cancels in transactions of Apache Kafka, while it, the worker and three nodes are killed ten times each
+	@scripts/packages.sh tests
+	@$(ENV) scripts/clients.sh
+	$(call timed,pull-soak,$(with_release) $(long_pytest) compat-tests/pulling)
+
+bench-pull: build ## pulling from Apache Kafka, and MirrorMaker 2 beside it: rate, CPU, and the time until a cancel has acted
+	@scripts/packages.sh tests
+	@$(ENV) scripts/clients.sh python
+	$(call timed,bench-pull,$(with_release) CHRONOSCTL_BIN="$${CARGO_TARGET_DIR:-target}/release/chronosctl" PYTHONPATH=bench scripts/python.sh -u -m bench_pull)
+
 bench-forward: build-dist ## forwarding to Apache Kafka, and MirrorMaker 2 beside it: lateness, rate, CPU
 	@scripts/packages.sh tests
 	$(call timed,bench-forward,bench/bench_forward.sh)
@@ -205,4 +215,4 @@ fix: ## format, and let clippy fix what it can
 clean: ## remove what was built here; RocksDB's build outside the checkout stays
 	cargo clean
 
-.PHONY: help packages build build-dist dist run cluster cluster-node secure demo verify check test test-cluster test-links test-upgrade test-damage test-ecosystem test-chart test-containers torture simulate soak oracle docs screenshots forward-soak bench bench-forward bench-held bench-native bench-groups bench-cluster bench-cost bench-delivery bench-backup fuzz-smoke fuzz fix clean chaos-single
+.PHONY: help packages build build-dist dist run cluster cluster-node secure demo verify check test test-cluster test-links test-upgrade test-damage test-ecosystem test-chart test-containers torture simulate soak oracle docs screenshots forward-soak pull-soak bench-pull bench bench-forward bench-held bench-native bench-groups bench-cluster bench-cost bench-delivery bench-backup fuzz-smoke fuzz fix clean chaos-single

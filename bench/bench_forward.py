@@ -70,18 +70,21 @@ def cpu_seconds(pid):
 class Forward:
     """A forward job of the node."""
 
-    name = "forward"
+    name = command = "forward"
     flags: tuple[str, ...] = ()
 
     def __init__(self, node, kafka, topic):
         self.node, self.kafka, self.topic = node, kafka, topic
 
     def ctl(self, *args):
-        words = [os.environ["CHRONOSCTL_BIN"], "-b", self.node.address, "--admin", self.node.admin, "-o", "json", "forward", *args]
+        words = [os.environ["CHRONOSCTL_BIN"], "-b", self.node.address, "--admin", self.node.admin, "-o", "json", self.command, *args]
         return subprocess.run(words, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=60, check=True).stdout
 
+    def options(self) -> list[str]:
+        return ["--to", self.kafka.address, "--all-records", *self.flags]
+
     def __enter__(self):
-        self.ctl("start", self.topic, "--to", self.kafka.address, "--job", self.topic, "--all-records", *self.flags)
+        self.ctl("start", self.topic, "--job", self.topic, *self.options())
         self.pid = wait_until(lambda: json.loads(self.ctl("status", self.topic))["worker_process_id"], "worker")
         return self
 

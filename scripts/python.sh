@@ -5,4 +5,4 @@
 set -euo pipefail
 python="${XDG_CACHE_HOME:-$HOME/.cache}/chronosdb/clients/python/bin/python"
 [ -x "$python" ] || { echo "there is no $python; run scripts/clients.sh" >&2; exit 1; }
-PYTHONPATH=$(realpath "$(dirname "$0")/../compat-tests") exec "$python" -B -P "$@"
+PYTHONPATH=$(realpath "$(dirname "$0")/../compat-tests")${PYTHONPATH:+:$PYTHONPATH} exec "$python" -B -P "$@"

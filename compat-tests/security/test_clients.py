@@ -6,7 +6,11 @@ from pathlib import Path
 
 import pytest
 
+from backups.steps import ctl, values
+from harness.clients import send_all
 from harness.needs import need_clients, need_kafka, need_programs
+from harness.node import Node
+from harness.waiting import WAIT_S, wait_until
 from security import kafka_tools, logins, quotas, tls
 from security.identity_provider import AUDIENCE, ISSUER, IdentityProvider
 from security.secure_node import PASSWORD_MECHANISMS, SecureNode
@@ -77,6 +81,17 @@ def test_a_consumer_continues_with_a_quota_below_one_batch(node_with_quotas: Sec
 
 def test_a_certificate_is_replaced_under_load(secure_node: SecureNode) -> None:
     print(tls.replaced_certificate(secure_node))
+
+
+def test_a_pull_job_logs_in_with_oauth(secure_node: SecureNode, provider: IdentityProvider, node: Node) -> None:
+    case = logins.rows_of("confluent-kafka", secure_node, provider)["SASL_SSL, OAUTHBEARER, OIDC"]
+    login, inbox = case.librdkafka_settings(), f"{case.user}-inbox"
+    address = login.pop("bootstrap.servers")
+    assert send_all(address, inbox, ["pulled"], timeout_s=WAIT_S, **login) == [0]
+    (secret := node.data / "secret").write_text(case.password)
+    options = [f"-c{name}={value}" for name, value in (login | {"sasl.oauthbearer.client.secret": f"file:{secret}"}).items()]
+    ctl(node, "pull", "start", inbox, "--from", address, "--start", "earliest", "--overdue", "deliver", *options)
+    wait_until("the record is pulled", lambda: values(node, inbox) == ["pulled"], WAIT_S)
 
 
 def test_a_large_fetch_passes_through_tls(secure_node: SecureNode) -> None:

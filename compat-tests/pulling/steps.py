@@ -1,0 +1,121 @@
+"""An Apache Kafka that can be killed, and a pull job whose records go back to it."""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+from collections import Counter
+from pathlib import Path
+from typing import Any, Self
+
+from backups.steps import ctl
+from harness.addresses import free_port
+from harness.clients import admin, answers, create_topic, producer, read_all
+from harness.environment import COMPAT_TESTS, chronosctl
+from harness.needs import need_kafka
+from harness.node import Node
+from harness.waiting import WAIT_S, wait_until
+
+
+class Kafka:
+    """One broker. Its second listener, if the settings have one, is at `{secured}`."""
+
+    def __init__(self, folder: Path, *settings: str) -> None:
+        need_kafka()
+        self.folder, port = folder / "kafka", free_port(3)
+        self.address, controller, self.secured = (f"127.0.0.1:{port + more}" for more in range(3))
+        self.folder.mkdir()
+        own = [setting.format(plain=self.address, controller=controller, secured=self.secured) for setting in settings]
+        quick = ["num.partitions=1", "broker.session.timeout.ms=6000", "broker.heartbeat.interval.ms=300"]
+        self.command = [COMPAT_TESTS / "peers/kafka-peer", "start", self.folder, str(port), "512m", *quick, *own]
+
+    def start(self) -> None:
+        with (self.folder / "log").open("ab") as log:
+            self.process = subprocess.Popen(self.command, stdout=log, stderr=log, env=os.environ | {"JAVA_TOOL_OPTIONS": "-XX:TieredStopAtLevel=1"})
+        answers(self.address, 3 * WAIT_S)
+
+    def kill(self) -> None:
+        self.process.kill()
+        self.process.wait()
+
+    def __enter__(self) -> Self:
+        self.start()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.kill()
+
+
+class Job:
+    """Creates the inbox NAME.later, and the topic NAME to which its records return."""
+
+    def __init__(self, node: Node, kafka: str, name: str, partitions: int = 1, config: dict[str, str] | None = None) -> None:
+        self.node, self.kafka, self.topic, self.inbox, self.partitions = node, kafka, name, f"{name}.later", partitions
+        create_topic(kafka, self.inbox, partitions, config)
+        create_topic(kafka, name, partitions)
+        self.admin = admin(kafka)
+        self.words = ["pull", "start", self.inbox, "--from", kafka, "--into", name, "--back"]
+
+    def start(self, *options: str) -> Self:
+        ctl(self.node, *self.words, *options)
+        return self
+
+    def ctl(self, command: str, *options: str) -> None:
+        ctl(self.node, "pull", command, self.inbox, *options)
+
+    def stop(self) -> None:
+        worker = wait_until("the job has a worker", lambda: self.status().get("worker_process_id"), WAIT_S, 0.1)
+        self.ctl("stop")
+        # A zombie has no program.
+        wait_until("the worker has ended", lambda: not os.path.exists(f"/proc/{worker}/exe"), WAIT_S, 0.1)
+
+    def rpc(self, method: str, **fields: object) -> dict[str, Any] | None:
+        request = {"jobId": self.inbox, "options": {"inbox": self.inbox, "topic": self.topic}, **fields}
+        return next(iter(self.node.rows("rpc", f"PullService/{method}", json.dumps(request))), None)
+
+    def repeat_from(self, state: dict[str, Any]) -> None:
+        """Starts a worker with an earlier state, as if the last one had died before it saved its progress."""
+        self.stop()
+        self.start("--external-worker")
+        wait_until("the state is replaced", lambda: self.rpc("SavePullState", version=self.rpc("GetPullState")["version"], value=state["value"]) is not None, WAIT_S)
+        self.start("--replace").caught_up()
+        assert self.status()["records"]
+
+    def worker(self) -> subprocess.Popen[bytes]:
+        """Starts an external worker, and waits for its report."""
+        process = subprocess.Popen([chronosctl(), "-b", self.node.kafka, "--admin", self.node.grpc, "pull", "run", "--job", self.inbox])
+        wait_until("the worker reports", lambda: self.status().get("worker_process_id") == process.pid, WAIT_S, 0.1)
+        return process
+
+    def send(self, records: dict[str | None, Any], **fields: Any) -> None:
+        """Produces values with their headers."""
+        client, errors = producer(self.kafka, **{"message.max.bytes": 10_000_000, "enable.idempotence": False, "max.in.flight": 1}), set()
+        for value, headers in records.items():
+            client.produce(self.inbox, value, headers=headers, on_delivery=lambda error, _: errors.add(error), **fields)
+        assert not client.flush(WAIT_S) and errors == {None}
+
+    def status(self) -> dict[str, Any]:
+        return next(iter(self.node.rows("pull", "status", self.inbox)), {})
+
+    def waits_for(self, why: str) -> None:
+        wait_until(f"the status says: {why}", lambda: why in str(self.status()), WAIT_S, 0.2)
+
+    def caught_up(self) -> None:
+        def is_at_end() -> bool:
+            ends = [row["end_offset"] for topic in self.described() for row in topic["partitions"]]
+            return bool(ends) and [row["next_offset"] for row in self.status().get("partitions", [])] == ends
+
+        wait_until("the job has all records", is_at_end, 2 * WAIT_S, 0.2)
+
+    def described(self) -> list[dict[str, Any]]:
+        done = subprocess.run([chronosctl(), "-b", self.kafka, "-o", "json", "topic", "describe", self.inbox], capture_output=True, check=False)
+        return [json.loads(line) for line in done.stdout.splitlines()]
+
+    def returned(self) -> list[str]:
+        return [record.value().decode() for record in read_all(self.kafka, self.topic, range(self.partitions), WAIT_S).values()]
+
+    def expect(self, *values: str) -> None:
+        """Waits until these values have returned. No other may have, and none twice."""
+        wait_until(f"{values[-3:]} return", lambda: not Counter(values) - Counter(self.returned()), WAIT_S, 0.2)
+        assert self.returned() == list(values)

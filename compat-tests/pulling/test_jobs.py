@@ -1,0 +1,238 @@
+"""Pull jobs of one node, with Apache Kafka as their source. The cases of a test share one Kafka, whose start takes long."""
+
+from __future__ import annotations
+
+import os
+import signal
+import subprocess
+import time
+from pathlib import Path
+
+import pytest
+from confluent_kafka import TopicPartition
+from confluent_kafka.admin import NewPartitions, ScramCredentialInfo, ScramMechanism, UserScramCredentialUpsertion
+
+from backups.steps import ctl, new_node, values
+from harness.clients import create_topic, header, producer, read_all
+from harness.environment import COMPAT_TESTS
+from harness.node import Node
+from harness.probes import health
+from harness.waiting import WAIT_S, now_ms, wait_until
+from held_records.test_copies import AFTER, CANCEL, ID, KEY, LATER, held
+
+from .steps import Job, Kafka
+
+YEARLY = {"chronos-repeat": "0 9 1 1 *"}
+AGAIN = ("--start", "earliest", "--overdue", "deliver")
+WEEK_MS = 7 * 86_400_000
+
+
+def held_values(job: Job) -> list[str]:
+    job.caught_up()
+    return [value for value, _ in held(job.node, job.topic)]
+
+
+def only_a_committed_cancel_acts(node: Node, kafka: str) -> None:
+    job, client = Job(node, kafka, "transactions").start(), producer(kafka, **{"transactional.id": "shop"})
+    job.send({key: {**LATER, KEY: key} for key in ("committed", "aborted")})
+    client.init_transactions(WAIT_S)
+    for key, end in ("committed", client.commit_transaction), ("aborted", client.abort_transaction):
+        client.begin_transaction()
+        client.produce(job.inbox, headers={**CANCEL, KEY: key})
+        client.flush(WAIT_S)
+        end(WAIT_S)
+    assert held_values(job) == ["aborted"]
+
+
+def bad_and_ended_records_are_read_twice(node: Node, kafka: str) -> None:
+    create_topic(node.kafka, "bad")
+    job, until = Job(node, kafka, "bad", config={"max.message.bytes": "5000000"}).start(), now_ms() + 12_000
+    state = job.rpc("GetPullState")
+    create_topic(node.kafka, f"dlq.pull.{job.inbox}")
+    odd = [("twice", b"1"), ("twice", None), (b"gr\xf6\xdfe", b"")]
+    job.send({"a": odd, "soon": {AFTER: "soon"}, "b": {ID: "own"}, "resent": {ID: "own"}, "number": {"chronos-cancel": "0"}, "x" * 2_000_000: {}, "c": {}})
+    job.send({"once": {"chronos-repeat": "* * * * * *", "chronos-repeat-count": "1", "chronos-repeat-until": str(until), KEY: "once"}})
+    job.expect("a", "b", "c", "once")
+    wait_until("the schedule has ended", lambda: now_ms() > until, WAIT_S)
+    job.repeat_from(state)
+    job.send({"d": {}})
+    job.expect("a", "b", "c", "once", "d")
+    letters = list(read_all(node.kafka, f"dlq.pull.{job.inbox}").values())
+    assert [(letter.value(), header(letter, "__dlq.errors.offset")) for letter in letters] == [(b"soon", "1"), (b"number", "4"), (None, "5")]
+    assert header(letters[0], f"__dlq.source.{AFTER}") == "soon" and AFTER in header(letters[0], "__dlq.errors.message")
+
+
+def schedules_follow_the_partitioner_of_librdkafka(node: Node, kafka: str) -> None:
+    job = Job(node, kafka, "partitioner", 3).start()
+    for key in "abcdef":
+        job.send({"old": {**YEARLY, KEY: key}, key: {**(YEARLY if key < "d" else CANCEL), KEY: key}}, key=key)
+    job.admin.create_partitions([NewPartitions(job.inbox, 4)])[job.inbox].result(WAIT_S)
+    wait_until("the inbox has grown", lambda: len(job.admin.list_topics(timeout=WAIT_S).topics[job.inbox].partitions) == 4, WAIT_S)
+    job.send({"grown": LATER}, partition=3)
+    assert held_values(job) == ["a", "b", "c", "grown"]
+
+
+def a_delay_never_counts_from_the_producers_timestamp(node: Node, kafka: str) -> None:
+    for kind in "CreateTime", "LogAppendTime":
+        job, before = Job(node, kafka, kind, config={"message.timestamp.type": kind}), now_ms()
+        job.send({"old": {AFTER: "1h"}}, timestamp=before - WEEK_MS)
+        sent = now_ms()
+        job.start(*AGAIN).caught_up()
+        [(_, due)] = held(node, kind)
+        assert due - 3_600_000 >= before and (due - 3_600_000 <= sent) == (kind == "LogAppendTime")
+
+
+def nothing_circles(node: Node, kafka: str) -> None:
+    job = Job(node, kafka, "circle")
+    job.send({"before the job": {}})
+    job.start().send({"circling": {"chronos-target-topic": job.inbox}, "straight": {}})
+    job.expect("straight")
+    wait_until("the dead letter", lambda: read_all(kafka, "dlq.circle.back"), WAIT_S)
+    assert len(read_all(kafka, job.inbox)) == 3
+    # The first record would be too large for the way back. With the second, a consumer retries one with all its headers.
+    job.send({"x" * 1_048_400: {}})
+    job.send({"retried": [*next(iter(read_all(kafka, job.topic).values())).headers(), (AFTER, "1")]})
+    job.expect("straight", "retried")
+
+
+def old_schedules_of_etf1_are_dropped(node: Node, kafka: str) -> None:
+    job = Job(node, kafka, "etf1", config={"cleanup.policy": "compact"})
+    past, future = ({"scheduler-epoch": str(now_ms() // 1000 + seconds)} for seconds in (-60, 3600))
+    for key, records in {"a": {"old": past}, "b": {"kept": future}, "c": {"moved": future, "sent": past}, "d": {"deleted": future, None: {}}}.items():
+        job.send(records, key=key)
+    options = ("--key-is-schedule-key", "--start", "earliest", "--overdue", "drop")
+    job.start(*options).send({"new": past, "next": future}, key="e")
+    job.expect("new")
+    job.stop()
+    assert held_values(job.start(*options)) == ["kept", "next"]
+
+
+def a_repeated_start_skips_nothing(node: Node, kafka: str) -> None:
+    job = Job(node, kafka, "repeated").start("--start", "latest")
+    job.ctl("pause")
+    job.send({"paused": {}, "bad": {AFTER: "soon"}})
+    job.start("--start", "latest", "--replace", "-c", "client.id=other").stop()
+    job.send({"stopped": {}})
+    job.start("--start", "latest")
+    assert "keeps its earlier options" in node.ctl(*job.words, "--replace", *AGAIN).stderr
+    job.send({"running": {}})
+    job.expect("paused", "stopped", "running")
+    job.waits_for("'dead_letters': 1")
+
+
+def mistakes_are_refused_and_leave_no_job(node: Node, kafka: str) -> None:
+    job = Job(node, kafka, "mistakes").start()
+    create_topic(node.kafka, "wide", 2)
+    create_topic(node.kafka, "forgetful", 1, {"chronos.dedup.window.ms": "0"})
+    ctl(node, "forward", "start", "taken", job.inbox, "--to", kafka, "--external-worker")
+    for why, words in {
+        "this cluster": f"{node.kafka}", "their inbox": kafka, "inbox again": f"{kafka} --back", "has 2": f"{kafka} --into wide", "no message ids": f"{kafka} --into forgetful",
+        "already": f"{kafka} --into mistakes", "both forward": f"{kafka} --into taken --back", "--overdue": f"{kafka} --start earliest",
+    }.items():
+        done = node.ctl("pull", "start", job.inbox, "--job", "wrong", "--from", *words.split())
+        assert done.returncode and why in done.stderr and not node.rows("pull", "status", "wrong"), done.stderr
+    assert "needs the job" in node.ctl("forward", "stop", "mistakes.back").stderr
+
+
+@pytest.mark.takes(seconds=100)
+def test_each_record_takes_effect_once(node: Node, scratch: Path) -> None:
+    with Kafka(scratch) as kafka:
+        for case in (
+            only_a_committed_cancel_acts, bad_and_ended_records_are_read_twice, schedules_follow_the_partitioner_of_librdkafka,
+            a_delay_never_counts_from_the_producers_timestamp, nothing_circles, old_schedules_of_etf1_are_dropped, a_repeated_start_skips_nothing, mistakes_are_refused_and_leave_no_job,
+        ):
+            case(node, kafka.address)
+
+
+@pytest.mark.takes(seconds=80)
+def test_a_job_follows_an_inbox_that_is_replaced_truncated_and_trimmed(node: Node, scratch: Path) -> None:
+    with Kafka(scratch) as kafka:
+        job, same_time = Job(node, kafka.address, "t").start(), {"timestamp": now_ms()}
+        job.send({"a": {}}, **same_time)
+        job.expect("a")
+        os.kill(worker := job.status()["worker_process_id"], signal.SIGSTOP)
+        job.admin.delete_topics([job.inbox])[job.inbox].result(WAIT_S)
+        wait_until("the inbox is gone", lambda: job.inbox not in job.admin.list_topics(timeout=WAIT_S).topics, WAIT_S)
+        create_topic(kafka.address, job.inbox)
+        job.send({"b": {}, "c": {}}, **same_time)
+        os.kill(worker, signal.SIGCONT)
+        size = (segment := kafka.folder / f"data/{job.inbox}-0/{0:020}.log").stat().st_size
+        job.send({"d": {}, "e": {}}, **same_time)
+        job.expect(*"abcde")
+        job.stop()
+        # As after an unclean election, the next leader epoch begins at offsets that were read.
+        kafka.kill()
+        os.truncate(segment, size)
+        kafka.start()
+        job.send(dict.fromkeys("fgh"), **same_time)
+        job.start().expect(*"abcdefgh")
+        job.stop()
+        job.send({"lost": {}, "i": {}})
+        for done in job.admin.delete_records([TopicPartition(job.inbox, 0, 6)]).values():
+            done.result(WAIT_S)
+        job.start().waits_for("to 5; to continue without them")
+        assert "PULL_JOB_WAITS" in str(health(node)) and node.metric('chronos_pull_problems{pull_job="t.later"}') == 1
+        job.ctl("resume", "--skip-lost")
+        job.expect(*"abcdefghi")
+
+
+@pytest.mark.takes(seconds=60)
+@pytest.mark.parametrize("frozen_s", [0, pytest.param(60, marks=pytest.mark.long)])
+def test_workers_are_frozen_stopped_and_killed(node: Node, scratch: Path, frozen_s: int) -> None:
+    def expect(*pulled: str) -> None:
+        job.caught_up()
+        assert values(node, "t") == list(pulled)
+
+    with Kafka(scratch) as kafka:
+        job = Job(node, kafka.address, "t").start("--external-worker")
+        job.send({"a": {}})
+        first = job.worker()
+        expect("a")
+        first.send_signal(signal.SIGSTOP)
+        job.send({None: {**CANCEL, KEY: "k"}, "held": {**LATER, KEY: "k"}, "b": {}})
+        second = job.worker()
+        expect("a", "b")
+        time.sleep(frozen_s)
+        first.send_signal(signal.SIGCONT)
+        assert first.wait(WAIT_S) == 1 and held_values(job) == ["held"]
+        second.terminate()
+        assert second.wait(WAIT_S) == 0
+        ctl(node, "topic", "alter", "t", "-c", "chronos.dedup.window.ms=1")
+        job.send({"c": {}})
+        third = job.worker()
+        expect("a", "b", "c")
+        third.kill()
+        third.wait()
+        job.send({"d": {}})
+        job.worker()
+        job.waits_for("--accept-duplicates")
+        assert values(node, "t") == ["a", "b", "c"]
+        job.ctl("resume", "--accept-duplicates")
+        wait_until("the job continues", lambda: "d" in values(node, "t"), WAIT_S)
+
+
+@pytest.mark.takes(seconds=40)
+def test_a_job_of_the_settings_logs_in_and_waits_at_a_limit(scratch: Path) -> None:
+    tls = scratch / "tls"
+    subprocess.run([COMPAT_TESTS.parent / "scripts/make-certificates.sh", tls], check=True)
+    (scratch / "password").write_text("a long sesame\n")
+    with Kafka(
+        scratch, "listeners=PLAINTEXT://{plain},CONTROLLER://{controller},SASL_SSL://{secured}", "advertised.listeners=PLAINTEXT://{plain},SASL_SSL://{secured}",
+        "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SASL_SSL:SASL_SSL", "ssl.keystore.type=PEM", f"ssl.keystore.location={tls}/node.pem",
+        "sasl.enabled.mechanisms=SCRAM-SHA-512", "listener.name.sasl_ssl.scram-sha-512.sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required;",
+    ) as kafka:
+        login = ["security.protocol=SASL_SSL", f"ssl.ca.location={tls}/ca.pem", "sasl.mechanism=SCRAM-SHA-512", "sasl.username=shop", f"sasl.password=file:{scratch}/password"]
+        settings = [f"bootstrap.servers={kafka.secured}", "inbox=t.later", "topic=t", "back=true", *(f"client.{part}" for part in login)]
+        with new_node(scratch, [f"pull.{setting}" for setting in settings]) as node:
+            create_topic(node.kafka, "t", 1, {"chronos.schedule.max.pending.records": "1"})
+            job = Job(node, kafka.address, "t")
+            job.waits_for("invalid credentials")
+            job.send({"a": {}, "first": LATER, "second": LATER, "b": {}})
+            user = UserScramCredentialUpsertion("shop", ScramCredentialInfo(ScramMechanism.SCRAM_SHA_512, 4096), b"a long sesame")
+            job.admin.alter_user_scram_credentials([user])["shop"].result(WAIT_S)
+            job.waits_for("waits at offset 2")
+            job.send({"c": {}})
+            job.expect("a")
+            ctl(node, "topic", "alter", "t", "--reset", "chronos.schedule.max.pending.records")
+            job.expect("a", "b", "c")
+            assert held_values(job) == ["first", "second"]

@@ -78,9 +78,9 @@ class Job:
         """Starts a worker with an earlier state, as if the last one had died before it saved its progress."""
         self.stop()
         self.start("--external-worker")
-        wait_until("the state is replaced", lambda: self.rpc("SavePullState", version=self.rpc("GetPullState")["version"], value=state["value"]) is not None, WAIT_S)
+        wait_until("the state is replaced", lambda: self.rpc("SavePullState", version=(self.rpc("GetPullState") or {}).get("version", 0), value=state["value"]) is not None, WAIT_S)
         self.start("--replace").caught_up()
-        assert self.status()["records"]
+        wait_until("records are repeated", lambda: self.status().get("records"), WAIT_S, 0.2)
 
     def worker(self) -> subprocess.Popen[bytes]:
         """Starts an external worker, and waits for its report."""

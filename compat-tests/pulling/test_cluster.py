@@ -49,11 +49,11 @@ def test_a_lost_cluster_reads_the_cancels_before_it_delivers(scratch: Path) -> N
         job.send({key: {AT: str(due), KEY: key} for key in ("kept", "cancelled", "replaced")})
         job.caught_up()
         back_up(first)
-        job.send({"new": {AT: str(due + 1)}, "undone": {AT: str(due), KEY: "undone"}, "newer": {AT: str(due + 2), KEY: "replaced"}})
         for node in cluster.nodes:
             node.kill()
         for node in cluster.nodes:
             shutil.rmtree(node.data)
+        job.send({"new": {AT: str(due + 1)}, "undone": {AT: str(due), KEY: "undone"}, "newer": {AT: str(due + 2), KEY: "replaced"}})
         job.send({key: {**CANCEL, KEY: key} for key in ("cancelled", "undone")})
         wait_until("the records are overdue", lambda: now_ms() > due + 2, WAIT_S)
         offline(first, "restore")

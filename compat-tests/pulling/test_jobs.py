@@ -46,11 +46,13 @@ def only_a_committed_cancel_acts(node: Node, kafka: str) -> None:
 
 def bad_and_ended_records_are_read_twice(node: Node, kafka: str) -> None:
     create_topic(node.kafka, "bad")
-    job, until = Job(node, kafka, "bad", config={"max.message.bytes": "5000000"}).start(), now_ms() + 12_000
+    job = Job(node, kafka, "bad", config={"max.message.bytes": "5000000"}).start()
     state = job.rpc("GetPullState")
     create_topic(node.kafka, f"dlq.pull.{job.inbox}")
     odd = [("twice", b"1"), ("twice", None), (b"gr\xf6\xdfe", b"")]
     job.send({"a": odd, "soon": {AFTER: "soon"}, "b": {ID: "own"}, "resent": {ID: "own"}, "number": {"chronos-cancel": "0"}, "x" * 2_000_000: {}, "c": {}})
+    job.expect("a", "b", "c")
+    until = now_ms() + 12_000
     job.send({"once": {"chronos-repeat": "* * * * * *", "chronos-repeat-count": "1", "chronos-repeat-until": str(until), KEY: "once"}})
     job.expect("a", "b", "c", "once")
     wait_until("the schedule has ended", lambda: now_ms() > until, WAIT_S)

@@ -81,7 +81,7 @@ fn is_outage(reason: &str) -> bool {
 /// Shortens a reason of librdkafka to what helps.
 fn readable(reason: &str) -> String {
     if reason.contains("Invalid response size") {
-        return "it does not speak Kafka's protocol; check its address, and security.protocol (-c)"
+        return "it does not speak Kafka's protocol; check --to or --from, and security.protocol (-c)"
             .into();
     }
     if reason.contains("closed by peer") {

@@ -108,7 +108,7 @@ impl Cursor {
     }
 
     /// Returns the decision of an operator for which the partition waits.
-    pub(super) fn question(&self, ids_since: i64) -> Option<String> {
+    fn question(&self, ids_since: i64) -> Option<String> {
         if let Some(Range { start, end }) = self.lost() {
             return Some(format!(
                 "the inbox has removed the unread offsets {start} to {}; to continue without them, run chronosctl pull resume --skip-lost",

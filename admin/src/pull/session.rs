@@ -203,12 +203,8 @@ impl<'a> Session<'a> {
         if !self.inspect().await? {
             return Ok(false);
         }
-        if self
-            .cursors
-            .iter()
-            .any(|cursor| cursor.question(self.ids_since()).is_some())
-            && load(&mut self.store, self.settings).await?.version != self.version
-        {
+        // The decision of an operator must act now, and not at a later loss.
+        if load(&mut self.store, self.settings).await?.version != self.version {
             return Ok(false);
         }
         let has_moved = !self.cursors.iter().all(Cursor::is_saved);

@@ -17,6 +17,8 @@ use crate::{
 
 /// The state of more partitions would be too large for the metadata.
 const PARTITIONS_MAX: usize = 1_000;
+/// A worker that the node starts for a command needs less time than this.
+const LATE_MS: i64 = 20_000;
 
 /// The options of a worker.
 #[derive(Debug)]
@@ -31,12 +33,13 @@ pub(crate) struct Settings {
     pub(crate) client: ClientSettings,
 }
 
-/// What a stored progress is about.
+/// How a stored progress fits the topic, and the cluster of the inbox.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fit {
     Same,
     OtherTopic,
     OtherCluster,
+    OtherTopicAndCluster,
 }
 
 /// Returns whether the job begins at its option `start`. No option moves a progress that fits: going forward would skip records, and after going
@@ -48,12 +51,16 @@ fn begins_anew(
     fit: Fit,
 ) -> anyhow::Result<bool> {
     let is_new_job = millis(job.create_time.as_ref()) != state.job_created_ms;
-    if state.partitions.is_empty() || fit != Fit::Same && is_new_job && pull.start.is_some() {
+    if state.partitions.is_empty()
+        || matches!(fit, Fit::OtherTopic | Fit::OtherTopicAndCluster)
+            && is_new_job
+            && pull.start.is_some()
+    {
         return Ok(true);
     }
     ensure!(
-        fit != Fit::OtherCluster,
-        "the progress of the job belongs to another cluster; to begin in this one, remove the job, and create it with --start or pull.start"
+        matches!(fit, Fit::Same | Fit::OtherTopic),
+        "the progress of the job belongs to another cluster; to pull from this one, give the inbox or the topic another name"
     );
     let overdue = if state.drops_before.is_some() {
         pb::OverdueAction::Drop
@@ -75,6 +82,7 @@ impl Settings {
         let job = &self.job;
         // No command waits for the worker of such a job, so producers can begin before it.
         let can_be_late = job.in_settings
+            || now_ms() - millis(job.create_time.as_ref()) > LATE_MS
             || job
                 .options
                 .as_ref()
@@ -100,10 +108,18 @@ pub(super) async fn prepare(
         "the inbox has {count} partitions, and the limit is {PARTITIONS_MAX}"
     );
     let is_same_inbox = state.is_inbox(&cluster_id, described.id);
-    let fit = match sink.topic().await? {
-        _ if !is_same_inbox && state.cluster_id != cluster_id => Fit::OtherCluster,
-        Some(topic) if topic.id == state.topic_id => Fit::Same,
-        _ => Fit::OtherTopic,
+    let is_same_topic = sink
+        .topic()
+        .await?
+        .is_some_and(|topic| topic.id == state.topic_id);
+    let fit = match (
+        is_same_topic,
+        is_same_inbox || state.cluster_id == cluster_id,
+    ) {
+        (true, true) => Fit::Same,
+        (false, true) => Fit::OtherTopic,
+        (true, false) => Fit::OtherCluster,
+        (false, false) => Fit::OtherTopicAndCluster,
     };
     let is_first = begins_anew(&settings.job, pull, state, fit)?;
     let topic = topic(settings, (inbox, &described), sink, is_first).await?;
@@ -186,7 +202,7 @@ async fn topic(
     let mut topic = sink
         .topic()
         .await?
-        .with_context(|| format!("there is no topic {name}; create it, or stop the job"))?;
+        .with_context(|| format!("there is no topic {name}; create it to continue, or stop the job to discard its progress"))?;
     sink.adjust(&mut topic, count).await?;
     Ok(topic)
 }
@@ -197,7 +213,7 @@ mod tests {
     use crate::{time::timestamp, wire::EARLIEST};
 
     #[test]
-    fn only_a_new_job_for_another_topic_or_cluster_leaves_a_progress() {
+    fn only_a_new_job_for_a_new_topic_leaves_a_progress() {
         let state = State {
             job_created_ms: 1,
             start: LATEST,
@@ -212,7 +228,9 @@ mod tests {
             (Fit::OtherTopic, 1, [continues, continues, fails]),
             (Fit::OtherTopic, 2, [continues, begins, begins]),
             (Fit::OtherCluster, 1, [fails, fails, fails]),
-            (Fit::OtherCluster, 2, [fails, begins, begins]),
+            (Fit::OtherCluster, 2, [fails, fails, fails]),
+            (Fit::OtherTopicAndCluster, 1, [fails, fails, fails]),
+            (Fit::OtherTopicAndCluster, 2, [fails, begins, begins]),
         ] {
             let job = pb::ForwardJob {
                 create_time: Some(timestamp(created_ms)),

@@ -31,7 +31,7 @@ use crate::{
 
 /// How long a new job may take to start, and how long it may have a problem meanwhile.
 const START_TIMEOUT: Duration = Duration::from_mins(1);
-const PROBLEM_TIMEOUT: Duration = Duration::from_secs(4);
+const PROBLEM_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A command about pulling.
 #[derive(Debug, Subcommand)]
@@ -214,12 +214,31 @@ pub(in crate::commands) async fn run(
     Ok(ExitCode::SUCCESS)
 }
 
+/// Fails if a job would begin at the end of its inbox with these options, behind records that it has not read.
+fn check_change(old: &pb::ForwardJob, new: &pb::ForwardJobOptions) -> anyhow::Result<()> {
+    let Some((before, after)) = pull_options(old)
+        .zip(new.pull.as_ref())
+        .filter(|(_, after)| after.start.is_none())
+    else {
+        return Ok(());
+    };
+    anyhow::ensure!(
+        (&before.inbox, &before.topic) == (&after.inbox, &after.topic),
+        "the progress of the job is for other topics; say with --start where to begin"
+    );
+
+    Ok(())
+}
+
 /// Creates a job, and waits until its start is stored. Undoes that if the job cannot start.
 async fn start(
     request: pb::CreateForwardJobRequest,
     client: &mut Client,
 ) -> anyhow::Result<pb::ForwardJob> {
     let old = get(client, &request.job_id).await.ok();
+    if let Some(old) = old.as_ref().filter(|_| request.replace) {
+        check_change(old, &request.options.clone().unwrap_or_default())?;
+    }
     let is_external = request
         .options
         .as_ref()

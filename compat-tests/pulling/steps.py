@@ -98,6 +98,11 @@ class Job:
     def status(self) -> dict[str, Any]:
         return next(iter(self.node.rows("pull", "status", self.inbox)), {})
 
+    def working_process(self) -> int | None:
+        """Returns the worker, if it lives and reports no problem."""
+        worker = (status := self.status()).get("worker_process_id")
+        return worker if not status.get("problem") and os.path.exists(f"/proc/{worker}/exe") else None
+
     def waits_for(self, why: str) -> None:
         wait_until(f"the status says: {why}", lambda: why in str(self.status()), WAIT_S, 0.2)
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import os
 import random
 import shutil
@@ -16,7 +15,7 @@ import pytest
 from confluent_kafka.admin import NewTopic
 
 from backups.steps import SMALL, back_up, ctl, folder_settings, offline, values
-from harness.clients import header, read_all
+from harness.clients import read_all
 from harness.cluster import Cluster
 from harness.environment import SEED, chronosctl
 from harness.needs import need_clients
@@ -96,7 +95,7 @@ def test_committed_reminders_return_once_while_everything_is_killed(cluster: Clu
         job = Job(cluster.nodes[0], kafka.address, "t", 3).start()
         program = subprocess.Popen([*JAVA, "Reminders", kafka.address, job.inbox], stdin=subprocess.PIPE, stdout=file, text=True)
         for victim in [victim for _ in range(rounds) for victim in rng.sample([kafka, None, *cluster.nodes], 5)]:
-            worker = wait_until("the job works", lambda: not (status := job.status()).get("problem") and status.get("worker_process_id"), 2 * WAIT_S, 0.2)
+            wait_until("the job works", job.working_process, 2 * WAIT_S, 0.2)
             print(records // rounds // 5, file=program.stdin, flush=True)
             time.sleep(rng.uniform(0.1, 1.5))
             if victim:
@@ -104,8 +103,7 @@ def test_committed_reminders_return_once_while_everything_is_killed(cluster: Clu
                 victim.start()
                 cluster.in_sync()
             else:
-                with contextlib.suppress(ProcessLookupError):
-                    os.kill(worker, signal.SIGKILL)
+                os.kill(wait_until("the job works", job.working_process, 2 * WAIT_S), signal.SIGKILL)
         program.stdin.close()
         assert program.wait(5 * WAIT_S) == 0
         job.caught_up()
@@ -115,6 +113,6 @@ def test_committed_reminders_return_once_while_everything_is_killed(cluster: Clu
         wait_until("all have returned", lambda: len(job.returned()) >= wanted.total(), WAIT_S, 1)
         returned = read_all(kafka.address, "t", range(3), WAIT_S).values()
         found = Counter(record.value().decode() for record in returned)
-        early = sum(record.timestamp()[1] < int(header(record, AT)) for record in returned)
+        early = sum(record.timestamp()[1] < int(record.value().split(b"@")[1]) for record in returned)
         print(f"{records} records, {wanted.total()} to arrive: {(wanted - found).total()} missing, {(found - wanted).total()} others or doubles, {early} early")
         assert wanted.total() > records / 3 and not (list(wanted - found)[:5] or list(found - wanted)[:5] or early)

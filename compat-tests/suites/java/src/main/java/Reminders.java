@@ -49,8 +49,8 @@ public final class Reminders {
         List<ProducerRecord<String, String>> records = new ArrayList<>();
         for (int index = 0; index < PER_TRANSACTION; index++) {
             String key = index < 70 ? number + "-" + index : (number - 1) + "-" + (index - 70);
-            var record = new ProducerRecord<>(inbox, key, index < 85 ? number + "-" + index : null);
             String due = Long.toString(System.currentTimeMillis() + (index < 30 ? CHANGED_MS : index * 100L));
+            var record = new ProducerRecord<>(inbox, key, index < 85 ? number + "-" + index + "@" + due : null);
             record.headers().add("chronos-schedule-key", key.getBytes(StandardCharsets.UTF_8));
             record.headers().add(index < 85 ? "chronos-deliver-at" : "chronos-cancel", (index < 85 ? due : "key").getBytes(StandardCharsets.UTF_8));
             records.add(record);

@@ -33,7 +33,7 @@ use crate::{
 };
 
 /// The last version of Produce that names topics: later ones have their ids.
-const PRODUCE_MAX: i16 = 12;
+pub(crate) const PRODUCE_MAX: i16 = 12;
 const TIMEOUT_MS: i32 = 10_000;
 
 /// Where the broker stored a record.

@@ -12,6 +12,7 @@ from harness.clients import QUIET, consumer, producer
 from harness.cluster import Cluster
 from harness.node import Node
 from harness.waiting import now_ms, wait_until
+from pulling import stored_job
 from share_groups import stored_queue
 from share_groups.worker import ACCEPT, Worker
 
@@ -94,6 +95,7 @@ class Content:
         self.set_roll(AlterConfigOpType.SET)
         roll_at = now_ms() + ROLL_MS
         stored_queue.write(self.cluster)
+        stored_job.write(self.cluster.nodes[0])
         wait_until("the segments are old enough", lambda: now_ms() > roll_at)
         self.append(sender, "rolled")
         self.set_roll(AlterConfigOpType.DELETE)
@@ -159,7 +161,7 @@ class Content:
                 found[committed.topic] = f"the committed offset is {committed.offset}"
         if (progress := self.worker.progress()) is None or progress[0] != OFFSET:
             found[self.worker.name] = f"the share group is at {progress}"
-        found |= stored_queue.wrong(node)
+        found |= stored_queue.wrong(node) | stored_job.wrong(node)
         reader.assign([TopicPartition(topic, 0, OFFSET_BEGINNING) for topic in self.topics])
         read: dict[str, Counter[str]] = defaultdict(Counter)
         expected, ended = Counter(self.visible), set[str]()

@@ -24,11 +24,15 @@ class Kafka:
     def __init__(self, folder: Path, *settings: str) -> None:
         need_kafka()
         self.folder, port = folder / "kafka", free_port(3)
-        self.address, controller, self.secured = (f"127.0.0.1:{port + more}" for more in range(3))
-        self.folder.mkdir()
-        own = [setting.format(plain=self.address, controller=controller, secured=self.secured) for setting in settings]
+        self.address, self.controller, self.secured = (f"127.0.0.1:{port + more}" for more in range(3))
+        self.folder.mkdir(parents=True)
+        own = [setting.format(plain=self.address, controller=self.controller, secured=self.secured) for setting in settings]
         quick = ["num.partitions=1", "broker.session.timeout.ms=6000", "broker.heartbeat.interval.ms=300"]
         self.command = [COMPAT_TESTS / "peers/kafka-peer", "start", self.folder, str(port), "512m", *quick, *own]
+
+    def broker(self, node_id: int) -> Kafka:
+        """Returns a further broker. All need the same variable CLUSTER_ID."""
+        return Kafka(self.folder / str(node_id), "process.roles=broker", f"node.id={node_id}", f"controller.quorum.voters=1@{self.controller}", "listeners=PLAINTEXT://{plain}")
 
     def start(self) -> None:
         with (self.folder / "log").open("ab") as log:

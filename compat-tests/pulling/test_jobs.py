@@ -10,16 +10,18 @@ from pathlib import Path
 
 import pytest
 from confluent_kafka import TopicPartition
-from confluent_kafka.admin import NewPartitions, ScramCredentialInfo, ScramMechanism, UserScramCredentialUpsertion
+from confluent_kafka.admin import NewPartitions, NewTopic, ScramCredentialInfo, ScramMechanism, UserScramCredentialUpsertion
 
 from backups.steps import ctl, new_node, values
-from harness.clients import create_topic, header, producer, read_all
+from harness.clients import admin, create_topic, header, producer, read_all
 from harness.environment import COMPAT_TESTS
+from harness.fixtures import node_of_fixture
 from harness.node import Node
 from harness.probes import health
 from harness.waiting import WAIT_S, now_ms, wait_until
 from held_records.test_copies import AFTER, CANCEL, ID, KEY, LATER, held
 
+from . import stored_job
 from .steps import Job, Kafka
 
 YEARLY = {"chronos-repeat": "0 9 1 1 *"}
@@ -97,6 +99,40 @@ def nothing_circles(node: Node, kafka: str) -> None:
     job.expect("straight", "retried")
 
 
+def a_record_that_is_too_large_for_the_way_back_stops_nothing(node: Node, kafka: str) -> None:
+    job = Job(node, kafka, "large", config={"max.message.bytes": "5000000"}).start()
+    job.send({"a": {}, os.urandom(2_000_000).hex(): {}, "b": {}})
+    job.expect("a", "b")
+    [letter] = read_all(kafka, "dlq.large.back").values()
+    assert (letter.value(), header(letter, "chronos-forward-offset")) == (None, "1")
+
+
+def a_late_worker_skips_nothing_unasked(node: Node, kafka: str) -> None:
+    job = Job(node, kafka, "late").start("--external-worker")
+    job.send({"old": {}}, timestamp=now_ms() - 60_000)
+    worker = job.worker()
+    job.waits_for("to earliest to pull them")
+    worker.terminate()
+    worker.wait(WAIT_S)
+    job.start("--replace", *AGAIN).expect("old")
+
+
+def a_damaged_batch_stops_only_its_partition(node: Node, kafka: Kafka) -> None:
+    def replace(old: bytes, new: bytes) -> None:
+        with (kafka.folder / f"data/{job.inbox}-1/{0:020}.log").open("r+b") as segment:
+            os.pwrite(segment.fileno(), new, segment.read().index(old))
+
+    job = Job(node, kafka.address, "damaged", 2)
+    for value in "before", "intact", "behind":
+        job.send({value: {}}, partition=1)
+    replace(b"intact", b"broken")
+    job.start(*AGAIN).waits_for("unreadable batch at offset 1")
+    job.send({"other": {}}, partition=0)
+    wait_until("the other partition continues", lambda: sorted(job.returned()) == ["before", "other"], WAIT_S, 0.2)
+    replace(b"broken", b"intact")
+    wait_until("the partition continues", lambda: sorted(job.returned()) == ["before", "behind", "intact", "other"], 2 * WAIT_S, 0.5)
+
+
 def old_schedules_of_etf1_are_dropped(node: Node, kafka: str) -> None:
     job = Job(node, kafka, "etf1", config={"cleanup.policy": "compact"})
     past, future = ({"scheduler-epoch": str(now_ms() // 1000 + seconds)} for seconds in (-60, 3600))
@@ -142,8 +178,10 @@ def test_each_record_takes_effect_once(node: Node, scratch: Path) -> None:
         for case in (
             only_a_committed_cancel_acts, bad_and_ended_records_are_read_twice, schedules_follow_the_partitioner_of_librdkafka,
             a_delay_never_counts_from_the_producers_timestamp, nothing_circles, old_schedules_of_etf1_are_dropped, a_repeated_start_skips_nothing, mistakes_are_refused_and_leave_no_job,
+            a_record_that_is_too_large_for_the_way_back_stops_nothing, a_late_worker_skips_nothing_unasked,
         ):
             case(node, kafka.address)
+        a_damaged_batch_stops_only_its_partition(node, kafka)
 
 
 @pytest.mark.takes(seconds=80)
@@ -176,6 +214,42 @@ def test_a_job_follows_an_inbox_that_is_replaced_truncated_and_trimmed(node: Nod
         assert "PULL_JOB_WAITS" in str(health(node)) and node.metric('chronos_pull_problems{pull_job="t.later"}') == 1
         job.ctl("resume", "--skip-lost")
         job.expect(*"abcdefghi")
+
+
+@pytest.mark.long
+def test_a_job_follows_clean_and_unclean_elections(node: Node, scratch: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("CLUSTER_ID", "O8BR9o50T96G2Xj9gxgdaw")
+    with Kafka(scratch) as first, first.broker(2) as second, first.broker(3) as third:
+        client = admin(first.address)
+        inboxes = [NewTopic(name, 1, replica_assignment=[[2, 3]], config={"unclean.leader.election.enable": "true"}) for name in ("busy", "quiet")]
+        for created in client.create_topics(inboxes).values():
+            created.result(WAIT_S)
+
+        def send(records: str) -> None:
+            sender = producer(first.address, **{"enable.idempotence": False, "max.in.flight": 1})
+            for value in records:
+                for inbox in inboxes:
+                    sender.produce(inbox.topic, value)
+            assert not sender.flush(2 * WAIT_S)
+
+        def expect(topic: str, records: str) -> None:
+            wait_until(f"{topic} has {records}", lambda: records[-1] in values(node, topic), 2 * WAIT_S, 0.2)
+            assert values(node, topic) == list(records)
+
+        ctl(node, "pull", "start", "busy", "--from", first.address)
+        send("ab")
+        second.kill()
+        send("cde")
+        expect("busy", "abcde")
+        # This job has pulled nothing when the records before its start are lost.
+        ctl(node, "pull", "start", "quiet", "--from", first.address)
+        ctl(node, "pull", "stop", "quiet")
+        third.kill()
+        second.start()
+        send("fghij")
+        expect("busy", "abcdefghij")
+        ctl(node, "pull", "start", "quiet", "--from", first.address)
+        expect("quiet", "fghij")
 
 
 @pytest.mark.takes(seconds=60)
@@ -238,3 +312,8 @@ def test_a_job_of_the_settings_logs_in_and_waits_at_a_limit(scratch: Path) -> No
             ctl(node, "topic", "alter", "t", "--reset", "chronos.schedule.max.pending.records")
             job.expect("a", "b", "c")
             assert held_values(job) == ["first", "second"]
+
+
+def test_the_fixture_keeps_a_job_and_its_progress(scratch: Path) -> None:
+    with node_of_fixture("v0.3.0-pull", scratch, [], stored_job.write) as node:
+        assert not stored_job.wrong(node)

@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-import os
-import shutil
 from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
 from harness.clients import create_topic, producer
-from harness.environment import COMPAT_TESTS
+from harness.fixtures import node_of_fixture
 from harness.node import Node
 from harness.probes import health
 from harness.waiting import WAIT_S, wait_until
@@ -18,23 +16,13 @@ from share_groups import stored_queue
 from share_groups.steps import SETTINGS, accept
 from share_groups.worker import ACCEPT, Worker
 
-FIXTURE = COMPAT_TESTS / "fixtures/v0.3.0-redriven"
-
 
 def as_cluster(node: Node) -> SimpleNamespace:
     return SimpleNamespace(bootstrap=node.kafka, nodes=[node], leader=lambda *_: node)
 
 
 def test_the_fixture_keeps_redriven_dead_letters_and_a_copy(scratch: Path) -> None:
-    """`CHRONOS_WRITE_FIXTURES=1` writes the fixture again."""
-    settings = [*SETTINGS, "offsets.topic.num.partitions=1", "log.retention.ms=-1", "flush.journal.bytes=0"]
-    if os.environ.get("CHRONOS_WRITE_FIXTURES"):
-        with Node(scratch / "written", scratch / "written.log", settings) as node:
-            stored_queue.write(as_cluster(node))
-            assert node.stop(WAIT_S) == 0
-        shutil.rmtree(FIXTURE, ignore_errors=True)
-        shutil.copytree(node.data, FIXTURE, ignore=shutil.ignore_patterns("LOG*", "LOCK", "lock", "*.spare", "*.deleted"))
-    with Node(shutil.copytree(FIXTURE, scratch / "data"), scratch / "node.log", settings) as node:
+    with node_of_fixture("v0.3.0-redriven", scratch, [*SETTINGS, "offsets.topic.num.partitions=1"], lambda node: stored_queue.write(as_cluster(node))) as node:
         assert not stored_queue.wrong(node)
         stored_queue.finish(node)
 

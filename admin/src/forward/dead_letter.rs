@@ -7,13 +7,23 @@ use rdkafka::{
 
 use crate::{record_headers, wire::TopicPartition};
 
-/// Returns the headers of a record, followed by why the target has refused it and where it is in the node.
+/// Returns whether a pull job has produced the record.
+pub(super) fn is_pulled(record: &BorrowedMessage<'_>) -> bool {
+    record_headers::of(record).is_some_and(|mut headers| {
+        headers.any(|(name, _)| name == record_headers::PULLED_FROM.as_bytes())
+    })
+}
+
+/// Returns why the target has refused a record, and where it is in the node. The headers of a whole record come first.
 pub(super) fn headers(
     record: &BorrowedMessage<'_>,
+    is_whole: bool,
     place: &TopicPartition,
     cause: &str,
 ) -> OwnedHeaders {
-    let own = record_headers::for_copy(record).unwrap_or_default();
+    let own = record_headers::for_copy(record)
+        .filter(|_| is_whole)
+        .unwrap_or_default();
     [
         ("chronos-forward-error", cause),
         ("chronos-forward-topic", &place.topic),

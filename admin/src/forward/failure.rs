@@ -22,11 +22,14 @@ pub(super) enum Failure {
     Final(String),
 }
 
+/// The cause of [`Failure::Refused`] for a large record.
+pub(super) const TOO_LARGE: &str = "the record is larger than the topic's max.message.bytes allows; raise it, or compress records with -c compression.type=gzip";
+
 /// Returns the sentence for an error code, with what to do about it.
 pub(super) fn explain(code: Code) -> String {
     let text = match code {
         Code::MessageSizeTooLarge | Code::MessageBatchTooLarge | Code::InvalidMessageSize => {
-            "the record is larger than the topic's max.message.bytes allows; raise it, or compress records with -c compression.type=gzip"
+            TOO_LARGE
         }
         Code::UnknownTopicOrPartition | Code::UnknownTopic | Code::UnknownPartition => {
             "the target has no such topic, and does not create it; create it"

@@ -54,6 +54,8 @@ enum State {
 pub(super) struct Refusal {
     pub(super) offset: i64,
     pub(super) cause: String,
+    /// Whether the record is too large for the dead-letter topic.
+    pub(super) is_too_large: bool,
 }
 
 /// All partitions of the job.

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use super::{
     batch::{Batch, BatchLimit},
     dead_letter,
-    failure::Failure,
+    failure::{Failure, TOO_LARGE},
     partitions::{Partitions, Refusal},
     progress::Stored,
     routing::{self, Route},
@@ -39,13 +39,14 @@ struct Origin {
     target_topic: String,
 }
 
-/// Where a record goes in the target.
+/// Where a record goes in the target, with its key and value there.
 #[derive(Clone, Copy)]
 struct Destination<'a> {
     topic: &'a str,
     /// The partition; without one, the key decides.
     partition: Option<i32>,
     key: Option<&'a [u8]>,
+    value: Option<&'a [u8]>,
 }
 
 /// A session.
@@ -221,6 +222,7 @@ impl<'w, 'a> Session<'w, 'a> {
                         // The key of the record decided its partition in the node.
                         partition: partition.filter(|_| key.is_none()),
                         key: key.or(record.key()),
+                        value: record.payload(),
                     };
                     let headers = record_headers::for_copy(record);
                     self.send(record, place, destination, headers)
@@ -274,7 +276,7 @@ impl<'w, 'a> Session<'w, 'a> {
             topic: destination.topic,
             partition: destination.partition,
             key: destination.key,
-            value: record.payload(),
+            value: destination.value,
             timestamp: record.timestamp().to_millis(),
             headers,
         });
@@ -316,11 +318,18 @@ impl<'w, 'a> Session<'w, 'a> {
         output::warn(&format!(
             "{place}, offset {offset} goes to the topic {topic}: {cause}"
         ));
-        let headers = dead_letter::headers(record, place, cause);
+        // The producer of a pulled record got no refusal, so one record must not stop the partition.
+        let is_whole = !(dead_letter::is_pulled(record)
+            && self
+                .partitions
+                .refusal(place, offset)
+                .is_some_and(|refusal| refusal.is_too_large));
+        let headers = dead_letter::headers(record, is_whole, place, cause);
         let destination = Destination {
             topic,
             partition: None,
-            key: record.key(),
+            key: record.key().filter(|_| is_whole),
+            value: record.payload().filter(|_| is_whole),
         };
         self.send(record, place, destination, Some(headers))
     }
@@ -408,11 +417,25 @@ impl<'w, 'a> Session<'w, 'a> {
         let (place, offset) = batch.first;
         match self.partitions.refusal(&place, offset) {
             // The record was sent to the dead-letter topic.
+            Some(refusal) if cause == TOO_LARGE && !refusal.is_too_large => {
+                let refusal = Refusal {
+                    is_too_large: true,
+                    ..refusal.clone()
+                };
+                self.partitions.refuse(&place, refusal);
+            }
             Some(refusal) => {
                 let cause = format!("{}. The dead-letter topic: {cause}", refusal.cause);
                 self.wait(&place, offset, &cause);
             }
-            None => self.partitions.refuse(&place, Refusal { offset, cause }),
+            None => self.partitions.refuse(
+                &place,
+                Refusal {
+                    offset,
+                    cause,
+                    is_too_large: false,
+                },
+            ),
         }
         Ok(())
     }

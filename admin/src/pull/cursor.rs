@@ -11,6 +11,8 @@ use crate::wire::EpochEnd;
 const MARK_EVERY_MS: i64 = 3_600_000;
 /// A partition that is behind and has not moved for this time has a problem.
 const STALL_MS: i64 = 30_000;
+/// The pause before an unreadable batch is tried again. Each try replaces the reader of all partitions.
+const UNREADABLE_PAUSE_MS: i64 = 15_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
@@ -19,6 +21,8 @@ enum Phase {
     /// The next record shows whether the reader has begun early enough.
     Probing,
     Reading,
+    /// No reader gets the partition until this time.
+    Suspended(i64),
 }
 
 /// The state of a partition in a session.
@@ -40,6 +44,8 @@ pub(super) struct Cursor {
     own_epoch: Option<i32>,
     /// Why the node has not taken the last batch.
     pub(super) refusal: Option<String>,
+    /// The offset from which a reader has failed.
+    unreadable: Option<i64>,
     /// The next offset, and since when the partition is behind there.
     waits: Option<(i64, i64)>,
 }
@@ -59,6 +65,7 @@ impl Cursor {
             bounds: None,
             own_epoch: None,
             refusal: None,
+            unreadable: None,
             waits: None,
             saved,
         }
@@ -129,12 +136,26 @@ impl Cursor {
         }
     }
 
+    /// Keeps the partition from readers for a while, because the batch at this offset is unreadable.
+    pub(super) fn suspend(&mut self, offset: i64, now: i64) {
+        (self.phase, self.unreadable) = (Phase::Suspended(now + UNREADABLE_PAUSE_MS), Some(offset));
+    }
+
+    pub(super) fn resume_if_due(&mut self, now: i64) {
+        if matches!(self.phase, Phase::Suspended(until) if until <= now) {
+            self.phase = Phase::Unassigned;
+        }
+    }
+
     pub(super) fn needs_reader(&self) -> bool {
         self.phase == Phase::Unassigned && self.bounds.is_some() && self.lost().is_none()
     }
 
     /// Returns the offset at which a new reader begins.
     pub(super) fn assign(&mut self) -> Option<i64> {
+        if matches!(self.phase, Phase::Suspended(_)) {
+            return None;
+        }
         (self.phase, self.read) = (Phase::Unassigned, self.mark);
         let Range { start, end } = self.bounds.clone().filter(|_| self.needs_reader())?;
         let Mark { next, last, .. } = self.mark;
@@ -160,6 +181,7 @@ impl Cursor {
 
     /// Returns whether a record of the reader must be sent.
     pub(super) fn take(&mut self, record: Origin) -> bool {
+        self.unreadable.take_if(|offset| *offset <= record.offset);
         let is_new = self.read.lacks(record);
         if self.phase == Phase::Probing {
             // Compaction can have removed the last record.
@@ -189,7 +211,7 @@ impl Cursor {
             {
                 self.probe_further();
             }
-            Phase::Probing | Phase::Unassigned => {}
+            Phase::Probing | Phase::Unassigned | Phase::Suspended(_) => {}
         }
     }
 
@@ -254,6 +276,11 @@ impl Cursor {
             return Some(question);
         }
         let (_, since) = self.waits?;
+        if let Some(offset) = self.unreadable {
+            return Some(format!(
+                "the inbox has an unreadable batch at offset {offset}; let an intact replica lead there, or delete the records up to the end of that batch"
+            ));
+        }
         let why = match &self.refusal {
             _ if self.own_epoch.is_none() => "the partition in this cluster has no leader",
             Some(why) => why,
@@ -297,7 +324,7 @@ mod tests {
     fn after_each_truncation_exactly_the_new_records_are_sent() {
         for kept in [0_u16, 1, 3_000, 4_999, 5_000] {
             for added in [0_u16, 1, 2_000, 6_000] {
-                let mut cursor = Cursor::new(Partition::starting_at(0, 0));
+                let mut cursor = Cursor::new(Partition::starting_at(0, None, 0));
                 assert_eq!(pull(&mut cursor, &vec![1; 5_000]).len(), 5_000);
                 let log = [vec![1; kept.into()], vec![2; added.into()]].concat();
                 assert_eq!(
@@ -310,9 +337,16 @@ mod tests {
     }
 
     #[test]
+    fn a_truncation_below_the_start_is_noticed_before_the_first_record() {
+        let mut cursor = Cursor::new(Partition::starting_at(3, Some(1), 0));
+        assert!(pull(&mut cursor, &[1, 1, 1]).is_empty());
+        assert_eq!(pull(&mut cursor, &[1, 2, 2, 2]), [1, 2, 3]);
+    }
+
+    #[test]
     fn a_partition_goes_back_to_a_mark_that_our_log_has() {
         for (end, next) in [(20, 20), (15, 10), (5, 0)] {
-            let mut cursor = Cursor::new(Partition::starting_at(0, 0));
+            let mut cursor = Cursor::new(Partition::starting_at(0, None, 0));
             pull(&mut cursor, &[1; 10]);
             pull(&mut cursor, &[1; 20]);
             while cursor.check_own_log(Some(&EpochEnd {

@@ -1,6 +1,13 @@
 //! Reads the inbox with librdkafka, which has all logins.
 
-use std::{collections::BTreeMap, ffi::CString, ops::Range, ptr, slice, time::Duration};
+use std::{
+    collections::BTreeMap,
+    ffi::CString,
+    ops::Range,
+    ptr, slice,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use anyhow::{anyhow, bail};
 use rdkafka::{
@@ -73,7 +80,7 @@ impl Inbox {
         })
     }
 
-    fn failure(&self, error: &KafkaError) -> anyhow::Error {
+    pub(super) fn failure(&self, error: &KafkaError) -> anyhow::Error {
         let Self { name, address, .. } = self;
         self.take_events();
         let events = self.client.context();
@@ -83,6 +90,14 @@ impl Inbox {
             }
             Some(Code::TopicAuthorizationFailed) => {
                 "permission denied; allow READ and DESCRIBE for the topic".into()
+            }
+            Some(Code::OperationTimedOut)
+                if events
+                    .authentication_failure()
+                    .or_else(|| events.connection_failure())
+                    .is_none() =>
+            {
+                "it does not respond".into()
             }
             Some(Code::AutoOffsetReset) => "it lacks the next offset of a partition".into(),
             _ => events
@@ -100,18 +115,39 @@ impl Inbox {
         }
     }
 
-    /// Fails unless a reader can continue after this error. For example, librdkafka would skip a batch with a wrong checksum.
-    pub(super) fn check(&self, error: &KafkaError) -> anyhow::Result<()> {
-        match error.rdkafka_error_code() {
-            Some(
-                Code::AllBrokersDown
-                | Code::BrokerTransportFailure
-                | Code::Resolve
-                | Code::OperationTimedOut
-                | Code::GroupAuthorizationFailed,
-            ) => Ok(()),
-            _ => Err(self.failure(error)),
+    /// Returns a partition whose batch at one of these offsets is unreadable, and that offset. The error of a reader names neither.
+    pub(super) fn find_unreadable(
+        &self,
+        offsets: &BTreeMap<i32, i64>,
+    ) -> anyhow::Result<Option<(i32, i64)>> {
+        let mut config = self.reader_config();
+        // Each partition has a queue of its own, and only its first batch counts.
+        config
+            .set("queued.min.messages", "1")
+            .set("fetch.message.max.bytes", "65536");
+        let reader: Arc<Reader> = Arc::new(config.create_with_context(Events::default())?);
+        let mut queues: Vec<_> = offsets
+            .iter()
+            .filter_map(|(index, offset)| {
+                Some((
+                    (*index, *offset),
+                    reader.split_partition_queue(&self.name, *index)?,
+                ))
+            })
+            .collect();
+        reader.assign(&self.list(offsets.clone())?)?;
+        let (began, mut found) = (Instant::now(), None);
+        while found.is_none() && !queues.is_empty() && began.elapsed() < TIMEOUT {
+            reader.poll(Duration::from_millis(10));
+            queues.retain(|(place, queue)| {
+                let first = queue.poll(Duration::ZERO);
+                if matches!(&first, Some(Err(error)) if is_unreadable(error)) {
+                    found = Some(*place);
+                }
+                first.is_none()
+            });
         }
+        Ok(found)
     }
 
     pub(super) fn cluster_id(&self) -> anyhow::Result<String> {
@@ -162,20 +198,19 @@ impl Inbox {
         client: &Reader,
         partitions: &[i32],
         time: i64,
-    ) -> anyhow::Result<BTreeMap<i32, i64>> {
+    ) -> anyhow::Result<TopicPartitionList> {
         if partitions.is_empty() {
-            return Ok(BTreeMap::new());
+            return Ok(TopicPartitionList::new());
         }
         let found = client.offsets_for_times(
             self.list(partitions.iter().map(|index| (*index, time)))?,
             TIMEOUT,
         );
         let found = found.and_then(|found| {
-            found
-                .elements()
-                .iter()
-                .try_for_each(rdkafka::topic_partition_list::TopicPartitionListElem::error)
-                .map(|()| offsets(&found))
+            for element in found.elements() {
+                element.error()?;
+            }
+            Ok(found)
         });
         found.map_err(|error| self.failure(&error))
     }
@@ -183,8 +218,8 @@ impl Inbox {
     /// Returns the offsets that partitions have, with those of open transactions.
     pub(super) fn bounds(&self, partitions: &[i32]) -> anyhow::Result<BTreeMap<i32, Range<i64>>> {
         let (firsts, ends) = (
-            self.offsets_at(&self.client, partitions, EARLIEST)?,
-            self.offsets_at(&self.client, partitions, LATEST)?,
+            offsets(&self.offsets_at(&self.client, partitions, EARLIEST)?),
+            offsets(&self.offsets_at(&self.client, partitions, LATEST)?),
         );
         self.take_events();
         self.client.context().forget_connection_failures();
@@ -194,15 +229,32 @@ impl Inbox {
             .collect())
     }
 
-    /// Returns the offset of each partition at a time of ListOffsets. None is behind an open transaction.
-    pub(super) fn starts(&self, inbox: &Description, time: i64) -> anyhow::Result<Vec<i64>> {
+    /// Returns the offset of each partition at a time of ListOffsets, and its current leader epoch. No offset is behind an open transaction.
+    pub(super) fn starts(
+        &self,
+        inbox: &Description,
+        time: i64,
+    ) -> anyhow::Result<Vec<(i64, Option<i32>)>> {
         let reader = self.reader([])?;
-        let mut starts = self.offsets_at(&reader, &inbox.led, LATEST)?;
+        let ends = self.offsets_at(&reader, &inbox.led, LATEST)?;
+        let (mut starts, name) = (offsets(&ends), CString::new(&*self.name)?);
         if starts.len() < inbox.partitions {
             bail!("a partition of {} has no leader", self.name);
         }
-        starts.extend(self.offsets_at(&reader, &inbox.led, time)?);
-        Ok(starts.into_values().collect())
+        starts.extend(offsets(&self.offsets_at(&reader, &inbox.led, time)?));
+        let epoch = |index| leader_epoch(&ends, &name, index).filter(|_| !inbox.id.is_nil());
+        Ok(starts
+            .into_iter()
+            .map(|(index, offset)| (offset, epoch(index)))
+            .collect())
+    }
+
+    fn reader_config(&self) -> ClientConfig {
+        let mut config = self.config.clone();
+        config
+            .set("group.id", "chronosctl-pull")
+            .set("isolation.level", "read_committed");
+        config
     }
 
     /// Returns a consumer of the committed records from these offsets on. It joins no group.
@@ -210,11 +262,9 @@ impl Inbox {
         &self,
         offsets: impl IntoIterator<Item = (i32, i64)>,
     ) -> anyhow::Result<Reader> {
-        let mut config = self.config.clone();
-        config
-            .set("group.id", "chronosctl-pull")
-            .set("isolation.level", "read_committed");
-        let reader: Reader = config.create_with_context(Events::default())?;
+        let reader: Reader = self
+            .reader_config()
+            .create_with_context(Events::default())?;
         reader.assign(&self.list(offsets)?)?;
         Ok(reader)
     }
@@ -232,6 +282,48 @@ impl Inbox {
             reader.resume(&list)
         }?)
     }
+}
+
+/// Returns whether a reader can continue after this error. For example, librdkafka would skip a batch with a wrong checksum.
+pub(super) fn is_transient(error: &KafkaError) -> bool {
+    matches!(
+        error.rdkafka_error_code(),
+        Some(
+            Code::AllBrokersDown
+                | Code::BrokerTransportFailure
+                | Code::Resolve
+                | Code::OperationTimedOut
+                | Code::GroupAuthorizationFailed
+        )
+    )
+}
+
+/// Returns whether a damaged batch causes this error.
+pub(super) fn is_unreadable(error: &KafkaError) -> bool {
+    matches!(
+        error.rdkafka_error_code(),
+        Some(
+            Code::BadMessage
+                | Code::BadCompression
+                | Code::InvalidMessage
+                | Code::NotImplemented
+                | Code::Unknown
+        )
+    )
+}
+
+#[expect(
+    unsafe_code,
+    reason = "rdkafka has no safe way to read the epochs of a list"
+)]
+fn leader_epoch(list: &TopicPartitionList, topic: &CString, partition: i32) -> Option<i32> {
+    // SAFETY: The element is null, or belongs to the list, which outlives the call.
+    let epoch = unsafe {
+        let element =
+            ffi::rd_kafka_topic_partition_list_find(list.ptr(), topic.as_ptr(), partition);
+        ffi::rd_kafka_topic_partition_get_leader_epoch(element.as_ref()?)
+    };
+    (epoch >= 0).then_some(epoch)
 }
 
 /// Returns the known offsets of a list.

@@ -138,14 +138,31 @@ pub(super) async fn prepare(
             .for_each(|partition| partition.forget_own_log(now));
     }
     if is_first {
-        let offsets = inbox.starts(&described, settings.start_time())?;
+        let time = settings.start_time();
+        let (starts, bounds) = (
+            inbox.starts(&described, time)?,
+            inbox.bounds(&described.led)?,
+        );
+        let offsets: Vec<_> = starts.iter().map(|(offset, _)| *offset).collect();
+        // A record that was produced after the creation of the job can have an earlier timestamp.
+        ensure!(
+            pull.start.is_some()
+                || time == LATEST
+                || offsets
+                    .iter()
+                    .zip(bounds.values())
+                    .all(|(offset, bounds)| *offset <= bounds.start),
+            "the inbox has records with timestamps before the creation of the job; set pull.start or --start to earliest to pull them, or to latest to skip them"
+        );
         output::warn(&format!("the job begins at the offsets {offsets:?}"));
-        state.partitions = offsets
+        state.partitions = starts
             .into_iter()
-            .map(|next| Partition::starting_at(next, now))
+            .map(|(next, epoch)| Partition::starting_at(next, epoch, now))
             .collect();
-        let bounds = inbox.bounds(&described.led)?.into_iter();
-        state.drops_below = bounds.map(|(index, bounds)| (index, bounds.end)).collect();
+        state.drops_below = bounds
+            .into_iter()
+            .map(|(index, bounds)| (index, bounds.end))
+            .collect();
         state.start = pull.start.unwrap_or(LATEST);
         state.drops_before =
             (pull.overdue() == pb::OverdueAction::Drop).then_some(state.job_created_ms);
@@ -162,7 +179,7 @@ pub(super) async fn prepare(
     }
     state.partitions.resize(
         count.max(state.partitions.len()),
-        Partition::starting_at(0, now),
+        Partition::starting_at(0, None, now),
     );
 
     if !is_same_inbox {
@@ -217,7 +234,7 @@ mod tests {
         let state = State {
             job_created_ms: 1,
             start: LATEST,
-            partitions: vec![Partition::starting_at(5, 0)],
+            partitions: vec![Partition::starting_at(5, None, 0)],
             ..State::default()
         };
         let (begins, continues, fails) = (Some(true), Some(false), None);

@@ -42,7 +42,7 @@ pub(super) struct Partition {
 pub(super) struct Mark {
     /// The first offset that is not pulled.
     pub(super) next: i64,
-    /// The last pulled record. Without one, this has the offset -1 and the time of the start.
+    /// The last pulled record. Without one, this has the time and the leader epoch of the start, and the offset before it, or -1 without an epoch.
     pub(super) last: Origin,
     /// The leader epoch and the end of our log.
     pub(super) own: Option<(i32, i64)>,
@@ -68,12 +68,12 @@ impl State {
 }
 
 impl Partition {
-    pub(super) fn starting_at(next: i64, now: i64) -> Self {
+    pub(super) fn starting_at(next: i64, epoch: Option<i32>, now: i64) -> Self {
         let mark = Mark {
             next,
             last: Origin {
-                offset: -1,
-                epoch: None,
+                offset: epoch.map_or(-1, |_| next - 1),
+                epoch,
                 timestamp: now,
             },
             own: None,

@@ -22,13 +22,13 @@ use tokio::time::timeout;
 
 use crate::{
     grpc::{self, Channel},
+    producer::PRODUCE_MAX,
     wire::{self, Cluster, Code, EpochEnd, TopicPartition},
 };
 
 pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
 const ACK_TIMEOUT_MS: i32 = 8_000;
-/// The last version of Produce that names topics.
-const PRODUCE_MAX: i16 = 12;
+
 const PARTITION_CHECK: &str = "chronos.schedule.partition.check";
 const WINDOW: &str = "chronos.dedup.window.ms";
 const BYTES_MAX: &str = "max.message.bytes";
@@ -97,7 +97,7 @@ pub(super) fn settings_like(
         .get(BYTES_MAX)
         .and_then(|text| text.parse().ok())
         .unwrap_or(KAFKA_BYTES_MAX);
-    // A record that is too large for the way back would stop its partition there.
+    // A record that is too large for the way back becomes a dead letter here, where it keeps its value.
     let bytes_max = if goes_back {
         (bytes_max - ADDED_BYTES).max(ADDED_BYTES)
     } else {

@@ -1,8 +1,13 @@
 //! Moves records from a reader to the node. Each partition has one batch in flight, so no record passes a refused one.
 
-use std::{collections::VecDeque, time::Duration};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    time::Duration,
+};
 
-use rdkafka::{Message, Timestamp, consumer::Consumer, message::BorrowedMessage};
+use rdkafka::{
+    Message, Timestamp, consumer::Consumer, error::KafkaError, message::BorrowedMessage,
+};
 use tokio::time::Instant;
 
 use super::{
@@ -119,6 +124,8 @@ impl Queue<'_> {
 struct Transfer<'r, 's> {
     session: &'r mut Session<'s>,
     reader: &'r Reader,
+    /// The offsets at which the reader has begun.
+    offsets: BTreeMap<i32, i64>,
     rules: &'r Rules,
     queues: Vec<Queue<'r>>,
     /// About the most bytes in flight. It grows while their acks come quickly, so that a slow link causes no timeout.
@@ -130,14 +137,16 @@ pub(super) async fn run(session: &mut Session<'_>, worker: &mut Worker<'_>) -> a
     let rules = Rules::new(&session.settings.pull, &session.state);
     loop {
         // After a seek, a reader could still report its old position.
-        let offsets = (0..)
+        let offsets: BTreeMap<_, _> = (0..)
             .zip(&mut session.cursors)
-            .filter_map(|(index, cursor)| Some((index, cursor.assign()?)));
-        let reader = session.inbox.reader(offsets)?;
+            .filter_map(|(index, cursor)| Some((index, cursor.assign()?)))
+            .collect();
+        let reader = session.inbox.reader(offsets.clone())?;
         let queues = session.cursors.iter().map(|_| Queue::default()).collect();
         let transfer = Transfer {
             session,
             reader: &reader,
+            offsets,
             rules: &rules,
             round_bytes: ROUND_BYTES_MIN,
             queues,
@@ -152,6 +161,8 @@ impl Transfer<'_, '_> {
     /// Returns true if a partition needs a new reader, and false if the session must end.
     async fn run(mut self, worker: &mut Worker<'_>) -> anyhow::Result<bool> {
         let (control, mut refreshed_at) = (worker.control, Instant::now());
+        // The records before a failure of the reader are still sent.
+        let mut failure = None;
         while !control.stop.is_requested() {
             let is_paused = control.assignment.borrow().is_paused;
             if refreshed_at.elapsed() >= REFRESH_EVERY {
@@ -168,23 +179,43 @@ impl Transfer<'_, '_> {
                 control.stop.wait(IDLE_POLL);
                 continue;
             }
-            let read = self.read();
+            if failure.is_none() {
+                failure = self.read()?;
+            }
             if self.pause_waiting()? {
                 if !self.session.prepare_to_send().await? {
                     break;
                 }
                 control.status.add_records(self.send().await?);
                 self.send_dead_letters().await?;
+            } else if let Some(error) = &failure {
+                self.suspend_unreadable(error)?;
+                self.session.report(worker, is_paused);
+                return Ok(true);
             }
-            read?;
         }
         Ok(false)
+    }
+
+    /// Suspends the partition whose batch has caused the error of the reader. Fails for other errors.
+    fn suspend_unreadable(&mut self, error: &KafkaError) -> anyhow::Result<()> {
+        self.offsets
+            .extend(inbox::offsets(&self.reader.position()?));
+        if inbox::is_unreadable(error)
+            && let Some((index, offset)) = self.session.inbox.find_unreadable(&self.offsets)?
+            && let Some(cursor) = self.session.cursors.get_mut(usize::try_from(index)?)
+        {
+            cursor.suspend(offset, now_ms());
+            return Ok(());
+        }
+        Err(self.session.inbox.failure(error))
     }
 
     async fn refresh(&mut self) -> anyhow::Result<bool> {
         let positions = inbox::offsets(&self.reader.position()?);
         for ((index, queue), cursor) in (0..).zip(&mut self.queues).zip(&mut self.session.cursors) {
             queue.is_waiting = false;
+            cursor.resume_if_due(now_ms());
             if let Some(position) = positions.get(&index).filter(|_| queue.entries.is_empty()) {
                 cursor.reach(*position);
             }
@@ -192,8 +223,8 @@ impl Transfer<'_, '_> {
         self.session.refresh().await
     }
 
-    /// Takes the records that the reader has. Waits for one if nothing is ready.
-    fn read(&mut self) -> anyhow::Result<()> {
+    /// Takes the records that the reader has. Waits for one if nothing is ready. Returns the error after which the reader cannot continue.
+    fn read(&mut self) -> anyhow::Result<Option<KafkaError>> {
         let mut ready: usize = self
             .queues
             .iter()
@@ -209,7 +240,7 @@ impl Transfer<'_, '_> {
         {
             let message = match polled {
                 Ok(message) => message,
-                Err(error) => return self.session.inbox.check(&error),
+                Err(error) => return Ok(Some(error).filter(|error| !inbox::is_transient(error))),
             };
             let (index, origin) = (
                 usize::try_from(message.partition())?,
@@ -238,7 +269,7 @@ impl Transfer<'_, '_> {
                 });
             }
         }
-        Ok(())
+        Ok(None)
     }
 
     /// Stops reading a partition that waits, until its queue is empty. Returns whether another one is ready.

@@ -177,6 +177,7 @@ fn a_partition_goes_back_to_the_start_of_an_epoch_that_the_leader_lacks() {
     assert!(partitions.has_new_leader(&place(0), Some(0)));
     assert!(!partitions.has_new_leader(&place(0), Some(0)));
     let refusal = Refusal {
+        is_too_large: false,
         offset: 15,
         cause: "too large".into(),
     };
@@ -212,6 +213,7 @@ fn a_restored_partition_continues_at_the_progress_of_the_node() {
 fn a_refused_record_is_known_when_it_is_read_again() {
     let mut partitions = started(&topics(1, 2), &Stored::default());
     let refusal = Refusal {
+        is_too_large: false,
         offset: 4,
         cause: "too large".into(),
     };

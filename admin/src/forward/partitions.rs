@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use uuid::Uuid;
+
 use super::progress::{Progress, Stored};
 use crate::wire::{EpochEnd, TopicInfo, TopicPartition};
 
@@ -58,12 +60,17 @@ pub(super) struct Refusal {
     pub(super) is_too_large: bool,
 }
 
+/// The refused record of each partition, by the id of its topic, too.
+pub(super) type Refusals = HashMap<(TopicPartition, Uuid), Refusal>;
+
 /// All partitions of the job.
 #[derive(Debug)]
 pub(super) struct Partitions {
     all: BTreeMap<TopicPartition, Partition>,
     /// The progress that the target has, also of partitions that are gone and may come back.
     stored: HashMap<TopicPartition, Progress>,
+    /// The refusals of the last session, until their partitions are added.
+    pub(super) inherited: Refusals,
 }
 
 impl Partitions {
@@ -72,7 +79,21 @@ impl Partitions {
         Self {
             all: BTreeMap::new(),
             stored: stored.partitions,
+            inherited: Refusals::new(),
         }
+    }
+
+    /// Returns the refusals whose dead letters are still to be written.
+    pub(super) fn into_refusals(self) -> Refusals {
+        let active = self
+            .all
+            .into_iter()
+            .filter(|(_, partition)| partition.state != State::Waiting);
+        active
+            .filter_map(|(place, partition)| {
+                Some(((place, partition.next.topic_id), partition.refused?))
+            })
+            .collect()
     }
 
     /// Returns whether one of the topics was deleted and created again.
@@ -101,13 +122,16 @@ impl Partitions {
                     is_changed = true;
                     let progress = self.stored.get(place);
                     let progress = progress.filter(|progress| progress.topic_id == topic.id);
-                    Partition::new(progress.copied().unwrap_or(Progress {
-                        next_offset: 0,
-                        topic_id: topic.id,
-                        leader_epoch: None,
-                        epoch_start: None,
-                        last_timestamp: None,
-                    }))
+                    Partition {
+                        refused: self.inherited.remove(&(place.clone(), topic.id)),
+                        ..Partition::new(progress.copied().unwrap_or(Progress {
+                            next_offset: 0,
+                            topic_id: topic.id,
+                            leader_epoch: None,
+                            epoch_start: None,
+                            last_timestamp: None,
+                        }))
+                    }
                 });
             }
         }

@@ -87,6 +87,13 @@ impl<'w, 'a> Session<'w, 'a> {
 
     /// Forwards records until a stop is requested.
     pub(super) fn run(mut self) -> Result<(), Failure> {
+        self.partitions.inherited = std::mem::take(&mut self.worker.refusals);
+        let result = self.forward_until_stopped();
+        self.worker.refusals = self.partitions.into_refusals();
+        result
+    }
+
+    fn forward_until_stopped(&mut self) -> Result<(), Failure> {
         let mut reader = self.new_reader()?;
         self.worker.target_outage.end();
         self.worker.status().start();

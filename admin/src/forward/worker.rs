@@ -10,6 +10,7 @@ use uuid::Uuid;
 use super::{
     batch::BatchLimit,
     failure::{Failure, THROTTLED, Throttling},
+    partitions::Refusals,
     progress::{Job, TOPIC},
     refused::RefusedRecords,
     routing::{self, Routing},
@@ -99,6 +100,7 @@ pub fn run(
         missing: BTreeSet::new(),
         is_paused: false,
         refused: RefusedRecords::default(),
+        refusals: Refusals::new(),
         unreadable: Unreadable::new(Arc::clone(&control.status)),
         throttling: Throttling::default(),
         limit: BatchLimit::default(),
@@ -152,6 +154,8 @@ pub(super) struct Worker<'a> {
     pub(super) missing: BTreeSet<String>,
     pub(super) is_paused: bool,
     pub(super) refused: RefusedRecords,
+    /// A refused record leaves a gap in the producer's sequence numbers, so its dead letter can need a new session.
+    pub(super) refusals: Refusals,
     /// Records of the node that cannot be read.
     pub(super) unreadable: Unreadable,
     pub(super) throttling: Throttling,

@@ -1,13 +1,6 @@
 //! Reads the inbox with librdkafka, which has all logins.
 
-use std::{
-    collections::BTreeMap,
-    ffi::CString,
-    ops::Range,
-    ptr, slice,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{collections::BTreeMap, ffi::CString, ops::Range, ptr, slice, sync::Arc, time::Duration};
 
 use anyhow::{anyhow, bail};
 use rdkafka::{
@@ -18,6 +11,7 @@ use rdkafka::{
     error::{KafkaError, RDKafkaErrorCode as Code},
     message::BorrowedMessage,
 };
+use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::{batch::Record, state::Origin};

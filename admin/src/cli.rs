@@ -15,8 +15,8 @@ use crate::{
     commands::{
         AclCommand, BackupCommand, BenchCommand, ClockCommand, ClusterCommand, ConfigCommand,
         ConsumeArgs, ContextCommand, DebugCommand, DedupCommand, DlqCommand, ForwardCommand,
-        GroupCommand, ProduceArgs, PullCommand, QuotaCommand, ReplayCommand, RpcArgs,
-        ScheduleCommand, TopArgs, TopicCommand, TxnCommand, UserCommand, WorkArgs,
+        GroupCommand, KubernetesCommand, ProduceArgs, PullCommand, QuotaCommand, ReplayCommand,
+        RpcArgs, ScheduleCommand, TopArgs, TopicCommand, TxnCommand, UserCommand, WorkArgs,
     },
     contexts::Node,
     target::{Named, Target},
@@ -244,6 +244,9 @@ pub enum Command {
     /// Take records and their commands from a topic of another Kafka cluster
     #[command(subcommand)]
     Pull(PullCommand),
+    /// Commands that pods of the Helm chart run
+    #[command(subcommand, hide = true)]
+    Kubernetes(KubernetesCommand),
     /// List, count, cancel and reschedule held records
     #[command(subcommand)]
     Schedule(ScheduleCommand),

@@ -1,12 +1,12 @@
 //! Serves HTTP: `/metrics`; `/healthz`, which always succeeds; `/readyz`, which returns status 503 with the reasons if
-//! the node is not ready; `/version`; and `/clock`, which tests can move. With logins, each page that is not in [`OPEN`] needs the permission to describe the cluster.
+//! the node is not ready, and with `?synced` also until it has been in sync; `/version`; and `/clock`, which tests can move. With logins, each page that is not in [`OPEN`] needs the permission to describe the cluster.
 //! The console at `/ui/` has the logins and permissions of the gRPC API instead.
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use axum::{
     Extension, Json, Router,
-    extract::{Path, Request, State},
+    extract::{Path, RawQuery, Request, State},
     http::{
         HeaderMap, StatusCode,
         header::{ALLOW, ORIGIN, WWW_AUTHENTICATE},
@@ -34,7 +34,7 @@ use crate::{
         connection::{HEADER_BYTES_MAX, LOGIN_TIMEOUT},
         header_login,
     },
-    diagnostics::health,
+    diagnostics::{health, health_check},
     for_tests::clock::{self, ClockError, Reading},
     process::build,
 };
@@ -192,11 +192,11 @@ pub fn scrape(broker: &Broker, groups: &Census) -> Result<Vec<u8>, prometheus::E
         jobs: broker.forward_jobs.list().iter().map(job_facts).collect(),
         retention_ms: broker.config.get().forward.retention_ms,
     };
-    for (listener, tls) in broker.auth.listeners.with_tls() {
-        broker.metrics.security().certificate(
-            listener,
-            tls.expires_at() - (now.0 - broker.clock.moved_ms()) / 1_000,
-        );
+    for certificate in health::Certificate::all(broker) {
+        broker
+            .metrics
+            .security()
+            .certificate(&certificate.listener, certificate.left_s);
     }
     if let Some(member) = &broker.member {
         for is_encrypted in [false, true] {
@@ -310,7 +310,10 @@ async fn advance_clock(
 }
 
 async fn metrics(State(broker): State<Arc<Broker>>) -> impl IntoResponse {
-    let groups = crate::groups::lag::census(&broker).await;
+    let (groups, ()) = tokio::join!(
+        crate::groups::lag::census(&broker),
+        health_check::update_metrics(&broker)
+    );
     let read = tokio::task::spawn_blocking(move || scrape(&broker, &groups));
     let Ok(encoded) = read.await else {
         return (
@@ -337,8 +340,18 @@ async fn readyz(
     State(broker): State<Arc<Broker>>,
     Extension(connection): Extension<Connection>,
     headers: HeaderMap,
+    RawQuery(query): RawQuery,
 ) -> impl IntoResponse {
-    let reasons = health::not_ready_because(&broker);
+    let mut reasons = health::not_ready_because(&broker);
+    // Earlier releases ignore the query, and would refuse another path. Some clients add the equals sign.
+    if reasons.is_empty() && matches!(query.as_deref(), Some("synced" | "synced=" | "synced=true"))
+    {
+        reasons.extend(
+            broker
+                .first_sync
+                .check(&broker.metadata.image(), broker.node_id),
+        );
+    }
     let caller = log_in(&broker, &connection, &headers, "/readyz").await;
     let has_details = caller.is_ok_and(|caller| caller.may(Operation::Describe, Resource::CLUSTER));
     let shown = |problem: &health::Problem| {

@@ -170,10 +170,10 @@ class Node:
         """Returns the folder of a replica."""
         return self.data / f"{self.number}/partitions/{topic}-{partition}"
 
-    def readiness(self) -> int | None:
+    def readiness(self, query: str = "") -> int | None:
         """Returns the HTTP status of /readyz, or None if the node does not respond."""
         try:
-            return urllib.request.urlopen(f"http://{self.http}/readyz", timeout=2).status
+            return urllib.request.urlopen(f"http://{self.http}/readyz{query}", timeout=2).status
         except urllib.error.HTTPError as error:
             return error.code
         except OSError:

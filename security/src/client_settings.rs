@@ -38,6 +38,9 @@ const REFUSED: [(&str, &str); 12] = [
     ),
 ];
 
+/// Stands for a value that the node neither stores nor shows. A worker refuses to run with it.
+pub const HIDDEN: &str = "…";
+
 /// Returns whether a setting has a secret as value.
 pub fn is_secret(name: &str) -> bool {
     SECRET.iter().any(|part| name.contains(part))

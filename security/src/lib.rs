@@ -9,6 +9,7 @@
 
 pub mod acl;
 pub mod client_settings;
+pub mod http_client;
 mod listener;
 pub mod oauth;
 pub mod properties;

@@ -11,9 +11,8 @@ use parking_lot::RwLock;
 use serde_json::Value;
 use tokio::{sync::Mutex, time::Instant};
 use tracing::warn;
-use ureq::tls::{Certificate, RootCerts, TlsConfig};
 
-use crate::{sasl::Login, tls};
+use crate::{http_client, sasl::Login};
 
 /// How long the issuer may take to send its keys.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
@@ -61,18 +60,7 @@ impl KeySource {
 }
 
 fn fetch(url: &str) -> Result<String, ureq::Error> {
-    let roots = rustls_native_certs::load_native_certs().certs;
-    let roots = roots
-        .iter()
-        .map(|root| Certificate::from_der(root).to_owned());
-    let tls = TlsConfig::builder()
-        .unversioned_rustls_crypto_provider(tls::provider())
-        .root_certs(RootCerts::new_with_certs(&roots.collect::<Vec<_>>()));
-    let config = ureq::Agent::config_builder()
-        .tls_config(tls.build())
-        // A redirect must not lead to a connection without TLS.
-        .https_only(url.to_ascii_lowercase().starts_with("https"))
-        .timeout_global(Some(FETCH_TIMEOUT));
+    let config = http_client::config(url, None, FETCH_TIMEOUT);
     let mut response = config.build().new_agent().get(url).call()?;
     response
         .body_mut()

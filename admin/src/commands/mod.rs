@@ -15,6 +15,7 @@ mod dlq;
 mod docs;
 mod forward;
 mod group;
+mod kubernetes;
 mod list_file;
 mod outcome;
 mod produce;
@@ -57,6 +58,7 @@ pub use forward::{
     pull::{PullCommand, StartArgs as PullStartArgs},
 };
 pub use group::{GroupCommand, RecordsArgs, SeekArgs, SetupArgs, Target as SeekTarget};
+pub use kubernetes::KubernetesCommand;
 pub use produce::ProduceArgs;
 pub use quota::{QuotaClients, QuotaCommand};
 pub use replay::{
@@ -141,6 +143,7 @@ pub async fn run(cli: Cli) -> anyhow::Result<ExitCode> {
         Command::Schedule(command) => schedule::run(&target.admin().await?, format, command).await,
         Command::Forward(command) => forward::run(target, format, command).await,
         Command::Pull(command) => forward::pull::run(target, format, command).await,
+        Command::Kubernetes(command) => kubernetes::run(target, command).await,
         Command::Work(args) => work::run(target, args).await,
         Command::Wal { args } => wal::run(format, &args),
         Command::Demo { topic } => demo::run(&kafka::checked(target).await?, format, &topic).await,

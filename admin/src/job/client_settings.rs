@@ -3,7 +3,7 @@
 use anyhow::{anyhow, ensure};
 use rdkafka::{ClientConfig, config::RDKafkaLogLevel, error::KafkaError, types::RDKafkaConfRes};
 use security::{
-    client_settings::{check_name, is_secret},
+    client_settings::{HIDDEN, check_name, is_secret},
     secret::{Secret, is_reference},
 };
 
@@ -22,6 +22,10 @@ impl ClientSettings {
         let mut settings = Vec::with_capacity(given.len());
         for (key, value) in given {
             check_key(key)?;
+            anyhow::ensure!(
+                value != HIDDEN,
+                "the node refuses {key} in forward.client; the log of its start says why"
+            );
             let value = security::secret::read(value, &environment);
             let value = value.map_err(|why| anyhow!("-c {key}: {why}"))?;
             ensure!(

@@ -31,9 +31,11 @@ pub(super) fn handle(
                     allowed.err()
                 } else if dir.path.as_str() == broker.log_dir {
                     let topic = image.topics.get(name).ok_or(Kafka::UnknownTopicOrPartition);
-                    topic
-                        .and_then(|t| lookup::partition(broker, t, *index, -1))
-                        .err()
+                    match topic.and_then(|t| lookup::replica_log(broker, t, *index)) {
+                        // Kafka's tool tries again until a move has created the replica.
+                        Err(Kafka::NotLeaderOrFollower) => Some(Kafka::ReplicaNotAvailable),
+                        found => found.err(),
+                    }
                 } else {
                     Some(Kafka::LogDirNotFound)
                 };

@@ -68,8 +68,9 @@ fn producers(
     }
     let image = broker.metadata.image();
     let topic = lookup::topic_by_name(&image, (caller, Operation::Read), name)?;
-    let partition = lookup::partition(broker, topic, index, -1)?;
-    let producers = partition.log().producers().into_iter();
+    let producers = lookup::replica_log(broker, topic, index)?
+        .producers()
+        .into_iter();
     let states = producers.map(|p| {
         ProducerState::default()
             .with_producer_id(ProducerId(p.id))

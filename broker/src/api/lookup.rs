@@ -6,7 +6,10 @@ use kafka_compat::protocol::{messages::TopicName, protocol::StrBytes};
 use metadata::{Image, Topic};
 use partition::{Partition, Slot};
 use security::acl::{Operation, Resource};
-use storage::units::{PartitionKey, TopicId};
+use storage::{
+    log::Log,
+    units::{PartitionKey, TopicId},
+};
 
 use super::{Caller, error_code::Kafka};
 use crate::Broker;
@@ -84,6 +87,19 @@ pub(super) fn partition(
         Some(Slot::Offline { .. }) => Err(Kafka::KafkaStorageError),
         Some(Slot::Online(_) | Slot::Following(_)) | None => Err(Kafka::NotLeaderOrFollower),
     }
+}
+
+/// Returns the log of this node's replica, whether it leads or follows.
+pub(super) fn replica_log(broker: &Broker, topic: &Topic, index: i32) -> Result<Arc<Log>, Kafka> {
+    is_there(topic, index)?;
+    let slot = broker.registry.get(PartitionKey {
+        topic: topic.id,
+        index,
+    });
+    slot.ok_or(Kafka::NotLeaderOrFollower)?
+        .log()
+        .cloned()
+        .ok_or(Kafka::KafkaStorageError)
 }
 
 /// Converts a topic's name to the type of the codec.

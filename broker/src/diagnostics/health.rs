@@ -1,6 +1,7 @@
 //! Finds the problems of a node, and those of a cluster.
 
 mod agreement;
+mod certificates;
 mod cluster;
 mod damage;
 mod few_replicas;
@@ -8,17 +9,22 @@ mod header_faults;
 mod held_twice;
 mod links;
 mod placement;
+mod reason;
+mod refills;
 
-use std::fmt;
+use std::{collections::BTreeSet, fmt};
 
 use serde::{Deserialize, Serialize};
 
 pub use self::{
     agreement::check_upgrade,
+    certificates::Certificate,
     cluster::{problems_of_cluster, why_no_leader},
     header_faults::{HeaderFaults, count_set_aside},
     held_twice::{KeySample, sample_keys},
     links::problems_of_links,
+    reason::{Gravity, Reason},
+    refills::FirstSync,
 };
 
 use ::cluster::{ClusterMember, Excluded, NotServing};
@@ -38,150 +44,6 @@ const FREE_BYTES_LOW: i64 = 10 << 30;
 const FREE_SHARE_LOW: i64 = 20;
 /// The problem of a node that reaches most voters, while none of them can change the metadata.
 const NO_CONTROLLER: &str = "no node leads the metadata; if this lasts, links or disks are too slow for cluster.election.timeout.ms";
-
-/// The severity of a problem.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Gravity {
-    /// The node works, but somebody should check it.
-    Degraded,
-    /// A part of the node does not work.
-    Unhealthy,
-}
-
-/// The kind of a problem. A node drops a whole report that has a kind which it does not know, so a new kind needs a level, unless only [`problems_of_cluster`] finds it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Reason {
-    /// A partition is offline.
-    PartitionOffline,
-    /// The metadata log has no leader.
-    NoLeader,
-    /// A background task of the node failed.
-    TaskFailed,
-    /// A log is damaged, or is copied again because it was.
-    Damaged,
-    /// The disk is nearly full.
-    DiskLow,
-    /// Held records are late.
-    Overdue,
-    /// A replay job cannot go on.
-    ReplayJobFailed,
-    /// A forward job or one of its partitions waits.
-    ForwardJobWaits,
-    /// A pull job or one of its partitions waits.
-    PullJobWaits,
-    /// A node does not take part in the cluster.
-    NodeLost,
-    /// Fewer replicas of a partition are in sync than `min.insync.replicas`.
-    UnderMinIsr,
-    /// A replica lacks records.
-    NotInSync,
-    /// A topic is on one node only.
-    OneReplica,
-    /// The clock of a node is too far from those of the others.
-    ClockDiffers,
-    /// Calls between two running nodes do not arrive.
-    LinkBlocked,
-    /// A link or a disk is too slow for the timeouts of the cluster.
-    TooSlow,
-    /// A topic has two replicas, and could have three.
-    TwoReplicas,
-    /// Nodes have different values of a setting that must be the same.
-    SettingsDiffer,
-    /// All nodes run a release above the level of the cluster.
-    UpgradeNotFinished,
-    /// A schedule key is held in two partitions.
-    HeldTwice,
-    /// Partitions have two replicas in one rack, and none in another.
-    SameRack,
-    /// Two nodes give clients the same address.
-    SameAddress,
-    /// An operator or a recovery has paused all deliveries.
-    DeliveriesPaused,
-    /// Records with invalid headers wait for an operator.
-    SetAside,
-    /// A topic of an earlier release drops records because of copied headers.
-    CopiesDropped,
-    /// No replica has the message ids of removed records, so records with ids are refused.
-    IdsLost,
-    /// Dead letters of a share group cannot be written.
-    DeadLettersWait,
-    /// So many records wait for their key that a share group gets no new ones.
-    ShareGroupFull,
-    /// The backup has no recent complete point.
-    BackupLate,
-}
-
-impl Reason {
-    /// Returns the name of the kind for programs.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::PartitionOffline => "PARTITION_OFFLINE",
-            Self::NoLeader => "NO_LEADER",
-            Self::TaskFailed => "TASK_FAILED",
-            Self::Damaged => "DAMAGED",
-            Self::DiskLow => "DISK_LOW",
-            Self::Overdue => "OVERDUE",
-            Self::ReplayJobFailed => "REPLAY_JOB_FAILED",
-            Self::ForwardJobWaits => "FORWARD_JOB_WAITS",
-            Self::PullJobWaits => "PULL_JOB_WAITS",
-            Self::NodeLost => "NODE_LOST",
-            Self::UnderMinIsr => "UNDER_MIN_ISR",
-            Self::NotInSync => "NOT_IN_SYNC",
-            Self::OneReplica => "ONE_REPLICA",
-            Self::ClockDiffers => "CLOCK_DIFFERS",
-            Self::LinkBlocked => "LINK_BLOCKED",
-            Self::TooSlow => "TOO_SLOW",
-            Self::TwoReplicas => "TWO_REPLICAS",
-            Self::SettingsDiffer => "SETTINGS_DIFFER",
-            Self::UpgradeNotFinished => "UPGRADE_NOT_FINISHED",
-            Self::HeldTwice => "HELD_TWICE",
-            Self::SameRack => "SAME_RACK",
-            Self::SameAddress => "SAME_ADDRESS",
-            Self::DeliveriesPaused => "DELIVERIES_PAUSED",
-            Self::SetAside => "SET_ASIDE",
-            Self::CopiesDropped => "COPIES_DROPPED",
-            Self::IdsLost => "IDS_LOST",
-            Self::DeadLettersWait => "DEAD_LETTERS_WAIT",
-            Self::ShareGroupFull => "SHARE_GROUP_FULL",
-            Self::BackupLate => "BACKUP_LATE",
-        }
-    }
-
-    /// Returns the severity of the kind.
-    pub const fn gravity(self) -> Gravity {
-        match self {
-            Self::PartitionOffline
-            | Self::NoLeader
-            | Self::TaskFailed
-            | Self::UnderMinIsr
-            | Self::IdsLost => Gravity::Unhealthy,
-            Self::Damaged
-            | Self::DiskLow
-            | Self::Overdue
-            | Self::ReplayJobFailed
-            | Self::ForwardJobWaits
-            | Self::PullJobWaits
-            | Self::NodeLost
-            | Self::NotInSync
-            | Self::OneReplica
-            | Self::LinkBlocked
-            | Self::TooSlow
-            | Self::TwoReplicas
-            | Self::SettingsDiffer
-            | Self::UpgradeNotFinished
-            | Self::HeldTwice
-            | Self::SameRack
-            | Self::SameAddress
-            | Self::DeliveriesPaused
-            | Self::SetAside
-            | Self::CopiesDropped
-            | Self::DeadLettersWait
-            | Self::ShareGroupFull
-            | Self::BackupLate
-            | Self::ClockDiffers => Gravity::Degraded,
-        }
-    }
-}
 
 /// A problem of a node or of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -213,6 +75,13 @@ fn problem(reason: Reason, subject: impl Into<String>, message: impl Into<String
         message: message.into(),
         node: None,
     }
+}
+
+/// Keeps the first problems, and at least one of each kind.
+fn truncate(problems: &mut Vec<Problem>) {
+    let mut kinds: BTreeSet<_> = problems.iter().map(|problem| problem.reason).collect();
+    let mut further = 0..PROBLEMS_MAX - kinds.len();
+    problems.retain(|problem| kinds.remove(&problem.reason) || further.next().is_some());
 }
 
 fn failed_tasks() -> Vec<Problem> {
@@ -314,7 +183,7 @@ pub fn problems(broker: &Broker) -> Vec<Problem> {
         }
     }
     found.extend(late_backup(broker));
-    found.truncate(PROBLEMS_MAX);
+    truncate(&mut found);
     found
 }
 

@@ -19,7 +19,7 @@ use settings::SettingValues;
 use storage::units::{Offset, TopicId};
 use telemetry::{Census, Rates, Usage, VisibleEnds};
 
-use super::health::{self, HeaderFaults, KeySample, Problem};
+use super::health::{self, Certificate, HeaderFaults, KeySample, Problem};
 use crate::{Broker, process::build};
 
 /// The request for the visible ends instead of the report.
@@ -80,6 +80,8 @@ pub struct NodeReport {
     pub deliveries_paused: bool,
     /// The records that headers have kept from consumers.
     pub header_faults: HeaderFaults,
+    /// The certificates of the listeners.
+    pub certificates: Vec<Certificate>,
 }
 
 /// The reports of nodes, or why a node has sent none.
@@ -116,6 +118,7 @@ pub fn own(broker: &Broker) -> NodeReport {
         key_samples: health::sample_keys(&broker.metadata.image(), &all),
         header_faults: HeaderFaults::of(&broker.metadata.image(), &all),
         rates: Some(all.iter().map(|p| p.metrics.rates()).sum()),
+        certificates: Certificate::all(broker),
         version: build::VERSION.into(),
         uptime_ms: i64::try_from(broker.metrics.uptime().as_millis()).unwrap_or(i64::MAX),
         resident_bytes: used.resident_bytes,

@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     Broker,
-    diagnostics::{health, report},
+    diagnostics::{health, health_check},
 };
 
 /// The service.
@@ -129,18 +129,7 @@ impl ClusterService for Service {
         &self,
         _: Request<pb::GetHealthRequest>,
     ) -> Result<Response<pb::GetHealthResponse>, Status> {
-        let image = self.broker.metadata.image();
-        let of_member = async {
-            match &self.broker.member {
-                Some(member) => {
-                    tokio::join!(member.unjoined_nodes(&image), member.lagging_voters(&image))
-                }
-                None => Default::default(),
-            }
-        };
-        let (reports, (unjoined_nodes, lagging)) =
-            tokio::join!(report::of_nodes(&self.broker, &image, None), of_member);
-        let problems = health::problems_of_cluster(&image, reports, unjoined_nodes, &lagging);
+        let problems = health_check::of_cluster(&self.broker).await;
         let worst = problems
             .iter()
             .map(|problem| problem.reason.gravity())

@@ -1,6 +1,6 @@
 //! Divides the open files and the memory of the process between partitions and clients. `docs/limits.md` states the shares.
 
-use std::fs;
+use std::{fs, path::Path};
 
 use kafka_compat::slots::SlotLimits;
 use rustix::process::{Resource, getrlimit};
@@ -44,23 +44,37 @@ pub fn blocking_threads() -> usize {
 }
 
 /// Returns the first number in a file of the kernel.
-fn number_in(path: &str) -> Option<usize> {
+fn number_in(path: impl AsRef<Path>) -> Option<usize> {
     let text = fs::read_to_string(path).ok()?;
     text.split_whitespace().find_map(|word| word.parse().ok())
+}
+
+/// Returns the lowest memory limit of the control groups in `/proc/self/cgroup`, and of their parents. The standard library does that for CPUs.
+fn group_memory(mount: &Path, groups: &str) -> Option<usize> {
+    let limits = groups.lines().filter_map(|line| {
+        let (controllers, group) = line.split_once(':')?.1.split_once(":/")?;
+        let file = if controllers.is_empty() {
+            "memory.max"
+        } else {
+            "memory.limit_in_bytes"
+        };
+        // A container can have its own group at the top of the mount.
+        Path::new(group)
+            .ancestors()
+            .filter_map(|group| number_in(mount.join(controllers).join(group).join(file)))
+            .min()
+    });
+    limits.min()
 }
 
 impl Capacity {
     /// Reads the limits of the process, of its control group and of the machine.
     pub fn of_process() -> Self {
         let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-        let group = groups.lines().find_map(|line| line.strip_prefix("0::"));
+
         let limits = [
             number_in("/proc/meminfo").map(|kib| kib.saturating_mul(1024)),
-            number_in(&format!(
-                "/sys/fs/cgroup{}/memory.max",
-                group.unwrap_or_default()
-            )),
-            number_in("/sys/fs/cgroup/memory/memory.limit_in_bytes"),
+            group_memory(Path::new("/sys/fs/cgroup"), &groups),
         ];
         Self {
             files: files(),
@@ -110,6 +124,30 @@ impl Capacity {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_limit_of_a_parent_group_counts() {
+        let mount = tempfile::tempdir().unwrap();
+        for (file, text) in [
+            ("a/memory.max", "500"),
+            ("a/b/memory.max", "max"),
+            ("a/b/c/memory.max", "900"),
+            ("memory/memory.limit_in_bytes", "800"),
+            ("memory/a/memory.limit_in_bytes", "700"),
+        ] {
+            let path = mount.path().join(file);
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            fs::write(path, text).unwrap();
+        }
+        for (groups, limit) in [
+            ("0::/a/b/c", Some(500)),
+            ("0::/", None),
+            ("2:cpu:/a\n4:memory:/a/b\n0::/", Some(700)),
+            ("4:memory:/docker/1", Some(800)),
+        ] {
+            assert_eq!(group_memory(mount.path(), groups), limit, "{groups}");
+        }
+    }
 
     #[test]
     fn connections_leave_files_for_the_logs() {

@@ -76,6 +76,7 @@ impl TlsOptions {
 pub struct ServerTls {
     options: TlsOptions,
     loaded: RwLock<Loaded>,
+    reload_error: RwLock<Option<String>>,
 }
 
 #[derive(Debug)]
@@ -84,6 +85,7 @@ struct Loaded {
     /// A hash of the files. Their times say nothing: Kubernetes replaces a link to their folder.
     digest: Vec<u8>,
     expires_at: i64,
+    lifetime_s: i64,
 }
 
 /// The content of the files of a listener.
@@ -122,7 +124,7 @@ impl<'a> Files<'a> {
 
     fn load(&self, options: &TlsOptions) -> Result<Loaded, String> {
         let key = self.key.certified_key(&self.chain)?;
-        let expires_at =
+        let (expires_at, lifetime_s) =
             expiry(&key.cert).map_err(|why| format!("{}: {why}", self.chain.source))?;
         let versions = [(options.tls13, &TLS13), (options.tls12, &TLS12)].into_iter();
         let versions: Vec<&SupportedProtocolVersion> = versions
@@ -169,13 +171,14 @@ impl<'a> Files<'a> {
             config: Arc::new(config),
             digest: self.digest(),
             expires_at,
+            lifetime_s,
         })
     }
 }
 
-/// Returns when the first certificate of a chain expires, in seconds since 1970. Fails if the own certificate has expired.
-fn expiry(chain: &[CertificateDer<'_>]) -> Result<i64, String> {
-    let mut first = i64::MAX;
+/// Returns when the first certificate of a chain expires, in seconds since 1970, and its lifetime. Fails if the own certificate has expired.
+fn expiry(chain: &[CertificateDer<'_>]) -> Result<(i64, i64), String> {
+    let mut first = (i64::MAX, 0);
     for (index, der) in chain.iter().enumerate() {
         let (_, certificate) = parse_x509_certificate(der).map_err(|error| error.to_string())?;
         let end = certificate.validity().not_after;
@@ -185,7 +188,10 @@ fn expiry(chain: &[CertificateDer<'_>]) -> Result<i64, String> {
                 certificate.subject()
             ));
         }
-        first = first.min(end.timestamp());
+        first = first.min((
+            end.timestamp(),
+            end.timestamp() - certificate.validity().not_before.timestamp(),
+        ));
     }
     Ok(first)
 }
@@ -194,11 +200,26 @@ impl ServerTls {
     /// Reads the files. An error names the setting, the cause and what to do. Blocks on the disk.
     pub fn open(options: TlsOptions) -> Result<Self, String> {
         let loaded = RwLock::new(Files::read(&options)?.load(&options)?);
-        Ok(Self { options, loaded })
+        Ok(Self {
+            options,
+            loaded,
+            reload_error: RwLock::default(),
+        })
     }
 
     /// Reads the files again, and returns whether they have changed. After an error, the old ones stay in use. Blocks on the disk.
     pub fn reload(&self) -> Result<bool, String> {
+        let result = self.load_if_changed();
+        *self.reload_error.write() = result.clone().err();
+        result
+    }
+
+    /// Returns why the last reload has failed.
+    pub fn reload_error(&self) -> Option<String> {
+        self.reload_error.read().clone()
+    }
+
+    fn load_if_changed(&self) -> Result<bool, String> {
         let files = Files::read(&self.options)?;
         let has_changed = files.digest() != self.loaded.read().digest;
         if has_changed {
@@ -211,6 +232,11 @@ impl ServerTls {
     /// Returns when the first certificate of the node's chain expires, in seconds since 1970.
     pub fn expires_at(&self) -> i64 {
         self.loaded.read().expires_at
+    }
+
+    /// Returns for how many seconds the certificate of [`Self::expires_at`] was issued.
+    pub fn lifetime_s(&self) -> i64 {
+        self.loaded.read().lifetime_s
     }
 
     /// Does the handshake with a client.

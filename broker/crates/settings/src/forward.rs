@@ -3,13 +3,22 @@
 use std::{collections::BTreeMap, path::PathBuf};
 
 use security::{
-    client_settings::{is_name, is_secret},
+    client_settings::{HIDDEN, is_name, is_secret},
     secret::is_reference,
 };
 
-use crate::{ConfigError, ForwardOptions, Loaded};
+use crate::{ConfigError, ForwardOptions, Loaded, forward_options::check_client_setting};
 
 const CLIENT: &str = "forward.client";
+/// Each release has refused to start with a secret under these names.
+const ALWAYS_SECRET: [&str; 6] = [
+    "password",
+    "passphrase",
+    "secret",
+    "key.pem",
+    "private.key",
+    "oauthbearer.config",
+];
 
 /// The settings of forwarding.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,13 +48,16 @@ impl ForwardConfig {
 }
 
 fn job(l: &Loaded) -> Result<Option<(String, ForwardOptions)>, ConfigError> {
-    let options = ForwardOptions {
+    let (refused, allowed): (BTreeMap<_, _>, _) = client_settings(l.text(CLIENT))
+        .into_iter()
+        .partition(|(_, value)| value == HIDDEN);
+    let mut options = ForwardOptions {
         topics: list(l.text("forward.topics")),
         bootstrap_servers: list(l.text("forward.bootstrap.servers")).join(","),
         topic_prefix: l.text("forward.topic.prefix").to_owned(),
         all_records: l.flag("forward.all.records")?,
         dead_letter_topic: l.text("forward.dead.letter.topic").to_owned(),
-        client_settings: client_settings(l.text(CLIENT)),
+        client_settings: allowed,
         at_least_once: l.flag("forward.at.least.once")?,
         external_worker: false,
         pull: None,
@@ -82,7 +94,44 @@ fn job(l: &Loaded) -> Result<Option<(String, ForwardOptions)>, ConfigError> {
         };
         l.invalid(key, &invalid.why)
     })?;
+    // The job keeps its progress and its records, and its worker names the setting.
+    options.client_settings.extend(refused);
     Ok(Some((id.to_owned(), options)))
+}
+
+/// Hides the values that stop the forward job. They must not prevent a start, because release 0.1.0 accepted them.
+pub(super) fn hide_refused(list: &str, part: &str) -> String {
+    let stops_job = |name: &str, value: &str| {
+        list == CLIENT
+            && is_name(name)
+            && check_client_setting(name, value).is_err()
+            && (is_reference(value) || !ALWAYS_SECRET.iter().any(|secret| name.contains(secret)))
+    };
+    let settings = client_settings(part);
+    if !settings.iter().any(|(name, value)| stops_job(name, value)) {
+        return part.to_owned();
+    }
+    let parts = settings.iter().map(|(name, value)| {
+        format!(
+            "{name}={}",
+            if stops_job(name, value) {
+                HIDDEN
+            } else {
+                value
+            }
+        )
+    });
+    parts.collect::<Vec<_>>().join(",")
+}
+
+/// Returns a warning for each setting that stops the forward job.
+pub(super) fn refused_settings(l: &Loaded) -> impl Iterator<Item = String> {
+    let reasons = client_settings(l.text(CLIENT))
+        .into_iter()
+        .filter_map(|(name, value)| check_client_setting(&name, &value).err());
+    reasons.map(|why| {
+        format!("the forward job of the settings does not run until you correct {CLIENT}: {why}")
+    })
 }
 
 pub(super) fn list(text: &str) -> Vec<String> {
@@ -95,7 +144,8 @@ pub(super) fn list(text: &str) -> Vec<String> {
 
 /// Returns whether a text can be the name of a setting of librdkafka. Most names have a dot.
 fn is_client_setting(text: &str) -> bool {
-    is_name(text) && (text.contains('.') || ["acks", "debug", "retries"].contains(&text))
+    is_name(text)
+        && (text.contains('.') || ["acks", "debug", "partitioner", "retries"].contains(&text))
 }
 
 /// Parses `KEY=VALUE`, separated by commas. A part that does not begin with the name of a setting belongs to the value before it, as in
@@ -193,20 +243,45 @@ mod tests {
     }
 
     #[test]
+    fn a_setting_that_the_first_release_accepted_only_stops_the_job() {
+        for (name, value) in [
+            ("acks", "hunter2"),
+            ("sasl.jaas.config", "M password=hunter2;"),
+            ("sasl.pwd", "hunter2"),
+            ("sasl.username", "a sasl.password=hunter2"),
+            ("sasl.password", "env:A ssl.key.password=hunter2"),
+        ] {
+            let given = [
+                "forward.topics=a".into(),
+                "forward.bootstrap.servers=a:1".into(),
+                format!("forward.client=client.id=a,{name}={value}"),
+            ];
+            let loaded = Loaded::defaults().with_variables(&[], &given).unwrap();
+            let (_, options) = job(&loaded).unwrap().unwrap();
+            assert_eq!(
+                options.client_settings,
+                [
+                    ("client.id".into(), "a".into()),
+                    (name.into(), HIDDEN.into())
+                ]
+                .into()
+            );
+            assert!(
+                refused_settings(&loaded).any(|why| why.contains(name))
+                    && !loaded.text(CLIENT).contains("hunter2")
+            );
+            let changed = [(CLIENT.into(), format!("{name}={value}"))].into();
+            assert!(job(&loaded.with_dynamic(&changed, &BTreeMap::new())).is_err());
+        }
+    }
+
+    #[test]
     fn a_job_that_lacks_something_is_refused_without_secrets() {
         for (file, expected) in [
             ("forward.topics = \"a\"", "forward.bootstrap.servers"),
             (
-                "forward.client = \"sasl.username=a sasl.password=hunter2\"",
-                "further settings",
-            ),
-            (
                 "forward.client = \"sasl.password:hunter2\"",
                 "write KEY=VALUE",
-            ),
-            (
-                "forward.client = \"sasl.password=env:A ssl.key.password=hunter2\"",
-                "further settings",
             ),
             ("forward.bootstrap.servers = \"a:1\"", "forward.topics"),
             (

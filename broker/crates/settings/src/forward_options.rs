@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use common::is_name_char;
 use security::{
-    client_settings::{check_name, is_secret},
+    client_settings::{HIDDEN, check_name, is_secret},
     secret::is_reference,
 };
 use serde::{Deserialize, Serialize};
@@ -53,7 +53,7 @@ fn begins_secret(word: &str) -> bool {
     }
 }
 
-fn check_client_setting(name: &str, value: &str) -> Result<(), String> {
+pub(crate) fn check_client_setting(name: &str, value: &str) -> Result<(), String> {
     check_name(name)?;
     if LOCAL.contains(&name) {
         return Err(format!(
@@ -65,7 +65,7 @@ fn check_client_setting(name: &str, value: &str) -> Result<(), String> {
             "{name} is a secret, which the node does not store; write it to a file and set {name}=file:PATH, or {name}=env:NAME for an environment variable of the node"
         ));
     }
-    if value.split([',', ';', ' ']).skip(1).any(begins_secret) {
+    if value == HIDDEN || value.split([',', ';', ' ']).skip(1).any(begins_secret) {
         return Err(format!(
             "the value of {name} has further settings; give each one by itself"
         ));
@@ -90,7 +90,7 @@ impl ForwardOptions {
         let mut options = self.clone();
         for (name, value) in &mut options.client_settings {
             if is_secret(name) && !is_reference(value) {
-                *value = "…".into();
+                *value = HIDDEN.into();
             }
         }
         options

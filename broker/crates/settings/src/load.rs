@@ -6,11 +6,12 @@ use std::{
     path::PathBuf,
 };
 
+use security::client_settings::HIDDEN;
 use thiserror::Error;
 
 use crate::{
     earlier::earlier_value,
-    forward::{client_part, client_part_of_env},
+    forward::{client_part, client_part_of_env, hide_refused, refused_settings},
     keys::{find_key, keys, listener_key_of_env, split_listener},
     kind::Kind,
     of_kafka,
@@ -19,8 +20,6 @@ use crate::{
 };
 
 pub(super) const ENV_PREFIX: &str = "CHRONOS_";
-/// Stands for a secret.
-const HIDDEN: &str = "…";
 
 /// The source of a value. If several have one, the last in this order is in force.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -200,6 +199,7 @@ impl Loaded {
     pub fn warnings(&self) -> Vec<String> {
         let are_enabled = self.flag(VARIABLES_ENABLE).unwrap_or(false);
         let mut warnings = self.cluster_warnings();
+        warnings.extend(refused_settings(self));
         warnings.extend(of_kafka::warning(&variable_names(), are_enabled));
         warnings
     }
@@ -207,6 +207,11 @@ impl Loaded {
     /// Adds a part to a list such as `forward.client`. Each layer has the parts of the earlier ones, too, so that a secret from the environment
     /// completes the file.
     fn add_client_part(&mut self, list: &str, part: &str, layer: Layer) {
+        let part = &if layer < Layer::DynamicDefault {
+            hide_refused(list, part)
+        } else {
+            part.to_owned()
+        };
         let layers = self.0.entry(list.into()).or_default();
         let before = layers.last().map_or("", |(value, _)| value.as_str());
         let value = [before, part]

@@ -10,7 +10,9 @@ use kafka_compat::{
     protocol::{error::ResponseError, messages::ApiKey},
 };
 use parking_lot::Mutex;
-use prometheus::{Encoder, Histogram, IntCounter, IntCounterVec, IntGauge, Registry, TextEncoder};
+use prometheus::{
+    Encoder, Histogram, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Registry, TextEncoder,
+};
 use storage::log::Synced;
 
 use crate::{
@@ -205,12 +207,20 @@ pub struct Metrics {
     forward: ForwardMetrics,
     /// The metrics of backups.
     pub backup: BackupMetrics,
+    problems: IntGaugeVec,
     rpc: RpcMetrics,
     security: SecurityMetrics,
     described: Vec<Described>,
 }
 
 impl Metrics {
+    /// Sets the number of health problems with a reason.
+    pub fn set_problems(&self, reason: &str, count: usize) {
+        self.problems
+            .with_label_values(&[reason])
+            .set(count.try_into().unwrap_or(i64::MAX));
+    }
+
     /// Registers all metrics. Fails only because of a bug, if a name is used twice.
     #[expect(clippy::too_many_lines, reason = "it lists the metrics")]
     pub fn new() -> Result<Self, prometheus::Error> {
@@ -312,7 +322,8 @@ impl Metrics {
             )?,
             node: NodeMetrics::new(&r)?,
             forward: ForwardMetrics::new(&r)?,
- backup: BackupMetrics::new(&r)?,
+            backup: BackupMetrics::new(&r)?,
+            problems: r.gauges("chronos_health_problems", "Problems of the whole cluster that chronosctl cluster health reports, as this node sees them. The numbers can be one scrape and 30 s old.", &["reason"])?,
             rpc: RpcMetrics::new(&r)?,
 security: SecurityMetrics::new(&r)?,
             described: Vec::new(),

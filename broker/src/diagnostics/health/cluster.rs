@@ -14,8 +14,8 @@ use replication::partition::{ConfiguredPartition, Nodes};
 use storage::units::TopicId;
 
 use super::{
-    PROBLEMS_MAX, Problem, Reason, agreement, few_replicas, header_faults, held_twice, placement,
-    problem, problems_of_links,
+    Problem, Reason, agreement, certificates, few_replicas, header_faults, held_twice, placement,
+    problem, problems_of_links, refills, truncate,
 };
 use crate::diagnostics::report::{NoReport, Reports};
 
@@ -90,10 +90,12 @@ pub fn problems_of_cluster(
     found.extend(held_twice::problems(image, &reports));
     found.extend(header_faults::problems(image, &reports));
     found.extend(placement::problems(image));
+    found.extend(certificates::problems(&reports));
+    found.extend(refills::throttled(image, &reports));
     found.extend(paused_deliveries(&reports));
     found.extend(of_single_nodes(reports, &found));
     found.sort_by_key(|problem| Reverse(problem.reason.gravity()));
-    found.truncate(PROBLEMS_MAX);
+    truncate(&mut found);
     found
 }
 
@@ -398,6 +400,7 @@ mod tests {
         topic.configs.clear();
         let report = NodeReport {
             behind: vec![ReplicaBehind {
+                throttle: None,
                 topic: topic.id,
                 partition: 0,
                 node: 2,

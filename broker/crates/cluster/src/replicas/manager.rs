@@ -429,6 +429,7 @@ impl ReplicaManager {
                 node,
                 records,
                 bytes: led.bytes_of(records),
+                throttle: self.sent.rates(&image, key).lowest(),
             }));
         }
         found

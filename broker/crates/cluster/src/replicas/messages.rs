@@ -82,6 +82,9 @@ pub struct ReplicaBehind {
     /// About how many bytes these records have. Earlier releases send none.
     #[serde(default)]
     pub bytes: i64,
+    /// The bytes per second to which the leader limits the copy.
+    #[serde(default)]
+    pub throttle: Option<u64>,
 }
 
 /// Tells the leader what was synced while the next fetch waits.

@@ -34,6 +34,12 @@ pub(super) enum Side {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Rates([Option<u64>; 2]);
 
+impl Rates {
+    pub(super) fn lowest(self) -> Option<u64> {
+        self.0.into_iter().flatten().min()
+    }
+}
+
 /// The responses that were counted against one limit.
 #[derive(Clone, Copy, Debug)]
 struct Counted {
@@ -103,7 +109,7 @@ impl Throttle {
 
     /// Returns the most bytes of a response, if there is a limit.
     pub(super) fn response_bytes(&self, rates: Rates) -> Option<usize> {
-        rates.0.iter().flatten().next()?;
+        rates.lowest()?;
         let (all_counted, now) = (*self.all_counted.lock(), Instant::now());
         let sizes = all_counted.into_iter().zip(rates.0);
         sizes

@@ -1,0 +1,81 @@
+//! Watches replicas that copy what they have missed. Those that a move adds do not count: their partitions have all earlier replicas.
+
+use std::{
+    collections::BTreeMap,
+    sync::atomic::{AtomicBool, Ordering},
+};
+
+use metadata::Image;
+use tracing::info;
+
+use super::{Problem, Reason, problem};
+use crate::diagnostics::report::Reports;
+
+/// A throttle is reported if it makes a refill take longer than this.
+const REFILL_S_MAX: u64 = 600;
+
+/// Remembers whether the node has been in sync since its start. A later fault must not take all nodes out of a load balancer.
+#[derive(Debug, Default)]
+pub struct FirstSync(AtomicBool);
+
+impl FirstSync {
+    /// Returns a problem until all replicas of the node were in sync at one call. The node must be ready, so that its image is current.
+    pub fn check(&self, image: &Image, node: i32) -> Option<Problem> {
+        if self.0.load(Ordering::Relaxed) {
+            return None;
+        }
+        let partitions = image.topics.values().flat_map(|topic| {
+            topic
+                .partitions
+                .iter()
+                .map(move |partition| (topic, partition))
+        });
+        // A partition without a leader has nothing to copy from.
+        let followed = partitions.filter(|(_, partition)| {
+            partition.leader.is_some_and(|leader| leader != node)
+                && partition.replicas_before_move().contains(&node)
+        });
+        let behind = followed
+            .map(|(topic, partition)| image.rules(topic, partition))
+            .filter(|rules| {
+                !rules.isr.contains(&node)
+                    || rules.is_catching_up(node)
+                    || rules.must_copy_ids(node)
+            });
+        match behind.count() {
+            0 => {
+                info!("all replicas of this node are in sync");
+                self.0.store(true, Ordering::Relaxed);
+                None
+            }
+            count => Some(problem(
+                Reason::NotInSync,
+                "",
+                format!("{count} replicas of this node are not in sync yet"),
+            )),
+        }
+    }
+}
+
+/// Returns the nodes whose replicas stay out of sync for a long time because of a throttle.
+pub(super) fn throttled(image: &Image, reports: &Reports) -> impl Iterator<Item = Problem> {
+    let mut bytes = BTreeMap::<(i32, u64), u64>::new();
+    for replica in reports.values().flatten().flat_map(|report| &report.behind) {
+        let partition = image.partition((replica.topic, replica.partition));
+        if let Some(rate) = replica.throttle
+            && image.is_live(replica.node)
+            && partition
+                .is_some_and(|partition| partition.replicas_before_move().contains(&replica.node))
+        {
+            *bytes.entry((replica.node, rate)).or_default() += replica.bytes.unsigned_abs();
+        }
+    }
+    bytes.into_iter().filter_map(|((node, rate), bytes)| {
+        let seconds = bytes / rate.max(1);
+        let why = format!(
+            "a throttle of {rate} bytes per second keeps its replicas out of sync for about {} minutes; run chronosctl cluster throttle off, or kafka-reassign-partitions --verify if that tool has set it",
+            seconds / 60
+        );
+        (seconds > REFILL_S_MAX).then(|| Problem { node: Some(node), ..problem(Reason::RefillThrottled, "", why) })
+    })
+}

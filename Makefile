@@ -111,6 +111,11 @@ test-damage: build ## CASES=...: each file of one node is damaged in each way, w
 	@$(ENV) scripts/clients.sh python
 	$(call timed,test-damage,$(with_release) $(long_pytest) compat-tests/damage compat-tests/backups --numprocesses=$$((2 * $(WORKERS))) --maxschedchunk=1 --verbose $(if $(CASES),-k '$(CASES)'))
 
+test-alerts: build ## CASES=...: real faults make each alert fire in Prometheus, and its advice ends it: alert, fault, seconds; needs root
+	@scripts/packages.sh tests
+	@$(ENV) scripts/clients.sh
+	$(call timed,test-alerts,$(with_release) $(long_pytest) compat-tests/alerts --numprocesses=3 --maxschedchunk=1 --verbose $(if $(CASES),-k '$(CASES)'))
+
 test-ecosystem: build ## CASES=...: the guides for Streams, Spring, Debezium, MirrorMaker, Flink and others with Apache Kafka, one node and three: program, version, result
 	@scripts/packages.sh tests
 	@$(ENV) scripts/clients.sh ecosystem $(CASES)
@@ -215,4 +220,4 @@ fix: ## format, and let clippy fix what it can
 clean: ## remove what was built here; RocksDB's build outside the checkout stays
 	cargo clean
 
-.PHONY: help packages build build-dist dist run cluster cluster-node secure demo verify check test test-cluster test-links test-upgrade test-damage test-ecosystem test-chart test-containers torture simulate soak oracle docs screenshots forward-soak pull-soak bench-pull bench bench-forward bench-held bench-native bench-groups bench-cluster bench-cost bench-delivery bench-backup fuzz-smoke fuzz fix clean chaos-single
+.PHONY: help packages build build-dist dist run cluster cluster-node secure demo verify check test test-cluster test-links test-upgrade test-damage test-alerts test-ecosystem test-chart test-containers torture simulate soak oracle docs screenshots forward-soak pull-soak bench-pull bench bench-forward bench-held bench-native bench-groups bench-cluster bench-cost bench-delivery bench-backup fuzz-smoke fuzz fix clean chaos-single

@@ -1,6 +1,8 @@
-# Alert rules for Prometheus, tested by alerts_test.yml. The name of each metric ends with its unit.
+# Alert rules for Prometheus, tested by alerts_test.yml and `make test-alerts`. The name of each metric ends with its unit.
 # The rules need a scrape job with the name "chronosdb". Severity `page` needs somebody at once, `warn` can wait until the morning.
 # Each description says what to do first; docs/troubleshooting.md has more under the name of the alert.
+# Each node reports chronos_health_problems for its whole cluster, so `instance` must be the only label that differs between nodes.
+# increase() misses what a node has counted before its first scrape, so rules for rare events also look at the uptime.
 groups:
   - name: chronosdb-node
     rules:
@@ -11,12 +13,37 @@ groups:
         annotations:
           summary: "Prometheus gets no response from {{ $labels.instance }}"
           description: "Check whether the process runs, and read its last log lines: a node with damaged data refuses to start. docs/troubleshooting.md#chronosnodedown"
+      # For several clusters, copy this rule with the labels of each.
+      - alert: ChronosNoNodes
+        expr: absent(up{job="chronosdb"})
+        for: 5m
+        labels: { severity: page }
+        annotations:
+          summary: "Prometheus knows no node, so no other alert can fire"
+          description: "Check that the scrape job has the name chronosdb, and has targets. In Kubernetes, check that the pods are scheduled. docs/troubleshooting.md#chronosnonodes"
       - alert: ChronosNodeRestarts
         expr: resets(chronos_uptime_seconds[1h]) > 2
         labels: { severity: warn }
         annotations:
           summary: "{{ $labels.instance }} started {{ $value }} times in an hour"
           description: "Read the last log lines before each start, and search the kernel log for `Out of memory`. docs/troubleshooting.md#chronosnoderestarts"
+      - alert: ChronosTaskFailed
+        expr: max without (instance, reason) (chronos_health_problems{reason="TASK_FAILED"}) > 0
+        labels: { severity: page }
+        annotations:
+          summary: "a background task of a node has failed"
+          description: "`chronosctl cluster health` names the node. Restart it, and report the error in its log. docs/troubleshooting.md#chronostaskfailed"
+      # Covers the reasons without an alert of their own, and damage that no other alert shows, such as a disk that keeps failing.
+      - alert: ChronosDegraded
+        expr: >-
+          max without (instance) (chronos_health_problems{reason=~"CLOCK_DIFFERS|COPIES_DROPPED|HELD_TWICE|LINK_BLOCKED|ONE_REPLICA|SAME_ADDRESS|SAME_RACK|SETTINGS_DIFFER|SET_ASIDE|TOO_SLOW|TWO_REPLICAS|UPGRADE_NOT_FINISHED"}) > 0
+          or (max without (instance) (chronos_health_problems{reason="DAMAGED"}) > 0
+          unless ignoring (instance, reason) chronos_log_damaged_places + chronos_cluster_replicas_repairing > 0)
+        for: 15m
+        labels: { severity: warn }
+        annotations:
+          summary: "the health check reports {{ $labels.reason }}"
+          description: "`chronosctl cluster health` says what is affected, and what to do. docs/troubleshooting.md#chronosdegraded"
       - alert: ChronosPartitionOffline
         expr: chronos_partitions{state="offline"} > 0
         for: 1m
@@ -68,7 +95,9 @@ groups:
           summary: "a scrub found {{ $value }} damaged places in segments: their offsets cannot be read"
           description: "The log names the files. Check the disk. Another replica repairs the damage; if there is none, first copy the data folder. docs/troubleshooting.md#chronoslogdamaged"
       - alert: ChronosReplicaRepaired
-        expr: increase(chronos_cluster_replica_repairs_total[1h]) > 0 or chronos_cluster_replicas_repairing > 0
+        expr: >-
+          increase(chronos_cluster_replica_repairs_total[1h]) > 0 or chronos_cluster_replicas_repairing > 0
+          or (chronos_cluster_replica_repairs_total > 0 and chronos_uptime_seconds < 3600)
         labels: { severity: warn }
         annotations:
           summary: "damaged replicas were copied again from other nodes"
@@ -80,14 +109,14 @@ groups:
         annotations:
           summary: "{{ $value }} logs cannot be compacted and grow"
           description: "No data is lost, and compaction is tried again. The log names the cause: mostly a full disk or a damaged segment. docs/troubleshooting.md#chronoscompactionfails"
-      # RocksDB delays writes when 64 GiB wait to be merged.
+      # RocksDB does not estimate the backlog of its universal compaction, so this rule looks at the effect.
       - alert: ChronosIndexNotMerged
-        expr: chronos_rocksdb_pending_compaction_bytes > 32 * 1024 * 1024 * 1024
+        expr: histogram_quantile(0.95, sum by (instance, le) (rate(chronos_dedup_lookup_duration_seconds_bucket[5m]))) > 0.1
         for: 15m
         labels: { severity: warn }
         annotations:
-          summary: "{{ $value | humanize1024 }}B of the index of message ids wait to be merged"
-          description: "The disk or the processors are too slow for the rate of new message ids. From 64 GiB on, RocksDB delays writes and message ids stay in memory. docs/troubleshooting.md#chronosindexnotmerged"
+          summary: "lookups in the index of message ids take {{ $value | humanizeDuration }} at p95"
+          description: "The disk is too slow to read the index, or to merge its files. `chronosctl dedup stats` shows their number. docs/troubleshooting.md#chronosindexnotmerged"
       # `chronosctl cluster health` has the same limit. Producers can write 1 GiB in a few seconds.
       - alert: ChronosDiskNearlyFull
         expr: chronos_storage_disk_free_bytes < 1024 * 1024 * 1024
@@ -136,6 +165,14 @@ groups:
 
   - name: chronosdb-cluster
     rules:
+      # Also fires for a node that is cut off, and for one without an `up` series, such as a pod that is not scheduled.
+      - alert: ChronosNodeLost
+        expr: max without (instance, reason) (chronos_health_problems{reason="NODE_LOST"}) > 0
+        for: 5m
+        labels: { severity: page }
+        annotations:
+          summary: "a node does not take part in the cluster"
+          description: "`chronosctl cluster health` names the node and the cause. Start it, or fix its links. docs/troubleshooting.md#chronosnodelost"
       - alert: ChronosPartitionLeaderless
         expr: max without (instance) (chronos_cluster_leaderless_partitions) > 0
         for: 1m
@@ -143,23 +180,39 @@ groups:
         annotations:
           summary: "{{ $value }} partitions have no leader: they cannot be read or written"
           description: "`chronosctl cluster health` names the partitions, and the nodes that have their records. Start one of these nodes. docs/troubleshooting.md#chronospartitionleaderless"
+      # Only the health check knows of a leader that lacks message ids. The range keeps one outdated check from paging.
       - alert: ChronosUnderMinIsr
-        expr: chronos_cluster_under_min_isr_partitions > 0
+        expr: chronos_cluster_under_min_isr_partitions > 0 or ignoring (instance) max without (instance, reason) (min_over_time(chronos_health_problems{reason="UNDER_MIN_ISR"}[2m])) > 0
         for: 1m
         labels: { severity: page }
         annotations:
-          summary: "{{ $value }} partitions of {{ $labels.instance }} have fewer replicas in sync than min.insync.replicas"
+          summary: "{{ $value }} partitions of {{ or $labels.instance `the cluster` }} have fewer replicas in sync than min.insync.replicas"
           description: "Producers with acks=all are refused, and held records wait. `chronosctl cluster health` names the nodes that are lost or behind. docs/troubleshooting.md#chronosunderminisr"
+      # Only the health check knows of a follower that lacks message ids.
       - alert: ChronosUnderReplicated
-        expr: chronos_cluster_under_replicated_partitions > 0
+        expr: chronos_cluster_under_replicated_partitions > 0 or ignoring (instance) max without (instance, reason) (chronos_health_problems{reason="NOT_IN_SYNC"}) > 0
         for: 15m
         labels: { severity: warn }
         annotations:
-          summary: "{{ $value }} partitions of {{ $labels.instance }} have a replica that is not in sync"
+          summary: "{{ $value }} partitions of {{ or $labels.instance `the cluster` }} have a replica that is not in sync"
           description: "Clients notice nothing, but the loss of another node can stop these partitions. `chronosctl cluster health` names the nodes that are lost or behind. docs/troubleshooting.md#chronosunderreplicated"
+      - alert: ChronosRefillThrottled
+        expr: max without (instance, reason) (chronos_health_problems{reason="REFILL_THROTTLED"}) > 0
+        for: 5m
+        labels: { severity: warn }
+        annotations:
+          summary: "a throttle keeps the replicas of a node out of sync for over ten minutes"
+          description: "Raise the throttle, or run `chronosctl cluster throttle off`. docs/troubleshooting.md#chronosrefillthrottled"
 
   - name: chronosdb-held-records
     rules:
+      - alert: ChronosDeliveriesPaused
+        expr: max without (instance, reason) (chronos_health_problems{reason="DELIVERIES_PAUSED"}) > 0
+        for: 15m
+        labels: { severity: page }
+        annotations:
+          summary: "deliveries of held records are paused"
+          description: "An operator, a recovery or a restore has paused them. When that work is done, run `chronosctl cluster resume-deliveries`. docs/troubleshooting.md#chronosdeliveriespaused"
       - alert: ChronosHeldRecordsLate
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(chronos_schedule_delivery_lateness_seconds_bucket[5m]))) > 1
         for: 5m
@@ -175,7 +228,7 @@ groups:
           summary: "a held record has been due for {{ $value | humanizeDuration }} and is not delivered"
           description: "The disk is full, or the log of the partition is poisoned: `chronosctl cluster health` names it. After space is freed, delivery continues by itself; a poisoned log without another replica needs a restart of the node. docs/troubleshooting.md#chronosheldrecordsoverdue"
       - alert: ChronosHeldRecordsCannotFire
-        expr: increase(chronos_schedule_failed_total[10m]) > 0
+        expr: increase(chronos_schedule_failed_total[10m]) > 0 or (chronos_schedule_failed_total > 0 and ignoring (topic) chronos_uptime_seconds < 600)
         labels: { severity: page }
         annotations:
           summary: "held records of {{ $labels.topic }} cannot be delivered: they are damaged on the disk"
@@ -188,8 +241,9 @@ groups:
           summary: "held records keep {{ $value | humanize1024 }}B of old segments on the disk"
           description: "Retention cannot delete segments with many held records. `chronosctl schedule stats` shows the topics with the longest delays. Cancel records that nobody needs, or use a larger disk. docs/troubleshooting.md#chronospendingpinsdisk"
       # The limit is 100 million held records per topic and node. Set it to your chronos.schedule.max.pending.records.
+      # The second condition ends the alert when the topic has no held records left.
       - alert: ChronosPendingGrows
-        expr: predict_linear(chronos_schedule_pending_messages[6h], 24 * 3600) > 100e6
+        expr: predict_linear(chronos_schedule_pending_messages[6h], 24 * 3600) > 100e6 and chronos_schedule_pending_messages
         for: 1h
         labels: { severity: warn }
         annotations:
@@ -205,6 +259,13 @@ groups:
 
   - name: chronosdb-message-ids
     rules:
+      - alert: ChronosMessageIdsLost
+        expr: max without (instance, reason) (chronos_health_problems{reason="IDS_LOST"}) > 0
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $value }} partitions have lost message ids, and refuse records with an id"
+          description: "`chronosctl cluster health` names them. Wait for chronos.dedup.window.ms, or accept possible duplicates with chronos.dedup.lost.ids=free. docs/troubleshooting.md#chronosmessageidslost"
       - alert: ChronosMessageIdsStayInMemory
         expr: chronos_dedup_ids_in_memory > 1e6
         for: 1m
@@ -274,7 +335,7 @@ groups:
           description: "`chronosctl forward status` shows why. Nothing is lost while the records are kept. docs/troubleshooting.md#chronosforwardwaits"
       # At the limit, records are removed although the other cluster does not have them.
       - alert: ChronosForwardLosesRecords
-        expr: chronos_forward_lag_seconds > on (instance) group_left () 0.8 * (chronos_forward_retention_seconds > 0)
+        expr: chronos_forward_lag_seconds > ignoring (forward_job) group_left () 0.8 * (chronos_forward_retention_seconds > 0)
         labels: { severity: page }
         annotations:
           summary: "records of the forward job {{ $labels.forward_job }} have waited for {{ $value | humanizeDuration }} and will soon be removed"
@@ -283,11 +344,11 @@ groups:
   - name: chronosdb-admin
     rules:
       - alert: ChronosBackupLate
-        expr: chronos_backup_age_seconds > chronos_backup_age_limit_seconds
+        expr: max without (instance, reason) (chronos_health_problems{reason="BACKUP_LATE"}) > 0
         for: 5m
         labels: { severity: warn }
         annotations:
-          summary: "the backup has had no complete point for {{ $value | humanizeDuration }}"
+          summary: "the backup has no recent complete point"
           description: "`chronosctl backup status` shows why. docs/troubleshooting.md#chronosbackuplate"
       # Errors that are caused by the caller do not count.
       - alert: ChronosAdminErrors
@@ -318,8 +379,11 @@ groups:
         annotations:
           summary: "group {{ $labels.group }} is {{ $value | humanize }} offsets behind, and its lag grows"
           description: "`chronosctl group describe` shows the lag and the member of each partition. More members help, up to the number of partitions. docs/troubleshooting.md#chronosgroupfallsbehind"
+      # With `unless`, the rule also fires if all groups are empty between two starts of their members.
       - alert: ChronosGroupRebalances
-        expr: increase(chronos_group_rebalances_total[15m]) > 10 + 10 * sum without (state) (chronos_groups{state!="Empty"})
+        expr: >-
+          increase(chronos_group_rebalances_total[15m]) > 10
+          unless increase(chronos_group_rebalances_total[15m]) <= 10 + 10 * sum without (state) (chronos_groups{state!="Empty"})
         for: 15m
         labels: { severity: warn }
         annotations:
@@ -357,7 +421,7 @@ groups:
           summary: "the share group {{ $labels.group }} has a record that is unfinished after an hour"
           description: "`chronosctl group records` shows whether it runs or waits. docs/troubleshooting.md#chronossharegroupstalls"
       - alert: ChronosShareGroupLosesRecords
-        expr: increase(chronos_share_removed_records_total[1h]) > 0
+        expr: increase(chronos_share_removed_records_total[1h]) > 0 or (chronos_share_removed_records_total > 0 and chronos_uptime_seconds < 3600)
         labels: { severity: warn }
         annotations:
           summary: "records of a share group were removed before their next try"
@@ -365,9 +429,17 @@ groups:
 
   - name: chronosdb-security
     rules:
+      # Fires when less than 14 days and less than a fifth of the lifetime are left.
       - alert: ChronosCertificateExpires
-        expr: min by (instance) (chronos_tls_certificate_expiry_seconds) < 14 * 86400
+        expr: max without (instance, reason) (chronos_health_problems{reason="CERTIFICATE_EXPIRES"}) > 0
         labels: { severity: warn }
         annotations:
-          summary: "a certificate of the node expires in {{ $value | humanizeDuration }}"
-          description: "Clients cannot connect after that. Replace the file of ssl.keystore.location; no restart is needed. docs/troubleshooting.md#chronoscertificateexpires"
+          summary: "a certificate expires soon, or has expired"
+          description: "Clients cannot connect after that. `chronosctl cluster health` names the node. Replace the file of ssl.keystore.location; no restart is needed. docs/troubleshooting.md#chronoscertificateexpires"
+      - alert: ChronosCertificateNotLoaded
+        expr: max without (instance, reason) (chronos_health_problems{reason="CERTIFICATE_NOT_LOADED"}) > 0
+        for: 5m
+        labels: { severity: warn }
+        annotations:
+          summary: "a node cannot load its certificate, and would not start again"
+          description: "It still uses the earlier one. `chronosctl cluster health` names the node and the cause. Fix the files before the next restart. docs/troubleshooting.md#chronoscertificatenotloaded"

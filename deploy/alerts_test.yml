@@ -273,28 +273,6 @@ tests:
       - eval_time: 40m
         alertname: ChronosCompactionFails
         exp_alerts: []
-  # ChronosIndexNotMerged fires if 40 GiB wait to be merged.
-  - interval: 1m
-    input_series:
-      - series: 'chronos_rocksdb_pending_compaction_bytes{instance="n1:9644"}'
-        values: "42949672960x20"
-    alert_rule_test:
-      - eval_time: 20m
-        alertname: ChronosIndexNotMerged
-        exp_alerts:
-          - exp_labels: { severity: "warn", instance: "n1:9644" }
-            exp_annotations:
-              summary: "40GiB of the index of message ids wait to be merged"
-              description: "The disk or the processors are too slow for the rate of new message ids. From 64 GiB on, RocksDB delays writes and message ids stay in memory. docs/troubleshooting.md#chronosindexnotmerged"
-  # ChronosIndexNotMerged is silent if 1 GiB waits to be merged.
-  - interval: 1m
-    input_series:
-      - series: 'chronos_rocksdb_pending_compaction_bytes{instance="n1:9644"}'
-        values: "1073741824x20"
-    alert_rule_test:
-      - eval_time: 20m
-        alertname: ChronosIndexNotMerged
-        exp_alerts: []
   # ChronosDiskNearlyFull fires if 512 MiB are left.
   - interval: 1m
     input_series:
@@ -915,6 +893,21 @@ tests:
             exp_annotations:
               summary: "45 rebalances in 15 minutes"
               description: "Members join and leave often, or take longer than max.poll.interval.ms between polls. `chronosctl group list` shows states and members. docs/troubleshooting.md#chronosgrouprebalances"
+  # ChronosGroupRebalances fires if the only group is empty at each scrape.
+  - interval: 1m
+    input_series:
+      - series: 'chronos_group_rebalances_total{instance="n1:9644"}'
+        values: "0+3x40"
+      - series: 'chronos_groups{instance="n1:9644",state="Empty"}'
+        values: "1x40"
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: ChronosGroupRebalances
+        exp_alerts:
+          - exp_labels: { severity: "warn", instance: "n1:9644" }
+            exp_annotations:
+              summary: "45 rebalances in 15 minutes"
+              description: "Members join and leave often, or take longer than max.poll.interval.ms between polls. `chronosctl group list` shows states and members. docs/troubleshooting.md#chronosgrouprebalances"
   # ChronosGroupRebalances is silent if ten groups have three rebalances per minute.
   - interval: 1m
     input_series:
@@ -998,24 +991,6 @@ tests:
             exp_annotations:
               summary: "the forward job default waits: records do not reach the other cluster"
               description: "`chronosctl forward status` shows why. Nothing is lost while the records are kept. docs/troubleshooting.md#chronosforwardwaits"
-  # ChronosBackupLate fires for a backup that has stopped, and is silent for one that is on time.
-  - interval: 1m
-    input_series:
-      - series: 'chronos_backup_age_seconds{instance="n1:9644"}'
-        values: "30x9 0+60x20"
-      - series: 'chronos_backup_age_limit_seconds{instance="n1:9644"}'
-        values: "180x30"
-    alert_rule_test:
-      - eval_time: 15m
-        alertname: ChronosBackupLate
-        exp_alerts: []
-      - eval_time: 20m
-        alertname: ChronosBackupLate
-        exp_alerts:
-          - exp_labels: { severity: "warn", instance: "n1:9644" }
-            exp_annotations:
-              summary: "the backup has had no complete point for 10m 0s"
-              description: "`chronosctl backup status` shows why. docs/troubleshooting.md#chronosbackuplate"
   # ChronosForwardLosesRecords fires if the oldest record has reached four fifths of the limit.
   - interval: 1m
     input_series:
@@ -1045,22 +1020,6 @@ tests:
       - eval_time: 5m
         alertname: ChronosForwardLosesRecords
         exp_alerts: []
-  # ChronosCertificateExpires fires 14 days before the end of the certificate.
-  - interval: 1m
-    input_series:
-      - series: 'chronos_tls_certificate_expiry_seconds{instance="n1:9644",listener="CLIENT"}'
-        values: "1209600 1209600 86400"
-    alert_rule_test:
-      - eval_time: 1m
-        alertname: ChronosCertificateExpires
-        exp_alerts: []
-      - eval_time: 2m
-        alertname: ChronosCertificateExpires
-        exp_alerts:
-          - exp_labels: { severity: "warn", instance: "n1:9644" }
-            exp_annotations:
-              summary: "a certificate of the node expires in 1d 0h 0m 0s"
-              description: "Clients cannot connect after that. Replace the file of ssl.keystore.location; no restart is needed. docs/troubleshooting.md#chronoscertificateexpires"
   # ChronosDeadLettersWait fires if dead letters have waited for five minutes.
   - interval: 1m
     input_series:
@@ -1125,3 +1084,338 @@ tests:
             exp_annotations:
               summary: "records of a share group were removed before their next try"
               description: "The log names them. Check share.retention.ms, share.retention.bytes and compaction. docs/troubleshooting.md#chronossharegrouplosesrecords"
+  # ChronosTaskFailed fires once if two nodes report TASK_FAILED.
+  - interval: 1m
+    input_series:
+      - series: 'chronos_health_problems{instance="n1:9644",reason="TASK_FAILED"}'
+        values: "0 1x40"
+      - series: 'chronos_health_problems{instance="n2:9644",reason="TASK_FAILED"}'
+        values: "0 1x40"
+    alert_rule_test:
+      - eval_time: 0m
+        alertname: ChronosTaskFailed
+        exp_alerts: []
+      - eval_time: 1m
+        alertname: ChronosTaskFailed
+        exp_alerts:
+          - exp_labels: { severity: "page" }
+            exp_annotations:
+              summary: "a background task of a node has failed"
+              description: "`chronosctl cluster health` names the node. Restart it, and report the error in its log. docs/troubleshooting.md#chronostaskfailed"
+  # ChronosNodeLost fires once if two nodes report NODE_LOST.
+  - interval: 1m
+    input_series:
+      - series: 'chronos_health_problems{instance="n1:9644",reason="NODE_LOST"}'
+        values: "0 1x40"
+      - series: 'chronos_health_problems{instance="n2:9644",reason="NODE_LOST"}'
+        values: "0 1x40"
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: ChronosNodeLost
+        exp_alerts: []
+      - eval_time: 6m
+        alertname: ChronosNodeLost
+        exp_alerts:
+          - exp_labels: { severity: "page" }
+            exp_annotations:
+              summary: "a node does not take part in the cluster"
+              description: "`chronosctl cluster health` names the node and the cause. Start it, or fix its links. docs/troubleshooting.md#chronosnodelost"
+  # ChronosRefillThrottled fires once if two nodes report REFILL_THROTTLED.
+  - interval: 1m
+    input_series:
+      - series: 'chronos_health_problems{instance="n1:9644",reason="REFILL_THROTTLED"}'
+        values: "0 1x40"
+      - series: 'chronos_health_problems{instance="n2:9644",reason="REFILL_THROTTLED"}'
+        values: "0 1x40"
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: ChronosRefillThrottled
+        exp_alerts: []
+      - eval_time: 6m
+        alertname: ChronosRefillThrottled
+        exp_alerts:
+          - exp_labels: { severity: "warn" }
+            exp_annotations:
+              summary: "a throttle keeps the replicas of a node out of sync for over ten minutes"
+              description: "Raise the throttle, or run `chronosctl cluster throttle off`. docs/troubleshooting.md#chronosrefillthrottled"
+  # ChronosDeliveriesPaused fires once if two nodes report DELIVERIES_PAUSED.
+  - interval: 1m
+    input_series:
+      - series: 'chronos_health_problems{instance="n1:9644",reason="DELIVERIES_PAUSED"}'
+        values: "0 1x40"
+      - series: 'chronos_health_problems{instance="n2:9644",reason="DELIVERIES_PAUSED"}'
+        values: "0 1x40"
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: ChronosDeliveriesPaused
+        exp_alerts: []
+      - eval_time: 16m
+        alertname: ChronosDeliveriesPaused
+        exp_alerts:
+          - exp_labels: { severity: "page" }
+            exp_annotations:
+              summary: "deliveries of held records are paused"
+              description: "An operator, a recovery or a restore has paused them. When that work is done, run `chronosctl cluster resume-deliveries`. docs/troubleshooting.md#chronosdeliveriespaused"
+  # ChronosMessageIdsLost fires once if two nodes report IDS_LOST.
+  - interval: 1m
+    input_series:
+      - series: 'chronos_health_problems{instance="n1:9644",reason="IDS_LOST"}'
+        values: "0 1x40"
+      - series: 'chronos_health_problems{instance="n2:9644",reason="IDS_LOST"}'
+        values: "0 1x40"
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: ChronosMessageIdsLost
+        exp_alerts: []
+      - eval_time: 2m
+        alertname: ChronosMessageIdsLost
+        exp_alerts:
+          - exp_labels: { severity: "page" }
+            exp_annotations:
+              summary: "1 partitions have lost message ids, and refuse records with an id"
+              description: "`chronosctl cluster health` names them. Wait for chronos.dedup.window.ms, or accept possible duplicates with chronos.dedup.lost.ids=free. docs/troubleshooting.md#chronosmessageidslost"
+  # ChronosCertificateExpires fires once if two nodes report CERTIFICATE_EXPIRES.
+  - interval: 1m
+    input_series:
+      - series: 'chronos_health_problems{instance="n1:9644",reason="CERTIFICATE_EXPIRES"}'
+        values: "0 1x40"
+      - series: 'chronos_health_problems{instance="n2:9644",reason="CERTIFICATE_EXPIRES"}'
+        values: "0 1x40"
+    alert_rule_test:
+      - eval_time: 0m
+        alertname: ChronosCertificateExpires
+        exp_alerts: []
+      - eval_time: 1m
+        alertname: ChronosCertificateExpires
+        exp_alerts:
+          - exp_labels: { severity: "warn" }
+            exp_annotations:
+              summary: "a certificate expires soon, or has expired"
+              description: "Clients cannot connect after that. `chronosctl cluster health` names the node. Replace the file of ssl.keystore.location; no restart is needed. docs/troubleshooting.md#chronoscertificateexpires"
+  # ChronosCertificateNotLoaded fires once if two nodes report CERTIFICATE_NOT_LOADED.
+  - interval: 1m
+    input_series:
+      - series: 'chronos_health_problems{instance="n1:9644",reason="CERTIFICATE_NOT_LOADED"}'
+        values: "0 1x40"
+      - series: 'chronos_health_problems{instance="n2:9644",reason="CERTIFICATE_NOT_LOADED"}'
+        values: "0 1x40"
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: ChronosCertificateNotLoaded
+        exp_alerts: []
+      - eval_time: 6m
+        alertname: ChronosCertificateNotLoaded
+        exp_alerts:
+          - exp_labels: { severity: "warn" }
+            exp_annotations:
+              summary: "a node cannot load its certificate, and would not start again"
+              description: "It still uses the earlier one. `chronosctl cluster health` names the node and the cause. Fix the files before the next restart. docs/troubleshooting.md#chronoscertificatenotloaded"
+  # ChronosBackupLate fires once if two nodes report BACKUP_LATE.
+  - interval: 1m
+    input_series:
+      - series: 'chronos_health_problems{instance="n1:9644",reason="BACKUP_LATE"}'
+        values: "0 1x40"
+      - series: 'chronos_health_problems{instance="n2:9644",reason="BACKUP_LATE"}'
+        values: "0 1x40"
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: ChronosBackupLate
+        exp_alerts: []
+      - eval_time: 6m
+        alertname: ChronosBackupLate
+        exp_alerts:
+          - exp_labels: { severity: "warn" }
+            exp_annotations:
+              summary: "the backup has no recent complete point"
+              description: "`chronosctl backup status` shows why. docs/troubleshooting.md#chronosbackuplate"
+  # ChronosUnderMinIsr fires once if two nodes report UNDER_MIN_ISR.
+  - interval: 1m
+    input_series:
+      - series: 'chronos_health_problems{instance="n1:9644",reason="UNDER_MIN_ISR"}'
+        values: "0 1x40"
+      - series: 'chronos_health_problems{instance="n2:9644",reason="UNDER_MIN_ISR"}'
+        values: "0 1x40"
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: ChronosUnderMinIsr
+        exp_alerts: []
+      - eval_time: 4m
+        alertname: ChronosUnderMinIsr
+        exp_alerts:
+          - exp_labels: { severity: "page" }
+            exp_annotations:
+              summary: "1 partitions of the cluster have fewer replicas in sync than min.insync.replicas"
+              description: "Producers with acks=all are refused, and held records wait. `chronosctl cluster health` names the nodes that are lost or behind. docs/troubleshooting.md#chronosunderminisr"
+  # ChronosUnderReplicated fires once if two nodes report NOT_IN_SYNC.
+  - interval: 1m
+    input_series:
+      - series: 'chronos_health_problems{instance="n1:9644",reason="NOT_IN_SYNC"}'
+        values: "0 1x40"
+      - series: 'chronos_health_problems{instance="n2:9644",reason="NOT_IN_SYNC"}'
+        values: "0 1x40"
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: ChronosUnderReplicated
+        exp_alerts: []
+      - eval_time: 16m
+        alertname: ChronosUnderReplicated
+        exp_alerts:
+          - exp_labels: { severity: "warn" }
+            exp_annotations:
+              summary: "1 partitions of the cluster have a replica that is not in sync"
+              description: "Clients notice nothing, but the loss of another node can stop these partitions. `chronosctl cluster health` names the nodes that are lost or behind. docs/troubleshooting.md#chronosunderreplicated"
+  # ChronosUnderMinIsr does not fire for the cluster if it fires for a node.
+  - interval: 1m
+    input_series:
+      - series: 'chronos_health_problems{instance="n2:9644",reason="UNDER_MIN_ISR"}'
+        values: "0 1x40"
+      - series: 'chronos_cluster_under_min_isr_partitions{instance="n1:9644"}'
+        values: "0 1x5"
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: ChronosUnderMinIsr
+        exp_alerts: []
+      - eval_time: 4m
+        alertname: ChronosUnderMinIsr
+        exp_alerts:
+          - exp_labels: { severity: "page", instance: "n1:9644" }
+            exp_annotations:
+              summary: "1 partitions of n1:9644 have fewer replicas in sync than min.insync.replicas"
+              description: "Producers with acks=all are refused, and held records wait. `chronosctl cluster health` names the nodes that are lost or behind. docs/troubleshooting.md#chronosunderminisr"
+  # ChronosDegraded fires for a mild reason, and not for one with its own alert.
+  - interval: 1m
+    input_series:
+      - series: 'chronos_health_problems{instance="n1:9644",reason="SET_ASIDE"}'
+        values: "0 1x40"
+      - series: 'chronos_health_problems{instance="n1:9644",reason="NODE_LOST"}'
+        values: "0 1x40"
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: ChronosDegraded
+        exp_alerts: []
+      - eval_time: 16m
+        alertname: ChronosDegraded
+        exp_alerts:
+          - exp_labels: { severity: "warn", reason: "SET_ASIDE" }
+            exp_annotations:
+              summary: "the health check reports SET_ASIDE"
+              description: "`chronosctl cluster health` says what is affected, and what to do. docs/troubleshooting.md#chronosdegraded"
+  # ChronosDegraded fires for damage that outlasts a repair.
+  - interval: 1m
+    input_series:
+      - series: 'chronos_health_problems{instance="n1:9644",reason="DAMAGED"}'
+        values: "0 1x40"
+      - series: 'chronos_log_damaged_places{instance="n1:9644"}'
+        values: "0x40"
+      - series: 'chronos_cluster_replicas_repairing{instance="n1:9644"}'
+        values: "1x19 0x20"
+    alert_rule_test:
+      - eval_time: 34m
+        alertname: ChronosDegraded
+        exp_alerts: []
+      - eval_time: 35m
+        alertname: ChronosDegraded
+        exp_alerts:
+          - exp_labels: { severity: "warn", reason: "DAMAGED" }
+            exp_annotations:
+              summary: "the health check reports DAMAGED"
+              description: "`chronosctl cluster health` says what is affected, and what to do. docs/troubleshooting.md#chronosdegraded"
+  # ChronosNoNodes fires five minutes after the last target is gone.
+  - interval: 1m
+    input_series:
+      - series: 'up{job="chronosdb",instance="n1:9644"}'
+        values: "1 0x8 stale"
+    alert_rule_test:
+      - eval_time: 14m
+        alertname: ChronosNoNodes
+        exp_alerts: []
+      - eval_time: 15m
+        alertname: ChronosNoNodes
+        exp_alerts:
+          - exp_labels: { severity: "page", job: "chronosdb" }
+            exp_annotations:
+              summary: "Prometheus knows no node, so no other alert can fire"
+              description: "Check that the scrape job has the name chronosdb, and has targets. In Kubernetes, check that the pods are scheduled. docs/troubleshooting.md#chronosnonodes"
+  # ChronosIndexNotMerged fires after lookups have become slow.
+  - interval: 1m
+    input_series:
+      - series: 'chronos_dedup_lookup_duration_seconds_bucket{instance="n1:9644",le="0.08192"}'
+        values: "0+60x20 1200x24"
+      - series: 'chronos_dedup_lookup_duration_seconds_bucket{instance="n1:9644",le="0.16384"}'
+        values: "0+60x45"
+      - series: 'chronos_dedup_lookup_duration_seconds_bucket{instance="n1:9644",le="+Inf"}'
+        values: "0+60x45"
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: ChronosIndexNotMerged
+        exp_alerts: []
+      - eval_time: 45m
+        alertname: ChronosIndexNotMerged
+        exp_alerts:
+          - exp_labels: { severity: "warn", instance: "n1:9644" }
+            exp_annotations:
+              summary: "lookups in the index of message ids take 159.7ms at p95"
+              description: "The disk is too slow to read the index, or to merge its files. `chronosctl dedup stats` shows their number. docs/troubleshooting.md#chronosindexnotmerged"
+  # ChronosReplicaRepaired fires for a while if the first scrape has the event already.
+  - interval: 1m
+    input_series:
+      - series: 'chronos_cluster_replica_repairs_total{instance="n1:9644"}'
+        values: "1x70"
+      - series: 'chronos_uptime_seconds{instance="n1:9644"}'
+        values: "10+60x70"
+    alert_rule_test:
+      - eval_time: 61m
+        alertname: ChronosReplicaRepaired
+        exp_alerts: []
+      - eval_time: 1m
+        alertname: ChronosReplicaRepaired
+        exp_alerts:
+          - exp_labels: { severity: "warn", instance: "n1:9644" }
+            exp_annotations:
+              summary: "damaged replicas were copied again from other nodes"
+              description: "Nothing is lost, but the disk may be failing. docs/troubleshooting.md#chronosreplicarepaired"
+  # ChronosShareGroupLosesRecords fires for a while if the first scrape has the event already.
+  - interval: 1m
+    input_series:
+      - series: 'chronos_share_removed_records_total{instance="n1:9644"}'
+        values: "1x70"
+      - series: 'chronos_uptime_seconds{instance="n1:9644"}'
+        values: "10+60x70"
+    alert_rule_test:
+      - eval_time: 61m
+        alertname: ChronosShareGroupLosesRecords
+        exp_alerts: []
+      - eval_time: 1m
+        alertname: ChronosShareGroupLosesRecords
+        exp_alerts:
+          - exp_labels: { severity: "warn", instance: "n1:9644" }
+            exp_annotations:
+              summary: "records of a share group were removed before their next try"
+              description: "The log names them. Check share.retention.ms, share.retention.bytes and compaction. docs/troubleshooting.md#chronossharegrouplosesrecords"
+  # ChronosHeldRecordsCannotFire fires for a while if the first scrape has the event already.
+  - interval: 1m
+    input_series:
+      - series: 'chronos_schedule_failed_total{topic="t",instance="n1:9644"}'
+        values: "1x70"
+      - series: 'chronos_uptime_seconds{instance="n1:9644"}'
+        values: "10+60x70"
+    alert_rule_test:
+      - eval_time: 11m
+        alertname: ChronosHeldRecordsCannotFire
+        exp_alerts: []
+      - eval_time: 1m
+        alertname: ChronosHeldRecordsCannotFire
+        exp_alerts:
+          - exp_labels: { severity: "page", instance: "n1:9644", topic: "t" }
+            exp_annotations:
+              summary: "held records of t cannot be delivered: they are damaged on the disk"
+              description: "The log names the partition and the schedule ids. Check the disk. Then produce the records again, and cancel the damaged ones: they stay held until then. docs/troubleshooting.md#chronosheldrecordscannotfire"
+  # ChronosPendingGrows is silent after all records were cancelled.
+  - interval: 1m
+    input_series:
+      - series: 'chronos_schedule_pending_messages{instance="n1:9644",topic="t"}'
+        values: "0+100000x90 stale"
+    alert_rule_test:
+      - eval_time: 92m
+        alertname: ChronosPendingGrows
+        exp_alerts: []

@@ -1,0 +1,1 @@
+"""Tests of deploy/alerts.yml with real nodes and a real Prometheus."""

@@ -1,0 +1,55 @@
+"""Gives each test a Prometheus, and prints the table of alerts."""
+
+import shutil
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from harness.addresses import free_network
+from harness.disks import SmallDisk
+from harness.environment import INSTALLED
+from harness.needs import need_programs
+from harness.node import Node
+
+from . import rules
+from .prometheus import Prometheus
+from .steps import DISK_BYTES, SETTINGS
+
+
+@pytest.fixture
+def prometheus(request: pytest.FixtureRequest, scratch: Path) -> Iterator[Prometheus]:
+    """Runs a Prometheus without targets."""
+    program = shutil.which("prometheus") or shutil.which(INSTALLED / "prometheus")
+    assert program, "prometheus is missing: run scripts/packages.sh tests"
+    need_programs("strace")
+    server = Prometheus(program, scratch)
+    server.start()
+    yield server
+    request.node.user_properties.append(("alerts", server.rows))
+    print(f"active alerts: {server.states()}")
+    server.process.kill()
+    log = server.process.log.read_text()
+    assert "Evaluating rule failed" not in log and "Expanding alert template failed" not in log, log
+
+
+@pytest.fixture
+def watched(request: pytest.FixtureRequest, prometheus: Prometheus, small_disk: SmallDisk, scratch: Path) -> Iterator[Node]:
+    """Runs a single node on `small_disk` that Prometheus scrapes, with the settings of the mark `node`."""
+    small_disk.resize(DISK_BYTES)
+    [settings] = request.node.get_closest_marker("node", pytest.mark.node([]).mark).args
+    with Node(small_disk.path / "data", scratch / "node.log", [*SETTINGS, *settings], host=f"{free_network()}.1") as node:
+        prometheus.watch(node)
+        yield node
+
+
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
+    reports = [report for reports in terminalreporter.stats.values() for report in reports if getattr(report, "when", "") == "teardown"]
+    rows = [row for report in reports for row in dict(report.user_properties).get("alerts", {}).items()]
+    if not rows:
+        return
+    rows += [(name, [f"none: {why}", "", "", ""]) for name, why in rules.WITHOUT_FAULT.items()]
+    terminalreporter.write_line(f"{rules.SHORTENING}\n\n| alert | fault | seconds | ended by | seconds | lowered |\n|---|---|---|---|---|---|")
+    for name, cells in sorted(rows):
+        lowered = ", ".join(f"`{old}` to `{new}`" for old, new in rules.LOWERED.get(name, {}).items())
+        terminalreporter.write_line(f"| Chronos{name} | {' | '.join(cells)} | {lowered} |")

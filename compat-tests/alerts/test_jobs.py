@@ -1,0 +1,63 @@
+"""Faults of replay, forward and pull jobs, and of the backup."""
+
+import os
+from pathlib import Path
+
+import pytest
+
+from harness.clients import producer
+from harness.disks import SmallDisk
+from harness.node import Node
+
+from .prometheus import Prometheus
+from .steps import SETTINGS, Background, ctl, restart, send
+
+pytestmark = pytest.mark.long
+
+
+@pytest.mark.takes(seconds=170)
+def test_the_other_cluster_is_down(prometheus: Prometheus, watched: Node, scratch: Path) -> None:
+    config = scratch / "node.properties"
+    config.write_text("forward.retention.ms=60000\n")
+    watched.wrapper = ["sh", "-c", 'exec "$@" --config "$0"', str(config)]
+    restart(watched)
+    with Node(scratch / "other", scratch / "other.log", SETTINGS) as other:
+        ctl(other, "topic create inbox", "topic create out")
+        ctl(watched, "topic create out", f"forward start out --to {other.kafka} --all-records", f"pull start inbox --from {other.kafka}", "produce out -v v")
+        prometheus.wait_for("chronos_forward_records_total > 0")
+        with prometheus.fault("the other cluster is killed; `forward.retention.ms` is a minute", "ForwardWaits", "ForwardLosesRecords", "PullWaits"):
+            other.kill()
+            ctl(watched, "produce out -v v")
+        with prometheus.advice("raise the setting, `config reload`", "ForwardLosesRecords"):
+            config.write_text("forward.retention.ms=3600000\n")
+            ctl(watched, "config reload")
+        with prometheus.advice("start the other cluster", "ForwardWaits", "PullWaits"):
+            other.start()
+        with Background() as load, prometheus.fault("records arrive while the job is paused", "PullLags"):
+            ctl(watched, "pull pause inbox")
+            # The worker may pull another record before it sees the pause.
+            load.repeat(lambda: ctl(other, "produce inbox -v v"), 3)
+        with prometheus.advice("`pull resume`", "PullLags"):
+            ctl(watched, "pull resume inbox")
+
+
+def test_a_failed_replay_job(prometheus: Prometheus, watched: Node) -> None:
+    ctl(watched, "topic create t", "topic create copy")
+    send(producer(watched.kafka), "t", 1000)
+    ctl(watched, "replay start t --into copy --job j --records-per-second 2")
+    with prometheus.fault("the target of a job is deleted", "ReplayJobFailed"):
+        ctl(watched, "topic delete copy")
+    with prometheus.advice("`replay delete`", "ReplayJobFailed"):
+        ctl(watched, "replay delete j")
+
+
+@pytest.mark.takes(seconds=90)
+def test_a_late_backup(prometheus: Prometheus, watched: Node, scratch: Path) -> None:
+    with SmallDisk(scratch / "backups") as disk:
+        restart(watched, f"backup.url=file://{disk.path}", "backup.interval.ms=1000")
+        ctl(watched, "topic create t", "backup now")
+        with prometheus.fault("the disk of the backup is full", "BackupLate"):
+            disk.leave(0)
+            send(producer(watched.kafka), "t", value=os.urandom(100_000).hex())
+        with prometheus.advice("free space", "BackupLate"):
+            disk.resize(disk.size)

@@ -1,11 +1,12 @@
 #!/usr/bin/env python3
-"""Tests the Helm chart and deploy/compose-cluster.yml. `make test-chart` runs it.
+"""Tests the Helm chart and the compose files. `make test-chart` runs it.
 
     chart.py [CASE...]
 
 The image is made from CHRONOSDB_BIN and the chronosctl beside it. The test needs root, and runs in namespaces of its own, without a network.
 """
 
+import itertools
 import json
 import os
 import re
@@ -16,19 +17,21 @@ from collections.abc import Callable
 from pathlib import Path
 
 from commands import REPOSITORY, check, check_start, eventually, fails_with, prepare_namespaces, run, run_in_namespaces, server
-from control_plane import Object, control_plane, create_namespace, define_monitoring_kind
-from pods import Kubelet, podman, secret
+from control_plane import HOST, ZONE_LABEL, Object, control_plane, create_namespace, define_monitoring_kind, get
+from operations import disasters, earlier_chart, extract_earlier_chart, upgrades
+from pods import podman, secret
+from release import CHART, IMAGE, PODS, Release, check_external_client, check_nodes, check_records, chronosctl, helm, installed, passed
 
-CHART = REPOSITORY / "deploy/helm/chronosdb"
 TOOLS = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "chronosdb/chart"
 BINARIES = Path(os.environ.get("CHRONOSDB_BIN", REPOSITORY / "target/release/chronosdb")).resolve().parent
-IMAGE = "--set=image.repository=localhost/chronosdb"
-PODS = ["chronosdb-0", "chronosdb-1", "chronosdb-2"]
 ALL_OPTIONS: Object = {
     "image": {"tag": "1.2.3", "pullPolicy": "Always"},
     "imagePullSecrets": [{"name": "registry"}],
     "replicas": 5,
-    "existingSecrets": {"cluster": "a", "admin": "b", "tls": "c", "backup": "d"},
+    "existingSecrets": {"cluster": "a", "admin": "b", "tls": "c", "backup": "d", "external": "e"},
+    "external": {"domain": "kafka.test", "annotations": {"hostname": "$(POD_NAME).kafka.test"}, "sourceRanges": ["10.0.0.0/8"]},
+    "rackLabel": ZONE_LABEL,
+    "minReadySeconds": 10,
     "settings": {"log.retention.ms": 604800000, "auto.create.topics.enable": False, "super.users": "User:a;User:b"},
     "storage": {"size": "1Ti", "className": "fast"},
     "resources": {"limits": {"memory": "8Gi"}},
@@ -40,7 +43,6 @@ ALL_OPTIONS: Object = {
         "labelSelector": {"matchLabels": {"app.kubernetes.io/name": "chronosdb"}},
     }],
     "priorityClassName": "high",
-    "updateStrategy": "OnDelete",
     "podAnnotations": {"team": "orders"},
     "extraEnv": [{"name": "CHRONOS_LOG_FORMAT", "value": "json"}],
     "extraVolumes": [{"name": "acls", "configMap": {"name": "acls"}}],
@@ -49,40 +51,6 @@ ALL_OPTIONS: Object = {
     "prometheusRule": {"enabled": True, "labels": {"release": "prometheus"}},
     "clusterDomain": "example.internal",
 }
-
-
-def passed(text: str) -> None:
-    print(f"  ok: {text}", flush=True)
-
-
-def helm(namespace: str, command: str, values: Object, release: str = "chronosdb") -> str:
-    """Runs `helm install`, `upgrade` or `template` with the chart."""
-    return run("helm", "-n", namespace, command, release, CHART, IMAGE, "--values=-", stdin=json.dumps(values))
-
-
-def chronosctl(container: str, *arguments: str, stdin: str = "") -> str:
-    """Runs chronosctl in a container, as `kubectl exec` would."""
-    return run("podman", "exec", "--interactive", container, "chronosctl", *arguments, stdin=stdin)
-
-
-def check_nodes(container: str, ids: list[int]) -> None:
-    """Waits until exactly these nodes are alive."""
-
-    def attempt() -> None:
-        nodes = chronosctl(container, "cluster", "nodes")
-        check(re.findall(r"^ *(\d+) +(\w+)", nodes, re.MULTILINE) == [(str(node), "alive") for node in ids], nodes)
-
-    eventually(attempt)
-
-
-def check_records(container: str, *values: str) -> None:
-    """Waits until the topic has exactly these records."""
-
-    def attempt() -> None:
-        records = chronosctl(container, "consume", "orders", "-o", "json")
-        check([json.loads(line)["value"] for line in records.splitlines()] == list(values), records)
-
-    eventually(attempt)
 
 
 def check_cluster(containers: list[str], ids: list[int], restart: Callable[[], None]) -> None:
@@ -104,14 +72,14 @@ def check_cluster(containers: list[str], ids: list[int], restart: Callable[[], N
     passed("the records and a held record survive the replacement of all containers")
 
 
-def check_pods(kubelet: Kubelet) -> None:
-    """Starts the three pods, and checks their cluster with a restart at new addresses."""
+def check_pods(release: Release) -> None:
+    """Waits for the three pods, and checks their cluster with a restart at new addresses."""
 
     def restart() -> None:
-        kubelet.delete(*PODS)
-        kubelet.start(*PODS)
+        release.kubectl("delete", "pod", *PODS)
+        release.wait_until_ready()
 
-    kubelet.start(*PODS)
+    release.wait_until_ready()
     check_cluster(PODS, [0, 1, 2], restart)
 
 
@@ -123,7 +91,7 @@ def check_login_is_required(*properties: str) -> None:
     passed("a wrong password is refused")
 
 
-def manifests(_: Path) -> None:
+def manifests(folder: Path) -> None:
     """The API server accepts what the chart renders, and the chart refuses wrong values."""
     run("helm", "lint", "--strict", CHART, IMAGE)
     passed("helm lint")
@@ -133,11 +101,11 @@ def manifests(_: Path) -> None:
 
     def dry_run(values: Object, release: str) -> dict[str, Object]:
         apply = ["kubectl", "apply", "--dry-run=server", "--validate=strict", "--warnings-as-errors", "-o", "json", "-f", "-"]
-        return {item["kind"]: item for item in json.loads(run(*apply, stdin=helm("dry", "template", values, release)))["items"]}
+        return {item["kind"]: item for item in json.loads(run(*apply, stdin=helm("dry", "template", values, release=release)))["items"]}
 
     dry_run({}, "chronosdb")
-    dry_run({"protocol": "SASL_PLAINTEXT"}, "a" * 53)
-    dry_run(ALL_OPTIONS | {"protocol": "PLAINTEXT"}, "open")
+    dry_run({"protocol": "SASL_PLAINTEXT", "external": {"domain": "kafka.test"}}, "a" * 53)
+    dry_run(ALL_OPTIONS | {"protocol": "PLAINTEXT", "external": {}, "maintenance": True}, "open")
     objects = dry_run(ALL_OPTIONS, "orders")
     check("Secret" not in objects, "a Secret is generated although all exist")
     [container] = objects["StatefulSet"]["spec"]["template"]["spec"]["containers"]
@@ -151,6 +119,10 @@ def manifests(_: Path) -> None:
         "/replicas": {"replicas": 2},
         "/protocol": {"protocol": "SSL"},
         "'replicaCount' not allowed": {"replicaCount": 3},
+        "external.domain needs logins": {"protocol": "PLAINTEXT", "external": {"domain": "kafka.test"}},
+        "/external/firstNodePort": {"external": {"firstNodePort": 30001}},
+        "up to 10 nodes": {"replicas": 11, "external": {"domain": "kafka.test", "firstNodePort": 30090}},
+        "no effect on node ports": {"external": ALL_OPTIONS["external"] | {"firstNodePort": 30090}},
         "serviceMonitor.userSecret is missing": {"serviceMonitor": {"enabled": True}},
     }
     for error, values in wrong.items():
@@ -160,25 +132,20 @@ def manifests(_: Path) -> None:
         run("helm", "template", CHART)
     passed("wrong and missing values are refused")
 
+    # Helm 3 has only the client-side apply.
+    for name, flag in (("chronosdb-server", "--server-side=true"), ("chronosdb-client", "--server-side=false")):
+        helm("dry", "install", {}, flag, release=name, chart=extract_earlier_chart(folder))
+        helm("dry", "upgrade", {}, flag, "--reuse-values", release=name)
+        check((strategy := get("dry", "statefulset", name)["spec"]["updateStrategy"]) == {"type": "OnDelete"}, strategy)
+    passed("the objects of the chart of 0.2.0 are upgraded, with server-side and with client-side apply")
 
-def defaults(folder: Path) -> None:
-    """The default values: TLS and logins with generated Secrets."""
-    namespace = "defaults"
-    create_namespace(namespace)
-    helm(namespace, "install", {})
 
-    def secrets() -> list[dict[str, str]]:
-        return [secret(namespace, f"chronosdb-{kind}") for kind in ("cluster", "admin", "tls")]
-
-    generated = secrets()
-    kubelet = Kubelet(folder, namespace)
-    check_pods(kubelet)
-    check_login_is_required("security.protocol=SASL_SSL", "ssl.ca.location=/etc/chronos/secrets/ca.crt")
-
+def check_metrics(release: Release) -> None:
     chronosctl(PODS[0], "user", "add", "monitoring", stdin="monitoring-password\n")
-    service = f"chronosdb.{namespace}.svc.cluster.local:9644"
-    authority = kubelet.folder / f"{PODS[0]}-secrets/ca.crt"
-    scrape = ["curl", "-sSf", "--noproxy", "*", "--cacert", str(authority), "--resolve", f"{service}:{kubelet.addresses[PODS[0]]}", f"https://{service}/metrics"]
+    service = f"chronosdb.{release.namespace}.svc.cluster.local:9644"
+    authority = release.kubelet.folder / "ca.crt"
+    authority.write_text(secret(release.namespace, "chronosdb-tls")["ca.crt"])
+    scrape = ["curl", "-sSf", "--noproxy", "*", "--cacert", str(authority), "--resolve", f"{service}:{release.kubelet.workers[PODS[0]].address}", f"https://{service}/metrics"]
     with fails_with("error: 401"):
         run(*scrape)
     scrape += ["--user", "monitoring:monitoring-password"]
@@ -188,32 +155,59 @@ def defaults(folder: Path) -> None:
     eventually(lambda: run(*scrape))
     passed("metrics need a login and an ACL, and the certificate has the name of the client service")
 
+
+def check_scaling(release: Release) -> None:
     added = "chronosdb-3"
-    helm(namespace, "upgrade", {"replicas": 4})
-    kubelet.start(added)
+    release.take_deleted()
+    release.upgrade({"replicas": 4}, wait=True)
     check_nodes(added, [0, 1, 2, 3])
     chronosctl(PODS[0], "cluster", "rebalance")
     chronosctl(PODS[0], "cluster", "remove", "3")
-    helm(namespace, "upgrade", {"replicas": 3})
-    run("podman", "stop", added)
+    release.upgrade({"replicas": 3})
+    eventually(lambda: check(added not in release.kubelet.pods(), f"{added} still exists"))
     eventually(lambda: chronosctl(PODS[0], "cluster", "remove", "3"))
     check_nodes(PODS[0], [0, 1, 2])
-    run("podman", "rm", added)
-    passed("a fourth node joins, and is removed")
+    check((deleted := release.take_deleted()) == [added], deleted)
+    passed("a fourth node joins, and is removed; no other pod restarts")
 
-    helm(namespace, "upgrade", {"updateStrategy": "OnDelete", "settings": {"max.connections": 2000000}})
-    for node, pod in enumerate(PODS):
-        eventually(lambda: chronosctl(pod, "cluster", "can-stop", str(node)))
-        kubelet.delete(pod)
-        kubelet.start(pod)
-        check("2000000" in chronosctl(pod, "config", "get", "--changed", "-o", "wide"), f"{pod} lacks the new setting")
-    check_records(PODS[0], "now", "soon", "tomorrow")
-    passed("an upgrade changes a setting, one pod after the other")
+
+def check_pull_job(release: Release) -> None:
+    """Adds a pull job with `OnDelete`. A single node takes the place of Kafka."""
+    source, folder = f"{HOST}:19092", release.kubelet.folder
+    settings = {"pull.bootstrap.servers": source, "pull.inbox": "inbox", "pull.topic": "orders", "pull.start": "earliest", "pull.overdue": "deliver"}
+    with server(folder / "source.log", BINARIES / "chronosdb", f"--data-dir={folder}/source", f"--listen={source}", "--set=insecure.listen.anywhere=true"):
+        eventually(lambda: run(BINARIES / "chronosctl", f"--bootstrap={source}", "topic", "create", "inbox"))
+        run(BINARIES / "chronosctl", f"--bootstrap={source}", "produce", "inbox", "--value=pulled")
+        release.upgrade({"updateStrategy": "OnDelete"})
+        eventually(lambda: check(list(release.kubelet.pods()) == PODS, "the updater still runs"))
+        release.upgrade({"settings": settings | {"forward.worker.config": "/etc/chronos/secrets/client.properties"}})
+        for node, pod in enumerate(PODS):
+            eventually(lambda: chronosctl(pod, "cluster", "can-stop", str(node)))
+            release.kubectl("delete", "pod", pod)
+            release.wait_until_ready()
+        check_records(PODS[0], "now", "soon", "tomorrow", "pulled")
+        check("inbox" in (status := chronosctl(PODS[0], "pull", "status")), status)
+    passed("an upgrade with OnDelete adds a pull job, which pulls a record")
+
+
+def defaults(folder: Path) -> None:
+    """The default values: TLS and logins with generated Secrets."""
+    namespace = folder.name
+
+    def secrets() -> list[dict[str, str]]:
+        return [secret(namespace, f"chronosdb-{kind}") for kind in ("cluster", "admin", "tls")]
+
+    with installed(folder, {}) as release:
+        generated = secrets()
+        check_pods(release)
+        check_login_is_required("security.protocol=SASL_SSL", "ssl.ca.location=/etc/chronos/secrets/ca.crt")
+        check_metrics(release)
+        check_scaling(release)
+        check_pull_job(release)
     with fails_with("an upgrade cannot change it"):
         helm(namespace, "upgrade", {"protocol": "PLAINTEXT"})
     passed("an upgrade to another protocol is refused")
 
-    kubelet.delete(*PODS)
     run("helm", "-n", namespace, "rollback", "chronosdb", "1")
     run("helm", "-n", namespace, "uninstall", "chronosdb")
     helm(namespace, "install", {})
@@ -225,29 +219,29 @@ def defaults(folder: Path) -> None:
 
 
 def existing_secrets(folder: Path) -> None:
-    """Logins without TLS, with Secrets of the user."""
-    namespace = "existing"
-    create_namespace(namespace)
-    create = ["kubectl", "-n", namespace, "create", "secret", "generic"]
-    run(*create, "nodes", "--from-literal=secret=new-secret", "--from-literal=accepted-secret=old-secret")
-    properties = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-512\nsasl.username=root\nsasl.password=first-password\n"
-    run(*create, "first-user", "--from-literal=username=root", "--from-literal=password=first-password", f"--from-literal=client.properties={properties}")
-    helm(namespace, "install", {"protocol": "SASL_PLAINTEXT", "existingSecrets": {"cluster": "nodes", "admin": "first-user"}})
-    kubelet = Kubelet(folder, namespace)
-    check_pods(kubelet)
-    check_login_is_required("security.protocol=SASL_PLAINTEXT")
-    check("CHRONOS_CLUSTER_ACCEPTED_SECRET=old-secret" in run("podman", "inspect", "--format={{.Config.Env}}", PODS[0]), "the accepted secret is not passed")
-    passed("the accepted secret reaches the container")
-    kubelet.delete(*PODS)
+    """Logins without TLS, with Secrets of the user, and node ports."""
+    values = {"protocol": "SASL_PLAINTEXT", "existingSecrets": {"cluster": "nodes", "admin": "first-user"}, "external": {"domain": "kafka.test", "firstNodePort": 30010}}
+    with installed(folder, values) as release:
+        create = ["create", "secret", "generic"]
+        release.kubectl(*create, "nodes", "--from-literal=secret=new-secret", "--from-literal=accepted-secret=old-secret")
+        properties = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-512\nsasl.username=root\nsasl.password=first-password\n"
+        release.kubectl(*create, "first-user", "--from-literal=username=root", "--from-literal=password=first-password", f"--from-literal=client.properties={properties}")
+        check_pods(release)
+        check_login_is_required("security.protocol=SASL_PLAINTEXT")
+        check("CHRONOS_CLUSTER_ACCEPTED_SECRET=old-secret" in run("podman", "inspect", "--format={{.Config.Env}}", PODS[0]), "the accepted secret is not passed")
+        passed("the accepted secret reaches the container")
+        check_external_client(release, "kafka.test", "first-user")
 
 
 def plaintext(folder: Path) -> None:
     """No TLS and no logins."""
-    create_namespace("plaintext")
-    helm("plaintext", "install", {"protocol": "PLAINTEXT"})
-    kubelet = Kubelet(folder, "plaintext")
-    check_pods(kubelet)
-    kubelet.delete(*PODS)
+    with installed(folder, {"protocol": "PLAINTEXT"}) as release:
+        check_pods(release)
+        release.take_deleted()
+        release.kubectl("rollout", "restart", "statefulset/chronosdb")
+        eventually(release.check_updated)
+        check((deleted := release.take_deleted()) == PODS[::-1], deleted)
+        passed("kubectl rollout restart replaces each pod once")
 
 
 def compose(folder: Path) -> None:
@@ -269,21 +263,32 @@ def compose(folder: Path) -> None:
         check("tomorrow" in run(BINARIES / "chronosctl", "consume", "orders"), "a client outside of the containers lacks a record")
         passed("a client outside of the containers reaches each node")
         run(*command, "down", "--volumes")
+    run(*command[:-1], REPOSITORY / "deploy/compose-kafka.yml", "config")
+    passed("deploy/compose-kafka.yml is valid")
 
 
-CASES = {case.__name__: case for case in (manifests, defaults, existing_secrets, plaintext, compose)}
+CASES = {case.__name__: case for case in (manifests, defaults, existing_secrets, plaintext, upgrades, earlier_chart, disasters, compose)}
+# These cases run on the oldest release of Kubernetes that docs/kubernetes.md names.
+CASES |= {"manifests_oldest": manifests, "upgrades_oldest": upgrades}
 
 
 def run_cases(folder: Path, names: list[str]) -> None:
     """Runs the cases. This process has its own network, mounts and process ids."""
     prepare_namespaces()
     [image] = folder.glob("*-image-*.tar")
-    with control_plane(folder / "kubernetes"), podman(folder / "podman", image, TOOLS):
-        for name in names:
-            print(f"{name}: {CASES[name].__doc__}", flush=True)
-            started = time.monotonic()
-            CASES[name](folder)
-            print(f"  {time.monotonic() - started:.0f} s", flush=True)
+    # The driver vfs works on each file system, but copies the image for each container.
+    driver = "overlay" if run("stat", "--file-system", "--format=%T", folder).strip() in ("ext2/ext3", "xfs") else "vfs"
+    with podman(folder / "podman", image, TOOLS, driver):
+        for index, (is_oldest, group) in enumerate(itertools.groupby(names, lambda name: name.endswith("_oldest"))):
+            tools = TOOLS.with_name("chart-oldest") if is_oldest else TOOLS
+            print(run(tools / "bin/kube-apiserver", "--version"), end="")
+            with control_plane(folder / f"kubernetes-{index}", tools):
+                for name in group:
+                    print(f"{name}: {CASES[name].__doc__}", flush=True)
+                    started, case_folder = time.monotonic(), folder / name.replace("_", "-")
+                    case_folder.mkdir()
+                    CASES[name](case_folder)
+                    print(f"  {time.monotonic() - started:.0f} s", flush=True)
     print(f"{len(names)} cases passed")
 
 

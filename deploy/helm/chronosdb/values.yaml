@@ -25,11 +25,25 @@ existingSecrets:
   admin: ""
   # Keys: `tls.key`, `tls.crt` and `ca.crt`.
   tls: ""
+  # The certificate for `*.DOMAIN` of `external.domain`. Keys: `tls.key` and `tls.crt`.
+  external: ""
   # The login for the bucket of the setting `backup.url`; never generated. Keys: `access-key` and `secret-key`.
   backup: ""
 
+# A listener with SASL_SSL for Kafka clients outside of Kubernetes, and a service for each pod.
+external:
+  # Turns the listener on. Each node advertises POD_NAME.DOMAIN.
+  domain: ""
+  # With 0, the services are load balancers with port 9094. With a multiple of 10, such as 30090, node N has that node port plus N.
+  firstNodePort: 0
+  # Annotations of the services. $(POD_NAME) is replaced.
+  annotations: {}
+  # The networks that the load balancers accept. The default is all.
+  sourceRanges: []
+
 # Settings of the nodes, for example `num.partitions: 6`. They win over those of the chart. $(POD_NAME) and $(CHRONOS_NODE_ID) are replaced.
 # For a pull job: {pull.bootstrap.servers: "kafka:9092", pull.inbox: orders.later, pull.topic: orders, pull.back: true}
+# With logins, jobs also need {forward.worker.config: /etc/chronos/secrets/client.properties}.
 settings: {}
 
 # The volume of each node. Kubernetes does not let an upgrade change these values.
@@ -45,15 +59,19 @@ resources:
 
 # `required` gives each node a machine of its own. With `preferred`, nodes can share a machine, and are lost together.
 antiAffinity: required
+# The label of a machine that becomes `broker.rack`, such as topology.kubernetes.io/zone.
+# The pods then have a service account with the name of the StatefulSet, and do not read /etc/chronos/chronos.toml.
+rackLabel: ""
 nodeSelector: {}
 tolerations: []
 topologySpreadConstraints: []
 priorityClassName: ""
 
-# With `OnDelete`, a pod changes only when you delete it, so you can check `chronosctl cluster can-stop` before.
+# With `RollingUpdate`, the updater replaces one pod at a time, when `chronosctl cluster can-stop` agrees.
+# With `OnDelete`, there is no updater, and a pod changes only when you delete it.
 updateStrategy: RollingUpdate
-# A ready node can still be copying the records that it missed. A rolling update gives it this time.
-minReadySeconds: 30
+# New pods run no node, so that you can run `chronosdb restore` or `recover` on their volumes.
+maintenance: false
 
 podAnnotations: {}
 # Use these for secret settings and for files, such as the login of a forward job.

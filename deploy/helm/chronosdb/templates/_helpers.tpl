@@ -28,3 +28,45 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- $root := first . -}}
 {{- get $root.Values.existingSecrets (last .) | default (printf "%s-%s" (include "chronosdb.name" $root) (last .)) -}}
 {{- end -}}
+
+{{/* Returns the addresses of the first three pods. Takes a list of the root context and a port. */}}
+{{- define "chronosdb.seeds" -}}
+{{- range $id := until 3 }}{{ if $id }},{{ end }}{{ include "chronosdb.name" (first $) }}-{{ $id }}.{{ include "chronosdb.podDomain" (first $) }}:{{ last $ }}{{ end -}}
+{{- end -}}
+
+{{/* Returns the metadata of an object. Takes a list of the root context and the name. */}}
+{{- define "chronosdb.metadata" -}}
+metadata:
+  name: {{ last . }}
+  namespace: {{ (first .).Release.Namespace | quote }}
+  labels:
+    {{- include "chronosdb.labels" (first .) | nindent 4 }}
+{{- end -}}
+
+{{/* Returns the fields that all pods have. */}}
+{{- define "chronosdb.pod" -}}
+# The variables of a service named chronos-… would look like settings.
+enableServiceLinks: false
+securityContext:
+  runAsNonRoot: true
+  runAsUser: 10001
+  runAsGroup: 10001
+  fsGroup: 10001
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: { type: RuntimeDefault }
+{{- range $key := list "imagePullSecrets" "nodeSelector" "tolerations" "priorityClassName" }}
+{{- with get $.Values $key }}
+{{ dict $key . | toYaml }}
+{{- end }}
+{{- end }}
+{{- end -}}
+
+{{/* Returns the fields that all containers have. */}}
+{{- define "chronosdb.container" -}}
+image: "{{ required "image.repository is missing; push the image of `make dist` to a registry, and set its name" .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
+imagePullPolicy: {{ .Values.image.pullPolicy }}
+securityContext:
+  readOnlyRootFilesystem: true
+  allowPrivilegeEscalation: false
+  capabilities: { drop: [ALL] }
+{{- end -}}

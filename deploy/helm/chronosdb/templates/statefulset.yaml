@@ -2,8 +2,11 @@
 {{- $domain := include "chronosdb.podDomain" . }}
 {{- $hasLogins := ne .Values.protocol "PLAINTEXT" }}
 {{- $hasTls := eq .Values.protocol "SASL_SSL" }}
+{{- /* With --reuse-values, the values that an earlier chart did not have are absent. */}}
+{{- $external := .Values.external | default dict }}
+{{- $hasGeneratedFiles := or .Values.rackLabel .Values.maintenance }}
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
-{{- if not (contains (printf "\"%s://0.0.0.0:9092\"" $.Values.protocol) (toJson .spec.template)) }}
+{{- if not (contains (printf "\"%s://0.0.0.0:9092" $.Values.protocol) (toJson .spec.template)) }}
 {{- fail (printf "the running nodes do not use the protocol %s, and an upgrade cannot change it; set protocol to its earlier value" $.Values.protocol) }}
 {{- end }}
 {{- end }}
@@ -20,9 +23,9 @@ spec:
   serviceName: {{ $name }}-nodes
   # No node becomes ready alone, so the pods must start together.
   podManagementPolicy: Parallel
+  # A rolling update of Kubernetes would stop a pod while another one is down. The updater replaces the pods instead.
   updateStrategy:
-    type: {{ .Values.updateStrategy }}
-  minReadySeconds: {{ .Values.minReadySeconds }}
+    type: OnDelete
   selector:
     matchLabels:
       {{- include "chronosdb.selector" . | nindent 6 }}
@@ -36,17 +39,9 @@ spec:
       {{- end }}
     spec:
       automountServiceAccountToken: false
-      # The variables of a service named chronos-… would look like settings.
-      enableServiceLinks: false
       # A stop hands the partitions over and syncs all logs.
       terminationGracePeriodSeconds: 60
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 10001
-        runAsGroup: 10001
-        fsGroup: 10001
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: { type: RuntimeDefault }
+      {{- include "chronosdb.pod" . | nindent 6 }}
       affinity:
         podAntiAffinity:
           {{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" (include "chronosdb.selector" . | fromYaml)) }}
@@ -57,19 +52,54 @@ spec:
           preferredDuringSchedulingIgnoredDuringExecution:
             {{- list (dict "weight" 100 "podAffinityTerm" $term) | toYaml | nindent 12 }}
           {{- end }}
-      {{- range $key := list "imagePullSecrets" "nodeSelector" "tolerations" "topologySpreadConstraints" "priorityClassName" }}
-      {{- with get $.Values $key }}
-      {{- dict $key . | toYaml | nindent 6 }}
+      {{- if .Values.topologySpreadConstraints }}
+      topologySpreadConstraints: {{ toJson .Values.topologySpreadConstraints }}
+      {{- else if .Values.rackLabel }}
+      topologySpreadConstraints:
+        # A strict rule could keep a pod away from the zone of its existing volume.
+        - { maxSkew: 1, topologyKey: {{ quote .Values.rackLabel }}, whenUnsatisfiable: ScheduleAnyway, labelSelector: {{ toJson $term.labelSelector }} }
       {{- end }}
+      {{- if .Values.rackLabel }}
+      serviceAccountName: {{ $name }}
+      initContainers:
+        - name: rack
+          {{- include "chronosdb.container" . | nindent 10 }}
+          command: [bash, -c, '{ printf broker.rack=; chronosctl kubernetes label "$@"; } > /run/chronos/rack.properties', rack]
+          args: [$(NODE_NAME), {{ quote .Values.rackLabel }}]
+          env:
+            - name: NODE_NAME
+              valueFrom:
+                fieldRef: { fieldPath: spec.nodeName }
+          resources:
+            {{- toYaml .Values.resources | nindent 12 }}
+          volumeMounts:
+            - { name: generated, mountPath: /run/chronos }
+            - { name: rack-token, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true }
       {{- end }}
       containers:
+        {{- if .Values.maintenance }}
+        # After the maintenance, the updater replaces this pod at once, because it has no container named chronosdb.
+        - name: maintenance
+          # Writes a script that runs chronosdb with the arguments of the node, and waits.
+          command:
+            - bash
+            - -c
+            - |
+              trap 'exit 0' TERM
+              echo 'exec chronosdb "$@"' "${@@Q}" > /run/chronos/chronosdb
+              sleep infinity & wait
+            - maintenance
+        {{- else }}
         - name: chronosdb
-          image: "{{ required "image.repository is missing; push the image of `make dist` to a registry, and set its name" .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
-          imagePullPolicy: {{ .Values.image.pullPolicy }}
-          {{- with .Values.settings }}
+        {{- end }}
+          {{- include "chronosdb.container" . | nindent 10 }}
+          {{- if or .Values.settings .Values.rackLabel }}
           # An unknown setting stops the start here. In the environment, it would be ignored.
           args:
-            {{- range $key, $value := . }}
+            {{- if .Values.rackLabel }}
+            - --config=/run/chronos/rack.properties
+            {{- end }}
+            {{- range $key, $value := .Values.settings }}
             {{- /* Helm reads numbers as floats, and only toJson prints large ones without an exponent. */}}
             - {{ printf "--set=%s=%s" $key (ternary $value (toJson $value) (kindIs "string" $value)) | quote }}
             {{- end }}
@@ -82,12 +112,22 @@ spec:
               valueFrom:
                 fieldRef: { fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']" }
             - name: CHRONOS_LISTENERS
-              value: {{ .Values.protocol }}://0.0.0.0:9092
+              value: {{ .Values.protocol }}://0.0.0.0:9092{{ if $external.domain }},EXTERNAL://0.0.0.0:9094{{ end }}
             - name: CHRONOS_ADVERTISED_LISTENERS
               value: {{ .Values.protocol }}://$(POD_NAME).{{ $domain }}:9092
+            {{- if $external.domain }}
+              {{- /* Kubernetes cannot add numbers, so the node id is the last digit of a node port. */ -}}
+              ,EXTERNAL://$(POD_NAME).{{ $external.domain }}:{{ with $external.firstNodePort }}{{ div . 10 }}$(CHRONOS_NODE_ID){{ else }}9094{{ end }}
+            - name: CHRONOS_LISTENER_SECURITY_PROTOCOL_MAP
+              value: EXTERNAL:SASL_SSL
+            - name: CHRONOS_LISTENER_NAME_EXTERNAL_SSL_KEYSTORE_KEY
+              value: /etc/chronos/secrets/external.key
+            - name: CHRONOS_LISTENER_NAME_EXTERNAL_SSL_KEYSTORE_CERTIFICATE_CHAIN
+              value: /etc/chronos/secrets/external.crt
+            {{- end }}
             # The seeds do not depend on the number of nodes, so scaling restarts no pod.
             - name: CHRONOS_CLUSTER_SEEDS
-              value: {{ $name }}-0.{{ $domain }}:9093,{{ $name }}-1.{{ $domain }}:9093,{{ $name }}-2.{{ $domain }}:9093
+              value: {{ include "chronosdb.seeds" (list . 9093) }}
             - name: CHRONOS_CLUSTER_LISTEN
               value: 0.0.0.0:9093
             - name: CHRONOS_CLUSTER_ADVERTISED
@@ -137,6 +177,10 @@ spec:
             - { name: cluster, containerPort: 9093 }
             - { name: grpc, containerPort: 9095 }
             - { name: http, containerPort: 9644 }
+            {{- if $external.domain }}
+            - { name: external, containerPort: 9094 }
+            {{- end }}
+          {{- if not .Values.maintenance }}
           # After a crash, a start can have much to recover.
           startupProbe:
             httpGet: { path: /healthz, port: http, scheme: {{ $scheme }} }
@@ -148,26 +192,27 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+          {{- end }}
+          # The disruption budget sees only readiness, so a pod is not ready until its node has been in sync.
           readinessProbe:
-            httpGet: { path: /readyz, port: http, scheme: {{ $scheme }} }
+            httpGet: { path: "/readyz?synced", port: http, scheme: {{ $scheme }} }
             periodSeconds: 5
             timeoutSeconds: 5
             failureThreshold: 2
           resources:
             {{- toYaml .Values.resources | nindent 12 }}
-          securityContext:
-            readOnlyRootFilesystem: true
-            allowPrivilegeEscalation: false
-            capabilities: { drop: [ALL] }
           volumeMounts:
             - { name: data, mountPath: /var/lib/chronosdb }
             {{- if $hasLogins }}
             - { name: secrets, mountPath: /etc/chronos/secrets, readOnly: true }
             {{- end }}
+            {{- if $hasGeneratedFiles }}
+            - { name: generated, mountPath: /run/chronos }
+            {{- end }}
             {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
-      {{- if or $hasLogins .Values.extraVolumes }}
+      {{- if or $hasLogins $hasGeneratedFiles .Values.extraVolumes }}
       volumes:
         {{- if $hasLogins }}
         - name: secrets
@@ -179,6 +224,21 @@ spec:
               {{- if $hasTls }}
               - secret: { name: {{ include "chronosdb.secret" (list . "tls") | quote }} }
               {{- end }}
+              {{- if $external.domain }}
+              - secret:
+                  name: {{ include "chronosdb.secret" (list . "external") | quote }}
+                  items: [{ key: tls.key, path: external.key }, { key: tls.crt, path: external.crt }]
+              {{- end }}
+        {{- end }}
+        {{- if $hasGeneratedFiles }}
+        - { name: generated, emptyDir: {} }
+        {{- end }}
+        {{- if .Values.rackLabel }}
+        - name: rack-token
+          projected:
+            sources:
+              - serviceAccountToken: { path: token }
+              - configMap: { name: kube-root-ca.crt }
         {{- end }}
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}

@@ -78,7 +78,7 @@ def schedules_follow_the_partitioner_of_librdkafka(node: Node, kafka: str) -> No
 
 def a_delay_never_counts_from_the_producers_timestamp(node: Node, kafka: str) -> None:
     for kind in "CreateTime", "LogAppendTime":
-        job, before = Job(node, kafka, kind, config={"message.timestamp.type": kind}), now_ms()
+        job, before = Job(node, kafka, kind, config={"message.timestamp.type": kind, "retention.ms": "-1"}), now_ms()
         job.send({"old": {AFTER: "1h"}}, timestamp=before - WEEK_MS)
         sent = now_ms()
         job.start(*AGAIN).caught_up()

@@ -47,6 +47,8 @@ struct Destination<'a> {
     partition: Option<i32>,
     key: Option<&'a [u8]>,
     value: Option<&'a [u8]>,
+    /// `None` for the current time.
+    timestamp: Option<i64>,
 }
 
 /// A session.
@@ -230,6 +232,7 @@ impl<'w, 'a> Session<'w, 'a> {
                         partition: partition.filter(|_| key.is_none()),
                         key: key.or(record.key()),
                         value: record.payload(),
+                        timestamp: record.timestamp().to_millis(),
                     };
                     let headers = record_headers::for_copy(record);
                     self.send(record, place, destination, headers)
@@ -284,7 +287,7 @@ impl<'w, 'a> Session<'w, 'a> {
             partition: destination.partition,
             key: destination.key,
             value: destination.value,
-            timestamp: record.timestamp().to_millis(),
+            timestamp: destination.timestamp,
             headers,
         });
         match sent.map_err(|failure| self.worker.throttling.classify(failure, Instant::now())) {
@@ -337,6 +340,10 @@ impl<'w, 'a> Session<'w, 'a> {
             partition: None,
             key: record.key().filter(|_| is_whole),
             value: record.payload().filter(|_| is_whole),
+            timestamp: record
+                .timestamp()
+                .to_millis()
+                .filter(|_| !dead_letter::is_pulled(record)),
         };
         self.send(record, place, destination, Some(headers))
     }

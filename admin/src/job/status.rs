@@ -121,6 +121,13 @@ impl Status {
         self.start();
     }
 
+    /// Lets the lag of a pull job grow while it cannot read its inbox.
+    pub(crate) fn set_pull_lag(&self, lag: std::time::Duration) {
+        if let Some(pull) = &mut self.known().pull {
+            (pull.lag, pull.caught_up) = (lag.try_into().ok(), false);
+        }
+    }
+
     /// Counts records that are committed in the target.
     pub(crate) fn add_records(&self, count: usize) {
         self.known().records += count;

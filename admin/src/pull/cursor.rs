@@ -46,6 +46,8 @@ pub(super) struct Cursor {
     pub(super) refusal: Option<String>,
     /// The offset from which a reader has failed.
     unreadable: Option<i64>,
+    /// The next offset at which the pulled records have turned out to be unreadable. A reader then begins without them.
+    unverified: Option<i64>,
     /// The next offset, and since when the partition is behind there.
     waits: Option<(i64, i64)>,
 }
@@ -66,6 +68,7 @@ impl Cursor {
             own_epoch: None,
             refusal: None,
             unreadable: None,
+            unverified: None,
             waits: None,
             saved,
         }
@@ -138,6 +141,12 @@ impl Cursor {
 
     /// Keeps the partition from readers for a while, because the batch at this offset is unreadable.
     pub(super) fn suspend(&mut self, offset: i64, now: i64) {
+        if offset < self.mark.next
+            && self.unverified.replace(self.mark.next) != Some(self.mark.next)
+        {
+            self.phase = Phase::Unassigned;
+            return;
+        }
         (self.phase, self.unreadable) = (Phase::Suspended(now + UNREADABLE_PAUSE_MS), Some(offset));
     }
 
@@ -161,6 +170,7 @@ impl Cursor {
         let Mark { next, last, .. } = self.mark;
         self.phase = Phase::Reading;
         let known = match last.offset {
+            _ if next <= end && self.unverified == Some(next) => return Some(next),
             0.. => last.offset,
             _ if next <= end && self.distance == 0 => return Some(next),
             _ => next,
@@ -341,6 +351,17 @@ mod tests {
         let mut cursor = Cursor::new(Partition::starting_at(3, Some(1), 0));
         assert!(pull(&mut cursor, &[1, 1, 1]).is_empty());
         assert_eq!(pull(&mut cursor, &[1, 2, 2, 2]), [1, 2, 3]);
+    }
+
+    #[test]
+    fn only_an_unreadable_batch_that_is_not_pulled_suspends_a_partition() {
+        let mut cursor = Cursor::new(Partition::starting_at(3, Some(1), 0));
+        cursor.set_bounds(Some(0..5));
+        for offset in [2, 3] {
+            assert_eq!(cursor.assign(), Some(offset));
+            cursor.suspend(offset, 0);
+        }
+        assert_eq!(cursor.assign(), None);
     }
 
     #[test]

@@ -29,6 +29,7 @@ pub(crate) async fn run(settings: &Settings, control: &Control) {
     while !control.stop.is_requested() {
         if let Err(error) = Box::pin(run_session(settings, &mut worker)).await {
             worker.set_problem(Some(format!("{error:#}")));
+            control.status.set_pull_lag(worker.lag());
             control.stop.wait(PAUSE);
         }
     }

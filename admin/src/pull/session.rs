@@ -47,6 +47,10 @@ impl<'a> Worker<'a> {
         }
     }
 
+    pub(super) fn lag(&self) -> Duration {
+        self.complete_at.unwrap_or(self.started_at).elapsed()
+    }
+
     pub(super) fn set_problem(&mut self, problem: Option<String>) {
         if problem != self.problem {
             output::warn(problem.as_deref().unwrap_or("the job continues"));
@@ -304,11 +308,10 @@ impl<'a> Session<'a> {
             .or(reached)
             .or(worker.complete_at);
         self.goal.get_or_insert((ends, Instant::now()));
-        let lag = worker.complete_at.unwrap_or(worker.started_at).elapsed();
 
         worker.control.status.set_pull(pb::PullStatus {
             partitions,
-            lag: lag.try_into().ok().filter(|_| !is_complete),
+            lag: worker.lag().try_into().ok().filter(|_| !is_complete),
             caught_up,
             paused,
             dead_letters: self.state.dead_letters,

@@ -107,7 +107,7 @@ pub(super) fn hide_refused(list: &str, part: &str) -> String {
             && check_client_setting(name, value).is_err()
             && (is_reference(value) || !ALWAYS_SECRET.iter().any(|secret| name.contains(secret)))
     };
-    let settings = client_settings(part);
+    let settings = pairs(part);
     if !settings.iter().any(|(name, value)| stops_job(name, value)) {
         return part.to_owned();
     }
@@ -151,9 +151,23 @@ fn is_client_setting(text: &str) -> bool {
 /// Parses `KEY=VALUE`, separated by commas. A part that does not begin with the name of a setting belongs to the value before it, as in
 /// `debug=broker,security`.
 pub(super) fn client_settings(text: &str) -> BTreeMap<String, String> {
+    pairs(text).into_iter().collect()
+}
+
+/// Returns whether a list of client settings has a secret, also in a setting that a later one replaces.
+pub(super) fn has_plain_secret(text: &str) -> bool {
+    pairs(text)
+        .iter()
+        .any(|(name, value)| is_secret(name) && !is_reference(value) && value != HIDDEN)
+}
+
+fn pairs(text: &str) -> Vec<(String, String)> {
     let mut settings: Vec<(String, String)> = Vec::new();
     for part in text.split(',') {
-        let pair = part.split_once('=');
+        let is_quoted = settings
+            .last()
+            .is_some_and(|(_, value)| value.matches('"').count() % 2 == 1);
+        let pair = part.split_once('=').filter(|_| !is_quoted);
         let pair = pair.filter(|(name, _)| settings.is_empty() || is_client_setting(name.trim()));
         match (pair, settings.last_mut()) {
             (Some((name, value)), _) => {
@@ -167,7 +181,7 @@ pub(super) fn client_settings(text: &str) -> BTreeMap<String, String> {
             (None, None) => settings.push((part.trim().to_owned(), String::new())),
         }
     }
-    settings.into_iter().collect()
+    settings
 }
 
 /// Returns the list of client settings that a setting belongs to, and its part: all of it, or one such as `forward.client.sasl.mechanism`.
@@ -246,7 +260,7 @@ mod tests {
     fn a_setting_that_the_first_release_accepted_only_stops_the_job() {
         for (name, value) in [
             ("acks", "hunter2"),
-            ("sasl.jaas.config", "M password=hunter2;"),
+            ("sasl.jaas.config", "M password=\"a,b.c=hunter2\";"),
             ("sasl.pwd", "hunter2"),
             ("sasl.username", "a sasl.password=hunter2"),
             ("sasl.password", "env:A ssl.key.password=hunter2"),

@@ -89,7 +89,7 @@ impl ForwardOptions {
     pub fn without_secrets(&self) -> Self {
         let mut options = self.clone();
         for (name, value) in &mut options.client_settings {
-            if is_secret(name) && !is_reference(value) {
+            if check_client_setting(name, value).is_err() {
                 *value = HIDDEN.into();
             }
         }

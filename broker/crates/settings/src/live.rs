@@ -216,6 +216,14 @@ fn with_changed(start: &Config, changed: &Changed) -> Result<Config, ConfigError
 /// not prevent the others, such as retention, from taking effect.
 fn with_what_holds(start: &Config, changed: &Changed, new: &[&str]) -> Result<Config, ConfigError> {
     let mut kept = changed.clone();
+    // Without its other client settings, a forward job would connect without TLS.
+    for (name, value) in kept
+        .values_mut()
+        .flatten()
+        .filter(|(name, _)| !new.contains(&name.as_str()))
+    {
+        *value = crate::forward::hide_refused(name, value);
+    }
     loop {
         let error = match with_changed(start, &kept) {
             Ok(config) => return Ok(config),

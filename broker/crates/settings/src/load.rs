@@ -11,7 +11,7 @@ use thiserror::Error;
 
 use crate::{
     earlier::earlier_value,
-    forward::{client_part, client_part_of_env, hide_refused, refused_settings},
+    forward::{client_part, client_part_of_env, has_plain_secret, hide_refused, refused_settings},
     keys::{find_key, keys, listener_key_of_env, split_listener},
     kind::Kind,
     of_kafka,
@@ -147,6 +147,7 @@ pub fn has_secret(key: &str, value: &str) -> bool {
     find_key(key).is_some_and(|key| matches!(key.kind, Kind::Secret))
         || value.contains("PRIVATE KEY")
         || value.contains("jaas")
+        || ["forward.client", "pull.client"].contains(&key) && has_plain_secret(value)
         || (value.contains("://") && value.contains('@'))
 }
 
@@ -207,11 +208,6 @@ impl Loaded {
     /// Adds a part to a list such as `forward.client`. Each layer has the parts of the earlier ones, too, so that a secret from the environment
     /// completes the file.
     fn add_client_part(&mut self, list: &str, part: &str, layer: Layer) {
-        let part = &if layer < Layer::DynamicDefault {
-            hide_refused(list, part)
-        } else {
-            part.to_owned()
-        };
         let layers = self.0.entry(list.into()).or_default();
         let before = layers.last().map_or("", |(value, _)| value.as_str());
         let value = [before, part]
@@ -219,6 +215,11 @@ impl Loaded {
             .filter(|text| !text.is_empty())
             .collect::<Vec<_>>()
             .join(",");
+        let value = if layer < Layer::DynamicDefault {
+            hide_refused(list, &value)
+        } else {
+            value
+        };
         layers.retain(|(_, there)| *there != layer);
         layers.push((value, layer));
     }

@@ -35,12 +35,16 @@ const FRAME_BYTES_MAX: u32 = 2 << 20;
 /// A connection to the admin API that adds the login to each call.
 pub type Channel = InterceptedService<transport::Channel, Authorization>;
 
-/// Adds the header `authorization` to calls.
+/// Adds the header `authorization` to calls, and the one for the audit log.
 #[derive(Clone, Debug, Default)]
 pub struct Authorization(Option<Login>);
 
 impl Interceptor for Authorization {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
+        request.metadata_mut().insert(
+            proto::TOOL_HEADER,
+            AsciiMetadataValue::from_static("chronosctl"),
+        );
         if let Some(login) = &self.0 {
             let value = login
                 .authorization()

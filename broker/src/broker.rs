@@ -18,7 +18,6 @@ use tokio::time::timeout;
 use crate::{
     api::{FetchSessions, in_flight::InFlight},
     auth::{Auth, Caller},
-    diagnostics::{health::FirstSync, health_check::NextCheck},
     for_tests::ForTests,
 };
 
@@ -80,10 +79,8 @@ pub struct Broker {
     pub dedup: Arc<MessageIdIndex>,
     /// The metrics of this node.
     pub metrics: Arc<Metrics>,
-    /// Limits the checks that scrapes cause.
-    pub(crate) next_health_check: NextCheck,
-    /// Whether this node has been in sync since its start.
-    pub(crate) first_sync: FirstSync,
+    /// The schemas with which records are shown and searched.
+    pub(crate) schemas: Arc<content::Registry>,
 }
 
 impl Broker {

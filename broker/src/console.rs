@@ -19,7 +19,12 @@ const TURNED_OFF: &str = "the console is turned off; set console.enable=true to 
 /// Returns the routes of the console.
 pub(crate) fn routes(broker: &Arc<Broker>, api: Arc<SetOnce<LocalApi>>, threads: Handle) -> Router {
     let respond = match options(broker) {
-        Some(options) => handler(Arc::new(Console::new(options)), broker, api, threads),
+        Some(options) => handler(
+            Arc::new(Console::new(options, Arc::clone(&broker.schemas))),
+            broker,
+            api,
+            threads,
+        ),
         None => any(async || (StatusCode::NOT_FOUND, TURNED_OFF)),
     };
     let paths = ["/ui", "/ui/", "/ui/{*page}"].into_iter();
@@ -40,6 +45,7 @@ fn options(broker: &Broker) -> Option<Options> {
         node_id: broker.node_id,
         version: build::VERSION,
         is_read_only: settings.is_read_only,
+        public_origin: settings.public_origin,
         has_tls: config.listeners.http.protection.tls.is_some(),
         login: match (&grpc.sasl, grpc.requires_login) {
             (Some(_), _) => Login::Form,

@@ -34,7 +34,10 @@ use crate::{
         connection::{HEADER_BYTES_MAX, LOGIN_TIMEOUT},
         header_login,
     },
-    diagnostics::{health, health_check},
+    diagnostics::{
+        health::{self, FirstSync},
+        health_check::{self, NextCheck},
+    },
     for_tests::clock::{self, ClockError, Reading},
     process::build,
 };
@@ -58,9 +61,9 @@ pub async fn serve(
 ) {
     let listener = Acceptor::new(listener, &broker.auth.listeners.http);
     let pages = Router::new()
-        .route("/metrics", get(metrics))
+        .route("/metrics", get(metrics).layer(Extension(NextCheck::default())))
         .route("/healthz", get(|| async { "ok\n" }))
-        .route("/readyz", get(readyz))
+        .route("/readyz", get(readyz).layer(Extension(Arc::<FirstSync>::default())))
         .route(
             "/version",
             get(|| async { Json(json!({ "version": build::VERSION, "commit": build::COMMIT })) }),
@@ -309,10 +312,13 @@ async fn advance_clock(
     }
 }
 
-async fn metrics(State(broker): State<Arc<Broker>>) -> impl IntoResponse {
+async fn metrics(
+    State(broker): State<Arc<Broker>>,
+    Extension(next_check): Extension<NextCheck>,
+) -> impl IntoResponse {
     let (groups, ()) = tokio::join!(
         crate::groups::lag::census(&broker),
-        health_check::update_metrics(&broker)
+        health_check::update_metrics(&broker, next_check)
     );
     let read = tokio::task::spawn_blocking(move || scrape(&broker, &groups));
     let Ok(encoded) = read.await else {
@@ -340,17 +346,14 @@ async fn readyz(
     State(broker): State<Arc<Broker>>,
     Extension(connection): Extension<Connection>,
     headers: HeaderMap,
+    Extension(first_sync): Extension<Arc<FirstSync>>,
     RawQuery(query): RawQuery,
 ) -> impl IntoResponse {
     let mut reasons = health::not_ready_because(&broker);
     // Earlier releases ignore the query, and would refuse another path. Some clients add the equals sign.
     if reasons.is_empty() && matches!(query.as_deref(), Some("synced" | "synced=" | "synced=true"))
     {
-        reasons.extend(
-            broker
-                .first_sync
-                .check(&broker.metadata.image(), broker.node_id),
-        );
+        reasons.extend(first_sync.check(&broker.metadata.image(), broker.node_id));
     }
     let caller = log_in(&broker, &connection, &headers, "/readyz").await;
     let has_details = caller.is_ok_and(|caller| caller.may(Operation::Describe, Resource::CLUSTER));

@@ -64,6 +64,8 @@ def fill(cluster: Cluster, scale: float) -> dict[str, str]:
     rows(cluster, "group", "setup", "mailers", "--from", "earliest", "--tries", 2, "--backoff", "10ms", "--dead-letter-topic", "dlq.emails")
     assert not cluster.nodes[0].ctl("work", "emails", "-g", "mailers", "--count", "16", "--", "sh", "-c", WORKER).returncode
     wait_until("four dead letters", lambda: len(rows(cluster, "dlq", "list", "dlq.emails")) == 4, WAIT_S, 0.3)
+    rows(cluster, "dlq", "redrive", "dlq.emails", "0:0")
+    rows(cluster, "group", "pause", "mailers")
     rows(cluster, "replay", "start", "orders", "--into", "orders.audit", "--job", "audit-december", "--records-per-second", max(1, orders // 400))
     held = rows(cluster, "schedule", "list", "-t", "reminders", "--after", "+2h", "-n", 1)[0]
     selected = f"from={now + 2 * HOUR_MS}&to={now + 5 * HOUR_MS}"
@@ -72,6 +74,8 @@ def fill(cluster: Cluster, scale: float) -> dict[str, str]:
         "timeline": "held",
         "selection": f"held?topic=reminders&{selected}",
         "held-record": f"held-record?topic=reminders&partition={held['partition']}&id={held['schedule_id']}",
+        "search": f"held?topic=reminders&field=customer={held['key']}",
+        "undo": "undo-cancels?topic=reminders&since=-10m",
         "cancel": f"cancel?topic=reminders&{selected}",
         "schedules": "schedules?topic=reports",
         "schedule": "schedule?topic=reports&schedule-key=store-101",
@@ -85,6 +89,9 @@ def fill(cluster: Cluster, scale: float) -> dict[str, str]:
         "groups": "groups",
         "group": "group?group=warehouse",
         "workers": "group?group=mailers",
+        "dead-letters": "topic?topic=dlq.emails",
+        "unfinished": "group-records?group=mailers&topic=emails&partition=0",
+        "backups": "backups",
         "jobs": "jobs",
         "cluster": "cluster",
     }

@@ -70,7 +70,7 @@ def test_a_record_is_held_moved_and_cancelled(cluster: Cluster, browser: Browser
         page.goto(f"produce?topic={name}")
         confirm(page, value="never", at=due)
         click(page, "Cancel")
-        assert confirm(page) == "The record is cancelled."
+        assert confirm(page) == "Cancelled 1 record."
         expect(page.locator("#state")).to_contain_text("Not held")
         page.goto(f"produce?topic={name}")
         confirm(page, value="later", at=due + 1)
@@ -112,15 +112,13 @@ def test_a_selection_is_delivered_as_it_was_reviewed(cluster: Cluster, browser: 
         click(page, "Deliver all now")
         expect(page.locator(".summary")).to_contain_text(re.compile("delivers 60 records.*It keeps 1 schedule"))
         send_all(cluster.bootstrap, name, [b"once"], headers={"chronos-deliver-after": "2h"}, timeout_s=WAIT_S)
-        click(page, "Deliver 60 records")
-        expect(page.get_by_role("alert")).to_contain_text("has 61 records now")
-        page.goto(f"deliver?topic={name}")
         command = review(page)
-        assert confirm(page) == "Delivering 61 records."
+        assert confirm(page) == "Delivering 60 records."
         address = page.url
-    wait_until("only the schedule is held", lambda: len(due_times(cluster, name)) == 1, WAIT_S, 0.3)
-    held = due_times(cluster, name)
+    wait_until("the new record and the schedule are held", lambda: len(due_times(cluster, name)) == 2, WAIT_S, 0.3)
+    held = due_times(cluster, name)[1:]
     run_in_bash(cluster, command)
+    wait_until("the command has delivered the new record", lambda: len(records(cluster, name)) == 61, WAIT_S, 0.3)
     assert due_times(cluster, name) == held and [message.value() for message in records(cluster, name)] == [b"once"] * 61
     with window(browser, cluster.nodes[1].http) as page:
         page.goto(address)
@@ -140,7 +138,8 @@ def test_records_keep_their_order_and_a_review_holds_only_for_its_records(cluste
         page.goto(f"deliver?topic={name}")
         rows(cluster, "produce", name, "-s", "39", "-v", "39", "--deliver-at", "+30d")
         click(page, "Deliver 40 records")
-        expect(page.get_by_role("alert")).to_contain_text("not in the review")
+        expect(page.get_by_role("alert")).to_contain_text("Delivering 39 of 40 records")
+        wait_until("only the new record is held", lambda: len(due_times(cluster, name)) == 1, WAIT_S, 0.3)
         page.goto(f"deliver?topic={name}")
         confirm(page)
         wait_until("all are delivered", lambda: len(records(cluster, name)) == 40, WAIT_S)

@@ -96,11 +96,14 @@ def test_a_user_sees_and_does_only_what_the_acls_allow(scratch: Path, browser: B
             reads = ("topic?", f"record?{record}&", f"held-record?{held}&", f"download?{record}&", f"download?{held}&", f"produce?source=record&{record}&")
             for address in [f"{read}topic=secret" for read in reads] + ["group?group=secret-readers", "cancel?topic=open", "delete-topic?topic=open"]:
                 assert page.request.get(address).status == 403, address
-            for address in (f"cancel?topic=open&{held}", f"deliver?topic=open&{held}"):
-                page.goto(address)
-                with page.expect_navigation():
-                    page.locator("button[value=confirm]").click()
-                expect(page.get_by_role("alert")).to_contain_text("User:ann needs the permission")
+            assert page.request.get(f"cancel?topic=open&{held}").status == page.request.get("export?topic=secret&of=held&contains=secret").status == 403
+            page.goto(f"deliver?topic=open&{held}")
+            click(page, "Deliver 1 record")
+            expect(page.get_by_role("alert")).to_contain_text("User:ann needs the permission")
+            page.goto("")
+            assert not page.get_by_role("alert").count()
+            page.goto("cluster")
+            expect(page.locator("#figures")).to_contain_text("in 1 topic")
             as_admin("acl", "add", "-u", "ann", "-t", "open", "--operation", "write")
             page.goto("produce?topic=open")
             confirm(page, value="private words")

@@ -44,3 +44,6 @@ pub mod admin {
 
 /// The descriptors of all files, for reflection.
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
+
+/// The header with which a tool for people names itself. All its changes are audited.
+pub const TOOL_HEADER: &str = "chronos-tool";

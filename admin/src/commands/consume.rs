@@ -14,6 +14,7 @@ use rdkafka::{
 };
 use serde::Serialize;
 
+use super::record_content::{ContentFilter, REGISTRY, check_complete, decoded};
 use crate::{
     endpoint::Endpoint,
     kafka::{self, Reader, TIMEOUT},
@@ -43,6 +44,9 @@ pub struct ConsumeArgs {
     /// Wait for new records at the end instead of stopping
     #[arg(short = 'F', long)]
     pub follow: bool,
+    /// The records to print.
+    #[command(flatten)]
+    pub filter: ContentFilter,
 }
 
 fn start(text: &str) -> Result<Offset, String> {
@@ -77,6 +81,7 @@ pub(super) fn run(
     format: Format,
     args: &ConsumeArgs,
 ) -> anyhow::Result<ExitCode> {
+    let (matcher, mut problem) = (args.filter.matcher()?, None);
     let consumer = kafka::reader(bootstrap)?;
     let partitions = partitions(&consumer, bootstrap, args)?;
     let from = starts(&consumer, args, &partitions)?;
@@ -91,6 +96,24 @@ pub(super) fn run(
             None | Some(Err(KafkaError::PartitionEOF(_))) if args.follow => {}
             None => bail!("no answer from {bootstrap} within {TIMEOUT:?}"),
             Some(Ok(message)) => {
+                let matches = matcher.as_ref().map_or(Ok(true), |matcher| {
+                    matcher.matches(
+                        &REGISTRY,
+                        message.key(),
+                        message.payload(),
+                        record_headers::of(&message).into_iter().flatten(),
+                    )
+                });
+                if let Err(why) = &matches
+                    && problem.replace(why.clone()).is_none()
+                {
+                    output::warn(
+                        "leaving out records that cannot be decoded; check CHRONOS_SCHEMA_REGISTRY_URL",
+                    );
+                }
+                if matches != Ok(true) {
+                    continue;
+                }
                 let record = consumed(&message);
                 output::row(format, &record, &record.text(partitions.len() > 1))?;
                 seen += 1;
@@ -113,7 +136,7 @@ pub(super) fn run(
             Some(Err(error)) => return Err(kafka::read_failed(&args.topic, error)),
         }
     }
-    Ok(ExitCode::SUCCESS)
+    check_complete(problem).map(|()| ExitCode::SUCCESS)
 }
 
 /// Returns where to start in each partition. If a partition does not have the offset, its first or end offset is used, with a warning:
@@ -194,7 +217,11 @@ pub(super) fn content(message: &BorrowedMessage<'_>) -> Content {
         .map(|(name, value)| (String::from_utf8_lossy(name), value))
         .collect();
     let headers = headers.iter().map(|(name, value)| (name.as_ref(), *value));
-    Content::new(message.key(), message.payload(), headers)
+    Content::new(
+        message.key().map(decoded).as_deref(),
+        message.payload().map(decoded).as_deref(),
+        headers,
+    )
 }
 
 fn consumed(message: &BorrowedMessage<'_>) -> Consumed {

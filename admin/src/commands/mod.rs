@@ -20,6 +20,7 @@ mod list_file;
 mod outcome;
 mod produce;
 mod quota;
+mod record_content;
 mod replay;
 mod rpc;
 mod schedule;
@@ -61,6 +62,7 @@ pub use group::{GroupCommand, RecordsArgs, SeekArgs, SetupArgs, Target as SeekTa
 pub use kubernetes::KubernetesCommand;
 pub use produce::ProduceArgs;
 pub use quota::{QuotaClients, QuotaCommand};
+pub use record_content::ContentFilter;
 pub use replay::{
     Range as ReplayRange, ReplayCommand, StartArgs as ReplayStartArgs,
     StreamArgs as ReplayStreamArgs,

@@ -37,14 +37,12 @@ pub async fn of_cluster(broker: &Arc<Broker>) -> Vec<Problem> {
 }
 
 /// The time of the next check for the metrics. A running check has the lock.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct NextCheck(Arc<Mutex<Option<Instant>>>);
 
 /// Counts the problems of each reason for a scrape. Each node reports all of the cluster, so that an alert outlasts any node.
-pub async fn update_metrics(broker: &Arc<Broker>) {
-    let next = Arc::clone(&broker.next_health_check.0)
-        .try_lock_owned()
-        .ok();
+pub async fn update_metrics(broker: &Arc<Broker>, next: NextCheck) {
+    let next = next.0.try_lock_owned().ok();
     let (broker, began) = (Arc::clone(broker), Instant::now());
     let Some(mut next) = next.filter(|next| next.is_none_or(|next| next <= began)) else {
         return;

@@ -10,6 +10,7 @@ mod upgrade;
 use std::sync::Arc;
 
 use proto::admin::v1::{self as pb, cluster_service_server::ClusterService};
+use security::acl::{Operation, Resource};
 use tonic::{Code, Request, Response, Status};
 
 use super::{
@@ -47,17 +48,23 @@ fn problem_to_proto(problem: health::Problem) -> pb::HealthProblem {
 impl ClusterService for Service {
     async fn get_cluster(
         &self,
-        _: Request<pb::GetClusterRequest>,
+        request: Request<pb::GetClusterRequest>,
     ) -> Result<Response<pb::GetClusterResponse>, Status> {
         let image = self.broker.metadata.image();
         let config = self.broker.config.get();
         let number = |n: usize| i32::try_from(n).unwrap_or(i32::MAX);
-        let partitions = image.topics.values().map(|topic| topic.partitions.len());
+        let caller = super::access::caller_of(&request);
+        let sees_all = caller.may(Operation::Describe, Resource::CLUSTER);
+        let partitions = image
+            .topics
+            .values()
+            .filter(|topic| sees_all || caller.sees_topic(&topic.name))
+            .map(|topic| topic.partitions.len());
         Ok(Response::new(pb::GetClusterResponse {
             cluster_id: image.cluster_id.clone(),
             controller: nodes::controller(&self.broker, &image),
             node_count: number(image.brokers.len()),
-            topic_count: number(image.topics.len()),
+            topic_count: number(partitions.clone().count()),
             partition_count: number(partitions.sum()),
             metadata_version: conversions::to_i64(image.version),
             level: upgrade::to_proto(image.level),

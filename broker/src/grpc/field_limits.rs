@@ -23,7 +23,9 @@ const BYTES_MAX: [(usize, &[&str]); 4] = [
     (
         1_024,
         &[
+            "contains",
             "dead_letter_topic",
+            "field",
             "host",
             "inbox",
             "job_id",

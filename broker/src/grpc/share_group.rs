@@ -3,7 +3,7 @@
 use delivery::{RecordState, Redrive, RedriveRecord, Redriven};
 use proto::admin::v1 as pb;
 use security::acl::{Operation, Resource};
-use settings::share_groups::dead_letter_topic;
+use settings::share_groups::{dead_letter_topic, is_paused};
 use storage::units::{PartitionKey, TopicId};
 use tonic::{Code, Status};
 
@@ -100,6 +100,7 @@ pub(super) async fn describe(
         dead_letter_topic: dead_letter_topic.unwrap_or_default().to_owned(),
         assignor: group.assignor_name.to_string(),
         epoch: group.group_epoch,
+        paused: is_paused(image.group_configs.get(id)),
         members: members.collect(),
         offsets: offsets.collect(),
         ..pb::Group::default()

@@ -49,7 +49,6 @@ use crate::{
     Broker,
     api::{FetchSessions, VerifiedBytes, in_flight::InFlight},
     auth::{Auth, OpenListeners, bootstrap::Bootstrap},
-    diagnostics::{health::FirstSync, health_check::NextCheck},
     for_tests::{self, ForTests},
     process::{allocator, capacity::Capacity},
     retention,
@@ -158,8 +157,8 @@ impl Node {
             verified_bytes: VerifiedBytes::new(config.scrub_bytes_per_second),
             new_partitions: InFlight::default(),
             new_replay_jobs: InFlight::default(),
-            next_health_check: NextCheck::default(),
-            first_sync: FirstSync::default(),
+
+            schemas: schemas(&config),
             registry: Arc::clone(&registry),
             groups: groups.clone(),
             fire,
@@ -433,4 +432,11 @@ async fn sync_busy_logs(registry: Arc<Registry>, stopped: CancellationToken) {
             Ok(false) | Err(_) => BUSY_LOG_INTERVAL,
         };
     }
+}
+
+fn schemas(config: &Config) -> Arc<content::Registry> {
+    Arc::new(content::Registry::new(
+        config.schema_registry_url.as_deref(),
+        config.schema_registry_login.clone(),
+    ))
 }

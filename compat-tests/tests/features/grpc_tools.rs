@@ -423,6 +423,11 @@ async fn held(caller: &Caller<'_>) {
         caller.ask("ScheduleService/CopyScheduledMessages", undo)["copied"],
         "1"
     );
+    let search = json!({"filter": {"topic": "t", "partitions": [0]}, "contains": "a"});
+    assert_eq!(
+        caller.ask("ScheduleService/SearchScheduledMessages", search)["percent"],
+        100
+    );
     let stats = caller.ask("ScheduleService/GetScheduleStats", at);
     assert!(stats["pending"].as_str().is_some(), "{stats}");
     let every = json!({"interval": "0.1s"});

@@ -13,7 +13,7 @@ from harness.waiting import now_ms, wait_until
 
 from ..load import Load, show
 
-PAGES = ("", "held", "topics", "groups", "jobs", "cluster", "topic?topic=console")
+PAGES = ("", "held", "topics", "groups", "jobs", "cluster", "topic?topic=console", "held?topic=console&contains=1", "backups")
 DELAY_MS, DELIVERED_S = 6_000, 60
 
 

@@ -13,6 +13,7 @@ use tonic_types::StatusExt;
 
 use super::range::Range;
 use crate::{
+    commands::record_content::decoded,
     endpoint::Endpoint,
     grpc::{self, Channel},
     time,
@@ -214,7 +215,11 @@ fn replayed(record: &pb::ReplayRecord) -> Replayed {
         partition: record.partition,
         offset: record.offset,
         timestamp: time::millis(record.time.as_ref()),
-        content: Content::new(record.key.as_deref(), record.value.as_deref(), headers),
+        content: Content::new(
+            record.key.as_deref().map(decoded).as_deref(),
+            record.value.as_deref().map(decoded).as_deref(),
+            headers,
+        ),
         pending: record.pending,
     }
 }

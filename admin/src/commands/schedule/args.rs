@@ -26,8 +26,11 @@ pub enum ScheduleCommand {
         #[arg(short = 'n', long, default_value_t = 100)]
         limit: usize,
         /// List the schedule keys that are held in several partitions
-        #[arg(long, conflicts_with = "set_aside")]
+        #[arg(long, conflicts_with_all = ["set_aside", "contains", "field"])]
         held_twice: bool,
+        /// Their content
+        #[command(flatten)]
+        content: crate::commands::ContentFilter,
     },
     /// Show a held record or a recurring schedule
     Get {

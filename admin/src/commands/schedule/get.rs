@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use super::{
     Client,
-    shown::{base64, headers_base64, relative, text},
+    shown::{base64, decoded, headers_base64, relative, text},
 };
 use crate::{grpc, time::millis};
 
@@ -33,6 +33,7 @@ pub(super) struct Full {
 
 impl Full {
     pub(super) fn new(format: Format, message: pb::ScheduledMessage) -> Self {
+        let message = decoded(message);
         let due_ms = millis(message.deliver_time.as_ref());
         let headers = message.headers.iter().map(|header| {
             let value = header.value.as_deref().map_or_else(|| "-".to_owned(), text);

@@ -8,9 +8,15 @@ use serde::Serialize;
 
 use super::{
     Client, Filter,
-    shown::{base64, relative, short},
+    search::{Listed, search},
+    shown::{base64, decoded, relative, short},
 };
-use crate::{grpc, record_headers::REPEAT, time::millis};
+use crate::{
+    commands::record_content::{ContentFilter, check_complete},
+    grpc::{self, Channel},
+    record_headers::REPEAT,
+    time::millis,
+};
 
 #[derive(Serialize)]
 struct Row {
@@ -36,13 +42,13 @@ struct Row {
     set_aside: Option<String>,
 }
 
-pub(super) async fn run(
-    mut client: Client,
-    format: Format,
-    filter: Filter,
+/// Returns the first records that match, and whether there may be more.
+async fn list(
+    channel: &Channel,
+    filter: pb::ScheduleFilter,
     limit: usize,
-) -> anyhow::Result<ExitCode> {
-    let filter = filter.into_message();
+) -> anyhow::Result<Listed> {
+    let mut client = Client::new(channel.clone());
     let mut rows = Vec::new();
     let mut page_token = String::new();
     while rows.len() < limit {
@@ -57,28 +63,51 @@ pub(super) async fn run(
             .await
             .map_err(grpc::to_error)?;
         let page = page.into_inner();
-        rows.extend(page.messages.iter().map(|message| {
-            Row {
-                partition: message.partition,
-                schedule_id: message.schedule_id,
-                due: output::local_time(millis(message.deliver_time.as_ref())),
-                due_ms: (!format.is_for_people()).then(|| millis(message.deliver_time.as_ref())),
-                due_in: relative(millis(message.deliver_time.as_ref())),
-                key: message.key.as_deref().map(|key| short(format, key)),
-                value_bytes: message.value_bytes,
-                value: message.value.as_deref().map(|value| short(format, value)),
-                key_base64: base64(format, message.key.as_deref()),
-                value_base64: base64(format, message.value.as_deref()),
-                recurring: (!format.is_for_people())
-                    .then(|| message.headers.iter().any(|header| header.key == REPEAT)),
-                set_aside: Some(message.set_aside_reason.clone()).filter(|why| !why.is_empty()),
-            }
-        }));
+        rows.extend(page.messages);
         page_token = page.next_page_token;
         if page_token.is_empty() {
             break;
         }
     }
+    Ok(Listed {
+        messages: rows,
+        has_more: !page_token.is_empty(),
+        problem: None,
+    })
+}
+
+pub(super) async fn run(
+    channel: &Channel,
+    format: Format,
+    (filter, content): (Filter, ContentFilter),
+    limit: usize,
+) -> anyhow::Result<ExitCode> {
+    let (filter, has_matcher) = (filter.into_message(), content.matcher()?.is_some());
+    let listed = if has_matcher {
+        search(channel, filter, content, limit).await?
+    } else {
+        list(channel, filter, limit).await?
+    };
+    let mut rows: Vec<_> = listed
+        .messages
+        .into_iter()
+        .map(decoded)
+        .map(|message| Row {
+            partition: message.partition,
+            schedule_id: message.schedule_id,
+            due: output::local_time(millis(message.deliver_time.as_ref())),
+            due_ms: (!format.is_for_people()).then(|| millis(message.deliver_time.as_ref())),
+            due_in: relative(millis(message.deliver_time.as_ref())),
+            key: message.key.as_deref().map(|key| short(format, key)),
+            value_bytes: message.value_bytes,
+            value: message.value.as_deref().map(|value| short(format, value)),
+            key_base64: base64(format, message.key.as_deref()),
+            value_base64: base64(format, message.value.as_deref()),
+            recurring: (!format.is_for_people())
+                .then(|| message.headers.iter().any(|header| header.key == REPEAT)),
+            set_aside: Some(message.set_aside_reason.clone()).filter(|why| !why.is_empty()),
+        })
+        .collect();
     if format.is_for_people() && rows.iter().any(|row| row.set_aside.is_some()) {
         for row in &mut rows {
             // The first row decides which columns a table has.
@@ -88,8 +117,8 @@ pub(super) async fn run(
         }
     }
     output::rows(format, &rows)?;
-    if !page_token.is_empty() {
+    if listed.has_more {
         output::warn("there are more records: show them with a larger -n");
     }
-    Ok(ExitCode::SUCCESS)
+    check_complete(listed.problem).map(|()| ExitCode::SUCCESS)
 }

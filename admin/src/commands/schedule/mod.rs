@@ -12,6 +12,7 @@ mod other_node;
 mod place;
 mod repeat;
 mod reschedule;
+mod search;
 mod shown;
 mod stats;
 mod watch;
@@ -41,12 +42,16 @@ pub(super) async fn run(
             filter,
             limit,
             held_twice,
-        } if filter.recurring || held_twice => {
+            content,
+        } if (filter.recurring || held_twice) && content.matcher()?.is_none() => {
             by_key::list(client, format, filter.into_message(), (limit, held_twice)).await
         }
-        ScheduleCommand::List { filter, limit, .. } => {
-            list::run(client, format, filter, limit).await
-        }
+        ScheduleCommand::List {
+            filter,
+            limit,
+            content,
+            ..
+        } => list::run(&channel, format, (filter, content), limit).await,
         ScheduleCommand::Get { place } => match place.choice() {
             Ok(record) => get::run(client, format, record.name(&channel).await?).await,
             Err(key) => by_key::get(client, format, key).await,

@@ -3,7 +3,10 @@
 use output::{Format, record};
 use proto::admin::v1 as pb;
 
-use crate::time::{self, spoken};
+use crate::{
+    commands::record_content,
+    time::{self, spoken},
+};
 
 /// The largest number of characters of a value in a table.
 const COLUMN: usize = 32;
@@ -13,6 +16,14 @@ pub(super) fn relative(ms: i64) -> String {
     let left = ms.saturating_sub(time::now_ms());
     let shown = spoken(left.saturating_abs());
     if left < 0 { format!("-{shown}") } else { shown }
+}
+
+/// Returns a record whose key and value are JSON, if the registry has their schemas.
+pub(super) fn decoded(mut message: pb::ScheduledMessage) -> pb::ScheduledMessage {
+    for bytes in message.key.iter_mut().chain(&mut message.value) {
+        *bytes = record_content::decoded(bytes).into_owned().into();
+    }
+    message
 }
 
 /// Returns bytes as text, or in hex if they are not readable text.

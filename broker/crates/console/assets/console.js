@@ -1,4 +1,4 @@
-// Adds comfort to pages that work without it: local times, live parts, dragging over the timeline, countdowns and copying.
+// Adds comfort to pages that work without it: local times, live parts, long searches, dragging over the timeline, countdowns and copying.
 
 const REFRESH_MS = 2000;
 /** After this time without a response, the page says that it is outdated. */
@@ -15,7 +15,7 @@ function setZone() {
   const cookie = `chronos-zone=${zone}`;
   const isSet = () => document.cookie.split("; ").includes(cookie);
   if (isSet()) return;
-  document.cookie = `${cookie}; Path=/ui; Max-Age=31536000; SameSite=Lax`;
+  document.cookie = `${cookie}; Max-Age=31536000; SameSite=Lax`;
   if (isSet() && zone !== document.documentElement.dataset.zone) location.reload();
 }
 
@@ -23,7 +23,7 @@ function setZone() {
 function isInUse(part) {
   const selection = getSelection();
   const isSelected = selection !== null && !selection.isCollapsed && selection.containsNode(part, true);
-  return isPressed || isSelected || part.querySelector(":focus-visible") !== null;
+  return isPressed || isSelected || part.querySelector(":focus-visible, input:checked") !== null;
 }
 
 /** Replaces the live parts that have changed. */
@@ -63,6 +63,24 @@ async function stayLive(toggle) {
     const began = performance.now();
     if (isOn() && !document.hidden) await refresh();
     took = Math.min(performance.now() - began, 2000);
+  }
+}
+
+/** Takes the steps of a search until it ends, or the user stops it or chooses a row. */
+async function continueSearch() {
+  const stopped = new AbortController();
+  addEventListener("change", (event) => event.target instanceof Element && event.target.closest("#records") && stopped.abort());
+  for (let link; (link = document.querySelector("[data-continue]")) instanceof HTMLAnchorElement; ) {
+    const stop = document.querySelector("[data-stop]");
+    stop?.addEventListener("click", () => stopped.abort());
+    stop?.removeAttribute("hidden");
+    link.hidden = true;
+    const text = await fetch(link.href, { signal: stopped.signal }).then((response) => response.text()).catch(() => "");
+    const next = new DOMParser().parseFromString(text, "text/html").getElementById("records");
+    stop?.remove();
+    link.hidden = false;
+    if (!next) return;
+    document.getElementById("records")?.replaceWith(next);
   }
 }
 
@@ -133,8 +151,11 @@ for (const end of ["pointerup", "pointercancel", "contextmenu", "blur"]) addEven
 // A browser would drag the link of a bar.
 addEventListener("dragstart", (event) => chartOf(event) && event.preventDefault());
 for (const button of document.querySelectorAll("[data-copy]")) if (button instanceof HTMLElement) offerCopy(button);
+// Back then opens the form of a review, and does not ask to send it again.
+if (document.querySelector("form.action")) history.replaceState(null, "", location.href);
 setZone();
 countDown();
 if (document.querySelector("[data-left]")) setInterval(countDown, 250);
 const toggle = document.getElementById("live");
 if (toggle) void stayLive(toggle);
+else void continueSearch();

@@ -2,11 +2,12 @@
 
 use std::convert::Infallible;
 
-use axum::http::{HeaderValue, Request, Response, header::AUTHORIZATION};
+use axum::http::{HeaderValue, Request, Response};
 use proto::admin::v1::{
     cluster_service_client::ClusterServiceClient, forward_service_client::ForwardServiceClient,
-    group_service_client::GroupServiceClient, replay_service_client::ReplayServiceClient,
-    schedule_service_client::ScheduleServiceClient, topic_service_client::TopicServiceClient,
+    group_service_client::GroupServiceClient, maintenance_service_client::MaintenanceServiceClient,
+    replay_service_client::ReplayServiceClient, schedule_service_client::ScheduleServiceClient,
+    topic_service_client::TopicServiceClient,
 };
 use tonic::body::Body;
 use tower::{ServiceExt, util::BoxCloneSyncService};
@@ -16,13 +17,17 @@ pub type Channel = BoxCloneSyncService<Request<Body>, Response<Body>, Infallible
 
 /// The API, as one user sees it.
 #[derive(Clone, Debug)]
-pub(crate) struct Api(Channel);
+pub(crate) struct Api {
+    channel: Channel,
+    /// The text that follows each change in the audit log.
+    tool: String,
+}
 
 macro_rules! clients {
     ($($name:ident: $client:ident),*) => {$(
         pub(crate) fn $name(&self) -> $client<Channel> {
             // The node limits its responses, except for a single large record.
-            $client::new(self.0.clone()).max_decoding_message_size(usize::MAX)
+            $client::new(self.channel.clone()).max_decoding_message_size(usize::MAX)
         }
     )*};
 }
@@ -30,28 +35,51 @@ macro_rules! clients {
 impl Api {
     /// `credentials` is the value of the header `authorization`.
     pub(crate) fn new(channel: Channel, credentials: Option<HeaderValue>) -> Self {
-        let Some(credentials) = credentials else {
-            return Self(channel);
+        let api = Self {
+            channel,
+            tool: "console".into(),
         };
-        // Credentials that were set before stay, so that the outermost ones count.
-        Self(Channel::new(channel.map_request(
-            move |mut request: Request<Body>| {
-                let header = request.headers_mut().entry(AUTHORIZATION);
-                header.or_insert_with(|| credentials.clone());
+        credentials.map_or_else(|| api.clone(), |credentials| api.as_user(credentials))
+    }
+
+    /// Adds a header to calls that lack it, so that the last value counts.
+    fn with_header(&self, name: &'static str, value: HeaderValue) -> Self {
+        let channel = self
+            .channel
+            .clone()
+            .map_request(move |mut request: Request<Body>| {
                 request
-            },
-        )))
+                    .headers_mut()
+                    .entry(name)
+                    .or_insert_with(|| value.clone());
+                request
+            });
+        Self {
+            channel: Channel::new(channel),
+            tool: self.tool.clone(),
+        }
     }
 
     /// Returns the API with other credentials.
     pub(crate) fn as_user(&self, credentials: HeaderValue) -> Self {
-        Self::new(self.0.clone(), Some(credentials))
+        self.with_header("authorization", credentials)
+    }
+
+    /// Returns the API whose changes have the console and a remark in the audit log.
+    pub(crate) fn audited(&self, remark: &str) -> Self {
+        let tool = format!("{}{remark}", self.tool);
+        let value = HeaderValue::try_from(&tool).unwrap_or(HeaderValue::from_static("console"));
+        Self {
+            tool,
+            ..self.with_header(proto::TOOL_HEADER, value)
+        }
     }
 
     clients!(
         cluster: ClusterServiceClient,
         forward: ForwardServiceClient,
         groups: GroupServiceClient,
+        maintenance: MaintenanceServiceClient,
         replay: ReplayServiceClient,
         schedule: ScheduleServiceClient,
         topics: TopicServiceClient

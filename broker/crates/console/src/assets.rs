@@ -36,7 +36,7 @@ pub(crate) fn address(name: &str) -> String {
         FILES.hash(&mut hasher);
         hasher.finish()
     });
-    format!("/ui/assets/{name}?{:x}", *VERSION)
+    format!("./assets/{name}?{:x}", *VERSION)
 }
 
 /// Returns the file at a path.

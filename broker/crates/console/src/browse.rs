@@ -14,13 +14,13 @@ use output::dead_letter::DeadLetter;
 use proto::{admin::v1 as pb, time::millis};
 use tokio::time::{Instant, timeout_at};
 
-use crate::{Api, Error, Result, view::payload::PREVIEW_BYTES, visit::ROWS};
+use crate::{Api, Error, Result, Visit, decoding, visit::ROWS};
 
 /// After this time, a page has what was found so far.
 pub(crate) const SEARCH_TIMEOUT: Duration = Duration::from_secs(3);
 const GROWTH: i64 = 4;
 /// The widest range. A page that runs out of time loses the work of its last one.
-const WIDTH_MAX: i64 = 1 << 18;
+const WIDTH_MAX: i64 = 1 << 16;
 
 /// A record in a list.
 #[derive(Debug)]
@@ -34,21 +34,34 @@ pub(crate) struct Row {
     pub(crate) value_len: usize,
     pub(crate) dead_letter: Option<DeadLetter>,
     pub(crate) is_redriven: bool,
+    /// Why the key or the value is shown as bytes.
+    pub(crate) undecoded: Option<Error>,
 }
 
 impl From<pb::ReplayRecord> for Row {
     fn from(record: pb::ReplayRecord) -> Self {
-        // A slice would keep the whole response in memory. One more byte shows that the rest is cut off.
-        let first = |all: &Bytes| Bytes::copy_from_slice(all.get(..=PREVIEW_BYTES).unwrap_or(all));
         Self {
             partition: record.partition,
             offset: record.offset,
             time: millis(record.time.as_ref()),
-            key: record.key.as_ref().map(first),
-            value: record.value.as_ref().map(first),
+            key: record.key,
             value_len: record.value.as_ref().map_or(0, Bytes::len),
+            value: record.value,
             dead_letter: dead_letter(&record.headers),
             is_redriven: false,
+            undecoded: None,
+        }
+    }
+}
+
+impl Row {
+    pub(crate) async fn decoded(visit: &Visit, mut record: pb::ReplayRecord) -> Self {
+        let value_len = record.value().len();
+        let undecoded = decoding::preview(visit, &mut record).await.err();
+        Self {
+            value_len,
+            undecoded,
+            ..record.into()
         }
     }
 }
@@ -95,6 +108,8 @@ pub(crate) struct Search {
     /// Its redriven dead letters are left out.
     pub(crate) without: pb::GetDeadLetterTopicResponse,
     pub(crate) rows: Vec<Row>,
+    /// Why a record could not be checked.
+    pub(crate) problem: Option<String>,
 }
 
 impl Search {
@@ -118,13 +133,14 @@ impl Search {
             is_backward,
             without: pb::GetDeadLetterTopicResponse::default(),
             rows: Vec::new(),
+            problem: None,
         }
     }
 
     /// Fills the page. Returns false if the time was not enough; the next page can then have records that belong before these.
     pub(crate) async fn run(
         &mut self,
-        api: &Api,
+        visit: &Visit,
         topic: &str,
         filter: Option<pb::ReplayFilter>,
     ) -> Result<bool> {
@@ -138,7 +154,7 @@ impl Search {
                 }
                 continue;
             }
-            let read = self.read(api, request(topic, &ranges, filter.clone()));
+            let read = self.read(visit, request(topic, &ranges, filter.clone()));
             let found = match deadline {
                 Some(deadline) => timeout_at(deadline, read).await,
                 None => Ok(read.await),
@@ -172,16 +188,25 @@ impl Search {
     }
 
     async fn read(
-        &self,
-        api: &Api,
+        &mut self,
+        visit: &Visit,
         request: pb::StreamReplayRequest,
     ) -> Result<BTreeMap<i32, VecDeque<Row>>> {
         let mut found = BTreeMap::new();
-        let mut responses = api.replay().stream_replay(request).await?.into_inner();
+        let mut responses = visit
+            .api
+            .replay()
+            .stream_replay(request)
+            .await?
+            .into_inner();
         while let Some(response) = responses.message().await? {
-            for record in response.records {
+            let (records, problem) =
+                decoding::matching(visit, visit.matcher()?, response.records).await?;
+            self.problem = self.problem.take().or(problem);
+            for record in records {
                 if !self.without.is_redriven(record.partition, record.offset) {
-                    self.keep(found.entry(record.partition).or_default(), record.into());
+                    let row = Row::decoded(visit, record).await;
+                    self.keep(found.entry(row.partition).or_default(), row);
                 }
             }
         }
@@ -239,6 +264,14 @@ impl Search {
         row.map(|row| self.rows.push(row)).is_some()
     }
 
+    /// Returns the number of offsets that are not read yet.
+    pub(crate) fn unread(&self) -> i64 {
+        self.partitions
+            .values()
+            .map(|p| (p.unread.end - p.unread.start).max(0))
+            .sum()
+    }
+
     /// Returns the offsets at which the next page continues; none if no partition has records left.
     pub(crate) fn rest(&self) -> Vec<(i32, i64)> {
         let has_more = |p: &Partition| !p.found.is_empty() || !p.unread.is_empty();
@@ -260,7 +293,7 @@ impl Search {
     }
 }
 
-fn request(
+pub(crate) fn request(
     topic: &str,
     ranges: &BTreeMap<i32, Range<i64>>,
     filter: Option<pb::ReplayFilter>,

@@ -33,6 +33,19 @@ impl Error {
         Self::new(StatusCode::NOT_FOUND, message)
     }
 
+    /// Returns the error of an action that has already changed so many things.
+    pub(crate) fn after(number: usize, noun: &str, status: Status) -> Self {
+        let error = Self::from(status);
+        match number {
+            0 => error,
+            1 => Self::new(error.status, format!("after 1 {noun}: {}", error.message)),
+            _ => Self::new(
+                error.status,
+                format!("after {number} {noun}s: {}", error.message),
+            ),
+        }
+    }
+
     pub(crate) fn timed_out(after: Duration) -> Self {
         let why = format!(
             "there is no result after {after:?}; an action that you confirmed keeps running"

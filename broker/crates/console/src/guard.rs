@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use axum::{
     extract::Request,
     http::{
-        HeaderMap, HeaderName, HeaderValue, Method, StatusCode,
+        HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri,
         header::{CACHE_CONTROL, HOST, ORIGIN},
         uri::Authority,
     },
@@ -30,8 +30,11 @@ pub(crate) fn check(options: &Options, request: &Request) -> Result<()> {
     let header = |name: HeaderName| request.headers().get(name)?.to_str().ok();
     let host = header(HOST).unwrap_or_default();
     // A site can let its own name resolve to this node. Its pages are then of the same origin, but they have no login.
-    if options.login == Login::None && !is_own_host(host, &options.hosts) {
-        let why = "the console does not answer to this host name; add it to console.hosts, or use an IP address";
+    if options.login == Login::None
+        && !is_own_host(host, &options.hosts)
+        && !is_public_host(host, options)
+    {
+        let why = "the console does not answer to this host name; set console.public.url, add it to console.hosts, or use an IP address";
         return Err(Error::new(StatusCode::MISDIRECTED_REQUEST, why));
     }
     match *request.method() {
@@ -40,11 +43,18 @@ pub(crate) fn check(options: &Options, request: &Request) -> Result<()> {
             // Browsers send this header only with HTTPS and to localhost. Unlike `Host`, proxies do not change it.
             let is_own = match header(HeaderName::from_static("sec-fetch-site")) {
                 Some(site) => site == "same-origin",
+                None if options
+                    .public_origin
+                    .as_deref()
+                    .is_some_and(|origin| header(ORIGIN) == Some(origin)) =>
+                {
+                    true
+                }
                 None => header(ORIGIN)
                     .and_then(|origin| origin.split_once("://"))
                     .is_some_and(|(_, origin)| origin.eq_ignore_ascii_case(host)),
             };
-            let why = "the form was not sent from a page of this console: the header Origin must name the same host as Host";
+            let why = "the form was not sent from a page of this console: the header Origin must name the same host as Host; behind a proxy, set console.public.url";
             is_own
                 .then_some(())
                 .ok_or_else(|| Error::new(StatusCode::FORBIDDEN, why))
@@ -54,6 +64,18 @@ pub(crate) fn check(options: &Options, request: &Request) -> Result<()> {
             "allowed methods: GET, HEAD, POST",
         )),
     }
+}
+
+/// A proxy may leave out the port.
+fn is_public_host(header: &str, options: &Options) -> bool {
+    let public = options
+        .public_origin
+        .as_ref()
+        .and_then(|origin| origin.parse::<Uri>().ok());
+    public
+        .as_ref()
+        .and_then(Uri::host)
+        .is_some_and(|name| is_own_host(header, &[name.to_owned()]))
 }
 
 fn is_own_host(header: &str, names: &[String]) -> bool {
@@ -85,6 +107,7 @@ mod tests {
 
     fn status(login: Login, method: &str, headers: &[(&str, &str)]) -> u16 {
         let options = Options {
+            public_origin: None,
             node_id: 1,
             version: "",
             is_read_only: false,

@@ -12,20 +12,25 @@ mod api;
 mod assets;
 mod browse;
 mod command;
+mod decoding;
 mod error;
+mod export;
 mod guard;
+mod held_search;
+mod letters;
 mod link;
 mod login;
 mod options;
 mod outcomes;
 mod pages;
+mod selections;
 mod sessions;
 mod times;
 mod unsent;
 mod view;
 mod visit;
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use axum::{
     body::Body,
@@ -72,12 +77,16 @@ pub struct Console {
     /// Forms wait for a turn of their own first, so that slow senders do not hold up pages.
     forms: Semaphore,
     unsent: Unsent,
+    schemas: Arc<content::Registry>,
+    selections: Arc<selections::Selections>,
 }
 
 impl Console {
     /// Creates a console. It starts no task.
-    pub fn new(options: Options) -> Self {
+    pub fn new(options: Options, schemas: Arc<content::Registry>) -> Self {
         Self {
+            schemas,
+            selections: Arc::default(),
             sessions: Sessions::new(&options),
             outcomes: Outcomes::new(),
             turns: Semaphore::new(PAGES_MAX),
@@ -94,7 +103,7 @@ impl Console {
         } else if let Some(asset) = assets::get(request.uri().path()) {
             asset
         } else if request.uri().path() == "/ui" {
-            Redirect::temporary("/ui/").into_response()
+            Redirect::temporary("ui/").into_response()
         } else if request
             .uri()
             .query()
@@ -121,10 +130,22 @@ impl Console {
         let headers = &request.headers;
         let session = self.sessions.find(headers, now_ms);
         let credentials = session.as_ref().map(|session| session.credentials.clone());
+        // A login proxy passes on the credentials of its user.
+        let passed = headers
+            .get("authorization")
+            .filter(|_| self.options.login == Login::Form);
+        let client = headers
+            .get("x-forwarded-for")
+            .and_then(|client| client.to_str().ok());
+        let remark = client
+            .map(|client| format!(", forwarded for {client:.100}"))
+            .unwrap_or_default();
         let query = Params::parse(request.uri.query().unwrap_or_default().as_bytes());
         let path = request.uri.path().strip_prefix("/ui/").unwrap_or_default();
         Visit {
-            api: Api::new(channel, credentials),
+            api: Api::new(channel, credentials.or(passed.cloned())).audited(&remark),
+            schemas: Arc::clone(&self.schemas),
+            selections: Arc::clone(&self.selections),
             link: Link::new(path, query.clone()),
             params: query,
             times: Times::new(sessions::cookie(headers, times::ZONE_COOKIE), now_ms),
@@ -140,7 +161,14 @@ impl Console {
                 let form = read_form(body, LOGIN_BYTES_MAX).await?;
                 // The browser is about to forget its last session.
                 self.sessions.end(&request.headers);
-                return Ok(login::log_in(&self.options, &self.sessions, &visit, &form).await);
+                return Ok(login::log_in(
+                    &self.options,
+                    &self.sessions,
+                    &visit,
+                    &form,
+                    &request.headers,
+                )
+                .await);
             }
             "logout" if is_post => return Ok(login::log_out(&self.sessions, &request.headers)),
             _ => {}
@@ -169,6 +197,8 @@ impl Console {
                 StatusCode::METHOD_NOT_ALLOWED,
                 "this page has no form",
             ));
+        } else if visit.link.path() == "export" {
+            return export::respond(&visit).await;
         } else if visit.link.path() == "download" {
             return pages::record::download(&visit).await;
         } else {

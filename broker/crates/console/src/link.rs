@@ -15,6 +15,8 @@ const ENCODED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b',');
 /// Further parameters are ignored. No form has as many.
 const PARAMS_MAX: usize = 64;
+/// The chosen rows of a list. Each checkbox sends this parameter, so its values are joined.
+pub(crate) const POSITIONS: &str = "positions";
 
 /// Values by name. An empty value is the same as none.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -36,9 +38,15 @@ impl Params {
             .map(|pair| {
                 let mut parts = pair.splitn(2, |byte| *byte == b'=');
                 let name = String::from_utf8_lossy(&decode(parts.next())).into_owned();
-                (name, decode(parts.next()).into())
+                (name, decode(parts.next()))
             });
-        Self(pairs.collect())
+        let mut all = BTreeMap::<String, Bytes>::new();
+        for (name, value) in pairs {
+            let earlier = all.get(&name).filter(|_| name == POSITIONS);
+            let joined = earlier.map(|earlier| [&earlier[..], b",", &value].concat());
+            all.insert(name, joined.unwrap_or(value).into());
+        }
+        Self(all)
     }
 
     /// Adds the values of `newer`. They replace those with the same names, also if they are empty.
@@ -136,12 +144,12 @@ impl fmt::Display for Params {
     }
 }
 
-/// The address of a page of the console.
+/// The address of a page of the console. It is relative, and cookies have no path, so that both work below any prefix of a proxy.
 #[derive(Clone, Debug)]
 pub(crate) struct Link {
     /// The part behind `/ui/`.
     path: String,
-    params: Params,
+    pub(crate) params: Params,
 }
 
 impl Link {
@@ -178,13 +186,16 @@ impl fmt::Display for Link {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let query = self.params.to_string();
         let mark = if query.is_empty() { "" } else { "?" };
-        write!(f, "/ui/{}{mark}{query}", self.path)
+        write!(f, "./{}{mark}{query}", self.path)
     }
 }
 
 /// Reads an address that came in a parameter. Anything but a page of the console becomes the first page.
 pub(crate) fn own_link(address: &str) -> Link {
-    let rest = address.strip_prefix("/ui/").unwrap_or_default();
+    let rest = address
+        .strip_prefix("./")
+        .or(address.strip_prefix("/ui/"))
+        .unwrap_or_default();
     let (path, query) = rest.split_once('?').unwrap_or((rest, ""));
     if !path
         .bytes()
@@ -221,7 +232,7 @@ mod tests {
             "/ui/\r\nx",
             "/ui/logout",
         ] {
-            assert_eq!(own_link(other).to_string(), "/ui/", "{other}");
+            assert_eq!(own_link(other).to_string(), "./", "{other}");
         }
     }
 }

@@ -50,11 +50,15 @@ pub(crate) async fn log_in(
     sessions: &Sessions,
     visit: &Visit,
     form: &Params,
+    headers: &HeaderMap,
 ) -> Response {
+    let is_https = headers
+        .get("origin")
+        .is_some_and(|origin| origin.as_bytes().starts_with(b"https:"));
     let next = link::own_link(&visit.params.word("next")).to_string();
     match check(options, visit, form).await {
         Ok((user, credentials)) => {
-            let cookie = sessions.begin(user, credentials, visit.times.now);
+            let cookie = sessions.begin(is_https, user, credentials, visit.times.now);
             ([(SET_COOKIE, cookie)], Redirect::to(&next)).into_response()
         }
         Err(error) => page(options, visit, &next, Some(&error)),
@@ -85,5 +89,5 @@ async fn check(options: &Options, visit: &Visit, form: &Params) -> Result<(Strin
 
 /// Ends the session of a request.
 pub(crate) fn log_out(sessions: &Sessions, headers: &HeaderMap) -> Response {
-    ([(SET_COOKIE, sessions.end(headers))], Redirect::to("/ui/")).into_response()
+    ([(SET_COOKIE, sessions.end(headers))], Redirect::to("./")).into_response()
 }

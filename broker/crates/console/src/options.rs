@@ -26,4 +26,6 @@ pub struct Options {
     pub login: Login,
     /// The host names of the node.
     pub hosts: Vec<String>,
+    /// The origin under which browsers reach the console through a proxy.
+    pub public_origin: Option<String>,
 }

@@ -29,12 +29,14 @@ pub(crate) struct Outcome {
     pub(crate) command: String,
     /// The page that shows the outcome.
     pub(crate) page: Link,
+    /// The action that undoes this one.
+    pub(crate) undo: Option<Link>,
 }
 
 impl Outcome {
     /// Leads the browser to the page that shows the outcome of the action `id`.
     pub(crate) fn redirect(self, id: Uuid) -> Response {
-        let cookie = format!("{COOKIE}={id}; Path=/ui; Max-Age=300; HttpOnly; SameSite=Strict");
+        let cookie = format!("{COOKIE}={id}; Max-Age=300; HttpOnly; SameSite=Strict");
         let page = self.page.with(DONE, short(id)).to_string();
         ([(SET_COOKIE, cookie)], Redirect::to(&page)).into_response()
     }

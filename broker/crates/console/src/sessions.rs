@@ -30,7 +30,7 @@ pub(crate) struct Session {
 pub(crate) struct Sessions {
     /// Browsers send a cookie to all ports of a host, so each node has its own name for it.
     cookie_name: String,
-    attributes: &'static str,
+    has_tls: bool,
     /// The oldest session is the first.
     all: Mutex<VecDeque<Session>>,
 }
@@ -39,11 +39,7 @@ impl Sessions {
     pub(crate) fn new(options: &Options) -> Self {
         Self {
             cookie_name: format!("chronos-session-{}", options.node_id),
-            attributes: if options.has_tls {
-                "Path=/ui; HttpOnly; SameSite=Strict; Secure"
-            } else {
-                "Path=/ui; HttpOnly; SameSite=Strict"
-            },
+            has_tls: options.has_tls,
             all: Mutex::default(),
         }
     }
@@ -60,8 +56,14 @@ impl Sessions {
         all.iter().find(|session| session.id == id).cloned()
     }
 
-    /// Begins a session. Returns the value of the header `set-cookie`.
-    pub(crate) fn begin(&self, user: String, credentials: HeaderValue, now_ms: i64) -> String {
+    /// Begins a session. Returns the value of the header `set-cookie`. `is_https` says whether the browser has TLS to a proxy.
+    pub(crate) fn begin(
+        &self,
+        is_https: bool,
+        user: String,
+        credentials: HeaderValue,
+        now_ms: i64,
+    ) -> String {
         let (id, mut all) = (Uuid::new_v4(), self.all.lock());
         let is_own = |session: &Session| session.credentials == credentials;
         if all.iter().filter(|session| is_own(session)).count() >= USER_SESSIONS_MAX
@@ -77,14 +79,23 @@ impl Sessions {
             user,
             credentials,
         });
-        format!("{}={}; {}", self.cookie_name, id.simple(), self.attributes)
+        let secure = if is_https || self.has_tls {
+            "; Secure"
+        } else {
+            ""
+        };
+        format!(
+            "{}={}; HttpOnly; SameSite=Strict{secure}",
+            self.cookie_name,
+            id.simple()
+        )
     }
 
     /// Ends the session of a request. Returns the value of the header `set-cookie`.
     pub(crate) fn end(&self, headers: &HeaderMap) -> String {
         let id = self.id(headers);
         self.all.lock().retain(|session| Some(session.id) != id);
-        format!("{}=; Max-Age=0; {}", self.cookie_name, self.attributes)
+        format!("{}=; Max-Age=0", self.cookie_name)
     }
 }
 
@@ -104,6 +115,7 @@ mod tests {
     #[test]
     fn a_session_ends_by_logout_by_age_and_by_many_newer_ones_of_its_user() {
         let sessions = Sessions::new(&Options {
+            public_origin: None,
             node_id: 1,
             version: "",
             is_read_only: false,
@@ -112,7 +124,7 @@ mod tests {
             hosts: Vec::new(),
         });
         let log_in = |user: &str| {
-            let set = sessions.begin(user.into(), user.try_into().unwrap(), 0);
+            let set = sessions.begin(false, user.into(), user.try_into().unwrap(), 0);
             assert!(set.ends_with("HttpOnly; SameSite=Strict; Secure"));
             let line = format!("other=ä; {}", set.split(';').next().unwrap());
             HeaderMap::from_iter([(COOKIE, line.try_into().unwrap())])

@@ -60,6 +60,8 @@ impl Level {
     pub const BACKUPS: Self = Self(3);
     /// The metadata has pull jobs and their states.
     pub const PULL_JOBS: Self = Self(3);
+    /// Searches in the content of held records.
+    pub const SEARCHES: Self = Self(3);
     /// The level of this release.
     pub const LATEST: Self = Self::COPIED_HEADERS;
 

@@ -5,6 +5,8 @@ use std::{collections::BTreeMap, path::PathBuf, str::FromStr, sync::Arc, time::D
 use kafka_compat::record_headers::Alias;
 use recurrence::Zones;
 
+use security::secret::Secret;
+
 use crate::{
     AccessConfig, BackupConfig, CleanerConfig, ClusterConfig, ConfigEntry, ConfigError,
     ConsoleConfig, DELIVERIES_PAUSED, ForwardConfig, GroupConfig, Key, Kind, Layer, Listeners,
@@ -21,6 +23,10 @@ pub struct Config {
     pub listeners: Listeners,
     /// `console.*`; `None` if the console is turned off.
     pub console: Option<ConsoleConfig>,
+    /// `schema.registry.url`
+    pub schema_registry_url: Option<String>,
+    /// `schema.registry.basic.auth.user.info`
+    pub schema_registry_login: Option<Secret>,
     /// ACLs, quotas and the first user.
     pub access: AccessConfig,
     /// `log.cleaner.*`
@@ -115,6 +121,11 @@ impl Config {
         Ok(Self {
             node_id,
             console: ConsoleConfig::read(l, &listeners)?,
+            schema_registry_url: crate::console::origin(l, "schema.registry.url")?
+                .map(|_| l.text("schema.registry.url").into()),
+            schema_registry_login: l
+                .given("schema.registry.basic.auth.user.info")
+                .map(Secret::new),
             listeners,
             access: AccessConfig::read(l)?,
             data_dir: l.folder("log.dirs")?,

@@ -11,6 +11,8 @@ pub struct ConsoleConfig {
     pub is_read_only: bool,
     /// `console.hosts`, and the hosts of `advertised.listeners`.
     pub hosts: Vec<String>,
+    /// The scheme, the host and the port of `console.public.url`.
+    pub public_origin: Option<String>,
 }
 
 impl ConsoleConfig {
@@ -36,11 +38,34 @@ impl ConsoleConfig {
         let advertised = listeners.kafka.iter().flat_map(|kafka| &kafka.advertised);
         let hosts = advertised.map(|(host, _)| host.as_str()).chain(own);
         let config = Self {
+            public_origin: origin(l, "console.public.url")?,
             is_read_only: l.flag("console.read.only")?,
             hosts: hosts.map(str::to_owned).collect(),
         };
         Ok(is_on.then_some(config))
     }
+}
+
+/// Checks a setting with an address of HTTP, and returns its origin as browsers write it.
+pub(super) fn origin(l: &Loaded, name: &'static str) -> Result<Option<String>, ConfigError> {
+    let Some(url) = l.given(name).map(str::to_ascii_lowercase) else {
+        return Ok(None);
+    };
+    let (scheme, rest) = url.split_once("://").unwrap_or_default();
+    let host = rest.split('/').next().unwrap_or_default();
+    if !["http", "https"].contains(&scheme)
+        || host.is_empty()
+        || url.contains(['@', ',', ' ', '?', '#'])
+    {
+        return Err(l.invalid_hidden(
+            name,
+            "write one address without a login, such as https://HOST:PORT/PATH",
+        ));
+    }
+    Ok(Some(format!(
+        "{scheme}://{}",
+        host.trim_end_matches(if scheme == "https" { ":443" } else { ":80" })
+    )))
 }
 
 /// Returns why the console would pass by a login. It has the logins of the gRPC API, but gets its certificates from the HTTP port.

@@ -156,6 +156,12 @@ pub fn dead_letter_topic(own: Option<&BTreeMap<String, String>>) -> Option<&str>
     Some(own?.get(DEAD_LETTER_TOPIC)?.trim()).filter(|name| !name.is_empty())
 }
 
+/// Returns whether a group with these settings is paused.
+pub fn is_paused(own: Option<&BTreeMap<String, String>>) -> bool {
+    own.and_then(|own| own.get(PAUSED))
+        .is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+}
+
 /// Where a group begins in a partition that it has not read before.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OffsetReset {
@@ -339,7 +345,7 @@ impl ShareConfig {
                 .min(COPY_BYTES_MAX),
             key_limit: value(KEY_CONCURRENCY).parse().unwrap_or(0),
             fetch_max: value(FETCH_MAX).parse().ok().filter(|max| *max > 0),
-            is_paused: value(PAUSED).eq_ignore_ascii_case("true"),
+            is_paused: is_paused(own),
             has_dead_letters: dead_letter_topic(own).is_some(),
             copies_records: value(COPY_RECORD).eq_ignore_ascii_case("true"),
         }

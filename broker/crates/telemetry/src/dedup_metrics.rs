@@ -98,7 +98,7 @@ impl DedupMetrics {
             )?,
             pending_compaction_bytes: r.gauge(
                 "chronos_rocksdb_pending_compaction_bytes",
-                "Size of the files of the message id index that wait to be merged.",
+                "Size of the files of the message id index that wait to be merged. RocksDB reports 0 with the kind of compaction that this index has.",
             )?,
         })
     }

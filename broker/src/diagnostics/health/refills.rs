@@ -30,19 +30,20 @@ impl FirstSync {
                 .iter()
                 .map(move |partition| (topic, partition))
         });
-        // A partition without a leader has nothing to copy from.
-        let followed = partitions.filter(|(_, partition)| {
-            partition.leader.is_some_and(|leader| leader != node)
-                && partition.replicas_before_move().contains(&node)
-        });
-        let behind = followed
+        let own: Vec<_> = partitions
+            .filter(|(_, partition)| partition.replicas_before_move().contains(&node))
+            .collect();
+        let behind = own
+            .iter()
             .map(|(topic, partition)| image.rules(topic, partition))
             .filter(|rules| {
-                !rules.isr.contains(&node)
-                    || rules.is_catching_up(node)
-                    || rules.must_copy_ids(node)
+                !rules.isr.contains(&node) && !rules.isr.is_empty()
+                    || rules.leader.is_some()
+                        && (rules.is_catching_up(node) || rules.must_copy_ids(node))
             });
         match behind.count() {
+            // Only a leader can tell whether a member of the ISR has all records.
+            0 if own.iter().any(|(_, partition)| partition.leader.is_none()) => None,
             0 => {
                 info!("all replicas of this node are in sync");
                 self.0.store(true, Ordering::Relaxed);
@@ -73,9 +74,41 @@ pub(super) fn throttled(image: &Image, reports: &Reports) -> impl Iterator<Item 
     bytes.into_iter().filter_map(|((node, rate), bytes)| {
         let seconds = bytes / rate.max(1);
         let why = format!(
-            "a throttle of {rate} bytes per second keeps its replicas out of sync for about {} minutes; run chronosctl cluster throttle off, or kafka-reassign-partitions --verify if that tool has set it",
+            "a throttle of {rate} bytes per second keeps its replicas out of sync for up to {} minutes; run chronosctl cluster throttle off, or kafka-reassign-partitions --verify if that tool has set it",
             seconds / 60
         );
         (seconds > REFILL_S_MAX).then(|| Problem { node: Some(node), ..problem(Reason::RefillThrottled, "", why) })
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+
+    #[test]
+    fn a_partition_without_a_leader_proves_nothing() {
+        let (mut image, first_sync) = (Image::of_three_nodes(&[3]), FirstSync::default());
+        for (leader, isr, is_ready) in [
+            (None, vec![1, 2], false),
+            (None, vec![1, 3], true),
+            (Some(1), vec![1, 2], false),
+            (Some(1), vec![1, 3], true),
+            (Some(1), vec![1, 2], true),
+        ] {
+            for partition in image
+                .topics
+                .values_mut()
+                .flat_map(|topic| &mut Arc::make_mut(topic).partitions)
+            {
+                (partition.leader, partition.isr) = (leader, isr.clone());
+            }
+            assert_eq!(
+                first_sync.check(&image, 3).is_none(),
+                is_ready,
+                "{leader:?} {isr:?}"
+            );
+        }
+    }
 }

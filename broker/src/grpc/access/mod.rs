@@ -2,6 +2,7 @@
 //!
 //! Services get the [`Caller`] of a call, with which they leave out of lists what it may not see.
 
+mod audited;
 mod permissions;
 mod revocable;
 
@@ -162,7 +163,11 @@ impl LoggedIn {
         let path = call.path().to_owned();
         // The line comes first, because the change takes effect even if the client goes away, and may turn off the audit log.
         if let Some(request) = &needs.change {
-            self.caller.audit(&format!("requested {request}"));
+            let tool = call
+                .tool()
+                .map(|tool| format!(" with {tool:.200}"))
+                .unwrap_or_default();
+            self.caller.audit(&format!("requested {request}{tool}"));
         }
         let response = respond(call).await;
         if !needs.is_stream {

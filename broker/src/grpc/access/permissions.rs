@@ -2,7 +2,6 @@
 
 use std::fmt::Debug;
 
-use bytes::Bytes;
 use jobs::replay::job::JobError;
 use metadata::Image;
 use prost::Message;
@@ -16,6 +15,9 @@ use security::acl::{
 };
 use tonic::Status;
 
+use super::audited::{
+    hide, hide_cancels, hide_copies, hide_record, hide_replay_job, hide_schedule, is_dry_run,
+};
 use crate::{
     auth::Caller,
     grpc::{
@@ -110,6 +112,8 @@ pub(super) struct Needs {
     pub(super) change: Option<String>,
     /// Whether the response is a stream that can last.
     pub(super) is_stream: bool,
+    /// Whether the request only checks a change. Only its refusal is audited.
+    is_dry_run: bool,
 }
 
 impl Needs {
@@ -128,7 +132,13 @@ impl Needs {
             ("TopicService", method) => of_topics(call, method),
             _ => None,
         };
-        needs.unwrap_or_else(|| Err(Status::unimplemented("there is no such method")))
+        let mut needs =
+            needs.unwrap_or_else(|| Err(Status::unimplemented("there is no such method")))?;
+        needs.is_dry_run = needs
+            .change
+            .take_if(|_| is_dry_run(call, method.rsplit('/').next().unwrap_or_default()))
+            .is_some();
+        Ok(needs)
     }
 
     /// Checks all permissions.
@@ -141,15 +151,15 @@ impl Needs {
                  or_cluster,
              }| {
                 let on_cluster = *or_cluster && caller.may(*operation, Resource::CLUSTER);
-                super::check(
-                    caller,
-                    *operation,
-                    if on_cluster {
-                        Resource::CLUSTER
-                    } else {
-                        Resource { kind: *kind, name }
-                    },
-                )
+                let resource = if on_cluster {
+                    Resource::CLUSTER
+                } else {
+                    Resource { kind: *kind, name }
+                };
+                if self.is_dry_run && caller.may(*operation, resource) {
+                    return Ok(());
+                }
+                super::check(caller, *operation, resource)
             },
         )
     }
@@ -216,66 +226,25 @@ fn changes_records<Q: Message + Default + Debug>(
         let mut hidden = call.decode().unwrap_or_default();
         hide(&mut hidden);
         let mut text = format!("{hidden:?}");
-        text.truncate(text.floor_char_boundary(AUDITED_BYTES_MAX));
+        if text.len() > AUDITED_BYTES_MAX {
+            text.replace_range(text.floor_char_boundary(AUDITED_BYTES_MAX).., "…");
+        }
         change = Some(text);
         needs(request)
     });
     Some(needs?.map(|needs| Needs { change, ..needs }))
 }
 
-/// Replaces a client's data by its size.
-fn hide(data: &mut Bytes) {
-    *data = format!("({} bytes)", data.len()).into();
-}
-
-fn hide_header(header: &mut pb::Header) {
-    header.value.iter_mut().for_each(hide);
-}
-
-fn hide_replay_job(request: &mut pb::CreateReplayJobRequest) {
-    request.set_headers.iter_mut().for_each(hide_header);
-    if let Some(filter) = &mut request.filter {
-        filter.key.iter_mut().for_each(hide);
-        filter.header.iter_mut().for_each(hide_header);
-        filter.message_id = (filter.message_id.as_ref()).map(|id| format!("({} bytes)", id.len()));
-    }
-}
-
-fn hide_record(request: &mut pb::ProduceRecordRequest) {
-    // Long names of headers would cut `dry_run` out of the line.
-    if request.dry_run {
-        request.headers.clear();
-    }
-    request
-        .key
-        .iter_mut()
-        .chain(&mut request.value)
-        .for_each(hide);
-    request.headers.iter_mut().for_each(hide_header);
-}
-
-fn hide_filter(filter: &mut pb::ScheduleFilter) {
-    filter.key.iter_mut().for_each(hide);
-    filter.header.iter_mut().for_each(hide_header);
-}
-
-fn hide_cancels(request: &mut pb::BatchCancelScheduledMessagesRequest) {
-    request.filter.iter_mut().for_each(hide_filter);
-}
-
-fn hide_copies(request: &mut pb::CopyScheduledMessagesRequest) {
-    use pb::copy_scheduled_messages_request::Source;
-
-    request.filter.iter_mut().for_each(hide_filter);
-    if let Some(
-        Source::Held(held)
-        | Source::Cancelled(pb::CancelledRecords {
-            originals: Some(held),
-            ..
-        }),
-    ) = &mut request.source
-    {
-        held.records.clear();
+/// Returns the row of a change that applications make as often as they produce. It is audited only if it names its tool.
+fn changes_often<Q: Message + Default + Debug>(
+    call: &Call,
+    hide: impl FnOnce(&mut Q),
+    needs: impl FnOnce(&Q) -> Result<Vec<Need>, Status>,
+) -> Row {
+    if call.tool().is_some() {
+        changes_records(call, hide, needs)
+    } else {
+        reads(call, needs)
     }
 }
 
@@ -455,10 +424,14 @@ fn of_held_records(call: &Call, method: &str) -> Row {
         "GetScheduledMessage" => reads(call, |r: &pb::GetScheduledMessageRequest| {
             held_record(Read, &r.name)
         }),
-        // Applications cancel records as they produce them, so this is not audited.
-        "CancelScheduledMessages" => reads(call, |r: &pb::CancelScheduledMessagesRequest| {
-            Ok(topic(Write, &r.topic))
+        "SearchScheduledMessages" => reads(call, |r: &pb::SearchScheduledMessagesRequest| {
+            filtered(Read, r.filter.as_ref())
         }),
+        "CancelScheduledMessages" => changes_often(
+            call,
+            |_| {},
+            |r: &pb::CancelScheduledMessagesRequest| Ok(topic(Write, &r.topic)),
+        ),
         "CopyScheduledMessages" => changes_records(call, hide_copies, |r| {
             let mut needs = filtered(Write, r.filter.as_ref())?;
             needs.extend(filtered(Read, r.filter.as_ref())?);
@@ -489,8 +462,7 @@ fn of_held_records(call: &Call, method: &str) -> Row {
             Ok(describe(&r.topic))
         }),
         "WatchSchedule" => streams(call, |r: &pb::WatchScheduleRequest| Ok(describe(&r.topic))),
-        // Applications upsert schedules as they produce records, so this is not audited.
-        "UpsertSchedule" => reads(call, |r: &pb::UpsertScheduleRequest| {
+        "UpsertSchedule" => changes_often(call, hide_schedule, |r: &pb::UpsertScheduleRequest| {
             Ok(topic(Write, &r.topic))
         }),
         "GetSchedule" => reads(call, |r: &pb::GetScheduleRequest| Ok(topic(Read, &r.topic))),
@@ -512,9 +484,11 @@ fn of_held_records(call: &Call, method: &str) -> Row {
             |r: &mut pb::TriggerScheduleRequest| hide(&mut r.schedule_key),
             |r| Ok(reads_and(Alter, &r.topic)),
         ),
-        "CancelSchedule" => reads(call, |r: &pb::CancelScheduleRequest| {
-            Ok(reads_and(Write, &r.topic))
-        }),
+        "CancelSchedule" => changes_often(
+            call,
+            |r: &mut pb::CancelScheduleRequest| hide(&mut r.schedule_key),
+            |r| Ok(reads_and(Write, &r.topic)),
+        ),
         "PreviewSchedule" => fixed(Vec::new()),
         _ => None,
     }

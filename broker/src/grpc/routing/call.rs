@@ -69,6 +69,11 @@ impl Call {
         self.head.uri.path()
     }
 
+    /// Returns the tool with which a person has made the call.
+    pub(in crate::grpc) fn tool(&self) -> Option<&str> {
+        self.head.headers.get(proto::TOOL_HEADER)?.to_str().ok()
+    }
+
     /// Returns the message; `None` if it is not valid. The service returns the error then.
     pub(in crate::grpc) fn decode<Q: Message + Default>(&self) -> Option<Q> {
         Q::decode(self.message.clone()).ok()

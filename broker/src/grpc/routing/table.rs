@@ -148,12 +148,13 @@ fn of_held_records(method: &str) -> Option<Route> {
             |r: pb::CancelScheduledMessagesRequest| (r.topic, r.partition)
         ),
         "CopyScheduledMessages" => by!(relay_to_leader, |r: pb::CopyScheduledMessagesRequest| {
-            let filter = r.filter.unwrap_or_default();
-            (
-                filter.topic,
-                filter.partitions.first().copied().unwrap_or(0),
-            )
+            partition_of_filter(r.filter)
         }),
+        "SearchScheduledMessages" => {
+            by!(relay_to_leader, |r: pb::SearchScheduledMessagesRequest| {
+                partition_of_filter(r.filter)
+            })
+        }
         "ListScheduledMessages" => by!(divide::<pb::ListScheduledMessagesRequest>),
         "BatchCancelScheduledMessages" => by!(divide::<pb::BatchCancelScheduledMessagesRequest>),
         "GetScheduleStats" => by!(divide::<pb::GetScheduleStatsRequest>),
@@ -168,6 +169,14 @@ fn of_held_records(method: &str) -> Option<Route> {
         _ => return None,
     };
     Some(route)
+}
+
+fn partition_of_filter(filter: Option<pb::ScheduleFilter>) -> (String, i32) {
+    let filter = filter.unwrap_or_default();
+    (
+        filter.topic,
+        filter.partitions.first().copied().unwrap_or(0),
+    )
 }
 
 /// Returns the partition of an answer to a delivery. All answers have the token in the same field.

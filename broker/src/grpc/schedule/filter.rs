@@ -13,7 +13,10 @@ use partition::{
 };
 use proto::admin::v1 as pb;
 use scheduler::TimerKey;
-use storage::units::{DueTime, ScheduleId};
+use storage::{
+    record::Record,
+    units::{DueTime, ScheduleId},
+};
 use tonic::Status;
 
 use crate::{
@@ -75,18 +78,18 @@ impl Filter {
     }
 
     pub(super) fn fits(&self, held: &HeldRecord) -> bool {
-        if !(self.after..self.before).contains(&held.due) || self.is_recurring && !held.repeats() {
-            return false;
-        }
-        let key = self.key.as_ref();
-        if key.is_some() && held.record.key.as_ref() != key {
-            return false;
-        }
-        self.header.as_ref().is_none_or(|header| {
-            held.record
-                .last_header(&header.key)
-                .is_some_and(|value| *value == header.value)
-        })
+        (self.after..self.before).contains(&held.due)
+            && (!self.is_recurring || held.repeats())
+            && self.fits_content(&held.record)
+    }
+
+    pub(super) fn fits_content(&self, record: &Record) -> bool {
+        (self.key.is_none() || record.key == self.key)
+            && self.header.as_ref().is_none_or(|header| {
+                record
+                    .last_header(&header.key)
+                    .is_some_and(|value| *value == header.value)
+            })
     }
 }
 

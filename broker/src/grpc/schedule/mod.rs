@@ -8,6 +8,7 @@ mod key_pages;
 mod page;
 pub(super) mod placement;
 mod recurrence;
+mod search;
 
 use std::{collections::HashMap, pin::Pin, sync::Arc};
 
@@ -190,6 +191,18 @@ impl ScheduleService for Service {
             messages,
             next_page_token: next.map_or_else(String::new, |at| pages::token(&at, &asked)),
         }))
+    }
+
+    async fn search_scheduled_messages(
+        &self,
+        request: Request<pb::SearchScheduledMessagesRequest>,
+    ) -> Result<Response<pb::SearchScheduledMessagesResponse>, Status> {
+        let (broker, turn) = (
+            Arc::clone(&self.broker),
+            Arc::clone(&self.large_pages).acquire_owned().await,
+        );
+        let search = move || (search::respond(&broker, request.get_ref()), turn);
+        super::run_blocking(search).await?.0.map(Response::new)
     }
 
     async fn get_scheduled_message(

@@ -1,18 +1,16 @@
-//! Resets and deletes groups, and redrives their dead letters.
-
-use std::collections::BTreeMap;
+//! Resets and deletes groups, and retries their records.
 
 use maud::{Markup, html};
 use proto::{
-    admin::v1::{self as pb, RedriveResult, reset_group_offsets_request::Target},
+    admin::v1::{self as pb, reset_group_offsets_request::Target},
     time::timestamp,
 };
-use tonic::Code;
 
 use super::plan::{Done, Plan};
 use crate::{
-    Error, Link, Result, Visit, browse,
+    Error, Link, Result, Visit,
     command::Command,
+    link::positions,
     times::utc,
     view::{
         form,
@@ -102,7 +100,6 @@ pub(super) async fn reset(visit: &Visit) -> Result<Plan> {
             "In " (counted(resets.len(), "partition")) ", the group " (group_link(&request.group_id))
             " reads up to " strong { (counted(sum(-1), "record")) } " again, and skips up to " strong { (counted(sum(1), "record")) } "."
         }
-        @if value == "latest" { p { "The end is taken when you confirm, so records that arrive until then are skipped, too." } }
         @if resets.iter().any(|reset| reset.previous_offset.is_none()) { p { "Partitions in which the group has no offset yet are not counted." } }
         (table("New offsets", &["Topic", "#Partition", "#Now", "#Afterwards", "#Change"], &rows))
     };
@@ -112,18 +109,39 @@ pub(super) async fn reset(visit: &Visit) -> Result<Plan> {
     let command = command
         .options("topic", &request.topics)
         .options("partitions", request.partitions.iter().map(i32::to_string));
+    let shown: Vec<_> = resets
+        .iter()
+        .map(|reset| (&reset.topic, reset.partition, reset.offset))
+        .collect();
+    let (shown, reviewed) = (serde_json::json!(shown).to_string(), params.word("resets"));
+    let is_unchanged = shown == reviewed;
     let plan = Plan::new(summary, command, "Reset the offsets", async move {
-        let resets = client
-            .reset_group_offsets(request)
-            .await?
-            .into_inner()
-            .resets;
-        Ok(Done::new(format!(
+        let resets: Vec<(String, i32, i64)> = serde_json::from_str(&reviewed)
+            .map_err(|_| Error::invalid("the form is damaged; review the action again"))?;
+        let done = Done::new(format!(
             "The offsets of {} are reset.",
             counted(resets.len(), "partition")
-        )))
+        ));
+        if is_unchanged {
+            client.reset_group_offsets(request).await?;
+            return Ok(done);
+        }
+        // Records that have arrived since the review are not skipped.
+        for (number, (topic, partition, offset)) in resets.into_iter().enumerate() {
+            let one = pb::ResetGroupOffsetsRequest {
+                topics: vec![topic],
+                partitions: vec![partition],
+                target: Some(Target::Offset(offset)),
+                ..request.clone()
+            };
+            client
+                .reset_group_offsets(one)
+                .await
+                .map_err(|status| Error::after(number, "reset partition", status))?;
+        }
+        Ok(done)
     });
-    let plan = plan.destructive(true);
+    let plan = plan.destructive(true).pin("resets", shown);
     Ok(if option == "to-time" {
         plan.pin("at", value)
     } else {
@@ -164,119 +182,22 @@ pub(super) async fn delete(visit: &Visit) -> Result<Plan> {
     Ok(plan.destructive(true))
 }
 
-pub(super) async fn redrive(visit: &Visit) -> Result<Plan> {
-    let (topic, positions) = (
-        visit.params.required("topic")?,
-        visit.params.positions("positions")?,
-    );
-    if !(1..=ROWS).contains(&positions.len()) {
-        return Err(Error::invalid(format!(
-            "choose 1 to {ROWS} dead letters; chronosctl dlq redrive --all takes more"
-        )));
-    }
-    let (mut sources, mut command) = (
-        BTreeMap::<_, Vec<_>>::new(),
-        Command::new("dlq redrive").argument(&topic),
-    );
-    let states = browse::letter_states(&visit.api, &topic).await?;
-    for (partition, offset) in positions {
-        if states.is_redriven(partition, offset) {
-            return Err(Error::invalid(format!(
-                "the dead letter {partition}:{offset} is already redriven; chronosctl dlq redrive --again repeats it"
-            )));
-        }
-        let record = browse::record(&visit.api, &topic, partition, offset).await?;
-        let source = browse::dead_letter(&record.headers).and_then(|letter| {
-            let position = pb::RecordPosition {
-                offset: letter.source_offset,
-                leader_epoch: letter.leader_epoch?,
-                dead_letter_offset: offset,
-            };
-            Some((
-                (
-                    letter.group,
-                    letter.source_topic,
-                    letter.topic_id?,
-                    letter.source_partition,
-                    partition,
-                ),
-                position,
-            ))
-        });
-        let foreign = || {
-            Error::invalid(format!(
-                "the record {partition}:{offset} is not a dead letter that ChronosDB has written"
-            ))
-        };
-        let (source, position) = source.ok_or_else(foreign)?;
-        let records = sources.entry(source).or_default();
-        if !records.contains(&position) {
-            records.push(position);
-        }
-        command = command.argument(format!("{partition}:{offset}"));
-    }
-    let all = counted(sources.values().map(Vec::len).sum::<usize>(), "record");
-    let summary = html! {
-        p { "This delivers " strong { (all) } " again, each only to the group that gave it up, and with all its tries. The dead letters are marked as redriven." }
-        ul { @for ((group, topic, _, partition, _), records) in &sources {
-            li { (counted(records.len(), "record")) " of " (topic_link(topic)) ", partition " (partition) ", to " (group_link(group)) }
-        } }
+pub(super) async fn retry(visit: &Visit) -> Result<Plan> {
+    let (params, mut client) = (&visit.params, visit.api.groups());
+    let request = pb::RetryRecordRequest {
+        group_id: params.text("group").into(),
+        topic: params.required("topic")?,
+        partition: params.required_number("partition")?,
+        offset: params.required_number("offset")?,
     };
-    let mut client = visit.api.groups();
-    Ok(Plan::new(
-        summary,
-        command,
-        &format!("Redrive {all}"),
-        async move {
-            let (mut results, mut failure) = (Vec::new(), None);
-            for ((group_id, source, topic_id, partition, dead_letter_partition), records) in sources
-            {
-                let request = pb::RedriveRecordsRequest {
-                    group_id,
-                    topic: source,
-                    dead_letter_topic: topic.clone(),
-                    dead_letter_partition,
-                    again: false,
-                    topic_id,
-                    partition,
-                    records,
-                };
-                match client.redrive_records(request).await {
-                    Ok(response) => results.extend(response.into_inner().results()),
-                    // An unknown result matters most.
-                    Err(status) if failure.is_none() || status.code() == Code::Unavailable => {
-                        failure = Some(Error::from(status));
-                    }
-                    Err(_) => {}
-                }
-            }
-            let done = redriven(&results);
-            match failure {
-                None => Ok(Done::new(done)),
-                Some(error) => Err(Error::new(
-                    error.status,
-                    format!("{done} For the others: {}", error.message),
-                )),
-            }
-        },
-    ))
-}
-
-fn redriven(results: &[RedriveResult]) -> String {
-    let kinds = [
-        (RedriveResult::Redriven, "Redriven"),
-        (RedriveResult::AlreadyRedriven, "Redriven before"),
-        (RedriveResult::Unfinished, "Still with their group"),
-        (RedriveResult::Removed, "Gone from their topic"),
-        (
-            RedriveResult::TooMany,
-            "Still open, because too many are parked",
-        ),
-    ];
-    let sentences = kinds.into_iter().filter_map(|(kind, text)| {
-        let number = results.iter().filter(|result| **result == kind).count();
-        (number > 0 || kind == RedriveResult::Redriven)
-            .then(|| format!("{text}: {}.", counted(number, "record")))
-    });
-    sentences.collect::<Vec<_>>().join(" ")
+    let position = positions([(request.partition, request.offset)]);
+    let summary = html! { p { "This ends the wait of the record " (position) " of " (topic_link(&request.topic)) " in the group " (group_link(&request.group_id)) "." } };
+    let command = Command::new("group retry")
+        .argument(&request.group_id)
+        .argument(&request.topic)
+        .argument(position);
+    Ok(Plan::new(summary, command, "Try it now", async move {
+        client.retry_record(request).await?;
+        Ok(Done::new("The record is ready for its next try."))
+    }))
 }

@@ -1,202 +1,114 @@
-//! Cancels, moves and delivers held records: one by its id, or all that match the filter of the timeline.
+//! Cancels, moves and delivers the held records of a review.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use futures::{StreamExt, stream};
 use maud::{Markup, html};
-use proto::{
-    admin::v1 as pb,
-    time::{millis, timestamp},
-};
+use proto::{admin::v1 as pb, time::timestamp};
 use tokio::time::sleep;
 use tonic::{Code, Status};
 use tonic_types::StatusExt;
 
-use super::plan::{Done, Plan};
+use super::{
+    plan::{Done, Plan},
+    reviewed::{Reviewed, SELECTION},
+};
 use crate::{
-    Api, Error, Params, Result, Visit,
-    command::Command,
-    link::positions,
-    pages::{held, held_record},
+    Api, Error, Link, Result, Visit, held_search,
+    pages::held_record,
+    selections::{Selected, Selection, len},
     times::utc,
     view::{
         form,
         numbers::{count, counted},
-        parts::topic_link,
-        payload::preview,
     },
 };
 
+/// The most records that one action cancels, and that one call does.
+const CANCELS_MAX: usize = 100_000;
+const CANCELS_PER_CALL: usize = 1_000;
 /// The most records that one action moves. Each takes a call, and stays in the node's memory until it is delivered.
 const MOVES_MAX: usize = 10_000;
 const CALLS_AT_ONCE: usize = 64;
 
-/// A record of a selection.
-struct Selected {
-    id: i64,
-    name: String,
-    due: i64,
-}
-
-impl From<&pb::ScheduledMessage> for Selected {
-    fn from(record: &pb::ScheduledMessage) -> Self {
-        Self {
-            id: record.schedule_id,
-            name: record.name.clone(),
-            due: millis(record.deliver_time.as_ref()),
-        }
-    }
-}
-
-/// Records by partition, in due order.
-type Selection = BTreeMap<i32, Vec<Selected>>;
-
-/// Returns the highest schedule id of each partition.
-fn newest(selection: &Selection) -> impl Iterator<Item = (i32, i64)> {
-    let highest = |records: &[Selected]| records.iter().map(|record| record.id).max();
-    selection
-        .iter()
-        .filter_map(move |(partition, records)| Some((*partition, highest(records)?)))
-}
-
-/// Refuses a confirmation if the selection has records that its review did not have.
-fn check_reviewed(params: &Params, selection: &Selection) -> Result<()> {
-    let Some(reviewed) = params.number::<usize>("reviewed")? else {
-        return Ok(());
-    };
-    let known: BTreeMap<_, _> = params.positions("newest")?.into_iter().collect();
-    let has_new = newest(selection).any(|(partition, id)| known.get(&partition) < Some(&id));
-    if !has_new && len(selection) <= reviewed {
-        return Ok(());
-    }
-    let now = counted(len(selection), "record");
-    Err(Error::invalid(format!(
-        "the selection has {now} now, some of which were not in the review; review it again"
-    )))
-}
-
-fn len(selection: &Selection) -> usize {
-    selection.values().map(Vec::len).sum()
-}
-
-fn command_for_one(name: &'static str, record: &pb::ScheduledMessage) -> Command {
-    let command = Command::new(name).argument(record.schedule_id.to_string());
-    command
-        .option("topic", &record.topic)
-        .option("partition", record.partition.to_string())
-}
-
-fn command_for_filter(name: &'static str, filter: &pb::ScheduleFilter) -> Command {
-    let [from, to] = held::times_of(filter);
-    let command = Command::new(name)
-        .option("topic", &filter.topic)
-        .options("after", from.map(utc))
-        .options("before", to.map(utc));
-    command.options("key", &filter.key).headers(&filter.header)
-}
-
-fn describe_one(visit: &Visit, record: &pb::ScheduledMessage) -> Markup {
-    html! {
-        strong { "1 record" } " of " (topic_link(&record.topic))
-        @if let Some(key) = &record.key { " with the key " (preview(Some(key))) }
-        ", due " (visit.times.show(millis(record.deliver_time.as_ref())))
-    }
-}
-
-fn describe_filter(
-    visit: &Visit,
-    filter: &pb::ScheduleFilter,
-    records: impl TryInto<i64>,
-) -> Markup {
-    let [from, to] = held::times_of(filter);
-    html! {
-        strong { (counted(records, "record")) } " of " (topic_link(&filter.topic))
-        @if let Some(key) = &filter.key { " with the key " (preview(Some(key))) }
-        @if let Some(header) = &filter.header { " with the header " (preview(Some(header.key.as_bytes()))) " = " (preview(header.value.as_deref())) }
-        @if let Some(from) = from { ", due from " (visit.times.show(from)) }
-        @if let Some(to) = to { @if from.is_some() { " until" } @else { ", due" } " before " (visit.times.show(to)) }
-    }
-}
-
 pub(super) async fn cancel(visit: &Visit) -> Result<Plan> {
-    let plan = if visit.params.has("id") {
-        cancel_one(visit).await
-    } else {
-        cancel_all(visit).await
+    let reviewed = Reviewed::of(visit, CANCELS_MAX).await?;
+    // This selects no record, and fails without the permission.
+    let nothing = pb::ScheduleFilter {
+        topic: reviewed.filter.topic.clone(),
+        partitions: reviewed.selection.keys().copied().collect(),
+        deliver_after: Some(timestamp(visit.times.now)),
+        deliver_before: Some(timestamp(visit.times.now)),
+        ..Default::default()
     };
-    Ok(plan?.destructive(true))
-}
-
-async fn cancel_one(visit: &Visit) -> Result<Plan> {
-    let record = held_record::find(visit).await??;
+    let check = pb::BatchCancelScheduledMessagesRequest {
+        filter: Some(nothing),
+        dry_run: true,
+        ..Default::default()
+    };
+    visit
+        .api
+        .schedule()
+        .batch_cancel_scheduled_messages(check)
+        .await?;
     let summary = html! {
-        p { "This cancels " (describe_one(visit, &record)) ". It will never be delivered." }
-        @if held_record::repeats(&record) { p.notice.warning { "The record is an occurrence of a schedule, so the whole schedule ends." } }
+        p { "This cancels " (reviewed.described(visit)) "." }
+        @if reviewed.shown.iter().any(held_record::repeats) { p.notice.warning { "A record is an occurrence of a schedule, so that whole schedule ends." } }
+        (reviewed.details(visit))
     };
-    let (command, mut client) = (
-        command_for_one("schedule cancel", &record),
-        visit.api.schedule(),
+    let (command, button) = (
+        reviewed.command(visit, "schedule cancel", None),
+        format!("Cancel {}", reviewed.counted()),
     );
-    Ok(Plan::new(summary, command, "Cancel 1 record", async move {
-        let pb::ScheduledMessage {
-            topic,
-            partition,
-            schedule_id,
-            ..
-        } = record;
-        let request = pb::CancelScheduledMessagesRequest {
-            topic,
-            partition,
-            schedule_ids: vec![schedule_id],
-            request_id: String::new(),
-        };
-        let outcomes = client
-            .cancel_scheduled_messages(request)
-            .await?
-            .into_inner()
-            .outcomes;
-        match outcomes.first().map(pb::CancelOutcome::result) {
-            Some(pb::CancelResult::Cancelled) => Ok(Done::new("The record is cancelled.")),
-            Some(pb::CancelResult::AlreadyDelivered) => {
-                Err(Error::invalid("the record was delivered meanwhile"))
-            }
-            _ => Err(Error::not_found("the record is not held any more")),
-        }
-    }))
+    let run = cancel_each(visit.api.clone(), reviewed.filter.topic, reviewed.selection);
+    Ok(Plan::new(summary, command, &button, run)
+        .destructive(true)
+        .pin(SELECTION, reviewed.name))
 }
 
-async fn cancel_all(visit: &Visit) -> Result<Plan> {
-    let filter = held::filter(visit)?;
-    let request = |dry_run| pb::BatchCancelScheduledMessagesRequest {
-        filter: Some(filter.clone()),
-        dry_run,
-        request_id: String::new(),
-    };
-    let (request, dry_run, mut client) = (request(false), request(true), visit.api.schedule());
-    let found = client
-        .batch_cancel_scheduled_messages(dry_run)
-        .await?
-        .into_inner();
-    let summary = html! {
-        p { "This cancels " (describe_filter(visit, &filter, found.matched)) ". They will never be delivered." }
-        p.muted { "Records that match when you confirm are cancelled, also if they have arrived since this count." }
-        @if found.kept_schedules > 0 { p { "It keeps " (counted(found.kept_schedules, "schedule")) ". Cancel those on their own pages." } }
-    };
-    let command = command_for_filter("schedule cancel", &filter).flag("all");
-    Ok(Plan::new(
-        summary,
-        command,
-        &format!("Cancel {}", counted(found.matched, "record")),
-        async move {
-            let done = client
-                .batch_cancel_scheduled_messages(request)
-                .await?
-                .into_inner();
-            Ok(Done::new(format!(
-                "Cancelled {}.",
-                counted(done.cancelled, "record")
-            )))
-        },
+async fn cancel_each(api: Api, topic: String, selection: Arc<Selection>) -> Result<Done> {
+    let (request_id, mut cancelled, mut delivered) = (uuid::Uuid::new_v4().to_string(), 0, 0);
+    let api = api.audited(&format!(
+        ", request {request_id} for {}",
+        counted(len(&selection), "record")
+    ));
+    for (partition, records) in &*selection {
+        // Neighbors in the log are read together.
+        let mut ids: Vec<_> = records.iter().map(|record| record.id).collect();
+        ids.sort_unstable();
+        for (part, ids) in ids.chunks(CANCELS_PER_CALL).enumerate() {
+            let request = pb::CancelScheduledMessagesRequest {
+                topic: topic.clone(),
+                partition: *partition,
+                schedule_ids: ids.to_vec(),
+                request_id: format!("{request_id}/{part}"),
+            };
+            let response = api
+                .schedule()
+                .cancel_scheduled_messages(request)
+                .await
+                .map_err(|status| Error::after(cancelled, "cancelled record", status))?;
+            for outcome in response.into_inner().outcomes {
+                cancelled += usize::from(outcome.result() == pb::CancelResult::Cancelled);
+                delivered += usize::from(outcome.result() == pb::CancelResult::AlreadyDelivered);
+            }
+        }
+    }
+    let others = Done::counts([
+        ("Delivered meanwhile", delivered),
+        (
+            "Cancelled or replaced meanwhile",
+            len(&selection) - cancelled - delivered,
+        ),
+    ]);
+    let message = format!("Cancelled {}.{others}", counted(cancelled, "record"));
+    if cancelled == 0 {
+        return Err(Error::invalid(message));
+    }
+    Ok(Done::new(message).with_undo(
+        Link::to("undo")
+            .with("topic", topic)
+            .with("request", request_id),
     ))
 }
 
@@ -221,100 +133,32 @@ async fn reschedule(visit: &Visit, at: Option<i64>) -> Result<Plan> {
     } else {
         ("schedule fire", "Deliver")
     };
-    let time = at.map(utc);
-    let mut note = html! {};
-    let (selection, described, command) = if visit.params.has("id") {
-        let record = held_record::find(visit).await??;
-        if held_record::repeats(&record) {
-            note = html! { p.notice.warning { "The record is an occurrence of a schedule. It is delivered only once, and later occurrences wait for it." } };
-        }
-        if !record.set_aside_reason.is_empty() {
-            note = html! { p.notice.warning { "The record is set aside: " (record.set_aside_reason) ". It is delivered as an ordinary record; its commands do not act." } };
-        }
-        let command = time
-            .iter()
-            .fold(command_for_one(name, &record), Command::argument);
-        (
-            [(record.partition, vec![Selected::from(&record)])].into(),
-            describe_one(visit, &record),
-            command.to_string(),
-        )
-    } else {
-        let filter = held::filter(visit)?;
-        let (selection, schedules) = select(visit, &filter).await?;
-        check_reviewed(&visit.params, &selection)?;
-        if schedules > 0 {
-            note = html! { p { "It keeps " (counted(schedules, "schedule")) ". Change those on their own pages." } };
-        }
-        let list = command_for_filter("schedule list", &filter)
-            .option("limit", (MOVES_MAX + schedules).to_string())
-            .option("output", "json");
-        let (each, time) = (
-            Command::new(name).option("topic", &filter.topic),
-            time.unwrap_or_default(),
-        );
-        let command = format!(
-            r#"{list} | jq -r 'select(.recurring or .set_aside | not) | "\(.partition) \(.schedule_id)"' | while read -r p id; do {each} --partition "$p" "$id" {time}; done"#
-        );
-        let described = describe_filter(visit, &filter, len(&selection));
-        (selection, described, command)
-    };
-    let is_now = is_at_once(at, visit.times.now);
+    let (reviewed, is_now) = (
+        Reviewed::of(visit, MOVES_MAX).await?,
+        is_at_once(at, visit.times.now),
+    );
     let summary = html! {
-        @if let Some(at) = at { p { "This moves " (described) ", to " strong { (visit.times.show_relative(at)) } "." } }
-        @else { p { "This delivers " (described) "." } }
+        @if let Some(at) = at { p { "This moves " (reviewed.described(visit)) ", to " strong { (visit.times.show_relative(at)) } "." } }
+        @else { p { "This delivers " (reviewed.described(visit)) "." } }
         @if is_now { p { "The records are due at once, and that cannot be undone." } }
-        (note)
+        @if reviewed.shown.iter().any(held_record::repeats) { p.notice.warning { "An occurrence of a schedule is delivered only once, and later occurrences wait for it." } }
+        @if reviewed.shown.iter().any(|record| !record.set_aside_reason.is_empty()) { p.notice.warning { "A record that is set aside is delivered as an ordinary one; its commands do not act." } }
+        (reviewed.details(visit))
     };
-    let (reviewed, newest) = (len(&selection).to_string(), positions(newest(&selection)));
-    let button = format!("{verb} {}", counted(len(&selection), "record"));
-    Ok(Plan::new(
-        summary,
-        command,
-        &button,
-        reschedule_each(visit.api.clone(), selection, at, visit.times.now),
-    )
-    .destructive(is_now)
-    .pin("reviewed", reviewed)
-    .pin("newest", newest))
-}
-
-/// Returns the one-time records that match a filter, and the number of schedules that do. Records that are set aside need a decision each.
-async fn select(visit: &Visit, filter: &pb::ScheduleFilter) -> Result<(Selection, usize)> {
-    let mut request = pb::ListScheduledMessagesRequest {
-        filter: Some(filter.clone()),
-        page_size: 1_000,
-        ..Default::default()
-    };
-    let (mut selection, mut schedules) = (Selection::new(), 0);
-    loop {
-        let page = visit
-            .api
-            .schedule()
-            .list_scheduled_messages(request.clone())
-            .await?
-            .into_inner();
-        for record in page.messages {
-            if held_record::repeats(&record) {
-                schedules += 1;
-            } else if record.set_aside_reason.is_empty() {
-                selection
-                    .entry(record.partition)
-                    .or_default()
-                    .push(Selected::from(&record));
-            }
-        }
-        if len(&selection) > MOVES_MAX {
-            let most = count(MOVES_MAX);
-            return Err(Error::invalid(format!(
-                "more than {most} records match; select a shorter time, or add a key or a header"
-            )));
-        }
-        if page.next_page_token.is_empty() {
-            return Ok((selection, schedules));
-        }
-        request.page_token = page.next_page_token;
-    }
+    let (command, button) = (
+        reviewed.command(visit, name, at.map(utc).as_deref()),
+        format!("{verb} {}", reviewed.counted()),
+    );
+    let run = reschedule_each(
+        visit.api.clone(),
+        reviewed.filter.topic,
+        Arc::unwrap_or_clone(reviewed.selection),
+        at,
+        visit.times.now,
+    );
+    Ok(Plan::new(summary, command, &button, run)
+        .destructive(is_now)
+        .pin(SELECTION, reviewed.name))
 }
 
 fn is_at_once(at: Option<i64>, now: i64) -> bool {
@@ -324,11 +168,12 @@ fn is_at_once(at: Option<i64>, now: i64) -> bool {
 /// Moves a record to a time, or delivers it now.
 async fn reschedule_one(
     api: Api,
-    record: Selected,
+    name: String,
+    due: i64,
     at: Option<i64>,
     now: i64,
 ) -> Result<(), Status> {
-    let (Selected { name, due, .. }, mut client) = (record, api.schedule());
+    let mut client = api.schedule();
     // A record that waits for a limit would lose its place.
     if at.is_none() && due <= now {
         return Ok(());
@@ -362,20 +207,29 @@ async fn reschedule_one(
 
 async fn reschedule_each(
     api: Api,
+    topic: String,
     selection: Selection,
     at: Option<i64>,
     now: i64,
 ) -> Result<Done> {
     let all = counted(len(&selection), "record");
-    let call = move |record| reschedule_one(api.clone(), record, at, now);
+    let call = move |(partition, Selected { due, id })| {
+        reschedule_one(
+            api.clone(),
+            held_search::name(&topic, (partition, id)),
+            due,
+            at,
+            now,
+        )
+    };
     // A record that is due at once is delivered by its call, so the calls of one partition must not overtake each other.
     let in_partition = if is_at_once(at, now) {
         1
     } else {
         CALLS_AT_ONCE
     };
-    let partitions = stream::iter(selection.into_values()).map(move |selection| {
-        let calls = stream::iter(selection).map(call.clone());
+    let partitions = stream::iter(selection).map(move |(partition, records)| {
+        let calls = stream::iter(std::iter::repeat(partition).zip(records)).map(call.clone());
         calls.buffer_unordered(in_partition)
     });
     let mut results = partitions.flatten_unordered(CALLS_AT_ONCE / in_partition);

@@ -1,4 +1,4 @@
-//! Starts replay jobs, and changes the state of replay jobs and forward jobs.
+//! Starts replay jobs and backups, and changes the state of replay jobs and forward jobs.
 
 use maud::{Markup, html};
 use proto::{admin::v1 as pb, time::timestamp};
@@ -23,7 +23,7 @@ pub(super) fn replay_form(visit: &Visit) -> Markup {
         div.row { (form::text(visit, "topic", "From topic", "")) (form::text(visit, "into", "Into topic", "")) }
         div.row { (form::time(visit, "from", "From time (empty: the start)")) (form::time(visit, "to", "Before time (empty: the end)")) }
         div.row { (form::text(visit, "key", "Only this key", "")) (form::text(visit, "header", "Only this header", "NAME or NAME=VALUE")) }
-        (form::text(visit, "rate", "Records per second", "no limit"))
+        div.row { (form::text(visit, "rate", "Records per second", "no limit")) (form::select(visit, "by-key", "Partition of a copy", &[("", "The same number"), ("java", "By key, as Java's clients")])) }
     }
 }
 
@@ -44,13 +44,11 @@ pub(super) async fn replay(visit: &Visit) -> Result<Plan> {
         end_time: to.map(timestamp),
         ..Default::default()
     };
-    visit
-        .api
-        .topics()
-        .get_topic(pb::GetTopicRequest {
-            topic: into.clone(),
-        })
-        .await?;
+    let (sources, targets) = (
+        visit.topic(&topic).await?.partition_count,
+        visit.topic(&into).await?.partition_count,
+    );
+    let is_by_key = params.has("by-key");
     let estimate = pb::EstimateReplayRequest {
         topic: topic.clone(),
         range: Some(range.clone()),
@@ -70,6 +68,10 @@ pub(super) async fn replay(visit: &Visit) -> Result<Plan> {
         @if visit.replay_filter().is_some() { p { "Of these, it takes only those with the key and the header that you entered." } }
         @if topic == into { p.notice.warning { "Both topics are the same, so its consumers get the records again." } }
         @if to.is_some() { p { "If the records are not in the order of their timestamps, there can be more." } }
+        @else { p { "Records that arrive until you confirm are copied, too." } }
+        @if is_by_key { p { "Each copy goes to the partition that Java's clients choose for its key." } }
+        @else if sources == targets { p { "Each copy goes to the partition with the same number." } }
+        @else { p.notice.warning { "The topics have " (sources) " and " (counted(targets, "partition")) ". Copies go by the number of their partition, so producers can put their keys elsewhere." } }
         p { "The copies keep their timestamps, and lose the headers that begin with " code { "chronos-" } "." }
     };
     let command = Command::new("replay start")
@@ -83,7 +85,13 @@ pub(super) async fn replay(visit: &Visit) -> Result<Plan> {
         .options("key", params.optional("key"))
         .options("header", params.optional("header"));
     let command = command.options("records-per-second", rate.map(|rate| rate.to_string()));
+    let (command, partitioning) = if is_by_key {
+        (command.flag("by-key"), pb::ReplayPartitioning::Key)
+    } else {
+        (command, pb::ReplayPartitioning::Same)
+    };
     let request = pb::CreateReplayJobRequest {
+        partitioning: partitioning.into(),
         job_id: job_id.clone(),
         topic,
         range: Some(range),
@@ -208,6 +216,28 @@ pub(super) async fn change_forward(visit: &Visit) -> Result<Plan> {
             } else {
                 "The job is resumed."
             }))
+        },
+    ))
+}
+
+pub(super) async fn back_up(visit: &Visit) -> Result<Plan> {
+    let mut client = visit.api.maintenance();
+    let backup = client
+        .get_backup(pb::GetBackupRequest {})
+        .await?
+        .into_inner()
+        .backup
+        .unwrap_or_default();
+    let summary = html! { p { "This copies all that is acked to " code { (backup.url) } ", and waits for a complete point." } };
+    Ok(Plan::new(
+        summary,
+        Command::new("backup now"),
+        "Back up now",
+        async move {
+            client
+                .create_backup_point(pb::CreateBackupPointRequest::default())
+                .await?;
+            Ok(Done::new("The backup has a new point."))
         },
     ))
 }

@@ -8,16 +8,20 @@
 mod groups;
 mod held;
 mod jobs;
+mod placement;
 mod plan;
 mod produce;
+mod redrive;
+mod reviewed;
 mod schedules;
+mod settings;
 mod topics;
+mod undo;
 
 use axum::{http::StatusCode, response::Response};
 use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
 use futures::{FutureExt, future::BoxFuture};
 use maud::{Markup, html};
-use proto::admin::v1 as pb;
 
 use self::plan::{Done, Plan};
 use self::schedules::Change;
@@ -39,101 +43,38 @@ pub(crate) struct Action {
 
 /// Returns the action at a path.
 pub(crate) fn find(path: &str) -> Option<Action> {
-    macro_rules! action {
-        ($section:ident, $title:literal, $form:expr, $plan:path $(, $change:expr)?) => {
-            Action {
-                section: Section::$section,
-                title: $title,
-                form: $form,
-                plan: |visit| $plan(visit $(, $change)?).boxed(),
+    macro_rules! actions {
+        ($($path:literal => $section:ident, $title:literal, $form:expr, $plan:path $(, $change:expr)?;)*) => {
+            match path {
+                $($path => Some(Action { section: Section::$section, title: $title, form: $form, plan: |visit| $plan(visit $(, $change)?).boxed() }),)*
+                _ => None,
             }
         };
     }
-    Some(match path {
-        "produce" => action!(
-            Topics,
-            "Produce a record",
-            Some(produce::form),
-            produce::plan
-        ),
-        "cancel" => action!(Held, "Cancel held records", None, held::cancel),
-        "move" => action!(
-            Held,
-            "Move held records",
-            Some(held::move_form),
-            held::move_to
-        ),
-        "deliver" => action!(Held, "Deliver held records now", None, held::deliver),
-        "pause" => action!(
-            Schedules,
-            "Pause a schedule",
-            None,
-            schedules::change,
-            Change::Pause
-        ),
-        "resume" => action!(
-            Schedules,
-            "Resume a schedule",
-            None,
-            schedules::change,
-            Change::Resume
-        ),
-        "trigger" => action!(
-            Schedules,
-            "Trigger a schedule",
-            None,
-            schedules::change,
-            Change::Trigger
-        ),
-        "cancel-schedule" => action!(
-            Schedules,
-            "Cancel a schedule",
-            None,
-            schedules::change,
-            Change::Cancel
-        ),
-        "create-topic" => action!(
-            Topics,
-            "Create a topic",
-            Some(topics::create_form),
-            topics::create
-        ),
-        "delete-topic" => action!(Topics, "Delete a topic", None, topics::delete),
-        "change-setting" => action!(
-            Topics,
-            "Change a setting",
-            Some(topics::setting_form),
-            topics::change_setting
-        ),
-        "move-partition" => action!(
-            Cluster,
-            "Move a partition",
-            Some(topics::move_form),
-            topics::move_partition
-        ),
-        "reset-offsets" => action!(
-            Groups,
-            "Reset offsets",
-            Some(groups::reset_form),
-            groups::reset
-        ),
-        "delete-group" => action!(Groups, "Delete a group", None, groups::delete),
-        "redrive" => action!(Groups, "Redrive dead letters", None, groups::redrive),
-        "replay" => action!(
-            Jobs,
-            "Start a replay",
-            Some(jobs::replay_form),
-            jobs::replay
-        ),
-        "replay-job" => action!(Jobs, "Change a replay job", None, jobs::change_replay),
-        "forward-job" => action!(
-            Jobs,
-            "Change a forward or pull job",
-            None,
-            jobs::change_forward
-        ),
-        _ => return None,
-    })
+    actions! {
+        "produce" => Topics, "Produce a record", Some(produce::form), produce::plan;
+        "cancel" => Held, "Cancel held records", None, held::cancel;
+        "move" => Held, "Move held records", Some(held::move_form), held::move_to;
+        "deliver" => Held, "Deliver held records now", None, held::deliver;
+        "pause" => Schedules, "Pause a schedule", None, schedules::change, Change::Pause;
+        "resume" => Schedules, "Resume a schedule", None, schedules::change, Change::Resume;
+        "trigger" => Schedules, "Trigger a schedule", None, schedules::change, Change::Trigger;
+        "cancel-schedule" => Schedules, "Cancel a schedule", None, schedules::change, Change::Cancel;
+        "create-topic" => Topics, "Create a topic", Some(topics::create_form), topics::create;
+        "delete-topic" => Topics, "Delete a topic", None, topics::delete;
+        "change-setting" => Topics, "Change a setting", Some(settings::form), settings::change;
+        "move-partition" => Cluster, "Move a partition", Some(topics::move_form), topics::move_partition;
+        "reset-offsets" => Groups, "Reset offsets", Some(groups::reset_form), groups::reset;
+        "delete-group" => Groups, "Delete a group", None, groups::delete;
+        "redrive" => Groups, "Redrive dead letters", None, redrive::plan;
+        "replay" => Jobs, "Start a replay", Some(jobs::replay_form), jobs::replay;
+        "replay-job" => Jobs, "Change a replay job", None, jobs::change_replay;
+        "forward-job" => Jobs, "Change a forward or pull job", None, jobs::change_forward;
+        "undo" => Held, "Undo a cancel", None, undo::plan;
+        "undo-cancels" => Held, "Undo cancels", Some(undo::form), undo::plan;
+        "retry" => Groups, "Try a record now", None, groups::retry;
+        "back-up" => Backups, "Back up now", None, jobs::back_up;
+    }
 }
 
 /// The response to one step of an action.
@@ -179,6 +120,10 @@ impl Action {
         );
         if matches!(step.as_str(), "confirm" | "edit") {
             visit.params = values;
+        }
+        // Only a confirmation names a selection.
+        if visit.params.has(reviewed::SELECTION) {
+            visit.params.set(reviewed::SELECTION, "");
         }
         let result = match (step.as_str(), self.form) {
             ("confirm", _) => self
@@ -261,10 +206,15 @@ impl Action {
                     "the topic was deleted and created again since the review; review the action again",
                 ));
             }
-            let Done { message, page } = run.await.map_err(with_unknown_result)?;
+            let Done {
+                message,
+                page,
+                undo,
+            } = run.await.map_err(with_unknown_result)?;
             Ok(Outcome {
                 message,
                 command,
+                undo,
                 page: page.unwrap_or_else(|| back(&visit)),
             })
         };
@@ -276,12 +226,7 @@ impl Action {
 /// Returns the id of the topic that the parameter `topic` names, if it exists.
 async fn topic_id(visit: &Visit) -> Option<String> {
     let topic = visit.params.required("topic").ok()?;
-    let found = visit
-        .api
-        .topics()
-        .get_topic(pb::GetTopicRequest { topic })
-        .await;
-    Some(found.ok()?.into_inner().topic?.topic_id)
+    Some(visit.topic(&topic).await.ok()?.topic_id)
 }
 
 /// Warns if a call has failed in a way that leaves its effect unknown.

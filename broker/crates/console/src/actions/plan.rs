@@ -3,7 +3,7 @@
 use futures::{FutureExt, future::BoxFuture};
 use maud::Markup;
 
-use crate::{Link, Params, Result};
+use crate::{Link, Params, Result, view::numbers::counted};
 
 /// An action that is checked, and has changed nothing yet.
 pub(super) struct Plan {
@@ -54,6 +54,8 @@ pub(super) struct Done {
     pub(super) message: String,
     /// The page that shows the result; `None` for the page from which the user came.
     pub(super) page: Option<Link>,
+    /// The action that undoes this one.
+    pub(super) undo: Option<Link>,
 }
 
 impl Done {
@@ -61,6 +63,25 @@ impl Done {
         Self {
             message: message.into(),
             page: None,
+            undo: None,
+        }
+    }
+
+    /// Returns a sentence for each kind of result that some records have had. Each begins with a space.
+    pub(super) fn counts<N: TryInto<i64> + Default + PartialEq>(
+        kinds: impl IntoIterator<Item = (&'static str, N)>,
+    ) -> String {
+        let some = kinds
+            .into_iter()
+            .filter(|(_, number)| *number != N::default());
+        some.map(|(kind, number)| [" ", kind, ": ", &counted(number, "record"), "."].concat())
+            .collect()
+    }
+
+    pub(super) fn with_undo(self, undo: Link) -> Self {
+        Self {
+            undo: Some(undo),
+            ..self
         }
     }
 

@@ -8,7 +8,10 @@ use common::headers::{
 use maud::{Markup, html};
 use proto::{admin::v1 as pb, time::millis};
 
-use super::plan::{Done, Plan};
+use super::{
+    placement,
+    plan::{Done, Plan},
+};
 use crate::{
     Error, Link, Params, Result, Visit,
     command::Command,
@@ -39,7 +42,7 @@ const SCHEDULE_FIELDS: [(&str, &str); 3] = [
 pub(super) fn form(visit: &Visit) -> Markup {
     html! {
         @if visit.params.has("left-out") { p.notice.warning { "The copy lacks these headers: " (name(&visit.params.text("left-out"))) } }
-        div.row { (form::text(visit, "topic", "Topic", "")) div.narrow { (form::text(visit, "partition", "Partition", "by key")) } }
+        div.row { (form::text(visit, "topic", "Topic", "")) div.narrow { (form::text(visit, "partition", "Partition", "automatic")) } }
         div.row { (form::text(visit, "key", "Key", "none")) div.narrow { (form::select(visit, "key-as", "Key is", &FORMS)) } }
         div.row { (form::lines(visit, "value", "Value", 7, "")) div.narrow { (form::select(visit, "value-as", "Value is", &FORMS)) } }
         (form::lines(visit, "headers", "Headers", 2, "NAME=VALUE, one on each line"))
@@ -81,6 +84,9 @@ pub(super) async fn fill_from_source(visit: &mut Visit) -> Result<()> {
         return Ok(());
     };
     let params = &mut visit.params;
+    if !is_schedule {
+        params.set("partition", "");
+    }
     if value
         .as_ref()
         .is_none_or(|value| value.len() > EDITED_BYTES_MAX)
@@ -192,6 +198,7 @@ pub(super) async fn plan(visit: &Visit) -> Result<Plan> {
         headers: typed_headers(params)?,
         dry_run: true,
     };
+    placement::follow_source(visit, &mut request).await?;
     let typed = request.headers.clone();
     let has_header = |name: &str| typed.iter().any(|header| header.key == name);
     let has_id = has_header(MESSAGE_ID);
@@ -225,21 +232,15 @@ pub(super) async fn plan(visit: &Visit) -> Result<Plan> {
             p.notice.warning { "The topic does not hold records (" code { "chronos.schedule.enable" } "). Consumers get it at once." }
         } @else { p { "Consumers get it at once." } }
     };
-    let elsewhere = other_partition_of_key(visit, partition).await;
+
     let summary = html! {
         p {
             "This writes " strong { "1 record" } " to partition " (partition) " of " (topic_link(&request.topic)) ", with "
             @if let Some(key) = &request.key { "the key " (preview(Some(key))) ", " }
             "a value of " (numbers::bytes(request.value().len())) " and " (counted(request.headers.len(), "header")) "."
         }
+        (placement::explain(visit, &request, partition).await?)
         (when)
-        @if let Some(key) = params.optional("schedule-key") {
-            p { "It replaces the held record with the schedule key " (preview(Some(&key))) ", if this partition has one." }
-            @if let Some(other) = elsewhere { p.notice.warning {
-                "Partition " (other) " has this schedule key already, and keeps it, so both records are delivered. To replace that one, edit it on its page."
-            } }
-            @if key.trim_ascii() != key { p.notice.warning { "The schedule key begins or ends with a space, which is part of it." } }
-        }
     };
     let (mut client, schedule_key) = (
         visit.api.topics(),
@@ -268,19 +269,6 @@ pub(super) async fn plan(visit: &Visit) -> Result<Plan> {
         });
     let at = at.map(|at| at.to_string()).unwrap_or_default();
     Ok(plan.pin("partition", partition.to_string()).pin("at", at))
-}
-
-/// Returns another partition that holds the schedule key of the form. A user who may not read the topic learns of none.
-async fn other_partition_of_key(visit: &Visit, partition: i32) -> Option<i32> {
-    let request = pb::GetScheduleRequest {
-        topic: visit.params.word("topic"),
-        schedule_key: visit.params.optional("schedule-key")?,
-        ..Default::default()
-    };
-    let found = visit.api.schedule().get_schedule(request).await.ok()?;
-    let held = found.into_inner().schedules.into_iter();
-    held.filter_map(|one| Some(one.message?.partition))
-        .find(|other| *other != partition)
 }
 
 fn command(

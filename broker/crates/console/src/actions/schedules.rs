@@ -7,7 +7,9 @@ use super::plan::{Done, Plan};
 use crate::{
     Link, Result, Visit,
     command::Command,
-    pages::schedules,
+    held_search::position,
+    link::positions,
+    pages::{held_record, schedules},
     view::{parts::topic_link, payload::preview},
 };
 
@@ -58,8 +60,17 @@ pub(super) async fn change(visit: &Visit, change: Change) -> Result<Plan> {
         .option("schedule-key", &schedule_key);
     let command = command.options("partition", partitions.iter().map(i32::to_string));
     let summary = html! { p { (verb) " the schedule " (preview(Some(&schedule_key))) " of " (topic_link(&topic)) "?" } p { (effect) } };
+    // The audit log hides keys. The ids tell which schedule it was.
+    let ids = positions(
+        found
+            .iter()
+            .filter_map(|one| one.message.as_ref().map(position)),
+    );
     let (mut client, list) = (
-        visit.api.schedule(),
+        visit
+            .api
+            .audited(&format!(", schedule id {ids}"))
+            .schedule(),
         Link::to("schedules").with("topic", &topic),
     );
     let plan = Plan::new(
@@ -98,10 +109,15 @@ pub(super) async fn change(visit: &Visit, change: Change) -> Result<Plan> {
                     Done::new("The schedule is cancelled.").on(list.clone()),
                 ),
             };
-            Ok(if before.is_empty() {
-                Done::new("The schedule had ended before.").on(list)
-            } else {
-                done
+            Ok(match before.first().and_then(|one| one.message.as_ref()) {
+                None => Done::new("The schedule had ended before.").on(list),
+                Some(held) if change == Change::Cancel => done.with_undo(held_record::address(
+                    "undo",
+                    &held.topic,
+                    held.partition,
+                    held.schedule_id,
+                )),
+                Some(_) => done,
             })
         },
     );

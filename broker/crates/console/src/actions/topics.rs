@@ -1,4 +1,4 @@
-//! Creates and deletes topics, changes their settings, and moves their partitions.
+//! Creates and deletes topics, and moves their partitions.
 
 use maud::{Markup, html};
 use proto::{admin::v1 as pb, time::timestamp};
@@ -73,7 +73,7 @@ pub(super) fn offsets_of(estimate: &pb::EstimateReplayResponse) -> i64 {
 }
 
 /// Returns the most records that a topic can have before a time; `None` if the user may not read the topic.
-async fn records_before(visit: &Visit, topic: &str, end: Option<i64>) -> Option<i64> {
+pub(super) async fn records_before(visit: &Visit, topic: &str, end: Option<i64>) -> Option<i64> {
     let range = pb::ReplayRange {
         end_time: end.map(timestamp),
         ..Default::default()
@@ -116,13 +116,31 @@ pub(super) async fn delete(visit: &Visit) -> Result<Plan> {
         .list_group_lags(lags)
         .await
         .map_or(0, |found| found.get_ref().lags.len());
+    let jobs = visit
+        .api
+        .replay()
+        .list_replay_jobs(pb::ListReplayJobsRequest {
+            page_size: 1_000,
+            ..Default::default()
+        })
+        .await?
+        .into_inner()
+        .jobs;
+    let jobs = jobs.iter().filter(|job| {
+        [&job.topic, &job.target_topic].contains(&&name)
+            && matches!(
+                job.state(),
+                pb::ReplayJobState::Running | pb::ReplayJobState::Paused
+            )
+    });
     let summary = html! {
         p {
             "This deletes the topic " (topic_link(&name)) " with " (bytes(topic.bytes)) ": "
-            @if let Some(records) = records { "up to " strong { (counted(records, "record")) } } @else { "all its records" }
-            ", and " strong { (counted(topic.held, "held record")) } ". That cannot be undone."
+            @if let Some(records) = records { "up to " strong { (counted(records.max(topic.held), "record")) } } @else { "all its records" }
+            ", among them " strong { (counted(topic.held, "held record")) } ". That cannot be undone."
         }
         @if readers > 0 { p { "It is read by " strong { (counted(readers, "group")) } "." } }
+        @for job in jobs { p.notice.warning { "The replay job " (job.job_id) " needs this topic, and will fail." } }
         @for group in &writers { p.notice.warning { "The dead letters of " (group_link(group)) " go to this topic. They will wait until it exists again." } }
         @if topic.unavailable_partitions > 0 { p.notice.warning { "These numbers lack " (counted(topic.unavailable_partitions, "offline partition")) "." } }
     };
@@ -136,76 +154,6 @@ pub(super) async fn delete(visit: &Visit) -> Result<Plan> {
         },
     );
     Ok(plan.destructive(true).pin("topic-id", topic.topic_id))
-}
-
-pub(super) fn setting_form(visit: &Visit) -> Markup {
-    let params = &visit.params;
-    html! {
-        p { code { (name(&params.word("name"))) } " of " (topic_link(&params.word("topic"))) }
-        (form::text(visit, "value", "Value (empty: the default)", ""))
-    }
-}
-
-pub(super) async fn change_setting(visit: &Visit) -> Result<Plan> {
-    let (params, mut client) = (&visit.params, visit.api.topics());
-    let (topic, setting, value) = (
-        params.required("topic")?,
-        params.required("name")?,
-        params.word("value"),
-    );
-    let mut request = pb::UpdateTopicConfigRequest {
-        topic: topic.clone(),
-        ..Default::default()
-    };
-    let command = Command::new("topic alter").argument(&topic);
-    let command = if value.is_empty() {
-        request.reset.push(setting.clone());
-        command.option("reset", &setting)
-    } else {
-        request.set.insert(setting.clone(), value.clone());
-        command.option("config", format!("{setting}={value}"))
-    };
-    let checked = client
-        .update_topic_config(pb::UpdateTopicConfigRequest {
-            validate_only: true,
-            ..request.clone()
-        })
-        .await?;
-    let settings = checked.into_inner().topic.unwrap_or_default().settings;
-    let before = settings
-        .iter()
-        .find(|known| known.name == setting)
-        .map(pb::Setting::value);
-    let removes =
-        (setting.starts_with("retention.") || setting == "cleanup.policy") && value != "-1";
-    let kept_from = value
-        .parse::<i64>()
-        .ok()
-        .filter(|_| setting == "retention.ms")
-        .map(|ms| visit.times.now.saturating_sub(ms).max(0));
-    let touched = if removes {
-        records_before(visit, &topic, kept_from).await
-    } else {
-        None
-    };
-    let summary = html! {
-        p {
-            "This changes " code { (setting) } " of " (topic_link(&topic))
-            @if let Some(before) = before { " from " code { (name(before)) } }
-            " to " @if value.is_empty() { "its default" } @else { code { (name(&value)) } } "."
-        }
-        @if removes {
-            p.notice.warning {
-                "This setting decides which records are removed for good"
-                @if let Some(touched) = touched { ": up to " (counted(touched, "record")) " now" } "."
-            }
-        }
-    };
-    let plan = Plan::new(summary, command, "Change the setting", async move {
-        client.update_topic_config(request).await?;
-        Ok(Done::new(format!("The setting {setting} is changed.")))
-    });
-    Ok(plan.destructive(removes))
 }
 
 pub(super) fn move_form(visit: &Visit) -> Markup {

@@ -9,10 +9,12 @@ use super::{groups, record, records};
 use crate::{
     Link, Page, Result, Section, Visit,
     browse::{self, Row, Search},
+    letters::{self, GROUP_HEADER},
     view::{
         numbers::{count, counted},
         parts::{self, card, sentence, table, tile, topic_link},
         payload::name,
+        sorted::{self, Order},
     },
     visit::ROWS,
 };
@@ -20,7 +22,6 @@ use crate::{
 /// The number of partitions whose next record is read at the same time.
 const READS_MAX: usize = 8;
 const LETTERS_MAX: usize = 10;
-const GROUP_HEADER: &str = "__dlq.errors.group";
 
 pub(super) async fn page(visit: &Visit) -> Result<Page> {
     let id = visit.params.text("group").into_owned();
@@ -34,14 +35,11 @@ pub(super) async fn page(visit: &Visit) -> Result<Page> {
     let group = found.into_inner().group.unwrap_or_default();
     let summary = group.summary.clone().unwrap_or_default();
     let is_share = summary.r#type == "share";
-    let first = visit.params.number::<usize>("page")?.unwrap_or(0);
-    let shown: Vec<_> = group
-        .offsets
-        .iter()
-        .skip(first)
-        .take(ROWS)
-        .cloned()
-        .collect();
+    let (mut shown, order) = (group.offsets.clone(), Order::new(visit, "-Lag"));
+    let next = order.cut(&mut shown, |offset, column| {
+        sort_key(&group, offset, column)
+    })?;
+    let records: Option<i64> = group.offsets.iter().map(|offset| offset.lag_records).sum();
     let reads: Vec<_> = shown
         .iter()
         .map(|offset| time_behind(visit, offset))
@@ -53,11 +51,11 @@ pub(super) async fn page(visit: &Visit) -> Result<Page> {
         .filter_map(|offset| Some(offset.share.as_ref()?.waiting_records))
         .sum();
     let is_lag_known = group.offsets.iter().all(|offset| offset.lag.is_some());
-    let next = Some(first.saturating_add(ROWS)).filter(|next| *next < group.offsets.len());
+
     let offsets = html! {
         @if shown.is_empty() { (parts::empty("The group has no offsets.", &html! { "They appear when a member has read and committed records." })) }
-        @else { (offset_table(visit, &shown, &behind, is_share)) }
-        (parts::pager(visit, &next.map(|next| next.to_string()).unwrap_or_default(), "Next page"))
+        @else { (offset_table(visit, (&group, &order), &shown, &behind, is_share)) }
+        (parts::pager(visit, &next, "Next page"))
     };
     let letters = if is_share {
         dead_letters(visit, &id, &group.dead_letter_topic).await
@@ -66,11 +64,12 @@ pub(super) async fn page(visit: &Visit) -> Result<Page> {
     };
     let body = html! {
         dl.tiles #figures data-live {
-            (tile("State", groups::state(&summary), format!("{} group, {}", summary.r#type, counted(group.members.len(), "member"))))
-            (tile("Lag", count(group.lag), if is_lag_known { "offsets" } else { "or more: a partition is offline" }))
+            (tile("State", if group.paused { parts::badge(parts::Tone::Warning, "Paused") } else { groups::state(&summary) }, format!("{} group, {}", summary.r#type, counted(group.members.len(), "member"))))
+            (tile("Lag", count(group.lag), html! { @if !is_lag_known { "or more: a partition is offline" } @else { "offsets" @if let Some(records) = records { ", " (counted(records, "record")) } } }))
             (tile("Time behind", behind.iter().flatten().max().map_or("–".into(), |ms| spoken(*ms)), "the most in the partitions below"))
             @if is_share { (tile("Waiting", count(waiting), "records, for a retry or their key")) }
         }
+        @if group.paused { p.notice.warning { "The group gets no records until " code { "chronosctl group resume" } "." } }
         (card("offsets", "Partitions", &html! {}, Ok(offsets)))
         (letters)
         (card("members", "Members", &html! {}, Ok(members(&group.members))))
@@ -84,6 +83,34 @@ pub(super) async fn page(visit: &Visit) -> Result<Page> {
         .with_parent("Groups", Link::to("groups"))
         .with_buttons(buttons)
         .live(true))
+}
+
+/// Returns the client that reads a partition.
+fn member_of(group: &pb::Group, offset: &pb::GroupOffset) -> String {
+    let has = |own: &pb::AssignedPartitions| {
+        own.topic == offset.topic && own.partitions.contains(&offset.partition)
+    };
+    let member = group
+        .members
+        .iter()
+        .find(|member| member.assignment.iter().any(has));
+    member.map_or("–".into(), |member| {
+        format!("{} {}", member.client_id, member.client_host)
+    })
+}
+
+fn sort_key(group: &pb::Group, offset: &pb::GroupOffset, column: &str) -> sorted::Key {
+    let share = offset.share.clone().unwrap_or_default();
+    match column {
+        "Partition" => sorted::number(offset.partition),
+        "Next offset" => sorted::number(offset.committed_offset),
+        "Lag" => sorted::number(offset.lag()),
+        "Member" => sorted::text(&member_of(group, offset)),
+        "Failed tries" => sorted::number(share.oldest_failed_tries),
+        "Waiting" => sorted::number(share.waiting_records),
+        "Next try" => sorted::number(millis(share.next_try_time.as_ref())),
+        _ => sorted::text(&offset.topic),
+    }
 }
 
 /// Returns the age of the record that a group reads next; `None` if there is none, or if the user may not read it.
@@ -101,6 +128,7 @@ async fn time_behind(visit: &Visit, offset: &pb::GroupOffset) -> Option<i64> {
 
 fn offset_table(
     visit: &Visit,
+    (group, order): (&pb::Group, &Order<'_>),
     offsets: &[pb::GroupOffset],
     behind: &[Option<i64>],
     is_share: bool,
@@ -113,9 +141,11 @@ fn offset_table(
             td.number { a href=(next) { (count(offset.committed_offset)) } }
             td.number { (offset.lag.map_or("–".into(), count)) }
             td.number { (behind.map_or("–".into(), spoken)) }
+            @if !is_share { td.wrap { (name(&member_of(group, offset))) } }
             @if let Some(share) = &offset.share {
                 td.number { (count(share.oldest_failed_tries)) }
-                td.number { (count(share.waiting_records)) }
+                @let records = Link::to("group-records").with("group", visit.params.bytes("group")).with("topic", &offset.topic).with_number("partition", offset.partition);
+                td.number { a href=(records) title="Show the unfinished records" { (count(share.waiting_records)) } }
                 td.nowrap {
                     @if let Some(next) = &share.next_try_time { (visit.times.show_relative(millis(Some(next)))) } @else { "–" }
                     @if !share.problem.is_empty() {
@@ -130,12 +160,14 @@ fn offset_table(
         "#Partition",
         "#Next offset",
         "#Lag",
-        "#Time behind",
+        "#Time behind!",
     ];
     if is_share {
         columns.extend(["#Failed tries", "#Waiting", "Next try"]);
+    } else {
+        columns.push("Member");
     }
-    table("Offsets of the group", &columns, &rows)
+    order.table("Offsets of the group", &columns, &rows)
 }
 
 fn members(members: &[pb::GroupMember]) -> Markup {
@@ -160,20 +192,16 @@ fn members(members: &[pb::GroupMember]) -> Markup {
 }
 
 async fn newest_letters(visit: &Visit, group: &str, topic: &str) -> Result<(Vec<Row>, Markup)> {
-    let header = Some(pb::Header {
-        key: GROUP_HEADER.into(),
-        value: Some(group.to_owned().into()),
-    });
-    let filter = pb::ReplayFilter {
-        header,
-        ..Default::default()
-    };
     let readable = records::readable(visit, topic, None).await?;
     let mut search = Search::new(readable.offsets.clone(), true);
     search.without = browse::letter_states(&visit.api, topic).await?;
-    let is_complete = search.run(&visit.api, topic, Some(filter)).await?;
+    let is_complete = search
+        .run(visit, topic, Some(letters::of_group(group)))
+        .await?;
+    let open = letters::count_open(visit, topic, &readable.offsets).await?;
     search.rows.truncate(LETTERS_MAX);
     let warnings = html! {
+        @if open > 0 { p.padded.muted { (topic_link(topic)) " has " (counted(open, "open dead letter")) " of all its groups." } }
         (readable.warnings())
         @if !is_complete { p.notice.warning { "The search has run out of time. " em { "Show all" } " searches further." } }
     };
@@ -201,7 +229,7 @@ async fn dead_letters(visit: &Visit, group: &str, topic: &str) -> Markup {
         .with("topic", topic)
         .with("header", format!("{GROUP_HEADER}={group}"));
     let buttons = html! {
-        @if let Ok((rows, _)) = &rows { (records::redrive_all(visit, topic, rows)) }
+        @if let Ok((rows, _)) = &rows { (records::redrive_all(visit, topic, group, rows)) }
         a.button.small href=(all) { "Show all" }
     };
     let next = html! { "Records that fail all their tries go to " (topic_link(topic)) "." };

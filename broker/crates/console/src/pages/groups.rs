@@ -1,6 +1,6 @@
 //! The list of groups, and the lags that lists of groups and of topics show.
 
-use std::cmp::Reverse;
+use std::{cmp::Reverse, collections::HashMap};
 
 use maud::{Markup, html};
 use proto::admin::v1 as pb;
@@ -11,8 +11,9 @@ use crate::{
         form,
         numbers::{count, counted, float, short},
         parts::{self, Tone, badge, card, group_link, sentence, table, topic_link},
+        sorted::{self, Order},
     },
-    visit::{PAGE_SIZE, ROWS},
+    visit::ROWS,
 };
 
 /// The most groups or topics that one row of a list names.
@@ -43,8 +44,16 @@ impl Lags {
         .await
     }
 
-    fn all(&self) -> impl Iterator<Item = &pb::GroupLag> {
+    fn all(&self) -> impl DoubleEndedIterator<Item = &pb::GroupLag> {
         self.0.iter().flat_map(|response| &response.lags)
+    }
+
+    /// Returns the largest lag of each topic.
+    pub(super) fn by_topic(&self) -> HashMap<&str, i64> {
+        self.all()
+            .rev()
+            .map(|lag| (lag.topic.as_str(), lag.lag))
+            .collect()
     }
 
     /// Returns the groups of a topic with their lags.
@@ -100,63 +109,112 @@ pub(super) async fn page(visit: &Visit) -> Result<Page> {
         ("consumer", "Consumer"),
         ("share", "Share (workers)"),
     ];
-    let fields = html! { (form::text(visit, "group", "Group id", "")) (form::select(visit, "type", "Type", &kinds)) };
-    let body = html! { (form::filters(visit, &[], &fields)) (card("groups", "Consumers and workers", &html! {}, list(visit).await)) };
+    let fields = html! { (form::text(visit, "group", "Name contains", "")) (form::select(visit, "type", "Type", &kinds)) };
+    let body = html! { (form::filters(visit, &["sort"], &fields)) (card("groups", "Consumers and workers", &html! {}, list(visit).await)) };
     Ok(Page::new(Section::Groups, "Groups", body).live(true))
 }
 
-async fn list(visit: &Visit) -> Result<Markup> {
-    let (params, mut groups) = (&visit.params, visit.api.groups());
-    let page = if params.has("group") {
-        let found = groups
-            .get_group(pb::GetGroupRequest {
-                group_id: params.text("group").into(),
-            })
-            .await?;
-        let groups = Vec::from_iter(found.into_inner().group.and_then(|group| group.summary));
-        pb::ListGroupsResponse {
-            groups,
-            next_page_token: String::new(),
-        }
-    } else {
-        let types = Vec::from_iter(params.has("type").then(|| params.word("type")));
-        let request = pb::ListGroupsRequest {
-            page_size: PAGE_SIZE,
-            page_token: params.text("page").into(),
-            types,
+/// The groups that the parameters `group` and `type` select, with their lags.
+pub(super) struct Groups {
+    pub(super) all: Vec<pb::GroupSummary>,
+    lags: HashMap<String, Vec<pb::GroupLag>>,
+    /// Says what the list lacks.
+    pub(super) notes: Markup,
+}
+
+impl Groups {
+    pub(super) async fn read(visit: &Visit) -> Result<Self> {
+        let mut groups = Self {
+            all: Vec::new(),
+            lags: HashMap::new(),
+            notes: html! {},
+        };
+        let mut request = pb::ListGroupsRequest {
+            page_size: sorted::LARGE_PAGE,
+            types: Vec::from_iter(visit.params.required("type")),
             ..Default::default()
         };
-        groups.list_groups(request).await?.into_inner()
-    };
-    if page.groups.is_empty() {
+        loop {
+            let mut page = visit
+                .api
+                .groups()
+                .list_groups(request.clone())
+                .await?
+                .into_inner();
+            page.groups
+                .retain(|group| sorted::contains(visit, "group", &group.group_id));
+            if !page.groups.is_empty() {
+                let group_ids = page
+                    .groups
+                    .iter()
+                    .map(|group| group.group_id.clone())
+                    .collect();
+                let lags = Lags::of(
+                    visit,
+                    pb::ListGroupLagsRequest {
+                        group_ids,
+                        ..Default::default()
+                    },
+                )
+                .await;
+                for lag in lags.all() {
+                    groups
+                        .lags
+                        .entry(lag.group_id.clone())
+                        .or_default()
+                        .push(lag.clone());
+                }
+                if groups.notes.0.is_empty() {
+                    groups.notes = lags.note();
+                }
+            }
+            groups.all.extend(page.groups);
+            request.page_token = page.next_page_token;
+            if request.page_token.is_empty() || groups.all.len() >= sorted::ROWS_MAX {
+                groups.notes =
+                    html! { (groups.notes) (sorted::lacks(&request.page_token, groups.all.len())) };
+                return Ok(groups);
+            }
+        }
+    }
+
+    fn lags(&self, group: &pb::GroupSummary) -> impl Iterator<Item = &pb::GroupLag> {
+        self.lags.get(&group.group_id).into_iter().flatten()
+    }
+
+    pub(super) fn lag(&self, group: &pb::GroupSummary) -> Option<i64> {
+        self.lags(group)
+            .map(|lag| lag.lag)
+            .reduce(i64::saturating_add)
+    }
+}
+
+async fn list(visit: &Visit) -> Result<Markup> {
+    let (mut groups, order) = (Groups::read(visit).await?, Order::new(visit, "-Lag"));
+    let mut shown = std::mem::take(&mut groups.all);
+    if shown.is_empty() {
         let next = html! { "Start a consumer with a " code { "group.id" } ", or a worker with " code { "chronosctl work" } "." };
         return Ok(parts::empty("There is no group to show.", &next));
     }
-    let group_ids = page
-        .groups
-        .iter()
-        .map(|group| group.group_id.clone())
-        .collect();
-    let lags = Lags::of(
-        visit,
-        pb::ListGroupLagsRequest {
-            group_ids,
-            ..Default::default()
-        },
-    )
-    .await;
+    let next = order.cut(&mut shown, |group, column| match column {
+        "Type" => sorted::text(&group.r#type),
+        "State" => sorted::text(&group.state),
+        "Lag" => sorted::number(groups.lag(group).unwrap_or(-1)),
+        "Topics" => sorted::text(groups.lags(group).next().map_or("", |lag| &lag.topic)),
+        _ => sorted::text(&group.group_id),
+    })?;
     let rows = html! {
-        @for group in &page.groups { tr {
-            @let own: Vec<_> = lags.all().filter(|lag| lag.group_id == group.group_id).collect();
+        @for group in &shown { tr {
             td.wrap { (group_link(&group.group_id)) }
             td { (group.r#type) }
             td { (state(group)) }
-            td.number { (own.iter().map(|lag| lag.lag).reduce(i64::saturating_add).map_or("–".into(), count)) }
-            td { (chips(&own, |lag| topic_link(&lag.topic), &Link::to("group").with("group", &group.group_id))) }
+            td.number { (groups.lag(group).map_or("–".into(), count)) }
+            td { (chips(&groups.lags(group).collect::<Vec<_>>(), |lag| topic_link(&lag.topic), &Link::to("group").with("group", &group.group_id))) }
         } }
     };
-    let columns = ["Group", "Type", "State", "#Lag", "Topics"];
-    Ok(
-        html! { (table("Table of groups", &columns, &rows)) (lags.note()) (parts::pager(visit, &page.next_page_token, "Next page")) },
-    )
+    Ok(html! {
+        (order.table("Table of groups", &["Group", "Type", "State", "#Lag", "Topics"], &rows))
+        p.card-foot.muted { "Lag counts offsets, also those that held records and cancels have taken. The page of a group counts its records." }
+        (groups.notes) (parts::pager(visit, &next, "Next page"))
+    })
 }

@@ -5,55 +5,24 @@ use std::cmp::Reverse;
 use axum::http::StatusCode;
 use maud::{Markup, html};
 use output::time::span;
-use proto::{
-    admin::v1 as pb,
-    time::{millis, timestamp},
-};
-use tokio::time::Instant;
+use proto::{admin::v1 as pb, time::timestamp};
 
-use super::held_record;
+use super::held_list::{self, nothing};
 use crate::{
     Error, Link, Page, Result, Section, Visit,
-    browse::SEARCH_TIMEOUT,
+    held_search::{filter, times_of},
     view::{
         form,
-        numbers::{bytes, count, counted},
+        numbers::{count, counted},
         parts::{self, Tone, badge, card, table},
-        payload::{name, preview},
+        payload::name,
+        search,
         timeline::{DAY, Timeline, Window},
     },
-    visit::{PAGE_SIZE, ROWS},
+    visit::ROWS,
 };
 
 const SPANS: [&str; 6] = ["1h", "6h", "24h", "7d", "30d", "365d"];
-
-/// Returns the filter that the parameters `topic`, `from`, `to`, `key` and `header` describe.
-pub(crate) fn filter(visit: &Visit) -> Result<pb::ScheduleFilter> {
-    let Visit { params, times, .. } = visit;
-    let (from, to) = (times.read(params, "from")?, times.read(params, "to")?);
-    if from.zip(to).is_some_and(|(from, to)| from >= to) {
-        return Err(Error::invalid(
-            "the end of the time range must be after its start",
-        ));
-    }
-    let header = visit.header_filter();
-    if header.as_ref().is_some_and(|header| header.value.is_none()) {
-        return Err(Error::invalid("header: write NAME=VALUE"));
-    }
-    Ok(pb::ScheduleFilter {
-        topic: params.word("topic"),
-        deliver_after: from.map(timestamp),
-        deliver_before: to.map(timestamp),
-        key: params.optional("key"),
-        header,
-        ..Default::default()
-    })
-}
-
-/// Returns the start and the end of a filter's time range.
-pub(crate) fn times_of(filter: &pb::ScheduleFilter) -> [Option<i64>; 2] {
-    [filter.deliver_after, filter.deliver_before].map(|at| at.map(|at| millis(Some(&at))))
-}
 
 fn window(visit: &Visit) -> Result<Window> {
     let Visit { params, times, .. } = visit;
@@ -124,11 +93,12 @@ pub(super) async fn page(visit: &Visit) -> Result<Page> {
         (form::text(visit, "topic", "Topic", "all topics"))
         (form::time(visit, "from", "Due from"))
         (form::time(visit, "to", "Due before"))
-        (form::text(visit, "key", "Key", ""))
-        (form::text(visit, "header", "Header", "NAME=VALUE"))
+        (form::select(visit, "set-aside", "State", &[("", "All"), ("only", "Set aside")]))
+        (search::fields(visit, "NAME=VALUE"))
     };
     let body = html! {
-        (card("timeline", "Timeline", &controls, timeline))
+        // The timeline counts all records, so it would not fit a search.
+        @if !visit.is_search() && !params.has("set-aside") { (card("timeline", "Timeline", &controls, timeline)) }
         (form::filters(visit, &["span", "start"], &fields))
         (list.unwrap_or_else(|why| card("records", "Records", &html! {}, Err(why))))
     };
@@ -142,14 +112,11 @@ pub(super) async fn page(visit: &Visit) -> Result<Page> {
         },
         body,
     );
-    let page = page
-        .with_buttons(parts::action(
-            visit,
-            "primary",
-            "Produce for later",
-            produce,
-        ))
-        .live(true);
+    let buttons = html! {
+        (parts::action(visit, "", "Undo cancels", Link::to("undo-cancels").with("topic", &topic).with("since", "-10m")))
+        (parts::action(visit, "primary", "Produce for later", produce))
+    };
+    let page = page.with_buttons(buttons).live(!visit.is_search());
     Ok(if topic.is_empty() {
         page
     } else {
@@ -292,7 +259,7 @@ pub(super) fn topic_table(visit: &Visit, topics: &[(String, i64)]) -> Markup {
 async fn list(visit: &Visit, mut filter: pb::ScheduleFilter) -> Result<Markup> {
     let without_actions =
         |title: &str, body: Markup| Ok(card("records", title, &html! {}, Ok(body)));
-    let has_search = filter.key.is_some() || filter.header.is_some();
+
     let held = match counts_by_topic(visit, &filter).await?.as_slice() {
         [] => return without_actions("Records", nothing(visit, &filter)),
         [(topic, held)] => {
@@ -301,8 +268,8 @@ async fn list(visit: &Visit, mut filter: pb::ScheduleFilter) -> Result<Markup> {
         }
         several => {
             return without_actions(
-                if has_search {
-                    "Choose a topic to search; these counts ignore the key and the header"
+                if visit.is_search() {
+                    "Choose a topic to search; these counts ignore the content"
                 } else {
                     "Choose a topic to list and change its records"
                 },
@@ -310,123 +277,5 @@ async fn list(visit: &Visit, mut filter: pb::ScheduleFilter) -> Result<Markup> {
             );
         }
     };
-    let page = search(visit, &filter, has_search).await?;
-    if page.messages.is_empty() && page.next_page_token.is_empty() {
-        return without_actions("Records", nothing(visit, &filter));
-    }
-    // A time such as `+1h` must mean the same on the next page.
-    let [from, to] = times_of(&filter).map(|ms| ms.map(|ms| ms.to_string()).unwrap_or_default());
-    let with_times = |link: Link| link.with("from", &from).with("to", &to);
-    let all = |path: &str| {
-        let link = ["key", "header"]
-            .into_iter()
-            .fold(Link::to(path), |link, name| {
-                link.with(name, visit.params.bytes(name))
-            });
-        with_times(link.with("topic", &filter.topic))
-    };
-    let paged = Visit {
-        link: with_times(visit.here()),
-        ..visit.clone()
-    };
-    let actions = html! {
-        (parts::action(visit, "small", "Deliver all now", all("deliver")))
-        (parts::action(visit, "small", "Move all", all("move")))
-        (parts::action(visit, "small danger", "Cancel all", all("cancel")))
-    };
-    let body = html! {
-        @if page.messages.is_empty() { (parts::empty("No record matches so far.", &html! { "The next page searches further." })) }
-        @else { (record_table(visit, &page.messages)) }
-        (parts::pager(&paged, &page.next_page_token, "Next page"))
-    };
-    let title = if has_search {
-        "Matching records".to_owned()
-    } else {
-        counted(held, "record")
-    };
-    Ok(card(
-        "records",
-        &format!("{title} in {}", name(&filter.topic)),
-        &actions,
-        Ok(body),
-    ))
-}
-
-/// Returns a page. The API filters one page at a time, so a search reads large ones until one has a match.
-async fn search(
-    visit: &Visit,
-    filter: &pb::ScheduleFilter,
-    has_search: bool,
-) -> Result<pb::ListScheduledMessagesResponse> {
-    let deadline = Instant::now() + SEARCH_TIMEOUT;
-    let mut request = pb::ListScheduledMessagesRequest {
-        filter: Some(filter.clone()),
-        page_size: if has_search { 1_000 } else { PAGE_SIZE },
-        page_token: visit.params.word("page"),
-        with_values: true,
-    };
-    loop {
-        let page = visit
-            .api
-            .schedule()
-            .list_scheduled_messages(request.clone())
-            .await?
-            .into_inner();
-        if page.messages.len() > ROWS && request.page_size > PAGE_SIZE {
-            request.page_size = PAGE_SIZE;
-        } else if page.messages.is_empty()
-            && !page.next_page_token.is_empty()
-            && Instant::now() < deadline
-        {
-            request.page_token = page.next_page_token;
-        } else {
-            return Ok(page);
-        }
-    }
-}
-
-fn nothing(visit: &Visit, filter: &pb::ScheduleFilter) -> Markup {
-    let all = html! { a href=(visit.here().without(&["from", "to", "key", "header", "page"])) { "Show all held records" } "." };
-    if filter.key.is_some() || filter.header.is_some() {
-        parts::empty(
-            "No record matches. Keys and headers must match as a whole.",
-            &all,
-        )
-    } else if times_of(filter) != [None; 2] || visit.params.has("page") {
-        parts::empty("No record is due in the selected time.", &all)
-    } else {
-        parts::empty(
-            "No record is held.",
-            &html! { "Produce one with the header " code { "chronos-deliver-after=10m" } ", from any Kafka client." },
-        )
-    }
-}
-
-fn record_table(visit: &Visit, records: &[pb::ScheduledMessage]) -> Markup {
-    let rows = html! {
-        @for record in records { tr {
-            td.nowrap { a href=(held_record::link(record)) { (record.partition) ":" (record.schedule_id) } }
-            td.nowrap { (due(visit, record)) @if held_record::repeats(record) { " " (badge(Tone::Plain, "repeats")) } }
-            td.cut.key { (preview(record.key.as_deref())) }
-            td.cut { @if record.value.is_some() || record.value_bytes == 0 { (preview(record.value.as_deref())) } @else { "…" } }
-            td.number { (bytes(record.value_bytes)) }
-        } }
-    };
-    table(
-        "Table of held records",
-        &["Schedule id", "Due", "Key", "Value", "#Size"],
-        &rows,
-    )
-}
-
-pub(super) fn due(visit: &Visit, record: &pb::ScheduledMessage) -> Markup {
-    if !record.set_aside_reason.is_empty() {
-        return html! { span title=(record.set_aside_reason) { (badge(Tone::Bad, "set aside")) } };
-    }
-    if held_record::is_paused(record) {
-        return badge(Tone::Warning, "paused");
-    }
-    visit
-        .times
-        .show_relative(millis(record.deliver_time.as_ref()))
+    held_list::list(visit, &filter, held).await
 }

@@ -11,7 +11,7 @@ use tonic_types::StatusExt;
 
 use super::{record, schedules};
 use crate::{
-    Link, Page, Result, Section, Visit,
+    Link, Page, Result, Section, Visit, held_search,
     view::{
         parts::{self, Tone, badge, card, sentence},
         payload::{self, preview},
@@ -68,13 +68,7 @@ fn place(visit: &Visit) -> Result<(String, i32, i64)> {
 /// Returns the record that the parameters `topic`, `partition` and `id` name, or why it is not held.
 pub(crate) async fn find(visit: &Visit) -> Result<Result<pb::ScheduledMessage, Status>> {
     let (topic, partition, id) = place(visit)?;
-    let name = format!("topics/{topic}/partitions/{partition}/scheduledMessages/{id}");
-    let found = visit
-        .api
-        .schedule()
-        .get_scheduled_message(pb::GetScheduledMessageRequest { name })
-        .await;
-    Ok(found.map(|found| found.into_inner().message.unwrap_or_default()))
+    Ok(held_search::get(visit, &topic, (partition, id)).await)
 }
 
 pub(super) async fn page(visit: &Visit) -> Result<Page> {
@@ -82,12 +76,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Page> {
     let to = |path| address(path, &topic, partition, id);
     let (state, content, buttons) = match find(visit).await? {
         Ok(held) => {
-            let content = payload::record(
-                held.key.as_deref(),
-                held.value.as_deref(),
-                &held.headers,
-                &to("download"),
-            );
+            let content = payload::record(visit, held.clone(), &to("download")).await;
             let buttons = html! {
                 (parts::action(visit, "", "Deliver now", to("deliver")))
                 (parts::action(visit, "", "Move", to("move")))
@@ -95,7 +84,10 @@ pub(super) async fn page(visit: &Visit) -> Result<Page> {
             };
             (history(visit, &held), content, buttons)
         }
-        Err(status) => (ending(&topic, partition, status)?, html! {}, html! {}),
+        Err(status) => {
+            let undo = html! { @if status.code() == Code::NotFound { (parts::action(visit, "", "Undo the cancel", to("undo"))) } };
+            (ending(&topic, partition, status)?, html! {}, undo)
+        }
     };
     let body = html! { (card("state", "History", &html! {}, Ok(state))) (content) };
     let page = Page::new(

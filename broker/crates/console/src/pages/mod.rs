@@ -1,14 +1,18 @@
-//! The pages that only read. Each asks the API for one page of rows, never for all.
+//! The pages that only read.
 
+mod attention;
+mod backups;
 mod cluster;
 mod group;
+mod group_records;
 mod groups;
-pub(crate) mod held;
+mod held;
+mod held_list;
 pub(crate) mod held_record;
 mod jobs;
 mod overview;
 pub(crate) mod record;
-mod records;
+pub(crate) mod records;
 pub(crate) mod schedules;
 mod topic;
 mod topics;
@@ -30,6 +34,8 @@ pub(crate) async fn render(visit: &Visit) -> Result<Page> {
         "record" => record::page(visit).boxed(),
         "groups" => groups::page(visit).boxed(),
         "group" => group::page(visit).boxed(),
+        "group-records" => group_records::page(visit).boxed(),
+        "backups" => backups::page(visit).boxed(),
         "jobs" => jobs::page(visit).boxed(),
         "cluster" => cluster::page(visit).boxed(),
         _ => return Err(Error::not_found("the console has no such page")),

@@ -4,7 +4,7 @@ use maud::{Markup, html};
 use output::time::spoken;
 use proto::{admin::v1 as pb, time::duration_ms};
 
-use super::cluster;
+use super::{attention, cluster};
 use crate::{
     Link, Page, Result, Section, Visit,
     view::{
@@ -20,7 +20,8 @@ const PROBLEMS_MAX: usize = 20;
 pub(super) async fn page(visit: &Visit) -> Result<Page> {
     let Visit { api, times, .. } = visit;
     let window = Window::new(times.now, HOUR, times);
-    let (health, nodes, stats): (Result<_>, Result<_>, Result<_>) = futures::join!(
+    let (attention, health, nodes, stats): (_, Result<_>, Result<_>, Result<_>) = futures::join!(
+        Box::pin(attention::cards(visit)),
         async {
             Ok(api
                 .cluster()
@@ -37,6 +38,16 @@ pub(super) async fn page(visit: &Visit) -> Result<Page> {
                 .into_inner())
         },
     );
+    if health
+        .as_ref()
+        .is_err_and(|why| why.status == axum::http::StatusCode::FORBIDDEN)
+    {
+        let body = html! {
+            p.notice { "Health and rates need the permission Describe on the cluster. Begin with " a href=(Link::to("topics")) { "your topics" } " or their " a href=(Link::to("held")) { "held records" } "." }
+            (attention)
+        };
+        return Ok(Page::new(Section::Overview, "Overview", body).live(true));
+    }
     let list = Link::to("held").with("span", "1h");
     let open = html! { a.button.small href=(list) { "Open the timeline" } };
     let timeline = stats.as_ref().map_err(Clone::clone);
@@ -56,6 +67,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Page> {
             @if let Ok(stats) = &stats { (held_tiles(stats)) }
             @if let Ok(nodes) = &nodes { (rate_tiles(nodes)) }
         }
+        (attention)
         (card("timeline", "Due in the next hour", &open, timeline))
         (card("nodes", "Nodes", &html! {}, nodes.map(|nodes| cluster::node_table(&nodes))))
     };
@@ -87,7 +99,7 @@ fn problems(health: &pb::GetHealthResponse) -> Markup {
                 ul {
                     @for problem in health.problems.iter().take(PROBLEMS_MAX) {
                         li {
-                            code { (problem.reason) } " "
+                            a href=(attention::page_of(problem)) { code { (problem.reason) } } " "
                             @if let Some(node) = problem.node_id { "Node " (node) ": " }
                             @if !problem.subject.is_empty() { (name(&problem.subject)) ": " }
                             (sentence(&problem.message))

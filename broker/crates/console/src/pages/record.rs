@@ -69,7 +69,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Page> {
                 @if let Some(reason) = &letter.reason { p { (sentence(reason)) } }
             }
         }
-        (payload::record(record.key.as_deref(), record.value.as_deref(), &record.headers, &to("download")))
+        (payload::record(visit, record.clone(), &to("download")).await)
     };
     let redrive = Link::to("redrive")
         .with("topic", &topic)
@@ -110,14 +110,18 @@ pub(crate) async fn download(visit: &Visit) -> Result<Response> {
     } else {
         ("bin", value.unwrap_or_default())
     };
-    // With this type and disposition, no browser shows the bytes as a page.
-    let file = format!("attachment; filename=\"record-{number}.{extension}\"");
-    Ok((
+    Ok(attachment(&format!("record-{number}.{extension}"), bytes))
+}
+
+/// Returns a file that no browser shows as a page.
+pub(crate) fn attachment(name: &str, bytes: bytes::Bytes) -> Response {
+    let file = format!("attachment; filename=\"{name}\"");
+    (
         [
             (CONTENT_TYPE, "application/octet-stream".to_owned()),
             (CONTENT_DISPOSITION, file),
         ],
         bytes,
     )
-        .into_response())
+        .into_response()
 }

@@ -14,10 +14,11 @@ use crate::{
     browse::{self, Row, Search},
     link::positions,
     view::{
-        form,
+        choice, form,
         numbers::{bytes, counted},
         parts::{self, card, group_link, table},
-        payload::{name, preview},
+        payload::{name, not_decoded, preview},
+        search::{self, Step},
     },
 };
 
@@ -39,11 +40,13 @@ pub(super) async fn tab(visit: &Visit, topic: &str) -> Markup {
         (form::text(visit, "partition", "Partition", "all"))
         (form::time(visit, "time", "From time"))
         (form::text(visit, "offset", "From offset", ""))
-        (form::text(visit, "key", "Key", ""))
-        (form::text(visit, "header", "Header", "NAME or NAME=VALUE"))
+        (search::fields(visit, "NAME or NAME=VALUE"))
     };
     let (actions, list) = match list(visit, topic, is_forward).await {
-        Ok((rows, list)) => (redrive_all(visit, topic, &rows), Ok(list)),
+        Ok((rows, list)) => (
+            html! { @if !rows.is_empty() { (search::export(visit, "stored")) } (redrive_all(visit, topic, "", &rows)) },
+            Ok(list),
+        ),
         Err(why) => (html! {}, Err(why)),
     };
     let title = if is_forward {
@@ -55,14 +58,24 @@ pub(super) async fn tab(visit: &Visit, topic: &str) -> Markup {
 }
 
 /// The part of a topic that can be read now.
-pub(super) struct Readable {
-    pub(super) offsets: BTreeMap<i32, Range<i64>>,
+pub(crate) struct Readable {
+    pub(crate) offsets: BTreeMap<i32, Range<i64>>,
     offline: BTreeSet<i32>,
     /// The number of partitions with records behind an open transaction.
-    undecided: usize,
+    pub(crate) undecided: usize,
 }
 
 impl Readable {
+    /// Returns the offsets that have records. Fails if a partition is offline.
+    pub(crate) fn all_online(mut self) -> Result<BTreeMap<i32, Range<i64>>> {
+        self.offsets.retain(|_, range| !range.is_empty());
+        self.offline.first().map_or(Ok(self.offsets), |index| {
+            Err(Error::invalid(format!(
+                "partition {index} is offline; try again when it has a leader"
+            )))
+        })
+    }
+
     /// Says which records a list lacks.
     pub(super) fn warnings(&self) -> Markup {
         html! {
@@ -76,7 +89,7 @@ impl Readable {
     }
 }
 
-pub(super) async fn readable(visit: &Visit, topic: &str, only: Option<i32>) -> Result<Readable> {
+pub(crate) async fn readable(visit: &Visit, topic: &str, only: Option<i32>) -> Result<Readable> {
     let (topic, mut topics) = (topic.to_owned(), visit.api.topics());
     let all = if let Some(partition) = only {
         let found = topics
@@ -117,8 +130,13 @@ async fn beginning(
 ) -> Result<Option<BTreeMap<i32, i64>>> {
     let partitions: Vec<_> = offsets.keys().copied().collect();
     let params = &visit.params;
-    if params.has("page") {
-        return Ok(Some(params.positions("page")?.into_iter().collect()));
+    if params.has(search::start(visit)) {
+        return Ok(Some(
+            params
+                .positions(search::start(visit))?
+                .into_iter()
+                .collect(),
+        ));
     }
     match (
         visit.times.read(params, "time")?,
@@ -159,9 +177,15 @@ async fn beginning(
     }
 }
 
-async fn list(visit: &Visit, topic: &str, is_forward: bool) -> Result<(Vec<Row>, Markup)> {
+/// Returns the offsets that the parameters select, and the number of all offsets of their partitions.
+pub(crate) async fn selected(
+    visit: &Visit,
+    topic: &str,
+    is_forward: bool,
+) -> Result<(Readable, i64)> {
     let mut readable = readable(visit, topic, visit.params.number("partition")?).await?;
     let mut offsets = std::mem::take(&mut readable.offsets);
+    let all = offsets.values().map(|range| range.end - range.start).sum();
     if let Some(beginning) = beginning(visit, topic, &offsets).await? {
         let earlier = beginning.iter().filter(|(_, at)| **at == LACKING);
         readable
@@ -179,8 +203,41 @@ async fn list(visit: &Visit, topic: &str, is_forward: bool) -> Result<(Vec<Row>,
             true
         });
     }
-    let mut search = Search::new(offsets, !is_forward);
-    let is_complete = search.run(&visit.api, topic, visit.replay_filter()).await?;
+    Ok((
+        Readable {
+            offsets,
+            ..readable
+        },
+        all,
+    ))
+}
+
+async fn list(visit: &Visit, topic: &str, is_forward: bool) -> Result<(Vec<Row>, Markup)> {
+    visit.matcher()?;
+    let (readable, all) = selected(visit, topic, is_forward).await?;
+    let mut search = Search::new(readable.offsets.clone(), !is_forward);
+    for (partition, offset) in visit.rows("found")? {
+        if let Some(record) = browse::first_record(
+            &visit.api,
+            topic,
+            partition,
+            offset..offset.saturating_add(1),
+        )
+        .await?
+        {
+            search.rows.push(Row::decoded(visit, record).await);
+        }
+    }
+    search.run(visit, topic, visit.replay_filter()).await?;
+    if visit.params.has("found") {
+        search.rows.sort_by_key(|row| {
+            if is_forward {
+                row.time
+            } else {
+                row.time.saturating_neg()
+            }
+        });
+    }
     if search.rows.iter().any(|row| row.dead_letter.is_some())
         && let Ok(states) = browse::letter_states(&visit.api, topic).await
     {
@@ -188,24 +245,13 @@ async fn list(visit: &Visit, topic: &str, is_forward: bool) -> Result<(Vec<Row>,
             row.is_redriven = states.is_redriven(row.partition, row.offset);
         }
     }
-    let (state, advice) = match visit.replay_filter() {
-        _ if !is_complete => (
-            "No record was found so far.",
-            "Search further, or begin at another time.",
-        ),
-        Some(_) => (
-            "No record matches.",
-            "Keys and headers must match as a whole.",
-        ),
-        None => (
+    let (state, advice) = if visit.is_search() {
+        ("No record matches.", search::ADVICE)
+    } else {
+        (
             "There is no record here.",
             "Produce one. Held records appear when they are due.",
-        ),
-    };
-    let next = match is_forward {
-        _ if !is_complete => "Search further",
-        true => "Newer records",
-        false => "Older records",
+        )
     };
     let mut rest = search.rest();
     if !rest.is_empty() {
@@ -216,45 +262,59 @@ async fn list(visit: &Visit, topic: &str, is_forward: bool) -> Result<(Vec<Row>,
                 .map(|partition| (*partition, LACKING)),
         );
     }
+    let step = Step {
+        visit,
+        found: search
+            .rows
+            .iter()
+            .map(|row| (row.partition, row.offset))
+            .collect(),
+        next: (!rest.is_empty()).then(|| positions(rest)),
+        percent: Some(100 - 100 * search.unread() / all.max(1)),
+        problem: search.problem,
+    };
     let list = html! {
         (readable.warnings())
-        @if !is_complete && !search.rows.is_empty() { p.notice.warning { "The search has run out of time. It may find records that belong before these." } }
-        @if search.rows.is_empty() { (parts::empty(state, &html! { (advice) })) } @else { (record_table(visit, topic, &search.rows)) }
-        (parts::pager(visit, &positions(rest), next))
+        (step.state())
+        (not_decoded(search.rows.iter().find_map(|row| row.undecoded.as_ref())))
+        @if !search.rows.is_empty() { (record_table(visit, topic, &search.rows)) } @else if step.is_final() { (parts::empty(state, &html! { (advice) })) }
+        (step.pager(if is_forward { "Newer records" } else { "Older records" }))
     };
     Ok((search.rows, list))
 }
 
-fn redrive<'a>(topic: &str, rows: impl IntoIterator<Item = &'a Row>) -> Link {
-    let letters = rows.into_iter().map(|row| (row.partition, row.offset));
+fn redrive(topic: &str, row: &Row) -> Link {
     Link::to("redrive")
         .with("topic", topic)
-        .with("positions", positions(letters))
+        .with("positions", positions([(row.partition, row.offset)]))
 }
 
-/// Returns a link that redrives the open dead letters among some records.
-pub(super) fn redrive_all(visit: &Visit, topic: &str, rows: &[Row]) -> Markup {
-    let letters: Vec<_> = rows
-        .iter()
-        .filter(|row| row.dead_letter.is_some() && !row.is_redriven)
-        .collect();
-    let title = format!("Redrive these {}", letters.len());
-    html! { @if letters.len() > 1 { (parts::action(visit, "small", &title, redrive(topic, letters))) } }
+/// Returns a link that redrives all open dead letters of a group, or of the topic if that is empty. It would not fit a list that has only some.
+pub(super) fn redrive_all(visit: &Visit, topic: &str, group: &str, rows: &[Row]) -> Markup {
+    let is_narrowed = visit.is_search()
+        || ["partition", "time", "offset"]
+            .iter()
+            .any(|name| visit.params.has(name));
+    let link = Link::to("redrive")
+        .with("topic", topic)
+        .with("group", group)
+        .with("all", "open");
+    html! { @if !is_narrowed && rows.iter().any(|row| row.dead_letter.is_some()) { (parts::action(visit, "small", "Redrive all", link)) } }
 }
 
-/// Returns a table of records. If all are dead letters, it has their reasons instead of their values.
+/// Returns a table of records. If all are dead letters, it has their sources and reasons, too.
 pub(super) fn record_table(visit: &Visit, topic: &str, records: &[Row]) -> Markup {
     let are_letters = records.iter().all(|row| row.dead_letter.is_some());
     let rows = html! {
         @for row in records { tr {
-            td.nowrap { a href=(record::address("record", topic, row.partition, row.offset)) { (row.partition) ":" (row.offset) } }
+            td.nowrap { @if are_letters && !row.is_redriven { (choice::checkbox(visit, (row.partition, row.offset))) } a href=(record::address("record", topic, row.partition, row.offset)) { (row.partition) ":" (row.offset) } }
             td.nowrap { (visit.times.show(row.time)) }
             @if let Some(letter) = row.dead_letter.as_ref().filter(|_| are_letters) {
-                td.cut.key { (group_link(&letter.group)) }
-                td.cut.key { (record::source_of(letter)) }
+                td.cut.key { (group_link(&letter.group)) div { (record::source_of(letter)) } }
+                td.cut.half { (preview(row.key.as_deref())) br; (preview(row.value.as_deref())) }
                 td.number { (letter.tries.unwrap_or(0)) }
-                td.cut { (name(letter.reason.as_deref().unwrap_or_default())) }
-                td.number { @if row.is_redriven { span.muted { "Redriven" } } @else { (parts::action(visit, "small", "Redrive", redrive(topic, [row]))) } }
+                td.cut.half { (name(letter.reason.as_deref().unwrap_or_default())) }
+                td.number { @if row.is_redriven { span.muted { "Redriven" } } @else { (parts::action(visit, "small", "Redrive", redrive(topic, row))) } }
             } @else {
                 td.cut.key { (preview(row.key.as_deref())) }
                 td.cut { (preview(row.value.as_deref())) }
@@ -263,12 +323,20 @@ pub(super) fn record_table(visit: &Visit, topic: &str, records: &[Row]) -> Marku
         } }
     };
     if are_letters {
-        table(
-            "Table of dead letters",
-            &[
-                "Offset", "Time", "Group", "Source", "#Tries", "Reason", "#Actions",
-            ],
-            &rows,
+        let columns = [
+            "Offset",
+            "Time",
+            "Group and source",
+            "Key and value",
+            "#Tries",
+            "Reason",
+            "#Actions",
+        ];
+        choice::form(
+            visit,
+            topic,
+            &table("Table of dead letters", &columns, &rows),
+            &[("redrive", "Redrive chosen")],
         )
     } else {
         table(

@@ -1,26 +1,34 @@
 //! The recurring schedules of a topic, and one schedule with its next times.
 
+use futures::{StreamExt, TryStreamExt, stream};
 use maud::{Markup, html};
 use output::time::spoken;
 use proto::{
     admin::v1 as pb,
     time::{duration_ms, millis},
 };
+use tokio::time::Instant;
 
-use super::{held, held_record};
+use super::{held, held_list, held_record};
 use crate::{
     Error, Link, Page, Result, Section, Visit,
+    browse::SEARCH_TIMEOUT,
     view::{
         form,
         numbers::count,
-        parts::{self, Tone, badge, card, sentence, table, tile},
+        parts::{self, Tone, badge, card, sentence, tile},
         payload::{self, name, preview},
+        sorted::{self, Order},
     },
     visit::PAGE_SIZE,
 };
 
 /// The number of next times that a page shows.
 pub(crate) const NEXT_TIMES: i32 = 5;
+
+/// The most topics that are checked for schedules, and those at the same time.
+const TOPICS_MAX: usize = 100;
+const CHECKS_AT_ONCE: usize = 8;
 
 /// Returns the address of a page or an action for a schedule.
 pub(crate) fn address(path: &str, topic: &str, key: &[u8]) -> Link {
@@ -59,16 +67,93 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
         Ok((title, list)) => (title, Ok(list)),
         Err(why) => ("Schedules".to_owned(), Err(why)),
     };
-    let fields = html! { (form::text(visit, "topic", "Topic", "")) (form::text(visit, "schedule-key", "Schedule key", "")) };
-    let body =
-        html! { (form::filters(visit, &[], &fields)) (card("schedules", &title, &html! {}, list)) };
+    let fields = html! { (form::text(visit, "topic", "Topic", "")) (form::text(visit, "name", "Key contains", "")) (form::text(visit, "schedule-key", "Whole key", "")) };
+    let body = html! { (form::filters(visit, &["sort"], &fields)) (card("schedules", &title, &html! {}, list)) };
     let new = Link::to("produce")
         .with("topic", &topic)
         .with("repeat", "0 9 * * MON-FRI")
         .with("zone", visit.times.zone_name());
     Ok(Page::new(Section::Schedules, "Schedules", body)
         .with_buttons(parts::action(visit, "primary", "New schedule", new))
-        .live(true))
+        .live(!topic.is_empty() && !reads_all(visit)))
+}
+
+fn reads_all(visit: &Visit) -> bool {
+    visit.params.has("sort") || visit.params.has("name")
+}
+
+/// Keeps a topic unless it is known to have no schedule that the user may see.
+async fn if_it_has_schedules(visit: &Visit, topic: (String, i64)) -> Result<Option<(String, i64)>> {
+    let filter = pb::ScheduleFilter {
+        topic: topic.0.clone(),
+        recurring: true,
+        ..Default::default()
+    };
+    match visit
+        .api
+        .schedule()
+        .list_schedules(pb::ListSchedulesRequest {
+            filter: Some(filter),
+            page_size: 1,
+            ..Default::default()
+        })
+        .await
+    {
+        Ok(page) => Ok((*page.get_ref() != pb::ListSchedulesResponse::default()).then_some(topic)),
+        Err(status) if status.code() == tonic::Code::Unauthenticated => Err(status.into()),
+        Err(status) => Ok((status.code() != tonic::Code::PermissionDenied).then_some(topic)),
+    }
+}
+
+/// Returns a page of the schedules whose keys contain the parameter `name`, and a warning if not all were read.
+async fn sorted_page(
+    visit: &Visit,
+    filter: pb::ScheduleFilter,
+    order: &Order<'_>,
+) -> Result<(pb::ListSchedulesResponse, Markup)> {
+    let mut request = pb::ListSchedulesRequest {
+        filter: Some(filter),
+        page_size: sorted::LARGE_PAGE,
+        ..Default::default()
+    };
+    let (mut schedules, mut read, began) = (Vec::new(), 0, Instant::now());
+    loop {
+        let page = visit
+            .api
+            .schedule()
+            .list_schedules(request.clone())
+            .await?
+            .into_inner();
+        read += page.schedules.len();
+        schedules.extend(page.schedules.into_iter().filter(|one| {
+            sorted::contains(visit, "name", &String::from_utf8_lossy(&one.schedule_key))
+        }));
+        request.page_token = page.next_page_token;
+        if request.page_token.is_empty()
+            || schedules.len() >= sorted::ROWS_MAX
+            || began.elapsed() > SEARCH_TIMEOUT
+        {
+            break;
+        }
+    }
+    let next_page_token = order.cut(&mut schedules, |one, column| match column {
+        "Rule" => sorted::text(one.recurrence.as_ref().map_or("", |times| &times.rule)),
+        "State" => sorted::number(2 * i32::from(one.problem.is_empty()) + i32::from(!one.paused)),
+        "Next" => sorted::number(millis(
+            one.message
+                .as_ref()
+                .and_then(|held| held.deliver_time.as_ref()),
+        )),
+        "Delivered" => sorted::number(one.delivered),
+        _ => sorted::text(&String::from_utf8_lossy(&one.schedule_key)),
+    })?;
+    Ok((
+        pb::ListSchedulesResponse {
+            schedules,
+            next_page_token,
+        },
+        sorted::lacks(&request.page_token, read),
+    ))
 }
 
 async fn list_or_topics(visit: &Visit, topic: &str) -> Result<(String, Markup)> {
@@ -80,18 +165,33 @@ async fn list_or_topics(visit: &Visit, topic: &str) -> Result<(String, Markup)> 
     let next = html! { "Produce a record with the headers " code { "chronos-repeat=@daily" } " and " code { "chronos-schedule-key" } "." };
     let nothing = parts::empty("There is no schedule.", &next);
     if topic.is_empty() {
-        match held::counts_by_topic(visit, &filter).await?.as_slice() {
-            [] => return Ok(("Schedules".into(), nothing)),
-            [(only, _)] => filter.topic.clone_from(only),
-            several => {
-                return Ok((
-                    "Choose a topic to list its schedules".into(),
-                    held::topic_table(visit, several),
-                ));
+        let mut topics = held::counts_by_topic(visit, &filter).await?;
+        let unchecked = topics.split_off(TOPICS_MAX.min(topics.len())).len();
+        let checks: Vec<_> = topics
+            .into_iter()
+            .map(|topic| if_it_has_schedules(visit, topic))
+            .collect();
+        let topics: Vec<_> = stream::iter(checks)
+            .buffered(CHECKS_AT_ONCE)
+            .try_collect()
+            .await?;
+        match (
+            topics.into_iter().flatten().collect::<Vec<_>>().as_slice(),
+            unchecked,
+        ) {
+            ([], 0) => return Ok(("Schedules".into(), nothing)),
+            ([(only, _)], 0) => filter.topic.clone_from(only),
+            (several, _) => {
+                let list = html! {
+                    (held::topic_table(visit, several))
+                    @if unchecked > 0 { p.padded.muted { (count(unchecked)) " more with fewer held records may have schedules. Enter a name above." } }
+                };
+                return Ok(("Choose a topic to list its schedules".into(), list));
             }
         }
     }
     let title = format!("Schedules in {}", name(&filter.topic));
+    let (order, mut lacks) = (Order::new(visit, "Schedule key"), html! {});
     let page = if visit.params.has("schedule-key") {
         let mut visit = visit.clone();
         visit.params.set("topic", &filter.topic);
@@ -99,6 +199,10 @@ async fn list_or_topics(visit: &Visit, topic: &str) -> Result<(String, Markup)> 
             schedules: find(&visit).await?,
             next_page_token: String::new(),
         }
+    } else if reads_all(visit) {
+        let page;
+        (page, lacks) = sorted_page(visit, filter, &order).await?;
+        page
     } else {
         let request = pb::ListSchedulesRequest {
             filter: Some(filter),
@@ -118,13 +222,14 @@ async fn list_or_topics(visit: &Visit, topic: &str) -> Result<(String, Markup)> 
             td.cut.half { a href=(address("schedule", &held.topic, &schedule.schedule_key)) { (preview(Some(&schedule.schedule_key))) } }
             td.cut.half { (preview(Some(times.rule.as_bytes()))) " " span.muted { (name(&times.zone)) } }
             td { (state(schedule)) }
-            td.nowrap { @if schedule.paused { "–" } @else { (held::due(visit, held)) } }
+            td.nowrap { @if schedule.paused { "–" } @else { (held_list::due(visit, held)) } }
             td.number { (count(schedule.delivered)) }
         } } }
     };
     let list = html! {
-        @if page.schedules.is_empty() && page.next_page_token.is_empty() { (nothing) }
-        @else { (table("Table of schedules", &["Schedule key", "Rule", "State", "Next", "#Delivered"], &rows)) }
+        (lacks)
+        @if page.schedules.is_empty() && page.next_page_token.is_empty() && !reads_all(visit) { (nothing) }
+        @else { (order.table("Table of schedules", &["Schedule key", "Rule", "State", "Next", "#Delivered"], &rows)) }
         (parts::pager(visit, &page.next_page_token, "Next page"))
     };
     Ok((title, list))
@@ -174,7 +279,17 @@ pub(super) async fn one(visit: &Visit) -> Result<Page> {
         address(path, &held.topic, &schedule.schedule_key).with_number("partition", held.partition)
     };
     let download = held_record::address("download", &held.topic, held.partition, held.schedule_id);
-    let occurrence = html! { a.button.small href=(held_record::link(&held)) { "Held occurrence" } };
+    let header = [
+        common::headers::OCCURRENCE_OF.as_bytes(),
+        b"=",
+        &schedule.schedule_key,
+    ]
+    .concat();
+    let past = Link::to("topic")
+        .with("topic", &held.topic)
+        .with_number("partition", held.partition)
+        .with("header", header);
+    let occurrence = html! { a.button.small href=(past) { "Past runs" } a.button.small href=(held_record::link(&held)) { "Held occurrence" } };
     let title = if schedule.paused {
         "Next times after a resume"
     } else {
@@ -192,7 +307,7 @@ pub(super) async fn one(visit: &Visit) -> Result<Page> {
         @if !schedule.problem.is_empty() { p.notice.bad { (sentence(&schedule.problem)) } }
         (tiles(visit, &schedule))
         (card("times", title, &occurrence, Ok(next_times(visit, &schedule.next_times))))
-        (payload::record(held.key.as_deref(), held.value.as_deref(), &held.headers, &download))
+        (payload::record(visit, held.clone(), &download).await)
     };
     let buttons = html! {
         @if schedule.recurrence.is_some() {

@@ -9,7 +9,6 @@ use crate::{
     view::{
         numbers::{bytes, bytes_per_second, count, counted, per_second},
         parts::{self, Tone, badge, card, sentence, table, tile},
-        payload::name,
     },
     visit::PAGE_SIZE,
 };
@@ -23,14 +22,7 @@ const TABS: [(&str, &str); 4] = [
 
 pub(super) async fn page(visit: &Visit) -> Result<Page> {
     let (name, mut topics) = (visit.params.required("topic")?, visit.api.topics());
-    let topic = topics
-        .get_topic(pb::GetTopicRequest {
-            topic: name.clone(),
-        })
-        .await?
-        .into_inner()
-        .topic
-        .unwrap_or_default();
+    let topic = visit.topic(&name).await?;
     // Only lists have rates. The topic is the first one that begins with its name.
     let request = pb::ListTopicsRequest {
         page_size: 1,
@@ -89,7 +81,8 @@ pub(super) async fn page(visit: &Visit) -> Result<Page> {
         (parts::action(visit, "danger", "Delete", to("delete-topic")))
     } };
     // A list of records stands still, unless the user follows the topic.
-    let is_live = !tab.is_empty() || visit.params.word("order") == "live";
+    let is_live =
+        !tab.is_empty() || visit.params.word("order") == "live" && !visit.params.has("resume");
     Ok(Page::new(Section::Topics, &name, body)
         .with_parent("Topics", Link::to("topics"))
         .with_buttons(buttons)
@@ -150,7 +143,7 @@ fn settings(visit: &Visit, topic: &pb::Topic) -> Markup {
         @for setting in settings { tr {
             @let link = Link::to("change-setting").with("topic", &topic.name).with("name", &setting.name).with("value", setting.value());
             td.wrap { code { (setting.name) } div.muted.documentation { (setting.documentation) } }
-            td.wrap { code { (name(setting.value())) } @if is_own(setting) { " " (badge(Tone::Good, "set")) } }
+            td.wrap { (parts::setting_value(&setting.name, setting.value())) @if is_own(setting) { " " (badge(Tone::Good, "set")) } }
             td.number { (parts::action(visit, "small", "Change", link)) }
         } }
     };

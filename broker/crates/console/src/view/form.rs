@@ -37,7 +37,7 @@ pub(crate) fn select(visit: &Visit, name: &str, label: &str, options: &[(&str, &
 /// Returns a form that loads this page with other parameters. Those in `kept` stay.
 pub(crate) fn filters(visit: &Visit, kept: &[&str], fields: &Markup) -> Markup {
     html! {
-        form.filters role="search" action={ "/ui/" (visit.link.path()) } {
+        form.filters role="search" action=(crate::Link::to(visit.link.path())) {
             @for name in kept.iter().filter(|name| visit.params.has(name)) {
                 input type="hidden" name=(name) value=(visit.params.text(name));
             }

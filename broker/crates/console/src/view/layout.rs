@@ -19,11 +19,12 @@ pub(crate) enum Section {
     Topics,
     Groups,
     Jobs,
+    Backups,
     Cluster,
 }
 
 /// Each section with its path, its name, and the outline of its icon.
-const NAVIGATION: [(Section, &str, &str, &str); 7] = [
+const NAVIGATION: [(Section, &str, &str, &str); 8] = [
     (
         Section::Overview,
         "",
@@ -55,6 +56,12 @@ const NAVIGATION: [(Section, &str, &str, &str); 7] = [
         "M8 9a2.5 2.5 0 1 0-.01 0M3 16c0-5 10-5 10 0M13 4.5c2.5 .5 2.5 4 0 4.5M15 12.5c1.5 .7 2 2 2 3.5",
     ),
     (Section::Jobs, "jobs", "Jobs", "M3 7h13l-3-3M17 13H4l3 3"),
+    (
+        Section::Backups,
+        "backups",
+        "Backups",
+        "M3 4h14v4H3zM4.5 8v8h11V8M8 11.5h4",
+    ),
     (
         Section::Cluster,
         "cluster",
@@ -135,7 +142,7 @@ fn document(visit: &Visit, title: &str, body: &Markup) -> Html<String> {
 }
 
 fn brand() -> Markup {
-    html! { a.brand href="/ui/" { img src=(assets::address("icon.svg")) alt="" width="26" height="26"; "ChronosDB" } }
+    html! { a.brand href="./" { img src=(assets::address("icon.svg")) alt="" width="26" height="26"; "ChronosDB" } }
 }
 
 /// Returns a page without navigation.
@@ -174,7 +181,10 @@ pub(crate) fn respond(options: &Options, visit: &Visit, page: Page) -> Response 
                 }
                 p.notice.bad #offline role="status" hidden { "The node does not respond. This page shows an earlier state." }
                 @if let Some(outcome) = outcome {
-                    div.notice.good role="status" { p { (outcome.message) } (parts::command(&outcome.command)) }
+                    div.notice.good role="status" {
+                        @if let Some(undo) = outcome.undo { (parts::action(visit, "small undo", "Undo", undo)) }
+                        p { (outcome.message) } (parts::command(&outcome.command))
+                    }
                 }
                 (body)
             }

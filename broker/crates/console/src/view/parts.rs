@@ -46,12 +46,15 @@ pub(crate) fn card(id: &str, title: &str, extra: &Markup, body: Result<Markup>) 
 
 /// Returns a table. A column whose title begins with `#` has numbers.
 pub(crate) fn table(label: &str, columns: &[&str], rows: &Markup) -> Markup {
+    let head = html! { @for column in columns { th.number[column.starts_with('#')] scope="col" { (column.trim_start_matches('#')) } } };
+    table_with_head(label, &head, rows)
+}
+
+pub(super) fn table_with_head(label: &str, head: &Markup, rows: &Markup) -> Markup {
     html! {
         div.scroll role="region" aria-label=(label) tabindex="0" {
             table {
-                thead { tr { @for column in columns {
-                    th.number[column.starts_with('#')] scope="col" { (column.trim_start_matches('#')) }
-                } } }
+                thead { tr { (head) } }
                 tbody { (rows) }
             }
         }
@@ -123,4 +126,13 @@ pub(crate) fn topic_link(topic: &str) -> Markup {
 
 pub(crate) fn group_link(group: &str) -> Markup {
     html! { a href=(Link::to("group").with("group", group)) { (name(group)) } }
+}
+
+/// Returns the value of a setting. Milliseconds are also given in larger units.
+pub(crate) fn setting_value(setting: &str, value: &str) -> Markup {
+    let ms = value
+        .parse::<i64>()
+        .ok()
+        .filter(|ms| setting.rsplit('.').next() == Some("ms") && (1..i64::MAX).contains(ms));
+    html! { code { (name(value)) } @if let Some(ms) = ms { " " span.muted.nowrap { "(" @if ms < 1_000 { (ms) " ms" } @else { (output::time::spoken(ms)) } ")" } } }
 }

@@ -4,17 +4,18 @@ use std::fmt::Write;
 
 use maud::{Markup, html};
 use output::escape;
-use proto::admin::v1 as pb;
+
 use serde::de::IgnoredAny;
 
 use super::{
     numbers,
     parts::{self, Tone},
 };
-use crate::Link;
+use crate::{
+    Link, Visit,
+    decoding::{self, Content, PREVIEW_BYTES},
+};
 
-/// The most bytes of a key or a value in a list.
-pub(crate) const PREVIEW_BYTES: usize = 96;
 /// The most bytes of a name. Topics have fewer.
 const NAME_BYTES_MAX: usize = 256;
 /// The most bytes that the page of a record has of a value, a key and a header. In hex, a byte takes four characters.
@@ -72,17 +73,16 @@ pub(crate) fn preview(bytes: Option<&[u8]>) -> Markup {
 }
 
 /// Returns the key, the value and the headers of a record. `download` is the address of the whole record.
-pub(crate) fn record(
-    key: Option<&[u8]>,
-    value: Option<&[u8]>,
-    headers: &[pb::Header],
-    download: &Link,
-) -> Markup {
+pub(crate) async fn record(visit: &Visit, mut record: impl Content, download: &Link) -> Markup {
+    let len = record.parts().1.as_ref().map(bytes::Bytes::len);
+    let format = decoding::decode(visit, &mut record).await;
+    let (key, value, headers) = record.parts();
+    let (key, value) = (key.as_deref(), value.as_deref());
     let (kind, shown, is_cut) = value.map_or(("null", Markup::default(), false), block);
     let extra = html! {
-        (parts::badge(Tone::Plain, kind))
-        @if let Some(value) = value {
-            span.muted { (numbers::bytes(value.len())) }
+        (parts::badge(Tone::Plain, format.clone().ok().flatten().unwrap_or(kind)))
+        @if let Some(len) = len {
+            span.muted { (numbers::bytes(len)) }
             a.button.small href=(download) { "Download value" }
         }
     };
@@ -99,9 +99,15 @@ pub(crate) fn record(
     };
     let whole = html! { a.button.small href=(download.clone().with("as", "json")) { "Download all as JSON" } };
     html! {
+        (not_decoded(format.as_ref().err()))
         (parts::card("value", "Value", &extra, Ok(body)))
         (parts::card("headers", "Key and headers", &whole, Ok(parts::table("Key and headers of the record", &["Name", "Value"], &rows))))
     }
+}
+
+/// Says why a key or a value with a schema id is shown as bytes.
+pub(crate) fn not_decoded(why: Option<&crate::Error>) -> Markup {
+    html! { @if let Some(why) = why { p.notice.warning { "Shown as bytes: " (parts::sentence(&why.message)) "." } } }
 }
 
 /// Returns the kind of a value, its start, and whether there is more.

@@ -147,6 +147,15 @@ impl Timeline<'_> {
         let others = topics.split_off(COLORS.min(topics.len()));
         // The colors stay when the order of the counts changes.
         topics.sort_by_key(|(_, topic)| &topic.topic);
+        // A topic has the color of its name on each page, unless another one has taken it.
+        let mut colored = [None; COLORS];
+        for topic in topics {
+            let wanted = topic.1.topic.bytes().map(usize::from).sum::<usize>() % COLORS;
+            let (before, from) = colored.split_at_mut(wanted);
+            if let Some(free) = from.iter_mut().chain(before).find(|color| color.is_none()) {
+                *free = Some(topic);
+            }
+        }
         let totals: Vec<_> = within(&stats.buckets)
             .iter()
             .map(|bucket| bucket.count)
@@ -159,7 +168,7 @@ impl Timeline<'_> {
                     @let selection = self.selection.clone().map_or(0.0..0.0, |range| window.percent(range.start)..window.percent(range.end));
                     rect.selection x=(percent(selection.start)) width=(percent(selection.end - selection.start)) y=(TOP) height=(BOTTOM - TOP) {}
                     @for (bar, total) in totals.iter().enumerate().filter(|(_, total)| **total > 0) {
-                        @let parts = topics.iter().map(|(_, topic)| topic.counts.get(bar + 1).copied().unwrap_or(0));
+                        @let parts = colored.iter().map(|topic| topic.and_then(|(_, topic)| topic.counts.get(bar + 1)).copied().unwrap_or(0));
                         (self.bar(bar, *total, parts.collect(), top))
                     }
                     (self.now())
@@ -167,8 +176,8 @@ impl Timeline<'_> {
                 @if totals.iter().all(|total| *total == 0) { p.nothing.muted { "Nothing is due in this time." } }
             }
             ul.legend {
-                @for (color, (count, topic)) in topics.iter().enumerate() {
-                    li { i class={ "c" (color) } {} a href=(self.list.clone().with("topic", &topic.topic)) { (name(&topic.topic)) } span.muted { (short(float(*count))) } }
+                @for (color, (count, topic)) in (0..).zip(colored).filter_map(|(color, topic)| Some((color, topic?))) {
+                    li { i class={ "c" (color) } {} a href=(self.list.clone().with("topic", &topic.topic)) { (name(&topic.topic)) } span.muted { (short(float(count))) } }
                 }
                 @if !others.is_empty() { li { i.c4 {} (counted(others.len(), "other topic")) } }
             }

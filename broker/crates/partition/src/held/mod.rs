@@ -39,6 +39,7 @@ mod records;
 mod recovery;
 mod recurring;
 mod schedule_keys;
+pub mod search;
 pub mod settled;
 mod size;
 mod state;

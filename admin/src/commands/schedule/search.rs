@@ -1,0 +1,71 @@
+//! Searches the content of held records, one partition after the other.
+
+use proto::admin::v1 as pb;
+
+use super::{Client, place};
+use crate::{
+    commands::record_content::ContentFilter,
+    grpc::{self, Channel},
+    time::millis,
+};
+
+/// The first records that match, by due time.
+#[derive(Default)]
+pub(super) struct Listed {
+    pub(super) messages: Vec<pb::ScheduledMessage>,
+    pub(super) has_more: bool,
+    /// Why a record could not be decoded.
+    pub(super) problem: Option<String>,
+}
+
+pub(super) async fn search(
+    channel: &Channel,
+    filter: pb::ScheduleFilter,
+    content: ContentFilter,
+    limit: usize,
+) -> anyhow::Result<Listed> {
+    let (mut client, mut listed) = (Client::new(channel.clone()), Listed::default());
+    let mut request = pb::SearchScheduledMessagesRequest {
+        contains: content.contains.unwrap_or_default(),
+        field: content.field.unwrap_or_default(),
+        page_size: 1_000,
+        ..Default::default()
+    };
+    let partitions = match filter.partitions.as_slice() {
+        [] => (0..place::topic(channel, &filter.topic).await?.partition_count).collect(),
+        some => some.to_vec(),
+    };
+    for partition in partitions {
+        request.filter = Some(pb::ScheduleFilter {
+            partitions: vec![partition],
+            ..filter.clone()
+        });
+        loop {
+            let page = client
+                .search_scheduled_messages(request.clone())
+                .await
+                .map_err(grpc::to_error)?
+                .into_inner();
+            let place = |found: &pb::ScheduledMessage| {
+                (
+                    millis(found.deliver_time.as_ref()),
+                    found.partition,
+                    found.schedule_id,
+                )
+            };
+            listed.messages.extend(page.messages);
+            listed.messages.sort_by_key(place);
+            listed.messages.dedup_by_key(|found| place(found));
+            listed.has_more |= listed.messages.len() > limit;
+            listed.messages.truncate(limit);
+            listed.problem = listed
+                .problem
+                .or(Some(page.problem).filter(|why| !why.is_empty()));
+            request.page_token = page.next_page_token;
+            if request.page_token.is_empty() {
+                break;
+            }
+        }
+    }
+    Ok(listed)
+}

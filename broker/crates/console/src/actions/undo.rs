@@ -1,0 +1,185 @@
+//! Holds copies of cancelled records again: of one, of those of one action, or of those of a time range.
+
+use maud::{Markup, html};
+use proto::{
+    admin::v1::{self as pb, copy_scheduled_messages_request::Source},
+    time::timestamp,
+};
+
+use super::plan::{Done, Plan};
+use crate::{
+    Api, Error, Link, Result, Visit,
+    command::Command,
+    times::utc,
+    view::{
+        form,
+        numbers::counted,
+        parts::{sentence, topic_link},
+    },
+};
+
+pub(super) fn form(visit: &Visit) -> Markup {
+    html! {
+        div.row { (form::text(visit, "topic", "Topic", "")) (form::text(visit, "key", "Only this key", "")) }
+        div.row { (form::time(visit, "since", "Cancelled from")) (form::time(visit, "until", "Cancelled before (empty: now)")) }
+        (form::select(visit, "overdue", "Records whose time has passed", &[("", "Leave them out"), ("deliver", "Deliver them at once")]))
+    }
+}
+
+/// The cancels to undo.
+struct Undo {
+    api: Api,
+    filter: pb::ScheduleFilter,
+    cancelled: pb::CancelledRecords,
+    overdue: pb::OverdueAction,
+}
+
+impl Undo {
+    /// Returns the number of copies, and sentences about the other records.
+    async fn run(&self, dry_run: bool) -> Result<(i64, String)> {
+        let mut pages = Vec::new();
+        for partition in &self.filter.partitions {
+            let mut next = Some(0);
+            while let Some(from_schedule_id) = next {
+                let request = pb::CopyScheduledMessagesRequest {
+                    filter: Some(pb::ScheduleFilter {
+                        partitions: vec![*partition],
+                        ..self.filter.clone()
+                    }),
+                    source: Some(Source::Cancelled(pb::CancelledRecords {
+                        from_schedule_id,
+                        ..self.cancelled.clone()
+                    })),
+                    overdue: self.overdue.into(),
+                    dry_run,
+                };
+                let mut page = self
+                    .api
+                    .schedule()
+                    .copy_scheduled_messages(request)
+                    .await?
+                    .into_inner();
+                next = page.next_schedule_id;
+                page.removed.clear();
+                pages.push(page);
+            }
+        }
+        let sum =
+            |of: fn(&pb::CopyScheduledMessagesResponse) -> i64| pages.iter().map(of).sum::<i64>();
+        let mut others = Done::counts([
+            ("Undone before", sum(|page| page.duplicate)),
+            (
+                "With a newer record of their schedule key",
+                sum(|page| page.key_changed),
+            ),
+            ("Overdue", sum(|page| page.overdue)),
+            ("Gone from the log", sum(|page| page.gone)),
+            (
+                "Cancelled before chronos.dedup.window.ms",
+                sum(|page| page.too_old),
+            ),
+            ("Refused by the topic", sum(|page| page.invalid)),
+        ]);
+        if self.cancelled.start_time.is_some_and(|since| {
+            pages.iter().any(|page| {
+                page.log_start_time
+                    .is_some_and(|start| start.seconds >= since.seconds)
+            })
+        }) {
+            others += " Retention may have removed further cancels.";
+        }
+        Ok((sum(|page| page.copied), others))
+    }
+}
+
+pub(super) async fn plan(visit: &Visit) -> Result<Plan> {
+    let Visit { params, times, .. } = visit;
+    let (topic, partition, id) = (
+        params.required("topic")?,
+        params.number::<i32>("partition")?,
+        params.number::<i64>("id")?,
+    );
+    let since = times.read(params, "since")?;
+    // Later cancels are not in the review.
+    let until = since.and(Some(
+        times
+            .read(params, "until")?
+            .map_or(times.now, |until| until.min(times.now)),
+    ));
+    if since.is_none() && !params.has("request") && partition.zip(id).is_none() {
+        return Err(Error::invalid(
+            "enter the time from which cancels are undone",
+        ));
+    }
+    let delivers = params.word("overdue") == "deliver";
+    let partitions = (0..visit.topic(&topic).await?.partition_count)
+        .filter(|index| partition.is_none_or(|only| only == *index));
+    let undo = Undo {
+        api: visit.api.clone(),
+        filter: pb::ScheduleFilter {
+            topic: topic.clone(),
+            partitions: partitions.collect(),
+            key: params.optional("key"),
+            ..Default::default()
+        },
+        cancelled: pb::CancelledRecords {
+            start_time: since.map(timestamp),
+            end_time: until.map(timestamp),
+            request_id: params.word("request"),
+            schedule_ids: Vec::from_iter(id),
+            ..Default::default()
+        },
+        overdue: if delivers {
+            pb::OverdueAction::Deliver
+        } else {
+            pb::OverdueAction::Drop
+        },
+    };
+    let (copied, others) = undo.run(true).await?;
+    if copied == 0 {
+        return Err(Error::invalid(format!("No cancel can be undone.{others}")));
+    }
+    let summary = html! {
+        p { "This holds " strong { (counted(copied, "record")) } " of " (topic_link(&topic)) " again, with the same times and new schedule ids." }
+        @if delivers { p { "Records whose time has passed are delivered at once." } }
+        @if !others.is_empty() { p.notice.warning { "Others are left out." (sentence(&others)) } }
+    };
+    let command = id
+        .iter()
+        .map(i64::to_string)
+        .fold(Command::new("schedule copy"), Command::argument)
+        .option("topic", &topic);
+    let command = ["partition", "request", "key"]
+        .iter()
+        .fold(command, |command, name| {
+            command.options(name, params.optional(name))
+        });
+    let [since, until] = [since, until].map(|time| time.map(utc).unwrap_or_default());
+    let command = command
+        .options(
+            "cancelled",
+            (!since.is_empty()).then(|| format!("{since}..{until}")),
+        )
+        .option("overdue", if delivers { "deliver" } else { "drop" });
+    // The page of a cancelled record does not show its copy.
+    let page = params
+        .word("back")
+        .contains("held-record")
+        .then(|| Link::to("held").with("topic", topic));
+    let plan = Plan::new(
+        summary,
+        command,
+        &format!("Hold {} again", counted(copied, "record")),
+        async move {
+            let (copied, others) = undo.run(false).await?;
+            Ok(Done {
+                page,
+                ..Done::new(format!(
+                    "Held again: {}.{others}",
+                    counted(copied, "record")
+                ))
+            })
+        },
+    );
+    Ok(plan.pin("since", since).pin("until", until))
+}

@@ -1,0 +1,11 @@
+//! Turns keys and values with a schema id into JSON, and searches the content of records. The node, its console and `chronosctl` share it (ADR 35).
+
+mod avro;
+mod matcher;
+mod protobuf;
+mod registry;
+
+pub use self::{
+    matcher::Matcher,
+    registry::{Decoded, Registry, has_schema_id},
+};

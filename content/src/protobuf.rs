@@ -1,0 +1,166 @@
+//! Decodes Protobuf. Fields have the names of their schema, and appear with their defaults, too.
+
+use std::{
+    io::{self, Cursor, Write},
+    sync::LazyLock,
+};
+
+use anyhow::{Context, ensure};
+use prost::encoding::decode_varint;
+use prost_reflect::{DynamicMessage, FileDescriptor, SerializeOptions};
+use protox::{
+    Compiler, Error,
+    file::{File, FileResolver, GoogleFileResolver},
+};
+use regex::Regex;
+
+const ROOT: &str = "schema-of-the-record.proto";
+/// Deeper schemas, and values of the type Any, could overflow the stack.
+const NESTING_MAX: usize = 32;
+/// The JSON may have so many bytes for each byte of the message, and so many more. Defaults take no byte in a message.
+const GROWTH_MAX: usize = 64;
+const DEFAULTS_BYTES_MAX: usize = 32 << 10;
+
+/// The texts of files, by their names.
+struct Sources(Vec<(String, String)>);
+
+impl FileResolver for Sources {
+    fn open_file(&self, name: &str) -> Result<File, Error> {
+        match self.0.iter().find(|(known, _)| known == name) {
+            Some((_, text)) => File::from_source(name, text),
+            None => GoogleFileResolver::new().open_file(name),
+        }
+    }
+}
+
+/// Returns how deep the brackets outside of comments and strings are.
+fn nesting(text: &str) -> usize {
+    static TOKENS: LazyLock<Result<Regex, regex::Error>> = LazyLock::new(|| {
+        Regex::new(r#"(//|#).*|/\*(?s:.*?)\*/|"(\\.|[^"\\\n])*"|'(\\.|[^'\\\n])*'|[{}<>\[\]]"#)
+    });
+    let tokens = TOKENS.iter().flat_map(|tokens| tokens.find_iter(text));
+    let depths = tokens.scan(0_usize, |depth, token| {
+        match token.as_str() {
+            "{" | "<" | "[" => *depth += 1,
+            "}" | ">" | "]" => *depth = depth.saturating_sub(1),
+            _ => {}
+        }
+        Some(*depth)
+    });
+    depths.max().unwrap_or(0)
+}
+
+/// Writes compact JSON, and counts its open objects.
+struct Shallow(usize);
+
+impl serde_json::ser::Formatter for Shallow {
+    fn begin_object<W: Write + ?Sized>(&mut self, writer: &mut W) -> io::Result<()> {
+        self.0 += 1;
+        if self.0 > NESTING_MAX {
+            return Err(io::Error::other("they are nested too deeply"));
+        }
+        writer.write_all(b"{")
+    }
+
+    fn end_object<W: Write + ?Sized>(&mut self, writer: &mut W) -> io::Result<()> {
+        self.0 -= 1;
+        writer.write_all(b"}")
+    }
+}
+
+pub(crate) fn parse(
+    text: String,
+    mut files: Vec<(String, String)>,
+) -> anyhow::Result<FileDescriptor> {
+    files.push((ROOT.into(), text));
+    ensure!(
+        files.iter().all(|(_, text)| nesting(text) <= NESTING_MAX),
+        "it is nested more than {NESTING_MAX} times"
+    );
+    let mut compiler = Compiler::with_file_resolver(Sources(files));
+    compiler
+        .open_file(ROOT)?
+        .descriptor_pool()
+        .get_file_by_name(ROOT)
+        .context("it is empty")
+}
+
+/// Decodes a message. It begins with the path to its type in the file; an empty path names the first type.
+pub(crate) fn decode(file: &FileDescriptor, mut bytes: &[u8]) -> anyhow::Result<Vec<u8>> {
+    let mut number = || anyhow::Ok(usize::try_from(decode_varint(&mut bytes)? >> 1)?);
+    let depth = number()?;
+    let mut kind = file.messages().nth(if depth == 0 { 0 } else { number()? });
+    for _ in 1..depth {
+        let index = number()?;
+        kind = kind.and_then(|outer| outer.child_messages().nth(index));
+    }
+    let message = DynamicMessage::decode(kind.context("the schema lacks its type")?, bytes)?;
+    let mut json =
+        Cursor::new(vec![0; bytes.len() * GROWTH_MAX + DEFAULTS_BYTES_MAX].into_boxed_slice());
+    let options = SerializeOptions::new()
+        .use_proto_field_name(true)
+        .skip_default_fields(false)
+        .stringify_64_bit_integers(false);
+    message.serialize_with_options(
+        &mut serde_json::Serializer::with_formatter(&mut json, Shallow(0)),
+        &options,
+    )?;
+    Ok(json
+        .get_ref()
+        .get(..json.position().try_into()?)
+        .unwrap_or_default()
+        .to_vec())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_value_that_is_nested_without_end_is_refused() {
+        let text = r#"syntax = "proto3"; import "google/protobuf/any.proto"; message A { google.protobuf.Any a = 1; }"#;
+        let field = |mut head: Vec<u8>, number, value: Vec<u8>| {
+            prost::encoding::bytes::encode(number, &value, &mut head);
+            head
+        };
+        let nested = (0..3_000).fold(Vec::new(), |inner, _| {
+            field(
+                field(
+                    Vec::new(),
+                    1,
+                    b"type.googleapis.com/google.protobuf.Any".into(),
+                ),
+                2,
+                inner,
+            )
+        });
+        let error = decode(
+            &parse(text.into(), Vec::new()).unwrap(),
+            &field(vec![0], 1, nested),
+        )
+        .unwrap_err();
+        assert!(error.to_string().contains("too deeply"), "{error}");
+    }
+
+    #[test]
+    fn the_path_chooses_the_type() {
+        let text = r#"syntax = "proto3"; import "id.proto"; message A { int64 a_b = 1; } message B { message C { Id id = 1; bool paid = 2; } }"#;
+        let file = parse(
+            text.into(),
+            vec![(
+                "id.proto".into(),
+                r#"syntax = "proto3"; message Id { string name = 1; }"#.into(),
+            )],
+        )
+        .unwrap();
+        assert_eq!(decode(&file, b"\x00\x08\x07").unwrap(), br#"{"a_b":7}"#);
+        assert_eq!(
+            decode(&file, b"\x04\x02\x00\x0a\x03\x0a\x01x").unwrap(),
+            br#"{"id":{"name":"x"},"paid":false}"#
+        );
+        assert!(
+            decode(&file, b"\x02\x08").is_err()
+                && parse("message A { // }\n".repeat(9_999), Vec::new()).is_err()
+        );
+    }
+}

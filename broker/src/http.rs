@@ -350,9 +350,8 @@ async fn readyz(
     RawQuery(query): RawQuery,
 ) -> impl IntoResponse {
     let mut reasons = health::not_ready_because(&broker);
-    // Earlier releases ignore the query, and would refuse another path. Some clients add the equals sign.
-    if reasons.is_empty() && matches!(query.as_deref(), Some("synced" | "synced=" | "synced=true"))
-    {
+    // Earlier releases ignore the query, and would refuse another path.
+    if reasons.is_empty() && query.is_some_and(|query| query.starts_with("sync")) {
         reasons.extend(first_sync.check(&broker.metadata.image(), broker.node_id));
     }
     let caller = log_in(&broker, &connection, &headers, "/readyz").await;

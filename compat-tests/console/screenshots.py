@@ -17,7 +17,7 @@ LOOKS = {"light": {}, "dark": {"color_scheme": "dark"}, "narrow": {"viewport": N
 def main() -> None:
     """Fills three nodes, and opens each page. `readme.png` has the timeline with a selection."""
     folder = Path(sys.argv[1])
-    with tempfile.TemporaryDirectory(prefix="console-") as scratch, Cluster(Path(scratch), [f"backup.url=file://{scratch}/backup"]) as cluster, chromium() as browser:
+    with tempfile.TemporaryDirectory(prefix="console-") as scratch, Cluster(Path(scratch), [f"backup.url=file://{tempfile.mkdtemp(dir=scratch)}"]) as cluster, chromium() as browser:
         cluster.formed()
         pages = fill(cluster, 1)
         for look, options in LOOKS.items():

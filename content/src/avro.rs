@@ -1,8 +1,9 @@
-//! Decodes Avro. Unions have their plain values, and decimals their digits.
+//! Decodes Avro. Unions have their plain values, decimals their digits, and times the form of RFC 3339.
 
 use apache_avro::{
     BigDecimal, Schema, reader::datum::GenericDatumReader, schema::ResolvedSchema, types::Value,
 };
+use jiff::{Timestamp, tz::Offset};
 use serde_json::Value as Json;
 
 /// The most memory of a decoded value. A few bytes can announce millions of items.
@@ -31,6 +32,10 @@ impl Avro {
     }
 
     pub(crate) fn decode(&self, mut bytes: &[u8]) -> anyhow::Result<Vec<u8>> {
+        // Serializers write such a value without its length.
+        if matches!(self.root, Schema::Bytes) {
+            return Ok(bytes.to_vec());
+        }
         let reader = GenericDatumReader::builder(&self.root)
             .resolved_writer_schemata(self.resolved()?)
             .build()?;
@@ -86,6 +91,17 @@ fn to_json(names: &ResolvedSchema<'_>, value: Value, schema: &Schema) -> anyhow:
                 .to_string()
                 .into()
         }
+        (Value::Date(days), _)
+            if let Ok(time) = Timestamp::from_second(i64::from(days) * 86_400) =>
+        {
+            Offset::UTC.to_datetime(time).date().to_string().into()
+        }
+        (Value::TimestampMillis(ms), _) if let Ok(time) = Timestamp::from_millisecond(ms) => {
+            time.to_string().into()
+        }
+        (Value::TimestampMicros(us), _) if let Ok(time) = Timestamp::from_microsecond(us) => {
+            time.to_string().into()
+        }
         // Unlike the conversion of the library, these keep the digits of a float, and accept NaN.
         (Value::Float(number), _) => number.to_string().parse::<f64>()?.into(),
         (Value::Double(number), _) => number.into(),
@@ -105,6 +121,13 @@ mod tests {
         assert_eq!(
             schema.decode(b"\x02\x04c7\x04\x04\xd2").unwrap(),
             br#"{"by":"c7","price":{"amount":"12.34"}}"#
+        );
+        assert_eq!(
+            Avro::new(r#"{"type":"int","logicalType":"date"}"#, &[])
+                .unwrap()
+                .decode(&[2])
+                .unwrap(),
+            br#""1970-01-02""#
         );
         assert!(schema.decode(b"\x00\x02\x01more").is_err());
         assert!(

@@ -27,6 +27,13 @@ impl Matcher {
         }) {
             None if field.trim().is_empty() => None,
             None | Some(("", _)) => return Err("write PATH=VALUE, such as customer.id=42"),
+            Some((path, value))
+                if path.contains(['[', '*', '!', '<', '>']) || value.starts_with(['=', '\'']) =>
+            {
+                return Err(
+                    "write PATH=VALUE, such as items.sku=A7, without brackets and other operators; a value can have double quotes",
+                );
+            }
             Some((path, value)) => Some((
                 path.to_owned(),
                 serde_json::from_str(value).unwrap_or_else(|_| value.to_owned()),
@@ -52,6 +59,9 @@ impl Matcher {
         let headers = headers.flat_map(|(name, value)| [(Some(name), false), (value, false)]);
         for (bytes, can_have_schema) in [(value, true), (key, true)].into_iter().chain(headers) {
             let Some(bytes) = bytes else { continue };
+            if matches!(bytes, b"__value_schema_id" | b"__key_schema_id") {
+                problem = Some("a schema id in a header is not supported".into());
+            }
             let decoded = if can_have_schema {
                 registry.decode(bytes)
             } else {
@@ -108,10 +118,18 @@ fn has_text(json: &Value, text: &str) -> bool {
     }
 }
 
-/// Follows a path through objects, and through all items of arrays. Names can have dots, too.
+/// Follows a path through objects, and through one or all items of arrays. Names can have dots, too.
 fn has_field(json: &Value, path: &str, wanted: &str) -> bool {
     match json {
-        Value::Array(items) => items.iter().any(|item| has_field(item, path, wanted)),
+        Value::Array(items) => {
+            let (first, rest) = path.split_once('.').unwrap_or((path, ""));
+            first
+                .parse::<usize>()
+                .ok()
+                .and_then(|index| items.get(index))
+                .is_some_and(|item| has_field(item, rest, wanted))
+                || items.iter().any(|item| has_field(item, path, wanted))
+        }
         Value::Object(fields) => fields.iter().any(|(name, value)| {
             let rest = if name == path {
                 Some("")
@@ -154,6 +172,7 @@ mod tests {
             ("", "a.b=true"),
             ("", "sum=9.50"),
             ("", "span=5"),
+            ("", "items.1.sku=b"),
         ] {
             assert_eq!(
                 matches(contains, field, value),
@@ -173,6 +192,13 @@ mod tests {
                 Ok(false),
                 "{contains} {field}"
             );
+        }
+    }
+
+    #[test]
+    fn other_syntax_is_refused() {
+        for field in ["id", "=1", "a[0].b=1", "id==1", "id!=1", "id>=1", "a='b'"] {
+            assert!(Matcher::new("", field).is_err(), "{field}");
         }
     }
 

@@ -7,7 +7,7 @@ use std::{
 
 use anyhow::{Context, ensure};
 use prost::encoding::decode_varint;
-use prost_reflect::{DynamicMessage, FileDescriptor, SerializeOptions};
+use prost_reflect::{DynamicMessage, FileDescriptor, MessageDescriptor, SerializeOptions};
 use protox::{
     Compiler, Error,
     file::{File, FileResolver, GoogleFileResolver},
@@ -20,6 +20,20 @@ const NESTING_MAX: usize = 32;
 /// The JSON may have so many bytes for each byte of the message, and so many more. Defaults take no byte in a message.
 const GROWTH_MAX: usize = 64;
 const DEFAULTS_BYTES_MAX: usize = 32 << 10;
+
+/// Common files that a registry does not list as references, with their fields.
+const IMPLIED: [(&str, &str); 7] = [
+("google/type/money.proto", "package google.type; message Money { string currency_code = 1; int64 units = 2; int32 nanos = 3; }"),
+("google/type/date.proto", "package google.type; message Date { int32 year = 1; int32 month = 2; int32 day = 3; }"),
+("google/type/timeofday.proto", "package google.type; message TimeOfDay { int32 hours = 1; int32 minutes = 2; int32 seconds = 3; int32 nanos = 4; }"),
+("google/type/latlng.proto", "package google.type; message LatLng { double latitude = 1; double longitude = 2; }"),
+("google/type/decimal.proto", "package google.type; message Decimal { string value = 1; }"),
+("confluent/type/decimal.proto", "package confluent.type; message Decimal { bytes value = 1; uint32 precision = 2; int32 scale = 3; }"),
+("confluent/meta.proto", "package confluent; import 'google/protobuf/descriptor.proto'; message Meta { string doc = 1; map<string, string> params = 2; repeated string tags = 3; }
+        extend google.protobuf.FileOptions { Meta file_meta = 1088; } extend google.protobuf.MessageOptions { Meta message_meta = 1088; }
+        extend google.protobuf.FieldOptions { Meta field_meta = 1088; } extend google.protobuf.EnumOptions { Meta enum_meta = 1088; }
+        extend google.protobuf.EnumValueOptions { Meta enum_value_meta = 1088; }"),
+];
 
 /// The texts of files, by their names.
 struct Sources(Vec<(String, String)>);
@@ -73,6 +87,7 @@ pub(crate) fn parse(
     mut files: Vec<(String, String)>,
 ) -> anyhow::Result<FileDescriptor> {
     files.push((ROOT.into(), text));
+    files.extend(IMPLIED.map(|(name, text)| (name.into(), format!("syntax = 'proto3'; {text}"))));
     ensure!(
         files.iter().all(|(_, text)| nesting(text) <= NESTING_MAX),
         "it is nested more than {NESTING_MAX} times"
@@ -85,6 +100,20 @@ pub(crate) fn parse(
         .context("it is empty")
 }
 
+/// Returns a nested type, unless it depends on whether the serializer has counted the hidden types of maps.
+fn nested_type(outer: &MessageDescriptor, index: usize) -> Option<MessageDescriptor> {
+    let is_declared = |kind: &MessageDescriptor| !kind.is_map_entry();
+    let (with_maps, without) = (
+        outer.child_messages().nth(index).filter(is_declared),
+        outer.child_messages().filter(is_declared).nth(index),
+    );
+    if with_maps == without {
+        without
+    } else {
+        with_maps.xor(without)
+    }
+}
+
 /// Decodes a message. It begins with the path to its type in the file; an empty path names the first type.
 pub(crate) fn decode(file: &FileDescriptor, mut bytes: &[u8]) -> anyhow::Result<Vec<u8>> {
     let mut number = || anyhow::Ok(usize::try_from(decode_varint(&mut bytes)? >> 1)?);
@@ -92,9 +121,10 @@ pub(crate) fn decode(file: &FileDescriptor, mut bytes: &[u8]) -> anyhow::Result<
     let mut kind = file.messages().nth(if depth == 0 { 0 } else { number()? });
     for _ in 1..depth {
         let index = number()?;
-        kind = kind.and_then(|outer| outer.child_messages().nth(index));
+        kind = kind.and_then(|outer| nested_type(&outer, index));
     }
-    let message = DynamicMessage::decode(kind.context("the schema lacks its type")?, bytes)?;
+    let message =
+        DynamicMessage::decode(kind.context("their type is missing or ambiguous")?, bytes)?;
     let mut json =
         Cursor::new(vec![0; bytes.len() * GROWTH_MAX + DEFAULTS_BYTES_MAX].into_boxed_slice());
     let options = SerializeOptions::new()
@@ -115,6 +145,23 @@ pub(crate) fn decode(file: &FileDescriptor, mut bytes: &[u8]) -> anyhow::Result<
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn common_imports_need_no_reference_and_a_map_hides_no_type() {
+        let imports = IMPLIED
+            .map(|(name, _)| format!("import '{name}';"))
+            .concat();
+        let text = format!(
+            "syntax = 'proto3'; {imports} message A {{ map<string, int32> m = 1; message B {{ google.type.Decimal d = 1 [(confluent.field_meta).doc = 'x']; }} }}"
+        );
+        let file = parse(text, Vec::new()).unwrap();
+        for index in [0, 2] {
+            assert_eq!(
+                decode(&file, &[4, 0, index, 10, 0]).unwrap(),
+                br#"{"d":{"value":""}}"#
+            );
+        }
+    }
 
     #[test]
     fn a_value_that_is_nested_without_end_is_refused() {

@@ -19,10 +19,22 @@ const REFUSED: [(&str, &str); 12] = [
     ("metadata.broker.list", "use --to"),
     ("transactional.id", "use --job"),
     ("group.id", "the worker has no group"),
-    ("enable.idempotence", "the worker needs it"),
-    ("acks", "the worker needs acks=all"),
-    ("request.required.acks", "the worker needs acks=all"),
-    ("isolation.level", "the worker needs read_committed"),
+    (
+        "enable.idempotence",
+        "the worker always uses it; remove the setting",
+    ),
+    (
+        "acks",
+        "the worker always uses acks=all; remove the setting",
+    ),
+    (
+        "request.required.acks",
+        "the worker always uses acks=all; remove the setting",
+    ),
+    (
+        "isolation.level",
+        "the worker always uses read_committed; remove the setting",
+    ),
     ("partitioner", "the worker uses that of Java's clients"),
     (
         "sasl.jaas.config",

@@ -55,6 +55,9 @@ pub(super) fn origin(l: &Loaded, name: &'static str) -> Result<Option<String>, C
     let host = rest.split('/').next().unwrap_or_default();
     if !["http", "https"].contains(&scheme)
         || host.is_empty()
+        || host
+            .rsplit_once(':')
+            .is_some_and(|(_, port)| !port.ends_with(']') && port.parse::<u16>().is_err())
         || url.contains(['@', ',', ' ', '?', '#'])
     {
         return Err(l.invalid_hidden(

@@ -124,14 +124,23 @@ pub(super) fn hide_refused(list: &str, part: &str) -> String {
     parts.collect::<Vec<_>>().join(",")
 }
 
+fn refusals(l: &Loaded) -> impl Iterator<Item = String> {
+    client_settings(l.text(CLIENT))
+        .into_iter()
+        .filter_map(|(name, value)| check_client_setting(&name, &value).err())
+}
+
 /// Returns a warning for each setting that stops the forward job.
 pub(super) fn refused_settings(l: &Loaded) -> impl Iterator<Item = String> {
-    let reasons = client_settings(l.text(CLIENT))
-        .into_iter()
-        .filter_map(|(name, value)| check_client_setting(&name, &value).err());
-    reasons.map(|why| {
+    refusals(l).map(|why| {
         format!("the forward job of the settings does not run until you correct {CLIENT}: {why}")
     })
+}
+
+/// Refuses a reload that would stop the forward job.
+pub(super) fn check_reload(current: &Loaded, fresh: &Loaded) -> Result<(), ConfigError> {
+    let new = refusals(fresh).find(|why| refusals(current).all(|known| known != *why));
+    new.map_or(Ok(()), |why| Err(fresh.invalid_hidden(CLIENT, &why)))
 }
 
 pub(super) fn list(text: &str) -> Vec<String> {
@@ -283,6 +292,10 @@ mod tests {
             assert!(
                 refused_settings(&loaded).any(|why| why.contains(name))
                     && !loaded.text(CLIENT).contains("hunter2")
+            );
+            assert!(
+                check_reload(&Loaded::defaults(), &loaded).is_err()
+                    && check_reload(&loaded, &loaded).is_ok()
             );
             let changed = [(CLIENT.into(), format!("{name}={value}"))].into();
             assert!(job(&loaded.with_dynamic(&changed, &BTreeMap::new())).is_err());

@@ -132,6 +132,7 @@ impl LiveConfig {
         let fresh = self.0.sources.read()?;
         // Settings that a node could not start with are not applied in part either.
         Config::new(fresh.clone())?;
+        crate::forward::check_reload(self.get().effective(), &fresh)?;
         let (start, mut changes) = with_reloadable(&parts.file, &fresh)?;
         let now = parts.in_force(&start)?;
         for change in &mut changes {

@@ -85,7 +85,10 @@ impl Searcher for Page<'_> {
             return true;
         }
         if let Some(why) = self.doubt.take() {
-            self.response.problem = why;
+            self.response.problem = format!(
+                "at the leader of partition {}, {why}",
+                self.partition.key.index
+            );
             return true;
         }
         let (found, all) = (

@@ -1,5 +1,8 @@
 {{- /* Gives each pod a service for clients outside of Kubernetes. */}}
 {{- $external := .Values.external | default dict }}
+{{- if and $external.firstNodePort (not $external.domain) }}
+{{- fail "external.firstNodePort needs external.domain, which turns the listener on" }}
+{{- end }}
 {{- if $external.domain }}
 {{- if eq .Values.protocol "PLAINTEXT" }}
 {{- fail "external.domain needs logins, and the protocol PLAINTEXT has none; install the chart with another protocol" }}

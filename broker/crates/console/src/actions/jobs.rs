@@ -10,6 +10,7 @@ use super::{
 use crate::{
     Error, Link, Result, Visit,
     command::Command,
+    link::positions,
     times::utc,
     view::{
         form,
@@ -27,6 +28,25 @@ pub(super) fn replay_form(visit: &Visit) -> Markup {
     }
 }
 
+/// Returns the offsets of a topic, without those that it has gained since the review.
+async fn reviewed_offsets(visit: &Visit, topic: &str) -> Result<Vec<pb::OffsetRange>> {
+    let request = pb::EstimateReplayRequest {
+        topic: topic.to_owned(),
+        ..Default::default()
+    };
+    let mut offsets = visit
+        .api
+        .replay()
+        .estimate_replay(request)
+        .await?
+        .into_inner()
+        .offsets;
+    for (range, (_, end)) in offsets.iter_mut().zip(visit.params.positions("ends")?) {
+        range.end_offset = Some(end.max(range.start_offset));
+    }
+    Ok(offsets)
+}
+
 pub(super) async fn replay(visit: &Visit) -> Result<Plan> {
     let Visit { params, times, .. } = visit;
     let (topic, into, mut client) = (
@@ -39,7 +59,14 @@ pub(super) async fn replay(visit: &Visit) -> Result<Plan> {
         times.read(params, "to")?,
         params.number::<i64>("rate")?,
     );
+    let offsets = reviewed_offsets(visit, &topic).await?;
+    let ends = positions(
+        offsets
+            .iter()
+            .map(|range| (range.partition, range.end_offset())),
+    );
     let range = pb::ReplayRange {
+        offsets,
         start_time: from.map(timestamp),
         end_time: to.map(timestamp),
         ..Default::default()
@@ -68,7 +95,6 @@ pub(super) async fn replay(visit: &Visit) -> Result<Plan> {
         @if visit.replay_filter().is_some() { p { "Of these, it takes only those with the key and the header that you entered." } }
         @if topic == into { p.notice.warning { "Both topics are the same, so its consumers get the records again." } }
         @if to.is_some() { p { "If the records are not in the order of their timestamps, there can be more." } }
-        @else { p { "Records that arrive until you confirm are copied, too." } }
         @if is_by_key { p { "Each copy goes to the partition that Java's clients choose for its key." } }
         @else if sources == targets { p { "Each copy goes to the partition with the same number." } }
         @else { p.notice.warning { "The topics have " (sources) " and " (counted(targets, "partition")) ". Copies go by the number of their partition, so producers can put their keys elsewhere." } }
@@ -105,7 +131,11 @@ pub(super) async fn replay(visit: &Visit) -> Result<Plan> {
         Ok(Done::new("The replay has begun.").on(Link::to("jobs")))
     });
     let [from, to] = [from, to].map(|ms| ms.map(utc).unwrap_or_default());
-    Ok(plan.pin("job", job_id).pin("from", from).pin("to", to))
+    Ok(plan
+        .pin("job", job_id)
+        .pin("ends", ends)
+        .pin("from", from)
+        .pin("to", to))
 }
 
 pub(super) async fn change_replay(visit: &Visit) -> Result<Plan> {

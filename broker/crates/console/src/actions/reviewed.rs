@@ -182,13 +182,23 @@ impl Reviewed {
             return commands.collect::<Vec<_>>().join("\n");
         }
         let [from, to] = held_search::times_of(filter).map(|time| time.map(utc));
-        let list = Command::new("schedule list")
+        let takes_filter = name == "schedule cancel" && matches!(visit.matcher(), Ok(None));
+        let list = Command::new(if takes_filter { name } else { "schedule list" })
             .option("topic", &filter.topic)
             .options("after", from)
             .options("before", to);
         let list = crate::visit::CONTENT.iter().fold(list, |list, name| {
             list.options(name, visit.params.optional(name))
         });
+        if takes_filter {
+            let is_whole_topic = list.to_string() == each.to_string();
+            return if is_whole_topic {
+                list.flag("all")
+            } else {
+                list
+            }
+            .into();
+        }
         format!(
             r#"{list} --limit 1000000 --output json | jq -r 'select(.recurring or .set_aside | not) | "\(.partition) \(.schedule_id)"' | while read -r p id; do {each} --partition "$p" "$id" {}; done"#,
             last.unwrap_or_default()

@@ -69,6 +69,7 @@ pub(super) async fn list(visit: &Visit, filter: &pb::ScheduleFilter, held: i64) 
     };
     let actions = html! { @if !records.is_empty() {
         (search::export(&pinned, "held"))
+    } @if records.iter().any(|record| record.set_aside_reason.is_empty()) {
         (parts::action(visit, "small", "Deliver all now", pinned.same_at("deliver")))
         (parts::action(visit, "small", "Move all", pinned.same_at("move")))
         (parts::action(visit, "small danger", "Cancel all", pinned.same_at("cancel")))

@@ -13,8 +13,8 @@ use crate::{
         numbers::count,
         parts::{self, Tone, badge, card, sentence, table, topic_link},
         payload::name,
+        sorted::{self, Order},
     },
-    visit::PAGE_SIZE,
 };
 
 pub(super) async fn page(visit: &Visit) -> Result<Page> {
@@ -36,20 +36,30 @@ pub(super) async fn page(visit: &Visit) -> Result<Page> {
 
 async fn replay_jobs(visit: &Visit) -> Result<Markup> {
     let request = pb::ListReplayJobsRequest {
-        page_size: PAGE_SIZE,
-        page_token: visit.params.word("page"),
+        page_size: sorted::LARGE_PAGE,
+        page_token: visit.params.word("first"),
     };
-    let page = visit
-        .api
-        .replay()
-        .list_replay_jobs(request)
-        .await?
-        .into_inner();
+    let (mut page, order) = (
+        visit
+            .api
+            .replay()
+            .list_replay_jobs(request)
+            .await?
+            .into_inner(),
+        Order::new(visit, "Job"),
+    );
+    let next = order.cut(&mut page.jobs, |job, column| match column {
+        "Topics" => sorted::text(&job.topic),
+        "State" => sorted::number(job.state),
+        "Progress" => sorted::fraction(job.progress),
+        "Records" => sorted::number(job.records),
+        _ => sorted::text(&job.job_id),
+    })?;
     let rows = html! { @for job in &page.jobs { (replay_row(visit, job)) } };
     Ok(html! {
         @if page.jobs.is_empty() { (parts::empty("There is no replay job.", &html! { "A replay copies a time range of a topic into another topic, each record once." })) }
-        @else { (table("Table of replay jobs", &["Job", "Topics", "State", "Progress", "#Records", "#Actions"], &rows)) }
-        (parts::pager(visit, &page.next_page_token, "Next page"))
+        @else { (order.further(&page.next_page_token)) (order.table("Table of replay jobs", &["Job", "Topics", "State", "Progress", "#Records", "#Actions!"], &rows)) }
+        (parts::pager(visit, &next, "Next page"))
     })
 }
 

@@ -313,7 +313,7 @@ pub(super) fn record_table(visit: &Visit, topic: &str, records: &[Row]) -> Marku
                 td.cut.key { (group_link(&letter.group)) div { (record::source_of(letter)) } }
                 td.cut.half { (preview(row.key.as_deref())) br; (preview(row.value.as_deref())) }
                 td.number { (letter.tries.unwrap_or(0)) }
-                td.cut.half { (name(letter.reason.as_deref().unwrap_or_default())) }
+                td.wrap { (name(letter.reason.as_deref().unwrap_or_default())) }
                 td.number { @if row.is_redriven { span.muted { "Redriven" } } @else { (parts::action(visit, "small", "Redrive", redrive(topic, row))) } }
             } @else {
                 td.cut.key { (preview(row.key.as_deref())) }

@@ -9,8 +9,8 @@ use crate::{
     view::{
         numbers::{bytes, bytes_per_second, count, counted, per_second},
         parts::{self, Tone, badge, card, sentence, table, tile},
+        sorted::{self, Order},
     },
-    visit::PAGE_SIZE,
 };
 
 const TABS: [(&str, &str); 4] = [
@@ -92,15 +92,28 @@ pub(super) async fn page(visit: &Visit) -> Result<Page> {
 async fn partitions(visit: &Visit, topic: &str) -> Result<Markup> {
     let request = pb::ListPartitionsRequest {
         topic: topic.to_owned(),
-        page_size: PAGE_SIZE,
-        page_token: visit.params.word("page"),
+        page_size: sorted::LARGE_PAGE,
+        page_token: visit.params.word("first"),
     };
-    let page = visit
-        .api
-        .topics()
-        .list_partitions(request)
-        .await?
-        .into_inner();
+    let (mut page, order) = (
+        visit
+            .api
+            .topics()
+            .list_partitions(request)
+            .await?
+            .into_inner(),
+        Order::new(visit, "Partition"),
+    );
+    let next = order.cut(&mut page.partitions, |partition, column| {
+        sorted::number(match column {
+            "Nodes" => partition.leader.into(),
+            "First offset" => partition.log_start_offset,
+            "End offset" => partition.end_offset,
+            "Held" => partition.held,
+            "Size" => partition.bytes,
+            _ => partition.partition.into(),
+        })
+    })?;
     let rows = html! {
         @for partition in &page.partitions { tr {
             @let link = Link::to("topic").with("topic", topic).with_number("partition", partition.partition);
@@ -125,7 +138,7 @@ async fn partitions(visit: &Visit, topic: &str) -> Result<Markup> {
         "#Size",
     ];
     Ok(
-        html! { (table("Table of partitions", &columns, &rows)) (parts::pager(visit, &page.next_page_token, "Next page")) },
+        html! { (order.further(&page.next_page_token)) (order.table("Table of partitions", &columns, &rows)) (parts::pager(visit, &next, "Next page")) },
     )
 }
 

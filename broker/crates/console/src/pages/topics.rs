@@ -91,12 +91,7 @@ async fn list(visit: &Visit) -> Result<Markup> {
             "Partitions" => sorted::number(topic.partition_count),
             "Replicas" => sorted::number(topic.replication_factor),
             "Size" => sorted::number(topic.bytes),
-            // Positive floats have the order of their bits.
-            "Produced" => sorted::number(
-                topic
-                    .rates
-                    .map_or(0, |rates| rates.produced_records.to_bits().cast_signed()),
-            ),
+            "Produced" => sorted::fraction(topic.rates.unwrap_or_default().produced_records),
             "Held" => sorted::number(topic.held),
             "Groups and their lag" => {
                 sorted::number(largest.get(topic.name.as_str()).map_or(1, |lag| -lag))

@@ -116,7 +116,7 @@ fn block(bytes: &[u8]) -> (&'static str, Markup, bool) {
         let first = bytes.get(..VALUE_BYTES_MAX / 4).unwrap_or(bytes);
         return (
             "binary",
-            html! { (hex_dump(first)) },
+            html! { samp { (hex_dump(first)) } },
             first.len() < bytes.len(),
         );
     };

@@ -20,6 +20,11 @@ pub(crate) fn number(value: impl Into<i64>) -> Key {
     Key::Number(value.into())
 }
 
+/// Returns the key of a float that is not negative. Such floats have the order of their bits.
+pub(crate) fn fraction(value: f64) -> Key {
+    Key::Number(value.to_bits().cast_signed())
+}
+
 pub(crate) fn text(value: &str) -> Key {
     Key::Text(value.to_lowercase())
 }
@@ -66,6 +71,14 @@ impl<'a> Order<'a> {
         let next = (first + ROWS < rows.len()).then(|| (first + ROWS).to_string());
         *rows = rows.drain(first..).take(ROWS).collect();
         Ok(next.unwrap_or_default())
+    }
+
+    /// Leads to the next large page of the API, for a list that sorts one at a time. The parameter `first` has its token.
+    pub(crate) fn further(&self, token: &str) -> Markup {
+        html! { @if !token.is_empty() || self.visit.params.has("first") { p.notice.warning {
+            "Only " (count(LARGE_PAGE)) " are sorted together. "
+            @if !token.is_empty() { a href=(self.visit.here().without(&["page"]).with("first", token)) { "Show the next ones" } "." }
+        } } }
     }
 
     /// Returns a table whose titles sort it. Numbers begin with the largest. A title that ends with `!` does not sort.

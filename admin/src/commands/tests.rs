@@ -21,7 +21,7 @@ topic grow | name partitions dry-run | | t 2
 topic trim | name partition before dry-run | | t -p 0 --before 1
 topic offsets | name time partition | | t --time 0
 produce | topic value file key partition header deliver-at deliver-after deliver-spread deliver-by schedule-key repeat zone until count jitter missed message-id | deliver-after+deliver-at file+value deliver-spread+repeat deliver-by+repeat | t -v v
-consume | topic partition from from-beginning limit follow | from+from-beginning | t
+consume | topic partition from from-beginning limit follow contains field | from+from-beginning | t
 group list | state | |
 group describe | groups offsets members state | | g
 group seek | group to to-time shift topic partitions dry-run | shift+to shift+to-time to+to-time | g --to 1
@@ -66,7 +66,10 @@ pull pause | job | |
 pull resume | job accept-duplicates skip-lost | |
 pull stop | job | |
 pull run | job until-input-ends | | --job j
-schedule list | topic partition after before key header recurring set-aside limit held-twice | after+set-aside before+set-aside held-twice+set-aside recurring+set-aside | -t t
+kubernetes update | stateful_set | | -
+kubernetes check | stateful_set | | -
+kubernetes label | machine label | | -
+schedule list | topic partition after before key header recurring set-aside limit held-twice contains field | after+set-aside before+set-aside contains+held-twice field+held-twice held-twice+set-aside recurring+set-aside | -t t
 schedule get | topic partition id schedule-key | id+schedule-key | -t t 1
 schedule cancel | topic partition after before key header recurring set-aside ids ids-from schedule-key dry-run all | after+ids after+ids-from after+schedule-key after+set-aside all+ids all+ids-from all+schedule-key before+ids before+ids-from before+schedule-key before+set-aside header+ids header+ids-from header+schedule-key ids+ids-from ids+key ids+recurring ids+schedule-key ids+set-aside ids-from+key ids-from+recurring ids-from+schedule-key ids-from+set-aside key+schedule-key recurring+schedule-key recurring+set-aside schedule-key+set-aside | -t t 1
 schedule copy | topic partition after before key header set-aside ids cancelled request source source-config overdue dry-run recurring | after+set-aside before+set-aside recurring+set-aside | -t t 1

@@ -89,7 +89,14 @@ mod tests {
 
     #[test]
     fn a_partition_without_a_leader_proves_nothing() {
-        let (mut image, first_sync) = (Image::of_three_nodes(&[3]), FirstSync::default());
+        let (mut image, first_sync) = (Image::of_three_nodes(&[]), FirstSync::default());
+        image.apply(metadata::Command::CreateTopic {
+            level: metadata::level::Level::FIRST,
+            name: "t".into(),
+            topic_id: storage::units::TopicId::from_u128(1),
+            assignments: vec![vec![1, 2, 3]],
+            configs: BTreeMap::new(),
+        });
         for (leader, isr, is_ready) in [
             (None, vec![1, 2], false),
             (None, vec![1, 3], true),

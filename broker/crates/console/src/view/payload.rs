@@ -231,7 +231,11 @@ mod tests {
         for (expected, value) in values {
             let (kind, shown, is_cut) = block(&value);
             assert_eq!((kind, is_cut), (expected, true));
-            assert!(shown.0.len() < 50_000 && !shown.0.contains('<'), "{kind}");
+            let text = shown
+                .0
+                .trim_start_matches("<samp>")
+                .trim_end_matches("</samp>");
+            assert!(text.len() < 50_000 && !text.contains('<'), "{kind}");
         }
         assert_eq!(
             preview(Some("<i>\u{202e}\n".as_bytes())).0,

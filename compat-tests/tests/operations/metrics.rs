@@ -15,12 +15,13 @@ use rdkafka::{
 };
 
 /// All labels that metrics may have. A new one needs a decision about its number of values.
-const LABELS: [&str; 10] = [
+const LABELS: [&str; 11] = [
     "api",
     "direction",
     "error",
     "group",
     "le",
+    "reason",
     "replay_job",
     "result",
     "state",

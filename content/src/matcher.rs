@@ -90,7 +90,7 @@ impl Matcher {
             // A number can have other zeros at its end.
             field.take_if(|(path, value)| {
                 (has_escapes || has(value.trim_end_matches(['0', '.'])))
-                    && json().is_some_and(|json| has_field(&json, path, value))
+                    && json().is_some_and(|json| has_field(&json, &[path], value))
             });
             if text.is_none() && field.is_none() {
                 return Ok(true);
@@ -118,28 +118,33 @@ fn has_text(json: &Value, text: &str) -> bool {
     }
 }
 
-/// Follows a path through objects, and through one or all items of arrays. Names can have dots, too.
-fn has_field(json: &Value, path: &str, wanted: &str) -> bool {
+/// Follows paths through objects, and through one or all items of arrays. Names can have dots, too.
+///
+/// A number is an index or a name. Both are followed together, so that each value is visited once.
+fn has_field(json: &Value, paths: &[&str], wanted: &str) -> bool {
     match json {
-        Value::Array(items) => {
-            let (first, rest) = path.split_once('.').unwrap_or((path, ""));
-            first
-                .parse::<usize>()
-                .ok()
-                .and_then(|index| items.get(index))
-                .is_some_and(|item| has_field(item, rest, wanted))
-                || items.iter().any(|item| has_field(item, path, wanted))
-        }
-        Value::Object(fields) => fields.iter().any(|(name, value)| {
-            let rest = if name == path {
-                Some("")
-            } else {
-                path.strip_prefix(name)
-                    .and_then(|rest| rest.strip_prefix('.'))
-            };
-            rest.is_some_and(|rest| has_field(value, rest, wanted))
+        _ if paths.is_empty() => false,
+        Value::Array(items) => items.iter().enumerate().any(|(index, item)| {
+            let indexed = paths.iter().filter_map(|path| {
+                let (first, rest) = path.split_once('.').unwrap_or((path, ""));
+                (first.parse() == Ok(index)).then_some(rest)
+            });
+            let mut rests: Vec<_> = indexed.chain(paths.iter().copied()).collect();
+            // All are ends of one path.
+            rests.sort_by_key(|rest| rest.len());
+            rests.dedup_by_key(|rest| rest.len());
+            has_field(item, &rests, wanted)
         }),
-        _ if !path.is_empty() => false,
+        Value::Object(fields) => fields.iter().any(|(name, value)| {
+            let rests = paths
+                .iter()
+                .filter_map(|path| match path.strip_prefix(name)? {
+                    "" => Some(""),
+                    rest => rest.strip_prefix('.'),
+                });
+            has_field(value, &rests.collect::<Vec<_>>(), wanted)
+        }),
+        _ if !paths.contains(&"") => false,
         Value::String(string) => string == wanted,
         Value::Number(number) if number.is_f64() || wanted.contains('.') => {
             number.as_f64() == wanted.parse().ok()
@@ -191,6 +196,18 @@ mod tests {
                 matches(contains, field, value),
                 Ok(false),
                 "{contains} {field}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_path_of_numbers_ends_in_deeply_nested_arrays() {
+        let value = format!(r#"{}{{"0":12}}{}"#, "[".repeat(100), "]".repeat(100));
+        let path = ["0"; 50].join(".");
+        for (wanted, found) in [(12, true), (1, false)] {
+            assert_eq!(
+                matches("", &format!("{path}={wanted}"), value.as_bytes()),
+                Ok(found)
             );
         }
     }

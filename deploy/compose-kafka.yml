@@ -2,7 +2,7 @@
 #   docker load -i dist/chronosdb-*-image-*.tar && docker compose -f deploy/compose-kafka.yml up
 #   echo later | kcat -P -b localhost:9093 -t orders.later -H chronos-deliver-after=5s
 #   kcat -C -b localhost:9093 -t orders -X allow.auto.create.topics=true
-# To use your own Kafka, set CHRONOS_PULL_BOOTSTRAP_SERVERS to its address and remove the service `kafka`. docs/beside-kafka.md has the rest.
+# To use your own Kafka, set CHRONOS_PULL_BOOTSTRAP_SERVERS to its address and remove the service `kafka`. docs/using/beside-kafka.md has the rest.
 name: chronosdb-beside-kafka
 services:
   chronosdb:

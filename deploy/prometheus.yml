@@ -6,5 +6,5 @@ rule_files: [alerts.yml]
 scrape_configs:
   - job_name: chronosdb
     static_configs:
-      # The address `http.listen` of each node. For a node with logins, add scheme: https, tls_config and basic_auth (docs/security.md).
+      # The address `http.listen` of each node. For a node with logins, add scheme: https, tls_config and basic_auth (docs/operating/security.md).
       - targets: ["127.0.0.1:9644"]

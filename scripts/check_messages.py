@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
-PAGES = ["docs/troubleshooting.md", "docs/operations.md"]
+PAGES = ["docs/troubleshooting.md", "docs/operating/operations.md"]
 CRATES = ["common", "storage", "scheduler", "recurrence", "security", "kafka-compat", "admin", "broker"]
 PROGRAMS = {"chown", "chronosctl", "chronosdb", "journalctl", "kafka-configs", "kill", "ls", "ss", "systemctl"}
 # Messages of the operating system, of systemd, of RocksDB and of librdkafka.

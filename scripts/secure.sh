@@ -42,7 +42,7 @@ END
 
 cat >&2 <<END
 The settings are in secure/chronos.toml, and the login of the user admin is in secure/admin.properties.
-When the node is ready, let a user write to one topic (docs/security.md continues with its producer):
+When the node is ready, let a user write to one topic (docs/operating/security.md continues with its producer):
   export CHRONOS_COMMAND_CONFIG=secure/admin.properties
   chronosctl topic create orders
   openssl rand -hex 16 | tee secure/app.password | chronosctl user add app

@@ -1,4 +1,4 @@
-//! The names of ChronosDB's record headers. `docs/held-records.md` and `docs/schedules.md` explain them.
+//! The names of ChronosDB's record headers. `docs/using/held-records.md` and `docs/using/schedules.md` explain them.
 //!
 //! **These names are a disk format.** Logs have records with these headers, and the broker reads them back. After a
 //! crash it finds delivered records by [`DUE_AT`] and [`SCHEDULE_ID`], and duplicates by [`MESSAGE_ID`]. If a header

@@ -26,7 +26,7 @@ def test_each_reason_has_an_alert_and_a_row_in_the_manual(node: Node) -> None:
     selectors = re.findall(r'chronos_health_problems\{reason=~?"([\w|]+)"', "".join(rules.RULES.values()))
     assert rules.COVERS.keys() <= rules.RULES.keys()
     assert reasons == {*"|".join(selectors).split("|"), *rules.COVERS.values()}
-    cells = re.findall(r"^\| (?:unhealthy|degraded) \|([^|]+)", (REPOSITORY / "docs/operations.md").read_text(), re.MULTILINE)
+    cells = re.findall(r"^\| (?:unhealthy|degraded) \|([^|]+)", (REPOSITORY / "docs/operating/operations.md").read_text(), re.MULTILINE)
     assert reasons <= set(re.findall(r"\w+", "".join(cells)))
 
 

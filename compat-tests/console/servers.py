@@ -59,7 +59,7 @@ def nginx(folder: Path, port: int, node: str) -> Iterator[None]:
     """Serves the console of a node with TLS at /chronos/."""
     need_programs(program := shutil.which("nginx") or str(INSTALLED / "nginx"))
     subprocess.run([COMPAT_TESTS.parent / "scripts/make-certificates.sh", folder], check=True)
-    [location] = re.findall(r"```nginx\n(.*?)```", (COMPAT_TESTS.parent / "docs/console.md").read_text(), re.DOTALL)
+    [location] = re.findall(r"```nginx\n(.*?)```", (COMPAT_TESTS.parent / "docs/operating/console.md").read_text(), re.DOTALL)
     folders = " ".join(f"{kind}_temp_path {folder};" for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
     (folder / "conf").write_text(f"""
         daemon off; master_process off; pid pid; events {{}}

@@ -268,7 +268,7 @@ def compose(folder: Path) -> None:
 
 
 CASES = {case.__name__: case for case in (manifests, defaults, existing_secrets, plaintext, upgrades, earlier_chart, disasters, compose)}
-# These cases run on the oldest release of Kubernetes that docs/kubernetes.md names.
+# These cases run on the oldest release of Kubernetes that docs/operating/kubernetes.md names.
 CASES |= {"manifests_oldest": manifests, "upgrades_oldest": upgrades}
 
 

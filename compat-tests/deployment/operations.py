@@ -1,4 +1,4 @@
-"""Cases that follow docs/kubernetes.md: upgrades, and the loss of volumes."""
+"""Cases that follow docs/operating/kubernetes.md: upgrades, and the loss of volumes."""
 
 import json
 import re

@@ -1,1 +1,1 @@
-"""Tests of `--for-tests`, the pytest plugin and the examples of docs/testing.md."""
+"""Tests of `--for-tests`, the pytest plugin and the examples of docs/using/testing.md."""

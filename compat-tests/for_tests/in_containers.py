@@ -42,7 +42,7 @@ def java(project: Project) -> None:
 
 def python(project: Project) -> None:
     """The manual's reminder with a generic container."""
-    output_of(project.pytest(example("testing.md", "Testcontainers", "python") + PYTHON_FIXTURES + example("testing.md", "Python", "python")))
+    output_of(project.pytest(example("using/testing.md", "Testcontainers", "python") + PYTHON_FIXTURES + example("using/testing.md", "Python", "python")))
 
 
 def go(project: Project) -> None:
@@ -80,12 +80,12 @@ def prepare(folder: Path) -> None:
     project.run(project.python, "-m", "pip", "install", "-r", "requirements.txt", REPOSITORY / "pytest-chronosdb")
 
     project.run("mvn", "-q", "-B", f"-DoutputDirectory={folder}/jars", "dependency:copy-dependencies")
-    project.write("Reminder.java", example("testing.md", "Java", "java"))
-    project.write("ReminderInContainer.java", example("testing.md", "Testcontainers", "java"))
+    project.write("Reminder.java", example("using/testing.md", "Java", "java"))
+    project.write("ReminderInContainer.java", example("using/testing.md", "Testcontainers", "java"))
     project.run("javac", "-cp", "jars/*", *folder.glob("*.java"))
 
-    project.write("reminder_test.go", example("testing.md", "Go", "go").replace("startNode(t)", "startContainer(t)"))
-    project.write("container_test.go", example("testing.md", "Testcontainers", "go"))
+    project.write("reminder_test.go", example("using/testing.md", "Go", "go").replace("startNode(t)", "startContainer(t)"))
+    project.write("container_test.go", example("using/testing.md", "Testcontainers", "go"))
     project.run("go", "test", "-c", "-o", "reminders.test")
 
 

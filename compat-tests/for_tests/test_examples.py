@@ -32,13 +32,13 @@ def number(pattern: str, output: str) -> float:
 
 def python(project: Project) -> float:
     project.install_plugin()
-    output_of(project.pytest(example("testing.md", "Python", "python"), PYTEST_ADDOPTS="--junit-xml=report.xml"))
+    output_of(project.pytest(example("using/testing.md", "Python", "python"), PYTEST_ADDOPTS="--junit-xml=report.xml"))
     return number(r'name="test_reminder" time="([\d.]+)"', (project.folder / "report.xml").read_text())
 
 
 def java(project: Project) -> float:
     classes = f".:{CACHE}/clients/java/deps/*"
-    project.run("javac", "-cp", classes, project.write("Reminder.java", example("testing.md", "Java", "java")), project.write("Timed.java", TIMED_JAVA))
+    project.run("javac", "-cp", classes, project.write("Reminder.java", example("using/testing.md", "Java", "java")), project.write("Timed.java", TIMED_JAVA))
     output = project.run("java", "-cp", classes, "Timed")
     first, second = (number(rf"{run} ([\d.]+)", output) for run in ("first", "second"))
     print(f"java: {first:.2f} s for the first run in a JVM, which loads the classes of the client")
@@ -49,7 +49,7 @@ def go(project: Project) -> float:
     # The dependencies of the Go suite are already downloaded.
     for name in ("go.mod", "go.sum"):
         shutil.copy(REPOSITORY / "compat-tests/suites/go" / name, project.folder)
-    project.write("reminder_test.go", example("testing.md", "Go", "go"))
+    project.write("reminder_test.go", example("using/testing.md", "Go", "go"))
     return number(r"PASS: TestReminder \(([\d.]+)s", project.run("go", "test", "-v", "-count=1"))
 
 

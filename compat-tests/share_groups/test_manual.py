@@ -1,4 +1,4 @@
-"""Runs the workers of docs/delivery.md."""
+"""Runs the workers of docs/using/delivery.md."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def test_the_worker_of_the_manual_does_slow_jobs_once_and_releases_a_failing_one
     create_topic(cluster.bootstrap, "mails", 3)
     for partition in range(3):
         send_all(cluster.bootstrap, "mails", ["hello" if partition else None, "hello"], partition, WAIT_S)
-    [source] = re.findall(rf"```{language}\n(.*?)```", (REPOSITORY / "docs/delivery.md").read_text(), re.DOTALL)
+    [source] = re.findall(rf"```{language}\n(.*?)```", (REPOSITORY / "docs/using/delivery.md").read_text(), re.DOTALL)
     assert SLOW_JOBS[language][0] in source
     source = source.replace(*SLOW_JOBS[language])
     program = scratch / f"Worker.{language}"

@@ -1,6 +1,6 @@
 //! Parses the values of ChronosDB's record headers.
 //!
-//! `docs/held-records.md` and `docs/schedules.md` list the headers that producers set, and those that the broker adds.
+//! `docs/using/held-records.md` and `docs/using/schedules.md` list the headers that producers set, and those that the broker adds.
 //!
 //! If a header is repeated, the last one counts. A header with a null value counts as absent. A record with both
 //! `chronos-deliver-at` and `chronos-deliver-after` is refused. So is a record with a malformed time or a misspelled

@@ -2,7 +2,7 @@
 //!
 //! `sendfile` moves 64 KiB at a time through a pipe that the kernel has for each thread. For larger parts, this module
 //! uses a pipe of its own with one megabyte. This saves an eighth of the kernel's work, which is nearly the whole cost
-//! of a fetch (docs/benchmarks.md).
+//! of a fetch.
 
 use std::{fs::File, io, os::fd::OwnedFd, sync::LazyLock};
 

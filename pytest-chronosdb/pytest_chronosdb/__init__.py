@@ -1,4 +1,4 @@
-"""Fixtures for a ChronosDB node and its clock. The manual describes them in docs/testing.md."""
+"""Fixtures for a ChronosDB node and its clock. The manual describes them in docs/using/testing.md."""
 
 import json
 import os

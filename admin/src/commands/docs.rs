@@ -142,7 +142,7 @@ fn api() -> anyhow::Result<String> {
     let pool = rpc::pool()?;
     let mut page = format!(
         "{MADE}# The gRPC API\n\nPackage `chronos.admin.v1`, on `grpc.listen`. How to call it, errors, limits, health and reflection: \
-         [gRPC](../grpc.md).\n"
+         [gRPC](../using/grpc.md).\n"
     );
     for file in pool
         .files()

@@ -317,7 +317,8 @@ fn shell_words(line: &str) -> Vec<String> {
 #[test]
 fn the_commands_in_the_documents_are_understood() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let docs = fs::read_dir(root.join("docs")).unwrap();
+    let folders = ["docs", "docs/using", "docs/operating"].into_iter();
+    let docs = folders.flat_map(|folder| fs::read_dir(root.join(folder)).unwrap());
     let docs = docs.map(|entry| entry.unwrap().path());
     let pages = docs.chain([root.join("README.md")]);
     let mut understood = 0;

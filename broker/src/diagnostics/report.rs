@@ -191,7 +191,7 @@ async fn of_node(broker: &Arc<Broker>, id: i32) -> Result<NodeReport, NoReport> 
     })
 }
 
-/// A number for each partition that a node leads.
+/// The topic, the index, and the end offset or size of each partition that a node leads.
 type Numbers = Vec<(TopicId, i32, i64)>;
 
 /// Answers the request [`ENDS`] or [`SIZES`].

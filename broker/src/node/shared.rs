@@ -37,7 +37,7 @@ impl Shared {
         }
     }
 
-    /// Registers this start of the node. If the node has just formed the cluster, it chooses the level before.
+    /// Registers this start of the node. If the node has just formed the cluster, it first sets the cluster level.
     pub(super) async fn register(&self, clients: &ClientAddress) -> anyhow::Result<()> {
         let settings = self.config.of_file().shared_values();
         let chosen = self.member.choose_first_level(settings).await;

@@ -1,4 +1,4 @@
-//! Runs the commands of docs/delivery.md for retries and dead letters on one node.
+//! Runs the commands of docs/using/delivery.md for retries and dead letters on one node.
 #![expect(
     clippy::unwrap_used,
     clippy::indexing_slicing,

@@ -1,5 +1,5 @@
 //! Kills the node during transactions with plain and held records. No transaction may be incomplete, no aborted record
-//! visible, and no committed one lost. Also runs the recipe in docs/transactions.md: retries with increasing delays,
+//! visible, and no committed one lost. Also runs the recipe in docs/using/transactions.md: retries with increasing delays,
 //! exactly once, without a retry topic.
 #![expect(clippy::print_stdout, reason = "the counts are what the run is for")]
 #![expect(

@@ -245,7 +245,7 @@ async fn a_repeated_shift_after_a_restart_moves_once() {
     }
 }
 
-/// Checks the example in docs/groups.md.
+/// Checks the example in docs/using/groups.md.
 #[tokio::test]
 async fn held_records_are_no_lag_but_their_offsets_count() {
     let broker = Broker::start(&SETTINGS).unwrap();

@@ -1,4 +1,4 @@
-# docs/kubernetes.md says how to install, scale and upgrade a cluster.
+# docs/operating/kubernetes.md says how to install, scale and upgrade a cluster.
 
 image:
   # Required. Push the image of `make dist` to a registry of yours.

@@ -1,4 +1,4 @@
-//! Gives each record of a topic to one member of a share group (KIP-932), until it is accepted or given up. See `docs/delivery.md` and ADRs 18 to 20, 27 and 28.
+//! Gives each record of a topic to one member of a share group (KIP-932), until it is accepted or given up. See `docs/using/delivery.md` and ADRs 18 to 20, 27 and 28.
 //!
 //! ```text
 //! ShareFetch, ShareAcknowledge ──> Session ──> SharePartition, on the leader of the partition

@@ -62,7 +62,7 @@ pub struct Partition {
     pub(super) copy_again_at: AtomicI64,
     pub(super) dedup: Dedup,
     pub(super) header_faults: HeaderFaults,
-    /// Its read guards are the permits of share groups.
+    /// Each `WorkPermit` of a share group is a read guard. `wait_for_workers` takes the write lock to wait until all are returned.
     pub(super) work: Arc<tokio::sync::RwLock<()>>,
 }
 

@@ -1,7 +1,7 @@
 //! A count of all groups, for metrics.
 //!
 //! The lag of a group is the visible end of a partition minus the offset that the group committed. It counts offsets, not records
-//! (`docs/groups.md`). The leaders of the partitions count the records among them: see [`Census::count_records`].
+//! (`docs/using/groups.md`). The leaders of the partitions count the records among them: see [`Census::count_records`].
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet},

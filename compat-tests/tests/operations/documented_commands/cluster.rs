@@ -22,7 +22,7 @@ fn words(text: &str) -> Vec<&str> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_page_on_clusters() {
-    check("docs/cluster.md").await;
+    check("docs/operating/cluster.md").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

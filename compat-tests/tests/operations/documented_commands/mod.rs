@@ -233,17 +233,17 @@ fn the_first_page() {
 
 #[test]
 fn the_page_on_held_records() {
-    check("docs/held-records.md", &[]);
+    check("docs/using/held-records.md", &[]);
 }
 
 #[test]
 fn the_page_on_schedules() {
-    check("docs/schedules.md", &[]);
+    check("docs/using/schedules.md", &[]);
 }
 
 #[test]
 fn the_page_on_operations() {
-    check("docs/operations.md", &[]);
+    check("docs/operating/operations.md", &[]);
 }
 
 #[test]
@@ -252,12 +252,12 @@ fn the_page_on_replay() {
         "chronosctl topic create orders",
         "seq 200 | kcat -P -b 127.0.0.1:9092 -t orders -H colour=red",
     ];
-    check("docs/replay.md", &orders);
+    check("docs/using/replay.md", &orders);
 }
 
 #[test]
 fn the_page_on_message_ids() {
-    check("docs/message-ids.md", &[]);
+    check("docs/using/message-ids.md", &[]);
 }
 
 #[test]
@@ -273,7 +273,7 @@ async fn the_page_on_forwarding() {
     let kafka = KafkaPeer::start(&["num.partitions=1"]).await.unwrap();
     let mut shell = Shell::start();
     shell.other = Some(("localhost:19092", kafka.address()));
-    check_examples(&shell, &page("docs/beside-kafka.md"));
+    check_examples(&shell, &page("docs/using/beside-kafka.md"));
 }
 
 #[test]
@@ -286,7 +286,7 @@ fn the_page_on_grpc() {
         "chronosctl group seek billing --to earliest -t orders",
         r#"echo '{"group_id":"billing"}' > request.json"#,
     ];
-    check("docs/grpc.md", &before);
+    check("docs/using/grpc.md", &before);
 }
 
 #[test]

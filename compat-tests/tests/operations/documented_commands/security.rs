@@ -135,7 +135,7 @@ fn the_page_on_security() {
         tool::skip("a client is missing: run scripts/clients.sh");
         return;
     }
-    let page = page("docs/security.md");
+    let page = page("docs/operating/security.md");
     let (page, _reference) = page.split_once("\n## Listeners\n").unwrap();
     let folder = TempDir::new().unwrap();
     let node = SecureNode::start(folder.path());

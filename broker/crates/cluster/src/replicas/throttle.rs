@@ -16,7 +16,7 @@ use settings::{
 use storage::units::PartitionKey;
 use tokio::time::Instant;
 
-/// A response has the bytes of this time, so that many partitions together make no large burst.
+/// A throttled response has as many bytes as the rate allows in this time, so that traffic stays even with many partitions.
 const RESPONSE_TIME: Duration = Duration::from_millis(10);
 /// Smaller responses would cost more than they carry.
 const RESPONSE_BYTES_MIN: usize = 16 << 10;

@@ -1,4 +1,4 @@
-//! Manages forward jobs: they write records of this cluster to another Kafka cluster, the target. See `docs/beside-kafka.md`.
+//! Manages forward jobs: they write records of this cluster to another Kafka cluster, the target. See `docs/using/beside-kafka.md`.
 //!
 //! ```text
 //! settings, gRPC ──> metadata: the jobs ──> supervisor ──starts──> worker process (`chronosctl forward run`) ──> target

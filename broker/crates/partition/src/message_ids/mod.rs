@@ -1,5 +1,5 @@
 //! Message ids: a record with header `chronos-message-id` is appended once to its partition within `chronos.dedup.window.ms`.
-//! See `docs/message-ids.md` and `docs/adr/0011-dedup-by-the-log.md`.
+//! See `docs/using/message-ids.md` and `docs/adr/0011-dedup-by-the-log.md`.
 //!
 //! ```text
 //! produce ──> MessageIdIndex::stored (filter, then RocksDB) ──┐

@@ -1,5 +1,5 @@
 //! Runs replay jobs. A job appends a range of a topic to another topic in the background, each record exactly once. See
-//! `docs/replay.md`.
+//! `docs/using/replay.md`.
 //!
 //! The metadata stores the parameters and the progress of a job ([`metadata::ReplayJob`]). One node owns the job
 //! and runs it, but any node can lead its partitions:

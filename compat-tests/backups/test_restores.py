@@ -1,4 +1,4 @@
-"""Restores from a folder: the accidents of docs/operating/backup.md, and logs that change between two points."""
+"""Restores from a folder: the accidents of docs/operating/backup.md and undo.md, and logs that change between two points."""
 
 from __future__ import annotations
 

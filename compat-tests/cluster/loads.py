@@ -19,7 +19,7 @@ from harness.waiting import now_ms, wait_until
 
 # Requests to a node that is frozen or cut off are sent again soon.
 PATIENT = {"message.timeout.ms": 0, "request.timeout.ms": 4000, "socket.timeout.ms": 5000}
-# librdkafka's send_offsets_to_transaction can ignore its timeout when a node leaves; see docs/using/transactions.md. An operator would restart the program.
+# librdkafka's send_offsets_to_transaction can ignore its timeout when a node leaves; see docs/limits.md. An operator would restart the program.
 HANGS_S = 20
 OFFSET_ERRORS = {KafkaError._AUTO_OFFSET_RESET, KafkaError.OFFSET_OUT_OF_RANGE}
 
@@ -241,7 +241,7 @@ class Copier(Part):
 
     def copy_some(self) -> bool:
         """Copies until an abort. Returns whether this is the end."""
-        # With the default strategy, librdkafka hangs in send_offsets_to_transaction after all nodes were down; see docs/using/transactions.md.
+        # With the default strategy, librdkafka hangs in send_offsets_to_transaction after all nodes were down; see docs/limits.md.
         p = transactional(self.bootstrap, self.GROUP, 10_000, **{"metadata.recovery.strategy": "none"})
         c = consumer(self.bootstrap, **READ_COMMITTED, **{"group.id": self.GROUP, "enable.partition.eof": False, "socket.timeout.ms": 5000})
         try:

@@ -1,4 +1,4 @@
-"""Runs the procedures of docs/operating/cluster.md on real nodes, also in wrong ways, and prints each command with its output."""
+"""Runs the procedures of docs/operating/cluster.md and failures.md on real nodes, also in wrong ways, and prints each command with its output."""
 
 from __future__ import annotations
 

@@ -207,13 +207,13 @@ def stale(secure: bool) -> list[Difference]:
 
 
 def page() -> str:
-    """A section of COMPAT.md: a row for each API and reason."""
+    """Returns the text of DIFFERENCES.md, with a row for each API and reason."""
     rows: dict[tuple[str, str], list[str]] = defaultdict(list)
     for one in LISTED:
         word = f"{one.case}: `{one.path}`"
         if word not in rows[one.api, one.reason]:
             rows[one.api, one.reason].append(word)
-    lines = ["## Accepted differences", "",
+    lines = ["# Accepted differences", "",
              "`compat-tests/oracle` sends the same requests to Apache Kafka 4.3.1 and compares the decoded responses. "
              "A row names the cases and the fields (`*`: any) that may differ.", "", "| API | where | why |", "|---|---|---|"]
     for (api, reason), words in sorted(rows.items()):

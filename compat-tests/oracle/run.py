@@ -308,7 +308,7 @@ def main(arguments: list[str]) -> int:
     parser.add_argument("--show", action="store_true", help="only Kafka's answers, of every API")
     parser.add_argument("--kafka", help="a running Kafka")
     parser.add_argument("--chronos", help="a running ChronosDB")
-    parser.add_argument("--write-page", action="store_true", help="print the listed differences for COMPAT.md")
+    parser.add_argument("--write-page", action="store_true", help="print the listed differences for DIFFERENCES.md")
     options = parser.parse_args(arguments)
     if options.write_page:
         print(differences.page())

@@ -1,4 +1,4 @@
-"""Compares the node with Apache Kafka. Each difference must be listed with its reason in differences.py and COMPAT.md."""
+"""Compares the node with Apache Kafka. Each difference must be listed with its reason in differences.py and DIFFERENCES.md."""
 
 import pytest
 
@@ -31,7 +31,7 @@ def test_random_acls_are_validated_as_by_kafka() -> None:
 
 
 def test_the_page_lists_the_differences_that_were_found() -> None:
-    assert (COMPAT_TESTS / "COMPAT.md").read_text().endswith(differences.page() + "\n")
+    assert (COMPAT_TESTS / "oracle/DIFFERENCES.md").read_text() == differences.page() + "\n"
 
 
 def test_the_table_of_request_fields_is_that_of_kafkas_jar(capsys: pytest.CaptureFixture[str]) -> None:

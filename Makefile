@@ -179,7 +179,7 @@ bench: build-dist ## us and Apache Kafka 4.3.1 in turn, three rounds: rates, lat
 	@scripts/packages.sh tests
 	$(call timed,bench,bench/bench.sh)
 
-bench-held: build-dist ## held records and schedules: lateness, bursts, limits, memory, and NATS JetStream beside them
+bench-held: build-dist ## held records and schedules: lateness, bursts, limits, memory, and NATS JetStream and Redis beside them
 	$(call timed,bench-held,bench/bench_held.sh)
 
 bench-native: build-dist ## message ids with a window of 100 million, and replay of 20 GB: rates, memory, times

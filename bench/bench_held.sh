@@ -1,11 +1,13 @@
 #!/usr/bin/env bash
-# Measures held records on this machine, and NATS JetStream for comparison.
-#   bench/bench_held.sh [lateness|pending|cancels|schedules|limit|console|mixed|nats]...
+# Measures held records on this machine, and NATS JetStream and Redis for comparison.
+#   bench/bench_held.sh [lateness|pending|cancels|reminders|schedules|limit|console|mixed|nats]...
 # SCALE (1; 0.1 tries it out), PENDING_M (1; millions that wait), BENCH_DIR (where data goes), NATS_SERVER (its binary;
-# bench_delivery.sh builds one), CHRONOSDB_BIN and CHRONOSCTL_BIN (those of `make build-dist`). Needs Python 3; nats-py for NATS.
+# bench_delivery.sh builds one), CHRONOSDB_BIN and CHRONOSCTL_BIN (those of `make build-dist`). Needs nats-py for NATS.
+# For `reminders`: REMINDERS ("1e5 1e6 1e7"), BEFORE_BIN (another node to measure), and redis-server for Redis.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 target=${CARGO_TARGET_DIR:-target}
 export CHRONOSDB_BIN=${CHRONOSDB_BIN:-$target/dist/chronosdb} CHRONOSCTL_BIN=${CHRONOSCTL_BIN:-$target/dist/chronosctl}
 export PYTHONDONTWRITEBYTECODE=1
-exec python3 bench/bench_held.py "$@"
+scripts/clients.sh python
+PYTHONPATH=bench${PYTHONPATH:+:$PYTHONPATH} exec scripts/python.sh bench/bench_held.py "$@"

@@ -27,6 +27,19 @@ pub mod admin {
             }
         }
 
+        impl RedriveRecordsRequest {
+            /// Returns the records for the next request, out of records that are sorted by offset. The dead letters of one record stay together, so
+            /// that it runs once.
+            pub fn next_records(sorted: &[RecordPosition]) -> &[RecordPosition] {
+                const RECORDS_MAX: usize = 1_000;
+                let Some(next) = sorted.get(RECORDS_MAX) else {
+                    return sorted;
+                };
+                let len = sorted.partition_point(|record| record.offset < next.offset);
+                sorted.split_at(if len == 0 { RECORDS_MAX } else { len }).0
+            }
+        }
+
         impl std::ops::Add for Rates {
             type Output = Self;
 
@@ -47,3 +60,24 @@ pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descrip
 
 /// The header with which a tool for people names itself. All its changes are audited.
 pub const TOOL_HEADER: &str = "chronos-tool";
+
+/// The delivery time of records that are set aside: the start of the year 9999.
+pub const SET_ASIDE_DUE_MS: i64 = 253_370_764_800_000;
+
+#[cfg(test)]
+mod tests {
+    use super::admin::v1::{RecordPosition, RedriveRecordsRequest};
+
+    #[test]
+    fn the_dead_letters_of_one_record_are_redriven_together() {
+        for (letters_per_record, len) in [(1, 1_000), (3, 999), (2_000, 1_000)] {
+            let letters: Vec<_> = (0..1_500)
+                .map(|letter| RecordPosition {
+                    offset: letter / letters_per_record,
+                    ..Default::default()
+                })
+                .collect();
+            assert_eq!(RedriveRecordsRequest::next_records(&letters).len(), len);
+        }
+    }
+}

@@ -24,7 +24,7 @@ pub(super) static REGISTRY: LazyLock<Registry> = LazyLock::new(|| {
 });
 
 /// The options that search the content of records.
-#[derive(Clone, Debug, Args)]
+#[derive(Clone, Debug, Args, Default)]
 pub struct ContentFilter {
     /// Records whose key, value or headers contain this text
     #[arg(long, value_name = "TEXT")]

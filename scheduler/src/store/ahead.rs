@@ -5,15 +5,16 @@ use storage::units::{DueTime, TimestampMs};
 use super::{NextDue, StoreError, TimerEntry, TimerStore, merge::Merge};
 use crate::timer_key::TimerKey;
 
-impl TimerStore {
-    /// Returns the time at which the next record is due.
-    pub fn next_deadline(&mut self) -> Result<Option<DueTime>, StoreError> {
-        Ok(self.first()?.map(|entry| entry.key.due))
-    }
+/// The number of removed timers that one step of reading ahead skips, for each timer that it may read. After a bulk cancel there are millions,
+/// and deliveries wait while they are skipped.
+const SKIPPED_PER_TIMER: usize = 16;
 
+impl TimerStore {
     /// Returns the next due time, and whether `burst_min` or more known records have this due time.
     pub fn next_burst(&mut self, burst_min: usize) -> Result<Option<NextDue>, StoreError> {
-        let Some(due) = self.next_deadline()? else {
+        let unread_from = self.read_ahead()?;
+        let first = self.first_known().map(|entry| entry.key.due);
+        let Some(due) = first.into_iter().chain(unread_from).min() else {
             return Ok(None);
         };
         if self.burst != Some(due) {
@@ -39,12 +40,12 @@ impl TimerStore {
     pub fn pop_due(&mut self, now: TimestampMs, max: usize) -> Result<Vec<TimerEntry>, StoreError> {
         let mut due = Vec::new();
         while due.len() < max {
-            let first = match self.first() {
+            let first = match self.first_due(DueTime(now.0)) {
                 // Timers that are already removed must not be lost. The next call returns the error.
                 Err(_) if !due.is_empty() => break,
                 first => first?,
             };
-            let Some(entry) = first.filter(|entry| entry.key.due.0 <= now.0) else {
+            let Some(entry) = first else {
                 break;
             };
             self.remove_first(entry);
@@ -53,7 +54,7 @@ impl TimerStore {
         Ok(due)
     }
 
-    /// Removes the timer that [`TimerStore::first`] has returned.
+    /// Removes the timer that [`TimerStore::first_due`] has returned.
     pub(super) fn remove_first(&mut self, entry: TimerEntry) {
         // A timer is never both in the memtable and read ahead: `insert` removes it from the timers that are read
         // ahead.
@@ -72,8 +73,14 @@ impl TimerStore {
         self.changes += 1;
     }
 
-    pub(super) fn first(&mut self) -> Result<Option<TimerEntry>, StoreError> {
-        self.read_ahead()?;
+    /// Returns the first timer, if it is due at `now`.
+    pub fn first_due(&mut self, now: DueTime) -> Result<Option<TimerEntry>, StoreError> {
+        while self.done.is_none_or(|done| done.due <= now) && self.read_ahead()?.is_some() {}
+        Ok(self.first_known().filter(|entry| entry.key.due <= now))
+    }
+
+    /// Returns the first of the timers that are in memory or read ahead.
+    fn first_known(&mut self) -> Option<TimerEntry> {
         if let Some(unsorted) = self.unsorted_first {
             let memory = self.memtable.first_key_value().map(|(key, _)| *key);
             let disk = self.ahead.front().map(|(key, _)| *key);
@@ -94,7 +101,7 @@ impl TimerStore {
             .into_iter()
             .flatten()
             .min_by_key(|(key, _)| *key);
-        Ok(first.map(|(key, place)| TimerEntry { key, place }))
+        first.map(|(key, place)| TimerEntry { key, place })
     }
 
     /// Removes a key from the timers that are read ahead, because the memory has newer information about it.
@@ -104,18 +111,20 @@ impl TimerStore {
         }
     }
 
-    /// Reads timers of the runs ahead, if none are left and the runs have more.
-    fn read_ahead(&mut self) -> Result<(), StoreError> {
+    /// Reads timers of the runs ahead, if none are left and the runs have more. If the step finds only removed timers, returns the due time that
+    /// it has reached. Later steps do not read them again, and a checkpoint deletes their files.
+    pub fn read_ahead(&mut self) -> Result<Option<DueTime>, StoreError> {
         if !self.ahead.is_empty() || self.runs.is_empty() {
-            return Ok(());
+            return Ok(None);
         }
         self.sort_new_timers();
         let (runs, done) = (&self.runs, self.done);
         let merge = self.merge.get_or_insert_with(|| Merge::new(runs, done));
-        while self.ahead.len() < self.options.ahead_max {
+        let mut skips = SKIPPED_PER_TIMER * self.options.ahead_max;
+        while self.ahead.len() < self.options.ahead_max && skips > 0 {
             let (key, known) = match merge.next() {
                 Ok(Some(next)) => next,
-                Ok(None) => break,
+                Ok(None) => return Ok(None),
                 Err(error) => {
                     // The merge has lost its position in a run. The next one begins behind the last fired timer.
                     self.merge = None;
@@ -128,8 +137,16 @@ impl TimerStore {
                 && !self.removed.contains(&key)
             {
                 self.ahead.push_back((key, place));
+            } else {
+                skips -= 1;
+                if self.ahead.is_empty() {
+                    self.done = self.done.max(Some(key));
+                }
             }
         }
-        Ok(())
+        Ok(self
+            .done
+            .filter(|_| self.ahead.is_empty())
+            .map(|done| done.due))
     }
 }

@@ -11,7 +11,6 @@ use super::{
     StoreError, TimerStore,
     merge::Merge,
     run::{self, Run},
-    run_places::next_generation,
     span::Span,
 };
 
@@ -52,7 +51,6 @@ impl TimerStore {
         let small: HashSet<_> = small.iter().map(|run| run.info.name()).collect();
         self.runs.retain(|run| !small.contains(&run.info.name()));
         self.runs.splice(first..first, joined).for_each(drop);
-        self.generation = next_generation();
         Ok(true)
     }
 

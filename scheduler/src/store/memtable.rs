@@ -27,9 +27,7 @@ impl TimerStore {
     pub fn flush(&mut self, now: TimestampMs) -> Result<(), StoreError> {
         let done = self.done;
         // Forgets removed keys that no run can have any more.
-        let runs = &self.runs;
-        self.removed
-            .retain(|key| runs.iter().any(|run| run.info.may_have(*key, done)));
+        self.removed.retain(|key| Some(*key) > done);
         let entries = self.only_unsorted().unwrap_or_else(|| {
             self.sort_new_timers();
             self.unwritten_entries()

@@ -9,6 +9,7 @@
 //! ahead of its log is deleted and built again.
 
 mod ahead;
+mod block_keys;
 mod checkpoint;
 mod files;
 mod histogram;
@@ -73,7 +74,7 @@ pub struct TimerEntry {
 /// The next due time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NextDue {
-    /// The due time of the first record.
+    /// The due time of the first record, or an earlier time if many removed timers lie before it.
     pub due: DueTime,
     /// Whether many records are due in the same millisecond.
     pub is_burst: bool,
@@ -104,13 +105,13 @@ pub struct TimerStore {
     removed: BTreeSet<TimerKey>,
     /// All runs. The newest is the last.
     runs: Vec<Run>,
-    /// Identifies the content of `runs`: it changes when the runs change.
+    /// Identifies the content of `runs`: a flush changes it, and a join does not.
     generation: u64,
     files: BTreeMap<Span, SpanFile>,
     next_file: u64,
     /// Files without live runs. The next checkpoint deletes them.
     obsolete: Vec<FileName>,
-    /// All timers of the runs up to this key have fired. Each run has its own floor in addition.
+    /// All timers of the runs up to this key have fired, were removed, or have a newer place in memory. Each run has its own floor in addition.
     done: Option<TimerKey>,
     /// The next timers of the runs behind `done`, read ahead.
     ahead: VecDeque<(TimerKey, HoldPlace)>,
@@ -151,7 +152,7 @@ impl TimerStore {
     /// Removes a timer by its key, as [`TimerStore::remove`] does. Does nothing if there is no such timer.
     pub fn settle(&mut self, key: TimerKey) -> Result<(), StoreError> {
         // Records fire in order, so this is nearly always the first timer, which is already in memory.
-        if let Some(first) = self.first()?.filter(|first| first.key == key) {
+        if let Some(first) = self.first_due(key.due)?.filter(|first| first.key == key) {
             self.remove_first(first);
         } else if let Some(place) = self.get(key)? {
             self.remove(TimerEntry { key, place });
@@ -166,11 +167,12 @@ impl TimerStore {
         self.count_removed(key, place);
         self.moved.remove(&key.id);
         self.remove_from_ahead(key);
-        self.memtable.remove(&key);
-        if self
-            .runs
-            .iter()
-            .any(|run| run.info.may_have(key, self.done))
+        let was_in_memory = self.memtable.remove(&key).is_some();
+        if !was_in_memory
+            || self
+                .runs
+                .iter()
+                .any(|run| run.info.may_have(key, self.done))
         {
             self.removed.insert(key);
         }

@@ -22,7 +22,7 @@ use storage::{
     units::{DueTime, Offset, ScheduleId},
 };
 
-use super::{HoldPlace, StoreError, span::FileName};
+use super::{HoldPlace, StoreError, block_keys::BlockKeys, span::FileName};
 use crate::timer_key::TimerKey;
 
 pub(super) const BLOCK_LEN: usize = 4096;
@@ -91,6 +91,8 @@ pub(super) struct Run {
     pub(super) file: Arc<dyn DiskFile>,
     /// One for each block, from the first histogram on. All copies of the run share them.
     pub(super) summaries: Arc<OnceLock<Vec<BlockSummary>>>,
+    /// One for each block that a search has read. All copies of the run share them.
+    keys: Arc<OnceLock<Vec<OnceLock<BlockKeys>>>>,
 }
 
 /// The effect of a block on the number of timers. Each entry has one bit of a mask.
@@ -160,6 +162,7 @@ impl Run {
             info,
             file,
             summaries: Arc::default(),
+            keys: Arc::default(),
         }
     }
 
@@ -197,11 +200,17 @@ impl Run {
         Ok(())
     }
 
-    fn first_key(&self, number: u32) -> Result<TimerKey, StoreError> {
-        let mut bytes = [0; BLOCK_LEN];
-        self.read(number, &mut bytes)?;
-        let first = entries(&bytes).and_then(|mut all| entry(all.next()?));
-        first.map(|(key, _)| key).ok_or(StoreError::Damaged)
+    fn keys_of(&self, number: u32) -> Result<&BlockKeys, StoreError> {
+        let all = self
+            .keys
+            .get_or_init(|| (0..self.info.blocks).map(|_| OnceLock::new()).collect());
+        let known = all.get(number as usize).ok_or(StoreError::Damaged)?;
+        if let Some(keys) = known.get() {
+            return Ok(keys);
+        }
+        let keys = BlockKeys::of(self.block(number)?.into_iter().map(|(key, _)| key));
+        let keys = keys.ok_or(StoreError::Damaged)?;
+        Ok(known.get_or_init(|| keys))
     }
 
     /// Returns the entry of a key; `None` if the run has none.
@@ -214,7 +223,7 @@ impl Run {
         Lookup {
             run: self,
             number: 0,
-            block: VecDeque::new(),
+            block: Vec::new(),
         }
     }
 
@@ -223,7 +232,7 @@ impl Run {
         let mut high = self.info.blocks.saturating_sub(1);
         while low < high {
             let middle = low + (high - low).div_ceil(2);
-            if self.first_key(middle)? <= key {
+            if self.keys_of(middle)?.first <= key {
                 low = middle;
             } else {
                 high = middle - 1;
@@ -261,15 +270,14 @@ pub fn seal_block(block: &mut [u8]) {
 }
 
 /// Returns the encoded entries of a block, or `None` if its checksum is wrong.
-fn entries(bytes: &[u8; BLOCK_LEN]) -> Option<impl Iterator<Item = &[u8]>> {
+fn entries(bytes: &[u8; BLOCK_LEN]) -> Option<&[[u8; ENTRY_LEN]]> {
     let (crc, rest) = bytes.split_first_chunk()?;
     if crc32c::crc32c(rest) != u32::from_be_bytes(*crc) {
         return None;
     }
     let (count, rest) = rest.split_first_chunk()?;
     let count = usize::from(u16::from_be_bytes(*count));
-    let entries = rest.get(2..)?.get(..count.checked_mul(ENTRY_LEN)?)?;
-    Some(entries.chunks_exact(ENTRY_LEN))
+    rest.get(2..)?.as_chunks().0.get(..count)
 }
 
 fn entry(bytes: &[u8]) -> Option<(TimerKey, Known)> {
@@ -291,21 +299,32 @@ fn entry(bytes: &[u8]) -> Option<(TimerKey, Known)> {
 #[derive(Debug)]
 pub(super) struct Lookup<'a> {
     run: &'a Run,
-    /// The number of the block in `block`.
+    /// The block in which the last key belongs.
     number: u32,
-    block: VecDeque<(TimerKey, Known)>,
+    /// The encoded entries of the block that was read last.
+    block: Vec<[u8; ENTRY_LEN]>,
 }
 
 impl Lookup<'_> {
     /// Returns the entry of a key, which must not be below the previous one; `None` if the run has none.
     pub(super) fn get(&mut self, key: TimerKey) -> Result<Option<Known>, StoreError> {
-        if self.block.back().is_none_or(|(last, _)| *last < key) {
+        let encoded = key.to_bytes();
+        if self.block.last().and_then(|last| last.first_chunk()) < Some(&encoded) {
             self.number = self.run.block_of(key, self.number)?;
-            self.block = self.run.block(self.number)?;
+            if !self.run.keys_of(self.number)?.may_have(key) {
+                return Ok(None);
+            }
+            let mut bytes = [0; BLOCK_LEN];
+            self.run.read(self.number, &mut bytes)?;
+            entries(&bytes)
+                .ok_or(StoreError::Damaged)?
+                .clone_into(&mut self.block);
         }
-        let found = self.block.binary_search_by_key(&key, |(at, _)| *at).ok();
-        let found = found.and_then(|at| self.block.get(at));
-        Ok(found.map(|(_, known)| *known))
+        let found = self
+            .block
+            .binary_search_by_key(&Some(&encoded), |entry| entry.first_chunk())
+            .ok();
+        Ok(found.and_then(|at| Some(entry(self.block.get(at)?)?.1)))
     }
 }
 

@@ -28,28 +28,26 @@ pub struct RunPlaces {
 impl RunReader {
     /// Looks up keys in any order. Reads each block at most once. Blocks on the disk.
     pub fn places(self, keys: impl IntoIterator<Item = TimerKey>) -> Result<RunPlaces, StoreError> {
-        let mut left: Vec<TimerKey> = keys.into_iter().collect();
-        left.sort_unstable();
-        left.dedup();
-        let mut places = HashMap::with_capacity(left.len());
+        let mut sought: Vec<_> = keys.into_iter().map(|key| (key, None)).collect();
+        sought.sort_unstable_by_key(|(key, _)| *key);
         // If several runs have a key, only the newest run counts.
         for run in self.runs.iter().rev() {
             let mut blocks = run.lookup();
-            let mut others = Vec::with_capacity(left.len());
-            for key in left {
-                let known = if run.info.may_have(key, self.done) {
-                    blocks.get(key)?
-                } else {
-                    None
-                };
-                match known {
-                    Some(known) => drop(places.insert(key, known)),
-                    None => others.push(key),
+            let first = sought.partition_point(|(key, _)| *key < run.info.min);
+            for (key, known) in sought
+                .iter_mut()
+                .skip(first)
+                .take_while(|(key, _)| *key <= run.info.max)
+            {
+                if known.is_none() && run.info.may_have(*key, self.done) {
+                    *known = blocks.get(*key)?;
                 }
             }
-            left = others;
         }
-        places.extend(left.into_iter().map(|key| (key, None)));
+        let places = sought
+            .into_iter()
+            .map(|(key, known)| (key, known.flatten()))
+            .collect();
         Ok(RunPlaces {
             generation: self.generation,
             places,
@@ -65,6 +63,11 @@ impl TimerStore {
             done: self.done,
             generation: self.generation,
         }
+    }
+
+    /// Returns whether the runs have got new timers since places were read from them.
+    pub fn has_outdated(&self, known: &RunPlaces) -> bool {
+        !known.places.is_empty() && known.generation != self.generation
     }
 
     /// Returns the place of a held record, as [`TimerStore::get`] does. Uses `known` instead of reading the runs, if

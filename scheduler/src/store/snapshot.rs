@@ -72,7 +72,7 @@ impl View<'_> {
             .range(from..)
             .map(|(key, place)| (*key, *place));
         let mut in_memory = memory.next();
-        let mut on_disk = self.next_live(&mut merge)?;
+        let mut on_disk = self.next_live(&mut merge, to)?;
         loop {
             let first = [in_memory, on_disk]
                 .into_iter()
@@ -87,14 +87,18 @@ impl View<'_> {
             if in_memory.is_some_and(|(at, _)| at == key) {
                 in_memory = memory.next();
             } else {
-                on_disk = self.next_live(&mut merge)?;
+                on_disk = self.next_live(&mut merge, to)?;
             }
         }
     }
 
-    /// Returns the next timer of the runs that was not removed and is not in the memtable.
-    fn next_live(&self, merge: &mut Merge) -> Result<Option<(TimerKey, HoldPlace)>, StoreError> {
-        while let Some((key, known)) = merge.next()? {
+    /// Returns the next timer of the runs before `to` that was not removed and is not in the memtable.
+    fn next_live(
+        &self,
+        merge: &mut Merge,
+        to: DueTime,
+    ) -> Result<Option<(TimerKey, HoldPlace)>, StoreError> {
+        while let Some((key, known)) = merge.next()?.filter(|(key, _)| key.due < to) {
             if let Some(place) = known
                 && !self.memtable.contains_key(&key)
                 && !self.removed.contains(&key)

@@ -54,6 +54,13 @@ fn entry(due: i64, id: i64) -> TimerEntry {
     }
 }
 
+fn next_due(store: &mut TimerStore) -> Option<DueTime> {
+    store
+        .first_due(DueTime(i64::MAX))
+        .unwrap()
+        .map(|entry| entry.key.due)
+}
+
 fn ids(entries: &[TimerEntry]) -> Vec<i64> {
     entries.iter().map(|e| e.key.id.0).collect()
 }
@@ -118,7 +125,7 @@ fn a_burst_fires_each_record_once_in_produced_order() {
         (store, _) = TimerStore::open(usual(), Offset(burst)).unwrap().unwrap();
     }
     assert_eq!((next, store.len()), (burst, 0));
-    assert_eq!(store.next_deadline().unwrap(), None);
+    assert_eq!(next_due(&mut store), None);
 }
 
 #[test]
@@ -164,7 +171,7 @@ fn a_record_due_before_what_was_read_ahead_fires_first() {
         store.insert(entry(1_000 + id, id));
     }
     store.flush(TimestampMs(NOW)).unwrap();
-    assert_eq!(store.next_deadline().unwrap(), Some(DueTime(NOW + 1_000)));
+    assert_eq!(next_due(&mut store), Some(DueTime(NOW + 1_000)));
     store.insert(entry(5, 100));
     store.flush(TimestampMs(NOW)).unwrap();
     store.insert(entry(4, 101));
@@ -343,8 +350,8 @@ fn a_read_that_fails_loses_nothing() {
         let mut got = Vec::new();
         let mut failed = 0;
         while got.len() < 300 && failed < 3 {
-            // `next_deadline` may fail, too, but must not lose timers.
-            let _ = store.next_deadline();
+            // `next_burst` may fail, too, but must not lose timers.
+            let _ = store.next_burst(1);
             match store.pop_due(TimestampMs(i64::MAX), 7) {
                 Ok(due) => got.extend(ids(&due)),
                 Err(_) => failed += 1,
@@ -370,4 +377,56 @@ fn timers_of_ended_schedules_are_counted_apart_also_after_a_checkpoint() {
     assert_eq!((store.len(), store.ended()), (3, (2, 6)));
     let counts = store.snapshot().histogram_without_ended(&[DueTime(NOW)]);
     assert_eq!(counts.unwrap(), [0, 1]);
+}
+
+#[test]
+fn a_lookup_reads_one_block_however_many_runs_overlap() {
+    let disk = CrashDisk::new();
+    let mut store = store(&disk);
+    let timer = |id| entry(id * 7 % 1_000, id);
+    for run in 0..10 {
+        for id in (run..10_000).step_by(10) {
+            store.insert(timer(id));
+        }
+        store.flush(TimestampMs(NOW)).unwrap();
+    }
+    let before = disk.counters().reads;
+    for wanted in (0..10_000).map(timer) {
+        assert_eq!(store.get(wanted.key).unwrap(), Some(wanted.place));
+    }
+    assert!(disk.counters().reads - before < 11_000);
+}
+
+#[test]
+fn removed_timers_are_skipped_in_steps_and_only_once() {
+    let disk = CrashDisk::new();
+    let mut store = store(&disk);
+    for id in 0..=10_000 {
+        store.insert(entry(100 + id, id));
+    }
+    store.flush(TimestampMs(NOW)).unwrap();
+    for id in 0..10_000 {
+        store.remove(entry(100 + id, id));
+    }
+    store.flush(TimestampMs(NOW)).unwrap();
+    let before = disk.counters().reads;
+    let next = store.next_burst(9).unwrap().unwrap();
+    assert!((NOW + 100..NOW + 10_100).contains(&next.due.0));
+    store.insert(entry(1, 20_001));
+    store.insert(entry(20_000, 20_002));
+    assert_eq!(
+        ids(&store.pop_due(TimestampMs(NOW + 1), 9).unwrap()),
+        [20_001]
+    );
+    assert!(disk.counters().reads - before < 10);
+
+    assert_eq!(store.pop_due(TimestampMs(NOW + 9_900), 9).unwrap(), []);
+    store.insert(entry(50, 20_003));
+    store.flush(TimestampMs(NOW)).unwrap();
+    let before = disk.counters().reads;
+    assert_eq!(
+        ids(&store.pop_due(TimestampMs(NOW + 20_000), 9).unwrap()),
+        [20_003, 10_000, 20_002]
+    );
+    assert!(disk.counters().reads - before < 30);
 }

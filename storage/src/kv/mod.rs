@@ -14,8 +14,8 @@ use std::{
 };
 
 use rocksdb::{
-    BlockBasedOptions, Cache, DB, DBRecoveryMode, Direction, IteratorMode, Options, WriteBatch,
-    WriteOptions, properties,
+    BlockBasedOptions, DB, DBCompactionStyle, DBRecoveryMode, DEFAULT_COLUMN_FAMILY_NAME,
+    Direction, IteratorMode, Options, WriteBatch, WriteOptions, properties,
 };
 use thiserror::Error;
 
@@ -24,10 +24,13 @@ use crate::disk::{Disk, OpenMode, RealDisk};
 
 /// Memory for writes that are not in a table file yet. Little is enough, since metadata is small and changes rarely.
 const WRITE_BUFFER_BYTES: usize = 256 << 10;
-/// Memory for the unflushed writes of an index, which can get millions of keys. Two such buffers fit into [`SPARE_BYTES`].
-const INDEX_WRITE_BUFFER_BYTES: usize = 1 << 20;
-/// The block cache of an index. RocksDB's default is 32 MB, but the page cache has the blocks, too.
-const INDEX_CACHE_BYTES: usize = 2 << 20;
+/// Memory for the unflushed writes of an index, which can get millions of keys. Two such buffers fit into [`INDEX_SPARE_BYTES`].
+const INDEX_WRITE_BUFFER_BYTES: usize = 4 << 20;
+const INDEX_SPARE_BYTES: u64 = 10 << 20;
+/// The number of sorted runs at which an index merges some. With fewer, keys are written more often; with more, a lookup checks more filters.
+const INDEX_RUNS_MAX: i32 = 6;
+/// The most keys of one lookup. Each value that is found keeps its block in memory.
+const KEYS_PER_LOOKUP: usize = 128;
 /// The size of Bloom filters. With 10 bits, a lookup reads 1 % of the files that lack its key.
 const BITS_PER_KEY: f64 = 10.0;
 /// A file that shows that the store was created. It is beside the store's folder, so that an emptied folder is noticed.
@@ -120,6 +123,7 @@ impl KvError {
 pub struct Kv {
     db: DB,
     path: PathBuf,
+    spare_bytes: u64,
 }
 
 /// A key and its value.
@@ -215,22 +219,28 @@ impl Kv {
         options.set_manifest_preallocation_size(0);
         options.set_max_background_jobs(1);
         let _ = std::fs::remove_file(spare(path));
-        let db = DB::open(&options, path).map_err(|source| KvError::Store {
-            path: path.to_path_buf(),
-            source,
-        })?;
+        let families = [(DEFAULT_COLUMN_FAMILY_NAME, options.clone())];
+        let db =
+            DB::open_cf_with_opts(&options, path, families).map_err(|source| KvError::Store {
+                path: path.to_path_buf(),
+                source,
+            })?;
         if !marker.exists() {
             crate::checkpoint::replace(&RealDisk, &marker, b"1\n").map_err(io)?;
         }
         Ok(Self {
             db,
             path: path.to_path_buf(),
+            spare_bytes: match durability {
+                Durability::EachWrite => SPARE_BYTES,
+                Durability::Lazy => INDEX_SPARE_BYTES,
+            },
         })
     }
 
     /// Reserves space for the next start, which frees it. Called after this start has written its own files.
     pub fn keep_room(&self) {
-        keep_room(&self.path);
+        keep_room(&self.path, self.spare_bytes);
     }
 
     /// Returns the value of a key.
@@ -239,6 +249,23 @@ impl Kv {
             None => Ok(None),
             Some(sealed) => self.unseal(key, &sealed).map(Some),
         }
+    }
+
+    /// Returns the values of keys that are in ascending order.
+    pub fn get_sorted(&self, keys: &[Vec<u8>]) -> Result<Vec<Option<Vec<u8>>>, KvError> {
+        let family = self.db.cf_handle(DEFAULT_COLUMN_FAMILY_NAME);
+        let family = family.ok_or_else(|| KvError::Lost(self.path.clone()))?;
+        let mut values = Vec::with_capacity(keys.len());
+        for keys in keys.chunks(KEYS_PER_LOOKUP) {
+            for (key, sealed) in keys
+                .iter()
+                .zip(self.db.batched_multi_get_cf(&family, keys, true))
+            {
+                let sealed = sealed.map_err(|e| self.store(e))?;
+                values.push(sealed.map(|sealed| self.unseal(key, &sealed)).transpose()?);
+            }
+        }
+        Ok(values)
     }
 
     /// Applies all writes, or none. They are durable when this returns.
@@ -312,10 +339,14 @@ impl Kv {
 /// Sets the options of a store with many keys, which is often asked for keys that it does not have.
 fn tune_for_index(options: &mut Options) {
     let mut blocks = BlockBasedOptions::default();
-    blocks.set_block_cache(&Cache::new_lru_cache(INDEX_CACHE_BYTES));
+    // The page cache has the blocks, and keys come in no order.
+    blocks.disable_cache();
     blocks.set_bloom_filter(BITS_PER_KEY, false);
     options.set_block_based_table_factory(&blocks);
     options.set_write_buffer_size(INDEX_WRITE_BUFFER_BYTES);
+    // Only runs of similar sizes are merged. Levels would rewrite a large part of the index for each few buffers.
+    options.set_compaction_style(DBCompactionStyle::Universal);
+    options.set_level_zero_file_num_compaction_trigger(INDEX_RUNS_MAX);
 }
 
 fn hex(bytes: &[u8]) -> String {
@@ -327,13 +358,13 @@ fn hex(bytes: &[u8]) -> String {
 }
 
 /// Fills the spare file of a store. If the disk is nearly full, reserves what is left.
-fn keep_room(store: &Path) {
+fn keep_room(store: &Path, bytes: u64) {
     let kept = RealDisk
         .open(&spare(store), OpenMode::Create)
         .and_then(|file| {
-            file.allocate(0, SPARE_BYTES).or_else(|_| {
+            file.allocate(0, bytes).or_else(|_| {
                 // Some file systems allocate nothing if the space is too small.
-                let mut pieces = (0..SPARE_BYTES).step_by(SPARE_PIECE);
+                let mut pieces = (0..bytes).step_by(SPARE_PIECE);
                 pieces.try_for_each(|at| file.allocate(at, SPARE_PIECE as u64))
             })
         });

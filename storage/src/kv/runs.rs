@@ -151,7 +151,7 @@ impl Runs {
             return Err(failed(io::Error::other(why)));
         }
         store.last_run.store(last_run, Ordering::Relaxed);
-        super::keep_room(path);
+        super::keep_room(path, super::SPARE_BYTES);
         Ok(store)
     }
 

@@ -27,8 +27,6 @@ const TIMEOUT: Duration = Duration::from_mins(1);
 /// How long a group may have too many parked records, before the other records are left out.
 const FULL_TIMEOUT: Duration = Duration::from_secs(10);
 const FULL_RETRY_AFTER: Duration = Duration::from_millis(200);
-/// The most records in one request.
-const REQUEST_RECORDS_MAX: usize = 1_000;
 /// The most source records in memory. For more, the topic is read again.
 const PASS_RECORDS_MAX: usize = 1_000_000;
 
@@ -186,12 +184,7 @@ async fn send(
         .collect();
     let (mut advanced_at, mut has_waited) = (Instant::now(), false);
     while !records.is_empty() {
-        // The dead letters of one record go into one request, so that it runs once.
-        let len = records
-            .get(REQUEST_RECORDS_MAX)
-            .map(|next| records.partition_point(|record| record.offset < next.offset));
-        let len = len.filter(|len| *len > 0).unwrap_or(REQUEST_RECORDS_MAX);
-        let chunk: Vec<_> = records.iter().take(len).copied().collect();
+        let chunk = pb::RedriveRecordsRequest::next_records(records.make_contiguous()).to_vec();
         let request = pb::RedriveRecordsRequest {
             group_id: source.group.clone(),
             topic: source.topic.clone(),

@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, HashSet},
+    convert::Infallible,
     path::Path,
     process::ExitCode,
 };
@@ -12,7 +13,10 @@ use proto::admin::v1 as pb;
 use serde::Serialize;
 use tonic_types::StatusExt;
 
-use super::{Client, Filter, place};
+use super::{
+    Client, Filter, place,
+    progress::{Progress, SHOWN_AFTER},
+};
 use crate::{
     commands::list_file,
     grpc::{self, Channel},
@@ -138,16 +142,22 @@ async fn by_filter(
         );
     }
     let is_recurring = filter.recurring;
+    let watch = pb::WatchScheduleRequest {
+        topic: filter.topic.clone(),
+        partitions: filter.partition.clone(),
+        ..Default::default()
+    };
+    let progress = show_progress(client.clone(), watch);
     let request = pb::BatchCancelScheduledMessagesRequest {
         request_id: new_request(format, &filter, dry_run),
         filter: Some(filter.into_message()),
         dry_run,
     };
-    let answer = client
-        .batch_cancel_scheduled_messages(request)
-        .await
-        .map_err(grpc::to_error)?;
-    let answer = answer.into_inner();
+    let answer = tokio::select! {
+        answer = client.batch_cancel_scheduled_messages(request) => answer,
+        never = progress => match never {},
+    };
+    let answer = answer.map_err(grpc::to_error)?.into_inner();
     let row = Counted {
         matched: answer.matched,
         cancelled: answer.cancelled,
@@ -167,6 +177,22 @@ async fn by_filter(
         ));
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Shows the number of held records. The cancel does not depend on it, so errors are ignored.
+async fn show_progress(mut client: Client, request: pb::WatchScheduleRequest) -> Infallible {
+    let mut progress = Progress::begin();
+    loop {
+        tokio::time::sleep(SHOWN_AFTER).await;
+        if let Ok(mut counts) = client.watch_schedule(request.clone()).await {
+            while let Ok(Some(count)) = counts.get_mut().message().await {
+                progress.show(&format!(
+                    "{} records are still held; Ctrl-C stops",
+                    count.pending
+                ));
+            }
+        }
+    }
 }
 
 /// Returns the id for a request. It is printed before the request, which the user may interrupt.

@@ -8,9 +8,6 @@ use crate::{
     time::{When, timestamp},
 };
 
-/// The due time of records that are set aside: the start of the year 9999.
-const SET_ASIDE_DUE_MS: i64 = 253_370_764_800_000;
-
 /// The options that choose held records.
 #[derive(Debug, Args)]
 pub struct Filter {
@@ -59,7 +56,7 @@ impl Filter {
             deliver_after: self
                 .after
                 .map(at)
-                .or(self.set_aside.then(|| timestamp(SET_ASIDE_DUE_MS))),
+                .or(self.set_aside.then(|| timestamp(proto::SET_ASIDE_DUE_MS))),
             deliver_before: self.before.map(at),
             key: self.key.map(Into::into),
             header: self.header.map(|(key, value)| pb::Header {

@@ -18,6 +18,9 @@ use crate::{
     time::millis,
 };
 
+/// The records that a page checks for a key or a header.
+const FILTERED_PAGE: usize = 1_000;
+
 #[derive(Serialize)]
 struct Row {
     partition: i32,
@@ -44,17 +47,23 @@ struct Row {
 
 /// Returns the first records that match, and whether there may be more.
 async fn list(
+    mut client: Client,
     channel: &Channel,
     filter: pb::ScheduleFilter,
     limit: usize,
 ) -> anyhow::Result<Listed> {
-    let mut client = Client::new(channel.clone());
+    let mut may_search = filter.key.is_some() || filter.header.is_some();
     let mut rows = Vec::new();
     let mut page_token = String::new();
     while rows.len() < limit {
         let request = pb::ListScheduledMessagesRequest {
             filter: Some(filter.clone()),
-            page_size: i32::try_from(limit - rows.len()).unwrap_or(i32::MAX),
+            page_size: i32::try_from(if may_search {
+                limit.max(FILTERED_PAGE)
+            } else {
+                limit - rows.len()
+            })
+            .unwrap_or(i32::MAX),
             page_token,
             with_values: true,
         };
@@ -63,20 +72,39 @@ async fn list(
             .await
             .map_err(grpc::to_error)?;
         let page = page.into_inner();
+        // Pages go by due time, so each reads many HOLD frames. If matches are rare, one pass over the log is faster.
+        if may_search && page.messages.is_empty() && !page.next_page_token.is_empty() {
+            match search(
+                client.clone(),
+                channel,
+                filter.clone(),
+                ContentFilter::default(),
+                limit,
+            )
+            .await
+            {
+                Ok(listed) if listed.problem.is_none() => return Ok(listed),
+                // Pages also work with nodes of an older release, and behind damage. They meet any other error again.
+                _ => may_search = false,
+            }
+        }
         rows.extend(page.messages);
         page_token = page.next_page_token;
         if page_token.is_empty() {
             break;
         }
     }
+    let has_more = rows.len() > limit || !page_token.is_empty();
+    rows.truncate(limit);
     Ok(Listed {
         messages: rows,
-        has_more: !page_token.is_empty(),
+        has_more,
         problem: None,
     })
 }
 
 pub(super) async fn run(
+    client: Client,
     channel: &Channel,
     format: Format,
     (filter, content): (Filter, ContentFilter),
@@ -84,9 +112,9 @@ pub(super) async fn run(
 ) -> anyhow::Result<ExitCode> {
     let (filter, has_matcher) = (filter.into_message(), content.matcher()?.is_some());
     let listed = if has_matcher {
-        search(channel, filter, content, limit).await?
+        search(client, channel, filter, content, limit).await?
     } else {
-        list(channel, filter, limit).await?
+        list(client, channel, filter, limit).await?
     };
     let mut rows: Vec<_> = listed
         .messages

@@ -10,6 +10,7 @@ mod get;
 mod list;
 mod other_node;
 mod place;
+mod progress;
 mod repeat;
 mod reschedule;
 mod search;
@@ -26,16 +27,28 @@ use self::{args::KeyChoice, by_key::Change, cancel::Records, client::Client};
 pub use self::{args::ScheduleCommand, filter::Filter, place::RecordChoice};
 use crate::{endpoint::Endpoint, grpc};
 
-/// The longest time for a call: statistics of a hundred million held records take long.
+/// The longest time for a call.
 const TIMEOUT: Duration = Duration::from_mins(2);
+/// The time of a call that goes through all held records has no limit in practice. Pings notice if its node is lost.
+const BULK_TIMEOUT: Duration = Duration::from_hours(7 * 24);
 
 pub(super) async fn run(
     admin: &Endpoint,
     format: Format,
     command: ScheduleCommand,
 ) -> anyhow::Result<ExitCode> {
-    let watches = matches!(command, ScheduleCommand::Watch { .. });
-    let channel = grpc::connect(admin, (!watches).then_some(TIMEOUT)).await?;
+    let timeout = match &command {
+        ScheduleCommand::Watch { .. } => None,
+        ScheduleCommand::Stats { .. } => Some(BULK_TIMEOUT),
+        ScheduleCommand::Cancel {
+            ids,
+            ids_from: None,
+            schedule_key: None,
+            ..
+        } if ids.is_empty() => Some(BULK_TIMEOUT),
+        _ => Some(TIMEOUT),
+    };
+    let channel = grpc::connect(admin, timeout).await?;
     let client = Client::new(channel.clone()).max_decoding_message_size(16 << 20);
     match command {
         ScheduleCommand::List {
@@ -51,7 +64,7 @@ pub(super) async fn run(
             limit,
             content,
             ..
-        } => list::run(&channel, format, (filter, content), limit).await,
+        } => list::run(client, &channel, format, (filter, content), limit).await,
         ScheduleCommand::Get { place } => match place.choice() {
             Ok(record) => get::run(client, format, record.name(&channel).await?).await,
             Err(key) => by_key::get(client, format, key).await,

@@ -2,7 +2,7 @@
 
 use proto::admin::v1 as pb;
 
-use super::{Client, place};
+use super::{Client, place, progress::Progress};
 use crate::{
     commands::record_content::ContentFilter,
     grpc::{self, Channel},
@@ -19,23 +19,24 @@ pub(super) struct Listed {
 }
 
 pub(super) async fn search(
+    mut client: Client,
     channel: &Channel,
     filter: pb::ScheduleFilter,
     content: ContentFilter,
     limit: usize,
 ) -> anyhow::Result<Listed> {
-    let (mut client, mut listed) = (Client::new(channel.clone()), Listed::default());
+    let (mut progress, mut listed) = (Progress::begin(), Listed::default());
     let mut request = pb::SearchScheduledMessagesRequest {
         contains: content.contains.unwrap_or_default(),
         field: content.field.unwrap_or_default(),
         page_size: 1_000,
         ..Default::default()
     };
-    let partitions = match filter.partitions.as_slice() {
+    let partitions: Vec<_> = match filter.partitions.as_slice() {
         [] => (0..place::topic(channel, &filter.topic).await?.partition_count).collect(),
         some => some.to_vec(),
     };
-    for partition in partitions {
+    for (number, &partition) in (1..).zip(&partitions) {
         request.filter = Some(pb::ScheduleFilter {
             partitions: vec![partition],
             ..filter.clone()
@@ -46,6 +47,11 @@ pub(super) async fn search(
                 .await
                 .map_err(grpc::to_error)?
                 .into_inner();
+            progress.show(&format!(
+                "searching partition {number} of {}: {} %",
+                partitions.len(),
+                page.percent
+            ));
             let place = |found: &pb::ScheduledMessage| {
                 (
                     millis(found.deliver_time.as_ref()),

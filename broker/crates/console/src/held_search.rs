@@ -10,8 +10,6 @@ use tonic::Status;
 
 use crate::{Error, Result, Visit};
 
-/// The due time of records that are set aside: the start of the year 9999.
-const SET_ASIDE_DUE: i64 = 253_370_764_800_000;
 /// The level of a cluster from which all its nodes can search.
 const SEARCH_LEVEL: i32 = 3;
 
@@ -32,7 +30,7 @@ pub(crate) fn filter(visit: &Visit) -> Result<pb::ScheduleFilter> {
         topic: params.word("topic"),
         deliver_after: params
             .has("set-aside")
-            .then_some(SET_ASIDE_DUE)
+            .then_some(proto::SET_ASIDE_DUE_MS)
             .or(from)
             .map(timestamp),
         deliver_before: to.map(timestamp),

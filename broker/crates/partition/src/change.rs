@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use scheduler::TimerEntry;
+use scheduler::{TimerEntry, TimerKey};
 use storage::{
     frame::{CancelAction, CancelEntry, CancelFrame},
     log::{Frame, Log, Unit},
@@ -40,6 +40,39 @@ impl Partition {
             request_id,
         };
         self.change_all(ids, request, now).await
+    }
+
+    /// Cancels the records of timers, without reading the log. Returns how many were still held. It is fastest if they are in firing order.
+    pub async fn cancel_timers(
+        self: &Arc<Self>,
+        timers: &[TimerKey],
+        label: bytes::Bytes,
+        now: TimestampMs,
+    ) -> Result<usize, HeldError> {
+        let mut records: Vec<_> = timers.iter().map(|key| (key.id, Some(key.due))).collect();
+        let result = self.blocking(move |partition| {
+            let request = ChangeRequest {
+                change: Change::Cancel,
+                expected: None,
+                request_id: &label,
+            };
+            let mut result = ChangeResult::default();
+            for step in records.chunks_mut(RECORDS_PER_LOCK) {
+                step.sort_unstable();
+                result
+                    .extend(&partition.change_in_steps(&PreparedChange::new(request, step), now)?);
+                // If the records were the next to fire, this spares writing their removal to the timer files. The fire loop handles errors.
+                let _ = partition.held.lock().timers.read_ahead();
+            }
+            Ok(result)
+        });
+        let ChangeResult {
+            outcomes,
+            committed_at,
+        } = result.await?;
+        let cancelled = outcomes.iter().flatten().count();
+        self.await_change(committed_at, cancelled > 0).await?;
+        Ok(cancelled)
     }
 
     /// Reschedules a held record to another time, which may be the current one.
@@ -85,19 +118,25 @@ impl Partition {
             all_outcomes(&partition.log, &records, &result, change, &request_id)
         });
         let settled = settled.await?;
-        let committed_at = self.in_epoch(settled.committed_at);
-        self.committed(committed_at)
-            .await
-            .map_err(HeldError::Append)?;
-        if !settled.outcomes.values().any(|o| *o == Outcome::Done) {
-            let confirmed = self.confirmed(self.request_confirmation()).await;
-            confirmed.map_err(HeldError::Append)?;
-        }
+        let has_changed = settled.outcomes.values().any(|o| *o == Outcome::Done);
+        self.await_change(settled.committed_at, has_changed).await?;
         let outcome = |id: &ScheduleId| {
             let known = settled.outcomes.get(id).copied();
             known.unwrap_or(Outcome::NotFound)
         };
         Ok(ids.iter().map(outcome).collect())
+    }
+
+    /// Waits for the commit of a change. Without a change, confirms that this node still leads.
+    async fn await_change(&self, end: Offset, has_changed: bool) -> Result<(), HeldError> {
+        self.committed(self.in_epoch(end))
+            .await
+            .map_err(HeldError::Append)?;
+        if !has_changed {
+            let confirmed = self.confirmed(self.request_confirmation()).await;
+            confirmed.map_err(HeldError::Append)?;
+        }
+        Ok(())
     }
 
     async fn blocking<T: Send + 'static>(
@@ -143,8 +182,7 @@ impl Partition {
         } = *change;
         let next = records.get(done..).unwrap_or_default();
         let next = next.get(..RECORDS_PER_LOCK).unwrap_or(next);
-        let places = self.held.read_places(next);
-        let mut held = self.held.lock();
+        let (mut held, places) = self.held.lock_with_places(next);
         if held.closed {
             return Err(HeldError::Closed);
         }
@@ -162,7 +200,7 @@ impl Partition {
         let mut found = Vec::new();
         let mut result = ChangeResult::default();
         for (id, hold_due) in next {
-            let located = held.locate(*id, *hold_due, &places.places)?;
+            let located = held.locate(*id, *hold_due, &places)?;
             let Some(entry) = located.filter(|entry| !entry.key.is_ended()) else {
                 if held.is_in_hand(*id) {
                     return Ok(None);

@@ -4,28 +4,15 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kafka_compat::record_headers::SET_ASIDE_DUE;
-use partition::{
-    Partition,
-    held::{
-        HeldError,
-        read::{HeldRecord, Loader},
-    },
-};
+use partition::{Partition, held::read::HeldRecord};
 use proto::admin::v1 as pb;
-use scheduler::TimerKey;
-use storage::{
-    record::Record,
-    units::{DueTime, ScheduleId},
-};
+use storage::{record::Record, units::DueTime};
 use tonic::Status;
 
 use crate::{
     Broker,
     grpc::{conversions::optional_wall_ms, errors::invalid, lookup},
 };
-
-/// The largest number of records in a CANCEL frame of a bulk cancel.
-const BULK: usize = 1_000;
 
 /// A valid filter.
 pub(super) struct Filter {
@@ -91,43 +78,4 @@ impl Filter {
                     .is_some_and(|value| *value == header.value)
             })
     }
-}
-
-/// The next records that match a filter.
-#[derive(Default)]
-pub(super) struct Fitting {
-    /// The one-time records.
-    pub(super) ids: Vec<ScheduleId>,
-    /// The number of recurring schedules.
-    pub(super) schedules: i64,
-    /// The last key that was checked; `None` if there are no more.
-    pub(super) last: Option<TimerKey>,
-}
-
-/// Returns the next records from `from` on that match the filter.
-pub(super) fn fitting(
-    filter: &Filter,
-    partition: &Partition,
-    from: TimerKey,
-) -> Result<Fitting, HeldError> {
-    let entries = partition.held().list(from, filter.before, BULK)?;
-    let last = entries.last().filter(|_| entries.len() == BULK);
-    let mut found = Fitting {
-        last: last.map(|entry| entry.key),
-        ..Fitting::default()
-    };
-    if !filter.looks_into_records() && !partition.held().has_keys() {
-        found.ids.extend(entries.iter().map(|entry| entry.key.id));
-        return Ok(found);
-    }
-    let mut loader = Loader::new(partition.held());
-    for entry in &entries {
-        match loader.load_if_whole(entry)? {
-            Some(held) if !filter.fits(&held) => {}
-            Some(held) if held.repeats() => found.schedules += 1,
-            None if filter.looks_into_records() => {}
-            _ => found.ids.push(entry.key.id),
-        }
-    }
-    Ok(found)
 }

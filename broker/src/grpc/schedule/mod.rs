@@ -1,5 +1,6 @@
 //! `ScheduleService`: lists, cancels and reschedules held records, and manages recurring schedules. [`partition`] does the work.
 
+mod bulk_cancel;
 mod by_key;
 mod copy;
 mod counts;
@@ -22,7 +23,6 @@ use partition::held::{
     read::{Held, HeldRecord},
 };
 use proto::admin::v1::{self as pb, schedule_service_server::ScheduleService};
-use scheduler::TimerKey;
 use storage::units::{DueTime, ScheduleId, TimestampMs};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
@@ -33,12 +33,12 @@ pub(super) use self::{
     key_pages::KeyPosition,
 };
 use self::{
-    filter::{Filter, Fitting, fitting},
+    filter::Filter,
     page::{message, page},
 };
 use super::{
     access::caller_of,
-    conversions::{optional_wall_ms, timestamp, to_i64, to_wall_ms},
+    conversions::{optional_wall_ms, timestamp, to_wall_ms},
     errors::{self, held_status, invalid, status},
     lookup,
     names::{checked_request_id, parse_scheduled_message},
@@ -61,6 +61,8 @@ pub(super) struct Service {
     large_pages: Arc<Semaphore>,
     /// Limits the pages of records that are copied at the same time.
     copies: Arc<Semaphore>,
+    /// Limits the large steps of bulk cancels that run at the same time.
+    bulk_cancels: Arc<Semaphore>,
 }
 
 impl Service {
@@ -68,6 +70,7 @@ impl Service {
         Self {
             broker,
             stopped,
+            bulk_cancels: Arc::new(Semaphore::new(LARGE_PAGES_MAX)),
             copies: Arc::new(Semaphore::new(LARGE_PAGES_MAX)),
             large_pages: Arc::new(Semaphore::new(LARGE_PAGES_MAX)),
         }
@@ -304,40 +307,12 @@ impl ScheduleService for Service {
         let filter = Filter::new(&self.broker, request.filter.as_ref())?;
         let filter = Arc::new(filter.without_set_aside());
         let label = partition::request_ids::label(checked_request_id(&request.request_id)?);
-        if filter.is_recurring {
-            let counts =
-                by_key::cancel_matching(&self.broker, filter, label, request.dry_run).await?;
-            return Ok(Response::new(counts));
-        }
-        let mut answer = pb::BatchCancelScheduledMessagesResponse::default();
-        for partition in &filter.partitions {
-            let mut from = TimerKey {
-                due: filter.after,
-                id: ScheduleId(0),
-            };
-            loop {
-                let (asked, of) = (Arc::clone(&filter), Arc::clone(partition));
-                let Fitting {
-                    ids,
-                    schedules,
-                    last,
-                } = blocking(move || fitting(&asked, &of, from)).await?;
-                answer.kept_schedules += schedules;
-                answer.matched += to_i64(ids.len() as u64);
-                if !request.dry_run && !ids.is_empty() {
-                    let outcomes = partition.cancel(&ids, &label, self.now()).await;
-                    let outcomes = outcomes.map_err(|e| held_status(&e))?;
-                    let done = outcomes.iter().filter(|o| **o == Outcome::Done).count();
-                    answer.cancelled += to_i64(done as u64);
-                }
-                let Some(last) = last else { break };
-                from = TimerKey {
-                    id: ScheduleId(last.id.0 + 1),
-                    ..last
-                };
-            }
-        }
-        Ok(Response::new(answer))
+        let counts = if filter.is_recurring {
+            by_key::cancel_matching(&self.broker, filter, label, request.dry_run).await
+        } else {
+            self.cancel_matching(filter, label, request.dry_run).await
+        };
+        counts.map(Response::new)
     }
 
     async fn copy_scheduled_messages(

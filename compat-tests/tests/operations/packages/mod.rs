@@ -37,6 +37,8 @@ fn packages() -> PathBuf {
     if !is_current {
         let mut command = Command::new(script);
         command.args(["archive", "debian", "image"]);
+        // The default level takes minutes for programs without optimization.
+        command.env("DPKG_DEB_COMPRESSOR_LEVEL", "0");
         command.env("BINARIES", &binaries).env("DIST", &folder);
         println!("{}", tool::run(&mut command).unwrap());
     }

@@ -20,9 +20,8 @@ use crate::{
     visit::ROWS,
 };
 
-/// The most dead letters of one action, and of one call.
+/// The most dead letters of one action.
 const LETTERS_MAX: usize = 10_000;
-const LETTERS_PER_CALL: usize = 1_000;
 
 /// The values that the dead letters of one call share.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -165,7 +164,8 @@ async fn redrive(
     for (source, mut records) in letters {
         // Records of one key keep their order.
         records.sort_by_key(|record| record.offset);
-        for records in records.chunks(LETTERS_PER_CALL) {
+        while !records.is_empty() {
+            let len = pb::RedriveRecordsRequest::next_records(&records).len();
             let request = pb::RedriveRecordsRequest {
                 group_id: source.group.clone(),
                 topic: source.topic.clone(),
@@ -174,7 +174,7 @@ async fn redrive(
                 dead_letter_topic: topic.clone(),
                 dead_letter_partition: source.letter_partition,
                 again: false,
-                records: records.to_vec(),
+                records: records.drain(..len).collect(),
             };
             match api.groups().redrive_records(request).await {
                 Ok(response) => results.extend(response.into_inner().results()),

@@ -11,28 +11,11 @@ use storage::{
 use super::{HeldRecords, HeldState, accept::Accepted, state::refused};
 
 /// Fewer records than this are looked up under the partition's lock, which takes less time than a copy of the timer files' index.
-pub(super) const UNLOCKED_LOOKUP_MIN: usize = 16;
+pub(super) const BULK_LOOKUP_MIN: usize = 16;
 
 /// If the timer files change while many records are looked up, the lookup is repeated up to this many times. After that, the records are
 /// looked up while the partition is locked.
 const UNLOCKED_LOOKUPS_MAX: usize = 5;
-
-/// Places of records that were read from the timer files before the partition was locked.
-#[derive(Debug, Default)]
-pub struct ReadPlaces {
-    /// The version of the timer files; `None` if nothing was read.
-    version: Option<u64>,
-    /// The places.
-    pub places: RunPlaces,
-}
-
-impl ReadPlaces {
-    /// Returns whether the timer files have changed after the places were read.
-    pub(super) fn is_outdated(&self, state: &HeldState) -> bool {
-        let version = self.version;
-        version.is_some_and(|version| version != state.files_version)
-    }
-}
 
 /// The held records that a batch settles.
 #[derive(Debug, Default)]
@@ -61,31 +44,41 @@ impl HeldRecords {
         &self,
         accepted: &Accepted,
     ) -> Result<(MutexGuard<'_, HeldState>, SettledRecords), AppendError> {
-        let mut lookups = 1;
+        let cancels = self.due_times(&accepted.cancels).map_err(refused)?;
+        let keyed = self.find_keyed(&accepted.keys)?;
+        let (mut state, places) =
+            self.lock_with_places(&[cancels.as_slice(), &keyed.records].concat());
         loop {
-            let cancels = self.due_times(&accepted.cancels).map_err(refused)?;
-            let places = self.read_places(&cancels);
-            let keyed = self.find_keyed(&accepted.keys)?;
-            let mut state = self.lock();
-            let is_outdated = places.is_outdated(&state) || keyed.is_outdated(&state);
-            if is_outdated && lookups < UNLOCKED_LOOKUPS_MAX {
-                lookups += 1;
-                continue;
-            }
-            let (cancelled, replaced) = loop {
-                let cancelled = state.locate_all(&cancels, &places.places)?;
-                let replaced = self.waiting_under(&mut state, &accepted.keys, &keyed)?;
-                match cancelled.zip(replaced) {
-                    Some(found) => break found,
-                    None => self.wait_ahead_of_fire_loop(&mut state),
+            let cancelled = state.locate_all(&cancels, &places)?;
+            let replaced = self.waiting_under(&mut state, &accepted.keys, &keyed, &places)?;
+            match cancelled.zip(replaced) {
+                Some((cancelled, replaced)) => {
+                    return Ok((
+                        state,
+                        SettledRecords {
+                            cancelled,
+                            replaced,
+                        },
+                    ));
                 }
-            };
-            let settled = SettledRecords {
-                cancelled,
-                replaced,
-            };
-            return Ok((state, settled));
+                None => self.wait_ahead_of_fire_loop(&mut state),
+            }
         }
+    }
+
+    /// Reads the places of records from the timer files, and then locks the held records. Blocks on the disk.
+    pub(crate) fn lock_with_places(
+        &self,
+        records: &[(ScheduleId, Option<DueTime>)],
+    ) -> (MutexGuard<'_, HeldState>, RunPlaces) {
+        for _ in 0..UNLOCKED_LOOKUPS_MAX {
+            let places = self.read_places(records);
+            let state = self.lock();
+            if !state.timers.has_outdated(&places) {
+                return (state, places);
+            }
+        }
+        (self.lock(), RunPlaces::default())
     }
 
     /// Calls `each` with the committed held records from `from` on that are due before `to`, in firing order, until it returns false. The
@@ -163,9 +156,9 @@ impl HeldRecords {
     }
 
     /// Reads the places of many records from the timer files before the partition is locked. Blocks on the disk.
-    pub fn read_places(&self, records: &[(ScheduleId, Option<DueTime>)]) -> ReadPlaces {
-        if records.len() < UNLOCKED_LOOKUP_MIN {
-            return ReadPlaces::default();
+    pub(super) fn read_places(&self, records: &[(ScheduleId, Option<DueTime>)]) -> RunPlaces {
+        if records.len() < BULK_LOOKUP_MIN {
+            return RunPlaces::default();
         }
         let keys = records.iter().filter_map(|(id, due)| {
             Some(TimerKey {
@@ -173,15 +166,9 @@ impl HeldRecords {
                 id: *id,
             })
         });
-        let (version, runs) = {
-            let state = self.lock();
-            (state.files_version, state.timers.run_reader())
-        };
-        ReadPlaces {
-            version: Some(version),
-            // If a file is damaged, the lookup under the lock finds that, too, and returns the error.
-            places: runs.places(keys).unwrap_or_default(),
-        }
+        let runs = self.lock().timers.run_reader();
+        // If a file is damaged, the lookup under the lock finds that, too, and returns the error.
+        runs.places(keys).unwrap_or_default()
     }
 
     /// Returns the due times of held records that are known without reading their first HOLD: of records that were rescheduled, and of those

@@ -8,7 +8,7 @@ use kafka_compat::{
     record_headers::{DUE_AT, SCHEDULE_ID},
     records,
 };
-use scheduler::{HoldPlace, TimerEntry, TimerKey};
+use scheduler::{HoldPlace, RunPlaces, TimerEntry, TimerKey};
 use storage::{
     batch::BatchView,
     control::Marker,
@@ -18,7 +18,13 @@ use storage::{
     units::{DueTime, Offset, ScheduleId, TimestampMs},
 };
 
-use super::{HeldState, change_request::Change, error::RecoveryError, key_index::PartitionKeys};
+use super::{
+    HeldState,
+    change_request::Change,
+    error::RecoveryError,
+    find::BULK_LOOKUP_MIN,
+    key_index::{NewKey, PartitionKeys},
+};
 
 impl HeldState {
     /// Applies a hidden frame or a FIRE frame. All of them must be applied in the order of the log. `keys` is `None` if the index of schedule keys
@@ -53,12 +59,24 @@ impl HeldState {
                 self.hold(end, timers(&hold).collect());
             }
             if let Some(keys) = keys.filter(|_| hold.has_keys) {
-                keys.put_all(&hold)?;
+                keys.index
+                    .put(keys.partition, &NewKey::all_in(&hold)?)
+                    .map_err(RecoveryError::Keys)?;
             }
         } else if let Some(cancel) = CancelFrame::parse(frame).map_err(damaged)? {
+            let mut places = RunPlaces::default();
+            if cancel.entries.len() >= BULK_LOOKUP_MIN {
+                let keys = cancel.entries.iter().filter_map(|entry| {
+                    Some(TimerKey {
+                        due: entry.due?,
+                        id: entry.id,
+                    })
+                });
+                places = self.timers.run_reader().places(keys)?;
+            }
             for entry in cancel.entries {
                 if self.may_settle(at, entry.id) {
-                    self.apply_cancel(entry, log)?;
+                    self.apply_cancel(entry, log, &places)?;
                 }
             }
         } else if let Some(marker) = Marker::read(frame) {
@@ -89,7 +107,7 @@ impl HeldState {
         for entry in timers(hold) {
             let id = entry.key.id;
             let due = self.timers.moved_to(id).unwrap_or(entry.key.due);
-            if let Some(known) = self.find_timer(TimerKey { due, id })? {
+            if let Some(known) = self.find_timer(TimerKey { due, id }, &RunPlaces::default())? {
                 copied.push((known, entry.place));
             } else if !self.has_applied(hold.base_offset, id) {
                 // The first HOLD of the record was deleted.
@@ -101,7 +119,12 @@ impl HeldState {
         Ok(())
     }
 
-    fn apply_cancel(&mut self, entry: CancelEntry, log: &Log) -> Result<(), RecoveryError> {
+    fn apply_cancel(
+        &mut self,
+        entry: CancelEntry,
+        log: &Log,
+        places: &RunPlaces,
+    ) -> Result<(), RecoveryError> {
         let due = match entry.due.or_else(|| self.timers.moved_to(entry.id)) {
             Some(due) => due,
             None => match find_hold(log, entry.id)? {
@@ -109,7 +132,7 @@ impl HeldState {
                 None => return Ok(()),
             },
         };
-        if let Some(known) = self.find_timer(TimerKey { due, id: entry.id })? {
+        if let Some(known) = self.find_timer(TimerKey { due, id: entry.id }, places)? {
             let change = match entry.action {
                 CancelAction::Cancelled | CancelAction::Replaced => Change::Cancel,
                 CancelAction::Rescheduled(due) => Change::MoveTo(due),

@@ -20,7 +20,6 @@ impl HeldRecords {
             return Ok(None);
         }
         if state.timers.is_full() && state.in_hand.is_empty() {
-            state.files_version += 1;
             state.timers.flush(now)?;
         }
         let next = self.or_rebuilt(&mut state, now, |timers| timers.next_burst(BURST_MIN))?;

@@ -186,6 +186,27 @@ impl KeyIndex {
         Ok(value.and_then(|value| self.decode(&value)))
     }
 
+    /// Returns the newest records of those schedule keys that have one, sorted by key.
+    pub(super) fn get_all<'a>(
+        &self,
+        partition: PartitionKey,
+        keys: &'a [Bytes],
+    ) -> Result<Vec<(Keyed, &'a Bytes)>, KvError> {
+        let Some(store) = self.existing() else {
+            return Ok(Vec::new());
+        };
+        let mut keys: Vec<_> = keys.iter().collect();
+        keys.sort_unstable();
+        let names: Vec<_> = keys.iter().map(|key| entry(partition, key)).collect();
+        let values = self
+            .checked(store.get_sorted(&names))?
+            .into_iter()
+            .zip(keys);
+        Ok(values
+            .filter_map(|(value, key)| Some((self.decode(&value?)?, key)))
+            .collect())
+    }
+
     fn decode(&self, mut value: &[u8]) -> Option<Keyed> {
         (value.len() >= 24).then(|| Keyed {
             id: ScheduleId(value.get_i64()),
@@ -255,6 +276,17 @@ impl KeyIndex {
             keys.retain(|(_, id)| id.0 >= log_end.0);
             self.remove(partition, &keys)?;
         }
+    }
+
+    /// Removes keys whatever their records are.
+    pub(super) fn remove_all<'a>(
+        &self,
+        partition: PartitionKey,
+        keys: impl Iterator<Item = &'a Bytes>,
+    ) -> Result<(), KvError> {
+        let mut writes = Writes::default();
+        keys.for_each(|key| writes.delete(&entry(partition, key)));
+        self.write(&*self.made()?, writes)
     }
 
     /// Notes that the index has no record of a partition at or behind `log_end`.
@@ -404,14 +436,14 @@ pub struct PartitionKeys<'a> {
     pub partition: PartitionKey,
 }
 
-impl PartitionKeys<'_> {
-    /// Notes that the records of a HOLD frame are the newest ones with their schedule keys.
-    pub(super) fn put_all(&self, hold: &HoldFrame) -> Result<(), RecoveryError> {
+impl NewKey {
+    /// Returns the records of a HOLD frame that have schedule keys.
+    pub(super) fn all_in(hold: &HoldFrame) -> Result<Vec<Self>, RecoveryError> {
         let mut keyed = Vec::new();
         for (entry, record) in hold.entries.iter().zip(hold.records()) {
             let record = record.map_err(|e| RecoveryError::Frame(hold.base_offset, e))?;
             if let Some(Some(key)) = record.last_header(SCHEDULE_KEY) {
-                keyed.push(NewKey {
+                keyed.push(Self {
                     key: key.clone(),
                     id: entry.id,
                     due: entry.due,
@@ -419,9 +451,7 @@ impl PartitionKeys<'_> {
                 });
             }
         }
-        self.index
-            .put(self.partition, &keyed)
-            .map_err(RecoveryError::Keys)
+        Ok(keyed)
     }
 }
 

@@ -31,6 +31,7 @@ pub mod frames;
 mod hand;
 pub mod hold_cache;
 pub mod key_index;
+mod key_rollback;
 mod key_sweep;
 mod latest_due;
 pub(crate) mod own_unit;
@@ -50,10 +51,11 @@ mod uncommitted;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use self::key_rollback::roll_back_keys;
 pub use self::{
     copying::CopyingForward,
     error::{HeldError, RecoveryError},
-    find::{ReadPlaces, SettledRecords},
+    find::SettledRecords,
     records::HeldRecords,
     recovery::prepare,
     size::Backlog,

@@ -13,7 +13,7 @@ use storage::{
 
 use super::{
     HeldError, HeldRecords, HeldState,
-    find::{ReadPlaces, UNLOCKED_LOOKUP_MIN},
+    find::BULK_LOOKUP_MIN,
     key_index::{Keyed, NewKey},
     read::{HeldRecord, Loader},
     state::refused,
@@ -28,17 +28,10 @@ pub(super) struct KeyedRecords {
     /// The lookup is valid while the partition has had this many appends with schedule keys; `None` if nothing was looked up.
     keyed_appends: Option<u64>,
     /// Sorted by id.
-    records: Vec<(ScheduleId, Option<DueTime>)>,
-    places: ReadPlaces,
+    pub(super) records: Vec<(ScheduleId, Option<DueTime>)>,
 }
 
 impl KeyedRecords {
-    /// Returns whether the timer files have changed after the lookup. After a mere append with schedule keys, few records have to be looked
-    /// up again.
-    pub(super) fn is_outdated(&self, state: &HeldState) -> bool {
-        self.places.is_outdated(state)
-    }
-
     /// Returns whether the lookup found this record, and that its HOLD has its schedule key.
     fn has(&self, id: ScheduleId) -> bool {
         let found = self.records.binary_search_by_key(&id, |(id, _)| *id);
@@ -49,27 +42,27 @@ impl KeyedRecords {
 impl HeldRecords {
     /// Looks up the held records of many schedule keys before the partition is locked. Blocks on the disk.
     pub(super) fn find_keyed(&self, keys: &[Bytes]) -> Result<KeyedRecords, AppendError> {
-        if keys.len() < UNLOCKED_LOOKUP_MIN {
+        if keys.len() < BULK_LOOKUP_MIN {
             return Ok(KeyedRecords::default());
         }
         let keyed_appends = self.lock().keyed_appends;
-        let mut found = Vec::new();
-        for key in keys {
-            let keyed = self.keys.get(self.key, key).map_err(refused)?;
-            found.extend(keyed.map(|keyed| (keyed, key)));
-        }
+        let mut found = self.keys.get_all(self.key, keys).map_err(refused)?;
         // Sorted by id, so that each HOLD is read once.
         found.sort_unstable_by_key(|(keyed, _)| keyed.id);
         let record = |keyed: &Keyed| (keyed.id, Some(keyed.due));
-        let asked: Vec<_> = found.iter().map(|(keyed, _)| record(keyed)).collect();
-        let places = self.read_places(&asked);
+        let unchecked: Vec<_> = found
+            .iter()
+            .filter(|(keyed, _)| !keyed.is_of_this_run)
+            .map(|(keyed, _)| record(keyed))
+            .collect();
+        let places = self.read_places(&unchecked);
         let mut loader = Loader::new(self);
         let mut records = Vec::with_capacity(found.len());
         for (keyed, key) in &found {
             let is_valid = keyed.is_of_this_run || {
                 let entry = self
                     .lock()
-                    .locate_anywhere(keyed.id, Some(keyed.due), &places.places);
+                    .locate_anywhere(keyed.id, Some(keyed.due), &places);
                 let entry = entry.map_err(refused)?;
                 entry.map_or(Ok(false), |entry| has_key(&mut loader, &entry, key))?
             };
@@ -80,7 +73,6 @@ impl HeldRecords {
         Ok(KeyedRecords {
             keyed_appends: Some(keyed_appends),
             records,
-            places,
         })
     }
 
@@ -91,12 +83,13 @@ impl HeldRecords {
         state: &mut HeldState,
         keys: &[Bytes],
         found: &KeyedRecords,
+        places: &RunPlaces,
     ) -> Result<Option<Vec<TimerEntry>>, AppendError> {
         if !keys.is_empty() {
             self.write_keys(state).map_err(refused)?;
         }
         if found.keyed_appends == Some(state.keyed_appends) {
-            return state.locate_all(&found.records, &found.places.places);
+            return state.locate_all(&found.records, places);
         }
         let mut waiting = Vec::new();
         let mut loader = Loader::new(self);
@@ -111,7 +104,7 @@ impl HeldRecords {
             else {
                 continue;
             };
-            let Some(located) = state.locate_all(&[(id, Some(due))], &found.places.places)? else {
+            let Some(located) = state.locate_all(&[(id, Some(due))], places)? else {
                 return Ok(None);
             };
             // The HOLDs of nearly all records were read before the partition was locked.
@@ -131,8 +124,12 @@ impl HeldRecords {
         state: &mut HeldState,
         key: &Bytes,
     ) -> Result<bool, AppendError> {
-        let found =
-            self.waiting_under(state, std::slice::from_ref(key), &KeyedRecords::default())?;
+        let found = self.waiting_under(
+            state,
+            std::slice::from_ref(key),
+            &KeyedRecords::default(),
+            &RunPlaces::default(),
+        )?;
         Ok(found.is_none_or(|timers| !timers.is_empty()))
     }
 
@@ -147,7 +144,12 @@ impl HeldRecords {
                 return Err(HeldError::Closed);
             }
             let keys = std::slice::from_ref(key);
-            let found = self.waiting_under(&mut state, keys, &KeyedRecords::default());
+            let found = self.waiting_under(
+                &mut state,
+                keys,
+                &KeyedRecords::default(),
+                &RunPlaces::default(),
+            );
             match found.map_err(HeldError::Append)? {
                 Some(mut timers) => break timers.pop(),
                 None => self.wait_ahead_of_fire_loop(&mut state),
@@ -274,11 +276,12 @@ mod tests {
         let held = world.partition.held();
         let keys: Vec<_> = keys.into_iter().map(Bytes::from).collect();
         let found = held.find_keyed(&keys).unwrap();
+        let places = held.read_places(&found.records);
         hold(&world, "key-7");
         let reads = world.disk.counters().reads;
         let mut state = held.lock();
         let waiting = held
-            .waiting_under(&mut state, &keys, &found)
+            .waiting_under(&mut state, &keys, &found, &places)
             .unwrap()
             .unwrap();
         drop(state);
@@ -287,11 +290,10 @@ mod tests {
         assert_eq!(ids, expected);
         assert_eq!(world.disk.counters().reads, reads);
         // A checkpoint changes the timer files.
-        let found = held.find_keyed(&keys).unwrap();
-        assert!(!found.is_outdated(&held.lock()));
+        assert!(!held.lock().timers.has_outdated(&places));
         held.promote_committed(now).unwrap();
         assert!(held.checkpoint_timers(1, now).unwrap());
-        assert!(found.is_outdated(&held.lock()));
+        assert!(held.lock().timers.has_outdated(&places));
     }
 
     /// The log is read for the timers alone. Producers look keys up meanwhile, and it may fail halfway.

@@ -77,7 +77,7 @@ impl HeldRecords {
     /// Counts the records that are due at `now` but not fired, up to about `max`. Blocks on the disk.
     pub fn backlog(&self, now: TimestampMs, max: u64) -> Result<Backlog, StoreError> {
         let mut state = self.lock();
-        let next = state.timers.next_deadline()?;
+        let next = state.timers.first_due(DueTime(now.0))?;
         let upserted = state
             .uncommitted
             .iter()
@@ -96,7 +96,7 @@ impl HeldRecords {
             timers_in_memory: state.timers.in_memory() + outside_store,
         };
         // The next due time is usually in memory. A scan would open the timer files.
-        if next.is_none_or(|next| next.0 > now.0) {
+        if next.is_none() {
             return Ok(backlog);
         }
         state

@@ -75,8 +75,6 @@ pub struct HeldState {
     pub(super) hand_waiters: usize,
     /// The latest due time of the records that were fired, or are being fired.
     pub(super) fired_to: DueTime,
-    /// Increases when the timer files may have changed. Places that were read from them before are then outdated.
-    pub(super) files_version: u64,
     /// Whether the topic was deleted.
     pub closed: bool,
 }
@@ -103,7 +101,6 @@ impl HeldState {
             unwritten_keys: HashMap::new(),
             hand_waiters: 0,
             fired_to: DueTime(0),
-            files_version: 0,
             closed: false,
         }
     }
@@ -340,12 +337,16 @@ impl HeldState {
     }
 
     /// Returns the timer of a held record if it has exactly this due time. May read from the disk.
-    pub(super) fn find_timer(&mut self, key: TimerKey) -> Result<Option<TimerEntry>, StoreError> {
+    pub(super) fn find_timer(
+        &mut self,
+        key: TimerKey,
+        known: &RunPlaces,
+    ) -> Result<Option<TimerEntry>, StoreError> {
         let uncommitted = self.uncommitted.find(key.id);
         if let Some(entry) = uncommitted.filter(|entry| entry.key == key) {
             return Ok(Some(*entry));
         }
-        let place = self.timers.get(key)?;
+        let place = self.timers.get_known(key, known)?;
         Ok(place.map(|place| TimerEntry { key, place }))
     }
 

@@ -121,7 +121,6 @@ impl HeldRecords {
         for entry in &unreadable {
             state.timers.insert(*entry);
         }
-        state.files_version += 1;
         let captured = state.timers.capture(now, marks);
         for entry in unreadable {
             state.timers.remove(entry);
@@ -154,7 +153,7 @@ impl HeldRecords {
                 return;
             }
             match self.or_rebuilt(&mut state, now, TimerStore::join_runs) {
-                Ok(true) => state.files_version += 1,
+                Ok(true) => {}
                 Ok(false) => return,
                 Err(error) => {
                     tracing::warn!(topic = %self.topic, partition = self.key.index, %error,
@@ -193,7 +192,6 @@ impl HeldRecords {
         state.copying = None;
         let options = state.timers.options().clone();
         let timers = recovery::rebuild(&self.log, options, uncommitted, now)?;
-        state.files_version += 1;
         state.timers = timers;
         state.unreadable.clear();
         state.is_damaged = false;

@@ -24,7 +24,7 @@ use storage::{
 };
 use thiserror::Error;
 use tokio_util::sync::CancellationToken;
-use tracing::{error, warn};
+use tracing::{error, info, warn};
 
 use super::upkeep::until;
 use crate::{
@@ -312,12 +312,27 @@ impl Registry {
     }
 
     /// Must be called before the log of a replica loses the units from `to` on, because the new leader lacks them. Removes the schedule keys of
-    /// their records: they hide older records with the same keys. They are read from the log again. Blocks on the disk.
+    /// their records: they hide older records with the same keys. Blocks on the disk.
     pub fn forget_lost(&self, replica: &Replica, to: Offset) -> Result<(), NotForgotten> {
         if self.options.keys.is_ahead(replica.key, to)? {
             let mut prepared_to = replica.preparation.interrupt();
             *prepared_to = Offset(0);
-            self.forget_timers(replica)?;
+            let (topic, partition) = (&replica.topic, replica.key.index);
+            match held::roll_back_keys(
+                &replica.log,
+                self.timers_of(replica),
+                self.keys_of(replica),
+                to,
+            ) {
+                Ok(Some(keys)) => {
+                    info!(%topic, partition, keys, "rolled back the schedule keys of uncommitted records");
+                }
+                Ok(None) => self.forget_timers(replica)?,
+                Err(error) => {
+                    warn!(%topic, partition, %error, "cannot roll back schedule keys; all of them are read from the log again");
+                    self.forget_timers(replica)?;
+                }
+            }
         }
         Ok(())
     }

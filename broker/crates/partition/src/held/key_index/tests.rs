@@ -157,7 +157,7 @@ fn an_index_has_all_synced_keys_or_the_timers_are_built_again() {
 /// RocksDB forgets the table files that a shortened manifest lacks, and still reads the later writes. Some of these files have no sync.
 #[test]
 fn an_index_whose_manifest_ends_early_has_all_keys_or_is_built_again() {
-    const KEYS_PER_START: u16 = 2_500;
+    const KEYS_PER_START: u16 = 1_100;
     for (starts, sixteenths) in [1, 2]
         .into_iter()
         .flat_map(|n| (1..16).map(move |i| (n, i)))
@@ -167,7 +167,7 @@ fn an_index_whose_manifest_ends_early_has_all_keys_or_is_built_again() {
         for start in 0..starts {
             let index = KeyIndex::open_in(&data_dir).unwrap();
             for id in start * KEYS_PER_START..(start + 1) * KEYS_PER_START {
-                put(&index, &id.to_be_bytes().repeat(500), id.into());
+                put(&index, &id.to_be_bytes().repeat(4_000), id.into());
             }
             index.sync().unwrap();
         }

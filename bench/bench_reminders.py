@@ -1,0 +1,156 @@
+"""Measures what people do with reminders, at three sizes, beside Redis. bench_held.py calls this module."""
+
+from __future__ import annotations
+
+import os
+import random
+import shutil
+import subprocess
+import time
+from collections.abc import Callable, Iterator
+
+from bench_brokers import Broker, Chronos, Earlier, Failed
+from bench_machine import say
+from confluent_kafka import Producer
+
+SIZES = [int(float(size) * float(os.environ.get("SCALE", "1"))) for size in os.environ.get("REMINDERS", "1e5 1e6 1e7").split()]
+HOUR_MS = 3_600_000
+VALUE = b"v" * 100
+SOUGHT = "user-4242"
+# The reminders have no index of their record keys, in either store.
+FIND_IN_REDIS = """
+local cursor, found = '0', 0
+repeat
+  local page = redis.call('HSCAN', 'reminders', cursor, 'COUNT', 1000)
+  cursor = page[1]
+  for at = 2, #page[2], 2 do
+    if page[2][at]:sub(1, #ARGV[1]) == ARGV[1] then found = found + 1 end
+  end
+until cursor == '0'
+return found
+"""
+
+Steps = dict[str, Callable[[], None]]
+
+
+def reminders(count: int) -> Iterator[tuple[bytes, int]]:
+    """Yields each key once, in a random order, with a random due time within 30 days."""
+    first = int(time.time() * 1000) + 2 * HOUR_MS
+    for number in random.sample(range(count), count):
+        yield b"user-%d" % number, first + int(random.random() * 718 * HOUR_MS)
+
+
+def expect(wanted: str, output: str) -> None:
+    if wanted not in output:
+        raise Failed(f"expected {wanted}, and got: {output[:500]}")
+
+
+def hold(broker: Broker, topic: str, count: int, *headers: tuple[str, bytes]) -> None:
+    """Produces reminders with schedule keys."""
+    errors: list[object] = []
+    producer = Producer({"bootstrap.servers": broker.address, "enable.idempotence": True, "linger.ms": 50,
+                         "delivery.report.only.error": True, "on_delivery": lambda error, _: errors.append(error)})
+    for key, due in reminders(count):
+        while True:
+            try:
+                producer.produce(topic, VALUE, key, headers=[("chronos-schedule-key", key), ("chronos-deliver-at", b"%d" % due), *headers])
+                break
+            except BufferError:
+                producer.poll(0.02)
+    producer.flush()
+    if errors:
+        raise Failed(f"{len(errors)} records were refused: {errors[0]}")
+
+
+def steps_of_chronos(broker: Chronos, count: int) -> Steps:
+    def schedule(*words: str) -> str:
+        command = [os.environ["CHRONOSCTL_BIN"], "--admin", broker.admin, "-o", "json", "schedule", *words, "-t", "reminders"]
+        return subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True).stdout
+
+    for topic in ("reminders", "schedules"):
+        broker.create(topic, 4)
+    return {
+        "hold by key": lambda: hold(broker, "reminders", count),
+        "replace by key": lambda: hold(broker, "reminders", count),
+        "find one by its record key": lambda: expect(f'"key":"{SOUGHT}"', schedule("list", "--key", SOUGHT)),
+        "cancel all": lambda: expect(f'"cancelled":{count},', schedule("cancel", "--all")),
+        "store schedules": lambda: hold(broker, "schedules", count, ("chronos-repeat", b"@every 30d")),
+    }
+
+
+class Redis(Broker):
+    """Redis with a sorted set of due times and a hash of records."""
+
+    name = "Redis"
+
+    def command(self) -> list[str]:
+        return ["redis-server", "--bind", self.host, "--port", str(self.port), "--dir", str(self.folder), "--save", "",
+                "--appendonly", "yes", "--appendfsync", "everysec"]
+
+    def responds(self) -> bool:
+        return self.accepts()
+
+    def call(self, *words: str) -> str:
+        return subprocess.run(["redis-cli", "-p", str(self.port), *words], capture_output=True, text=True, check=True).stdout
+
+    def cpu_seconds(self) -> float:
+        """Includes the child processes that rewrite the append-only file."""
+        while "aof_rewrite_in_progress:1" in self.call("INFO", "persistence"):
+            time.sleep(0.2)
+        lines = self.call("INFO", "cpu").split()
+        return sum(float(line.split(":")[1]) for line in lines if line.startswith("used_cpu") and "thread" not in line)
+
+    def hold(self, count: int) -> None:
+        command = ["redis-cli", "-p", str(self.port), "--pipe"]
+        with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=1 << 16) as client:
+            assert client.stdin
+            for key, due in reminders(count):
+                name = b"$%d\r\n%s\r\n" % (len(key), key)
+                client.stdin.write(b"*4\r\n$4\r\nZADD\r\n$3\r\ndue\r\n$13\r\n%d\r\n%s" % (due, name))
+                client.stdin.write(b"*4\r\n$4\r\nHSET\r\n$9\r\nreminders\r\n%s$%d\r\n%s:%s\r\n" % (name, len(key) + 1 + len(VALUE), key, VALUE))
+            expect(f"errors: 0, replies: {2 * count}", client.communicate()[0].decode())
+
+
+def steps_of_redis(redis: Redis, count: int) -> Steps:
+    return {
+        "hold by key": lambda: redis.hold(count),
+        "replace by key": lambda: redis.hold(count),
+        "find one by its record key": lambda: expect("1\n", redis.call("EVAL", FIND_IN_REDIS, "0", f"{SOUGHT}:")),
+        "cancel all": lambda: expect("2\n", redis.call("DEL", "due", "reminders")),
+    }
+
+
+def cpu_when_idle(broker: Broker) -> float:
+    """Waits for the work that a step has left to the background, so that it counts."""
+    before = broker.cpu_seconds()
+    while True:
+        time.sleep(1.2)
+        now = broker.cpu_seconds()
+        if now - before < 0.06:
+            return now
+        before = now
+
+
+def measure(broker: Broker, count: int, steps: Steps) -> None:
+    for name, step in steps.items():
+        before, started = broker.cpu_seconds(), time.monotonic()
+        try:
+            step()
+        except Failed as error:
+            say(f"{broker.name}, {count:,}, {name}: FAILED: {error}")
+            continue
+        took = time.monotonic() - started
+        say(f"{broker.name}, {count:,}, {name}: {cpu_when_idle(broker) - before:.2f} CPU-s, {took:.1f} s, RSS {broker.rss_bytes() / 1e6:.0f} MB")
+
+
+def run(folder: str) -> None:
+    """Prints CPU, time and memory for each step, size and store."""
+    for count in SIZES:
+        for build in (Chronos, Earlier) if os.environ.get("BEFORE_BIN") else (Chronos,):
+            with build(folder, []) as broker:
+                measure(broker, count, steps_of_chronos(broker, count))
+        if shutil.which("redis-server") is None:
+            say("Redis: redis-server is missing; skipped")
+            continue
+        with Redis(folder, []) as redis:
+            measure(redis, count, steps_of_redis(redis, count))

@@ -1,0 +1,140 @@
+//! Takes the uncommitted end of a log out of the index of schedule keys. Its records hide the older ones that they have replaced.
+
+use std::{
+    collections::HashMap,
+    ops::{ControlFlow, Range},
+};
+
+use bytes::Bytes;
+use scheduler::{StoreOptions, TimerStore};
+use storage::{batch::BatchHeader, frame::HoldFrame, log::Log, units::Offset};
+
+use super::{
+    RecoveryError,
+    key_index::{NewKey, PartitionKeys},
+};
+
+/// Gives each schedule key of the frames from `to` on the record that it had at the checkpoint of the timers. Recovery applies the frames behind
+/// that checkpoint again, so a crash at any step does no harm. Returns the number of keys; `None` if there is no checkpoint below `to`. Blocks on the disk.
+pub(crate) fn roll_back_keys(
+    log: &Log,
+    timers: StoreOptions,
+    keys: PartitionKeys<'_>,
+    to: Offset,
+) -> Result<Option<usize>, RecoveryError> {
+    let Some((timers, marks)) = TimerStore::open(timers, to)? else {
+        return Ok(None);
+    };
+    let mut older = HashMap::new();
+    // The keys are copied, since a slice would keep its whole frame in memory.
+    for_each_key(log, to..log.offsets().log_end, &mut |lost| {
+        older.insert(Bytes::copy_from_slice(&lost.key), None);
+    })?;
+    let oldest = timers.oldest_hold().unwrap_or(marks.replay_from);
+    for_each_key(log, oldest..marks.replay_from, &mut |held| {
+        if let Some(newest) = older.get_mut(&held.key) {
+            *newest = Some(NewKey {
+                key: Bytes::copy_from_slice(&held.key),
+                ..held
+            });
+        }
+    })?;
+    let PartitionKeys { index, partition } = keys;
+    let write = || {
+        index.remove_all(partition, older.keys())?;
+        index.put(partition, older.values().flatten())?;
+        index.end_at(partition, to)?;
+        index.sync()
+    };
+    write().map_err(RecoveryError::Keys)?;
+    Ok(Some(older.len()))
+}
+
+fn for_each_key(
+    log: &Log,
+    frames: Range<Offset>,
+    each: &mut dyn FnMut(NewKey),
+) -> Result<(), RecoveryError> {
+    let mut result = Ok(());
+    log.scan_special_where(frames.start, &BatchHeader::is_hidden, &mut |frame| {
+        let at = Offset(frame.header.base_offset);
+        if at >= frames.end {
+            return ControlFlow::Break(());
+        }
+        result = match HoldFrame::parse(&frame) {
+            Ok(Some(hold)) if hold.has_keys && !frame.header.is_transactional() => {
+                NewKey::all_in(&hold).map(|keys| keys.into_iter().for_each(&mut *each))
+            }
+            other => other
+                .map(drop)
+                .map_err(|error| RecoveryError::Frame(at, error)),
+        };
+        if result.is_ok() {
+            ControlFlow::Continue(())
+        } else {
+            ControlFlow::Break(())
+        }
+    })?;
+    result
+}
+
+#[cfg(test)]
+mod tests {
+    use storage::units::ScheduleId;
+
+    use super::*;
+    use crate::{
+        held::recovery,
+        testing::{HOUR, T0, World},
+    };
+
+    /// A key has a record before the checkpoint, one behind it, and one in the lost end, or any subset of them.
+    #[tokio::test]
+    async fn each_key_gets_its_newest_record_that_the_log_keeps() {
+        let mut world = World::new();
+        let (mut kept, mut to) = ([None; 8], Offset(0));
+        for phase in 0..3 {
+            to = world.partition.offsets().log_end;
+            for key in (0..8).filter(|key| key & (1 << phase) != 0) {
+                if phase < 2 {
+                    kept[key] = Some(ScheduleId(world.partition.offsets().log_end.0));
+                }
+                let headers = vec![
+                    ("chronos-deliver-at", (T0 + HOUR).to_string()),
+                    ("chronos-schedule-key", key.to_string()),
+                ];
+                world.produce(&[(headers, "v")]).unwrap();
+            }
+            world.tick(T0);
+            if phase == 0 {
+                assert!(
+                    world
+                        .partition
+                        .held()
+                        .checkpoint_timers(1, world.now())
+                        .unwrap()
+                );
+            }
+        }
+        let held = world.partition.held();
+        let timers = || held.lock().timers.options().clone();
+        let keys = PartitionKeys {
+            index: &held.keys,
+            partition: held.key,
+        };
+        assert_eq!(
+            roll_back_keys(&held.log, timers(), keys, Offset(1)).unwrap(),
+            None
+        );
+        assert_eq!(
+            roll_back_keys(&held.log, timers(), keys, to).unwrap(),
+            Some(4)
+        );
+        assert!(!held.keys.is_ahead(held.key, to).unwrap());
+        recovery::prepare(&held.log, timers(), &keys, (to, world.now()), &|| false).unwrap();
+        for (key, id) in kept.into_iter().enumerate() {
+            let found = held.keys.get(held.key, key.to_string().as_bytes()).unwrap();
+            assert_eq!(found.map(|keyed| keyed.id), id, "key {key}");
+        }
+    }
+}

@@ -4,7 +4,7 @@ use std::os::unix::fs::MetadataExt;
 
 use anyhow::{Context, bail, ensure};
 use clap::Args;
-use cluster::{Recovery, Remains};
+use cluster::{Recovery, SurvivingPartitions};
 use output::{confirm, first_of};
 use settings::Config;
 use storage::data_dir::DataDir;
@@ -83,8 +83,8 @@ pub fn run(config: &Config, args: RecoverArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn describe(node: i32, others: &str, remains: &Remains) -> String {
-    let Remains {
+fn describe(node: i32, others: &str, remains: &SurvivingPartitions) -> String {
+    let SurvivingPartitions {
         in_sync,
         behind,
         damaged,

@@ -192,10 +192,10 @@ async fn of_node(broker: &Arc<Broker>, id: i32) -> Result<NodeReport, NoReport> 
 }
 
 /// The topic, the index, and the end offset or size of each partition that a node leads.
-type Numbers = Vec<(TopicId, i32, i64)>;
+type PartitionValues = Vec<(TopicId, i32, i64)>;
 
 /// Answers the request [`ENDS`] or [`SIZES`].
-fn own_numbers(broker: &Broker, request: &[u8]) -> Numbers {
+fn values_of_led_partitions(broker: &Broker, request: &[u8]) -> PartitionValues {
     let number = |partition: &Partition| match request {
         ENDS => partition.offsets().visible_end.0,
         _ => i64::try_from(partition.log().size_bytes()).unwrap_or(i64::MAX),
@@ -226,9 +226,9 @@ async fn numbers(
         .into_iter()
         .flatten();
     // An earlier release answers with its report.
-    let numbers =
-        answers.flat_map(|answer| serde_json::from_slice::<Numbers>(&answer).unwrap_or_default());
-    let numbers = numbers.chain(own_numbers(broker, request));
+    let numbers = answers
+        .flat_map(|answer| serde_json::from_slice::<PartitionValues>(&answer).unwrap_or_default());
+    let numbers = numbers.chain(values_of_led_partitions(broker, request));
     numbers
         .map(|(topic, index, number)| ((topic, index), number))
         .collect()
@@ -272,7 +272,7 @@ pub fn census(broker: &Broker, mut census: Census, ends: &VisibleEnds) -> Census
 /// Answers another node that asks for a report, or for numbers of its partitions.
 pub async fn answer(broker: Arc<Broker>, request: &[u8]) -> Result<Payload, String> {
     if matches!(request, ENDS | SIZES) {
-        return json(&own_numbers(&broker, request));
+        return json(&values_of_led_partitions(&broker, request));
     }
     let own = tokio::task::spawn_blocking(move || own(&broker));
     json(&own.await.map_err(|error| error.to_string())?)

@@ -1,6 +1,6 @@
 //! The parts of share groups in `GroupService`.
 
-use delivery::{RecordState, Redrive, RedriveRecord, Redriven};
+use delivery::{RecordState, Redrive, RedriveOutcome, RedriveRecord};
 use proto::admin::v1 as pb;
 use security::acl::{Operation, Resource};
 use settings::share_groups::{dead_letter_topic, is_paused};
@@ -157,14 +157,14 @@ pub(super) async fn redrive(
             .await
             .map_err(refusal)?
     } else {
-        vec![Redriven::Removed; records.len()]
+        vec![RedriveOutcome::Removed; records.len()]
     };
     let results = results.into_iter().map(|result| match result {
-        Redriven::Done => pb::RedriveResult::Redriven,
-        Redriven::Unfinished => pb::RedriveResult::Unfinished,
-        Redriven::Removed => pb::RedriveResult::Removed,
-        Redriven::TooMany => pb::RedriveResult::TooMany,
-        Redriven::Before => pb::RedriveResult::AlreadyRedriven,
+        RedriveOutcome::Done => pb::RedriveResult::Redriven,
+        RedriveOutcome::Unfinished => pb::RedriveResult::Unfinished,
+        RedriveOutcome::Removed => pb::RedriveResult::Removed,
+        RedriveOutcome::TooMany => pb::RedriveResult::TooMany,
+        RedriveOutcome::Before => pb::RedriveResult::AlreadyRedriven,
     });
     Ok(pb::RedriveRecordsResponse {
         results: results.map(Into::into).collect(),

@@ -60,7 +60,7 @@ const BUSY_TIMER_CHANGES: u64 = 16 * 1024;
 
 /// The interval at which logs with many changes are searched.
 const BUSY_LOG_INTERVAL: Duration = Duration::from_secs(1);
-/// The same interval while there are such logs. A disk needs a tenth of a second to write what one log receives in this
+/// The search interval while some logs are busy. A disk needs a tenth of a second to write what one log receives in this
 /// time.
 const BUSY_LOG_INTERVAL_SHORT: Duration = Duration::from_millis(250);
 

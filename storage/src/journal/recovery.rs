@@ -34,7 +34,7 @@ const SYNC_THREADS: usize = 8;
 /// Bytes of one read when rounds are searched. It is a multiple of a block.
 const PIECE_BYTES: usize = 1 << 20;
 
-/// What a start wrote from the journal to the segments.
+/// A summary of the writes from the journal to the segments at a start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct JournalRecovery {
     /// Number of rounds that were not obsolete.

@@ -99,7 +99,7 @@ pub fn first_without_leader(image: &Image, node: i32) -> Option<String> {
 }
 
 /// Returns the partitions that are not being moved, with their replicas. Leaves out those with a lost replica, whose move would not end.
-fn at_rest(image: &Image) -> Moves {
+fn not_moving(image: &Image) -> Moves {
     let mut partitions = Moves::new();
     for topic in image.topics.values() {
         for (index, partition) in (0i32..).zip(&topic.partitions) {
@@ -118,7 +118,7 @@ pub fn in_too_few_racks(image: &Image) -> Vec<PartitionId> {
     if image.brokers.values().all(|broker| broker.rack.is_none()) {
         return Vec::new();
     }
-    let (layout, mut partitions) = (Layout::new(image), at_rest(image));
+    let (layout, mut partitions) = (Layout::new(image), not_moving(image));
     partitions.retain(|(_, replicas)| layout.to_other_racks(replicas).is_some());
     partitions.into_iter().map(|(id, _)| id).collect()
 }
@@ -126,7 +126,7 @@ pub fn in_too_few_racks(image: &Image) -> Vec<PartitionId> {
 /// Returns the moves after which partitions are in as many racks as they can be, and each node has about as many replicas, and leads about as many
 /// partitions, as each other. Leaves out moves for which there is no `space`.
 pub fn balance(image: &Image, space: &mut Space) -> Moves {
-    let (mut layout, mut partitions) = (Layout::new(image), at_rest(image));
+    let (mut layout, mut partitions) = (Layout::new(image), not_moving(image));
     let before = partitions.clone();
     for partition in &mut partitions {
         while layout.move_to_other_rack(partition, space) {}

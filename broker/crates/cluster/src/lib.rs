@@ -37,7 +37,7 @@ pub use clock::ClusterClock;
 pub use controller::decisions::PartitionId;
 pub use join::address::validate;
 pub use join::member_file::is_member;
-pub use join::recovery::{Recovery, Remains};
+pub use join::recovery::{Recovery, SurvivingPartitions};
 pub use join::unjoined_nodes::UnjoinedNode;
 pub use join::waiting::WaitReason;
 pub use liveness::{Excluded, NotServing};

@@ -72,7 +72,7 @@ struct State {
     known_from: u64,
 }
 
-fn unknown_review() -> Error {
+fn unknown_review_error() -> Error {
     Error::invalid(
         "the review is too old, from another node, or from before a restart; look whether the action has happened, and review it again",
     )
@@ -100,7 +100,7 @@ impl Outcomes {
             let (id, number) = (id.parse().ok()?, number.parse().ok()?);
             (number < self.state.lock().reviews).then_some(Token { id, number })
         };
-        parse().ok_or_else(unknown_review)
+        parse().ok_or_else(unknown_review_error)
     }
 
     /// Runs an action unless its token is known. It runs to its end even if the browser goes away.
@@ -114,7 +114,7 @@ impl Outcomes {
             return Ok(known.clone());
         }
         if token.number < state.known_from {
-            return Err(unknown_review());
+            return Err(unknown_review_error());
         }
         let stopped = |_| {
             Err(Error::new(

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use kafka_compat::share_request::AckBatch;
 
-/// What a member says about a record.
+/// The type of a member's acknowledgement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ack {
     /// The record is processed.

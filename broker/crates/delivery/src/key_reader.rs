@@ -166,7 +166,7 @@ impl<'a> KeyReader<'a> {
     }
 
     fn key_at(&self, offset: i64) -> Option<String> {
-        let shown = Reader::of_all(&*self.share.source()?).pick(
+        let shown = Reader::of_visible_records(&*self.share.source()?).pick(
             &[offset],
             |offset| *offset,
             |_, _, record| {

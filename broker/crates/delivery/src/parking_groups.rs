@@ -15,7 +15,7 @@ use crate::{context::DeliveryContext, dead_letters::takes_dead_letters, state::e
 
 /// A group that has parked records in a partition, or has the settings for it.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct ParkingGroup {
+pub(crate) struct GroupWithParkedRecords {
     pub(crate) key: PartitionKey,
     /// The first unfinished offset.
     start: i64,
@@ -23,11 +23,11 @@ pub(crate) struct ParkingGroup {
     pub(crate) with_dead_letters: Option<String>,
 }
 
-type ByShard = BTreeMap<i32, Vec<ParkingGroup>>;
+type ByShard = BTreeMap<i32, Vec<GroupWithParkedRecords>>;
 
 impl DeliveryContext {
     /// Returns the groups of the whole cluster, and whether all shards have responded.
-    pub(crate) async fn parking_groups(&self) -> (Vec<ParkingGroup>, bool) {
+    pub(crate) async fn parking_groups(&self) -> (Vec<GroupWithParkedRecords>, bool) {
         let here = self.parking_groups_here();
         let (groups, is_complete) = self
             .store
@@ -48,7 +48,7 @@ impl DeliveryContext {
                 if progress.parked.first.is_some() || self.config_of(group).parks() {
                     let with_dead_letters =
                         (progress.parked.given_up > 0).then(|| group.to_owned());
-                    groups.push(ParkingGroup {
+                    groups.push(GroupWithParkedRecords {
                         key,
                         start: progress.oldest().0,
                         with_dead_letters,
@@ -65,7 +65,7 @@ impl DeliveryContext {
     pub async fn needed(&self) -> impl Fn(&Partition) -> Option<NeededRecords> + Send + use<> {
         let (groups, is_complete) = self.parking_groups().await;
         let mut starts = BTreeMap::new();
-        for ParkingGroup { key, start, .. } in groups {
+        for GroupWithParkedRecords { key, start, .. } in groups {
             let known = starts.entry((key.topic, key.index)).or_insert(start);
             *known = start.min(*known);
         }

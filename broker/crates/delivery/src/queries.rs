@@ -130,7 +130,9 @@ impl StateStore {
     }
 
     fn append_times_here(&self, positions: &[(PartitionKey, i64)]) -> Vec<Option<i64>> {
-        let time = |(key, from): &(_, i64)| Reader::of_all(&*self.led(*key)?).append_time(*from);
+        let time = |(key, from): &(_, i64)| {
+            Reader::of_visible_records(&*self.led(*key)?).append_time(*from)
+        };
         run_in_place(|| positions.iter().map(time).collect())
     }
 }

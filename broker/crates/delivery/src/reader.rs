@@ -69,12 +69,12 @@ impl<'a> Reader<'a> {
                 ReadUpTo::Visible
             },
             bytes_left: TOTAL_BYTES_MAX,
-            ..Self::of_all(partition)
+            ..Self::of_visible_records(partition)
         }
     }
 
     /// Returns a reader of all visible records.
-    pub(crate) fn of_all(partition: &'a Partition) -> Self {
+    pub(crate) fn of_visible_records(partition: &'a Partition) -> Self {
         Self {
             partition,
             upto: ReadUpTo::Visible,

@@ -15,7 +15,7 @@ use crate::{
     dead_letters::{Letter, LetterRequest, Wanted, copy_of},
     partitions::SharePartitions,
     reader::Reader,
-    window::{Redriven, Source},
+    window::{RedriveOutcome, Source},
 };
 
 /// Retention learns within this time that a record is needed again.
@@ -50,7 +50,7 @@ impl SharePartitions {
         group: &str,
         source: &Arc<Partition>,
         redrive: Redrive,
-    ) -> Result<Vec<Redriven>, Kafka> {
+    ) -> Result<Vec<RedriveOutcome>, Kafka> {
         let store = &self.context.store;
         let share = self.load(group, source).await?;
         let _one = share.redriving.lock().await;
@@ -80,12 +80,12 @@ impl SharePartitions {
                 .map(|(record, mut source)| {
                     if done.contains(&record.offset) {
                         // A second dead letter of a record needs no space. If it stayed open, the record would run twice.
-                        if matches!(source, Source::Refused(Redriven::TooMany)) {
+                        if matches!(source, Source::Refused(RedriveOutcome::TooMany)) {
                             source = Source::Log;
                         }
                     } else if is_full {
                         // A smaller record must not pass an earlier one of its key.
-                        return Redriven::TooMany;
+                        return RedriveOutcome::TooMany;
                     }
                     let result = window.redrive(
                         record.offset,
@@ -93,8 +93,8 @@ impl SharePartitions {
                         redrive.letters.map(|key| (key, record.letter)),
                         rules,
                     );
-                    is_full |= result == Redriven::TooMany;
-                    done.extend((result == Redriven::Done).then_some(record.offset));
+                    is_full |= result == RedriveOutcome::TooMany;
+                    done.extend((result == RedriveOutcome::Done).then_some(record.offset));
                     result
                 });
             (results.collect::<Vec<_>>(), window.raise_version())
@@ -103,7 +103,7 @@ impl SharePartitions {
         share.commit_of(version).wait().await?;
         let count = results
             .iter()
-            .filter(|result| **result == Redriven::Done)
+            .filter(|result| **result == RedriveOutcome::Done)
             .count();
         if count > 0 {
             info!(
@@ -131,9 +131,9 @@ impl SharePartitions {
         let (redriven, mut wanted) = (store.redriven(Some(partition.topic)).await?, Vec::new());
         for (record, source) in redrive.records.iter().zip(&mut *sources) {
             if !redrive.repeats && redriven.contains((partition, record.letter)) {
-                *source = Source::Refused(Redriven::Before);
+                *source = Source::Refused(RedriveOutcome::Before);
             }
-            let needs_copy = matches!(source, Source::Refused(Redriven::Removed));
+            let needs_copy = matches!(source, Source::Refused(RedriveOutcome::Removed));
             wanted.push(Wanted {
                 offset: record.letter,
                 source_offset: record.offset,
@@ -154,8 +154,8 @@ impl SharePartitions {
         for (letter, source) in letters.into_iter().zip(sources) {
             *source = match letter {
                 Letter::WithoutCopy => continue,
-                Letter::Missing => Source::Refused(Redriven::Removed),
-                Letter::Postponed => Source::Refused(Redriven::TooMany),
+                Letter::Missing => Source::Refused(RedriveOutcome::Removed),
+                Letter::Postponed => Source::Refused(RedriveOutcome::TooMany),
                 Letter::Copy(batch) => stored(batch),
             };
         }
@@ -164,7 +164,7 @@ impl SharePartitions {
 }
 
 fn stored(copy: Vec<u8>) -> Source {
-    BatchView::parse(copy.into()).map_or(Source::Refused(Redriven::Removed), |copy| {
+    BatchView::parse(copy.into()).map_or(Source::Refused(RedriveOutcome::Removed), |copy| {
         Source::Copy(Arc::new(copy))
     })
 }
@@ -194,7 +194,7 @@ impl Redrive {
                 })
         };
         let mut bytes = 0;
-        let found = Reader::of_all(source).pick(
+        let found = Reader::of_visible_records(source).pick(
             &self.records,
             |wanted| wanted.offset,
             |wanted, batch, record| {
@@ -207,7 +207,7 @@ impl Redrive {
                         .map_or(Source::Log, |copy| {
                             bytes += copy.len();
                             if bytes > bytes_max {
-                                Source::Refused(Redriven::TooMany)
+                                Source::Refused(RedriveOutcome::TooMany)
                             } else {
                                 stored(copy)
                             }
@@ -220,7 +220,7 @@ impl Redrive {
             .map(|source| {
                 source
                     .flatten()
-                    .unwrap_or(Source::Refused(Redriven::Removed))
+                    .unwrap_or(Source::Refused(RedriveOutcome::Removed))
             })
             .collect())
     }

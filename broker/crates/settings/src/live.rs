@@ -170,7 +170,7 @@ impl LiveConfig {
 
 /// Returns the times in milliseconds that `fresh` replaces by a time in another unit, which needs a restart. Without them, the old value of that other
 /// setting would apply meanwhile: a retention that no file has asked for.
-fn awaiting_their_fallback(start: &Loaded, fresh: &Loaded) -> Vec<String> {
+fn replaced_by_another_unit(start: &Loaded, fresh: &Loaded) -> Vec<String> {
     let times: [(&str, &[&str]); 2] = [
         (
             "log.retention.ms",
@@ -188,7 +188,7 @@ fn awaiting_their_fallback(start: &Loaded, fresh: &Loaded) -> Vec<String> {
 /// Returns the settings with the values of `fresh` that can change while the node runs, and what differs. If a value is valid only together
 /// with a setting that needs a restart, it needs the restart, too.
 fn with_reloadable(start: &Config, fresh: &Loaded) -> Result<(Config, Vec<Change>), ConfigError> {
-    let mut left_out = awaiting_their_fallback(start.effective(), fresh);
+    let mut left_out = replaced_by_another_unit(start.effective(), fresh);
     loop {
         let (with, changes) = start.effective().reloaded(fresh, &left_out);
         let error = match Config::new(with) {
@@ -278,7 +278,7 @@ mod tests {
         );
         assert_eq!(live.get().retention_ms, 2_000);
         assert_ne!(live.get().listeners.http.listen.port(), 1);
-        // What needs a restart is told until there is one.
+        // Each reload lists the settings that still need a restart.
         let again = live.reload(false).unwrap();
         let reported: Vec<_> = again.iter().map(|c| c.name.as_str()).collect();
         assert_eq!(reported, ["http.listen"]);

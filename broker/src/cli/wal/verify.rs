@@ -10,7 +10,7 @@ use serde::Serialize;
 use storage::{
     disk::{Disk, RealDisk},
     frame::{CancelFrame, ForgetFrame, HoldFrame},
-    log::{Remains, ScanItem, ScanStop, missing_front, remains},
+    log::{ScanItem, ScanStop, SegmentsLeft, missing_front, remains},
     units::Offset,
 };
 
@@ -139,9 +139,9 @@ pub(super) fn check_start(
 /// Fails if a partition has lost the end of its log.
 pub(super) fn check_end(folder: &Path) -> Result<(), String> {
     match remains(&RealDisk, folder).map_err(|e| e.to_string())? {
-        Remains::All => Ok(()),
-        Remains::Part => Err("the segments end before the last checkpoint".into()),
-        Remains::Nothing => Err(NO_SEGMENT.into()),
+        SegmentsLeft::All => Ok(()),
+        SegmentsLeft::Part => Err("the segments end before the last checkpoint".into()),
+        SegmentsLeft::Nothing => Err(NO_SEGMENT.into()),
     }
 }
 

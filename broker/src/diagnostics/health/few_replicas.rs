@@ -15,7 +15,7 @@ pub(super) fn problem_of(image: &Image, reports: &Reports, topic: &Topic) -> Opt
     if topic.internal {
         return None;
     }
-    let at_rest = topic.partitions.iter().filter(|p| p.reassignment.is_none());
+    let not_moving = topic.partitions.iter().filter(|p| p.reassignment.is_none());
     let name = topic.name.as_str();
     let defaults_to_two = |report: &NodeReport| {
         let value = report.shared_settings.get(DEFAULT_REPLICAS);
@@ -31,7 +31,7 @@ pub(super) fn problem_of(image: &Image, reports: &Reports, topic: &Topic) -> Opt
         let why = "it is on one node only until a copy is in sync; see chronosctl cluster moves";
         return Some(problem(Reason::OneReplica, name, why));
     }
-    match at_rest.map(|partition| partition.replicas.len()).min()? {
+    match not_moving.map(|partition| partition.replicas.len()).min()? {
         1 if image.live_brokers().nth(1).is_some() => {
             let why = format!("it is on one node only; run chronosctl cluster replicate {name}");
             Some(problem(Reason::OneReplica, name, why))

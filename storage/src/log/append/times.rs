@@ -105,7 +105,7 @@ fn checksum(topic: TopicId, body: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c(topic.as_bytes()), body)
 }
 
-/// What a log's files need: the disk, the partition's folder, and the topic.
+/// The context of a log's files: the disk, the partition's folder, and the topic.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LogFiles<'a> {
     pub(crate) disk: &'a dyn Disk,

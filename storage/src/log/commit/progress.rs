@@ -45,7 +45,7 @@ pub(crate) struct Progress {
     last_request: u64,
 }
 
-/// What the group commit is to do for a log.
+/// The next action of the group commit for a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum SyncRequest {
     /// Sync it. With `by` the sync may wait for those of other logs until then.

@@ -79,7 +79,7 @@ pub struct CompactionRules {
     pub keys_max: usize,
 }
 
-/// What the broker does for a compaction, since the log knows neither codecs nor which records are still held.
+/// The broker's callbacks for a compaction, since the log knows neither codecs nor which records are still held.
 pub trait CompactionHooks {
     /// Returns the records of a batch, uncompressed.
     fn decompress(&self, batch: &BatchView) -> io::Result<Bytes>;
@@ -158,7 +158,7 @@ impl Log {
 
     /// Returns the segments, beginning with the oldest, that are closed, committed and old enough to be compacted.
     fn closed(&self, rules: &CompactionRules, now_ms: i64) -> Vec<Closed> {
-        // What an open transaction wrote can still be aborted. The published last stable offset is higher if the log start is inside the
+        // Records of an open transaction can still be aborted. The published last stable offset is higher if the log start is inside the
         // transaction, but the transaction's held records are kept below the log start.
         let committed = self.stable().high_watermark;
         let segments = Arc::clone(&self.segments.read());

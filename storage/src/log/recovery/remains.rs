@@ -10,7 +10,7 @@ use crate::{
 
 /// Whether a partition's folder still has the segments that its checkpoint describes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Remains {
+pub enum SegmentsLeft {
     /// The folder has no segment.
     Nothing,
     /// The segments end before the last checkpoint, so committed records are gone.
@@ -20,20 +20,20 @@ pub enum Remains {
 }
 
 /// Compares the segments of a log that is not open with its checkpoint. Changes nothing, so the next start finds the same.
-pub fn remains(disk: &dyn Disk, dir: &Path) -> io::Result<Remains> {
+pub fn remains(disk: &dyn Disk, dir: &Path) -> io::Result<SegmentsLeft> {
     let segments = match files::list(disk, &dir.join("segments")) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
         segments => segments?,
     };
     let Some((last, path)) = segments.last() else {
-        return Ok(Remains::Nothing);
+        return Ok(SegmentsLeft::Nothing);
     };
     let len = disk.open(path, OpenMode::Read)?.len()?;
     let at = read_position(disk, &dir.join("meta"));
     let is_shorter = at.is_some_and(|at| (last.0, len) < (at.segment, at.position));
     Ok(if is_shorter {
-        Remains::Part
+        SegmentsLeft::Part
     } else {
-        Remains::All
+        SegmentsLeft::All
     })
 }

@@ -1,6 +1,6 @@
 //! The role of a replica.
 
-/// Who appends to a log.
+/// The role of a log in replication, which decides where its appends come from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
     /// This node appends new units.

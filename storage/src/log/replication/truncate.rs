@@ -53,7 +53,7 @@ pub enum TruncateError {
     /// A step failed, and the log is poisoned. It has to be opened again.
     #[error("truncating: {0}")]
     Io(#[from] io::Error),
-    /// What is left could not be read, and the log is poisoned. It has to be opened again.
+    /// The remaining records could not be read, and the log is poisoned. It has to be opened again.
     #[error(transparent)]
     Open(#[from] OpenError),
 }

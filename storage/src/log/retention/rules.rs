@@ -42,7 +42,7 @@ impl NeededRecords {
     };
 }
 
-/// What retention knows of a segment.
+/// The properties of a segment by which retention decides.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SegmentFacts {
     /// One past its last offset.

@@ -36,7 +36,7 @@ pub(crate) const ZEROED_BYTES: u64 = 128 << 10;
 /// Zeros are written from here, in pieces.
 static ZEROS: [u8; 16 << 10] = [0; 16 << 10];
 
-/// What the file of the active segment has behind its last unit.
+/// The preallocated space after the last unit of the active segment.
 #[derive(Debug, Default)]
 pub(crate) struct Preallocation {
     /// End of the preallocated blocks; 0 if there are none.

@@ -21,9 +21,9 @@ use super::{
     seeds::ask_at,
 };
 
-/// What a node has of the partitions of its cluster.
+/// The state of the cluster's partitions on the surviving node.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Remains {
+pub struct SurvivingPartitions {
     /// The number of partitions whose replica was in sync, as far as the node knows.
     pub in_sync: usize,
     /// The partitions whose replica was not in sync.
@@ -83,10 +83,10 @@ impl Recovery {
     }
 
     /// Returns what this node has.
-    pub fn remains(&self, folder: &DataDir) -> Remains {
+    pub fn remains(&self, folder: &DataDir) -> SurvivingPartitions {
         let is_whole = |topic: &str, index| {
             let left = log::remains(&RealDisk, &folder.partition_dir(topic, index));
-            left.is_ok_and(|left| left == log::Remains::All)
+            left.is_ok_and(|left| left == log::SegmentsLeft::All)
         };
         remains(&self.metadata.image, self.node, is_whole)
     }
@@ -151,8 +151,8 @@ impl Recovery {
     }
 }
 
-fn remains(image: &Image, node: i32, is_whole: impl Fn(&str, i32) -> bool) -> Remains {
-    let mut remains = Remains::default();
+fn remains(image: &Image, node: i32, is_whole: impl Fn(&str, i32) -> bool) -> SurvivingPartitions {
+    let mut remains = SurvivingPartitions::default();
     for topic in image.topics.values() {
         for (index, partition) in (0..).zip(&topic.partitions) {
             let is_damaged = || partition.damaged.contains(&node) || !is_whole(&topic.name, index);
@@ -232,7 +232,7 @@ mod tests {
             configs: BTreeMap::new(),
         });
         Arc::make_mut(image.topics.get_mut("t").unwrap()).partitions[1].isr = vec![2, 3];
-        let expected = Remains {
+        let expected = SurvivingPartitions {
             in_sync: 1,
             behind: vec!["t-1".into()],
             damaged: vec!["t-3".into()],

@@ -225,7 +225,12 @@ impl ReplicaFetcher {
         // The ids are read from the log again.
         log.has_message_ids();
         if offsets.first_kept > 0 {
-            lacking_ids::require_reported(&self.registry, &image, key, &log.describe(end, end))?;
+            lacking_ids::require_lacking_ids_in_metadata(
+                &self.registry,
+                &image,
+                key,
+                &log.describe(end, end),
+            )?;
         }
         Ok(blocking::run_in_place(|| self.registry.forget_ids(key))?)
     }
@@ -299,7 +304,7 @@ impl ReplicaFetcher {
                     && !self.is_in_sync(&image)
                     && lacking_ids::may_be_compacted(&image, &self.replica, leader)
                 {
-                    lacking_ids::require_reported(
+                    lacking_ids::require_lacking_ids_in_metadata(
                         &self.registry,
                         &image,
                         self.replica.key,
@@ -324,7 +329,7 @@ impl ReplicaFetcher {
                 if follower::misses_records(&offsets, leader.first_kept.0, drops_ids)
                     || lacking_ids::may_be_compacted(&image, &self.replica, leader)
                 {
-                    lacking_ids::require_reported(
+                    lacking_ids::require_lacking_ids_in_metadata(
                         &self.registry,
                         &image,
                         self.replica.key,

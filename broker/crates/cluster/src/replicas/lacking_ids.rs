@@ -21,7 +21,7 @@ pub(super) fn may_be_compacted(image: &Image, replica: &Replica, leader: &LogDes
 }
 
 /// Fails until the metadata says that this node lacks the message ids of the records that the leader has removed, unless they have expired.
-pub(super) fn require_reported(
+pub(super) fn require_lacking_ids_in_metadata(
     registry: &Registry,
     image: &Image,
     key: PartitionKey,

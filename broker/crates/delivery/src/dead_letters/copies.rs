@@ -62,7 +62,7 @@ impl LetterRequest {
     /// Returns a result for each wanted dead letter. Blocks on the disk.
     pub(crate) fn read(&self, partition: &Partition) -> Result<Vec<Letter>, Kafka> {
         let (mut bytes, first) = (0, self.wanted.first().map(|first| first.offset));
-        let letters = Reader::of_all(partition).pick(
+        let letters = Reader::of_visible_records(partition).pick(
             &self.wanted,
             |wanted| wanted.offset,
             |wanted, batch, record| {

@@ -60,7 +60,10 @@ impl Template {
         are_planned: bool,
     ) -> anyhow::Result<Letters> {
         let (mut letters, mut bytes, mut codec) = (Letters::default(), 0, 0);
-        let (mut reader, mut records) = (Reader::of_all(&self.source), records.iter().peekable());
+        let (mut reader, mut records) = (
+            Reader::of_visible_records(&self.source),
+            records.iter().peekable(),
+        );
         'batch: while let Some(first) = records.peek() {
             let found = reader
                 .next(first.offset)?

@@ -24,7 +24,7 @@ impl Window {
     pub(crate) fn close(&mut self, holder: Holder, rules: &Rules) -> Vec<i64> {
         let mut failed = Vec::new();
         for at in self
-            .held_by(ALL, holder)
+            .records_locked_by(ALL, holder)
             .into_iter()
             .flat_map(|(offsets, _)| offsets)
         {

@@ -9,7 +9,7 @@ use crate::state::{LetterPosition, ParkedRecord};
 
 /// The result of delivering a finished record again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Redriven {
+pub enum RedriveOutcome {
     /// The group gets the record again.
     Done,
     /// The group has not finished the record.
@@ -27,7 +27,7 @@ pub enum Redriven {
 pub(crate) enum Source {
     Log,
     Copy(Arc<BatchView>),
-    Refused(Redriven),
+    Refused(RedriveOutcome),
 }
 
 /// A record that a group has begun and not finished.
@@ -64,11 +64,13 @@ impl Window {
         source: Source,
         letter: Option<LetterPosition>,
         rules: &Rules,
-    ) -> Redriven {
+    ) -> RedriveOutcome {
         let parked = self.parked.get(offset);
         let is_unfinished = offset >= self.end || self.describe(offset, rules).is_some();
         let copy = match source {
-            Source::Refused(Redriven::Before) if is_unfinished => return Redriven::Unfinished,
+            Source::Refused(RedriveOutcome::Before) if is_unfinished => {
+                return RedriveOutcome::Unfinished;
+            }
             Source::Refused(why) => return why,
             Source::Log => None,
             Source::Copy(copy) => Some(copy),
@@ -80,7 +82,7 @@ impl Window {
             {
                 self.mark_redriven(letter);
             }
-            return Redriven::Unfinished;
+            return RedriveOutcome::Unfinished;
         }
         let record = ParkedRecord {
             copy,
@@ -91,14 +93,14 @@ impl Window {
         if self.parked.len() >= parked_max
             || self.parked.copy_bytes + record.copy_bytes().len() > rules.config.copy_bytes_max
         {
-            return Redriven::TooMany;
+            return RedriveOutcome::TooMany;
         }
         self.mark_redriven(letter);
         self.parked.set(record, self.version);
         if self.is_ordered() {
             self.keys.unread.insert(offset);
         }
-        Redriven::Done
+        RedriveOutcome::Done
     }
 
     fn mark_redriven(&mut self, letter: Option<LetterPosition>) {

@@ -29,7 +29,7 @@ use storage::units::PartitionKey;
 
 pub(crate) use self::{control::Source, order::BatchKeys, rules::Rules};
 pub use self::{
-    control::{RecordState, Redriven, Unfinished},
+    control::{RecordState, RedriveOutcome, Unfinished},
     runs::Holder,
 };
 use self::{
@@ -44,7 +44,7 @@ use crate::{
 
 pub(crate) const ALL: Range<i64> = 0..i64::MAX;
 
-/// What a fetch may still acquire, in all its partitions.
+/// The remaining limits of a fetch, for all its partitions together.
 #[derive(Clone, Copy, Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "independent conditions")]
 pub struct Budget {
@@ -424,7 +424,7 @@ impl Window {
         has_failed: bool,
         rules: &Rules,
     ) {
-        for (offsets, record) in self.held_by(span, holder) {
+        for (offsets, record) in self.records_locked_by(span, holder) {
             if has_failed {
                 self.fail(offsets, record, rules.config.backoff.on_timeout, rules);
             } else {
@@ -433,7 +433,7 @@ impl Window {
         }
     }
 
-    fn held_by(&self, span: Range<i64>, holder: Holder) -> Vec<(Range<i64>, Record)> {
+    fn records_locked_by(&self, span: Range<i64>, holder: Holder) -> Vec<(Range<i64>, Record)> {
         self.runs
             .within(span)
             .filter(|(_, record)| is_held_by(*record, holder))

@@ -159,12 +159,12 @@ fn scattered_records_fill_pages_up_to_the_limit_and_a_write_has_only_changed_one
     for offset in (0..1_000_000).step_by(1_000) {
         assert_eq!(
             window.redrive(offset, Source::Log, None, &rules),
-            Redriven::Done
+            RedriveOutcome::Done
         );
     }
     assert_eq!(
         [0, 1].map(|offset| window.redrive(offset, Source::Log, None, &rules)),
-        [Redriven::Unfinished, Redriven::TooMany]
+        [RedriveOutcome::Unfinished, RedriveOutcome::TooMany]
     );
     assert_eq!(window.next_wanted(0, &rules), None);
     let (version, mut progress, pages) = window.uncommitted().unwrap();

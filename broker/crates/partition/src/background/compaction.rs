@@ -244,11 +244,11 @@ struct CompactionContext<'a> {
 }
 
 impl CompactionContext<'_> {
-    fn held_by(&self, replica: &Replica) -> io::Result<RefMut<'_, HeldState>> {
+    fn held_state_of(&self, replica: &Replica) -> io::Result<RefMut<'_, HeldState>> {
         let mut prepared = self.prepared.borrow_mut();
         let held = match prepared.take() {
             Some(held) => held,
-            None => self.registry.held_by(replica)?,
+            None => self.registry.held_state_of(replica)?,
         };
         Ok(RefMut::map(prepared, |prepared| prepared.insert(held)))
     }
@@ -271,7 +271,7 @@ impl CompactionHooks for CompactionContext<'_> {
             let found = match self.role {
                 Role::Leader(partition) => partition.held().locate_or_ended(*id, Some(*due)),
                 Role::Follower(replica) => {
-                    let mut held = self.held_by(replica)?;
+                    let mut held = self.held_state_of(replica)?;
                     held.locate(*id, Some(*due), &RunPlaces::default())
                 }
             };
@@ -285,7 +285,7 @@ impl CompactionHooks for CompactionContext<'_> {
     fn before_swap(&self) -> io::Result<()> {
         let partition = match self.role {
             Role::Leader(partition) => partition,
-            Role::Follower(replica) => return self.held_by(replica).map(drop),
+            Role::Follower(replica) => return self.held_state_of(replica).map(drop),
         };
         if partition.save_ids_before_removal() != Flushed::All {
             return Err(io::Error::other("message ids cannot be saved"));

@@ -121,8 +121,8 @@ impl KeyIndex {
             // Until the new index has its count, each start does all of this again.
             syncs.spoil()?;
             let partitions = data_dir.partitions_dir();
-            remove_timers(&partitions).map_err(failed_at(&partitions))?;
-            Kv::destroy(&path).map_err(failed_at(&path))?;
+            remove_timers(&partitions).map_err(io_error_for(&partitions))?;
+            Kv::destroy(&path).map_err(io_error_for(&path))?;
             syncs.begin(&*open_store(&path)?)?;
             index = Self::open(path);
         }
@@ -468,7 +468,7 @@ fn zones_entry(partition: PartitionKey) -> Vec<u8> {
     entry(PartitionKey { index, ..partition }, b"")
 }
 
-fn failed_at(path: &Path) -> impl FnOnce(io::Error) -> KvError {
+fn io_error_for(path: &Path) -> impl FnOnce(io::Error) -> KvError {
     let path = path.to_owned();
     |source| KvError::Io { path, source }
 }
@@ -488,7 +488,7 @@ fn remove_timers(partitions: &Path) -> io::Result<()> {
 
 fn open_store(path: &Path) -> Result<Arc<Kv>, KvError> {
     if !Kv::was_made(path) {
-        std::fs::create_dir_all(path).map_err(failed_at(path))?;
+        std::fs::create_dir_all(path).map_err(io_error_for(path))?;
     }
     let store = Kv::open_lazy(path)?;
     store.keep_room();

@@ -236,11 +236,11 @@ impl Registry {
     ///
     /// # Errors
     /// [`io::ErrorKind::Interrupted`] if this node does not follow in the replica's epoch any more.
-    pub fn held_by(&self, replica: &Replica) -> io::Result<HeldState> {
+    pub fn held_state_of(&self, replica: &Replica) -> io::Result<HeldState> {
         self.with_held(replica, |held, _| Ok(held))
     }
 
-    /// Removes the schedule keys of a replica that have no held record; returns their number. Fails like [`Self::held_by`].
+    /// Removes the schedule keys of a replica that have no held record; returns their number. Fails like [`Self::held_state_of`].
     pub(super) fn sweep_keys_of(&self, replica: &Replica) -> io::Result<usize> {
         let is_stopped = || replica.preparation.is_stopped.load(Relaxed);
         self.with_held(replica, |mut held, end| {

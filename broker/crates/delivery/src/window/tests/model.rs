@@ -230,7 +230,7 @@ impl Model {
                     && self
                         .window
                         .redrive(at, Source::Log, None, &(self.rules)(self.now))
-                        == Redriven::Done
+                        == RedriveOutcome::Done
                 {
                     assert_eq!(self.records.failures.insert(at, 0), None);
                     self.redriven.insert(at);

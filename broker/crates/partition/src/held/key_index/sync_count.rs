@@ -18,7 +18,7 @@ use storage::{
     sealed,
 };
 
-use super::failed_at;
+use super::io_error_for;
 
 const FILE: &str = "schedule-keys.initialised";
 /// The number of an index that must be built again.
@@ -148,7 +148,7 @@ impl SyncCount {
     fn store(&self, stored: &mut u64, syncs: u64) -> Result<(), KvError> {
         let written = sealed::seal(&Stored { syncs })
             .and_then(|bytes| checkpoint::replace(&RealDisk, &self.file, &bytes));
-        written.map_err(failed_at(&self.file))?;
+        written.map_err(io_error_for(&self.file))?;
         *stored = syncs;
         Ok(())
     }

@@ -193,3 +193,28 @@ def test_the_group_that_is_behind_comes_first(node: Node, browser: Browser) -> N
         assert column(page, "records", 4) == ["job"] * 50
         page.goto("")
         assert column(page, "behind", 1)[:2] == ["workers", "Billing-51"] and not column(page, "letters", 1)
+
+
+def test_no_action_takes_a_record_that_has_changed_since_its_review(node: Node, browser: Browser) -> None:
+    """Each action meets each change that makes its record another one."""
+    create_topic(node.kafka, "t")
+
+    def replace() -> int:
+        return send_all(node.kafka, "t", [b"v"], headers={**LATER, "chronos-schedule-key": "k"})[0]
+
+    def postpone() -> None:
+        assert not node.ctl("schedule", "reschedule", "-t", "t", str(reviewed), "+9d").returncode
+
+    cases = {"cancel?": [replace], "cancel-schedule?schedule-key=k&": [replace], "deliver?": [replace, postpone], "move?at=%2B5h&": [replace, postpone]}
+    with window(browser, node.http) as page:
+        for action, change in ((action, change) for action, changes in cases.items() for change in changes):
+            reviewed = replace()
+            page.goto(f"{action}topic=t")
+            review(page)
+            change()
+            [before] = node.rows("schedule", "list", "-t", "t")
+            form = page.locator("form.action")
+            fields = form.evaluate("form => Object.fromEntries(new FormData(form))")
+            response = page.request.post(form.evaluate("form => form.action"), form={**fields, "step": "confirm"}, headers={"Origin": f"http://{node.http}"})
+            assert response.status in (400, 404, 409), (action, change, response.text())
+            assert [row["due_ms"] for row in node.rows("schedule", "list", "-t", "t")] == [before["due_ms"]], (action, change)

@@ -187,3 +187,29 @@ def test_more_records_than_a_page_are_undone_twice_and_held_once(node: Node, nam
         assert copy(node, name, *RECENT) == {result: count}
         print(f"{count} {result}: {time.monotonic() - began:.1f} s")
     assert node.rows("schedule", "cancel", "-t", name, "--dry-run")[0]["matched"] == count
+
+
+def test_a_copy_counts_although_its_message_id_is_forgotten(node: Node, name: str) -> None:
+    create_topic(node.kafka, name)
+    send(node, name, {"once": LATER})
+    run(node, "cancel", name, "--all")
+    assert copy(node, name, *RECENT) == {"copied": 1}
+    run(node, "fire", name, str(node.rows("schedule", "list", "-t", name)[0]["schedule_id"]))
+    [record] = wait_until("the copy is delivered", lambda: read_all(node.kafka, name), WAIT_S).values()
+    assert not node.ctl("dedup", "forget", name, header(record, ID)).returncode
+    assert copy(node, name, *RECENT) == {"duplicate": 1}
+
+
+def test_dropping_overdue_occurrences_neither_resumes_nor_ends_a_schedule(node: Node, name: str) -> None:
+    create_topic(node.kafka, name)
+    assert not node.ctl("cluster", "pause-deliveries").returncode
+    rule, end = {"chronos-repeat": "@every 1s", "chronos-repeat-missed": "all"}, now_ms() + 4000
+    send(node, name, {"paused": {**rule, KEY: "paused"}, "ending": {**rule, KEY: "ending", "chronos-repeat-until": str(end)}})
+    run(node, "pause", name, "--schedule-key", "paused")
+    [paused] = node.rows("schedule", "list", "-t", name, "-k", "paused")
+    run(node, "fire", name, str(paused["schedule_id"]))
+    run(node, "cancel", name, "--all", "--recurring")
+    wait_until("the end has passed", lambda: now_ms() > end, WAIT_S)
+    assert copy(node, name, *RECENT, "--overdue", "drop") == {"copied": 1, "overdue": 1}
+    assert held(node, name) == [("paused", paused["due_ms"])]
+    assert copy(node, name, *RECENT, "--overdue", "deliver") == {"copied": 1, "duplicate": 1}

@@ -3,7 +3,7 @@
 use apache_avro::{
     BigDecimal, Schema, reader::datum::GenericDatumReader, schema::ResolvedSchema, types::Value,
 };
-use jiff::{Timestamp, tz::Offset};
+use jiff::{SignedDuration, Timestamp, civil::date};
 use serde_json::Value as Json;
 
 /// The most memory of a decoded value. A few bytes can announce millions of items.
@@ -88,19 +88,23 @@ fn to_json(names: &ResolvedSchema<'_>, value: Value, schema: &Schema) -> anyhow:
         }
         (Value::Decimal(digits), Schema::Decimal(decimal)) => {
             BigDecimal::new(digits.into(), decimal.scale.try_into()?)
-                .to_string()
+                .to_plain_string()
                 .into()
         }
         (Value::Date(days), _)
-            if let Ok(time) = Timestamp::from_second(i64::from(days) * 86_400) =>
+            if let Ok(day) =
+                date(1970, 1, 1).checked_add(SignedDuration::from_hours(i64::from(days) * 24)) =>
         {
-            Offset::UTC.to_datetime(time).date().to_string().into()
+            day.to_string().into()
         }
         (Value::TimestampMillis(ms), _) if let Ok(time) = Timestamp::from_millisecond(ms) => {
             time.to_string().into()
         }
         (Value::TimestampMicros(us), _) if let Ok(time) = Timestamp::from_microsecond(us) => {
             time.to_string().into()
+        }
+        (Value::Bytes(bytes), _) => {
+            String::from_utf8(bytes).map_or_else(|other| other.into_bytes().into(), Json::String)
         }
         // Unlike the conversion of the library, these keep the digits of a float, and accept NaN.
         (Value::Float(number), _) => number.to_string().parse::<f64>()?.into(),

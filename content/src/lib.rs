@@ -7,5 +7,5 @@ mod registry;
 
 pub use self::{
     matcher::Matcher,
-    registry::{Decoded, Registry, has_schema_id},
+    registry::{Decoded, Part, Registry, has_schema_id},
 };

@@ -1,12 +1,26 @@
 //! Selects records by a part of their content, or by a JSON field.
 
-use memchr::{memchr, memmem};
-use serde_json::Value;
+use std::collections::HashMap;
 
-use crate::Registry;
+use memchr::{memchr, memmem};
+use serde::Deserialize;
+use serde_json::value::RawValue;
+
+use crate::{Part, Registry};
 
 /// Larger JSON is not parsed: its tree takes many times its size.
 const JSON_BYTES_MAX: usize = 2 << 20;
+/// The deepest nesting of JSON that is searched.
+const DEPTH_MAX: usize = 128;
+/// Headers with times and offsets that lists do not show. Their digits would match an order number by chance.
+const UNSEARCHED_HEADERS: [&[u8]; 6] = [
+    b"chronos-deliver-at",
+    b"chronos-deliver-by",
+    b"chronos-due-at",
+    b"chronos-created-at",
+    b"chronos-schedule-id",
+    b"chronos-repeat-state",
+];
 
 /// Conditions of which each must hold in the key, the value or a header.
 #[derive(Clone, Debug)]
@@ -56,21 +70,25 @@ impl Matcher {
             self.field.as_ref(),
             None::<String>,
         );
-        let headers = headers.flat_map(|(name, value)| [(Some(name), false), (value, false)]);
-        for (bytes, can_have_schema) in [(value, true), (key, true)].into_iter().chain(headers) {
+        let headers = headers.flat_map(|(name, value)| {
+            [
+                (Some(name), None),
+                (value.filter(|_| !UNSEARCHED_HEADERS.contains(&name)), None),
+            ]
+        });
+        for (bytes, part) in [(value, Some(Part::Value)), (key, Some(Part::Key))]
+            .into_iter()
+            .chain(headers)
+        {
             let Some(bytes) = bytes else { continue };
-            if matches!(bytes, b"__value_schema_id" | b"__key_schema_id") {
+            if matches!(bytes, b"__value_schema_id" | b"__key_schema_id")
+                || bytes.starts_with(b"apicurio.") && bytes.ends_with(b"Id")
+            {
                 problem = Some("a schema id in a header is not supported".into());
             }
-            let decoded = if can_have_schema {
-                registry.decode(bytes)
-            } else {
-                Ok(None)
-            };
-            // Keys that are numbers or UUIDs can look as if they had a schema id.
-            let is_number = Some(bytes) == key && matches!(bytes.len(), 8 | 16);
+            let decoded = part.map_or(Ok(None), |part| registry.decode(bytes, part));
             let decoded = decoded.unwrap_or_else(|why| {
-                problem = problem.take().or((!is_number).then_some(why));
+                problem.get_or_insert(why);
                 None
             });
             let bytes = decoded.as_ref().map_or(bytes, |decoded| &decoded.json);
@@ -78,19 +96,14 @@ impl Matcher {
                 |part: &str| memmem::find(bytes, part.as_bytes()).is_some(),
                 memchr(b'\\', bytes).is_some(),
             );
-            let mut json = || {
-                parse(bytes)
-                    .map_err(|why| problem = Some(why))
-                    .ok()
-                    .flatten()
+            let mut json = |check: &dyn Fn(&RawValue) -> Result<bool, String>| {
+                check_json(bytes, check).map_err(|why| problem = Some(why)) == Ok(true)
             };
-            text.take_if(|text| {
-                has(text) || has_escapes && json().is_some_and(|json| has_text(&json, text))
-            });
+            text.take_if(|text| has(text) || has_escapes && json(&|json| has_text(json, text, 0)));
             // A number can have other zeros at its end.
             field.take_if(|(path, value)| {
                 (has_escapes || has(value.trim_end_matches(['0', '.'])))
-                    && json().is_some_and(|json| has_field(&json, &[path], value))
+                    && json(&|json| has_field(json, &[path], value, 0))
             });
             if text.is_none() && field.is_none() {
                 return Ok(true);
@@ -100,31 +113,87 @@ impl Matcher {
     }
 }
 
-fn parse(bytes: &[u8]) -> Result<Option<Value>, String> {
+/// Checks bytes that are JSON. Fails if they only begin like it, because they may be what the user looks for.
+fn check_json(
+    bytes: &[u8],
+    check: &dyn Fn(&RawValue) -> Result<bool, String>,
+) -> Result<bool, String> {
     if bytes.len() > JSON_BYTES_MAX {
         return Err(format!("at most {JSON_BYTES_MAX} bytes are read as JSON"));
     }
-    Ok(serde_json::from_slice(bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes)).ok())
+    let text = String::from_utf8_lossy(bytes);
+    let text = text.trim_start_matches('\u{feff}');
+    match parse(text) {
+        Ok(json) => check(json),
+        Err(why) => {
+            let object = text
+                .trim_start_matches(|c: char| c == '[' || c.is_whitespace())
+                .strip_prefix('{');
+            if object.is_some_and(|rest| rest.trim_start().starts_with('"')) {
+                Err(why)
+            } else {
+                Ok(false)
+            }
+        }
+    }
 }
 
-fn has_text(json: &Value, text: &str) -> bool {
-    match json {
-        Value::String(string) => string.contains(text),
-        Value::Array(items) => items.iter().any(|item| has_text(item, text)),
-        Value::Object(fields) => fields
+fn parse<'a, T: Deserialize<'a>>(text: &'a str) -> Result<T, String> {
+    serde_json::from_str(text).map_err(|error| format!("a record is not valid JSON: {error}"))
+}
+
+/// One level of JSON. Numbers keep their digits, which ids need.
+enum Json<'a> {
+    Array(Vec<&'a RawValue>),
+    Object(HashMap<String, &'a RawValue>),
+    String(String),
+    Other(&'a str),
+}
+
+impl<'a> Json<'a> {
+    fn of(json: &'a RawValue, depth: usize) -> Result<Self, String> {
+        let text = json.get();
+        match text.bytes().next() {
+            _ if depth > DEPTH_MAX => {
+                Err(format!("at most {DEPTH_MAX} levels of JSON are searched"))
+            }
+            Some(b'[') => parse(text).map(Self::Array),
+            Some(b'{') => parse(text).map(Self::Object),
+            // A string with half of a surrogate pair keeps its escapes.
+            Some(b'"') => Ok(Self::String(
+                parse(text).unwrap_or_else(|_| text.to_owned()),
+            )),
+            _ => Ok(Self::Other(text)),
+        }
+    }
+}
+
+fn any(mut results: impl Iterator<Item = Result<bool, String>>) -> Result<bool, String> {
+    results
+        .find(|result| *result != Ok(false))
+        .unwrap_or(Ok(false))
+}
+
+fn has_text(json: &RawValue, text: &str, depth: usize) -> Result<bool, String> {
+    match Json::of(json, depth)? {
+        Json::String(string) => Ok(string.contains(text)),
+        Json::Array(items) => any(items.iter().map(|item| has_text(item, text, depth + 1))),
+        Json::Object(fields) => any(fields
             .iter()
-            .any(|(name, value)| name.contains(text) || has_text(value, text)),
-        _ => false,
+            .map(|(name, value)| Ok(name.contains(text) || has_text(value, text, depth + 1)?))),
+        Json::Other(_) => Ok(false),
     }
 }
 
 /// Follows paths through objects, and through one or all items of arrays. Names can have dots, too.
 ///
 /// A number is an index or a name. Both are followed together, so that each value is visited once.
-fn has_field(json: &Value, paths: &[&str], wanted: &str) -> bool {
-    match json {
-        _ if paths.is_empty() => false,
-        Value::Array(items) => items.iter().enumerate().any(|(index, item)| {
+fn has_field(json: &RawValue, paths: &[&str], wanted: &str, depth: usize) -> Result<bool, String> {
+    if paths.is_empty() {
+        return Ok(false);
+    }
+    match Json::of(json, depth)? {
+        Json::Array(items) => any(items.iter().enumerate().map(|(index, item)| {
             let indexed = paths.iter().filter_map(|path| {
                 let (first, rest) = path.split_once('.').unwrap_or((path, ""));
                 (first.parse() == Ok(index)).then_some(rest)
@@ -133,23 +202,29 @@ fn has_field(json: &Value, paths: &[&str], wanted: &str) -> bool {
             // All are ends of one path.
             rests.sort_by_key(|rest| rest.len());
             rests.dedup_by_key(|rest| rest.len());
-            has_field(item, &rests, wanted)
-        }),
-        Value::Object(fields) => fields.iter().any(|(name, value)| {
+            has_field(item, &rests, wanted, depth + 1)
+        })),
+        Json::Object(fields) => any(fields.iter().map(|(name, value)| {
             let rests = paths
                 .iter()
                 .filter_map(|path| match path.strip_prefix(name)? {
                     "" => Some(""),
                     rest => rest.strip_prefix('.'),
                 });
-            has_field(value, &rests.collect::<Vec<_>>(), wanted)
-        }),
-        _ if !paths.contains(&"") => false,
-        Value::String(string) => string == wanted,
-        Value::Number(number) if number.is_f64() || wanted.contains('.') => {
-            number.as_f64() == wanted.parse().ok()
-        }
-        other => wanted.parse::<Value>().is_ok_and(|wanted| wanted == *other),
+            has_field(value, &rests.collect::<Vec<_>>(), wanted, depth + 1)
+        })),
+        _ if !paths.contains(&"") => Ok(false),
+        Json::String(string) => Ok(string == wanted),
+        Json::Other(text) => Ok(without_last_zeros(text) == without_last_zeros(wanted)),
+    }
+}
+
+/// Returns a number without the zeros at the end of its fraction.
+fn without_last_zeros(number: &str) -> &str {
+    if number.contains('.') && !number.contains(['e', 'E']) {
+        number.trim_end_matches('0').trim_end_matches('.')
+    } else {
+        number
     }
 }
 
@@ -208,6 +283,31 @@ mod tests {
             assert_eq!(
                 matches("", &format!("{path}={wanted}"), value.as_bytes()),
                 Ok(found)
+            );
+        }
+    }
+
+    #[test]
+    fn numbers_keep_their_digits_and_faulty_json_is_not_ruled_out() {
+        let sims = br#"{"old": 89014103211118510720, "new": 89014103211118510721, "f": 94.52706955539223}"#;
+        for (field, value, found) in [
+            ("new=89014103211118510721", &sims[..], Some(true)),
+            ("new=89014103211118510720", sims, Some(false)),
+            ("f=94.52706955539223", sims, Some(true)),
+            ("id=42", br#"{"id": 42.0, "name": "\ud83d"}"#, Some(true)),
+            (
+                "id=42",
+                b"{\"id\": 42, \"name\": \"M\xfcller\"}",
+                Some(true),
+            ),
+            ("id=42", br#"{"id": 42, "sum": NaN}"#, None),
+            ("id=42", b"[INFO] id 42", Some(false)),
+        ] {
+            assert_eq!(
+                matches("", field, value).ok(),
+                found,
+                "{}",
+                value.escape_ascii()
             );
         }
     }

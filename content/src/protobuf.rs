@@ -6,8 +6,12 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
-use prost::encoding::decode_varint;
-use prost_reflect::{DynamicMessage, FileDescriptor, MessageDescriptor, SerializeOptions};
+use base64::{Engine, prelude::BASE64_STANDARD};
+use prost::{Message, encoding::decode_varint};
+use prost_reflect::{
+    DynamicMessage, FileDescriptor, MessageDescriptor, SerializeOptions,
+    prost_types::FileDescriptorProto,
+};
 use protox::{
     Compiler, Error,
     file::{File, FileResolver, GoogleFileResolver},
@@ -41,10 +45,21 @@ struct Sources(Vec<(String, String)>);
 impl FileResolver for Sources {
     fn open_file(&self, name: &str) -> Result<File, Error> {
         match self.0.iter().find(|(known, _)| known == name) {
-            Some((_, text)) => File::from_source(name, text),
+            Some((_, text)) => {
+                encoded_file(name, text).map_or_else(|| File::from_source(name, text), Ok)
+            }
             None => GoogleFileResolver::new().open_file(name),
         }
     }
+}
+
+/// Reads a descriptor in Base64. Some clients register that, and not each registry turns it into text. Decoding limits its nesting.
+fn encoded_file(name: &str, text: &str) -> Option<File> {
+    let file = FileDescriptorProto::decode(&*BASE64_STANDARD.decode(text).ok()?).ok()?;
+    Some(File::from_file_descriptor_proto(FileDescriptorProto {
+        name: Some(name.into()),
+        ..file
+    }))
 }
 
 /// Returns how deep the brackets outside of comments and strings are.
@@ -187,6 +202,17 @@ mod tests {
         )
         .unwrap_err();
         assert!(error.to_string().contains("too deeply"), "{error}");
+    }
+
+    #[test]
+    fn a_schema_can_be_an_encoded_descriptor() {
+        let file = parse(
+            "syntax = 'proto3'; message A { int32 a = 1; }".into(),
+            Vec::new(),
+        )
+        .unwrap();
+        let file = parse(BASE64_STANDARD.encode(file.encode_to_vec()), Vec::new()).unwrap();
+        assert_eq!(decode(&file, b"\x00\x08\x07").unwrap(), br#"{"a":7}"#);
     }
 
     #[test]

@@ -19,7 +19,8 @@ use crate::{avro::Avro, protobuf};
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// A failure is remembered for this time.
 const RETRY_AFTER: Duration = Duration::from_secs(10);
-/// With so many remembered failures, no request is made. Other binary data can look like endless schema ids.
+/// With so many remembered failures of ordinary bytes, or of keys that may be numbers, no request is made for that kind.
+/// Other binary data can look like endless schema ids.
 const FAILURES_MAX: usize = 20;
 const SCHEMAS_MAX: usize = 1_000;
 const REFERENCES_MAX: usize = 50;
@@ -49,6 +50,25 @@ struct Reference {
     version: i32,
 }
 
+/// The part of a record that is decoded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Part {
+    /// The key. A number or a UUID can look as if it had a schema id.
+    Key,
+    /// The value.
+    Value,
+}
+
+/// A request that has failed.
+#[derive(Debug)]
+struct Failure {
+    /// The schema id; `None` if the whole registry has failed.
+    id: Option<u32>,
+    may_be_number: bool,
+    at: Instant,
+    why: String,
+}
+
 /// A key or a value as JSON.
 #[derive(Debug)]
 pub struct Decoded {
@@ -65,8 +85,8 @@ pub struct Registry {
     login: Option<Secret>,
     agent: OnceLock<ureq::Agent>,
     schemas: RwLock<HashMap<u32, Arc<Schema>>>,
-    /// The recent failures of schema ids, and with `None` that of the whole registry. A request has the lock.
-    failures: Mutex<Vec<(Option<u32>, Instant, String)>>,
+    /// The recent failures. A request has the lock.
+    failures: Mutex<Vec<Failure>>,
 }
 
 fn split(bytes: &[u8]) -> Option<(u32, &[u8])> {
@@ -90,11 +110,27 @@ impl Registry {
     }
 
     /// Returns a key or a value as JSON; `None` if it has no schema id. Blocks on the network.
-    pub fn decode(&self, bytes: &[u8]) -> Result<Option<Decoded>, String> {
+    pub fn decode(&self, bytes: &[u8], part: Part) -> Result<Option<Decoded>, String> {
+        let may_be_number = part == Part::Key && matches!(bytes.len(), 8 | 16);
+        match self.decode_by_id(bytes, may_be_number) {
+            // While the registry is away, nothing shows that it is a number.
+            Err(_)
+                if may_be_number
+                    && self.failures.lock().iter().all(|failure| {
+                        failure.id.is_some() || failure.at.elapsed() >= RETRY_AFTER
+                    }) =>
+            {
+                Ok(None)
+            }
+            decoded => decoded,
+        }
+    }
+
+    fn decode_by_id(&self, bytes: &[u8], may_be_number: bool) -> Result<Option<Decoded>, String> {
         let Some((id, rest)) = split(bytes) else {
             return Ok(None);
         };
-        let (format, json) = match &*self.schema(id)? {
+        let (format, json) = match &*self.schema(id, may_be_number)? {
             Schema::Json => (
                 "JSON Schema",
                 serde_json::from_slice::<serde::de::IgnoredAny>(rest)
@@ -116,7 +152,7 @@ impl Registry {
         Ok(Some(Decoded { format, json }))
     }
 
-    fn schema(&self, id: u32) -> Result<Arc<Schema>, String> {
+    fn schema(&self, id: u32, may_be_number: bool) -> Result<Arc<Schema>, String> {
         let url = self
             .url
             .as_ref()
@@ -125,12 +161,22 @@ impl Registry {
             return Ok(Arc::clone(schema));
         }
         let mut failures = self.failures.lock();
-        failures.retain(|(_, at, _)| at.elapsed() < RETRY_AFTER);
-        if let Some((.., why)) = failures
+        failures.retain(|failure| failure.at.elapsed() < RETRY_AFTER);
+        if let Some(failure) = failures
             .iter()
-            .find(|(of, ..)| of.is_none_or(|of| of == id) || failures.len() >= FAILURES_MAX)
+            .find(|failure| failure.id.is_none_or(|of| of == id))
         {
-            return Err(why.clone());
+            return Err(failure.why.clone());
+        }
+        if failures
+            .iter()
+            .filter(|failure| failure.may_be_number == may_be_number)
+            .count()
+            >= FAILURES_MAX
+        {
+            return Err(format!(
+                "the schema {id} was not requested, because {FAILURES_MAX} others have just failed"
+            ));
         }
         let schema = self.load(url, id).map(Arc::new).map_err(|error| {
             let (of, why) = match error.downcast_ref() {
@@ -139,7 +185,7 @@ impl Registry {
                 None | Some(ureq::Error::BodyExceedsLimit(_)) => (Some(id), format!("cannot read the schema {id}: {:.200}", error.to_string())),
                 Some(_) => (None, format!("the schema registry is not available: {error}")),
             };
-            failures.push((of, Instant::now(), why.clone()));
+            failures.push(Failure { id: of, may_be_number, at: Instant::now(), why: why.clone() });
             why
         })?;
         let mut schemas = self.schemas.write();

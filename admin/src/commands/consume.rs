@@ -14,7 +14,7 @@ use rdkafka::{
 };
 use serde::Serialize;
 
-use super::record_content::{ContentFilter, REGISTRY, check_complete, decoded};
+use super::record_content::{ContentFilter, REGISTRY, check_complete, decoded_key, decoded_value};
 use crate::{
     endpoint::Endpoint,
     kafka::{self, Reader, TIMEOUT},
@@ -218,8 +218,8 @@ pub(super) fn content(message: &BorrowedMessage<'_>) -> Content {
         .collect();
     let headers = headers.iter().map(|(name, value)| (name.as_ref(), *value));
     Content::new(
-        message.key().map(decoded).as_deref(),
-        message.payload().map(decoded).as_deref(),
+        message.key().map(decoded_key).as_deref(),
+        message.payload().map(decoded_value).as_deref(),
         headers,
     )
 }

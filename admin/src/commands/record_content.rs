@@ -8,7 +8,7 @@ use std::{
 
 use anyhow::anyhow;
 use clap::Args;
-use content::{Matcher, Registry};
+use content::{Matcher, Part, Registry};
 use security::secret::Secret;
 
 fn variable(name: &str) -> Option<String> {
@@ -56,12 +56,20 @@ pub(super) fn check_complete(problem: Option<String>) -> anyhow::Result<()> {
     })
 }
 
+pub(super) fn decoded_key(bytes: &[u8]) -> Cow<'_, [u8]> {
+    decoded(bytes, Part::Key)
+}
+
+pub(super) fn decoded_value(bytes: &[u8]) -> Cow<'_, [u8]> {
+    decoded(bytes, Part::Value)
+}
+
 /// Returns a key or a value as JSON if the registry has its schema, and else as it is.
-pub(super) fn decoded(bytes: &[u8]) -> Cow<'_, [u8]> {
+fn decoded(bytes: &[u8], part: Part) -> Cow<'_, [u8]> {
     static WARNING: Once = Once::new();
     match URL
         .as_ref()
-        .and_then(|_| REGISTRY.decode(bytes).transpose())
+        .and_then(|_| REGISTRY.decode(bytes, part).transpose())
     {
         Some(Ok(decoded)) => return decoded.json.into(),
         Some(Err(why)) => WARNING

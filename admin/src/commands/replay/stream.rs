@@ -13,7 +13,7 @@ use tonic_types::StatusExt;
 
 use super::range::Range;
 use crate::{
-    commands::record_content::decoded,
+    commands::record_content::{decoded_key, decoded_value},
     endpoint::Endpoint,
     grpc::{self, Channel},
     time,
@@ -216,8 +216,8 @@ fn replayed(record: &pb::ReplayRecord) -> Replayed {
         offset: record.offset,
         timestamp: time::millis(record.time.as_ref()),
         content: Content::new(
-            record.key.as_deref().map(decoded).as_deref(),
-            record.value.as_deref().map(decoded).as_deref(),
+            record.key.as_deref().map(decoded_key).as_deref(),
+            record.value.as_deref().map(decoded_value).as_deref(),
             headers,
         ),
         pending: record.pending,

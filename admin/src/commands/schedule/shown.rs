@@ -20,9 +20,12 @@ pub(super) fn relative(ms: i64) -> String {
 
 /// Returns a record whose key and value are JSON, if the registry has their schemas.
 pub(super) fn decoded(mut message: pb::ScheduledMessage) -> pb::ScheduledMessage {
-    for bytes in message.key.iter_mut().chain(&mut message.value) {
-        *bytes = record_content::decoded(bytes).into_owned().into();
-    }
+    message.key = message
+        .key
+        .map(|key| record_content::decoded_key(&key).into_owned().into());
+    message.value = message
+        .value
+        .map(|value| record_content::decoded_value(&value).into_owned().into());
     message
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::http::StatusCode;
 use bytes::Bytes;
-use content::{Matcher, Registry, has_schema_id};
+use content::{Matcher, Part, Registry, has_schema_id};
 use proto::admin::v1 as pb;
 
 use crate::{Error, Result, Visit};
@@ -50,8 +50,8 @@ pub(crate) async fn decode(
     record: &mut impl Content,
 ) -> Result<Option<&'static str>> {
     let (key, value, _) = record.parts();
-    let of_key = decode_bytes(visit, key).await;
-    of_key.and(decode_bytes(visit, value).await)
+    let of_key = decode_bytes(visit, key, Part::Key).await;
+    of_key.and(decode_bytes(visit, value, Part::Value).await)
 }
 
 /// Decodes a record for a list, and keeps only the start of its key and value. One more byte shows that the rest is cut off.
@@ -65,11 +65,15 @@ pub(crate) async fn preview(visit: &Visit, record: &mut impl Content) -> Result<
     decoded.map(drop)
 }
 
-async fn decode_bytes(visit: &Visit, bytes: &mut Option<Bytes>) -> Result<Option<&'static str>> {
+async fn decode_bytes(
+    visit: &Visit,
+    bytes: &mut Option<Bytes>,
+    part: Part,
+) -> Result<Option<&'static str>> {
     let Some(encoded) = bytes.clone().filter(|bytes| has_schema_id(bytes)) else {
         return Ok(None);
     };
-    let decoded = blocking(visit, move |registry| registry.decode(&encoded))
+    let decoded = blocking(visit, move |registry| registry.decode(&encoded, part))
         .await?
         .map_err(Error::invalid)?;
     Ok(decoded.map(|decoded| {

@@ -112,7 +112,8 @@ async fn held(visit: &Visit, is_csv: bool) -> Result<File> {
         File::new(is_csv, ["partition", "schedule_id", "due"]),
         held_search::filter(visit)?,
     );
-    let mut search = HeldSearch::new(visit, &filter, String::new()).await?;
+    let has_all_times = held_search::times_of(&filter) == [None; 2];
+    let mut search = HeldSearch::new(visit, &filter, String::new(), has_all_times).await?;
     while search.next.is_some() {
         for mut record in search.read(usize::MAX, true).await? {
             // Lists leave out large values, and the content of damaged records.

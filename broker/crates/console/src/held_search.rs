@@ -108,14 +108,15 @@ pub(crate) struct HeldSearch<'a> {
 }
 
 impl<'a> HeldSearch<'a> {
-    /// `from` is empty, or an earlier [`Self::next`].
+    /// `from` is empty, or an earlier [`Self::next`]. Only the log has the next occurrence of a schedule that has just fired.
     pub(crate) async fn new(
         visit: &'a Visit,
         filter: &'a pb::ScheduleFilter,
         from: String,
+        prefers_log: bool,
     ) -> Result<Self> {
         let mut partitions = None;
-        if visit.is_search() {
+        if prefers_log || visit.is_search() {
             let cluster = visit
                 .api
                 .cluster()

@@ -31,6 +31,8 @@ pub(crate) struct Outcome {
     pub(crate) page: Link,
     /// The action that undoes this one.
     pub(crate) undo: Option<Link>,
+    /// Whether some reviewed records are unchanged.
+    pub(crate) is_partial: bool,
 }
 
 impl Outcome {

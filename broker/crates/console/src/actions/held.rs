@@ -51,22 +51,35 @@ pub(super) async fn cancel(visit: &Visit) -> Result<Plan> {
         .schedule()
         .batch_cancel_scheduled_messages(check)
         .await?;
+    let has_schedule =
+        visit.params.has("has-schedule") || reviewed.shown.iter().any(held_record::repeats);
     let summary = html! {
         p { "This cancels " (reviewed.described(visit)) "." }
-        @if reviewed.shown.iter().any(held_record::repeats) { p.notice.warning { "A record is an occurrence of a schedule, so that whole schedule ends." } }
+        @if has_schedule { p.notice.warning { "A record is an occurrence of a schedule, so that whole schedule ends." } }
         (reviewed.details(visit))
     };
     let (command, button) = (
         reviewed.command(visit, "schedule cancel", None),
         format!("Cancel {}", reviewed.counted()),
     );
-    let run = cancel_each(visit.api.clone(), reviewed.filter.topic, reviewed.selection);
+    let run = cancel_each(
+        visit.api.clone(),
+        reviewed.filter.topic,
+        reviewed.selection,
+        has_schedule,
+    );
     Ok(Plan::new(summary, command, &button, run)
         .destructive(true)
+        .pin("has-schedule", if has_schedule { "yes" } else { "" })
         .pin(SELECTION, reviewed.name))
 }
 
-async fn cancel_each(api: Api, topic: String, selection: Arc<Selection>) -> Result<Done> {
+async fn cancel_each(
+    api: Api,
+    topic: String,
+    selection: Arc<Selection>,
+    has_schedule: bool,
+) -> Result<Done> {
     let (request_id, mut cancelled, mut delivered) = (uuid::Uuid::new_v4().to_string(), 0, 0);
     let api = api.audited(&format!(
         ", request {request_id} for {}",
@@ -87,25 +100,31 @@ async fn cancel_each(api: Api, topic: String, selection: Arc<Selection>) -> Resu
                 .schedule()
                 .cancel_scheduled_messages(request)
                 .await
-                .map_err(|status| Error::after(cancelled, "cancelled record", status))?;
+                .map_err(|status| {
+let mut error = Error::after(cancelled, "cancelled record", status);
+if cancelled > 0 { error.message = format!("{}; chronosctl schedule copy -t {topic} --request {request_id} undoes them", error.message); }
+error })?;
             for outcome in response.into_inner().outcomes {
                 cancelled += usize::from(outcome.result() == pb::CancelResult::Cancelled);
                 delivered += usize::from(outcome.result() == pb::CancelResult::AlreadyDelivered);
             }
         }
     }
-    let others = Done::counts([
+    let mut others = Done::counts([
         ("Delivered meanwhile", delivered),
         (
             "Cancelled or replaced meanwhile",
             len(&selection) - cancelled - delivered,
         ),
     ]);
-    let message = format!("Cancelled {}.{others}", counted(cancelled, "record"));
-    if cancelled == 0 {
-        return Err(Error::invalid(message));
+    if has_schedule && !others.is_empty() {
+        others += " If one of these belongs to a schedule, the schedule still runs; cancel it on its own page.";
     }
-    Ok(Done::new(message).with_undo(
+    let done = Done::new(format!("Cancelled {}.", counted(cancelled, "record"))).except(&others);
+    if cancelled == 0 {
+        return Err(Error::invalid(done.message));
+    }
+    Ok(done.with_undo(
         Link::to("undo")
             .with("topic", topic)
             .with("request", request_id),
@@ -165,7 +184,7 @@ fn is_at_once(at: Option<i64>, now: i64) -> bool {
     at.is_none_or(|at| at <= now)
 }
 
-/// Moves a record to a time, or delivers it now.
+/// Moves a record to a time, or delivers it now. Fails if it has another time than in the review.
 async fn reschedule_one(
     api: Api,
     name: String,
@@ -174,10 +193,7 @@ async fn reschedule_one(
     now: i64,
 ) -> Result<(), Status> {
     let mut client = api.schedule();
-    // A record that waits for a limit would lose its place.
-    if at.is_none() && due <= now {
-        return Ok(());
-    }
+
     if is_at_once(at, now) {
         // Records with the same millisecond are delivered in the order of their ids.
         sleep(Duration::from_millis(1)).await;
@@ -186,20 +202,39 @@ async fn reschedule_one(
         let request = pb::RescheduleScheduledMessageRequest {
             name,
             deliver_time: Some(timestamp(at)),
+            expected_deliver_time: Some(timestamp(due)),
             ..Default::default()
         };
         return client.reschedule_scheduled_message(request).await.map(drop);
     }
-    let request = pb::DeliverScheduledMessageNowRequest {
-        name,
-        ..Default::default()
+    let delivered = async {
+        let request = pb::GetScheduledMessageRequest { name: name.clone() };
+        let held = client
+            .get_scheduled_message(request)
+            .await?
+            .into_inner()
+            .message;
+        if held.and_then(|held| held.deliver_time) != Some(timestamp(due)) {
+            return Err(Status::aborted(format!(
+                "{name} was moved after the review"
+            )));
+        }
+        // A record that waits for a limit would lose its place.
+        if due > now {
+            let request = pb::DeliverScheduledMessageNowRequest {
+                name,
+                ..Default::default()
+            };
+            client.deliver_scheduled_message_now(request).await?;
+        }
+        Ok(())
     };
     let is_delivered = |status: &Status| {
         status
             .get_details_error_info()
             .is_some_and(|info| info.reason == "ALREADY_DELIVERED")
     };
-    match client.deliver_scheduled_message_now(request).await {
+    match delivered.await {
         Err(status) if !is_delivered(&status) => Err(status),
         _ => Ok(()),
     }

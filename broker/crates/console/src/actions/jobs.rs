@@ -41,8 +41,16 @@ async fn reviewed_offsets(visit: &Visit, topic: &str) -> Result<Vec<pb::OffsetRa
         .await?
         .into_inner()
         .offsets;
-    for (range, (_, end)) in offsets.iter_mut().zip(visit.params.positions("ends")?) {
-        range.end_offset = Some(end.max(range.start_offset));
+    if visit.params.has("ends") {
+        let ends = visit
+            .params
+            .positions("ends")?
+            .into_iter()
+            .map(|(_, end)| end);
+        // Partitions that are newer than the review have no reviewed records.
+        for (range, end) in offsets.iter_mut().zip(ends.chain(std::iter::repeat(0))) {
+            range.end_offset = Some(end.max(range.start_offset));
+        }
     }
     Ok(offsets)
 }

@@ -210,11 +210,13 @@ impl Action {
                 message,
                 page,
                 undo,
+                is_partial,
             } = run.await.map_err(with_unknown_result)?;
             Ok(Outcome {
                 message,
                 command,
                 undo,
+                is_partial,
                 page: page.unwrap_or_else(|| back(&visit)),
             })
         };

@@ -56,6 +56,8 @@ pub(super) struct Done {
     pub(super) page: Option<Link>,
     /// The action that undoes this one.
     pub(super) undo: Option<Link>,
+    /// Whether some reviewed records are unchanged.
+    pub(super) is_partial: bool,
 }
 
 impl Done {
@@ -64,6 +66,7 @@ impl Done {
             message: message.into(),
             page: None,
             undo: None,
+            is_partial: false,
         }
     }
 
@@ -76,6 +79,15 @@ impl Done {
             .filter(|(_, number)| *number != N::default());
         some.map(|(kind, number)| [" ", kind, ": ", &counted(number, "record"), "."].concat())
             .collect()
+    }
+
+    /// Adds sentences about records that are unchanged. With any, the result is a warning.
+    pub(super) fn except(self, others: &str) -> Self {
+        Self {
+            message: self.message + others,
+            is_partial: !others.is_empty(),
+            ..self
+        }
     }
 
     pub(super) fn with_undo(self, undo: Link) -> Self {

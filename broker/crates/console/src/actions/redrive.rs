@@ -39,6 +39,8 @@ struct Letters {
     len: usize,
     /// The offset behind the last one of each partition.
     ends: BTreeMap<i32, i64>,
+    /// Whether an open transaction hides further ones.
+    is_cut: bool,
 }
 
 impl Letters {
@@ -69,10 +71,12 @@ impl Letters {
         topic: &str,
         states: &pb::GetDeadLetterTopicResponse,
     ) -> Result<Self> {
-        let (mut offsets, mut found) = (
-            records::readable(visit, topic, None).await?.all_online()?,
-            Self::default(),
-        );
+        let readable = records::readable(visit, topic, None).await?;
+        let mut found = Self {
+            is_cut: readable.undecided > 0,
+            ..Self::default()
+        };
+        let mut offsets = readable.all_online()?;
         if visit.params.has("ends") {
             let ends = visit.params.positions("ends")?.into_iter();
             offsets = ends
@@ -119,7 +123,7 @@ pub(super) async fn plan(visit: &Visit) -> Result<Plan> {
     for (partition, offset) in visit.rows(POSITIONS)? {
         if states.is_redriven(partition, offset) {
             return Err(Error::invalid(format!(
-                "the dead letter {partition}:{offset} is already redriven; chronosctl dlq redrive --again repeats it"
+                "the dead letter {partition}:{offset} is already redriven, so nothing was done; choose the others again. chronosctl dlq redrive --again repeats it"
             )));
         }
         let added = letters.add(&browse::record(&visit.api, &topic, partition, offset).await?);
@@ -148,6 +152,7 @@ pub(super) async fn plan(visit: &Visit) -> Result<Plan> {
             }
             @if letters.by_source.len() > ROWS { li { "and those of further partitions" } }
         }
+        @if letters.is_cut { p.notice.warning { "Dead letters behind an open transaction are left out. Repeat this when it has ended." } }
         @if letters.len == LETTERS_MAX { p.notice.warning { "One action takes no more. Repeat it for the others, or use the command, which takes all." } }
     };
     let run = redrive(visit.api.clone(), topic, letters.by_source);
@@ -177,12 +182,24 @@ async fn redrive(
                 records: records.drain(..len).collect(),
             };
             match api.groups().redrive_records(request).await {
-                Ok(response) => results.extend(response.into_inner().results()),
-                // An unknown result matters most.
-                Err(status) if failure.is_none() || status.code() == Code::Unavailable => {
-                    failure = Some(Error::from(status));
+                Ok(response) => {
+                    let response = response.into_inner();
+                    results.extend(response.results());
+                    // Later records must not overtake those that stay open.
+                    if response
+                        .results()
+                        .any(|result| result == RedriveResult::TooMany)
+                    {
+                        results.extend(records.drain(..).map(|_| RedriveResult::TooMany));
+                    }
                 }
-                Err(_) => {}
+                Err(status) => {
+                    // An unknown result matters most.
+                    if failure.is_none() || status.code() == Code::Unavailable {
+                        failure = Some(Error::from(status));
+                    }
+                    break;
+                }
             }
         }
     }
@@ -197,14 +214,14 @@ async fn redrive(
         ),
     ]);
     let done = format!(
-        "Redriven: {}.{others}",
+        "Redriven: {}.",
         counted(number(RedriveResult::Redriven), "record")
     );
     match failure {
-        None => Ok(Done::new(done)),
+        None => Ok(Done::new(done).except(&others)),
         Some(error) => Err(Error::new(
             error.status,
-            format!("{done} For the others: {}", error.message),
+            format!("{done}{others} For the others: {}", error.message),
         )),
     }
 }

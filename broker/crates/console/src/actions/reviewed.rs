@@ -40,6 +40,8 @@ pub(super) struct Reviewed {
     /// The number of schedules that match the filter, and of records that are set aside or listed without their content. These need a decision each.
     schedules: usize,
     set_aside: usize,
+    /// The number of chosen rows that are not held any more.
+    settled: usize,
 }
 
 impl Reviewed {
@@ -63,6 +65,15 @@ impl Reviewed {
         } else if params.has(CHOSEN) || params.has(POSITIONS) {
             for record in held_search::still_held(visit, &topic, POSITIONS).await? {
                 found.add(record, ROWS);
+            }
+            found.settled = visit
+                .rows(POSITIONS)?
+                .len()
+                .saturating_sub(len(&found.selection));
+            if found.settled > 0 && found.selection.is_empty() {
+                return Err(Error::invalid(
+                    "the chosen records are delivered or cancelled by now",
+                ));
             }
         } else {
             found.add_matches(visit, most).await?;
@@ -99,7 +110,7 @@ impl Reviewed {
 
     async fn add_matches(&mut self, visit: &Visit, most: usize) -> Result<()> {
         let filter = self.filter.clone();
-        let mut search = HeldSearch::new(visit, &filter, String::new()).await?;
+        let mut search = HeldSearch::new(visit, &filter, String::new(), false).await?;
         while search.next.is_some() {
             for record in search
                 .read(usize::MAX, self.shown.len() < EXAMPLES_MAX)
@@ -155,6 +166,7 @@ impl Reviewed {
         html! {
             (table("Records of the action", &["Schedule id", "Due", "Key", "Value"], &rows))
             p.muted { @if more > 0 { "And " (counted(more, "more record")) ". " } "Records that arrive after this review stay as they are." }
+            @if self.settled > 0 { p.notice.warning { "Chosen, but delivered or cancelled by now: " (counted(self.settled, "record")) "." } }
             @if self.schedules > 0 { p { "It keeps " (counted(self.schedules, "schedule")) ". Change those on their own pages." } }
             @if self.set_aside > 0 { p { "It keeps " (counted(self.set_aside, "record")) " set aside, damaged or too large to show." } }
         }

@@ -5,7 +5,7 @@ use proto::admin::v1 as pb;
 
 use super::plan::{Done, Plan};
 use crate::{
-    Link, Result, Visit,
+    Error, Link, Result, Visit,
     command::Command,
     held_search::position,
     link::positions,
@@ -22,9 +22,38 @@ pub(super) enum Change {
     Cancel,
 }
 
+impl Change {
+    /// Returns the command, the verb and the effect.
+    const fn texts(self) -> (&'static str, &'static str, &'static str) {
+        match self {
+            Self::Pause => (
+                "schedule pause",
+                "Pause",
+                "Nothing is delivered until it is resumed. An upsert keeps the pause.",
+            ),
+            Self::Resume => (
+                "schedule resume",
+                "Resume",
+                "Occurrences during the pause are left out.",
+            ),
+            Self::Trigger => (
+                "schedule trigger",
+                "Trigger",
+                "This delivers 1 record now. The times and the count of the schedule stay.",
+            ),
+            Self::Cancel => (
+                "schedule cancel",
+                "Cancel",
+                "This cancels 1 held record, and the schedule never delivers again.",
+            ),
+        }
+    }
+}
+
 /// Plans a change.
 pub(super) async fn change(visit: &Visit, change: Change) -> Result<Plan> {
     let found = schedules::find(visit).await?;
+    let one_time = reviewed_ids(visit, &found)?;
     let partitions: Vec<_> = found
         .iter()
         .filter_map(|one| Some(one.message.as_ref()?.partition))
@@ -33,28 +62,7 @@ pub(super) async fn change(visit: &Visit, change: Change) -> Result<Plan> {
         visit.params.required("topic")?,
         visit.params.optional("schedule-key").unwrap_or_default(),
     );
-    let (name, verb, effect) = match change {
-        Change::Pause => (
-            "schedule pause",
-            "Pause",
-            "Nothing is delivered until it is resumed. An upsert keeps the pause.",
-        ),
-        Change::Resume => (
-            "schedule resume",
-            "Resume",
-            "Occurrences during the pause are left out.",
-        ),
-        Change::Trigger => (
-            "schedule trigger",
-            "Trigger",
-            "This delivers 1 record now. The times and the count of the schedule stay.",
-        ),
-        Change::Cancel => (
-            "schedule cancel",
-            "Cancel",
-            "This cancels 1 held record, and the schedule never delivers again.",
-        ),
-    };
+    let (name, verb, effect) = change.texts();
     let command = Command::new(name)
         .option("topic", &topic)
         .option("schedule-key", &schedule_key);
@@ -121,5 +129,23 @@ pub(super) async fn change(visit: &Visit, change: Change) -> Result<Plan> {
             })
         },
     );
-    Ok(plan.destructive(change == Change::Cancel))
+    Ok(plan
+        .destructive(change == Change::Cancel)
+        .pin("one-time", one_time))
+}
+
+/// Returns the ids of the one-time records, and fails if the review had others.
+fn reviewed_ids(visit: &Visit, found: &[pb::Schedule]) -> Result<String> {
+    // The occurrences of a schedule follow each other. A one-time record with another id is another record.
+    let one_time = found.iter().filter(|one| one.recurrence.is_none());
+    let one_time = format!(
+        "ids {}",
+        positions(one_time.filter_map(|one| one.message.as_ref().map(position)))
+    );
+    if visit.params.has("one-time") && visit.params.text("one-time") != one_time {
+        return Err(Error::invalid(
+            "the key has got another record since the review; review the action again",
+        ));
+    }
+    Ok(one_time)
 }

@@ -72,7 +72,10 @@ impl Undo {
                 "With a newer record of their schedule key",
                 sum(|page| page.key_changed),
             ),
-            ("Overdue", sum(|page| page.overdue)),
+            (
+                "Not delivered, because their time has passed",
+                sum(|page| page.overdue),
+            ),
             ("Gone from the log", sum(|page| page.gone)),
             (
                 "Cancelled before chronos.dedup.window.ms",
@@ -80,6 +83,9 @@ impl Undo {
             ),
             ("Refused by the topic", sum(|page| page.invalid)),
         ]);
+        if sum(|page| page.overdue) > 0 {
+            others += " The form \"Undo cancels\" can deliver those whose time has passed.";
+        }
         if self.cancelled.start_time.is_some_and(|since| {
             pages.iter().any(|page| {
                 page.log_start_time
@@ -174,10 +180,7 @@ pub(super) async fn plan(visit: &Visit) -> Result<Plan> {
             let (copied, others) = undo.run(false).await?;
             Ok(Done {
                 page,
-                ..Done::new(format!(
-                    "Held again: {}.{others}",
-                    counted(copied, "record")
-                ))
+                ..Done::new(format!("Held again: {}.", counted(copied, "record"))).except(&others)
             })
         },
     );

@@ -11,6 +11,7 @@ use crate::{
         numbers::{bytes, count, counted, per_second},
         parts::{self, Tone, badge, card, sentence, table, tile, topic_link},
         payload::name,
+        sorted::{self, Order},
     },
     visit::{PAGE_SIZE, ROWS},
 };
@@ -38,7 +39,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Page> {
             (tile("Partitions", count(cluster.partition_count), format!("in {}", counted(cluster.topic_count, "topic"))))
             (tile("Level", count(cluster.level.max(1)), format!("cluster {}", cluster.cluster_id)))
         }
-        (card("nodes", "Nodes", &none, nodes.map(|nodes| node_table(&nodes))))
+        (card("nodes", "Nodes", &none, nodes.map(|nodes| node_table(visit, &nodes))))
         (card("moves", "Moves", &none, moves))
         (form::filters(visit, &[], &form::text(visit, "topic", "Topic", "all topics")))
         (card("replicas", "Replicas", &none, replicas))
@@ -55,7 +56,23 @@ pub(super) async fn nodes(visit: &Visit) -> Result<Vec<pb::Node>> {
     Ok(response.into_inner().nodes)
 }
 
-pub(super) fn node_table(nodes: &[pb::Node]) -> Markup {
+pub(super) fn node_table(visit: &Visit, nodes: &[pb::Node]) -> Markup {
+    let (order, mut nodes): (_, Vec<_>) = (Order::new(visit, "Node"), nodes.iter().collect());
+    order.sort(&mut nodes, |node, column| {
+        let state = node.state.clone().unwrap_or_default();
+        match column {
+            "State" => sorted::number(node.status),
+            "Leads" => sorted::number(node.leader_count),
+            "Replicas" => sorted::number(node.replica_count),
+            "Produced" => sorted::fraction(state.rates.unwrap_or_default().produced_records),
+            "Logs" => sorted::number(state.log_bytes),
+            "Free disk" => sorted::number(state.disk_free_bytes),
+            "Memory" => sorted::number(state.resident_bytes),
+            "Uptime" => sorted::number(state.uptime.unwrap_or_default().seconds),
+            "Version" => sorted::text(&state.version),
+            _ => sorted::number(node.node_id),
+        }
+    });
     let rows = html! {
         @for node in nodes { tr {
             td.nowrap { strong { (node.node_id) } " " span.muted { (name(&node.host)) ":" (node.port) " " (name(&node.rack)) } }
@@ -97,7 +114,7 @@ pub(super) fn node_table(nodes: &[pb::Node]) -> Markup {
         "#Uptime",
         "Version",
     ];
-    table("Table of nodes", &columns, &rows)
+    order.table("Table of nodes", &columns, &rows)
 }
 
 async fn moves(visit: &Visit) -> Result<Markup> {
@@ -178,7 +195,7 @@ pub(super) fn replica_badges(leader: i32, replicas: &[i32], in_sync: &[i32]) -> 
     html! {
         span.nowrap {
             @for node in replicas {
-                @if *node == leader { (badge(Tone::Good, &format!("{node} leads"))) }
+                @if *node == leader { (badge(Tone::Good, &format!("leader {node}"))) }
                 @else if in_sync.contains(node) { (badge(Tone::Plain, &node.to_string())) }
                 @else { (badge(Tone::Warning, &format!("{node} behind"))) }
                 " "

@@ -65,9 +65,9 @@ pub(super) async fn page(visit: &Visit) -> Result<Page> {
     let body = html! {
         dl.tiles #figures data-live {
             (tile("State", if group.paused { parts::badge(parts::Tone::Warning, "Paused") } else { groups::state(&summary) }, format!("{} group, {}", summary.r#type, counted(group.members.len(), "member"))))
-            (tile("Lag", count(group.lag), html! { @if !is_lag_known { "or more: a partition is offline" } @else { "offsets" @if let Some(records) = records { ", " (counted(records, "record")) } } }))
+            (tile("Lag", count(group.lag), html! { @if !is_lag_known { "or more: a partition is offline" } @else { "in offsets" @if let Some(records) = records { ", " (counted(records, "record")) } } }))
             (tile("Time behind", behind.iter().flatten().max().map_or("–".into(), |ms| spoken(*ms)), "the most in the partitions below"))
-            @if is_share { (tile("Waiting", count(waiting), "records, for a retry or their key")) }
+            @if is_share { (tile("Waiting", count(waiting), "for a retry or their key")) }
         }
         @if group.paused { p.notice.warning { "The group gets no records until " code { "chronosctl group resume" } "." } }
         (card("offsets", "Partitions", &html! {}, Ok(offsets)))

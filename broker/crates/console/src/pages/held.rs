@@ -251,7 +251,7 @@ pub(super) fn topic_table(visit: &Visit, topics: &[(String, i64)]) -> Markup {
         } }
     };
     html! {
-        (table("Topics with held records", &["Topic", "#Held records", "Share"], &rows))
+        (table("Topics with held records", &["Topic", "#Held records", "Relative size"], &rows))
         @if topics.len() > ROWS { p.padded.muted { (counted(topics.len() - ROWS, "more topic")) " with fewer records. Enter a name above." } }
     }
 }

@@ -24,7 +24,13 @@ use crate::{
 pub(super) async fn list(visit: &Visit, filter: &pb::ScheduleFilter, held: i64) -> Result<Markup> {
     let mut records = held_search::still_held(visit, &filter.topic, "found").await?;
     let (mut search, began) = (
-        HeldSearch::new(visit, filter, visit.params.word(search::start(visit))).await?,
+        HeldSearch::new(
+            visit,
+            filter,
+            visit.params.word(search::start(visit)),
+            false,
+        )
+        .await?,
         Instant::now(),
     );
     if records.len() < visit.rows("found")?.len() {

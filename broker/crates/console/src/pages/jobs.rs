@@ -11,7 +11,7 @@ use crate::{
     Link, Page, Result, Section, Visit,
     view::{
         numbers::count,
-        parts::{self, Tone, badge, card, sentence, table, topic_link},
+        parts::{self, Tone, badge, card, sentence, topic_link},
         payload::name,
         sorted::{self, Order},
     },
@@ -110,7 +110,7 @@ async fn forward_jobs(visit: &Visit, pull: bool) -> Result<Markup> {
     } else {
         ("forward", " writes delivered records to")
     };
-    let jobs = visit
+    let mut jobs = visit
         .api
         .forward()
         .list_forward_jobs(request)
@@ -122,10 +122,23 @@ async fn forward_jobs(visit: &Visit, pull: bool) -> Result<Markup> {
             html! { code { "chronosctl " (word) " start" } (effect) " another Kafka cluster." };
         return Ok(parts::empty(&format!("There is no {word} job."), &next));
     }
+    let order = Order::new(visit, "Job");
+    order.sort(&mut jobs, |job, column| match (column, &job.options) {
+        ("Topics", Some(options)) => sorted::text(
+            &options
+                .pull
+                .as_ref()
+                .map_or_else(|| options.topics.join(","), |pull| pull.inbox.clone()),
+        ),
+        ("State", _) => sorted::number(job.state),
+        ("Records", _) => sorted::number(job.records),
+        ("Behind", _) => sorted::number(job.behind),
+        _ => sorted::text(&job.job_id),
+    });
     let rows = html! { @for job in &jobs { (forward_row(visit, job)) } };
-    Ok(table(
+    Ok(order.table(
         &format!("Table of {word} jobs"),
-        &["Job", "Topics", "State", "#Records", "#Behind", "#Actions"],
+        &["Job", "Topics", "State", "#Records", "#Behind", "#Actions!"],
         &rows,
     ))
 }

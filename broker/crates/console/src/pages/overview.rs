@@ -69,7 +69,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Page> {
         }
         (attention)
         (card("timeline", "Due in the next hour", &open, timeline))
-        (card("nodes", "Nodes", &html! {}, nodes.map(|nodes| cluster::node_table(&nodes))))
+        (card("nodes", "Nodes", &html! {}, nodes.map(|nodes| cluster::node_table(visit, &nodes))))
     };
     let produce = parts::action(visit, "primary", "Produce", Link::to("produce"));
     Ok(Page::new(Section::Overview, "Overview", body)
@@ -125,7 +125,7 @@ fn held_tiles(stats: &pb::GetScheduleStatsResponse) -> Markup {
     };
     html! {
         (tile("Held records", count(stats.pending), format!("{} in the next hour", count(soon))))
-        (tile("Overdue", count(stats.overdue), format!("{} more wait for a limit", count(stats.limited))))
+        (tile("Overdue", count(stats.overdue), format!("held back by a rate limit: {}", count(stats.limited))))
         (tile("Lateness, p99", late(stats.lateness_p99), format!("median {}", late(stats.lateness_p50))))
     }
 }

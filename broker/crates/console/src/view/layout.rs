@@ -181,7 +181,7 @@ pub(crate) fn respond(options: &Options, visit: &Visit, page: Page) -> Response 
                 }
                 p.notice.bad #offline role="status" hidden { "The node does not respond. This page shows an earlier state." }
                 @if let Some(outcome) = outcome {
-                    div.notice.good role="status" {
+                    div.notice.(if outcome.is_partial { "warning" } else { "good" }) role="status" {
                         @if let Some(undo) = outcome.undo { (parts::action(visit, "small undo", "Undo", undo)) }
                         p { (outcome.message) } (parts::command(&outcome.command))
                     }

@@ -7,7 +7,7 @@ use crate::{Visit, browse::SEARCH_TIMEOUT, link::positions, visit::ROWS};
 
 /// The script takes so many steps, and then the user must ask for more.
 const STEPS_MAX: u64 = 20;
-pub(crate) const ADVICE: &str = "Key, header and field must match as a whole, and capitals matter.";
+pub(crate) const ADVICE: &str = "Key, header and field must match as a whole, and capitals matter. For a key with a schema, use Contains.";
 
 pub(crate) fn fields(visit: &Visit, header_example: &str) -> Markup {
     html! {

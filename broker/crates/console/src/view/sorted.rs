@@ -52,16 +52,21 @@ impl<'a> Order<'a> {
         }
     }
 
-    /// Sorts all rows by their key for a column, and keeps those of the page. Returns the parameter `page` of the next one.
+    /// Sorts rows by their key for a column.
+    pub(crate) fn sort<T>(&self, rows: &mut [T], key: impl Fn(&T, &str) -> Key) {
+        match self.sort.strip_prefix('-') {
+            Some(column) => rows.sort_by_cached_key(|row| std::cmp::Reverse(key(row, column))),
+            None => rows.sort_by_cached_key(|row| key(row, &self.sort)),
+        }
+    }
+
+    /// Sorts all rows, and keeps those of the page. Returns the parameter `page` of the next one.
     pub(crate) fn cut<T>(
         &self,
         rows: &mut Vec<T>,
         key: impl Fn(&T, &str) -> Key,
     ) -> Result<String> {
-        match self.sort.strip_prefix('-') {
-            Some(column) => rows.sort_by_cached_key(|row| std::cmp::Reverse(key(row, column))),
-            None => rows.sort_by_cached_key(|row| key(row, &self.sort)),
-        }
+        self.sort(rows, key);
         let first = self
             .visit
             .params

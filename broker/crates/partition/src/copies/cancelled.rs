@@ -6,6 +6,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use kafka_compat::record_headers::MESSAGE_ID;
 use scheduler::ENDED;
 use storage::{
     batch::{BatchHeader, BatchView},
@@ -15,7 +16,10 @@ use storage::{
     units::{DueTime, Offset, ScheduleId, TimestampMs},
 };
 
-use super::{CopyCounts, Originals, record::Original};
+use super::{
+    CopyCounts, Originals,
+    record::{Original, id_prefix},
+};
 use crate::{
     Partition,
     held::{HeldError, read::HeldRecord},
@@ -179,6 +183,7 @@ impl Page {
             }
         }
         all.history.catch_up(log)?;
+        let undone = self.undone(partition)?;
         for (id, cancel) in self.cancels {
             let is_no_cancel = |held: &HeldRecord| {
                 held.schedule_key()
@@ -197,6 +202,7 @@ impl Page {
                 Some(Some(_)) if now.0 - cancel.time >= config.dedup_window_ms => {
                     all.counts.too_old += 1;
                 }
+                Some(Some(_)) if undone.contains(&id) => all.counts.duplicate += 1,
                 Some(Some(held)) => all.records.push(Original {
                     held,
                     cancelled_at: Some(cancel.unit),
@@ -204,6 +210,32 @@ impl Page {
             }
         }
         Ok(all)
+    }
+
+    /// Returns the records whose copies are in the log. The index lacks their message ids if the window was shorter for a while.
+    fn undone(&self, partition: &Partition) -> Result<HashSet<ScheduleId>, HeldError> {
+        let (prefix, mut undone) = (
+            id_prefix(partition.key.topic, partition.key.index),
+            HashSet::new(),
+        );
+        let Some(first) = self.cancels.values().map(|cancel| cancel.unit).min() else {
+            return Ok(undone);
+        };
+        let original_of = |record: Record| {
+            let id = record
+                .last_header(MESSAGE_ID)?
+                .as_ref()?
+                .strip_prefix(prefix.as_bytes())?;
+            str::from_utf8(id).ok()?.parse().ok().map(ScheduleId)
+        };
+        let may_be_own = |header: &BatchHeader| header.is_hidden() && header.producer_id < 0;
+        scan(partition.log(), ScheduleId(first.0), &may_be_own, |frame| {
+            for record in HoldFrame::parse(frame)?.iter().flat_map(HoldFrame::records) {
+                undone.extend(original_of(record?).filter(|id| self.cancels.contains_key(id)));
+            }
+            Ok(())
+        })?;
+        Ok(undone)
     }
 
     /// Returns the records that the log has, with `None` for those that do not pass `fits`. Shortens the page if they are too large.

@@ -67,6 +67,11 @@ impl RecordCopy {
     }
 }
 
+/// Returns the message id of a copy without its end, which is the schedule id of the original.
+pub(super) fn id_prefix(topic: TopicId, partition: i32) -> String {
+    format!("copy/{topic}/{partition}/")
+}
+
 fn set_header(record: &mut Record, name: &'static str, value: String) {
     record.headers.retain(|(other, _)| other != name);
     record.headers.push((name.into(), Some(value.into())));
@@ -90,13 +95,20 @@ impl Original {
             && overdue == Overdue::Drop
             && let Ok(Some((schedule, mut occurrence))) = held.recurring(zones)
         {
+            let was_paused = occurrence.state.is_paused;
             (occurrence.state.is_paused, occurrence.state.gap) =
                 (true, occurrence.state.gap.filter(|gap| gap.to > now.0));
             let next = schedule
                 .without_gap(schedule.resume(occurrence, now.0), now.0)
                 .held;
+            let next = if was_paused {
+                schedule.pause(next, now.0)
+            } else {
+                next
+            };
             set_header(&mut held.record, REPEAT_STATE, next.state.to_string());
-            (held.due, is_left_out) = (DueTime(next.due), false);
+            // A schedule without further occurrences stays cancelled, so that another copy can deliver the missed ones.
+            (held.due, is_left_out) = (DueTime(next.due), schedule.has_ended(next.state));
         }
         let old_id = held.record.last_header(MESSAGE_ID).cloned().flatten();
         let of_producer = held
@@ -115,7 +127,7 @@ impl Original {
         set_header(
             &mut held.record,
             MESSAGE_ID,
-            format!("copy/{topic}/{partition}/{}", held.id.0),
+            id_prefix(topic, partition) + &held.id.0.to_string(),
         );
         RecordCopy {
             ids: hash.of_held(&held.record.headers).collect(),

@@ -48,7 +48,7 @@ def expect(wanted: str, output: str) -> None:
 def hold(broker: Broker, topic: str, count: int, *headers: tuple[str, bytes]) -> None:
     """Produces reminders with schedule keys."""
     errors: list[object] = []
-    producer = Producer({"bootstrap.servers": broker.address, "enable.idempotence": True, "linger.ms": 50,
+    producer = Producer({"bootstrap.servers": broker.address, "enable.idempotence": True, "linger.ms": 50, "partitioner": "murmur2_random",
                          "delivery.report.only.error": True, "on_delivery": lambda error, _: errors.append(error)})
     for key, due in reminders(count):
         while True:

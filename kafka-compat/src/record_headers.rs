@@ -408,7 +408,7 @@ impl<'a> ChronosHeaders<'a> {
                 "headers {CANCEL} and {SCHEDULE_KEY} exclude each other, unless {CANCEL} is the word key"
             ),
             (None, _) if by_key => format!("header {CANCEL} is key, and needs {SCHEDULE_KEY}"),
-            (None, _) => format!("header {CANCEL} is no schedule id"),
+            (None, _) => format!("header {CANCEL} must be a schedule id, or the word key"),
         };
         Err(HeaderRefused::Malformed(why))
     }

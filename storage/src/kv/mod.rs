@@ -14,8 +14,8 @@ use std::{
 };
 
 use rocksdb::{
-    BlockBasedOptions, DB, DBCompactionStyle, DBRecoveryMode, DEFAULT_COLUMN_FAMILY_NAME,
-    Direction, IteratorMode, Options, WriteBatch, WriteOptions, properties,
+    BlockBasedOptions, DB, DBRecoveryMode, DEFAULT_COLUMN_FAMILY_NAME, Direction, IteratorMode,
+    Options, WriteBatch, WriteOptions, properties,
 };
 use thiserror::Error;
 
@@ -27,8 +27,10 @@ const WRITE_BUFFER_BYTES: usize = 256 << 10;
 /// Memory for the unflushed writes of an index, which can get millions of keys. Two such buffers fit into [`INDEX_SPARE_BYTES`].
 const INDEX_WRITE_BUFFER_BYTES: usize = 4 << 20;
 const INDEX_SPARE_BYTES: u64 = 10 << 20;
-/// The number of sorted runs at which an index merges some. With fewer, keys are written more often; with more, a lookup checks more filters.
-const INDEX_RUNS_MAX: i32 = 6;
+/// The largest size of the first level of an index, and the growth from each level to the next. Each four buffers rewrite the first level, which
+/// by default has up to 256 MB.
+const INDEX_FIRST_LEVEL_BYTES: u64 = 32 << 20;
+const INDEX_LEVEL_GROWTH: f64 = 5.0;
 /// The most keys of one lookup. Each value that is found keeps its block in memory.
 const KEYS_PER_LOOKUP: usize = 128;
 /// The size of Bloom filters. With 10 bits, a lookup reads 1 % of the files that lack its key.
@@ -344,9 +346,8 @@ fn tune_for_index(options: &mut Options) {
     blocks.set_bloom_filter(BITS_PER_KEY, false);
     options.set_block_based_table_factory(&blocks);
     options.set_write_buffer_size(INDEX_WRITE_BUFFER_BYTES);
-    // Only runs of similar sizes are merged. Levels would rewrite a large part of the index for each few buffers.
-    options.set_compaction_style(DBCompactionStyle::Universal);
-    options.set_level_zero_file_num_compaction_trigger(INDEX_RUNS_MAX);
+    options.set_max_bytes_for_level_base(INDEX_FIRST_LEVEL_BYTES);
+    options.set_max_bytes_for_level_multiplier(INDEX_LEVEL_GROWTH);
 }
 
 fn hex(bytes: &[u8]) -> String {

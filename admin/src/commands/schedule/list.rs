@@ -20,6 +20,8 @@ use crate::{
 
 /// The records that a page checks for a key or a header.
 const FILTERED_PAGE: usize = 1_000;
+/// With more matches, pages soon find the first ones.
+const RARE_MATCHES_MAX: usize = 50_000;
 
 #[derive(Serialize)]
 struct Row {
@@ -80,6 +82,7 @@ async fn list(
                 filter.clone(),
                 ContentFilter::default(),
                 limit,
+                RARE_MATCHES_MAX,
             )
             .await
             {
@@ -112,7 +115,7 @@ pub(super) async fn run(
 ) -> anyhow::Result<ExitCode> {
     let (filter, has_matcher) = (filter.into_message(), content.matcher()?.is_some());
     let listed = if has_matcher {
-        search(client, channel, filter, content, limit).await?
+        search(client, channel, filter, content, limit, usize::MAX).await?
     } else {
         list(client, channel, filter, limit).await?
     };

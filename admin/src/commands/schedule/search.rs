@@ -1,5 +1,6 @@
 //! Searches the content of held records, one partition after the other.
 
+use anyhow::Context;
 use proto::admin::v1 as pb;
 
 use super::{Client, place, progress::Progress};
@@ -18,12 +19,14 @@ pub(super) struct Listed {
     pub(super) problem: Option<String>,
 }
 
+/// Fails after `matches_max` matches: the node sends all of them.
 pub(super) async fn search(
     mut client: Client,
     channel: &Channel,
     filter: pb::ScheduleFilter,
     content: ContentFilter,
     limit: usize,
+    mut matches_max: usize,
 ) -> anyhow::Result<Listed> {
     let (mut progress, mut listed) = (Progress::begin(), Listed::default());
     let mut request = pb::SearchScheduledMessagesRequest {
@@ -59,6 +62,9 @@ pub(super) async fn search(
                     found.schedule_id,
                 )
             };
+            matches_max = matches_max
+                .checked_sub(page.messages.len())
+                .context("too many records match")?;
             listed.messages.extend(page.messages);
             listed.messages.sort_by_key(place);
             listed.messages.dedup_by_key(|found| place(found));

@@ -1,7 +1,7 @@
 //! Cancels and reschedules held records. Each change is a CANCEL frame in the log, so changes and fires have one order. The client gets the
 //! result when that frame is committed.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, ops::Range, sync::Arc};
 
 use scheduler::{TimerEntry, TimerKey};
 use storage::{
@@ -42,10 +42,11 @@ impl Partition {
         self.change_all(ids, request, now).await
     }
 
-    /// Cancels the records of timers, without reading the log. Returns how many were still held. It is fastest if they are in firing order.
+    /// Cancels the records of timers, unless they were moved out of `due_in`. Returns their number. It is fastest if they are in firing order.
     pub async fn cancel_timers(
         self: &Arc<Self>,
         timers: &[TimerKey],
+        due_in: Range<DueTime>,
         label: bytes::Bytes,
         now: TimestampMs,
     ) -> Result<usize, HeldError> {
@@ -59,8 +60,11 @@ impl Partition {
             let mut result = ChangeResult::default();
             for step in records.chunks_mut(RECORDS_PER_LOCK) {
                 step.sort_unstable();
-                result
-                    .extend(&partition.change_in_steps(&PreparedChange::new(request, step), now)?);
+                let change = PreparedChange {
+                    due_in: Some(&due_in),
+                    ..PreparedChange::new(request, step)
+                };
+                result.extend(&partition.change_in_steps(&change, now)?);
                 // If the records were the next to fire, this spares writing their removal to the timer files. The fire loop handles errors.
                 let _ = partition.held.lock().timers.read_ahead();
             }
@@ -70,7 +74,10 @@ impl Partition {
             outcomes,
             committed_at,
         } = result.await?;
-        let cancelled = outcomes.iter().flatten().count();
+        let cancelled = outcomes
+            .iter()
+            .filter(|outcome| **outcome == Some(Outcome::Done))
+            .count();
         self.await_change(committed_at, cancelled > 0).await?;
         Ok(cancelled)
     }
@@ -179,6 +186,7 @@ impl Partition {
             request,
             records,
             fingerprint,
+            due_in,
         } = *change;
         let next = records.get(done..).unwrap_or_default();
         let next = next.get(..RECORDS_PER_LOCK).unwrap_or(next);
@@ -209,7 +217,9 @@ impl Partition {
                 continue;
             };
             let due = entry.key.due;
-            if request.expected.is_some_and(|expected| expected != due) {
+            if request.expected.is_some_and(|expected| expected != due)
+                || due_in.is_some_and(|span| !span.contains(&due))
+            {
                 result.outcomes.push(Some(Outcome::DueDiffers(due)));
                 continue;
             }

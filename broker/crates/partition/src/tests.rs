@@ -422,3 +422,32 @@ async fn a_prepared_replica_reads_only_the_end_of_the_log() {
     assert!(matches!(seen(&world, "copied"), Seen::Taken(_)));
     assert_eq!(world.partition.ids_size().in_memory, 0);
 }
+
+#[tokio::test]
+async fn a_bulk_cancel_keeps_a_record_that_has_left_its_time_range() {
+    let mut world = World::new();
+    let due = DueTime(T0 + 1_000);
+    let timers = [(); 3].map(|()| TimerKey {
+        due,
+        id: ScheduleId(world.hold(due.0)),
+    });
+    world.tick(T0);
+    for (timer, to) in timers.iter().zip([T0 + 2_000, T0 + 9_000]) {
+        let request = ChangeRequest {
+            change: Change::MoveTo(DueTime(to)),
+            expected: None,
+            request_id: b"",
+        };
+        world
+            .partition
+            .reschedule(timer.id, request, world.now())
+            .await
+            .unwrap();
+    }
+    let cancelled =
+        world
+            .partition
+            .cancel_timers(&timers, due..DueTime(T0 + 5_000), "".into(), world.now());
+    assert_eq!(cancelled.await.unwrap(), 2);
+    assert!(world.partition.held().find(timers[1].id).unwrap().is_some());
+}

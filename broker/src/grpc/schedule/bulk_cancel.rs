@@ -55,13 +55,20 @@ impl Service {
                     None
                 };
                 let (wanted, of) = (Arc::clone(&filter), Arc::clone(partition));
-                let (found, _turn) =
+                let (found, turn) =
                     blocking(move || Ok((matches(&wanted, &of, from, size)?, turn))).await?;
+                // A partition that cannot commit must not block the cancels of others.
+                drop(turn);
                 counts.kept_schedules += found.schedules;
                 counts.matched += to_i64(found.timers.len() as u64);
                 for timers in found.timers.chunks(RECORDS_PER_COMMIT).filter(|_| !dry_run) {
                     let cancelled = partition
-                        .cancel_timers(timers, label.clone(), self.now())
+                        .cancel_timers(
+                            timers,
+                            filter.after..filter.before,
+                            label.clone(),
+                            self.now(),
+                        )
                         .await;
                     counts.cancelled +=
                         to_i64(cancelled.map_err(|error| held_status(&error))? as u64);

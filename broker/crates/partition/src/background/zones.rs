@@ -43,6 +43,10 @@ fn replan(
     if !held.may_have_other_zones(zones.version())? {
         return Ok(());
     }
+    if !held.had_keys {
+        // This process has planned all schedules.
+        return held.note_zones(zones.version());
+    }
     let mut changed = 0_u64;
     held.for_each_schedule(&mut |record| {
         if stopped.is_cancelled() || !partition.leads() {

@@ -67,6 +67,8 @@ pub struct PreparedChange<'a> {
     pub records: &'a [(ScheduleId, Option<DueTime>)],
     /// The fingerprint of the request.
     pub fingerprint: u64,
+    /// If this is given, only records that are due in this span are changed.
+    pub due_in: Option<&'a std::ops::Range<DueTime>>,
 }
 
 impl<'a> PreparedChange<'a> {
@@ -76,6 +78,7 @@ impl<'a> PreparedChange<'a> {
             request,
             records,
             fingerprint: request.fingerprint(records),
+            due_in: None,
         }
     }
 }

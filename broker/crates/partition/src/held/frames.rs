@@ -59,6 +59,17 @@ impl HeldState {
                 self.hold(end, timers(&hold).collect());
             }
             if let Some(keys) = keys.filter(|_| hold.has_keys) {
+                // Copies keep their old ids, which would not show that the index is ahead of a log that loses this frame.
+                if hold.is_carry
+                    && !keys
+                        .index
+                        .is_ahead(keys.partition, at)
+                        .map_err(RecoveryError::Keys)?
+                {
+                    keys.index
+                        .end_at(keys.partition, end)
+                        .map_err(RecoveryError::Keys)?;
+                }
                 keys.index
                     .put(keys.partition, &NewKey::all_in(&hold)?)
                     .map_err(RecoveryError::Keys)?;

@@ -3,19 +3,25 @@
 use std::{
     collections::HashMap,
     ops::{ControlFlow, Range},
+    time::Duration,
 };
 
 use bytes::Bytes;
 use scheduler::{StoreOptions, TimerStore};
 use storage::{batch::BatchHeader, frame::HoldFrame, log::Log, units::Offset};
+use tokio::time::Instant;
 
 use super::{
     RecoveryError,
     key_index::{NewKey, PartitionKeys},
 };
 
+/// The longest time for reading the log. The replica fetches nothing meanwhile, so commits can wait.
+const READ_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// Gives each schedule key of the frames from `to` on the record that it had at the checkpoint of the timers. Recovery applies the frames behind
-/// that checkpoint again, so a crash at any step does no harm. Returns the number of keys; `None` if there is no checkpoint below `to`. Blocks on the disk.
+/// that checkpoint again, so a crash at any step does no harm. Returns the number of keys; `None` if there is no checkpoint below `to`, or the
+/// log is too long. Blocks on the disk.
 pub(crate) fn roll_back_keys(
     log: &Log,
     timers: StoreOptions,
@@ -26,12 +32,13 @@ pub(crate) fn roll_back_keys(
         return Ok(None);
     };
     let mut older = HashMap::new();
+    let deadline = Instant::now() + READ_TIMEOUT;
     // The keys are copied, since a slice would keep its whole frame in memory.
-    for_each_key(log, to..log.offsets().log_end, &mut |lost| {
+    for_each_key(log, to..log.offsets().log_end, deadline, &mut |lost| {
         older.insert(Bytes::copy_from_slice(&lost.key), None);
     })?;
     let oldest = timers.oldest_hold().unwrap_or(marks.replay_from);
-    for_each_key(log, oldest..marks.replay_from, &mut |held| {
+    for_each_key(log, oldest..marks.replay_from, deadline, &mut |held| {
         if let Some(newest) = older.get_mut(&held.key) {
             *newest = Some(NewKey {
                 key: Bytes::copy_from_slice(&held.key),
@@ -39,9 +46,17 @@ pub(crate) fn roll_back_keys(
             });
         }
     })?;
+    if Instant::now() > deadline {
+        return Ok(None);
+    }
     let PartitionKeys { index, partition } = keys;
     let write = || {
-        index.remove_all(partition, older.keys())?;
+        index.remove_all(
+            partition,
+            older
+                .iter()
+                .filter_map(|(key, held)| held.is_none().then_some(key)),
+        )?;
         index.put(partition, older.values().flatten())?;
         index.end_at(partition, to)?;
         index.sync()
@@ -53,12 +68,13 @@ pub(crate) fn roll_back_keys(
 fn for_each_key(
     log: &Log,
     frames: Range<Offset>,
+    deadline: Instant,
     each: &mut dyn FnMut(NewKey),
 ) -> Result<(), RecoveryError> {
     let mut result = Ok(());
     log.scan_special_where(frames.start, &BatchHeader::is_hidden, &mut |frame| {
         let at = Offset(frame.header.base_offset);
-        if at >= frames.end {
+        if at >= frames.end || Instant::now() > deadline {
             return ControlFlow::Break(());
         }
         result = match HoldFrame::parse(&frame) {

@@ -10,7 +10,7 @@ use scheduler::StoreOptions;
 use storage::{
     blocking,
     log::{Log, Offsets},
-    units::{PartitionKey, TimestampMs},
+    units::{Offset, PartitionKey, TimestampMs},
 };
 
 use super::{
@@ -35,6 +35,8 @@ pub struct HeldRecords {
     pub(super) log: Arc<Log>,
     /// The schedule keys of all partitions.
     pub(super) keys: Arc<KeyIndex>,
+    /// Whether the partition had schedule keys when it was opened.
+    pub(crate) had_keys: bool,
     /// Whether all nodes know ended schedules, and the gaps in the states of schedules.
     pub(super) has_ended_level: AtomicBool,
     /// See [`Self::has_other_copy`].
@@ -67,6 +69,7 @@ impl HeldRecords {
             topic,
             instance: OPENED.fetch_add(1, Ordering::Relaxed),
             log,
+            had_keys: keys.is_ahead(key, Offset(0)).map_err(RecoveryError::Keys)?,
             keys,
             has_ended_level: AtomicBool::new(false),
             has_other_copy: AtomicBool::new(false),

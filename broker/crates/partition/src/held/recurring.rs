@@ -18,8 +18,9 @@ use super::{
 
 /// The clock may have been set back. Records that were fired further ahead than this do not delay new schedules.
 pub(super) const FIRED_AHEAD_MS_MAX: i64 = 60_000;
-/// The number of schedule keys that are read from the index at once.
-const KEYS_PER_READ: usize = 10_000;
+/// The number of schedule keys that are read from the index at once. Some callers need only the first schedule.
+const KEYS_OF_FIRST_READ: usize = 1_000;
+const KEYS_PER_READ: usize = 50_000;
 
 impl HeldRecord {
     /// Returns the schedule key of the record.
@@ -109,9 +110,16 @@ impl HeldRecords {
         &self,
         each: &mut dyn FnMut(HeldRecord) -> Result<bool, HeldError>,
     ) -> Result<(), HeldError> {
-        let (mut loader, mut from) = (Loader::new(self), Vec::new());
+        let (mut loader, mut from, mut at_once) =
+            (Loader::new(self), Vec::new(), KEYS_OF_FIRST_READ);
         loop {
-            let keys = self.keys_from(&from, KEYS_PER_READ)?;
+            let mut keys = self.keys_from(&from, at_once)?;
+            let Some((last, _)) = keys.last() else {
+                return Ok(());
+            };
+            (from, at_once) = ([last, &[0][..]].concat(), KEYS_PER_READ);
+            // Neighbors in the log are read together.
+            keys.sort_unstable_by_key(|(_, keyed)| keyed.id);
             let is_active = |keyed: &Keyed| keyed.repeats && !ENDED.contains(&keyed.due);
             for (key, _) in keys.iter().filter(|(_, keyed)| is_active(keyed)) {
                 if let Some(record) = loader.load_by_key(key)?
@@ -120,10 +128,6 @@ impl HeldRecords {
                     return Ok(());
                 }
             }
-            let Some((last, _)) = keys.last() else {
-                return Ok(());
-            };
-            from = [last, &[0][..]].concat();
         }
     }
 

@@ -327,7 +327,10 @@ impl Registry {
                 Ok(Some(keys)) => {
                     info!(%topic, partition, keys, "rolled back the schedule keys of uncommitted records");
                 }
-                Ok(None) => self.forget_timers(replica)?,
+                Ok(None) => {
+                    info!(%topic, partition, "uncommitted records had schedule keys; all keys are read from the log again");
+                    self.forget_timers(replica)?;
+                }
                 Err(error) => {
                     warn!(%topic, partition, %error, "cannot roll back schedule keys; all of them are read from the log again");
                     self.forget_timers(replica)?;

@@ -8,6 +8,7 @@ import shutil
 import subprocess
 import time
 from collections.abc import Callable, Iterator
+from functools import partial
 
 from bench_brokers import Broker, Chronos, Earlier, Failed
 from bench_machine import say
@@ -67,14 +68,12 @@ def steps_of_chronos(broker: Chronos, count: int) -> Steps:
         command = [os.environ["CHRONOSCTL_BIN"], "--admin", broker.admin, "-o", "json", "schedule", *words, "-t", "reminders"]
         return subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True).stdout
 
-    for topic in ("reminders", "schedules"):
-        broker.create(topic, 4)
+    broker.create("reminders", 4)
     return {
         "hold by key": lambda: hold(broker, "reminders", count),
         "replace by key": lambda: hold(broker, "reminders", count),
         "find one by its record key": lambda: expect(f'"key":"{SOUGHT}"', schedule("list", "--key", SOUGHT)),
         "cancel all": lambda: expect(f'"cancelled":{count},', schedule("cancel", "--all")),
-        "store schedules": lambda: hold(broker, "schedules", count, ("chronos-repeat", b"@every 30d")),
     }
 
 
@@ -149,6 +148,10 @@ def run(folder: str) -> None:
         for build in (Chronos, Earlier) if os.environ.get("BEFORE_BIN") else (Chronos,):
             with build(folder, []) as broker:
                 measure(broker, count, steps_of_chronos(broker, count))
+            # The first node would remove the cancelled keys from its index meanwhile.
+            with build(folder, []) as broker:
+                broker.create("schedules", 4)
+                measure(broker, count, {"store schedules": partial(hold, broker, "schedules", count, ("chronos-repeat", b"@every 30d"))})
         if shutil.which("redis-server") is None:
             say("Redis: redis-server is missing; skipped")
             continue

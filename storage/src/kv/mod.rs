@@ -216,6 +216,8 @@ impl Kv {
             Durability::Lazy => tune_for_index(&mut options),
         }
         options.set_max_open_files(64);
+        // With the default of 64 shards, each keeps one file open. Two files of a shard would read their filters again for each lookup.
+        options.set_table_cache_num_shard_bits(0);
         options.set_keep_log_file_num(2);
         // The default would take all spare space of a full disk.
         options.set_manifest_preallocation_size(0);

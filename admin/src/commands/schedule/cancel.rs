@@ -183,6 +183,7 @@ async fn by_filter(
 async fn show_progress(mut client: Client, request: pb::WatchScheduleRequest) -> Infallible {
     let mut progress = Progress::begin();
     loop {
+        // A short cancel opens no stream, and a stream that has failed is not opened again at once.
         tokio::time::sleep(SHOWN_AFTER).await;
         if let Ok(mut counts) = client.watch_schedule(request.clone()).await {
             while let Ok(Some(count)) = counts.get_mut().message().await {

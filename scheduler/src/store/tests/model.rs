@@ -238,11 +238,7 @@ proptest! {
             }
             let bytes: u64 = pending.iter().map(|e| u64::from(e.place.bytes)).sum();
             prop_assert_eq!(world.store.bytes(), bytes);
-            let first = pending.first().map(|e| e.key.due);
-            // Removed timers are skipped at different moments, too.
-            if id % 2 == 0 {
-                prop_assert_eq!(next_due(&mut world.store), first);
-            }
+            prop_assert_eq!(next_due(&mut world.store), pending.first().map(|e| e.key.due));
             let oldest = pending.iter().map(|e| e.place.hold).min();
             prop_assert!(world.store.oldest_hold() <= oldest || oldest.is_none());
             prop_assert!(oldest.is_none() || world.store.oldest_hold().is_some());

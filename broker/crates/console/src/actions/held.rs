@@ -100,10 +100,7 @@ async fn cancel_each(
                 .schedule()
                 .cancel_scheduled_messages(request)
                 .await
-                .map_err(|status| {
-let mut error = Error::after(cancelled, "cancelled record", status);
-if cancelled > 0 { error.message = format!("{}; chronosctl schedule copy -t {topic} --request {request_id} undoes them", error.message); }
-error })?;
+                .map_err(|status| failed_cancel(status, cancelled, &topic, &request_id))?;
             for outcome in response.into_inner().outcomes {
                 cancelled += usize::from(outcome.result() == pb::CancelResult::Cancelled);
                 delivered += usize::from(outcome.result() == pb::CancelResult::AlreadyDelivered);
@@ -129,6 +126,16 @@ error })?;
             .with("topic", topic)
             .with("request", request_id),
     ))
+}
+
+/// Returns the error of a cancel, with the command that undoes the part which is done.
+fn failed_cancel(status: Status, cancelled: usize, topic: &str, request_id: &str) -> Error {
+    let mut error = Error::after(cancelled, "cancelled record", status);
+    if cancelled > 0 {
+        let undo = format!("chronosctl schedule copy -t {topic} --request {request_id}");
+        error.message = format!("{}; {undo} undoes them", error.message);
+    }
+    error
 }
 
 pub(super) fn move_form(visit: &Visit) -> Markup {

@@ -22,7 +22,7 @@ use super::{
 };
 use crate::{
     Partition,
-    held::{HeldError, read::HeldRecord},
+    held::{HeldError, read::HeldRecord, scan::try_scan},
     request_ids::label_of,
 };
 
@@ -313,15 +313,9 @@ fn scan(
     wanted: &dyn Fn(&BatchHeader) -> bool,
     mut each: impl FnMut(&BatchView) -> Result<(), FrameError>,
 ) -> Result<(), HeldError> {
-    let mut result = Ok(());
-    log.scan_special_where(Offset(from.0), wanted, &mut |frame| {
-        result =
-            each(&frame).map_err(|error| HeldError::Frame(Offset(frame.header.base_offset), error));
-        if result.is_ok() {
-            ControlFlow::Continue(())
-        } else {
-            ControlFlow::Break(())
-        }
-    })?;
-    result
+    try_scan(log, Offset(from.0), wanted, |frame| {
+        each(frame).map_err(|error| HeldError::Frame(Offset(frame.header.base_offset), error))?;
+        Ok(ControlFlow::<()>::Continue(()))
+    })
+    .map(drop)
 }

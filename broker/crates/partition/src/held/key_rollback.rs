@@ -14,6 +14,7 @@ use tokio::time::Instant;
 use super::{
     RecoveryError,
     key_index::{NewKey, PartitionKeys},
+    scan::try_scan,
 };
 
 /// The longest time for reading the log. The replica fetches nothing meanwhile, so commits can wait.
@@ -71,27 +72,18 @@ fn for_each_key(
     deadline: Instant,
     each: &mut dyn FnMut(NewKey),
 ) -> Result<(), RecoveryError> {
-    let mut result = Ok(());
-    log.scan_special_where(frames.start, &BatchHeader::is_hidden, &mut |frame| {
+    try_scan(log, frames.start, &BatchHeader::is_hidden, |frame| {
         let at = Offset(frame.header.base_offset);
         if at >= frames.end || Instant::now() > deadline {
-            return ControlFlow::Break(());
+            return Ok(ControlFlow::Break(()));
         }
-        result = match HoldFrame::parse(&frame) {
-            Ok(Some(hold)) if hold.has_keys && !frame.header.is_transactional() => {
-                NewKey::all_in(&hold).map(|keys| keys.into_iter().for_each(&mut *each))
-            }
-            other => other
-                .map(drop)
-                .map_err(|error| RecoveryError::Frame(at, error)),
-        };
-        if result.is_ok() {
-            ControlFlow::Continue(())
-        } else {
-            ControlFlow::Break(())
+        let hold = HoldFrame::parse(frame).map_err(|error| RecoveryError::Frame(at, error))?;
+        if let Some(hold) = hold.filter(|hold| hold.has_keys && !frame.header.is_transactional()) {
+            NewKey::all_in(&hold)?.into_iter().for_each(&mut *each);
         }
-    })?;
-    result
+        Ok(ControlFlow::Continue(()))
+    })
+    .map(drop)
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use storage::{
     units::Offset,
 };
 
-use super::{HeldError, HeldRecords, read::HeldRecord};
+use super::{HeldError, HeldRecords, read::HeldRecord, scan::try_scan};
 
 /// The offset of a frame, and the index of a record in it.
 pub type LogPosition = (i64, usize);
@@ -38,21 +38,17 @@ impl HeldRecords {
         searcher: &mut dyn Searcher,
     ) -> Result<Option<LogPosition>, HeldError> {
         let offsets = self.searched_offsets();
-        let (from, mut result, mut has_moved) = (from.max((offsets.start, 0)), Ok(None), false);
-        let scanned =
-            self.log
-                .scan_special_where(Offset(from.0), &BatchHeader::is_hidden, &mut |frame| {
-                    result = self.search_frame(&frame, from, searcher, &mut has_moved);
-                    if matches!(result, Ok(None)) {
-                        ControlFlow::Continue(())
-                    } else {
-                        ControlFlow::Break(())
-                    }
-                });
-        let next = scanned
-            .map_err(HeldError::from)
-            .and(result)
-            .map_err(|error| self.read_failed(error))?;
+        let (from, mut has_moved) = (from.max((offsets.start, 0)), false);
+        let next = try_scan(
+            &self.log,
+            Offset(from.0),
+            &BatchHeader::is_hidden,
+            |frame| {
+                let paused_at = self.search_frame(frame, from, searcher, &mut has_moved)?;
+                Ok(paused_at.map_or(ControlFlow::Continue(()), ControlFlow::Break))
+            },
+        )
+        .map_err(|error| self.read_failed(error))?;
         // The scan may have ended before the copy or the successor of a record.
         Ok(next
             .or((has_moved && self.offsets().log_end.0 > offsets.end).then_some((offsets.end, 0))))

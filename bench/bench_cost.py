@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import time
+from functools import partial
 from typing import Any
 
 from bench_brokers import Broker, Chronos, Earlier
@@ -76,12 +77,16 @@ def session_cost(broker: Broker, wanted: set[str]) -> Measured:
     if wanted != {"idle"}:
         warm_up(broker)
     if "single" in wanted:
-        # The JVM compiles the code for small requests during the first run.
-        for topic in ("warm-single", "single") if broker.side == "peer" else ("single",):
-            run = produce(broker, topic, "--set", "batch.num.messages=1", size=100, rate=OFFERED, seconds=SECONDS, linger_ms=0)
-        yield "cost_single_cpu", run["cpu_seconds_per_million_records"], run
-        yield "cost_single_rate", run["records_per_second"], run
-        yield "cost_single_p50", run["p50_us"], run
+        single = partial(produce, broker, size=100, rate=OFFERED, seconds=SECONDS, linger_ms=0)
+        if broker.side == "peer":
+            # The JVM compiles the code for small requests.
+            single("warm-single", "--set=batch.num.messages=1")
+        # With idempotence, librdkafka sends nothing to a partition that has five records in flight.
+        for row, idempotence in ("cost_single", "true"), ("cost_plain", "false"):
+            run = single(row, "--set=batch.num.messages=1", f"--set=enable.idempotence={idempotence}")
+            yield f"{row}_cpu", run["cpu_seconds_per_million_records"], run
+            yield f"{row}_rate", run["records_per_second"], run
+            yield f"{row}_p50", run["p50_us"], run
     if "small" in wanted:
         run = produce(broker, "small", records=scaled(5_000_000), size=100, batch_bytes=16384)
         yield "cost_small_cpu", run["cpu_seconds_per_million_records"], run

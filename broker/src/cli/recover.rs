@@ -56,7 +56,11 @@ pub fn run(config: &Config, args: RecoverArgs) -> anyhow::Result<()> {
     check_alone()?;
     let others: Vec<String> = recovery.other_nodes().iter().map(i32::to_string).collect();
     let others = others.join(", ");
-    output::text(&describe(node, &others, &recovery.remains(&locked)));
+    output::text(&describe(
+        node,
+        &others,
+        &recovery.surviving_partitions(&locked),
+    ));
     if !args.force {
         output::text(
             "nothing was changed; copy the folder, so that you can undo a recovery, and add --force to recover",
@@ -83,13 +87,13 @@ pub fn run(config: &Config, args: RecoverArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn describe(node: i32, others: &str, remains: &SurvivingPartitions) -> String {
+fn describe(node: i32, others: &str, surviving: &SurvivingPartitions) -> String {
     let SurvivingPartitions {
         in_sync,
         behind,
         damaged,
         absent,
-    } = remains;
+    } = surviving;
     let mut lines = vec![
         format!(
             "a recovery keeps what node {node} has, and refuses the data of nodes {others} from then on:"

@@ -65,7 +65,7 @@ pub use read::stored_hold::{HoldReadError, StoredHold};
 pub use read::walk::AppendTime;
 pub use read::{Batches, Chunk, FileSlice, ReadResult, ReadUpTo, StoredFrame};
 pub use recovery::RecoveryReport;
-pub use recovery::remains::{SegmentsLeft, remains};
+pub use recovery::segments_left::{SegmentsLeft, segments_left};
 pub use replication::cut::{Cut, CutUnits, UnitId};
 pub use replication::description::LogDescription;
 pub use replication::role::Role;

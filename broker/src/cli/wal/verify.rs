@@ -10,7 +10,7 @@ use serde::Serialize;
 use storage::{
     disk::{Disk, RealDisk},
     frame::{CancelFrame, ForgetFrame, HoldFrame},
-    log::{ScanItem, ScanStop, SegmentsLeft, missing_front, remains},
+    log::{ScanItem, ScanStop, SegmentsLeft, missing_front, segments_left},
     units::Offset,
 };
 
@@ -138,7 +138,7 @@ pub(super) fn check_start(
 
 /// Fails if a partition has lost the end of its log.
 pub(super) fn check_end(folder: &Path) -> Result<(), String> {
-    match remains(&RealDisk, folder).map_err(|e| e.to_string())? {
+    match segments_left(&RealDisk, folder).map_err(|e| e.to_string())? {
         SegmentsLeft::All => Ok(()),
         SegmentsLeft::Part => Err("the segments end before the last checkpoint".into()),
         SegmentsLeft::Nothing => Err(NO_SEGMENT.into()),

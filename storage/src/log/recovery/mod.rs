@@ -14,7 +14,7 @@
 pub(super) mod checkpoint_file;
 mod checkpointing;
 pub(super) mod open;
-pub(super) mod remains;
+pub(super) mod segments_left;
 mod torn_tail;
 
 use std::{cell::LazyCell, sync::Arc};

@@ -83,12 +83,12 @@ impl Recovery {
     }
 
     /// Returns what this node has.
-    pub fn remains(&self, folder: &DataDir) -> SurvivingPartitions {
+    pub fn surviving_partitions(&self, folder: &DataDir) -> SurvivingPartitions {
         let is_whole = |topic: &str, index| {
-            let left = log::remains(&RealDisk, &folder.partition_dir(topic, index));
+            let left = log::segments_left(&RealDisk, &folder.partition_dir(topic, index));
             left.is_ok_and(|left| left == log::SegmentsLeft::All)
         };
-        remains(&self.metadata.image, self.node, is_whole)
+        surviving_partitions(&self.metadata.image, self.node, is_whole)
     }
 
     /// Fails if a node with data responds at a seed, or at the last address of a member.
@@ -151,23 +151,27 @@ impl Recovery {
     }
 }
 
-fn remains(image: &Image, node: i32, is_whole: impl Fn(&str, i32) -> bool) -> SurvivingPartitions {
-    let mut remains = SurvivingPartitions::default();
+fn surviving_partitions(
+    image: &Image,
+    node: i32,
+    is_whole: impl Fn(&str, i32) -> bool,
+) -> SurvivingPartitions {
+    let mut surviving = SurvivingPartitions::default();
     for topic in image.topics.values() {
         for (index, partition) in (0..).zip(&topic.partitions) {
             let is_damaged = || partition.damaged.contains(&node) || !is_whole(&topic.name, index);
             if partition.isr.contains(&node) && is_damaged() {
-                remains.damaged.push(format!("{}-{index}", topic.name));
+                surviving.damaged.push(format!("{}-{index}", topic.name));
             } else if partition.isr.contains(&node) {
-                remains.in_sync += 1;
+                surviving.in_sync += 1;
             } else if partition.replicas.contains(&node) {
-                remains.behind.push(format!("{}-{index}", topic.name));
+                surviving.behind.push(format!("{}-{index}", topic.name));
             } else {
-                remains.absent.push(format!("{}-{index}", topic.name));
+                surviving.absent.push(format!("{}-{index}", topic.name));
             }
         }
     }
-    remains
+    surviving
 }
 
 /// Returns the metadata in which only `node` has records. The other nodes keep their replicas, and copy them when they join again.
@@ -238,11 +242,14 @@ mod tests {
             damaged: vec!["t-3".into()],
             absent: vec!["t-2".into()],
         };
-        assert_eq!(remains(&image, 1, |_, index| index != 3), expected);
+        assert_eq!(
+            surviving_partitions(&image, 1, |_, index| index != 3),
+            expected
+        );
         Arc::make_mut(image.topics.get_mut("t").unwrap()).partitions[3]
             .damaged
             .extend([1]);
-        assert_eq!(remains(&image, 1, |_, _| true), expected);
+        assert_eq!(surviving_partitions(&image, 1, |_, _| true), expected);
         let image = recovered(image, 1);
         let partitions = &image.topics["t"].partitions;
         let in_sync: Vec<_> = partitions.iter().map(|p| p.isr.clone()).collect();

@@ -9,7 +9,7 @@ use metadata::{Image, PartitionState, Topic};
 use settings::UNCLEAN_ELECTIONS;
 use storage::{
     disk::Disk,
-    log::{SegmentsLeft, remains},
+    log::{SegmentsLeft, segments_left},
     units::PartitionKey,
 };
 use thiserror::Error;
@@ -73,7 +73,7 @@ fn lost_alone(disk: &dyn Disk, dir: PathBuf) -> Option<MissingFolder> {
     // An empty folder could be a disk that is not mounted.
     let is_given_up = || disk.exists(&dir.join("segments")) && !disk.exists(&dir.join("meta"));
     // A log that cannot be read does not open.
-    let remedy = match remains(disk, &dir).ok()? {
+    let remedy = match segments_left(disk, &dir).ok()? {
         SegmentsLeft::Part => "remove its file meta/checkpoint.json",
         SegmentsLeft::Nothing if is_given_up() => return None,
         SegmentsLeft::Nothing => "leave only an empty folder `segments` in it",
@@ -107,7 +107,8 @@ impl Registry {
         // The notes can be lost with the folders. The last replica in sync cannot tell that from a new partition.
         let may_be_lost = was_created || (lacks_notes || was_lost) && partition.isr.len() > 1;
         // A shorter log in the place of a lost one would make the other replicas drop their records. If it cannot be read, it does not open.
-        let lacks_records = || remains(&*o.disk, &dir).is_ok_and(|left| left != SegmentsLeft::All);
+        let lacks_records =
+            || segments_left(&*o.disk, &dir).is_ok_and(|left| left != SegmentsLeft::All);
         if !may_be_lost || !partition.isr.contains(&o.node_id) || !(was_lost || lacks_records()) {
             return None;
         }

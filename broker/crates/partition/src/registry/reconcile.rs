@@ -14,7 +14,7 @@ use replication::{lacking_ids::Lack, repair};
 use scheduler::{StoreOptions, TimerStore};
 use settings::{Config, TopicConfig};
 use storage::{
-    log::{Log, LogOptions, NeededRecords, Role, SegmentsLeft, remains},
+    log::{Log, LogOptions, NeededRecords, Role, SegmentsLeft, segments_left},
     parallel::for_each_parallel,
     units::{LeaderEpoch, Offset, PartitionKey, TopicId},
 };
@@ -342,7 +342,10 @@ impl Registry {
         if o.is_member {
             self.remove_namesake(&dir, *key);
         }
-        if o.is_member && o.disk.exists(&dir) && remains(&*o.disk, &dir)? == SegmentsLeft::Nothing {
+        if o.is_member
+            && o.disk.exists(&dir)
+            && segments_left(&*o.disk, &dir)? == SegmentsLeft::Nothing
+        {
             // A new log would end before the log start that the other files have.
             self.deleted.take(&dir)?;
         }

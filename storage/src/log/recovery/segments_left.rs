@@ -20,7 +20,7 @@ pub enum SegmentsLeft {
 }
 
 /// Compares the segments of a log that is not open with its checkpoint. Changes nothing, so the next start finds the same.
-pub fn remains(disk: &dyn Disk, dir: &Path) -> io::Result<SegmentsLeft> {
+pub fn segments_left(disk: &dyn Disk, dir: &Path) -> io::Result<SegmentsLeft> {
     let segments = match files::list(disk, &dir.join("segments")) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
         segments => segments?,

@@ -1,18 +1,11 @@
 //! Reads the settings of a topic or a group, over Kafka's protocol.
 
 use anyhow::Context;
-use kafka_protocol::messages::{
-    DescribeConfigsRequest, describe_configs_request::DescribeConfigsResource,
-};
 use security::acl::{Operation, Resource};
 use serde::Serialize;
 
 use crate::wire::{self, Cluster, Code};
 
-/// The resource type of a topic.
-pub(super) const TOPIC: i8 = 2;
-/// The resource type of a group.
-pub(super) const GROUP: i8 = 32;
 /// The setting that allows groups to write dead letters to a topic.
 pub(super) const DEAD_LETTER_ENABLE: &str = "errors.deadletterqueue.group.enable";
 
@@ -23,22 +16,18 @@ pub(super) struct SettingRow {
     pub(super) source: &'static str,
 }
 
-/// Returns all settings of a [`TOPIC`] or a [`GROUP`], sorted by name.
+/// Returns all settings of a topic or a group, sorted by name.
 pub(super) async fn read(
     cluster: &mut Cluster,
     resource_type: i8,
     name: &str,
 ) -> anyhow::Result<Vec<SettingRow>> {
-    let resource = DescribeConfigsResource::default()
-        .with_resource_type(resource_type)
-        .with_resource_name(wire::text(name))
-        .with_configuration_keys(None);
-    let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
+    let request = wire::settings_request(resource_type, name, None);
     let answer = cluster.controller().await?.ask(&request).await?;
     let mut settings = Vec::new();
     for result in answer.results {
         let resource = match resource_type {
-            GROUP => Resource::group(name),
+            wire::GROUP => Resource::group(name),
             _ => Resource::topic(name),
         };
         Code(result.error_code)

@@ -235,8 +235,15 @@ impl Partitions {
         let start = partition.of_node.map_or(next, |known| known.min(next));
         partition.move_to(start, None);
         Some(format!(
-            "the log has another record at offset {offset} than the one that was forwarded: was an older copy of the node's data restored? Its records are forwarded from offset {start} on"
+            "the log lacks the record that was forwarded from offset {offset}: was an older copy of the node's data restored? Its records are forwarded from offset {start} on"
         ))
+    }
+
+    /// Returns the offset of the last forwarded record, if it has not been read again yet, and the node knows only an earlier progress.
+    pub(super) fn unconfirmed_last(&self, place: &TopicPartition) -> Option<i64> {
+        let partition = self.all.get(place)?;
+        let next = partition.next.next_offset;
+        (partition.reads_last && partition.of_node? < next).then(|| next - 1)
     }
 
     /// Gives up all comparisons of last records, because a record cannot be read. A damaged one that is forwarded must not stop its partition.

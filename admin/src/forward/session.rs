@@ -163,15 +163,7 @@ impl<'w, 'a> Session<'w, 'a> {
         let origin = self.origin(record);
         let offset = record.offset();
         if !self.partitions.is_next(&origin.place, offset) {
-            let timestamp = record.timestamp().to_millis();
-            if let Some(problem) = self
-                .partitions
-                .compare_last(&origin.place, offset, timestamp)
-            {
-                output::warn(&format!("{}: {problem}", origin.place));
-                self.must_assign = true;
-            }
-            self.report_progress(&origin.place);
+            self.compare_last(&origin.place, offset, record.timestamp().to_millis());
             return Ok(());
         }
         if self
@@ -180,6 +172,17 @@ impl<'w, 'a> Session<'w, 'a> {
         {
             self.refreshed_at = None;
             return self.commit();
+        }
+        // The log lacks the last forwarded record. Unless compaction has removed it, the log was restored.
+        if let Some(last) = self.partitions.unconfirmed_last(&origin.place) {
+            match self.ask(|catalog| catalog.may_be_compacted(&origin.place.topic)) {
+                Some(true) => {}
+                Some(false) => self.compare_last(&origin.place, last, None),
+                None => self.must_assign = true,
+            }
+            if self.must_assign {
+                return Ok(());
+            }
         }
         if !self.worker.refused.contains(&origin.place, offset) {
             return self.route(record, &origin);
@@ -192,6 +195,15 @@ impl<'w, 'a> Session<'w, 'a> {
         }
         self.route(record, &origin)?;
         self.commit()
+    }
+
+    /// Goes back in a partition if its last forwarded record had this offset and another timestamp.
+    fn compare_last(&mut self, place: &TopicPartition, offset: i64, timestamp: Option<i64>) {
+        if let Some(problem) = self.partitions.compare_last(place, offset, timestamp) {
+            output::warn(&format!("{place}: {problem}"));
+            self.must_assign = true;
+        }
+        self.report_progress(place);
     }
 
     /// Sends a record where it belongs.

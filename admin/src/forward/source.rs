@@ -77,6 +77,15 @@ impl Catalog {
         self.ask(&async |cluster| cluster.topics(&topics).await)
     }
 
+    /// Returns whether a topic is compacted, or the worker may not read its settings.
+    pub(super) fn may_be_compacted(&mut self, topic: &str) -> anyhow::Result<bool> {
+        let request = wire::settings_request(wire::TOPIC, topic, Some("cleanup.policy"));
+        let answer =
+            self.ask(&async |cluster| Ok(cluster.controller().await?.ask(&request).await?))?;
+        let mut settings = answer.results.iter().flat_map(|result| &result.configs);
+        Ok(!settings.any(|setting| setting.value.as_deref() == Some("delete")))
+    }
+
     /// Returns the bounds of logs, and where the given leader epochs end in them. Leaves out partitions whose offsets are not known yet.
     pub(super) fn bounds(
         &mut self,

@@ -9,11 +9,13 @@ mod code;
 mod connection;
 mod login;
 mod offsets;
+mod settings;
 
 pub use cluster::{Cluster, CoordinatorKind, TopicInfo, TopicPartition};
 pub use code::{Code, denied};
 pub use connection::Connection;
 pub use offsets::{EARLIEST, EpochEnd, LATEST};
+pub use settings::{BROKER, GROUP, TOPIC, settings_request};
 
 use kafka_protocol::{
     messages::{GroupId, TopicName, TransactionalId},

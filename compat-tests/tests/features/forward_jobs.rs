@@ -104,6 +104,17 @@ async fn the_start_of_a_job_tells_what_is_wrong() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_job_notices_a_restored_log_that_has_grown_again() -> anyhow::Result<()> {
+    restore_and_forward(false).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_job_notices_a_restored_log_that_holds_a_record_at_its_last_offset() -> anyhow::Result<()>
+{
+    restore_and_forward(true).await
+}
+
+/// Restores a copy of the folder, and lets the log grow beyond the job's progress. With `is_shifted`, held records get the offsets of deliveries.
+async fn restore_and_forward(is_shifted: bool) -> anyhow::Result<()> {
     let mut node = Broker::start(&[])?;
     let kafka = KafkaPeer::start(&["num.partitions=1"]).await?;
     client::create_topic(&node.kafka, "orders", &[]).await?;
@@ -126,15 +137,22 @@ async fn a_job_notices_a_restored_log_that_has_grown_again() -> anyhow::Result<(
     ctl::text(&node, &["forward", "resume"])?;
     client::send_soon(&node.kafka, "orders", "b").await?;
     kafka.has_values("orders", &["a", "b"]).await?;
+    client::send_soon(&node.kafka, "orders", "c").await?;
+    kafka.has_values("orders", &["a", "b", "c"]).await?;
 
     node.stop()?;
     fs::remove_dir_all(node.data_dir())?;
     tool::run(Command::new("mv").arg(backup).arg(node.data_dir()))?;
     node.restart()?;
-    client::send_soon(&node.kafka, "orders", "c").await?;
+    client::send_soon(&node.kafka, "orders", "d").await?;
     status(&node, |job| job["behind"].as_i64() > Some(0)).await?;
+    if is_shifted {
+        client::warm_up(&node.kafka, "orders")?;
+    }
+    client::send_soon(&node.kafka, "orders", "e").await?;
+    status(&node, |job| job["behind"].as_i64() >= Some(4)).await?;
     ctl::text(&node, &["forward", "resume"])?;
-    kafka.has_values("orders", &["a", "b", "c"]).await
+    kafka.has_values("orders", &["a", "b", "c", "d", "e"]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -2,10 +2,7 @@
 
 use std::{collections::BTreeMap, net::IpAddr, process::ExitCode};
 
-use kafka_protocol::{
-    error::ResponseError as Kafka,
-    messages::{DescribeConfigsRequest, describe_configs_request::DescribeConfigsResource},
-};
+use kafka_protocol::error::ResponseError as Kafka;
 use output::Format;
 use proto::admin::v1::{self as pb, cluster_service_client::ClusterServiceClient};
 use serde::Serialize;
@@ -146,12 +143,7 @@ async fn advertised(cluster: &Cluster, bootstrap: &Endpoint, steps: &mut Vec<Ste
 
 /// Returns whether the broker at an address says that it does not have this id. It describes only its own settings; a user who may not read them learns nothing.
 async fn is_other_node(address: &Endpoint, node: i32) -> bool {
-    const BROKER: i8 = 4;
-    let resource = DescribeConfigsResource::default()
-        .with_resource_type(BROKER)
-        .with_resource_name(wire::text(&node.to_string()))
-        .with_configuration_keys(Some(vec![wire::text("node.id")]));
-    let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
+    let request = wire::settings_request(wire::BROKER, &node.to_string(), Some("node.id"));
     let answer = async {
         Connection::open(address, wire::CLIENT_ID)
             .await?

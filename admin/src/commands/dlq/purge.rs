@@ -32,7 +32,7 @@ pub(super) async fn run(
     let mut cluster = Cluster::connect(bootstrap).await?;
     // Dead letters that arrive during the confirmation stay.
     let ranges = reader::ranges(&mut cluster, topic).await?;
-    let settings = settings::read(&mut cluster, settings::TOPIC, topic).await?;
+    let settings = settings::read(&mut cluster, wire::TOPIC, topic).await?;
     let enable = settings
         .into_iter()
         .find(|row| row.setting == DEAD_LETTER_ENABLE);

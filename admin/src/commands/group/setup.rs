@@ -151,7 +151,7 @@ pub(super) async fn run(
     args: &SetupArgs,
 ) -> anyhow::Result<ExitCode> {
     let (group, changes) = (&args.group, args.changes()?);
-    let mut rows = settings::read(cluster, settings::GROUP, group).await?;
+    let mut rows = settings::read(cluster, wire::GROUP, group).await?;
     ensure!(
         rows.iter().any(|row| row.setting == OFFSET_RESET),
         "the controller has no share groups; {UPGRADE_ADVICE}"
@@ -179,7 +179,7 @@ pub(super) async fn run(
     if !changes.is_empty() {
         let applied = apply(cluster, format, group, &changes).await;
         applied.with_context(|| format!("cannot set up group {}", escape::line(group)))?;
-        rows = settings::read(cluster, settings::GROUP, group).await?;
+        rows = settings::read(cluster, wire::GROUP, group).await?;
     }
     // The settings need no permission to describe the group, so an error is ignored.
     match described::one(cluster, group).await {
@@ -231,7 +231,7 @@ fn start(rows: &[SettingRow]) -> anyhow::Result<Goal> {
 
 /// Returns whether a group is known to be paused.
 pub(super) async fn is_paused(cluster: &mut Cluster, group: &str) -> bool {
-    let rows = settings::read(cluster, settings::GROUP, group)
+    let rows = settings::read(cluster, wire::GROUP, group)
         .await
         .unwrap_or_default();
     rows.iter().any(|row| {
@@ -257,7 +257,7 @@ pub(super) async fn is_share_group(
     if let Some(found) = found {
         return found.is_share_group();
     }
-    let rows = settings::read(cluster, settings::GROUP, group).await;
+    let rows = settings::read(cluster, wire::GROUP, group).await;
     let is_own = |row: &SettingRow| row.source == "group" && is_of_share_groups(row);
     rows.is_ok_and(|rows| rows.iter().any(is_own))
 }
@@ -306,7 +306,7 @@ async fn alter(
             .with_value(value.as_deref().map(wire::text))
     });
     let resource = AlterConfigsResource::default()
-        .with_resource_type(settings::GROUP)
+        .with_resource_type(wire::GROUP)
         .with_resource_name(wire::text(group))
         .with_configs(configs.collect());
     let request = IncrementalAlterConfigsRequest::default()

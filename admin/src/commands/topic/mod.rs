@@ -24,7 +24,7 @@ use crate::{
     endpoint::Endpoint,
     kafka::{self, TIMEOUT},
     target::Target,
-    wire::Cluster,
+    wire::{self, Cluster},
 };
 
 pub(super) async fn run(
@@ -139,7 +139,7 @@ struct Described {
 async fn describe(bootstrap: &Endpoint, format: Format, name: &str) -> anyhow::Result<ExitCode> {
     let partitions = partitions(bootstrap, name)?;
     let mut cluster = Cluster::connect(bootstrap).await?;
-    let settings = settings::read(&mut cluster, settings::TOPIC, name).await?;
+    let settings = settings::read(&mut cluster, wire::TOPIC, name).await?;
     match format {
         Format::Table | Format::Wide => {
             output::rows(format, &partitions)?;

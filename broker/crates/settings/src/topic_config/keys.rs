@@ -69,7 +69,7 @@ pub(super) const TOPIC_KEYS: [Key; 44] = [
         super::COPIED_HEADERS,
         Kind::OneOf(&["ignore", "obey"]),
         Value("ignore"),
-        "Whether a message id, schedule key, deadline or past delivery time acts again if a consumer has copied it from a stored record. Topics from before release 0.3.0 have the default obey.",
+        "Whether a message id, schedule key, deadline or past delivery time acts again if a consumer has copied it from a stored record. After an upgrade, existing topics can have the default obey.",
     ),
     acts(
         super::LOST_IDS,

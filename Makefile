@@ -89,7 +89,7 @@ test-cluster: build ## KILLS=100: nodes of a cluster are killed, paused and cut 
 	@scripts/packages.sh tests
 	@$(ENV) scripts/clients.sh
 	$(call timed,test-cluster,$(with_release) CHRONOS_CLUSTER_KILLS=$(KILLS) $(long_nextest) --test cluster three_nodes::)
-	$(call timed,faults of a cluster,$(with_release) $(long_pytest) compat-tests/cluster/test_faults.py compat-tests/torture)
+	$(call timed,faults of a cluster,$(with_release) $(long_pytest) compat-tests/cluster/test_faults.py compat-tests/held_records/test_many.py compat-tests/torture)
 	$(test_links)
 	@$(ENV) scripts/released.sh > /dev/null
 	$(test_upgrade)

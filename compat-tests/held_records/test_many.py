@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+import subprocess
 import time
 from collections.abc import Iterable
 
@@ -10,6 +11,7 @@ import pytest
 
 from harness.clients import create_topic, producer, send_all
 from harness.cluster import Cluster
+from harness.environment import chronosctl
 from harness.node import Node
 from harness.waiting import WAIT_S, wait_until
 
@@ -32,6 +34,24 @@ def test_one_of_many_is_found_and_all_but_schedules_are_cancelled(node: Node, na
     assert node.rows("schedule", "cancel", "-t", name, "--all") == [{"matched": 15_000, "cancelled": 15_000, "dry_run": False}]
     node.kill()
     assert [row["value"] for row in node.start().rows("schedule", "list", "-t", name)] == ["tick"]
+
+
+@pytest.mark.long
+def test_an_undo_ends_with_its_client_and_can_be_repeated(node: Node, name: str) -> None:
+    def held() -> int:
+        return node.rows("schedule", "watch", "-t", name, "-n", "1")[0]["pending"]
+
+    create_topic(node.kafka, name)
+    hold(node.kafka, name, range(90_000), "old")
+    node.rows("schedule", "cancel", "-t", name, "--all")
+    undo = ["schedule", "copy", "-t", name, "--cancelled=-1h.."]
+    with subprocess.Popen([chronosctl(), "--admin", node.grpc, *undo]) as client:
+        wait_until("the undo begins", held, WAIT_S)
+        client.kill()
+    wait_until("the undo ends", lambda: len({held() for _ in range(5)}) == 1, WAIT_S)
+    assert held() < 90_000
+    [counts] = node.rows(*undo)
+    assert counts["copied"] > 0 and counts["copied"] + counts["duplicate"] == held() == 90_000
 
 
 @pytest.mark.takes(seconds=20)

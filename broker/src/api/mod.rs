@@ -135,7 +135,7 @@ async fn dispatch(broker: Arc<Broker>, caller: Caller, request: Request) -> Repl
             return later(write_txn_markers::handle(broker, caller, body));
         }
     };
-    if asks_for_nodes(&body)
+    if is_for_any_node(&body)
         && broker
             .member
             .as_ref()
@@ -294,15 +294,15 @@ async fn dispatch(broker: Arc<Broker>, caller: Caller, request: Request) -> Repl
     }
 }
 
-/// Returns whether clients choose the nodes for their next requests by the response.
-fn asks_for_nodes(request: &RequestKind) -> bool {
+/// Returns whether clients send a request to any node, and cannot continue without a current answer.
+fn is_for_any_node(request: &RequestKind) -> bool {
     matches!(
         request,
         RequestKind::Metadata(_)
             | RequestKind::FindCoordinator(_)
             | RequestKind::DescribeCluster(_)
             | RequestKind::DescribeTopicPartitions(_)
-    )
+    ) || matches!(request, RequestKind::InitProducerId(init) if init.transactional_id.is_none())
 }
 
 impl Service for KafkaService {

@@ -142,13 +142,9 @@ impl DedupService for Service {
         let forgotten = tokio::task::spawn_blocking(forget).await;
         let forgotten = forgotten.map_err(|_stopping| held_status(&HeldError::Closed))?;
         let (seen, committed_at) = forgotten.map_err(|error| held_status(&error))?;
-        let committed = partition.committed(partition.in_epoch(committed_at)).await;
-        let not_committed = |error| held_status(&HeldError::Append(error));
-        committed.map_err(not_committed)?;
-        if !seen.iter().any(|seen| matches!(seen, Seen::Taken(_))) {
-            let confirmed = partition.confirmed(partition.request_confirmation()).await;
-            confirmed.map_err(not_committed)?;
-        }
+        let has_changed = seen.iter().any(|seen| matches!(seen, Seen::Taken(_)));
+        let committed = partition.await_change(committed_at, has_changed).await;
+        committed.map_err(|error| held_status(&error))?;
         let uses = ids.iter().zip(seen);
         let uses = uses.map(|(id, seen)| usage(&partition, id, seen)).collect();
         Ok(Response::new(pb::ForgetMessageIdsResponse { uses }))

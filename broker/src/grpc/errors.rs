@@ -88,6 +88,7 @@ pub(super) fn held_status(error: &HeldError) -> Status {
     match error {
         HeldError::Closed
         | HeldError::Busy(_)
+        | HeldError::NotCommitted
         | HeldError::Append(
             AppendError::Closed
             | AppendError::Poisoned

@@ -2,7 +2,6 @@
 
 use std::{
     collections::{BTreeMap, HashSet},
-    convert::Infallible,
     path::Path,
     process::ExitCode,
 };
@@ -13,10 +12,7 @@ use proto::admin::v1 as pb;
 use serde::Serialize;
 use tonic_types::StatusExt;
 
-use super::{
-    Client, Filter, place,
-    progress::{Progress, SHOWN_AFTER},
-};
+use super::{Client, Filter, place, progress::with_held_count};
 use crate::{
     commands::list_file,
     grpc::{self, Channel},
@@ -137,26 +133,28 @@ async fn by_filter(
     all: bool,
 ) -> anyhow::Result<ExitCode> {
     if !(all || dry_run || filter.names_more_than_a_topic()) {
+        let records = if filter.recurring {
+            "recurring schedules"
+        } else {
+            "held records"
+        };
         bail!(
-            "this would cancel all held records of the topic: add --all to do so, or --dry-run to count them"
+            "this would cancel all {records} of the topic: add --all to do so, or --dry-run to count them"
         );
     }
     let is_recurring = filter.recurring;
-    let watch = pb::WatchScheduleRequest {
-        topic: filter.topic.clone(),
-        partitions: filter.partition.clone(),
-        ..Default::default()
-    };
-    let progress = show_progress(client.clone(), watch);
+    let watched = (client.clone(), filter.topic.clone());
     let request = pb::BatchCancelScheduledMessagesRequest {
         request_id: new_request(format, &filter, dry_run),
         filter: Some(filter.into_message()),
         dry_run,
     };
-    let answer = tokio::select! {
-        answer = client.batch_cancel_scheduled_messages(request) => answer,
-        never = progress => match never {},
-    };
+    let answer = with_held_count(watched, client.batch_cancel_scheduled_messages(request)).await;
+    if !dry_run && answer.as_ref().is_err_and(grpc::is_lost) {
+        output::warn(
+            "some records may have been cancelled; repeat the command to cancel the others",
+        );
+    }
     let answer = answer.map_err(grpc::to_error)?.into_inner();
     let row = Counted {
         matched: answer.matched,
@@ -177,23 +175,6 @@ async fn by_filter(
         ));
     }
     Ok(ExitCode::SUCCESS)
-}
-
-/// Shows the number of held records. The cancel does not depend on it, so errors are ignored.
-async fn show_progress(mut client: Client, request: pb::WatchScheduleRequest) -> Infallible {
-    let mut progress = Progress::begin();
-    loop {
-        // A short cancel opens no stream, and a stream that has failed is not opened again at once.
-        tokio::time::sleep(SHOWN_AFTER).await;
-        if let Ok(mut counts) = client.watch_schedule(request.clone()).await {
-            while let Ok(Some(count)) = counts.get_mut().message().await {
-                progress.show(&format!(
-                    "{} records are still held; Ctrl-C stops",
-                    count.pending
-                ));
-            }
-        }
-    }
 }
 
 /// Returns the id for a request. It is printed before the request, which the user may interrupt.

@@ -17,10 +17,11 @@ use tokio::time::{Instant, sleep};
 use tonic::Code;
 
 use super::{
-    client::Client,
+    client::{BULK_TIMEOUT, Client},
     filter::Filter,
     other_node::OtherNode,
     place::{self, schedule_id},
+    progress::with_held_count,
 };
 use crate::{
     endpoint::Endpoint,
@@ -136,8 +137,7 @@ pub(super) async fn run(
     format: Format,
     args: CopyArgs,
 ) -> anyhow::Result<ExitCode> {
-    // A call reads the log of a partition, however long that is.
-    let channel = grpc::connect(admin, None).await?;
+    let channel = grpc::connect(admin, Some(BULK_TIMEOUT)).await?;
     let mut filter = args.filter.into_message();
     filter.partitions.sort_unstable();
     filter.partitions.dedup();
@@ -186,12 +186,16 @@ pub(super) async fn run(
         ),
         None => None,
     };
-    let done = match &source {
-        Some(source) if cancelled == pb::CancelledRecords::default() => {
-            copies.copy_held(source, &topic).await
+    let watched = (copies.client.clone(), topic.name.clone());
+    let copy = Box::pin(async {
+        match &source {
+            Some(source) if cancelled == pb::CancelledRecords::default() => {
+                copies.copy_held(source, &topic).await
+            }
+            source => copies.undo(&cancelled, &topic, source.as_ref()).await,
         }
-        source => copies.undo(&cancelled, &topic, source.as_ref()).await,
-    };
+    });
+    let done = with_held_count(watched, copy).await;
     copies.report(format, done)
 }
 

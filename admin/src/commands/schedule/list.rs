@@ -8,6 +8,7 @@ use serde::Serialize;
 
 use super::{
     Client, Filter,
+    progress::Progress,
     search::{Listed, search},
     shown::{base64, decoded, relative, short},
 };
@@ -55,7 +56,7 @@ async fn list(
     limit: usize,
 ) -> anyhow::Result<Listed> {
     let mut may_search = filter.key.is_some() || filter.header.is_some();
-    let mut rows = Vec::new();
+    let (mut progress, mut rows) = (Progress::begin(), Vec::new());
     let mut page_token = String::new();
     while rows.len() < limit {
         let request = pb::ListScheduledMessagesRequest {
@@ -92,6 +93,7 @@ async fn list(
             }
         }
         rows.extend(page.messages);
+        progress.show(&format!("{} records are read", rows.len()));
         page_token = page.next_page_token;
         if page_token.is_empty() {
             break;

@@ -23,14 +23,17 @@ use std::{process::ExitCode, time::Duration};
 use output::Format;
 
 pub(super) use self::repeat::Repeat;
-use self::{args::KeyChoice, by_key::Change, cancel::Records, client::Client};
+use self::{
+    args::KeyChoice,
+    by_key::Change,
+    cancel::Records,
+    client::{BULK_TIMEOUT, Client},
+};
 pub use self::{args::ScheduleCommand, filter::Filter, place::RecordChoice};
 use crate::{endpoint::Endpoint, grpc};
 
 /// The longest time for a call.
 const TIMEOUT: Duration = Duration::from_mins(2);
-/// The time of a call that goes through all held records has no limit in practice. Pings notice if its node is lost.
-const BULK_TIMEOUT: Duration = Duration::from_hours(7 * 24);
 
 pub(super) async fn run(
     admin: &Endpoint,

@@ -5,10 +5,13 @@ use std::{
     time::Duration,
 };
 
+use proto::admin::v1 as pb;
 use tokio::time::Instant;
 
+use super::client::Client;
+
 /// The time until the line appears, so that short commands show none.
-pub(super) const SHOWN_AFTER: Duration = Duration::from_secs(1);
+const SHOWN_AFTER: Duration = Duration::from_secs(1);
 
 /// A line on standard error, which is erased when this value is dropped.
 pub(super) struct Progress {
@@ -38,5 +41,36 @@ impl Drop for Progress {
         if self.is_shown {
             let _ = write!(stderr(), "\r\x1b[K");
         }
+    }
+}
+
+/// Waits for `work`, and meanwhile shows the number of held records of a topic. The work does not depend on that, so errors are ignored.
+pub(super) async fn with_held_count<T>(
+    (mut client, topic): (Client, String),
+    work: impl Future<Output = T>,
+) -> T {
+    let request = pb::WatchScheduleRequest {
+        topic,
+        ..Default::default()
+    };
+    let mut progress = Progress::begin();
+    let show = async {
+        loop {
+            // Short work opens no stream, and a stream that has failed is not opened again at once.
+            tokio::time::sleep(SHOWN_AFTER).await;
+            progress.show("waiting for the node");
+            if let Ok(mut counts) = client.watch_schedule(request.clone()).await {
+                while let Ok(Some(count)) = counts.get_mut().message().await {
+                    progress.show(&format!(
+                        "{} records are held; Ctrl-C stops, and undoes nothing",
+                        count.pending
+                    ));
+                }
+            }
+        }
+    };
+    tokio::select! {
+        result = work => result,
+        never = show => never,
     }
 }

@@ -1,7 +1,7 @@
 //! Cancels and reschedules held records. Each change is a CANCEL frame in the log, so changes and fires have one order. The client gets the
 //! result when that frame is committed.
 
-use std::{collections::BTreeSet, ops::Range, sync::Arc};
+use std::{collections::BTreeSet, ops::Range, sync::Arc, time::Duration};
 
 use scheduler::{TimerEntry, TimerKey};
 use storage::{
@@ -24,6 +24,8 @@ use crate::{
 const MOVED_MAX: usize = 1_000_000;
 /// The most records that are changed under one lock of the held records, since producers wait for it.
 const RECORDS_PER_LOCK: usize = 1_000;
+/// How long a client waits for the commit of a change. A leader that is cut off does not learn that it was replaced.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Partition {
     /// Cancels held records. Returns an outcome for each, in the given order. A request that is repeated with its id gets the result of the first
@@ -135,15 +137,21 @@ impl Partition {
     }
 
     /// Waits for the commit of a change. Without a change, confirms that this node still leads.
-    async fn await_change(&self, end: Offset, has_changed: bool) -> Result<(), HeldError> {
-        self.committed(self.in_epoch(end))
-            .await
-            .map_err(HeldError::Append)?;
-        if !has_changed {
-            let confirmed = self.confirmed(self.request_confirmation()).await;
-            confirmed.map_err(HeldError::Append)?;
-        }
-        Ok(())
+    pub async fn await_change(&self, end: Offset, has_changed: bool) -> Result<(), HeldError> {
+        let confirmation = if has_changed {
+            None
+        } else {
+            self.request_confirmation()
+        };
+        let wait = async {
+            self.committed(self.in_epoch(end)).await?;
+            self.confirmed(confirmation).await
+        };
+        let limit = COMMIT_TIMEOUT.max(self.log.replica_timeout());
+        let result = tokio::time::timeout(limit, wait).await;
+        result
+            .map_err(|_late| HeldError::NotCommitted)?
+            .map_err(HeldError::Append)
     }
 
     async fn blocking<T: Send + 'static>(

@@ -42,11 +42,8 @@ impl Partition {
     /// Waits until the end of the log is committed, and the replicas have confirmed that this node leads. A change that found nothing to do
     /// depends on both.
     pub async fn confirm_changes(&self) -> Result<(), HeldError> {
-        let end = self.in_epoch(OffsetAndEpoch::end_of(&self.log).offset);
-        let confirmation = self.request_confirmation();
-        self.committed(end).await.map_err(HeldError::Append)?;
-        let confirmed = self.confirmed(confirmation).await;
-        confirmed.map_err(HeldError::Append)
+        self.await_change(OffsetAndEpoch::end_of(&self.log).offset, false)
+            .await
     }
 
     /// Lets the schedules of a batch take over from the records that they replace. Returns the number of waiting occurrences that they drop.

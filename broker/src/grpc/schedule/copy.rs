@@ -13,6 +13,7 @@ use partition::{
 use proto::admin::v1::{self as pb, copy_scheduled_messages_request::Source};
 use storage::units::{DueTime, ScheduleId, TimestampMs, TopicId};
 use tokio::sync::OwnedSemaphorePermit;
+use tokio_util::sync::CancellationToken;
 use tonic::{Code, Status};
 use tracing::info;
 
@@ -88,6 +89,9 @@ pub(super) async fn respond(
         .collect();
     let held_elsewhere = held_elsewhere(&broker, &partition, originals.recurring_keys()).await?;
     let of = Arc::clone(&partition);
+    // The copy ends if the client leaves.
+    let ended = CancellationToken::new();
+    let _ends = ended.clone().drop_guard();
     let counts = blocking(move || {
         let target = CopyTarget {
             registry: &broker.registry,
@@ -99,7 +103,10 @@ pub(super) async fn respond(
             now,
         };
         let _turn = turn;
-        target.hold(originals, || broker.fire.watch(&of))
+        target.hold(originals, || {
+            broker.fire.watch(&of);
+            !ended.is_cancelled()
+        })
     })
     .await?;
     if !is_dry_run {

@@ -128,8 +128,12 @@ pub struct CopyTarget<'a> {
 }
 
 impl CopyTarget<'_> {
-    /// Holds the copies. `on_unit` tells the fire loop, and the caller waits for [`Partition::confirm_changes`]. Blocks on the disk.
-    pub fn hold(&self, originals: Originals, on_unit: impl Fn()) -> Result<CopyCounts, HeldError> {
+    /// Holds the copies. `on_unit` notifies the fire loop, and returns whether to continue. The caller waits for [`Partition::confirm_changes`]. Blocks on the disk.
+    pub fn hold(
+        &self,
+        originals: Originals,
+        on_unit: impl Fn() -> bool,
+    ) -> Result<CopyCounts, HeldError> {
         let Originals {
             topic,
             records,
@@ -154,7 +158,9 @@ impl CopyTarget<'_> {
                         break counts;
                     }
                 };
-                on_unit();
+                if !on_unit() {
+                    break;
+                }
                 (unit, bytes) = (Vec::new(), 0);
             }
         }

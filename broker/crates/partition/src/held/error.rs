@@ -65,6 +65,11 @@ pub enum HeldError {
     /// The CANCEL frame could not be appended.
     #[error("appending: {0}")]
     Append(AppendError),
+    /// The replicas or the disk have not confirmed a change in time.
+    #[error(
+        "the change is not committed, and may still take effect: too few replicas answer, or a disk hangs; run chronosctl cluster health"
+    )]
+    NotCommitted,
     /// Another request had the same id.
     #[error("the request id was used for another request")]
     RequestIdReused,

@@ -19,7 +19,7 @@ pub fn settings_request(
 ) -> DescribeConfigsRequest {
     let resource = DescribeConfigsResource::default()
         .with_resource_type(resource_type)
-        .with_resource_name(name.to_owned().into())
-        .with_configuration_keys(setting.map(|setting| vec![setting.to_owned().into()]));
+        .with_resource_name(super::text(name))
+        .with_configuration_keys(setting.map(|setting| vec![super::text(setting)]));
     DescribeConfigsRequest::default().with_resources(vec![resource])
 }

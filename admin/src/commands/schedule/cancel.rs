@@ -143,10 +143,12 @@ async fn by_filter(
         );
     }
     let is_recurring = filter.recurring;
-    let watched = (client.clone(), filter.topic.clone());
+    let request_id = new_request(format, &filter, dry_run);
+    let filter = filter.into_message();
+    let watched = (client.clone(), filter.clone());
     let request = pb::BatchCancelScheduledMessagesRequest {
-        request_id: new_request(format, &filter, dry_run),
-        filter: Some(filter.into_message()),
+        request_id,
+        filter: Some(filter),
         dry_run,
     };
     let answer = with_held_count(watched, client.batch_cancel_scheduled_messages(request)).await;

@@ -17,14 +17,13 @@ use tokio::time::{Instant, sleep};
 use tonic::Code;
 
 use super::{
-    client::{BULK_TIMEOUT, Client},
+    client::Client,
     filter::Filter,
     other_node::OtherNode,
     place::{self, schedule_id},
     progress::with_held_count,
 };
 use crate::{
-    endpoint::Endpoint,
     grpc,
     time::{When, millis, now_ms, timestamp},
 };
@@ -133,11 +132,10 @@ struct Copies {
 }
 
 pub(super) async fn run(
-    admin: &Endpoint,
+    channel: grpc::Channel,
     format: Format,
     args: CopyArgs,
 ) -> anyhow::Result<ExitCode> {
-    let channel = grpc::connect(admin, Some(BULK_TIMEOUT)).await?;
     let mut filter = args.filter.into_message();
     filter.partitions.sort_unstable();
     filter.partitions.dedup();
@@ -186,7 +184,7 @@ pub(super) async fn run(
         ),
         None => None,
     };
-    let watched = (copies.client.clone(), topic.name.clone());
+    let watched = (copies.client.clone(), copies.filter.clone());
     let copy = Box::pin(async {
         match &source {
             Some(source) if cancelled == pb::CancelledRecords::default() => {

@@ -23,17 +23,14 @@ use std::{process::ExitCode, time::Duration};
 use output::Format;
 
 pub(super) use self::repeat::Repeat;
-use self::{
-    args::KeyChoice,
-    by_key::Change,
-    cancel::Records,
-    client::{BULK_TIMEOUT, Client},
-};
+use self::{args::KeyChoice, by_key::Change, cancel::Records, client::Client};
 pub use self::{args::ScheduleCommand, filter::Filter, place::RecordChoice};
 use crate::{endpoint::Endpoint, grpc};
 
 /// The longest time for a call.
 const TIMEOUT: Duration = Duration::from_mins(2);
+/// The time of a call that goes through all held records has no limit in practice. Pings notice if its node is lost.
+const BULK_TIMEOUT: Duration = Duration::from_hours(7 * 24);
 
 pub(super) async fn run(
     admin: &Endpoint,
@@ -42,7 +39,7 @@ pub(super) async fn run(
 ) -> anyhow::Result<ExitCode> {
     let timeout = match &command {
         ScheduleCommand::Watch { .. } => None,
-        ScheduleCommand::Stats { .. } => Some(BULK_TIMEOUT),
+        ScheduleCommand::Stats { .. } | ScheduleCommand::Copy(_) => Some(BULK_TIMEOUT),
         ScheduleCommand::Cancel {
             ids,
             ids_from: None,
@@ -105,7 +102,7 @@ pub(super) async fn run(
             };
             cancel::run(client, &channel, format, (filter, records), dry_run).await
         }
-        ScheduleCommand::Copy(args) => Box::pin(copy::run(admin, format, args)).await,
+        ScheduleCommand::Copy(args) => Box::pin(copy::run(channel, format, args)).await,
         ScheduleCommand::Reschedule {
             place,
             to,

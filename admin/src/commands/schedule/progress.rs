@@ -44,13 +44,14 @@ impl Drop for Progress {
     }
 }
 
-/// Waits for `work`, and meanwhile shows the number of held records of a topic. The work does not depend on that, so errors are ignored.
+/// Waits for `work`, and meanwhile shows the number of held records in the partitions of a filter. The work does not depend on that, so errors are ignored.
 pub(super) async fn with_held_count<T>(
-    (mut client, topic): (Client, String),
+    (mut client, filter): (Client, pb::ScheduleFilter),
     work: impl Future<Output = T>,
 ) -> T {
     let request = pb::WatchScheduleRequest {
-        topic,
+        topic: filter.topic,
+        partitions: filter.partitions,
         ..Default::default()
     };
     let mut progress = Progress::begin();

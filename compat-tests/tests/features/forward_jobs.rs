@@ -10,6 +10,10 @@ use compat_tests::{
     kafka_peer::KafkaPeer,
     tool::{self, eventually},
 };
+use rdkafka::{
+    message::{Header, OwnedHeaders},
+    producer::FutureRecord,
+};
 use serde_json::Value;
 
 /// Waits until the status of the only job meets a condition.
@@ -122,7 +126,7 @@ async fn restore_and_forward(is_shifted: bool) -> anyhow::Result<()> {
         &node,
         &["forward", "start", "orders", "--to", &kafka.address()],
     )?;
-    client::send_soon(&node.kafka, "orders", "a").await?;
+    hold_briefly(&node, "a").await?;
     status(&node, |job| job["records"] == 1).await?;
     ctl::text(&node, &["forward", "pause"])?;
     node.stop()?;
@@ -135,24 +139,46 @@ async fn restore_and_forward(is_shifted: bool) -> anyhow::Result<()> {
     )?;
     node.restart()?;
     ctl::text(&node, &["forward", "resume"])?;
-    client::send_soon(&node.kafka, "orders", "b").await?;
+    hold_briefly(&node, "b").await?;
     kafka.has_values("orders", &["a", "b"]).await?;
-    client::send_soon(&node.kafka, "orders", "c").await?;
+    hold_briefly(&node, "c").await?;
     kafka.has_values("orders", &["a", "b", "c"]).await?;
 
     node.stop()?;
     fs::remove_dir_all(node.data_dir())?;
     tool::run(Command::new("mv").arg(backup).arg(node.data_dir()))?;
     node.restart()?;
-    client::send_soon(&node.kafka, "orders", "d").await?;
+    hold_briefly(&node, "d").await?;
     status(&node, |job| job["behind"].as_i64() > Some(0)).await?;
     if is_shifted {
         client::warm_up(&node.kafka, "orders")?;
     }
-    client::send_soon(&node.kafka, "orders", "e").await?;
-    status(&node, |job| job["behind"].as_i64() >= Some(4)).await?;
+    hold_briefly(&node, "e").await?;
+    status(&node, |job| {
+        job.pointer("/partitions/0/end_offset")
+            .and_then(Value::as_i64)
+            == Some(6 + i64::from(is_shifted))
+    })
+    .await?;
     ctl::text(&node, &["forward", "resume"])?;
     kafka.has_values("orders", &["a", "b", "c", "d", "e"]).await
+}
+
+/// Produces a record that takes two offsets. With an absolute time, it could be due on arrival, and take one.
+async fn hold_briefly(node: &Broker, value: &str) -> anyhow::Result<()> {
+    let delay = Header {
+        key: "chronos-deliver-after",
+        value: Some("300ms"),
+    };
+    let record = FutureRecord::<(), _>::to("orders")
+        .payload(value)
+        .headers(OwnedHeaders::new().insert(delay));
+    let producer = client::producer(&node.kafka, Duration::from_secs(10))?;
+    producer
+        .send(record, Duration::ZERO)
+        .await
+        .map_err(|(error, _)| error)?;
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -23,8 +23,9 @@ from harness.needs import need_programs, need_volumes
 from harness.node import DidNotStart, Node
 from harness.waiting import wait_until
 from share_groups import stored_queue
+from share_groups.worker import ACCEPT, Worker
 
-from .cells import DAMAGES, EPOCH, OF_METADATA, OF_NODE, OF_PARTITION, Cell, batches, is_readable, named, overwrite, segments, without_row
+from .cells import DAMAGES, EPOCH, OF_METADATA, OF_NODE, OF_PARTITION, Cell, batches, flip, is_readable, named, overwrite, segments, without_row
 from .content import COMPACTED, SETTINGS, WAIT_S, Content
 from .removed_ids import QUICK_RETENTION, RemovedIds
 
@@ -44,6 +45,8 @@ READS = "pread64,preadv,preadv2,sendfile"
 WRITTEN_AT_TIMES = ("timers", "append-times", "epochs", "first-of-epoch")
 # The journal is used when several logs are written at once.
 TOPICS_OF_NODE_CELLS = 8
+RESTARTS = "the node restarts to build a damaged index again"
+REBUILDS_KEYS = "the index of schedule keys is built again"
 
 Run = Callable[[str, int, list[Cell], list[Cell]], None]
 
@@ -93,6 +96,16 @@ def fail_writes(victim: Node, content: Content, calls: str) -> None:
     with injecting(victim, calls, "error=EIO", [*files, *victim.data.glob("1/journal/*")]):
         while not victim.log_since(0, "the log is poisoned"):
             content.append(producer(content.cluster.bootstrap), f"unsynced-{len(content.visible)}")
+
+
+def read_keys(victim: Node, topics: list[str]) -> None:
+    """Lets the victim read its index of schedule keys, and waits for its restart if that meets damage."""
+
+    def can_list() -> bool:
+        return not any(victim.ctl("schedule", "list", "-t", topic, "--recurring").returncode for topic in topics)
+
+    if not can_list():
+        wait_until("the index is built again", lambda: victim.log_since(0, REBUILDS_KEYS) and can_list(), WAIT_S, 0.1)
 
 
 def start_all(cluster: Cluster, late: Node) -> None:
@@ -187,6 +200,9 @@ def run_cells(scratch: Path, record: Callable[[str, float], None], moment: str, 
         began = time.monotonic()
         offer_leadership(cluster, victim)
         content.write_after_damage()
+        if moment == "running" and any(cell.name.startswith("keys-table") for cell in of_node):
+            # Otherwise a background task meets the damage, and the victim restarts during one of the commands below.
+            read_keys(victim, topics)
         if moment == "unseen":
             assert not content.wrong(cluster.node(2))
             assert victim.stop(WAIT_S) == 0
@@ -241,7 +257,7 @@ def test_errors_of_the_disk_cost_nothing(run: Run, moment: str) -> None:
 @pytest.mark.long
 @pytest.mark.parametrize("index", ["keys", "message-ids"])
 def test_a_damaged_block_of_a_large_index_costs_nothing(scratch: Path, index: str) -> None:
-    """A start does not read this block, and the cache is smaller than the index. Only lookups meet it."""
+    """A start does not read this block, and no cache has it. Only lookups meet it."""
     with new_cluster(scratch, "unseen") as cluster:
         victim, names, errors = cluster.node(1), [secrets.token_hex(64) for _ in range(30_000)], []
         create_topic(cluster.bootstrap, "large")
@@ -255,16 +271,46 @@ def test_a_damaged_block_of_a_large_index_costs_nothing(scratch: Path, index: st
 
         send(lambda name: {"chronos-message-id": name})
         send(lambda name: {"chronos-deliver-after": "24h", "chronos-schedule-key": name})
+        # Without a checkpoint, the node writes all keys again after its start, and lookups do not reach the damaged block.
+        wait_until("the timers have a checkpoint", (victim.partition_dir("large") / "timers/manifest").exists, WAIT_S)
         assert victim.stop(WAIT_S) == 0
         victim.start()
         cluster.in_sync()
         DAMAGES["bit"](max(victim.data.glob(f"1/index/{index}/*.sst"), key=lambda table: table.stat().st_size))
         send(lambda name: {"chronos-message-id": name})
         send(lambda name: {"chronos-cancel": "key", "chronos-schedule-key": name})
-        assert victim.log_since(0, "the node restarts to build a damaged index again")
+        assert victim.log_since(0, RESTARTS)
         cluster.in_sync()
         assert len(read_all(cluster.bootstrap, "large", seconds=WAIT_S)) == len(names)
         assert not cluster.node(2).rows("schedule", "list", "-t", "large")
+
+
+def test_a_restart_for_a_damaged_index_waits_for_running_jobs(scratch: Path) -> None:
+    with new_cluster(scratch, "unseen") as cluster:
+        victim = cluster.node(1)
+        create_topic(cluster.bootstrap, "jobs")
+        offer_leadership(cluster, victim)
+        sender = producer(cluster.bootstrap)
+        sender.produce("jobs", "running")
+        sender.produce("jobs", "held", headers={"chronos-deliver-after": "24h", "chronos-schedule-key": "key"})
+        assert sender.flush(WAIT_S) == 0
+        # A start writes the keys to a table file.
+        assert victim.stop(WAIT_S) == 0
+        victim.start()
+        cluster.in_sync()
+        offer_leadership(cluster, victim)
+        worker = Worker(cluster, "jobs").configure(auto_offset_reset="earliest").join()
+        assert worker.take() == {0: 1}
+        for table in victim.data.glob("1/index/keys/*.sst"):
+            flip(table, 0)
+        assert victim.ctl("schedule", "list", "-t", "jobs", "--recurring").returncode
+        wait_until("the node begins to stop", lambda: victim.log_since(0, RESTARTS), WAIT_S)
+        # The job takes longer than a handover waits.
+        time.sleep(1)
+        worker.acknowledge({0: ACCEPT})
+        wait_until("the index is built", lambda: victim.log_since(0, REBUILDS_KEYS), WAIT_S)
+        cluster.in_sync()
+        assert [row["lag"] for row in cluster.node(2).rows("group", "describe", "jobs")] == [0]
 
 
 @pytest.mark.long

@@ -144,7 +144,7 @@ fn run_node(config: &LiveConfig, for_tests: Option<&Arc<ForTests>>) -> anyhow::R
 /// Stops a node whose index is damaged. It stays down if a signal has arrived meanwhile.
 async fn stop_for_restart(node: Node, [terminate, interrupt]: [&mut Signal; 2]) -> Next {
     tracing::warn!("the node restarts to build a damaged index again");
-    node.stop(Duration::ZERO).await;
+    node.stop(WORKERS_TIMEOUT).await;
     tokio::select! {
         biased;
         () = first(terminate, interrupt) => Next::Exit,

@@ -367,7 +367,7 @@ impl KeyIndex {
         if self.last_id(partition)?.is_none() {
             return Ok(false);
         }
-        let compared = self.made()?.get(&zones_entry(partition))?;
+        let compared = self.checked(self.made()?.get(&zones_entry(partition)))?;
         Ok(compared.as_deref() != Some(version.as_bytes()))
     }
 

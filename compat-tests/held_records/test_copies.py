@@ -179,8 +179,7 @@ def test_held_records_of_another_node_keep_their_times_and_states(node: Node, sc
 @pytest.mark.parametrize(("count", "size"), [(90, 900_000), pytest.param(1_000_000, 10, marks=pytest.mark.long)])
 def test_more_records_than_a_page_are_undone_twice_and_held_once(node: Node, name: str, count: int, size: int) -> None:
     create_topic(node.kafka, name)
-    # The times are scattered only among neighbors: the cancel of a million records in random order exceeds its timeout.
-    send(node, name, {str(number).ljust(size): {AFTER: str(86_400_000 + number // 100 * 100 + number * 7919 % 100), KEY: str(number)} for number in range(count)})
+    send(node, name, {str(number).ljust(size): {AFTER: str(86_400_000 + number * 7919 % count), KEY: str(number)} for number in range(count)})
     run(node, "cancel", name, "--all")
     for result in "copied", "duplicate":
         began = time.monotonic()

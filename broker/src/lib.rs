@@ -41,9 +41,6 @@
 //! | `node::checkpoints` | 1 | checkpoints of logs | a timer | shutdown |
 //! | `node::sync_busy_logs` | 1 | syncing logs for which no client waits | a timer | shutdown |
 
-// The compiler needs this depth for the layout of futures that call the controller.
-#![recursion_limit = "256"]
-
 pub mod api;
 pub mod auth;
 mod broker;

@@ -2,6 +2,7 @@
 
 pub mod codec;
 pub mod time;
+mod unary;
 
 /// Managing a node.
 pub mod admin {

@@ -4,7 +4,7 @@
 //! 1. Add a row to the table in `kafka-compat/src/api_table.rs`, and generate the table of its fields with `compat-tests/oracle/request_table.py`.
 //! 2. Write the handler in a new file of this folder, with [`ErrorCodes`] for its response. It asks the [`Caller`] for each
 //!    permission that Kafka asks for.
-//! 3. Call the handler in [`dispatch`], and add its `mod` line.
+//! 3. Call the handler in [`dispatch_other`], and add its `mod` line.
 //!
 //! Metrics, ApiVersions and the checks of requests follow from the row. Tests fail until the API is in `compat-tests/COMPAT.md` and in
 //! `compat-tests/tests/kafka/every_version`, and has a seed for the fuzzer (`fuzz/record_seeds.py schema`).
@@ -105,6 +105,7 @@ use reply::{ErrorCodes, later, now};
 
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
+use futures::FutureExt;
 use kafka_compat::{
     limits::Limits,
     protocol::messages::{ApiKey, RequestKind},
@@ -120,7 +121,6 @@ use crate::{Broker, auth::Caller};
 pub struct KafkaService(pub Arc<Broker>);
 
 /// Calls the handler of a request.
-#[expect(clippy::too_many_lines, reason = "an arm for each API")]
 async fn dispatch(broker: Arc<Broker>, caller: Caller, request: Request) -> Reply {
     let version = request.version;
     let body = match request.body {
@@ -147,6 +147,19 @@ async fn dispatch(broker: Arc<Broker>, caller: Caller, request: Request) -> Repl
     match body {
         RequestKind::Produce(body) => produce::handle(&broker, &caller, version, body).await,
         RequestKind::Fetch(body) => later(fetch::handle(broker, caller, version, body)),
+        body => dispatch_other(broker, caller, version, body).boxed().await,
+    }
+}
+
+/// Calls the handler of a request that has no records. Its future has a box of its own, so that the future of each Produce stays small.
+#[expect(clippy::too_many_lines, reason = "an arm for each API")]
+async fn dispatch_other(
+    broker: Arc<Broker>,
+    caller: Caller,
+    version: i16,
+    body: RequestKind,
+) -> Reply {
+    match body {
         RequestKind::ListOffsets(body) => {
             now(list_offsets::handle(&broker, &caller, version, &body))
         }

@@ -44,7 +44,6 @@ fn problem_to_proto(problem: health::Problem) -> pb::HealthProblem {
     }
 }
 
-#[tonic::async_trait]
 impl ClusterService for Service {
     async fn get_cluster(
         &self,

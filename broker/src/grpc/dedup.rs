@@ -81,7 +81,6 @@ fn usage(partition: &Partition, id: &Bytes, seen: Seen) -> pb::MessageIdUse {
     }
 }
 
-#[tonic::async_trait]
 impl DedupService for Service {
     async fn check_message_ids(
         &self,

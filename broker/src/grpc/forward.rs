@@ -40,7 +40,6 @@ impl Service {
     }
 }
 
-#[tonic::async_trait]
 impl pb::forward_service_server::ForwardService for Service {
     async fn create_forward_job(
         &self,
@@ -168,7 +167,6 @@ impl pb::forward_service_server::ForwardService for Service {
     }
 }
 
-#[tonic::async_trait]
 impl pb::pull_service_server::PullService for Service {
     async fn get_pull_state(
         &self,

@@ -468,7 +468,6 @@ fn consumer_group(group: new::DescribedGroup) -> pb::Group {
     }
 }
 
-#[tonic::async_trait]
 impl GroupService for Service {
     async fn list_groups(
         &self,

@@ -92,7 +92,6 @@ fn clock_status(error: &ClockError) -> Status {
     }
 }
 
-#[tonic::async_trait]
 impl MaintenanceService for Service {
     async fn get_backup(
         &self,

@@ -298,7 +298,6 @@ fn factor(topic: &Topic) -> i32 {
     first.map_or(0, |p| i32::try_from(p.replicas.len()).unwrap_or(i32::MAX))
 }
 
-#[tonic::async_trait]
 impl TopicService for Service {
     async fn create_topic(
         &self,

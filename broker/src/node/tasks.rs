@@ -2,6 +2,7 @@
 
 use std::io;
 
+use futures::FutureExt;
 use storage::tasks::watched;
 use tokio::{sync::oneshot, task::JoinSet};
 
@@ -21,7 +22,8 @@ impl Tasks {
         name: &'static str,
         task: impl Future<Output = ()> + Send + 'static,
     ) {
-        self.running.spawn(watched(name, task));
+        // With the box, all tasks share one copy of tokio's generic code.
+        self.running.spawn(watched(name, task.boxed()));
     }
 
     /// Runs a task on a thread of its own, which is called `thread`.
@@ -39,7 +41,7 @@ impl Tasks {
         std::thread::Builder::new()
             .name(thread.into())
             .spawn(move || {
-                runtime.block_on(watched(name, task));
+                runtime.block_on(watched(name, task.boxed()));
                 drop(sender);
             })?;
         self.running.spawn(async move {

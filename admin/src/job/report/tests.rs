@@ -29,7 +29,6 @@ struct Known {
 /// Implements the methods that a worker does not call.
 macro_rules! not_called {
     ($($method:ident $request:ident $response:ident)*) => {
-        #[tonic::async_trait]
         impl ForwardService for Node {
             $(async fn $method(
                 &self,

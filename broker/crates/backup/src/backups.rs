@@ -3,6 +3,7 @@
 use std::{mem, sync::Arc, time::Duration};
 
 use coordinators::transaction::Transactions;
+use futures::future::BoxFuture;
 use metadata::{
     Metadata,
     peers::{Payload, json},
@@ -109,41 +110,48 @@ impl Backups {
     }
 
     /// Waits for a complete point whose round begins after this call.
-    pub async fn create_point(&self, is_full: bool) -> Result<(), String> {
-        let (done, result) = oneshot::channel();
-        {
-            let mut requests = self.requests.lock();
-            requests.retain(|request| !request.done.is_closed());
-            requests.push(Request { is_full, done });
-        }
-        self.requested.notify_one();
-        result
-            .await
-            .unwrap_or_else(|_| Err("the controller has changed; try again".into()))
+    pub fn create_point(&self, is_full: bool) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async move {
+            let (done, result) = oneshot::channel();
+            {
+                let mut requests = self.requests.lock();
+                requests.retain(|request| !request.done.is_closed());
+                requests.push(Request { is_full, done });
+            }
+            self.requested.notify_one();
+            result
+                .await
+                .unwrap_or_else(|_| Err("the controller has changed; try again".into()))
+        })
     }
 
     /// Answers the controller.
-    pub async fn answer(&self, payload: &[u8]) -> Result<Payload, String> {
-        let (round, step) = serde_json::from_slice(payload).map_err(|error| error.to_string())?;
-        json(
-            &Arc::clone(&self.node)
-                .take(round, step)
-                .await
-                .map_err(|error| format!("{error:#}"))?,
-        )
+    pub fn answer<'a>(&'a self, payload: &'a [u8]) -> BoxFuture<'a, Result<Payload, String>> {
+        Box::pin(async move {
+            let (round, step) =
+                serde_json::from_slice(payload).map_err(|error| error.to_string())?;
+            json(
+                &Arc::clone(&self.node)
+                    .take(round, step)
+                    .await
+                    .map_err(|error| format!("{error:#}"))?,
+            )
+        })
     }
 
     /// Runs until the node stops. Needs a runtime of its own, which the uploads use, too.
-    pub async fn run(self: Arc<Self>, stopped: CancellationToken) {
-        self.node.backup_runtime.get_or_init(Handle::current);
-        while !stopped.is_cancelled() {
-            stopped
-                .run_until_cancelled(self.wait(Instant::now() + CHECK_EVERY))
-                .await;
-            stopped.run_until_cancelled(Box::pin(self.control())).await;
-            *self.status.lock() = None;
-            self.requests.lock().clear();
-        }
+    pub fn run(self: Arc<Self>, stopped: CancellationToken) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            self.node.backup_runtime.get_or_init(Handle::current);
+            while !stopped.is_cancelled() {
+                stopped
+                    .run_until_cancelled(self.wait(Instant::now() + CHECK_EVERY))
+                    .await;
+                stopped.run_until_cancelled(Box::pin(self.control())).await;
+                *self.status.lock() = None;
+                self.requests.lock().clear();
+            }
+        })
     }
 
     async fn wait(&self, until: Instant) {

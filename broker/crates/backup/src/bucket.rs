@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use anyhow::{Context, anyhow, ensure};
 use bytes::Bytes;
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::{StreamExt, TryStreamExt, future::BoxFuture, stream};
 use object_store::{
     ClientOptions, Error, ObjectStore, ObjectStoreExt, PutMode, RetryConfig, aws::AmazonS3Builder,
     local::LocalFileSystem, path::Path, prefix::PrefixStore,
@@ -89,17 +89,19 @@ fn unless_missing<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
 
 impl Bucket {
     /// Reads the keys, and prepares requests.
-    pub async fn open(url: BackupUrl, config: &BackupConfig) -> anyhow::Result<Self> {
-        let (place, config) = (url.clone(), config.clone());
-        let opened = async {
-            timeout(
-                REQUEST_TIMEOUT,
-                spawn_blocking(move || store_of(&place, &config)),
-            )
-            .await??
-        };
-        let store = opened.await.with_context(|| format!("cannot open {url}"))?;
-        Ok(Self { store, url })
+    pub fn open(url: BackupUrl, config: &BackupConfig) -> BoxFuture<'_, anyhow::Result<Self>> {
+        Box::pin(async move {
+            let (place, config) = (url.clone(), config.clone());
+            let opened = async {
+                timeout(
+                    REQUEST_TIMEOUT,
+                    spawn_blocking(move || store_of(&place, &config)),
+                )
+                .await??
+            };
+            let store = opened.await.with_context(|| format!("cannot open {url}"))?;
+            Ok(Self { store, url })
+        })
     }
 
     async fn request<T>(

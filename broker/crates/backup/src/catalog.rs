@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context, bail, ensure};
+use futures::future::BoxFuture;
 use storage::units::TimestampMs;
 
 use crate::{
@@ -27,21 +28,23 @@ pub struct Catalog(Vec<Generation>);
 
 impl Catalog {
     /// Reads all points. Fails if there is no backup.
-    pub async fn read(bucket: &Bucket) -> anyhow::Result<Self> {
-        let mut generations = Vec::new();
-        // A folder can have others that the node may not read, such as `lost+found`.
-        let is_cluster_id = |name: &String| name.len() == metadata::random_uuid().len();
-        for cluster in bucket.list("").await?.into_iter().filter(is_cluster_id) {
-            for name in generation::names(bucket, &cluster).await? {
-                generations.push(Generation::read(bucket, name).await?);
+    pub fn read(bucket: &Bucket) -> BoxFuture<'_, anyhow::Result<Self>> {
+        Box::pin(async move {
+            let mut generations = Vec::new();
+            // A folder can have others that the node may not read, such as `lost+found`.
+            let is_cluster_id = |name: &String| name.len() == metadata::random_uuid().len();
+            for cluster in bucket.list("").await?.into_iter().filter(is_cluster_id) {
+                for name in generation::names(bucket, &cluster).await? {
+                    generations.push(Generation::read(bucket, name).await?);
+                }
             }
-        }
-        ensure!(
-            !generations.is_empty(),
-            "{} has no backup; name the backup.url of the cluster",
-            bucket.url
-        );
-        Ok(Self(generations))
+            ensure!(
+                !generations.is_empty(),
+                "{} has no backup; name the backup.url of the cluster",
+                bucket.url
+            );
+            Ok(Self(generations))
+        })
     }
 
     /// Returns the generations.

@@ -101,11 +101,9 @@ impl Handler for ClusterMember {
             | Kind::Vote
             | Kind::PreVote
             | Kind::Snapshot
-            | Kind::TransferLeader => {
-                Box::pin(self.state()?.metadata.handle_raft(kind, payload)).await
-            }
-            Kind::Propose => Box::pin(self.state()?.metadata.handle_proposal(payload)).await,
-            Kind::Control => Box::pin(self.handle_control(&payload)).await,
+            | Kind::TransferLeader => self.state()?.metadata.handle_raft(kind, payload).await,
+            Kind::Propose => self.state()?.metadata.handle_proposal(payload).await,
+            Kind::Control => self.handle_control(&payload).await,
             Kind::Heartbeat => {
                 let heartbeat: Heartbeat =
                     serde_json::from_slice(&payload).map_err(|error| error.to_string())?;

@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use futures::future::BoxFuture;
 use metadata::{
     Metadata,
     peers::{self, Identity, Transport},
@@ -60,50 +61,59 @@ impl ClusterMember {
     }
 
     /// Forms or joins a cluster, and opens the metadata. Waits as long as that takes.
-    pub async fn open_metadata(&self, dir: &Path) -> anyhow::Result<Metadata> {
-        join::outdated::watch(dir, self.peers.identity())?;
-        let (metadata, file) = join::open(self, dir).await?;
-        *self.file.lock() = Some(file);
-        Ok(metadata)
+    pub fn open_metadata<'a>(&'a self, dir: &'a Path) -> BoxFuture<'a, anyhow::Result<Metadata>> {
+        Box::pin(async move {
+            join::outdated::watch(dir, self.peers.identity())?;
+            let (metadata, file) = join::open(self, dir).await?;
+            *self.file.lock() = Some(file);
+            Ok(metadata)
+        })
     }
 
     /// Sends heartbeats, and runs the controller while this node is the Raft leader.
-    pub async fn run(self: Arc<Self>, registry: Arc<Registry>, stopped: CancellationToken) {
-        let Ok(state) = self.state() else { return };
-        let lacking = self.find_lacking(&registry);
-        // This waits for logs whose disk is slow or hangs. The controller and the heartbeats must go on meanwhile. Dropping the set ends it.
-        let mut isr_changes = JoinSet::new();
-        let (member, metadata, stop) = (Arc::clone(&self), state.metadata.clone(), stopped.clone());
-        let change = async move { member.change_isrs(&metadata, stop).await };
-        isr_changes.spawn(watched("changing the replicas in sync", change));
-        let mut id_copies = JoinSet::new();
-        if let Ok(replicas) = self.replicas() {
-            let copy = Arc::clone(replicas).copy_ids();
-            id_copies.spawn(watched("copying message ids", copy));
-        }
-        let stop = stopped.clone();
-        let tasks = async {
-            tokio::join!(
-                state.controller.run(stopped.clone()),
-                heartbeats::run(&self, &state.metadata, stopped.clone()),
-                self.stay_ready(&state.metadata, &registry, lacking, stopped.clone()),
-                isr_changes.join_next(),
-                log_reports::run(&self, &state.metadata, &registry, stopped.clone()),
-                end_with_metadata(&state.metadata, stopped),
-            )
-        };
-        // A task can wait for an answer or for metadata that never arrive, because the other nodes stop, too.
-        let too_long = async {
-            stop.cancelled().await;
-            tokio::time::sleep(STOP_MAX).await;
-        };
-        tokio::select! {
-            _ = tasks => {}
-            () = too_long => {}
-            () = state.metadata.log_elections() => {}
-            () = self.renew_lease(&state.metadata, &registry) => {}
-            () = state.metadata.send_heartbeats(self.config.timeouts.heartbeat_interval) => {}
-        }
+    pub fn run(
+        self: Arc<Self>,
+        registry: Arc<Registry>,
+        stopped: CancellationToken,
+    ) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let Ok(state) = self.state() else { return };
+            let lacking = self.find_lacking(&registry);
+            // This waits for logs whose disk is slow or hangs. The controller and the heartbeats must go on meanwhile. Dropping the set ends it.
+            let mut isr_changes = JoinSet::new();
+            let (member, metadata, stop) =
+                (Arc::clone(&self), state.metadata.clone(), stopped.clone());
+            let change = async move { member.change_isrs(&metadata, stop).await };
+            isr_changes.spawn(watched("changing the replicas in sync", change));
+            let mut id_copies = JoinSet::new();
+            if let Ok(replicas) = self.replicas() {
+                let copy = Arc::clone(replicas).copy_ids();
+                id_copies.spawn(watched("copying message ids", copy));
+            }
+            let stop = stopped.clone();
+            let tasks = async {
+                tokio::join!(
+                    state.controller.run(stopped.clone()),
+                    heartbeats::run(&self, &state.metadata, stopped.clone()),
+                    self.stay_ready(&state.metadata, &registry, lacking, stopped.clone()),
+                    isr_changes.join_next(),
+                    log_reports::run(&self, &state.metadata, &registry, stopped.clone()),
+                    end_with_metadata(&state.metadata, stopped),
+                )
+            };
+            // A task can wait for an answer or for metadata that never arrive, because the other nodes stop, too.
+            let too_long = async {
+                stop.cancelled().await;
+                tokio::time::sleep(STOP_MAX).await;
+            };
+            tokio::select! {
+                _ = tasks => {}
+                () = too_long => {}
+                () = state.metadata.log_elections() => {}
+                () = self.renew_lease(&state.metadata, &registry) => {}
+                () = state.metadata.send_heartbeats(self.config.timeouts.heartbeat_interval) => {}
+            }
+        })
     }
 
     /// Asks the controller to change the ISRs of partitions that this node leads.
@@ -135,47 +145,49 @@ impl ClusterMember {
     }
 
     /// Lets other nodes lead the partitions and the metadata of this one, before it stops.
-    pub async fn hand_over(&self) {
-        self.is_stopping.store(true, SeqCst);
-        let (Ok(state), Ok(replicas)) = (self.state(), self.replicas()) else {
-            return;
-        };
-        let session = self.config.timeouts.session;
-        let epochs = replicas.next_leaders(&[]).into_iter().map(|(of, _)| of);
-        let uncommitted = replicas.drain_for_stop(epochs.collect()).await;
-        if !uncommitted.as_ref().is_ok_and(Vec::is_empty) {
-            info!("this node stops before all its records are committed");
-        }
-        let partitions: Vec<_> = replicas
-            .next_leaders(&uncommitted.unwrap_or_default())
-            .iter()
-            .map(|(of, next)| ((of.topic, of.partition), of.epoch, *next))
-            .collect();
-        if !partitions.is_empty() {
-            let request = async {
-                let request = ControlRequest::HandOver(partitions.clone());
-                if let ControlResponse::Done { version } = self.control(request).await {
-                    state.metadata.applied(version).await;
-                }
+    pub fn hand_over(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            self.is_stopping.store(true, SeqCst);
+            let (Ok(state), Ok(replicas)) = (self.state(), self.replicas()) else {
+                return;
             };
-            // The metadata has the result, also after a timeout.
-            let _ = timeout(session, request).await;
-            let image = state.metadata.image();
-            let states = partitions
+            let session = self.config.timeouts.session;
+            let epochs = replicas.next_leaders(&[]).into_iter().map(|(of, _)| of);
+            let uncommitted = replicas.drain_for_stop(epochs.collect()).await;
+            if !uncommitted.as_ref().is_ok_and(Vec::is_empty) {
+                info!("this node stops before all its records are committed");
+            }
+            let partitions: Vec<_> = replicas
+                .next_leaders(&uncommitted.unwrap_or_default())
                 .iter()
-                .filter_map(|(id, ..)| image.partition(*id));
-            let kept = states
-                .filter(|state| state.leader == Some(self.node_id))
-                .count();
-            let moved = partitions.len() - kept;
-            info!(moved, kept, "handed partitions over to other nodes");
-        }
-        if state.metadata.is_leader() {
-            state
-                .metadata
-                .transfer_leadership(session, &BTreeSet::new())
-                .await;
-        }
+                .map(|(of, next)| ((of.topic, of.partition), of.epoch, *next))
+                .collect();
+            if !partitions.is_empty() {
+                let request = async {
+                    let request = ControlRequest::HandOver(partitions.clone());
+                    if let ControlResponse::Done { version } = self.control(request).await {
+                        state.metadata.applied(version).await;
+                    }
+                };
+                // The metadata has the result, also after a timeout.
+                let _ = timeout(session, request).await;
+                let image = state.metadata.image();
+                let states = partitions
+                    .iter()
+                    .filter_map(|(id, ..)| image.partition(*id));
+                let kept = states
+                    .filter(|state| state.leader == Some(self.node_id))
+                    .count();
+                let moved = partitions.len() - kept;
+                info!(moved, kept, "handed partitions over to other nodes");
+            }
+            if state.metadata.is_leader() {
+                state
+                    .metadata
+                    .transfer_leadership(session, &BTreeSet::new())
+                    .await;
+            }
+        })
     }
 }
 

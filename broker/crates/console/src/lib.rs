@@ -38,6 +38,7 @@ use axum::{
     http::{Method, StatusCode, request::Parts},
     response::{IntoResponse, Redirect, Response},
 };
+use futures::future::BoxFuture;
 use proto::admin::v1 as pb;
 use tokio::{sync::Semaphore, time::timeout};
 
@@ -97,33 +98,41 @@ impl Console {
     }
 
     /// Responds to a request below `/ui`. The calls of `channel` must come from the client of the request.
-    pub async fn respond(&self, request: Request, channel: Channel, now_ms: i64) -> Response {
-        let mut response = if let Err(refusal) = guard::check(&self.options, &request) {
-            (refusal.status, format!("{}\n", refusal.message)).into_response()
-        } else if let Some(asset) = assets::get(request.uri().path()) {
-            asset
-        } else if request.uri().path() == "/ui" {
-            Redirect::temporary("ui/").into_response()
-        } else if request
-            .uri()
-            .query()
-            .is_some_and(|query| query.len() > QUERY_BYTES_MAX)
-        {
-            (
-                StatusCode::URI_TOO_LONG,
-                format!("the query has more than {QUERY_BYTES_MAX} bytes\n"),
-            )
-                .into_response()
-        } else {
-            let (head, body) = request.into_parts();
-            let visit = self.visit(&head, channel, now_ms);
-            let response = timeout(TIMEOUT, self.route(visit.clone(), &head, body)).await;
-            let response = response.unwrap_or_else(|_| Err(Error::timed_out(TIMEOUT)));
-            let response = response.unwrap_or_else(|error| self.error_page(&visit, &head, &error));
-            self.unsent.count(response).await
-        };
-        guard::protect(response.headers_mut());
-        response
+    pub fn respond(
+        &self,
+        request: Request,
+        channel: Channel,
+        now_ms: i64,
+    ) -> BoxFuture<'_, Response> {
+        Box::pin(async move {
+            let mut response = if let Err(refusal) = guard::check(&self.options, &request) {
+                (refusal.status, format!("{}\n", refusal.message)).into_response()
+            } else if let Some(asset) = assets::get(request.uri().path()) {
+                asset
+            } else if request.uri().path() == "/ui" {
+                Redirect::temporary("ui/").into_response()
+            } else if request
+                .uri()
+                .query()
+                .is_some_and(|query| query.len() > QUERY_BYTES_MAX)
+            {
+                (
+                    StatusCode::URI_TOO_LONG,
+                    format!("the query has more than {QUERY_BYTES_MAX} bytes\n"),
+                )
+                    .into_response()
+            } else {
+                let (head, body) = request.into_parts();
+                let visit = self.visit(&head, channel, now_ms);
+                let response = timeout(TIMEOUT, self.route(visit.clone(), &head, body)).await;
+                let response = response.unwrap_or_else(|_| Err(Error::timed_out(TIMEOUT)));
+                let response =
+                    response.unwrap_or_else(|error| self.error_page(&visit, &head, &error));
+                self.unsent.count(response).await
+            };
+            guard::protect(response.headers_mut());
+            response
+        })
     }
 
     fn visit(&self, request: &Parts, channel: Channel, now_ms: i64) -> Visit {

@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use futures::future::BoxFuture;
 use openraft::{Config, Raft, SnapshotPolicy, async_runtime::watch::WatchReceiver};
 use settings::ClusterTimeouts;
 use storage::kv::Kv;
@@ -88,28 +89,33 @@ impl Metadata {
     /// Returns [`MetadataError::Unreadable`], [`MetadataError::Store`] or [`MetadataError::Forgotten`] if acked
     /// metadata is missing or damaged. Nothing is changed in this case: somebody has to repair the folder or restore a
     /// backup.
-    pub async fn open(dir: &Path, options: MetadataOptions) -> Result<Self, MetadataError> {
-        let id = NodeId::from(options.node_id.unsigned_abs());
-        let (metadata, store) = Self::start(dir, id, None).await?;
-        metadata.lead(id, RaftNode::default()).await?;
-        let MetadataOptions {
-            node_id: id,
-            host,
-            port,
-            rack,
-            listeners,
-        } = options;
-        metadata
-            .propose(Command::RegisterBroker {
-                id,
+    pub fn open(
+        dir: &Path,
+        options: MetadataOptions,
+    ) -> BoxFuture<'_, Result<Self, MetadataError>> {
+        Box::pin(async move {
+            let id = NodeId::from(options.node_id.unsigned_abs());
+            let (metadata, store) = Self::start(dir, id, None).await?;
+            metadata.lead(id, RaftNode::default()).await?;
+            let MetadataOptions {
+                node_id: id,
                 host,
                 port,
                 rack,
                 listeners,
-            })
-            .await?;
-        store.keep_room();
-        Ok(metadata)
+            } = options;
+            metadata
+                .propose(Command::RegisterBroker {
+                    id,
+                    host,
+                    port,
+                    rack,
+                    listeners,
+                })
+                .await?;
+            store.keep_room();
+            Ok(metadata)
+        })
     }
 
     /// Opens the metadata of a node that belongs to a cluster, or that joins one: then the log is empty, and another node fills it. Does not wait for the other nodes.
@@ -117,44 +123,56 @@ impl Metadata {
     /// # Errors
     ///
     /// As [`Self::open`].
-    pub async fn open_member(dir: &Path, options: MemberOptions) -> Result<Self, MetadataError> {
-        let MemberOptions {
-            raft_id,
-            node,
-            peers,
-        } = options;
-        let (metadata, store) = Self::start(dir, raft_id, Some(peers)).await?;
-        let voters = metadata.raft.voter_ids().collect::<Vec<_>>();
-        if voters == [raft_id] {
-            metadata.lead(raft_id, node).await?;
-        }
-        store.keep_room();
-        Ok(metadata)
+    pub fn open_member(
+        dir: &Path,
+        options: MemberOptions,
+    ) -> BoxFuture<'_, Result<Self, MetadataError>> {
+        Box::pin(async move {
+            let MemberOptions {
+                raft_id,
+                node,
+                peers,
+            } = options;
+            let (metadata, store) = Self::start(dir, raft_id, Some(peers)).await?;
+            let voters = metadata.raft.voter_ids().collect::<Vec<_>>();
+            if voters == [raft_id] {
+                metadata.lead(raft_id, node).await?;
+            }
+            store.keep_room();
+            Ok(metadata)
+        })
     }
 
     /// Creates a cluster that has only this node. Others can join it.
-    pub async fn found(dir: &Path, options: MemberOptions) -> Result<Self, MetadataError> {
-        let id = options.raft_id;
-        let (metadata, store) = Self::start(dir, id, Some(options.peers)).await?;
-        metadata.lead(id, options.node).await?;
-        store.keep_room();
-        Ok(metadata)
+    pub fn found(dir: &Path, options: MemberOptions) -> BoxFuture<'_, Result<Self, MetadataError>> {
+        Box::pin(async move {
+            let id = options.raft_id;
+            let (metadata, store) = Self::start(dir, id, Some(options.peers)).await?;
+            metadata.lead(id, options.node).await?;
+            store.keep_room();
+            Ok(metadata)
+        })
     }
 
     /// Returns the metadata of a node that has run alone, and closes it again.
-    pub async fn read_alone(dir: &Path, node_id: i32) -> Result<Arc<Image>, MetadataError> {
-        let id = NodeId::from(node_id.unsigned_abs());
-        let (metadata, store) = Self::start(dir, id, None).await?;
-        metadata.lead(id, RaftNode::default()).await?;
-        let image = metadata.image();
-        metadata.stop().await;
-        drop(metadata);
-        // The tasks of Raft end a moment later, and the store can be open only once: if they hang, its next opening fails.
-        let began = tokio::time::Instant::now();
-        while Arc::strong_count(&store) > 1 && began.elapsed() < Duration::from_secs(30) {
-            tokio::time::sleep(Duration::from_millis(1)).await;
-        }
-        Ok(image)
+    pub fn read_alone(
+        dir: &Path,
+        node_id: i32,
+    ) -> BoxFuture<'_, Result<Arc<Image>, MetadataError>> {
+        Box::pin(async move {
+            let id = NodeId::from(node_id.unsigned_abs());
+            let (metadata, store) = Self::start(dir, id, None).await?;
+            metadata.lead(id, RaftNode::default()).await?;
+            let image = metadata.image();
+            metadata.stop().await;
+            drop(metadata);
+            // The tasks of Raft end a moment later, and the store can be open only once: if they hang, its next opening fails.
+            let began = tokio::time::Instant::now();
+            while Arc::strong_count(&store) > 1 && began.elapsed() < Duration::from_secs(30) {
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+            Ok(image)
+        })
     }
 
     async fn start(
@@ -216,20 +234,22 @@ impl Metadata {
     ///
     /// After [`MetadataError::StorageFull`] nothing has changed. After [`MetadataError::NotAgreed`] the change may or
     /// may not take effect.
-    pub async fn propose(&self, command: Command) -> Result<Outcome, MetadataError> {
-        self.image().check_level(&command)?;
-        // The free space is checked before, because a key-value store that fails on a full disk in the middle of a
-        // write must be reopened.
-        if free_bytes(&self.dir).is_some_and(|free| free < FREE_BYTES_MIN) {
-            return Err(MetadataError::StorageFull);
-        }
-        if let Some(peers) = &self.network.peers {
-            return self.propose_anywhere(peers, command).await;
-        }
-        match self.raft.client_write(command).await {
-            Ok(written) => Ok(written.data),
-            Err(error) => Err(not_agreed(error)),
-        }
+    pub fn propose(&self, command: Command) -> BoxFuture<'_, Result<Outcome, MetadataError>> {
+        Box::pin(async move {
+            self.image().check_level(&command)?;
+            // The free space is checked before, because a key-value store that fails on a full disk in the middle of a
+            // write must be reopened.
+            if free_bytes(&self.dir).is_some_and(|free| free < FREE_BYTES_MIN) {
+                return Err(MetadataError::StorageFull);
+            }
+            if let Some(peers) = &self.network.peers {
+                return self.propose_anywhere(peers, command).await;
+            }
+            match self.raft.client_write(command).await {
+                Ok(written) => Ok(written.data),
+                Err(error) => Err(not_agreed(error)),
+            }
+        })
     }
 
     /// Returns the state of the Raft quorum.

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use common::Retry;
+use futures::future::BoxFuture;
 use openraft::{
     async_runtime::watch::WatchReceiver,
     errors::{ClientWriteError, ForwardToLeader, RaftError},
@@ -84,12 +85,17 @@ impl Metadata {
     }
 
     /// Proposes a command, if this node leads the metadata log.
-    pub async fn propose_as_leader(&self, command: Command) -> Result<Outcome, MetadataError> {
-        match self.propose_here(command).await {
-            Ok(proposed) => Ok(proposed.outcome),
-            Err(Refused::NotLeader) => Err(not_agreed("this node does not lead any more")),
-            Err(Refused::NotAgreed(why)) => Err(not_agreed(why)),
-        }
+    pub fn propose_as_leader(
+        &self,
+        command: Command,
+    ) -> BoxFuture<'_, Result<Outcome, MetadataError>> {
+        Box::pin(async move {
+            match self.propose_here(command).await {
+                Ok(proposed) => Ok(proposed.outcome),
+                Err(Refused::NotLeader) => Err(not_agreed("this node does not lead any more")),
+                Err(Refused::NotAgreed(why)) => Err(not_agreed(why)),
+            }
+        })
     }
 
     /// Raises the level of the cluster, if this node leads. The caller has checked that all nodes have that level.
@@ -146,29 +152,31 @@ impl Metadata {
     }
 
     /// Calls another broker of the cluster.
-    pub async fn call_broker(
+    pub fn call_broker(
         &self,
         id: i32,
         kind: Kind,
         payload: Payload,
         patience: Duration,
-    ) -> Result<Bytes, CallError> {
-        let unknown = || CallError::Failed(format!("node {id} does not belong to the cluster"));
-        let peers = self.network.peers.as_ref().ok_or_else(unknown)?;
-        let image = self.image();
-        let member = image.brokers.get(&id).and_then(|b| b.member.as_ref());
-        let address = &member.ok_or_else(unknown)?.address;
-        let purpose = match kind {
-            Kind::ReplayJob
-            | Kind::DeadLetters
-            | Kind::Subscription
-            | Kind::ShareQuery
-            | Kind::Backup => Purpose::ReplayJobs,
-            Kind::ShareState | Kind::ParkingGroups => Purpose::ShareGroups,
-            _ => Purpose::Control,
-        };
-        let peer = peers.get((id, address), purpose);
-        peer.call(kind, payload, patience).await
+    ) -> BoxFuture<'_, Result<Bytes, CallError>> {
+        Box::pin(async move {
+            let unknown = || CallError::Failed(format!("node {id} does not belong to the cluster"));
+            let peers = self.network.peers.as_ref().ok_or_else(unknown)?;
+            let image = self.image();
+            let member = image.brokers.get(&id).and_then(|b| b.member.as_ref());
+            let address = &member.ok_or_else(unknown)?.address;
+            let purpose = match kind {
+                Kind::ReplayJob
+                | Kind::DeadLetters
+                | Kind::Subscription
+                | Kind::ShareQuery
+                | Kind::Backup => Purpose::ReplayJobs,
+                Kind::ShareState | Kind::ParkingGroups => Purpose::ShareGroups,
+                _ => Purpose::Control,
+            };
+            let peer = peers.get((id, address), purpose);
+            peer.call(kind, payload, patience).await
+        })
     }
 
     /// Calls a broker, and waits until it is fenced at most: a node that stands still does not close its connection, and another one has its
@@ -191,37 +199,39 @@ impl Metadata {
 
     /// Calls the leader of the metadata log. Returns [`CallError::Refused`] if this node knows none, or leads itself. The call ends
     /// soon after another node is elected, because a leader that stands still does not close its connection.
-    pub async fn call_leader(
+    pub fn call_leader(
         &self,
         kind: Kind,
         payload: Payload,
         patience: Duration,
-    ) -> Result<Bytes, CallError> {
-        let none = || CallError::Refused {
-            address: "the leader of the metadata log".into(),
-            why: "not known yet".into(),
-        };
-        let peers = self.network.peers.as_ref().ok_or_else(none)?;
-        let ForwardToLeader {
-            leader_id: Some(id),
-            leader_node: Some(node),
-            ..
-        } = self.leader()
-        else {
-            return Err(none());
-        };
-        let address = self.network.address(id, &node);
-        let leader = peers.get((node.broker_id(id), &address), Purpose::Control);
-        let replaced = async {
-            self.leader_is_replaced(id).await;
-            // A leader that has handed over still answers the calls that it has.
-            sleep(peers.timeouts().lease()).await;
-        };
-        tokio::select! {
-            biased;
-            answer = leader.call(kind, payload, patience) => answer,
-            () = replaced => Err(CallError::TimedOut { address }),
-        }
+    ) -> BoxFuture<'_, Result<Bytes, CallError>> {
+        Box::pin(async move {
+            let none = || CallError::Refused {
+                address: "the leader of the metadata log".into(),
+                why: "not known yet".into(),
+            };
+            let peers = self.network.peers.as_ref().ok_or_else(none)?;
+            let ForwardToLeader {
+                leader_id: Some(id),
+                leader_node: Some(node),
+                ..
+            } = self.leader()
+            else {
+                return Err(none());
+            };
+            let address = self.network.address(id, &node);
+            let leader = peers.get((node.broker_id(id), &address), Purpose::Control);
+            let replaced = async {
+                self.leader_is_replaced(id).await;
+                // A leader that has handed over still answers the calls that it has.
+                sleep(peers.timeouts().lease()).await;
+            };
+            tokio::select! {
+                biased;
+                answer = leader.call(kind, payload, patience) => answer,
+                () = replaced => Err(CallError::TimedOut { address }),
+            }
+        })
     }
 
     /// Waits until another node than `leader` leads, or this node stops.
@@ -241,9 +251,11 @@ impl Metadata {
     }
 
     /// Takes a command of another node, if this node leads.
-    pub async fn handle_proposal(&self, payload: Bytes) -> Result<Payload, String> {
-        let command: Command =
-            serde_json::from_slice(&payload).map_err(|error| error.to_string())?;
-        json(&self.propose_here(command).await)
+    pub fn handle_proposal(&self, payload: Bytes) -> BoxFuture<'_, Result<Payload, String>> {
+        Box::pin(async move {
+            let command: Command =
+                serde_json::from_slice(&payload).map_err(|error| error.to_string())?;
+            json(&self.propose_here(command).await)
+        })
     }
 }

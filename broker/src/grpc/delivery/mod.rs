@@ -128,7 +128,6 @@ fn end_status(ended: Ended) -> Option<Status> {
     }
 }
 
-#[tonic::async_trait]
 impl DeliveryService for Service {
     type SubscribeStream = BoxStream<'static, Result<pb::SubscribeResponse, Status>>;
 

@@ -98,7 +98,6 @@ pub(super) fn check(request: &pb::StreamReplayRequest) -> Result<Plan, Status> {
     Ok(plan)
 }
 
-#[tonic::async_trait]
 impl ReplayService for Service {
     type StreamReplayStream = stream::Empty<Result<pb::StreamReplayResponse, Status>>;
 

@@ -166,7 +166,6 @@ async fn blocking<T: Send + 'static>(
     done.map_err(|error| held_status(&error))
 }
 
-#[tonic::async_trait]
 impl ScheduleService for Service {
     async fn list_scheduled_messages(
         &self,

@@ -21,6 +21,7 @@ use std::{
     time::Duration,
 };
 
+use futures::future::BoxFuture;
 use metadata::{ClusterChange, Command, Image, Metadata, MetadataError};
 use parking_lot::Mutex;
 use replication::fencing::Fencing;
@@ -115,100 +116,103 @@ impl Controller {
     }
 
     /// Handles a request, if this node is the controller.
-    pub(super) async fn handle(&self, request: ControlRequest) -> ControlResponse {
-        match request {
-            ControlRequest::Register(node) => self.register(*node).await,
-            ControlRequest::Ready {
-                node,
-                broker_epoch,
-                lost,
-                maybe_shorter,
-                cut_short,
-            } => {
-                self.unfence(node, broker_epoch, &lost, &maybe_shorter, &cut_short)
-                    .await
-            }
-            ControlRequest::Refuses {
-                node,
-                broker_epoch,
-                noticed_by,
-            } => self.note_refusal(node, broker_epoch, noticed_by).await,
-            ControlRequest::ChangeIsr(proposals) => {
-                let change = |draft: &mut Draft<'_>| {
-                    let results = proposals
-                        .iter()
-                        .map(|(id, proposal)| draft.change_isr(*id, proposal));
-                    results.collect()
-                };
-                match self.decide(Cause::Progress, change).await {
-                    Ok((version, results)) => ControlResponse::IsrChanged { version, results },
-                    Err(response) => response,
+    pub(super) fn handle(&self, request: ControlRequest) -> BoxFuture<'_, ControlResponse> {
+        Box::pin(async move {
+            match request {
+                ControlRequest::Register(node) => self.register(*node).await,
+                ControlRequest::Ready {
+                    node,
+                    broker_epoch,
+                    lost,
+                    maybe_shorter,
+                    cut_short,
+                } => {
+                    self.unfence(node, broker_epoch, &lost, &maybe_shorter, &cut_short)
+                        .await
                 }
-            }
-            ControlRequest::HandOver(partitions) => {
-                let hand_over = |draft: &mut Draft<'_>| {
-                    for (id, epoch, target) in &partitions {
-                        draft.hand_over(*id, *epoch, *target);
+                ControlRequest::Refuses {
+                    node,
+                    broker_epoch,
+                    noticed_by,
+                } => self.note_refusal(node, broker_epoch, noticed_by).await,
+                ControlRequest::ChangeIsr(proposals) => {
+                    let change = |draft: &mut Draft<'_>| {
+                        let results = proposals
+                            .iter()
+                            .map(|(id, proposal)| draft.change_isr(*id, proposal));
+                        results.collect()
+                    };
+                    match self.decide(Cause::Progress, change).await {
+                        Ok((version, results)) => ControlResponse::IsrChanged { version, results },
+                        Err(response) => response,
                     }
-                };
-                self.decide(
-                    Cause::Event("the leader stops, or a client has asked for an election"),
-                    hand_over,
-                )
-                .await
-                .into()
+                }
+                ControlRequest::HandOver(partitions) => {
+                    let hand_over = |draft: &mut Draft<'_>| {
+                        for (id, epoch, target) in &partitions {
+                            draft.hand_over(*id, *epoch, *target);
+                        }
+                    };
+                    self.decide(
+                        Cause::Event("the leader stops, or a client has asked for an election"),
+                        hand_over,
+                    )
+                    .await
+                    .into()
+                }
+                ControlRequest::Reassign(moves) => {
+                    let reassign = |draft: &mut Draft<'_>| {
+                        for (id, to) in &moves {
+                            draft.reassign(*id, to.as_deref());
+                        }
+                    };
+                    self.decide(
+                        Cause::Event("a client has begun or cancelled a move"),
+                        reassign,
+                    )
+                    .await
+                    .into()
+                }
+                ControlRequest::SetDrained { node, drained } => {
+                    self.set_drained(node, drained).await.into()
+                }
+                ControlRequest::Remove(node) => self.remove(node).await,
+                ControlRequest::SetOffline { node, partitions } => {
+                    let set = |draft: &mut Draft<'_>| {
+                        for (id, offline) in &partitions {
+                            draft.set_offline(*id, node, *offline);
+                        }
+                    };
+                    let why = format!("node {node} has reported whether its logs can continue");
+                    self.decide(Cause::Event(&why), set).await.into()
+                }
+                ControlRequest::SetLackingIds {
+                    node,
+                    lacking,
+                    expired,
+                } => {
+                    let set =
+                        |draft: &mut Draft<'_>| draft.set_lacking_ids(node, &lacking, &expired);
+                    let why = format!("node {node} has reported which message ids it lacks");
+                    self.decide(Cause::Event(&why), set).await.into()
+                }
+                ControlRequest::ReportCopiedIds { node, partitions } => {
+                    let note = |draft: &mut Draft<'_>| draft.note_copied_ids(node, &partitions);
+                    let why = format!("node {node} has copied message ids");
+                    self.decide(Cause::Event(&why), note).await.into()
+                }
+                ControlRequest::ReportLogs { broker_epoch, logs } => {
+                    self.compare_logs(broker_epoch, &logs).await
+                }
+                ControlRequest::ReportDamage { node, reports } => {
+                    self.note_damage(node, &reports).await
+                }
+                ControlRequest::DescribeQuorum if self.metadata.is_leader() => {
+                    ControlResponse::Quorum(self.metadata.quorum(), self.metadata.quorum_replicas())
+                }
+                ControlRequest::DescribeQuorum => ControlResponse::NotController,
             }
-            ControlRequest::Reassign(moves) => {
-                let reassign = |draft: &mut Draft<'_>| {
-                    for (id, to) in &moves {
-                        draft.reassign(*id, to.as_deref());
-                    }
-                };
-                self.decide(
-                    Cause::Event("a client has begun or cancelled a move"),
-                    reassign,
-                )
-                .await
-                .into()
-            }
-            ControlRequest::SetDrained { node, drained } => {
-                self.set_drained(node, drained).await.into()
-            }
-            ControlRequest::Remove(node) => self.remove(node).await,
-            ControlRequest::SetOffline { node, partitions } => {
-                let set = |draft: &mut Draft<'_>| {
-                    for (id, offline) in &partitions {
-                        draft.set_offline(*id, node, *offline);
-                    }
-                };
-                let why = format!("node {node} has reported whether its logs can continue");
-                self.decide(Cause::Event(&why), set).await.into()
-            }
-            ControlRequest::SetLackingIds {
-                node,
-                lacking,
-                expired,
-            } => {
-                let set = |draft: &mut Draft<'_>| draft.set_lacking_ids(node, &lacking, &expired);
-                let why = format!("node {node} has reported which message ids it lacks");
-                self.decide(Cause::Event(&why), set).await.into()
-            }
-            ControlRequest::ReportCopiedIds { node, partitions } => {
-                let note = |draft: &mut Draft<'_>| draft.note_copied_ids(node, &partitions);
-                let why = format!("node {node} has copied message ids");
-                self.decide(Cause::Event(&why), note).await.into()
-            }
-            ControlRequest::ReportLogs { broker_epoch, logs } => {
-                self.compare_logs(broker_epoch, &logs).await
-            }
-            ControlRequest::ReportDamage { node, reports } => {
-                self.note_damage(node, &reports).await
-            }
-            ControlRequest::DescribeQuorum if self.metadata.is_leader() => {
-                ControlResponse::Quorum(self.metadata.quorum(), self.metadata.quorum_replicas())
-            }
-            ControlRequest::DescribeQuorum => ControlResponse::NotController,
-        }
+        })
     }
 
     /// Lets other nodes lead the partitions of a node, or lets it lead them again.

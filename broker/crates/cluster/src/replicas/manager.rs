@@ -9,6 +9,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use metadata::{
     Image, Metadata, PartitionState,
     peers::{Payload, Peers, Purpose},
@@ -142,70 +143,72 @@ impl ReplicaManager {
     }
 
     /// Takes over the roles that the partitions of this node have after a change of the metadata.
-    pub async fn follow(self: &Arc<Self>, image: &Image) {
-        let nodes = image.nodes();
-        self.lead(image, &nodes);
-        let Some(own) = nodes.get(&self.node) else {
-            return;
-        };
-        let following = self.registry.following();
-        let mut outdated = Vec::new();
-        for replica in &following {
-            let is_marked =
-                partition_of(image, replica.key).is_some_and(|p| must_replace(p, self.node));
-            let leader = leader_address(image, replica).filter(|_| !is_marked);
-            let mut copying = self.copying.lock();
-            let is_current = copying.get(&replica.key).is_some_and(|copying| {
-                copying.replica.id == replica.id
-                    && copying.broker_epoch == own.broker_epoch
-                    && !copying.task.is_finished()
-            });
-            if is_current {
-                continue;
-            }
-            let before = copying.remove(&replica.key);
-            let Some(leader) = leader else {
-                outdated.extend(before);
-                continue;
+    pub fn follow<'a>(self: &'a Arc<Self>, image: &'a Image) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let nodes = image.nodes();
+            self.lead(image, &nodes);
+            let Some(own) = nodes.get(&self.node) else {
+                return;
             };
-            let fetcher = ReplicaFetcher {
-                registry: Arc::clone(&self.registry),
-                metadata: self.metadata.clone(),
-                peer: self.peers.get(leader, Purpose::Replication),
-                catch_up_peer: self.peers.get(leader, Purpose::CatchUp),
-                urgent_peer: self.peers.get(leader, Purpose::UrgentCatchUp),
-                replica: Arc::clone(replica),
-                follower: Follower::new(self.node, own.broker_epoch),
-                high_watermark: -1,
-                compacted_to: None,
-                removed_at: None,
-                throttle: Arc::clone(&self.received),
-                is_behind: true,
-                can_be_throttled: true,
-                paused_until: None,
-                prepaid: None,
-                has_checked_ids: false,
-            };
-            // The new task can be aborted before it runs.
-            if let Some(before) = &before {
-                before.task.abort();
-            }
-            let task = tokio::spawn(async move {
-                let _watched = storage::tasks::watch("copying a partition from its leader");
-                // Two tasks must not change the same log.
-                stop(before.into_iter().collect()).await;
-                fetcher.run().await;
-            });
-            copying.insert(
-                replica.key,
-                Copying {
+            let following = self.registry.following();
+            let mut outdated = Vec::new();
+            for replica in &following {
+                let is_marked =
+                    partition_of(image, replica.key).is_some_and(|p| must_replace(p, self.node));
+                let leader = leader_address(image, replica).filter(|_| !is_marked);
+                let mut copying = self.copying.lock();
+                let is_current = copying.get(&replica.key).is_some_and(|copying| {
+                    copying.replica.id == replica.id
+                        && copying.broker_epoch == own.broker_epoch
+                        && !copying.task.is_finished()
+                });
+                if is_current {
+                    continue;
+                }
+                let before = copying.remove(&replica.key);
+                let Some(leader) = leader else {
+                    outdated.extend(before);
+                    continue;
+                };
+                let fetcher = ReplicaFetcher {
+                    registry: Arc::clone(&self.registry),
+                    metadata: self.metadata.clone(),
+                    peer: self.peers.get(leader, Purpose::Replication),
+                    catch_up_peer: self.peers.get(leader, Purpose::CatchUp),
+                    urgent_peer: self.peers.get(leader, Purpose::UrgentCatchUp),
                     replica: Arc::clone(replica),
-                    broker_epoch: own.broker_epoch,
-                    task,
-                },
-            );
-        }
-        stop(outdated).await;
+                    follower: Follower::new(self.node, own.broker_epoch),
+                    high_watermark: -1,
+                    compacted_to: None,
+                    removed_at: None,
+                    throttle: Arc::clone(&self.received),
+                    is_behind: true,
+                    can_be_throttled: true,
+                    paused_until: None,
+                    prepaid: None,
+                    has_checked_ids: false,
+                };
+                // The new task can be aborted before it runs.
+                if let Some(before) = &before {
+                    before.task.abort();
+                }
+                let task = tokio::spawn(async move {
+                    let _watched = storage::tasks::watch("copying a partition from its leader");
+                    // Two tasks must not change the same log.
+                    stop(before.into_iter().collect()).await;
+                    fetcher.run().await;
+                });
+                copying.insert(
+                    replica.key,
+                    Copying {
+                        replica: Arc::clone(replica),
+                        broker_epoch: own.broker_epoch,
+                        task,
+                    },
+                );
+            }
+            stop(outdated).await;
+        })
     }
 
     /// Begins to lead partitions, and takes in the changes of others.

@@ -9,6 +9,7 @@ use std::{
 };
 
 use common::Retry;
+use futures::future::BoxFuture;
 use metadata::ForwardJob;
 use settings::{Config, ForwardOptions, join_address};
 use storage::data_dir::DataDir;
@@ -106,13 +107,15 @@ fn reachable(mut address: SocketAddr) -> String {
 
 impl ForwardJobs {
     /// Runs the workers of all jobs until the node stops.
-    pub async fn run(self, node: NodeAddresses, stopped: CancellationToken) {
-        let follow = |direction| stopped.run_until_cancelled(self.follow_settings(direction));
-        tokio::join!(
-            follow("forward"),
-            follow("pull"),
-            self.run_workers(node, stopped.clone())
-        );
+    pub fn run(self, node: NodeAddresses, stopped: CancellationToken) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let follow = |direction| stopped.run_until_cancelled(self.follow_settings(direction));
+            tokio::join!(
+                follow("forward"),
+                follow("pull"),
+                self.run_workers(node, stopped.clone())
+            );
+        })
     }
 
     async fn run_workers(&self, node: NodeAddresses, stopped: CancellationToken) {

@@ -3,6 +3,7 @@
 use std::{fmt::Display, future::Future, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use openraft::{
     OptionalSend, RaftNetworkFactory, RaftNetworkV2,
     async_runtime::watch::WatchReceiver,
@@ -204,31 +205,38 @@ impl RaftNetworkV2<Types> for RaftPeer {
 
 impl Metadata {
     /// Handles a call of another node's Raft.
-    pub async fn handle_raft(&self, kind: Kind, payload: Bytes) -> Result<Payload, String> {
-        let raft = &self.raft;
-        match kind {
-            Kind::AppendEntries => {
-                let request = self.parse_entries(&payload).await?;
-                reply(raft.append_entries(request).await.map(AppendResponse::from))
+    pub fn handle_raft(
+        &self,
+        kind: Kind,
+        payload: Bytes,
+    ) -> BoxFuture<'_, Result<Payload, String>> {
+        Box::pin(async move {
+            let raft = &self.raft;
+            match kind {
+                Kind::AppendEntries => {
+                    let request = self.parse_entries(&payload).await?;
+                    reply(raft.append_entries(request).await.map(AppendResponse::from))
+                }
+                Kind::Vote => reply(raft.vote(self.parse_vote(&payload)?).await),
+                Kind::PreVote => reply(raft.pre_vote(self.parse_vote(&payload)?).await),
+                Kind::TransferLeader => {
+                    let request = self.parse(&payload)?;
+                    self.note_hand_over();
+                    reply(raft.handle_transfer_leader(request).await)
+                }
+                Kind::Snapshot => {
+                    let (head, data): ((NodeId, (Vote, SnapshotMeta)), Bytes) =
+                        split_head(payload)?;
+                    let (vote, meta) = self.check_target(head)?;
+                    let snapshot = Snapshot {
+                        meta,
+                        snapshot: data.into(),
+                    };
+                    reply(raft.install_full_snapshot(vote, snapshot).await)
+                }
+                _ => Err("this is no call of Raft".into()),
             }
-            Kind::Vote => reply(raft.vote(self.parse_vote(&payload)?).await),
-            Kind::PreVote => reply(raft.pre_vote(self.parse_vote(&payload)?).await),
-            Kind::TransferLeader => {
-                let request = self.parse(&payload)?;
-                self.note_hand_over();
-                reply(raft.handle_transfer_leader(request).await)
-            }
-            Kind::Snapshot => {
-                let (head, data): ((NodeId, (Vote, SnapshotMeta)), Bytes) = split_head(payload)?;
-                let (vote, meta) = self.check_target(head)?;
-                let snapshot = Snapshot {
-                    meta,
-                    snapshot: data.into(),
-                };
-                reply(raft.install_full_snapshot(vote, snapshot).await)
-            }
-            _ => Err("this is no call of Raft".into()),
-        }
+        })
     }
 
     fn parse<T: DeserializeOwned>(&self, payload: &[u8]) -> Result<T, String> {

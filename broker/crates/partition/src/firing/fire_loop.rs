@@ -152,32 +152,34 @@ impl FireLoop {
     }
 
     /// Runs until the node stops. Records that are due later stay in the log and fire after the next start.
-    pub async fn run(mut self, shutdown: CancellationToken) {
-        let mut timer = WallTimer::disarmed();
-        let handle = self.handle.clone();
-        let Some(inbox) = handle.inboxes.get(self.number) else {
-            return;
-        };
-        loop {
-            let now = self.clock.wall();
-            let next = self.deadlines.next().unwrap_or(i64::MAX);
-            let wake_at = TimestampMs(next.min(now.0 + SLEEP_MS_MAX));
-            if next > now.0 {
-                tokio::select! {
-                    biased;
-                    () = shutdown.cancelled() => return,
-                    () = inbox.changed.notified() => {}
-                    Some(event) = self.events.next() => self.on_event(event),
-                    () = timer.sleep_until(wake_at, &*self.clock), if next < i64::MAX => {}
-                }
-            } else if shutdown.is_cancelled() {
+    pub fn run(mut self, shutdown: CancellationToken) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let mut timer = WallTimer::disarmed();
+            let handle = self.handle.clone();
+            let Some(inbox) = handle.inboxes.get(self.number) else {
                 return;
-            } else {
-                // More records are due. Other tasks, such as requests that arrived meanwhile, run first.
-                tokio::task::yield_now().await;
+            };
+            loop {
+                let now = self.clock.wall();
+                let next = self.deadlines.next().unwrap_or(i64::MAX);
+                let wake_at = TimestampMs(next.min(now.0 + SLEEP_MS_MAX));
+                if next > now.0 {
+                    tokio::select! {
+                        biased;
+                        () = shutdown.cancelled() => return,
+                        () = inbox.changed.notified() => {}
+                        Some(event) = self.events.next() => self.on_event(event),
+                        () = timer.sleep_until(wake_at, &*self.clock), if next < i64::MAX => {}
+                    }
+                } else if shutdown.is_cancelled() {
+                    return;
+                } else {
+                    // More records are due. Other tasks, such as requests that arrived meanwhile, run first.
+                    tokio::task::yield_now().await;
+                }
+                self.turn();
             }
-            self.turn();
-        }
+        })
     }
 
     /// Fires records that are due, for a limited time.

@@ -4,6 +4,7 @@
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
+use futures::future::BoxFuture;
 use parking_lot::{Mutex, MutexGuard};
 use replication::takeover::FIRE_AHEAD_MS_MAX;
 use scheduler::Clock;
@@ -79,24 +80,26 @@ impl ShowLoop {
     }
 
     /// Runs until the fire loops have ended and all frames are visible: producers of records behind them wait for their acks.
-    pub async fn run(mut self) {
-        let mut timer = WallTimer::disarmed();
-        let mut have_ended = false;
-        loop {
-            let next = self.shared.fired.lock().next();
-            if next.is_none() && have_ended {
-                return;
+    pub fn run(mut self) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let mut timer = WallTimer::disarmed();
+            let mut have_ended = false;
+            loop {
+                let next = self.shared.fired.lock().next();
+                if next.is_none() && have_ended {
+                    return;
+                }
+                let wake_at = TimestampMs(next.unwrap_or(i64::MAX));
+                tokio::select! {
+                    biased;
+                    () = self.shared.next_changed.notified() => {}
+                    _ = self.fire_loops.recv(), if !have_ended => have_ended = true,
+                    () = timer.sleep_until(wake_at, &*self.clock), if next.is_some() => {}
+                    () = tokio::time::sleep(SLEEP_MAX), if next.is_some() => {}
+                }
+                self.turn();
             }
-            let wake_at = TimestampMs(next.unwrap_or(i64::MAX));
-            tokio::select! {
-                biased;
-                () = self.shared.next_changed.notified() => {}
-                _ = self.fire_loops.recv(), if !have_ended => have_ended = true,
-                () = timer.sleep_until(wake_at, &*self.clock), if next.is_some() => {}
-                () = tokio::time::sleep(SLEEP_MAX), if next.is_some() => {}
-            }
-            self.turn();
-        }
+        })
     }
 
     /// Makes frames visible whose records are due. If a frame is not durable yet, its fire loop waits for it.

@@ -6,6 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use futures::future::BoxFuture;
 use metadata::{Command, JobCommand, JobProgress, JobState, ReplayJob};
 use partition::background::pace;
 use tokio::{task::JoinSet, time::sleep};
@@ -22,38 +23,41 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 impl ReplayJobs {
     /// Runs the jobs that are in the state `Running` and belong to this node, until the node stops.
-    pub async fn run(self) {
-        let context = &self.partitions.context;
-        let (mut images, stopped) = (context.metadata.watch(), context.stopped.clone());
-        let mut tasks: JoinSet<String> = JoinSet::new();
-        let mut running: HashMap<String, tokio::task::AbortHandle> = HashMap::new();
-        loop {
-            let image = images.borrow_and_update().clone();
-            for job in image.replay_jobs.values() {
-                let is_own = job.state == JobState::Running && self.partitions.owns(&image, job);
-                if is_own && !running.contains_key(&job.id) {
-                    let task = self.clone().run_job(Arc::clone(job));
-                    running.insert(job.id.clone(), tasks.spawn(task));
+    pub fn run(self) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let context = &self.partitions.context;
+            let (mut images, stopped) = (context.metadata.watch(), context.stopped.clone());
+            let mut tasks: JoinSet<String> = JoinSet::new();
+            let mut running: HashMap<String, tokio::task::AbortHandle> = HashMap::new();
+            loop {
+                let image = images.borrow_and_update().clone();
+                for job in image.replay_jobs.values() {
+                    let is_own =
+                        job.state == JobState::Running && self.partitions.owns(&image, job);
+                    if is_own && !running.contains_key(&job.id) {
+                        let task = self.clone().run_job(Arc::clone(job));
+                        running.insert(job.id.clone(), tasks.spawn(task));
+                    }
+                }
+                tokio::select! {
+                    biased;
+                    () = stopped.cancelled() => break,
+                    Some(ended) = tasks.join_next(), if !tasks.is_empty() => match ended {
+                        Ok(id) => {
+                            running.remove(&id);
+                        }
+                        Err(error) => {
+                            error!(%error, "a replay job's task failed");
+                            running.retain(|_, task| !task.is_finished());
+                        }
+                    },
+                    changed = images.changed() => if changed.is_err() {
+                        break;
+                    },
                 }
             }
-            tokio::select! {
-                biased;
-                () = stopped.cancelled() => break,
-                Some(ended) = tasks.join_next(), if !tasks.is_empty() => match ended {
-                    Ok(id) => {
-                        running.remove(&id);
-                    }
-                    Err(error) => {
-                        error!(%error, "a replay job's task failed");
-                        running.retain(|_, task| !task.is_finished());
-                    }
-                },
-                changed = images.changed() => if changed.is_err() {
-                    break;
-                },
-            }
-        }
-        while tasks.join_next().await.is_some() {}
+            while tasks.join_next().await.is_some() {}
+        })
     }
 
     /// Returns the current state of a job if this node may still run it. A job that was deleted and created again with

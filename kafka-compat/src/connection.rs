@@ -217,13 +217,9 @@ async fn read_requests<S: Service>(
         }
         let encoded = match route {
             Route::Service => {
-                dispatch(
-                    frame,
-                    (login.origin(), slot),
-                    service,
-                    responses.is_handling(),
-                )
-                .await
+                let (client, must_wait) = ((login.origin(), slot), responses.is_handling());
+                // This future takes several KiB. Without the box, each idle connection would keep them.
+                Box::pin(dispatch(frame, client, service, must_wait)).await
             }
             Route::Login => Box::pin(login.handle(frame, &**service)).await.map(Some),
             Route::Close(why) => Err(why),

@@ -11,15 +11,14 @@ CASES ?=
 BASE ?=
 SEED ?=
 MINUTES ?= 10
-WORKERS ?= $(shell nproc)
+WORKERS ?=
 timed = @$(ENV) scripts/timed.sh '$(1)' $(2)
 # Runs a command with the release build as the node under test.
 with_release = env CHRONOSDB_BIN="$$(realpath "$${CARGO_TARGET_DIR:-target}")/release/chronosdb"
-# The long targets print what their tests have counted. Both commands fail if they select no test.
-long_pytest = scripts/python.sh -m pytest --capture=no --timeout=7200 -m ''
-long_nextest = cargo-nextest nextest run --locked --workspace --profile long --no-capture
-test_links = $(call timed,links and disks,$(with_release) scripts/python.sh -m cluster.links_and_disks $(foreach case,$(CASES),'$(case)'))
-test_upgrade = $(call timed,upgrade,$(with_release) $(long_pytest) compat-tests/cluster/test_upgrade.py)
+# Runs the steps of a target, which compat-tests/runner/targets.py lists.
+steps = scripts/python.sh -m runner.run $(1) $(if $(CASES),--cases '$(CASES)') $(if $(WORKERS),--workers $(WORKERS)) $(if $(SEED),--seed $(SEED))
+long_steps = $(call timed,$@,$(with_release) $(1) $(call steps,$@))
+build_tests = $(call timed,build of tests,scripts/build-tests.sh)
 
 help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  make \1\t\2/p' $(MAKEFILE_LIST) | expand -t 18
@@ -52,69 +51,76 @@ secure: build ## build and start a node on 127.0.0.1:9092 with TLS, a first user
 demo: build ## with a node running: one record now, one in 5 s, and how late it was
 	@$(ENV) "$${CARGO_TARGET_DIR:-target}/release/chronosctl" demo
 
-verify: packages ## format, linters, documentation, layering; changes nothing
+# What the tests of each tier need.
+for-quick-tests: packages
 	@scripts/packages.sh tools
+	@scripts/packages.sh quick-tests
+	@scripts/clients.sh quick
+
+for-all-tests: for-quick-tests
+	@scripts/packages.sh tests
+	@scripts/clients.sh
+
+verify: for-quick-tests ## format, linters, layering, and the time budgets of the tests; changes nothing
 	$(call timed,format,cargo fmt --all --check)
-	$(call timed,clippy,cargo clippy --workspace --all-targets --locked -- -D warnings)
-	$(call timed,documentation,env RUSTDOCFLAGS='-D warnings' cargo doc --workspace --no-deps --locked --quiet)
 	$(call timed,layering,cargo-deny --offline check bans licenses sources)
 	$(call timed,circles of imports,scripts/import_circles.py)
 	$(call timed,linters of scripts,scripts/lint.sh)
 	$(call timed,messages in the manual,python3 -B scripts/check_messages.py)
+	$(call timed,budgets of tests,scripts/python.sh -m runner.budget)
+	$(call timed,clippy,cargo clippy --workspace --all-targets --locked -- -D warnings)
 
-check: packages ## BASE=COMMIT: linters and unit tests for what has changed, and quick black-box tests without Java or containers
-	@scripts/packages.sh tools
-	@$(ENV) scripts/clients.sh python
+check: for-quick-tests ## BASE=COMMIT: linters and unit tests for what has changed, and the shortest black-box tests
 	$(call timed,check,env WORKERS=$(WORKERS) scripts/check.sh $(BASE))
 
-test: verify ## everything that must hold: verify, unit, property, black-box, client and fault tests
-	@scripts/packages.sh tests
-	@$(ENV) scripts/clients.sh
+test: verify ## CASES=...: before each commit: verify, unit tests, black-box tests of under 15 s, old data, one torture round
+	$(build_tests)
+	$(call timed,test,$(call steps,test))
+
+test-slow: for-all-tests ## CASES=...: rustdoc, and the tests that take longer or need Java, Go, Node.js or a browser; CI runs it after `make test`
+ifeq ($(CASES),)
+	$(call timed,documentation,env RUSTDOCFLAGS='-D warnings' cargo doc --workspace --no-deps --locked --quiet)
 	$(call timed,linters of client suites,scripts/lint.sh clients)
-	$(call timed,build of tests,cargo build --workspace --all-targets --locked)
-	$(call timed,unit and property tests,cargo-nextest nextest run --locked --workspace -E 'not package(compat-tests)')
-	$(call timed,black-box tests in Rust,cargo-nextest nextest run --locked --workspace -E 'package(compat-tests)')
-	$(call timed,black-box tests in Python,scripts/python.sh -m pytest compat-tests -m 'not long and not alone' --numprocesses=$(WORKERS) --maxschedchunk=1 --verbose --durations=10)
-	$(call timed,black-box tests that need the whole machine,scripts/python.sh -m pytest compat-tests -m 'not long and alone' --verbose --durations=3)
+endif
+	$(build_tests)
+	$(call timed,test-slow,$(call steps,test-slow))
+
+durations: for-all-tests ## CASES=...: measure the black-box tests that compat-tests/durations.tsv lacks, or these again
+	$(build_tests)
+	@$(ENV) failed=0; for tier in test test-slow; do \
+	  $(call steps,$$tier) -- --record-durations $(if $(CASES),,--without-duration) || failed=1; \
+	done; scripts/python.sh -m runner.budget --prune; exit $$failed
 
 simulate: ## SEEDS=N LOG=memory|stored: histories of simulated clusters: steps, faults of each kind, invariants checked, violations
 	$(call timed,simulate,cargo run --config profile.dev.package.storage.opt-level=2 --locked --quiet --package replication --example simulate -- log=$(LOG) seeds=$(SEEDS))
 
-soak: build ## the same fault tests with long rounds (an hour or so)
-	@scripts/packages.sh tests
-	@$(ENV) scripts/clients.sh
-	$(call timed,soak,scripts/soak.sh)
+soak: build for-all-tests ## SEED=N CASES=...: the fault tests of one node with long rounds (over an hour)
+	$(build_tests)
+	$(call long_steps)
 
-test-cluster: build ## KILLS=100: nodes of a cluster are killed, paused and cut off under load: acked records lost, doubled or early = 0; then test-links, test-upgrade, all clients and tools
-	@scripts/packages.sh tests
-	@$(ENV) scripts/clients.sh
-	$(call timed,test-cluster,$(with_release) CHRONOS_CLUSTER_KILLS=$(KILLS) $(long_nextest) --test cluster three_nodes::)
-	$(call timed,faults of a cluster,$(with_release) $(long_pytest) compat-tests/cluster/test_faults.py compat-tests/held_records/test_many.py compat-tests/torture)
-	$(test_links)
+test-cluster: build for-all-tests ## KILLS=100: nodes of a cluster are killed, paused and cut off under load: acked records lost, doubled or early = 0; then test-links, test-upgrade, all clients and tools
+	$(build_tests)
 	@$(ENV) scripts/released.sh > /dev/null
-	$(test_upgrade)
-	$(call timed,clients of a cluster,$(with_release) $(long_pytest) -k three_nodes compat-tests/suites compat-tests/tools compat-tests/streams)
+	$(call long_steps,CHRONOS_CLUSTER_KILLS=$(KILLS))
 
-test-links: build ## CASES=...: three nodes on slow links, with slow disks and behind a firewall: times to create a topic and to fail over, and what health says
-	@scripts/packages.sh tests
-	@$(ENV) scripts/clients.sh
-	$(test_links)
+test-links: build for-all-tests ## CASES=...: three nodes on slow links, with slow disks and behind a firewall: times to create a topic and to fail over, and what health says
+	$(call timed,links and disks,$(with_release) scripts/python.sh -m cluster.links_and_disks $(foreach case,$(CASES),'$(case)'))
 
-test-upgrade: build ## three nodes of the last release are upgraded under load, one goes back and forth, and the upgrade is finished: errors at clients = 0
-	@scripts/packages.sh tests
-	@$(ENV) scripts/clients.sh
+test-upgrade: build for-all-tests ## three nodes of the last release are upgraded under load, one goes back and forth, and the upgrade is finished: errors at clients = 0
 	@$(ENV) scripts/released.sh > /dev/null
-	$(test_upgrade)
+	$(call long_steps)
 
-test-damage: build ## CASES=...: each file of one node is damaged in each way, while it runs and after stops, kills and power losses: cells failed = 0
-	@scripts/packages.sh tests
-	@$(ENV) scripts/clients.sh python
-	$(call timed,test-damage,$(with_release) $(long_pytest) compat-tests/damage compat-tests/backups --numprocesses=$$((2 * $(WORKERS))) --maxschedchunk=1 --verbose $(if $(CASES),-k '$(CASES)'))
+test-damage: build for-quick-tests ## CASES=...: each file of one node is damaged in each way, while it runs and after stops, kills and power losses: cells failed = 0
+	$(call long_steps)
 
-test-alerts: build ## CASES=...: real faults make each alert fire in Prometheus, and its advice ends it: alert, fault, seconds; needs root
-	@scripts/packages.sh tests
-	@$(ENV) scripts/clients.sh
-	$(call timed,test-alerts,$(with_release) $(long_pytest) compat-tests/alerts --numprocesses=3 --maxschedchunk=1 --verbose $(if $(CASES),-k '$(CASES)'))
+test-alerts: build for-all-tests ## CASES=...: real faults make each alert fire in Prometheus, and its advice ends it: alert, fault, seconds; needs root
+	$(call long_steps)
+
+test-packages: build for-quick-tests ## the archive, the Debian package on a booted Debian, and the image in podman, made of the release build; needs root
+	@scripts/packages.sh package-tests
+	@scripts/clients.sh debian
+	$(build_tests)
+	$(call long_steps)
 
 test-ecosystem: build ## CASES=...: the guides for Streams, Spring, Debezium, MirrorMaker, Flink and others with Apache Kafka, one node and three: program, version, result
 	@scripts/packages.sh tests
@@ -130,21 +136,15 @@ test-containers: build ## CASES=...: the image with Testcontainers for Java, Pyt
 	@scripts/packages.sh chart
 	$(call timed,test-containers,env CHRONOSDB_BIN="$${CHRONOSDB_BIN:-$${CARGO_TARGET_DIR:-target}/release/chronosdb}" python3 -B compat-tests/for_tests/in_containers.py $(CASES))
 
-torture: build ## SEED=N MINUTES=10: all features at once on three to five nodes under random faults; then each replica leads: anomalies = 0
-	@scripts/packages.sh tests
-	@$(ENV) scripts/clients.sh
+torture: build for-all-tests ## SEED=N MINUTES=10: all features at once on three to five nodes under random faults; then each replica leads: anomalies = 0
 	$(call timed,torture,$(with_release) scripts/python.sh -m torture.run --minutes $(MINUTES) --logs "$${CARGO_TARGET_DIR:-target}" $(if $(SEED),--seed $(SEED)))
 
-forward-soak: build ## a million held records forwarded to Apache Kafka, while it and the node are killed ten times each; then three nodes as the source
-	@scripts/packages.sh tests
-	@$(ENV) scripts/clients.sh
-	$(call timed,forward-soak,$(with_release) CHRONOS_FORWARD_RECORDS=1000000 CHRONOS_FORWARD_NODE_KILLS=10 CHRONOS_FORWARD_ROUNDS=10 $(long_nextest) --test features forward_held::)
-	$(call timed,forward-soak of a cluster,$(with_release) CHRONOS_FORWARD_ROUNDS=10 $(long_pytest) compat-tests/forwarding)
+forward-soak: build for-all-tests ## a million held records forwarded to Apache Kafka, while it and the node are killed ten times each; then three nodes as the source
+	$(build_tests)
+	$(call long_steps)
 
-pull-soak: build ## 200,000 reminders and cancels in transactions of Apache Kafka, while it, the worker and three nodes are killed ten times each
-	@scripts/packages.sh tests
-	@$(ENV) scripts/clients.sh
-	$(call timed,pull-soak,$(with_release) $(long_pytest) compat-tests/pulling)
+pull-soak: build for-all-tests ## 200,000 reminders and cancels in transactions of Apache Kafka, while it, the worker and three nodes are killed ten times each
+	$(call long_steps)
 
 bench-pull: build ## pulling from Apache Kafka, and MirrorMaker 2 beside it: rate, CPU, and the time until a cancel has acted
 	@scripts/packages.sh tests
@@ -155,24 +155,18 @@ bench-forward: build-dist ## forwarding to Apache Kafka, and MirrorMaker 2 besid
 	@scripts/packages.sh tests
 	$(call timed,bench-forward,bench/bench_forward.sh)
 
-chaos-single: build ## kill -9 of the broker under groups, transactions, a copier, zombies and late requests: anomalies = 0
-	@scripts/packages.sh tests
-	@$(ENV) scripts/clients.sh
-	$(call timed,chaos-single,$(with_release) CHRONOS_CHAOS_ROUNDS=60 $(long_pytest) compat-tests/crashes/test_kills.py)
+chaos-single: build for-all-tests ## kill -9 of the broker under groups, transactions, a copier, zombies and late requests: anomalies = 0
+	$(call long_steps)
 
-oracle: packages ## the same requests to Apache Kafka 4.3.1 and to us: cases, agreed, listed differences, unlisted
-	@scripts/packages.sh tests
-	@$(ENV) scripts/clients.sh python
-	$(call timed,build,cargo build --locked --package broker)
+oracle: for-quick-tests ## the same requests to Apache Kafka 4.3.1 and to us: cases, agreed, listed differences, unlisted
+	$(build_tests)
 	$(call timed,oracle,env CHRONOSDB_BIN="$${CARGO_TARGET_DIR:-target}/debug/chronosdb" scripts/python.sh -m oracle.run)
 
 docs: packages ## make the reference pages of docs/ anew from what they describe
-	$(call timed,build,cargo build --locked --package broker --package admin)
+	$(build_tests)
 	@$(ENV) for program in chronosdb chronosctl; do "$${CARGO_TARGET_DIR:-target}/debug/$$program" docs docs/reference; done
 
-screenshots: build ## a picture of each page of the console with made-up data, light, dark and narrow, in target/screenshots
-	@scripts/packages.sh tests
-	@$(ENV) scripts/clients.sh
+screenshots: build for-all-tests ## a picture of each page of the console with made-up data, light, dark and narrow, in target/screenshots
 	$(call timed,screenshots,$(with_release) scripts/python.sh -m console.screenshots target/screenshots)
 
 bench: build-dist ## us and Apache Kafka 4.3.1 in turn, three rounds: rates, latencies, CPU, memory and their ratios
@@ -189,9 +183,7 @@ bench-groups: build-dist ## groups, transactions and compaction, us and Apache K
 	@scripts/packages.sh tests
 	$(call timed,bench-groups,bench/bench_groups.sh)
 
-bench-cluster: build-dist ## three nodes of ours and of Apache Kafka 4.3.1 in turn: rates, CPU, and how long they are away after faults
-	@scripts/packages.sh tests
-	@$(ENV) scripts/clients.sh
+bench-cluster: build-dist for-all-tests ## three nodes of ours and of Apache Kafka 4.3.1 in turn: rates, CPU, and how long they are away after faults
 	$(call timed,bench-cluster,bench/bench_cluster.sh)
 
 bench-cost: build-dist ## the CPU of three nodes beside one node, three of Apache Kafka 4.3.1, and a program that only appends and passes on
@@ -220,4 +212,4 @@ fix: ## format, and let clippy fix what it can
 clean: ## remove what was built here; RocksDB's build outside the checkout stays
 	cargo clean
 
-.PHONY: help packages build build-dist dist run cluster cluster-node secure demo verify check test test-cluster test-links test-upgrade test-damage test-alerts test-ecosystem test-chart test-containers torture simulate soak oracle docs screenshots forward-soak pull-soak bench-pull bench bench-forward bench-held bench-native bench-groups bench-cluster bench-cost bench-delivery bench-backup fuzz-smoke fuzz fix clean chaos-single
+.PHONY: help packages build build-dist dist run cluster cluster-node secure demo for-quick-tests for-all-tests verify check test test-slow durations test-packages test-cluster test-links test-upgrade test-damage test-alerts test-ecosystem test-chart test-containers torture simulate soak oracle docs screenshots forward-soak pull-soak bench-pull bench bench-forward bench-held bench-native bench-groups bench-cluster bench-cost bench-delivery bench-backup fuzz-smoke fuzz fix clean chaos-single

@@ -1,12 +1,13 @@
-"""The fixtures of all Python tests, and the rules that hold for each test.
+"""The fixtures of the Python tests, and the rules that hold for each test.
 
 - A panic in the log of a node fails the test that has started the node.
 - With `CI` set, a skip is a failure.
-- No process, mount or file of a test outlasts it, even after its timeout.
+- No process, mount or file of a test outlasts it, even after its timeout. Tests that share a cluster count as one test here.
 """
 
 from __future__ import annotations
 
+import contextlib
 import faulthandler
 import gc
 import os
@@ -30,12 +31,18 @@ from harness.environment import IS_CI, SEED, binary  # noqa: E402
 from harness.needs import need_programs, need_volumes  # noqa: E402
 from harness.node import Node  # noqa: E402
 
+pytest_plugins = ["runner.rust_tests", "runner.tiers"]
+
 # How long a test may take to end after its timeout, and pytest after its last test.
 GRACE_S = 60
 LOG_LINES = 25
 
 TEMPORARY = pytest.StashKey[Path]()
 WATCHDOG = pytest.StashKey[threading.Timer]()
+# The cluster that the previous test has left running.
+SHARED_CLUSTER = pytest.StashKey[Cluster]()
+# Whether a test leaves its cluster to the next one.
+LEAVES_CLUSTER = pytest.StashKey[bool]()
 
 
 @pytest.fixture
@@ -61,13 +68,21 @@ def node(request: pytest.FixtureRequest, scratch: Path) -> Iterator[Node]:
 @pytest.fixture
 def cluster(request: pytest.FixtureRequest, scratch: Path) -> Iterator[Cluster]:
     """Runs three nodes with the arguments of the mark `cluster`, and waits until all of them vote."""
-    mark = request.node.get_closest_marker("cluster", pytest.mark.cluster.mark)
-    options = mark.kwargs | ({"cuttable": True} if "links" in request.fixturenames else {})
-    if options.keys() & {"cuttable", "speed"}:
-        need_programs("cc")
-    with Cluster(scratch, *mark.args, **options) as started:
-        started.formed()
+    with contextlib.ExitStack() as stack:
+        if started := request.config.stash.get(SHARED_CLUSTER, None):
+            del request.config.stash[SHARED_CLUSTER]
+            stack.push(started)
+        else:
+            mark = request.node.get_closest_marker("cluster", pytest.mark.cluster.mark)
+            options = mark.kwargs | ({"cuttable": True} if "links" in request.fixturenames else {})
+            if options.keys() & {"cuttable", "speed"}:
+                need_programs("cc")
+            started = stack.enter_context(Cluster(scratch, *mark.args, **options))
+            started.formed()
         yield started
+        if request.node.stash[LEAVES_CLUSTER]:
+            request.config.stash[SHARED_CLUSTER] = started
+            stack.pop_all()
 
 
 @pytest.fixture
@@ -96,8 +111,9 @@ def volume(scratch: Path) -> Iterator[Volume]:
 def leave_nothing_behind(pytestconfig: pytest.Config) -> Iterator[None]:
     """Cleans up after all other fixtures of a test."""
     yield
-    clean_up(pytestconfig.stash[TEMPORARY])
-    logs.forget()
+    if SHARED_CLUSTER not in pytestconfig.stash:
+        clean_up(pytestconfig.stash[TEMPORARY])
+        logs.forget()
     # Clients that a test has left open would keep calling its nodes.
     gc.collect()
 
@@ -118,15 +134,20 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    # All workers, and the programs that tests start, inherit these variables.
+    if config.option.collectonly:
+        return
     try:
-        os.environ |= {"CHRONOS_SEED": str(SEED), "CHRONOSDB_BIN": binary()}
+        # All workers, and the programs that tests start, inherit this variable.
+        os.environ["CHRONOSDB_BIN"] = binary()
     except SystemExit as error:
         raise pytest.UsageError(error) from error
     temporary = config.stash[TEMPORARY] = Path(tempfile.mkdtemp(prefix="tests-"))
     # PostgreSQL runs as another user.
     temporary.chmod(0o755)
     os.environ["TMPDIR"] = tempfile.tempdir = str(temporary)
+    if hasattr(config, "workerinput"):
+        # Linux shares the cores equally between sessions. In one session, the threads of the admin API, which have `nice` 19, would wait for all other tests.
+        os.setsid()
     processes.adopt_orphans()
     processes.clean_up_on_sigterm()
 
@@ -140,12 +161,7 @@ def pytest_unconfigure(config: pytest.Config) -> None:
 
 
 def pytest_report_header() -> str:
-    return f"CHRONOSDB_BIN={binary()} CHRONOS_SEED={SEED}"
-
-
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Lets the longest tests begin first, so that the last one does not run alone."""
-    items.sort(key=lambda item: -item.get_closest_marker("takes", pytest.mark.takes(seconds=0).mark).kwargs["seconds"])
+    return f"CHRONOSDB_BIN={os.environ.get('CHRONOSDB_BIN')} CHRONOS_SEED={SEED}"
 
 
 @pytest.hookimpl(wrapper=True)
@@ -173,9 +189,11 @@ def pytest_make_collect_report() -> Generator[None, pytest.CollectReport, pytest
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    """Adds the end of each log to the report of a failure."""
+    """Adds the end of each log to the report of a failure. The next test then gets a new cluster."""
     report = yield
     fail_skip_in_ci(report)
+    if not report.passed:
+        item.stash[LEAVES_CLUSTER] = False
     if report.failed:
         for number, (path, text) in enumerate(logs.texts(), 1):
             # openraft repeats each failed call.
@@ -207,8 +225,15 @@ def pytest_timeout_set_timer(item: pytest.Item, settings: tuple[float, ...]) -> 
     watchdog.start()
 
 
+def can_share_cluster(first: pytest.Item, second: pytest.Item) -> bool:
+    """Returns whether two tests can run on the same nodes."""
+    has_marks = all(item.get_closest_marker("shares_cluster") for item in (first, second))
+    return has_marks and first.path == second.path and first.get_closest_marker("cluster") == second.get_closest_marker("cluster")
+
+
 @pytest.hookimpl(wrapper=True)
-def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, object, object]:
+def pytest_runtest_protocol(item: pytest.Item, nextitem: pytest.Item | None) -> Generator[None, object, object]:
+    item.stash[LEAVES_CLUSTER] = nextitem is not None and can_share_cluster(item, nextitem)
     try:
         return (yield)
     finally:

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# check.sh [COMMIT]: runs the linters and unit tests for what differs from COMMIT, and the quick black-box tests. `make check` calls it.
+# check.sh [COMMIT]: runs the linters and unit tests for what differs from COMMIT, and the shortest black-box tests. `make check` calls it.
 # By default, COMMIT is where the branch left its upstream, or HEAD. If nothing differs, everything counts as changed.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -30,12 +30,11 @@ if has_changed '(^|/)(Cargo\.(toml|lock)|deny\.toml)$'; then timed layering carg
 if has_changed '\.(py|sh)$|^(ruff\.toml|\.ci/)'; then timed 'linters of scripts' scripts/lint.sh; fi
 if has_changed '\.(rs|md)$'; then timed 'messages in the manual' python3 -B scripts/check_messages.py; fi
 
-timed 'build of tests' cargo build --workspace --all-targets --locked
+timed 'build of tests' scripts/build-tests.sh
 filter=$(unit_tests)
 if [ -n "$filter" ]; then
-  timed 'unit and property tests' cargo-nextest nextest run --locked --workspace -E "$filter"
+  timed 'unit and property tests' cargo-nextest nextest run --locked --workspace --tests -E "$filter"
 else
   echo '== no unit tests: no crate has changed' >&2
 fi
-timed 'quick black-box tests in Rust' cargo-nextest nextest run --locked --workspace --profile check
-timed 'quick black-box tests in Python' scripts/python.sh -m pytest compat-tests -m quick --numprocesses="${WORKERS:-$(nproc)}" --quiet
+timed 'shortest black-box tests' scripts/python.sh -m runner.run test ${WORKERS:+--workers "$WORKERS"} -- --faster-than=2 --quiet --quiet

@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
-# clients.sh [python | ecosystem [CASE ...]]: prepares the client suites outside of the checkout: a Python environment, the Java
+# clients.sh [python | quick | debian | ecosystem [CASE ...]]: prepares the client suites outside of the checkout: a Python environment, the Java
 # classes and jars for the clients, Kafka Streams and Spring, the Go program, Node's modules, buf, Kafka Connect with
 # Debezium, and monitoring tools. Each is stored under a hash of its sources. If a tool is missing, its name is printed:
 # tests that need it are skipped, or fail in CI.
-# With `python`, it prepares only the Python environment.
+# With `python`, it prepares only the Python environment; with `quick`, also Kafka's jars, as `make test` needs.
+# With `debian`, it prepares the system that `make test-packages` boots.
 # With `ecosystem`, it prepares what these cases of `make test-ecosystem` need, or all cases. A missing tool is an error.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -68,13 +69,25 @@ prepare() { # prepare NAME TOOLS FILE...: what make_NAME makes of these files
   ln -sfn "$made" "$cache/$name"
 }
 
+report_missing() { # fails in CI if something is missing
+  (( ${#missing[@]} )) || return 0
+  printf 'client suite skipped: %s\n' "${missing[@]}" >&2
+  [ -z "${CI:-}" ]
+}
+
+if [ "${1:-}" = debian ]; then
+  if [ "$(id -u)" = 0 ]; then prepare debian "debootstrap systemd-nspawn" scripts/clients.sh; else missing+=("debian: it needs root"); fi
+  report_missing; exit
+fi
+
 prepare python python3 "$suites/python/requirements.txt"
-if [ "${1:-}" = python ]; then exit 0; fi
+if [ "${1:-}" = python ]; then report_missing; exit; fi
+# The tests encode requests with the schemas in Kafka's jars.
+if command -v mvn > /dev/null; then compat-tests/peers/kafka-peer libs > /dev/null; else missing+=("Kafka's jars: there is no mvn"); fi
+if [ "${1:-}" = quick ]; then report_missing; exit; fi
 prepare streams "javac mvn" "$streams/pom.xml" "$streams/src"
 prepare spring "javac mvn" "$ecosystem/spring/pom.xml"
 prepare outbox "java mvn" "$outbox/pom.xml"
-# The comparison with Kafka uses Kafka's own classes.
-if command -v javac > /dev/null && command -v mvn > /dev/null; then compat-tests/peers/kafka-peer libs > /dev/null; fi
 
 if [ "${1:-}" = ecosystem ]; then
   shift
@@ -96,9 +109,5 @@ prepare java "javac mvn" "$suites/java/pom.xml" "$suites/java/src"
 prepare go go "$suites/go"
 prepare buf "node npm" "$suites/buf/package-lock.json"
 prepare node "node npm" "$suites/node/package-lock.json"
-if [ "$(id -u)" = 0 ]; then prepare debian "debootstrap systemd-nspawn" scripts/clients.sh; else missing+=("debian: it needs root"); fi
 command -v kcat > /dev/null || missing+=("kcat: there is no kcat")
-
-(( ${#missing[@]} )) || exit 0
-printf 'client suite skipped: %s\n' "${missing[@]}" >&2
-[ -z "${CI:-}" ]
+report_missing

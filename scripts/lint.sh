@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# lint.sh [clients]: lints the project's Python and shell scripts. With `clients`, lints the Go, Java and JavaScript
-# code of the client suites and the script of the console, and checks the types of the pytest plugin, with the libraries that clients.sh has
+# lint.sh [clients]: lints the project's Python and shell scripts, and checks the types of the pytest plugin. With `clients`, lints the
+# Go, Java and JavaScript code of the client suites and the script of the console. It uses the libraries that clients.sh has
 # prepared. Missing tools are skipped: clients.sh prints their names.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
@@ -11,10 +11,10 @@ if [ "${1:-}" != clients ]; then
   ruff check --quiet .
   git ls-files | xargs -r awk 'FNR == 1 { if (/^#!.*(bash|sh)$/ || /shellcheck shell=/) print FILENAME; nextfile }' \
     | xargs shellcheck
+  if [ -e "$cache/python/.done" ]; then "$cache/python/bin/mypy" --strict --no-error-summary --cache-dir=/dev/null pytest-chronosdb; fi
   exit
 fi
 
-if [ -e "$cache/python/.done" ]; then "$cache/python/bin/mypy" --strict --no-error-summary --cache-dir=/dev/null pytest-chronosdb; fi
 if [ -e "$cache/go/.done" ]; then go -C compat-tests/suites/go vet ./...; go -C bench/workers vet ./...; go -C compat-tests/ecosystem/registry vet ./...; fi
 classes=$(mktemp -d); trap 'rm -rf "$classes"' EXIT
 for project in suites/java streams; do

@@ -14,10 +14,9 @@ from harness.waiting import WAIT_S
 from .prometheus import Prometheus
 from .steps import Background, ctl, send
 
-pytestmark = pytest.mark.long
+pytestmark = pytest.mark.long(target="test-alerts")
 
 
-@pytest.mark.takes(seconds=80)
 def test_producers(prometheus: Prometheus, watched: Node) -> None:
     ctl(watched, "topic create t")
     sender = producer(watched.kafka, **{"enable.idempotence": False})
@@ -58,7 +57,6 @@ def join(node: Node, instance: str | None) -> None:
         probes.ask(node, "LeaveGroup", 1, {"GroupId": "restarting", "MemberId": joined["MemberId"]})
 
 
-@pytest.mark.takes(seconds=100)
 def test_consumers(prometheus: Prometheus, watched: Node) -> None:
     ctl(watched, "topic create t", "topic create empty", "group seek g --topic t --to earliest")
     fetch = {"ReplicaId": -1, "MaxWaitMs": 500, "MinBytes": 1, "Topics": [{"Topic": "empty", "Partitions": [{"Partition": 0, "FetchOffset": 0, "PartitionMaxBytes": 1000}]}]}
@@ -86,7 +84,6 @@ def test_consumers(prometheus: Prometheus, watched: Node) -> None:
             load.repeat(lambda: member.consume(50_000, 0.5))
 
 
-@pytest.mark.takes(seconds=110)
 def test_share_groups(prometheus: Prometheus, watched: Node) -> None:
     groups = {"idle": "", "dead": "--tries 2 --dead-letter-topic dlq.dead", "full": "--per-key 1 --backoff 10m --set chronos.share.parked.max=3"}
     for group, options in groups.items():

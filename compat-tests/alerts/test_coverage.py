@@ -5,15 +5,11 @@ import re
 import urllib.request
 from pathlib import Path
 
-import pytest
-
 from harness.environment import REPOSITORY
 from harness.node import Node
 from harness.waiting import WAIT_S, wait_until
 
 from . import rules
-
-pytestmark = pytest.mark.quick
 
 
 def test_each_reason_has_an_alert_and_a_row_in_the_manual(node: Node) -> None:

@@ -20,11 +20,10 @@ from harness.waiting import WAIT_S, wait_until
 from .prometheus import Prometheus
 from .steps import DISK_BYTES, VICTIM, Background, ctl, damage, restart, send
 
-pytestmark = pytest.mark.long
+pytestmark = pytest.mark.long(target="test-alerts")
 PRODUCE_BY_GRPC = ("rpc", "TopicService/ProduceRecord", '{"topic":"t"}')
 
 
-@pytest.mark.takes(seconds=110)
 @pytest.mark.node(["log.cleaner.backoff.ms=500"])
 def test_a_full_disk(prometheus: Prometheus, watched: Node, small_disk: SmallDisk) -> None:
     compacted = "topic create compacted -c cleanup.policy=compact -c segment.bytes=1048576 -c min.compaction.lag.ms=10000"

@@ -12,10 +12,9 @@ from harness.node import Node
 from .prometheus import Prometheus
 from .steps import SETTINGS, Background, ctl, restart, send
 
-pytestmark = pytest.mark.long
+pytestmark = pytest.mark.long(target="test-alerts")
 
 
-@pytest.mark.takes(seconds=170)
 def test_the_other_cluster_is_down(prometheus: Prometheus, watched: Node, scratch: Path) -> None:
     config = scratch / "node.properties"
     config.write_text("forward.retention.ms=60000\n")
@@ -51,7 +50,6 @@ def test_a_failed_replay_job(prometheus: Prometheus, watched: Node) -> None:
         ctl(watched, "replay delete j")
 
 
-@pytest.mark.takes(seconds=90)
 def test_a_late_backup(prometheus: Prometheus, watched: Node, scratch: Path) -> None:
     with SmallDisk(scratch / "backups") as disk:
         restart(watched, f"backup.url=file://{disk.path}", "backup.interval.ms=1000")

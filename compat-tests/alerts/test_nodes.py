@@ -19,10 +19,9 @@ from harness.waiting import WAIT_S, wait_until
 from .prometheus import Prometheus
 from .steps import VICTIM, ctl, damage, restart, send
 
-pytestmark = pytest.mark.long
+pytestmark = pytest.mark.long(target="test-alerts")
 
 
-@pytest.mark.takes(seconds=90)
 def test_lost_nodes(prometheus: Prometheus, cluster: Cluster) -> None:
     first, second, third = cluster.nodes
     prometheus.watch(*cluster.nodes)
@@ -44,7 +43,6 @@ def test_lost_nodes(prometheus: Prometheus, cluster: Cluster) -> None:
         ctl(first, "cluster replicate single")
 
 
-@pytest.mark.takes(seconds=90)
 @pytest.mark.cluster(cuttable=True)
 def test_replicas_and_links(prometheus: Prometheus, cluster: Cluster) -> None:
     first, second, third = cluster.nodes

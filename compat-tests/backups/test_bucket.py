@@ -71,7 +71,7 @@ def test_a_bucket_that_cannot_be_used_is_named_and_stops_nothing(s3: S3, scratch
         assert values(node, "t") == ["kept"]
 
 
-@pytest.mark.takes(seconds=40)
+@pytest.mark.slow
 def test_a_bucket_that_hangs_delays_no_delivery_and_keeps_no_file(s3: S3, scratch: Path) -> None:
     def removed_files(node: Node) -> list[str]:
         found = []
@@ -94,7 +94,7 @@ def test_a_bucket_that_hangs_delays_no_delivery_and_keeps_no_file(s3: S3, scratc
         back_up(node)
 
 
-@pytest.mark.takes(seconds=30)
+@pytest.mark.slow
 def test_a_kill_after_each_write_to_the_bucket_leaves_a_backup(s3: S3, scratch: Path) -> None:
     with new_node(scratch, [*s3.settings, RARELY, "backup.retention.ms=0"]) as node:
         for step in itertools.count():
@@ -124,7 +124,6 @@ def test_a_kill_after_each_write_to_the_bucket_leaves_a_backup(s3: S3, scratch: 
         assert values(node, "t") == expected
 
 
-@pytest.mark.takes(seconds=10)
 def test_a_late_point_of_a_replaced_controller_changes_nothing(s3: S3, scratch: Path) -> None:
     with Cluster(scratch, [*s3.settings, "backup.interval.ms=500"]) as cluster:
         cluster.formed()

@@ -94,7 +94,7 @@ class Transfers:
         self.count, self.committing_since = self.count + 1, float("inf")
 
 
-@pytest.mark.takes(seconds=20)
+@pytest.mark.slow
 def test_transactions_of_version_2_are_whole(cluster: Cluster, scratch: Path) -> None:
     sender = Transfers(cluster)
     sender.add_topic("a", sender.node)
@@ -112,7 +112,6 @@ def test_transactions_of_version_2_are_whole(cluster: Cluster, scratch: Path) ->
                 wait_until("the producer is refused", lambda: sender.produce("a", leader) == KafkaError.INVALID_PRODUCER_ID_MAPPING, WAIT_S)
 
 
-@pytest.mark.takes(seconds=10)
 def test_commits_continue_if_the_controller_dies_while_they_are_paused(cluster: Cluster) -> None:
     sender, controller = Transfers(cluster), cluster.controller()
     sender.add_topic("a", sender.node)
@@ -125,7 +124,6 @@ def test_commits_continue_if_the_controller_dies_while_they_are_paused(cluster: 
         wait_until("commits continue", lambda: sender.count > count + 1, WAIT_S)
 
 
-@pytest.mark.takes(seconds=15)
 def test_no_dead_letter_is_ahead_of_its_group(cluster: Cluster, scratch: Path) -> None:
     worker = Worker(cluster, "jobs")
     worker.ask_all("FindCoordinator", 3, {"Key": "jobs"})

@@ -41,7 +41,6 @@ def is_stored(node: Node, topic: str, text: bytes) -> bool:
         return True
 
 
-@pytest.mark.takes(seconds=40)
 def test_each_point_is_a_consistent_cut_while_the_controller_dies(scratch: Path, settings: list[str]) -> None:
     points, stop = [], threading.Event()
     with Cluster(scratch, settings) as cluster, ThreadPoolExecutor() as pool:
@@ -65,7 +64,6 @@ def test_each_point_is_a_consistent_cut_while_the_controller_dies(scratch: Path,
             ledger.check(node, asked_at)
 
 
-@pytest.mark.takes(seconds=30)
 def test_a_lost_cluster_is_restored_and_grows_again(scratch: Path, settings: list[str]) -> None:
     with Cluster(scratch, [*SMALL, *settings]) as cluster:
         cluster.formed()
@@ -197,7 +195,6 @@ def test_running_producers_and_their_logins_outlast_two_restores(scratch: Path, 
             assert len(values(node, topic)) == len(clients)
 
 
-@pytest.mark.takes(seconds=20)
 def test_points_from_before_and_after_a_recovery_are_restored(scratch: Path, settings: list[str]) -> None:
     with Cluster(scratch, [*SMALL, *settings]) as cluster:
         cluster.formed()
@@ -220,7 +217,6 @@ def test_points_from_before_and_after_a_recovery_are_restored(scratch: Path, set
             assert values(node, "t") == ["common", last]
 
 
-@pytest.mark.takes(seconds=12)
 def test_requested_full_copies_are_limited(scratch: Path, settings: list[str]) -> None:
     with new_node(scratch, settings) as node:
         back_up(node)

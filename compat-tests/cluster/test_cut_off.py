@@ -10,7 +10,7 @@ from harness.cluster import Cluster
 from harness.wire.connection import Closed, Connection
 
 
-@pytest.mark.takes(seconds=40)
+@pytest.mark.slow
 @pytest.mark.cluster(cuttable=True)
 def test_cancels_and_new_producers_do_not_wait_forever(cluster: Cluster, name: str) -> None:
     create_topic(cluster.bootstrap, name)

@@ -14,7 +14,7 @@ from harness.needs import need_kafka
 ROUNDS = setting("CHRONOS_FAULT_ROUNDS", 1)
 
 
-@pytest.mark.long
+@pytest.mark.long(target="test-cluster")
 @pytest.mark.alone
 # A round takes less than a minute on an idle machine.
 @pytest.mark.timeout(600 * ROUNDS)

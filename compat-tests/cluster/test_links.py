@@ -8,7 +8,7 @@ from cluster.link_table import CASES
 from cluster.links_and_disks import missing, run_in_process
 
 # The cases check promised times.
-pytestmark = pytest.mark.alone
+pytestmark = [pytest.mark.slow, pytest.mark.alone]
 
 
 def check(case: str) -> None:

@@ -35,7 +35,8 @@ def partitions_of(node: Node, mark: int, pattern: str) -> int:
     return sum(int(re.findall(r" count=(\d+)", line)[0]) for line in node.log_since(mark, f"change_log: {pattern}"))
 
 
-@pytest.mark.parametrize("count", [pytest.param(3, marks=pytest.mark.quick), pytest.param(3000, marks=[pytest.mark.long, pytest.mark.alone])])
+@pytest.mark.slow
+@pytest.mark.parametrize("count", [3, pytest.param(3000, marks=[pytest.mark.long(target="test-cluster"), pytest.mark.alone])])
 def test_a_leader_that_is_killed_and_returns_has_a_few_lines(cluster: Cluster, count: int) -> None:
     controller = cluster.controller()
     lost, other = cluster.others(controller)
@@ -89,7 +90,6 @@ def test_members_that_join_leave_and_fall_silent_are_logged(node: Node, settings
         wait_for_line(node, f'member removed group="{group}" member=".+" why="{why}')
 
 
-@pytest.mark.quick
 def test_the_debug_level_follows_a_request_and_a_held_record(node: Node) -> None:
     create_topic(node.kafka, "orders")
     for logger in "kafka_compat", "broker", "storage":

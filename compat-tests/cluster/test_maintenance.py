@@ -119,6 +119,7 @@ def producing(cluster: Cluster, topic: str, headers: dict[str, str] | None = Non
         thread.join()
 
 
+@pytest.mark.slow
 def test_a_cluster_grows_to_five_nodes_by_moves_that_can_be_planned_and_cancelled(scratch: Path) -> None:
     """Grows to five nodes and shrinks again: plans, throttles, cancels and completes moves."""
     with in_racks(scratch, "aab") as cluster:
@@ -161,7 +162,7 @@ def test_a_cluster_grows_to_five_nodes_by_moves_that_can_be_planned_and_cancelle
         assert values(cluster, "orders", 4).total() == 800
 
 
-@pytest.mark.takes(seconds=15)
+@pytest.mark.slow
 def test_commands_work_during_an_outage_and_keep_their_verdict(cluster: Cluster) -> None:
     """Runs commands while one node is lost, and then two."""
     one, two, three = cluster.nodes
@@ -250,8 +251,8 @@ def test_no_move_keeps_only_a_damaged_replica(cluster: Cluster) -> None:
     assert sum(values(cluster, "rot").values()) == 101
 
 
+@pytest.mark.slow
 @pytest.mark.cluster(["unclean.leader.election.enable=true"])
-@pytest.mark.takes(seconds=15)
 def test_the_empty_replica_of_a_move_does_not_lead_by_default(cluster: Cluster) -> None:
     """Adds replicas to a partition whose only node is stopped. The cluster's default must not let an empty one lead."""
     one, _two, three = cluster.nodes
@@ -318,8 +319,8 @@ def test_a_replica_with_a_damaged_last_batch_does_not_lead(cluster: Cluster) -> 
         assert values(cluster, topic) == Counter(kept)
 
 
+@pytest.mark.slow
 @pytest.mark.cluster(["min.insync.replicas=1"])
-@pytest.mark.takes(seconds=40)
 def test_a_replica_forgets_the_timers_and_ids_of_records_that_were_given_up(cluster: Cluster) -> None:
     """Gives up the end of logs, and lets their replica lead after it has copied other records. Its timers and ids of that end must not count."""
     # So many bytes are cut below the end of the other replica.
@@ -358,7 +359,6 @@ def test_a_replica_forgets_the_timers_and_ids_of_records_that_were_given_up(clus
         assert len(counts) == counts.total() == 9, counts
 
 
-@pytest.mark.quick
 def test_a_folder_that_a_move_has_left_does_not_block_a_new_topic(cluster: Cluster) -> None:
     """Moves a replica away from a stopped node, deletes its topic, and gives the node a new topic of that name."""
     one, _two, three = cluster.nodes
@@ -372,7 +372,7 @@ def test_a_folder_that_a_move_has_left_does_not_block_a_new_topic(cluster: Clust
     assert sum(values(cluster, "twice").values()) == 100
 
 
-@pytest.mark.takes(seconds=25)
+@pytest.mark.slow
 def test_a_move_and_a_refill_stay_below_the_throttle(cluster: Cluster) -> None:
     """Moves a topic, and refills an empty disk, beside a producer. Only the lower bound of the time is checked."""
     size, rate = setting("CHRONOS_THROTTLE_MEGABYTES", 40), setting("CHRONOS_THROTTLE_RATE", 5)
@@ -494,6 +494,7 @@ def test_consumers_are_not_sent_to_a_follower_that_has_deleted_their_records(scr
         assert [message.offset() for message in c.consume(100, WAIT_S)] == list(range(100))
 
 
+@pytest.mark.slow
 @pytest.mark.cluster(["cluster.secret=old"])
 def test_the_secret_changes_without_an_outage(cluster: Cluster) -> None:
     """Changes the secret in three rounds of restarts, beside a producer."""
@@ -561,6 +562,7 @@ def test_a_damaged_survivor_wins_against_empty_nodes(cluster: Cluster) -> None:
     assert list(values(cluster, "cut")) == [b"kept"]
 
 
+@pytest.mark.slow
 def test_a_cluster_continues_from_one_disk(cluster: Cluster, scratch: Path) -> None:
     """Loses two of three disks under load, and continues from the third, which led nothing."""
     one, two, survivor = cluster.nodes

@@ -6,6 +6,7 @@ import shutil
 import time
 from collections.abc import Callable
 
+import pytest
 from confluent_kafka import Producer
 
 from harness.clients import CONNECT_AT_ONCE, create_topic, producer, read_all
@@ -46,6 +47,7 @@ def test_a_restored_node_gives_out_no_producer_id_again(node: Node) -> None:
     restore_twice([node], node.start)
 
 
+@pytest.mark.slow
 def test_a_restored_cluster_has_new_producer_ids_and_higher_leader_epochs(cluster: Cluster) -> None:
     highest = 0
 

@@ -281,7 +281,7 @@ def last_release() -> str:
     return subprocess.check_output([REPOSITORY / "scripts/released.sh"], text=True).strip() + "/chronosdb"
 
 
-@pytest.mark.long
+@pytest.mark.long(target="test-upgrade")
 def test_order_pauses_fetch_limits_and_backups_need_a_finished_upgrade(scratch: Path, name: str) -> None:
     settings = {"chronos.share.key.concurrency": "1", "chronos.share.paused": "true", "chronos.share.fetch.max.records": "2"}
     cluster = Cluster(scratch, ["share.coordinator.state.topic.num.partitions=1"])
@@ -319,7 +319,7 @@ def test_order_pauses_fetch_limits_and_backups_need_a_finished_upgrade(scratch: 
         assert values(node, name) == ["v"] * 4
 
 
-@pytest.mark.long
+@pytest.mark.long(target="test-upgrade")
 @pytest.mark.alone
 def test_an_upgrade_under_load_gives_clients_no_error(scratch: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     need_kafka()

@@ -24,13 +24,16 @@ from harness.waiting import WAIT_S, now_ms, wait_until
 
 LATER = {"chronos-deliver-after": "2h"}
 
+pytestmark = pytest.mark.slow
+
 
 def column(page: Page, card: str, number: int) -> list[str]:
     return page.locator(f"#{card} td:nth-child({number})").all_inner_texts()
 
 
-@pytest.mark.takes(seconds=25)
-@pytest.mark.parametrize("records", [30_000, pytest.param(1_000_000, marks=pytest.mark.long)])
+# A page shows what a search finds within a limited time.
+@pytest.mark.alone
+@pytest.mark.parametrize("records", [30_000, pytest.param(1_000_000, marks=pytest.mark.long(target="test-cluster"))])
 def test_a_reminder_is_found_cancelled_audited_and_held_again(scratch: Path, browser: Browser, monkeypatch: pytest.MonkeyPatch, records: int) -> None:
     """Three nodes with logins are behind nginx, with TLS and a prefix."""
     login = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "SCRAM-SHA-512", "sasl.username": "admin", "sasl.password": PASSWORD}
@@ -81,7 +84,6 @@ def test_a_reminder_is_found_cancelled_audited_and_held_again(scratch: Path, bro
         assert len(node.rows("schedule", "list", "-t", "reminders", "--field", "customer.id=c-42")) == 3
 
 
-@pytest.mark.takes(seconds=20)
 def test_three_formats_are_read_searched_and_exported(scratch: Path, browser: Browser, monkeypatch: pytest.MonkeyPatch) -> None:
     """At first, the registry is away."""
     monkeypatch.setenv("CHRONOS_SCHEMA_REGISTRY_URL", f"http://127.0.0.1:{(port := free_port())}")

@@ -24,6 +24,8 @@ from harness.waiting import WAIT_S, now_ms, wait_until
 PAGE_BYTES_MAX = 100_000
 MARKUP = "\"'></title></textarea><b id=injected>&amp;</b><script>window.injected=1</script><img src=x onerror=window.injected=1>"
 
+pytestmark = pytest.mark.slow
+
 
 def run_in_bash(cluster: Cluster, command: str) -> None:
     """Runs a command that the console has shown."""
@@ -38,7 +40,6 @@ def due_times(cluster: Cluster, topic: str) -> list[int]:
     return [row["due_ms"] for row in rows(cluster, "schedule", "list", "-t", topic)]
 
 
-@pytest.mark.takes(seconds=30)
 def test_a_record_is_held_moved_and_cancelled(cluster: Cluster, browser: Browser, name: str) -> None:
     """The browser uses a node that does not lead the partition, with and without the script."""
     create_topic(cluster.bootstrap, name)
@@ -215,7 +216,6 @@ def test_markup_stays_text(cluster: Cluster, browser: Browser, name: str) -> Non
     assert copies == [original] * 2
 
 
-@pytest.mark.takes(seconds=20)
 def test_each_action_does_what_its_command_does(cluster: Cluster, browser: Browser, name: str) -> None:
     """The same steps are confirmed in the browser for one topic, and run as the shown commands for another."""
     states = []
@@ -301,7 +301,6 @@ def test_records_of_all_leaders_are_browsed_and_followed(cluster: Cluster, brows
         expect(page.locator("#records tbody tr").first).to_contain_text("open")
 
 
-@pytest.mark.takes(seconds=40)
 def test_all_pages_are_small_and_accessible(cluster: Cluster, browser: Browser) -> None:
     """Each page is opened wide and light, and narrow and dark. Then the node of the browser loses another one."""
     pages, found = fill(cluster, 0.05), {}

@@ -8,6 +8,7 @@ import urllib.error
 import urllib.request
 from pathlib import Path
 
+import pytest
 from playwright.sync_api import Browser, Page, expect
 
 from console.browser import click, confirm, review, serious_findings, window
@@ -15,6 +16,8 @@ from harness.environment import chronosctl
 from harness.node import Node
 
 PASSWORD = "pässword: of the test"
+
+pytestmark = pytest.mark.slow
 
 
 def running(scratch: Path, protocol: str, *settings: str) -> Node:

@@ -42,7 +42,7 @@ IS_VERBOSE = bool(setting("CHRONOS_VERBOSE", 0))
 # What a client without patience does: it shows the broker's own answer.
 HASTY = {"enable.idempotence": False, "retries": 0, "acks": "all"}
 
-pytestmark = pytest.mark.long
+pytestmark = pytest.mark.long(target="soak")
 
 
 class Report:

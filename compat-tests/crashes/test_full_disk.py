@@ -208,7 +208,7 @@ class Cleaning(Part):
         self.expect("old records are gone", shortened)
 
 
-@pytest.mark.takes(seconds=20)
+@pytest.mark.slow
 def test_the_node_recovers_from_any_write_that_fails_on_a_full_disk(small_disk: SmallDisk, scratch: Path) -> None:
     rng, started = random.Random(SEED), time.monotonic()
     with Node(small_disk.path / "data", scratch / "node.log", SETTINGS) as node:

@@ -16,8 +16,9 @@ from harness.node import Node
 ROUNDS = setting("CHRONOS_CHAOS_ROUNDS", 4)
 END_TXN = 26
 
+pytestmark = pytest.mark.slow
 
-@pytest.mark.takes(seconds=20)
+
 @pytest.mark.node(["group.initial.rebalance.delay.ms=0"])
 def test_repeated_kills_lose_double_or_tear_nothing(node: Node, scratch: Path) -> None:
     need_kafka()

@@ -53,7 +53,7 @@ INTERVAL_SLACK_MS = 700
 # What a fire may be late at the very end, when nothing is cut any more.
 LATE_S = 10
 
-pytestmark = pytest.mark.long
+pytestmark = pytest.mark.long(target="soak")
 
 
 class Sent:

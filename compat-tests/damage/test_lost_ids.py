@@ -131,7 +131,7 @@ def test_the_only_replica_refuses_ids_and_so_does_the_one_that_it_moves_to(clust
     expect_refusal_until(target, FREE)
 
 
-@pytest.mark.long
+@pytest.mark.long(target="test-damage")
 def test_a_repair_of_the_only_replica_with_the_ids_does_not_free_them(cluster: Cluster) -> None:
     source, target, other = cluster.nodes
     removed_ids(source).add(2000)

@@ -53,7 +53,7 @@ SAMPLE = [("missed-forget", False), ("lost-indexes", True)]
 CASES = [(cause, all_killed) for cause in CAUSES for all_killed in (False, True)]
 
 
-@pytest.mark.parametrize(("cause", "all_killed"), [pytest.param(*case, marks=[] if case in SAMPLE else [pytest.mark.long]) for case in CASES])
+@pytest.mark.parametrize(("cause", "all_killed"), [pytest.param(*case, marks=[] if case in SAMPLE else [pytest.mark.long(target="test-damage")]) for case in CASES])
 def test_a_replica_gets_the_ids_that_it_has_missed(cluster: Cluster, cause: str, all_killed: bool) -> None:
     victim, ids = cluster.node(1), RemovedIds(cluster, [1, 2, 3])
     ids.add()
@@ -74,6 +74,7 @@ def test_a_replica_gets_the_ids_that_it_has_missed(cluster: Cluster, cause: str,
     assert not victim.metric("chronos_cluster_replicas_lacking_message_ids")
 
 
+@pytest.mark.slow
 def test_a_move_takes_the_ids_along_and_none_is_decided_without_them(cluster: Cluster) -> None:
     (source, target, other), ids = cluster.nodes, RemovedIds(cluster, [1])
     ids.add(2000)

@@ -48,18 +48,18 @@ def run(scratch: Path, of_partitions: list[Cell], of_node: list[Cell]) -> None:
         stored_queue.finish(node)
 
 
-@pytest.mark.takes(seconds=10)
+@pytest.mark.slow
 def test_a_sample_of_damage_is_named_or_has_no_effect(scratch: Path) -> None:
     run(scratch, named("old.length", "hold.offset-high", "segment-header.bit", "active-segment.shortened", "active-segment.missing", "closed-segment.missing", "log-start.bit", "log-start.missing", "timers.unreadable"), named("keys-log.sector"))
 
 
-@pytest.mark.long
+@pytest.mark.long(target="test-damage")
 def test_damage_of_a_partition_is_named_or_has_no_effect(scratch: Path) -> None:
     # A single node has one leader epoch.
     run(scratch, [cell for cell in OF_PARTITION if not cell.name.startswith(("epochs.", "first-of-epoch."))], [])
 
 
-@pytest.mark.long
+@pytest.mark.long(target="test-damage")
 @pytest.mark.parametrize("cells", OF_INDEXES, ids=lambda cells: "+".join(cell.name for cell in cells))
 def test_damaged_indexes_are_built_again(scratch: Path, cells: list[Cell]) -> None:
     run(scratch, [], cells)

@@ -13,7 +13,7 @@ from .cells import segments
 from .content import WAIT_S
 
 
-@pytest.mark.long
+@pytest.mark.long(target="test-damage")
 def test_a_stop_does_not_wait_for_each_new_segment_in_turn(scratch: Path) -> None:
     with Node(scratch / "data", scratch / "node.log", []) as node:
         create_topic(node.kafka, "t", config={"segment.ms": "1"})

@@ -1,4 +1,4 @@
-"""Runs the cells of cells.py on three nodes. `make test-damage` runs all of them, and `make test` a sample.
+"""Runs the cells of cells.py on three nodes. `make test-damage` runs all of them, and the two tiers a sample.
 
 One oracle holds for each cell: clients continue, all replicas have the same batches within a minute, and each leader shows each acked effect once.
 """
@@ -234,27 +234,27 @@ def run(scratch: Path, record_property: Callable[[str, float], None]) -> Run:
     return functools.partial(run_cells, scratch, record_property)
 
 
-@pytest.mark.takes(seconds=25)
+@pytest.mark.slow
 @pytest.mark.parametrize("moment", ["unseen", "killed", "power", "power-of-two"])
 def test_a_sample_of_damaged_logs_costs_nothing(run: Run, moment: str) -> None:
     names = ["old.epoch", "first-of-epoch.earlier", "hold.body", "hold-by-id.offset", "new.epoch-high", "last.epoch", "last.epoch-2", "last.epoch-middle", "last.checksum", "new.sector", "active-segment.sector", "active-segment.shortened", "closed-segment.missing"]
     run(moment, 3, named(*names), named("offsets-topic.bit"))
 
 
-@pytest.mark.takes(seconds=25)
+@pytest.mark.slow
 @pytest.mark.parametrize(("moment", "cell"), [("stopped", "keys-log.sector"), ("power", "journal.sector")])
 def test_a_sample_of_damaged_files_of_the_node_costs_nothing(run: Run, moment: str, cell: str) -> None:
     run(moment, 3, [], named(cell))
 
 
-@pytest.mark.long
+@pytest.mark.long(target="test-damage")
 @pytest.mark.parametrize("moment", ["unreadable", *FAILING_CALLS])
 def test_errors_of_the_disk_cost_nothing(run: Run, moment: str) -> None:
     need_programs("strace")
     run(moment, 3, [], [])
 
 
-@pytest.mark.long
+@pytest.mark.long(target="test-damage")
 @pytest.mark.parametrize("index", ["keys", "message-ids"])
 def test_a_damaged_block_of_a_large_index_costs_nothing(scratch: Path, index: str) -> None:
     """A start does not read this block, and no cache has it. Only lookups meet it."""
@@ -313,20 +313,20 @@ def test_a_restart_for_a_damaged_index_waits_for_running_jobs(scratch: Path) -> 
         assert [row["lag"] for row in cluster.node(2).rows("group", "describe", "jobs")] == [0]
 
 
-@pytest.mark.long
+@pytest.mark.long(target="test-damage")
 @pytest.mark.parametrize(("moment", "late"), [("unseen", 3), *((moment, late) for moment in MOMENTS + WITHOUT_JOURNAL for late in LATE if (moment, late) != ("running", 1))])
 def test_no_damaged_file_of_a_partition_costs_anything(run: Run, moment: str, late: int) -> None:
     run(moment, late, OF_PARTITION, [])
 
 
-@pytest.mark.long
+@pytest.mark.long(target="test-damage")
 @pytest.mark.parametrize("cells", OF_NODE, ids=lambda cells: "+".join(cell.name for cell in cells))
 @pytest.mark.parametrize("moment", MOMENTS)
 def test_no_damaged_file_of_the_node_costs_anything(run: Run, moment: str, cells: list[Cell]) -> None:
     run(moment, 3, [], cells)
 
 
-@pytest.mark.long
+@pytest.mark.long(target="test-damage")
 @pytest.mark.parametrize("cell", OF_METADATA, ids=lambda cell: cell.name)
 @pytest.mark.parametrize("moment", ["stopped", "power"])
 def test_no_damaged_metadata_costs_anything(run: Run, moment: str, cell: Cell) -> None:

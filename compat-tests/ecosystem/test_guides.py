@@ -8,7 +8,7 @@ from ecosystem.cases import CASES
 from ecosystem.run import run_once
 from harness.needs import need_clients, need_programs
 
-pytestmark = pytest.mark.takes(seconds=15)
+pytestmark = pytest.mark.slow
 
 
 def check(case: str) -> None:

@@ -22,6 +22,8 @@ public class Timed {
 }
 """
 
+pytestmark = pytest.mark.slow
+
 
 def number(pattern: str, output: str) -> float:
     """Returns the number that the pattern's group finds."""

@@ -107,7 +107,6 @@ def refuses(*args: Any, saying: str, **variables: str) -> None:
     assert done.returncode and saying in done.stderr, done
 
 
-@pytest.mark.quick
 def test_a_node_for_tests_leaves_nothing_behind(scratch: Path) -> None:
     """Leaves nothing after a signal, after the end of its parent, and after `kill -9` and the next start."""
     with started(scratch) as node:
@@ -123,7 +122,6 @@ def test_a_node_for_tests_leaves_nothing_behind(scratch: Path) -> None:
             assert {str(folder) for folder in scratch.iterdir()} == {running.data_dir, node.data_dir}
 
 
-@pytest.mark.quick
 def test_the_data_of_tests_and_real_data_stay_apart(scratch: Path) -> None:
     """Keeps the data of tests and real data apart. A named folder keeps its records and its clock."""
     real = Node(scratch / "real", scratch / "log").start()
@@ -175,6 +173,7 @@ def test_a_restart_during_a_step_misses_nothing(scratch: Path) -> None:
         assert node.values("t") == ["in time"]
 
 
+@pytest.mark.slow
 def test_a_step_delivers_each_record_and_occurrence_at_its_time(scratch: Path) -> None:
     """Delivers held records and each occurrence at their times, within their limits, and none early."""
     with started(scratch) as node:
@@ -218,7 +217,6 @@ def test_records_and_message_ids_expire_by_the_moved_clock(scratch: Path) -> Non
         assert node.values("ids") == ["0", "1", "2"]
 
 
-@pytest.mark.quick
 def test_groups_and_transactions_outlast_a_step_and_retries_follow_it(scratch: Path) -> None:
     """Keeps the members of a group, their offsets and an open transaction over a year, and brings the next try of a share group."""
     with started(scratch) as node:
@@ -286,7 +284,6 @@ def test_a_schedule_can_be_sent_at_each_start_and_dropped_occurrences_are_counte
         assert "holds no record" in node.ctl("schedule", "get", "-t", "three", "-s", "k").stderr
 
 
-@pytest.mark.quick
 def test_a_bad_step_leaves_the_clock_where_it_is(scratch: Path) -> None:
     """Refuses a step with its cause, and leaves the clock where it is."""
     with started(scratch) as node:

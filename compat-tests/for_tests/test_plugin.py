@@ -99,7 +99,7 @@ def test_the_package_has_its_types(project: Project) -> None:
     assert (project.folder / "site/pytest_chronosdb/py.typed").exists()
 
 
-@pytest.mark.takes(seconds=15)
+@pytest.mark.slow
 def test_each_test_has_a_node_that_leaves_nothing_behind(project: Project) -> None:
     started = time.monotonic()
     report = output_of(project.pytest(NODE_FOR_EACH_TEST))

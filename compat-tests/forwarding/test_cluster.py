@@ -33,6 +33,8 @@ WAIT_S = 90
 # `make forward-soak` has ten.
 ROUNDS = setting("CHRONOS_FORWARD_ROUNDS", 1)
 
+pytestmark = pytest.mark.slow
+
 
 class Run:
     """The source, the target, and the number of records that were sent."""
@@ -197,7 +199,6 @@ def target() -> Iterator[str]:
         kafka.stop()
 
 
-@pytest.mark.takes(seconds=45)
 def test_forward_jobs_and_their_status_belong_to_the_cluster(scratch: Path, target: str) -> None:
     cluster = Cluster(scratch)
     cluster.nodes[0].settings += [f"forward.topics={TOPIC}", f"forward.bootstrap.servers={target}"]

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import os
-import random
 import sys
 from pathlib import Path
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 COMPAT_TESTS = REPOSITORY / "compat-tests"
+BUILD = REPOSITORY / os.environ.get("CARGO_TARGET_DIR", "target")
 # scripts/clients.sh fills this folder.
 INSTALLED = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "chronosdb/clients"
 # In CI, a test fails where it would be skipped.
@@ -20,13 +20,13 @@ def setting(name: str, default: int) -> int:
     return int(os.environ.get(name) or default)
 
 
-# A seed repeats the random choices of a test, but not its timing.
-SEED = setting("CHRONOS_SEED", random.randrange(1 << 30))
+# A seed repeats the random choices of a test, but not its timing. Each run of a long target sets another one.
+SEED = setting("CHRONOS_SEED", 1)
 
 
 def binary() -> str:
     """Returns the path of the node: CHRONOSDB_BIN, or the debug build of this repository."""
-    path = Path(os.environ.get("CHRONOSDB_BIN") or REPOSITORY / os.environ.get("CARGO_TARGET_DIR", "target") / "debug/chronosdb")
+    path = Path(os.environ.get("CHRONOSDB_BIN") or BUILD / "debug/chronosdb")
     if not path.exists():
         sys.exit(f"there is no {path}; build it, or set CHRONOSDB_BIN")
     return str(path.absolute())

@@ -72,7 +72,6 @@ def test_no_copy_is_dropped_and_a_resend_is(cluster: Cluster, name: str) -> None
     assert "COPIES_DROPPED" not in cluster.nodes[0].ctl("cluster", "health").stdout
 
 
-@pytest.mark.quick
 def test_a_resent_cancel_leaves_the_new_record(cluster: Cluster, name: str) -> None:
     """The cancel has the id of the record that it cancels."""
     create_topic(cluster.bootstrap, name)

@@ -176,7 +176,7 @@ def test_held_records_of_another_node_keep_their_times_and_states(node: Node, sc
         assert not copy(side, name, *source, fails="SAME_TOPIC")
 
 
-@pytest.mark.parametrize(("count", "size"), [(90, 900_000), pytest.param(1_000_000, 10, marks=pytest.mark.long)])
+@pytest.mark.parametrize(("count", "size"), [(90, 900_000), pytest.param(1_000_000, 10, marks=pytest.mark.long(target="soak"))])
 def test_more_records_than_a_page_are_undone_twice_and_held_once(node: Node, name: str, count: int, size: int) -> None:
     create_topic(node.kafka, name)
     send(node, name, {str(number).ljust(size): {AFTER: str(86_400_000 + number * 7919 % count), KEY: str(number)} for number in range(count)})

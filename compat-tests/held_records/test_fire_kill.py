@@ -102,7 +102,7 @@ class Balance:
         return " ".join(f"{name} {count}" for name, count in self.faults().items())
 
 
-@pytest.mark.takes(seconds=15)
+@pytest.mark.slow
 def test_held_records_survive_kills_at_each_sync_and_write(node):
     need_programs("strace")
     rng, started = random.Random(SEED), time.monotonic()

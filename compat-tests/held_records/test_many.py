@@ -36,7 +36,7 @@ def test_one_of_many_is_found_and_all_but_schedules_are_cancelled(node: Node, na
     assert [row["value"] for row in node.start().rows("schedule", "list", "-t", name)] == ["tick"]
 
 
-@pytest.mark.long
+@pytest.mark.long(target="test-cluster")
 def test_an_undo_ends_with_its_client_and_can_be_repeated(node: Node, name: str) -> None:
     def held() -> int:
         return node.rows("schedule", "watch", "-t", name, "-n", "1")[0]["pending"]
@@ -54,9 +54,8 @@ def test_an_undo_ends_with_its_client_and_can_be_repeated(node: Node, name: str)
     assert counts["copied"] > 0 and counts["copied"] + counts["duplicate"] == held() == 90_000
 
 
-@pytest.mark.takes(seconds=20)
 @pytest.mark.cluster(cuttable=True)
-@pytest.mark.parametrize("keys", [20_000, pytest.param(1_000_000, marks=pytest.mark.long)])
+@pytest.mark.parametrize("keys", [20_000, pytest.param(1_000_000, marks=pytest.mark.long(target="test-cluster"))])
 def test_a_replica_that_has_dropped_records_leads_with_the_older_ones_of_their_keys(cluster: Cluster, name: str, keys: int) -> None:
     create_topic(cluster.bootstrap, name)
     first = cluster.leader(name)

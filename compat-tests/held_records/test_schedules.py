@@ -24,7 +24,7 @@ ZONES = resources.files("tzdata") / "zoneinfo"
 pytestmark = pytest.mark.cluster(cuttable=True)
 
 
-@pytest.mark.takes(seconds=20)
+@pytest.mark.slow
 def test_upserts_and_a_kill_neither_double_nor_lose_an_occurrence(cluster: Cluster, name: str) -> None:
     """Three clients upsert a schedule until after its end."""
     create_topic(cluster.bootstrap, name)
@@ -102,7 +102,7 @@ def test_upserts_that_are_faster_than_commits_let_occurrences_fire(cluster: Clus
     rows(cluster, "schedule", "cancel", "-t", name, "-s", "tick")
 
 
-@pytest.mark.takes(seconds=15)
+@pytest.mark.slow
 def test_partitions_without_replicas_leave_the_limit_to_others(cluster: Cluster, name: str) -> None:
     """Twelve partitions have the earliest records and cannot deliver them. A topic without a leader may have schedules, and cannot grow."""
     topic = NewTopic(name, 13, replica_assignment=[[1, 2]] + [[1, 3]] * 12, config={LIMIT: "100", "min.insync.replicas": "2"})
@@ -121,7 +121,6 @@ def test_partitions_without_replicas_leave_the_limit_to_others(cluster: Cluster,
     cluster.start_all()
 
 
-@pytest.mark.quick
 def test_any_node_changes_a_schedule_by_its_key(cluster: Cluster, name: str) -> None:
     """The pause and the count outlast an upsert and the leader."""
     create_topic(cluster.bootstrap, name, 3)
@@ -148,6 +147,7 @@ def test_any_node_changes_a_schedule_by_its_key(cluster: Cluster, name: str) -> 
     assert "holds no record" in refusal(cluster, "schedule", "pause", *key)
 
 
+@pytest.mark.slow
 def test_a_schedule_stays_in_one_partition(cluster: Cluster, name: str) -> None:
     """Other partitioners and more partitions are refused. One-time keys that are held twice are found."""
     create_topic(cluster.bootstrap, name, 3)
@@ -209,6 +209,7 @@ def test_the_leaders_share_the_limit_of_a_topic(cluster: Cluster, name: str) -> 
     assert "was dropped" in refusal(cluster, "schedule", "get", "-t", name, "-p", "0", str(late["offset"]))
 
 
+@pytest.mark.slow
 def test_new_zone_data_moves_a_held_occurrence(cluster: Cluster, name: str) -> None:
     """The occurrence is earlier by the new data, so its timer alone would be too late."""
     create_topic(cluster.bootstrap, name)

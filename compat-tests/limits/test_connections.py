@@ -1,7 +1,7 @@
 """Many idle connections: what each costs, that a good client still works, and what comes over the limit.
 
 The connections come from several loopback addresses; each has sent ApiVersions and read the answer, so it is a connection that the
-broker serves. The broker's limit (max.connections) is CONNECTIONS.
+broker serves. The broker's limit (max.connections) is their number.
 
 Promises: as many as the limit allows are held (a few less: the good client's count, too); one costs less than 20 KiB of the broker's
 memory; a good client produces and consumes meanwhile; over the limit new ones get no answer and are closed, or wait; the old ones all
@@ -87,7 +87,7 @@ class Good:
         return whole and not errors and not left
 
 
-def hold(broker):
+def hold(broker, count):
     wrong = []
     create_topic(broker.kafka, TOPIC)
     good = Good(broker.kafka)
@@ -95,8 +95,8 @@ def hold(broker):
         wrong.append("the good client does not even work alone")
     before, begun, held = broker.rss(), time.monotonic(), []
     refused = 0
-    while len(held) < CONNECTIONS and not refused:
-        more = [opened(broker.port, len(held) + i) for i in range(min(AT_ONCE, CONNECTIONS - len(held)))]
+    while len(held) < count and not refused:
+        more = [opened(broker.port, len(held) + i) for i in range(min(AT_ONCE, count - len(held)))]
         answered, closed, waiting = ask(more, 5)
         held += answered
         refused = len(closed) + waiting
@@ -105,8 +105,8 @@ def hold(broker):
     seconds = time.monotonic() - begun
     time.sleep(1)
     each = (broker.rss() - before) / len(held) / 1024
-    print(f"held {len(held)} of {CONNECTIONS} in {seconds:.1f} s, {each:.1f} KiB each, broker {before >> 20} to {broker.rss() >> 20} MiB", flush=True)
-    if len(held) < CONNECTIONS - 20:
+    print(f"held {len(held)} of {count} in {seconds:.1f} s, {each:.1f} KiB each, broker {before >> 20} to {broker.rss() >> 20} MiB", flush=True)
+    if len(held) < count - 20:
         wrong.append(f"only {len(held)} are held")
     if each > KIB_MAX:
         wrong.append(f"{each:.1f} KiB each")
@@ -121,8 +121,8 @@ def hold(broker):
     answered, closed, waiting = ask(extra, 2)
     print(f"{OVER} over the limit: {failed} not connected, {len(closed)} closed, {waiting} wait, {len(answered)} served", flush=True)
     # Some room is left where the last ones were refused together.
-    if len(held) + len(answered) > CONNECTIONS:
-        wrong.append(f"{len(held) + len(answered)} served, over a limit of {CONNECTIONS}")
+    if len(held) + len(answered) > count:
+        wrong.append(f"{len(held) + len(answered)} served, over a limit of {count}")
     for s in extra:
         s.close()
     begun = time.monotonic()
@@ -157,13 +157,14 @@ def hold(broker):
     return wrong
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.alone
-def test_idle_connections_are_cheap_and_limited(scratch):
+@pytest.mark.parametrize("count", [3_000, pytest.param(CONNECTIONS, marks=pytest.mark.long(target="soak"))])
+def test_idle_connections_are_cheap_and_limited(scratch, count):
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    need = CONNECTIONS + OVER + SPARE_FILES
+    need = count + OVER + SPARE_FILES
     if hard != resource.RLIM_INFINITY and hard < need:
-        pytest.skip(f"{CONNECTIONS} connections need {need} files, ulimit -Hn is {hard}")
+        pytest.skip(f"{count} connections need {need} files, ulimit -Hn is {hard}")
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
-    with Node(scratch / "data", scratch / "node.log", [f"max.connections={CONNECTIONS}", "connections.max.idle.ms=600000"]) as node:
-        assert not hold(node)
+    with Node(scratch / "data", scratch / "node.log", [f"max.connections={count}", "connections.max.idle.ms=600000"]) as node:
+        assert not hold(node, count)

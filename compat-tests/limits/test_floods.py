@@ -20,7 +20,7 @@ from limits import flood_sizes as sizes
 from limits import flood_subscriptions as subscriptions
 from limits.flood_trial import Trial
 
-pytestmark = pytest.mark.alone
+pytestmark = [pytest.mark.slow, pytest.mark.alone]
 
 Step = Callable[[Trial], None]
 # The settings and the steps of each node. The nodes run at the same time, so that the waits for timeouts cost no time.

@@ -308,7 +308,7 @@ def bombard(broker, corpus, seed):
     assert not wrong
 
 
-@pytest.mark.long
+@pytest.mark.long(target="soak")
 @pytest.mark.alone
 def test_malformed_frames_disturb_no_other_client(scratch):
     corpus = record(scratch)

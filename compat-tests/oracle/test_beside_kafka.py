@@ -6,25 +6,24 @@ from harness.environment import COMPAT_TESTS, REPOSITORY
 from harness.needs import need_kafka
 from oracle import differences, request_table, run
 
+pytestmark = pytest.mark.slow
+
 
 def compare(*arguments: str) -> None:
     need_kafka()
     assert run.main(list(arguments)) == 0
 
 
-@pytest.mark.takes(seconds=240)
 def test_all_differences_to_kafka_are_listed() -> None:
     """Compares all cases in every version that both brokers support."""
     compare("--part", "open")
 
 
-@pytest.mark.takes(seconds=95)
 def test_all_differences_to_kafka_with_security_are_listed() -> None:
     """Compares logins, ACLs, quotas and users, and the rights that each API needs."""
     compare("--part", "secure")
 
 
-@pytest.mark.takes(seconds=15)
 def test_random_acls_are_validated_as_by_kafka() -> None:
     """Compares only some of the sets that `make oracle` compares."""
     compare("--part", "acls", "--acl-sets", "500")

@@ -27,8 +27,9 @@ from .steps import Job, Kafka
 
 AT = "chronos-deliver-at"
 
+pytestmark = pytest.mark.slow
 
-@pytest.mark.takes(seconds=90)
+
 def test_a_lost_cluster_reads_the_cancels_before_it_delivers(scratch: Path) -> None:
     with Kafka(scratch) as kafka, Cluster(scratch, [*SMALL, *folder_settings(scratch)]) as cluster:
         cluster.formed()
@@ -68,7 +69,7 @@ def test_a_lost_cluster_reads_the_cancels_before_it_delivers(scratch: Path) -> N
         assert [value for value, _ in held(first, "t")] == ["held"]
 
 
-@pytest.mark.long
+@pytest.mark.long(target="pull-soak")
 def test_records_that_an_unclean_election_loses_are_pulled_again(cluster: Cluster, scratch: Path) -> None:
     old, new = cluster.others(controller := cluster.controller())
     config = {"unclean.leader.election.enable": "true", "min.insync.replicas": "1"}
@@ -87,7 +88,7 @@ def test_records_that_an_unclean_election_loses_are_pulled_again(cluster: Cluste
         assert values(new, "t") == ["a", "b", "c"]
 
 
-@pytest.mark.long
+@pytest.mark.long(target="pull-soak")
 def test_committed_reminders_return_once_while_everything_is_killed(cluster: Cluster, scratch: Path) -> None:
     need_clients("java")
     rng, rounds, records, outcomes = random.Random(SEED), 10, 200_000, scratch / "outcomes"

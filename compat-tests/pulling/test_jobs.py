@@ -172,7 +172,7 @@ def mistakes_are_refused_and_leave_no_job(node: Node, kafka: str) -> None:
     assert "needs the job" in node.ctl("forward", "stop", "mistakes.back").stderr
 
 
-@pytest.mark.takes(seconds=100)
+@pytest.mark.slow
 def test_each_record_takes_effect_once(node: Node, scratch: Path) -> None:
     with Kafka(scratch) as kafka:
         for case in (
@@ -184,7 +184,7 @@ def test_each_record_takes_effect_once(node: Node, scratch: Path) -> None:
         a_damaged_batch_stops_only_its_partition(node, kafka)
 
 
-@pytest.mark.takes(seconds=80)
+@pytest.mark.slow
 def test_a_job_follows_an_inbox_that_is_replaced_truncated_and_trimmed(node: Node, scratch: Path) -> None:
     with Kafka(scratch) as kafka:
         job, same_time = Job(node, kafka.address, "t").start(), {"timestamp": now_ms()}
@@ -216,7 +216,7 @@ def test_a_job_follows_an_inbox_that_is_replaced_truncated_and_trimmed(node: Nod
         job.expect(*"abcdefghi")
 
 
-@pytest.mark.long
+@pytest.mark.long(target="pull-soak")
 def test_a_job_follows_clean_and_unclean_elections(node: Node, scratch: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("CLUSTER_ID", "O8BR9o50T96G2Xj9gxgdaw")
     with Kafka(scratch) as first, first.broker(2) as second, first.broker(3) as third:
@@ -252,8 +252,8 @@ def test_a_job_follows_clean_and_unclean_elections(node: Node, scratch: Path, mo
         expect("quiet", "fghij")
 
 
-@pytest.mark.takes(seconds=60)
-@pytest.mark.parametrize("frozen_s", [0, pytest.param(60, marks=pytest.mark.long)])
+@pytest.mark.slow
+@pytest.mark.parametrize("frozen_s", [0, pytest.param(60, marks=pytest.mark.long(target="pull-soak"))])
 def test_workers_are_frozen_stopped_and_killed(node: Node, scratch: Path, frozen_s: int) -> None:
     def expect(*pulled: str) -> None:
         job.caught_up()
@@ -287,7 +287,7 @@ def test_workers_are_frozen_stopped_and_killed(node: Node, scratch: Path, frozen
         wait_until("the job continues", lambda: "d" in values(node, "t"), WAIT_S)
 
 
-@pytest.mark.takes(seconds=40)
+@pytest.mark.slow
 def test_a_job_of_the_settings_logs_in_and_waits_at_a_limit(scratch: Path) -> None:
     tls = scratch / "tls"
     subprocess.run([COMPAT_TESTS.parent / "scripts/make-certificates.sh", tls], check=True)

@@ -19,6 +19,8 @@ from suites.run import CLIENTS, table
 # A client mostly waits for its short sessions to pass, so several run at a time.
 CLIENTS_AT_ONCE = 3
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def provider(scratch: Path) -> IdentityProvider:
@@ -54,7 +56,6 @@ def node_with_quotas(scratch: Path) -> Iterator[SecureNode]:
         yield node
 
 
-@pytest.mark.takes(seconds=35)
 def test_each_client_works_with_each_protocol_and_mechanism(secure_node: SecureNode, provider: IdentityProvider, scratch: Path) -> None:
     """The clients share a test, because the check of renewed sessions needs the counts of all of them."""
     need_clients(*{prepared for prepared, _ in CLIENTS.values()})
@@ -68,7 +69,6 @@ def test_each_client_works_with_each_protocol_and_mechanism(secure_node: SecureN
         print(logins.sessions_were_renewed(short_sessions))
 
 
-@pytest.mark.takes(seconds=15)
 @pytest.mark.parametrize("client", ["kafka-clients", "kafkajs"])
 def test_a_producer_settles_at_its_quota(node_with_quotas: SecureNode, client: str) -> None:
     need_clients(CLIENTS[client][0])
@@ -103,7 +103,6 @@ def test_a_certificate_has_the_user_name_that_java_gives_it(secure_node: SecureN
     print(tls.user_name_of_certificate(secure_node))
 
 
-@pytest.mark.takes(seconds=15)
 def test_kafkas_tools_manage_users_quotas_and_acls(secure_node: SecureNode) -> None:
     need_kafka()
     print(kafka_tools.users_and_acls(secure_node))

@@ -15,7 +15,7 @@ from share_groups.clients import COMMANDS, SETTINGS, Group, group_of
 
 SHORT_LOCK_S = 4
 
-pytestmark = pytest.mark.node(SETTINGS)
+pytestmark = [pytest.mark.slow, pytest.mark.node(SETTINGS)]
 
 
 @pytest.fixture(params=COMMANDS)

@@ -127,6 +127,7 @@ def test_new_records_at_accepted_offsets_arrive_after_an_unclean_election(cluste
     old.start()
 
 
+@pytest.mark.shares_cluster
 def test_expired_locks_and_crashes_count_as_tries(cluster: Cluster, name: str) -> None:
     worker = begin(cluster, name)
     assert worker.take(1) == {0: 1}
@@ -139,6 +140,7 @@ def test_expired_locks_and_crashes_count_as_tries(cluster: Cluster, name: str) -
     wait_until("the record is given up", lambda: worker.progress() == (4, 0), WAIT_S)
 
 
+@pytest.mark.shares_cluster
 def test_held_and_aborted_records_and_duplicates_are_no_lag(cluster: Cluster, name: str) -> None:
     worker = begin(cluster, name, **{"chronos.dedup.window.ms": "600000"}).configure(isolation_level="read_committed", partition_max_record_locks=100)
     produce(worker, 500, deliver_after="1h")
@@ -156,6 +158,7 @@ def test_held_and_aborted_records_and_duplicates_are_no_lag(cluster: Cluster, na
     wait_until("no lag", lambda: not worker.fetch() and worker.progress() == (delivered + 3, 0), WAIT_S)
 
 
+@pytest.mark.shares_cluster
 def test_a_reset_reaches_the_leader_and_deleted_records_are_skipped(cluster: Cluster, name: str) -> None:
     worker = begin(cluster, name)
     accept(worker, [0, 1, 2, 3])
@@ -163,6 +166,7 @@ def test_a_reset_reaches_the_leader_and_deleted_records_are_skipped(cluster: Clu
     accept(worker, [2, 3])
 
 
+@pytest.mark.shares_cluster
 def test_a_topic_that_is_created_again_begins_anew(cluster: Cluster, name: str) -> None:
     worker = begin(cluster, name)
     accept(worker, [0, 1, 2, 3])
@@ -173,6 +177,7 @@ def test_a_topic_that_is_created_again_begins_anew(cluster: Cluster, name: str) 
     accept(begin(cluster, name), [0, 1, 2, 3])
 
 
+@pytest.mark.shares_cluster
 def test_librdkafka_accepts_releases_and_rejects(cluster: Cluster, name: str) -> None:
     worker = begin(cluster, name)
     acks = [AcknowledgeType.ACCEPT, AcknowledgeType.RELEASE, AcknowledgeType.REJECT, AcknowledgeType.ACCEPT]

@@ -21,6 +21,8 @@ from share_groups.clients import SETTINGS, Group, group_of
 TRIES = 3
 KILLS = setting("CHRONOS_SHARE_KILLS", 6)
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def group(node: Node, name: str) -> Iterator[Group]:
@@ -29,7 +31,6 @@ def group(node: Node, name: str) -> Iterator[Group]:
         yield group
 
 
-@pytest.mark.takes(seconds=15)
 @pytest.mark.node(SETTINGS)
 def test_kills_of_a_node_neither_lose_nor_double_a_dead_letter(group: Group) -> None:
     rng, target = random.Random(SEED), f"dlq.{group.name}"

@@ -25,6 +25,8 @@ SLOW_JOBS = {"python": ("  # the job", "; __import__('time').sleep(1)"), "java":
              "js": ("console.log(value.toString())", "(console.log(value.toString()), new Promise((done) => setTimeout(done, 4000)))"),
              "go": ("return nil", "time.Sleep(time.Second); return nil")}
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.cluster(SETTINGS)
 @pytest.mark.parametrize("language", COMMANDS)

@@ -31,6 +31,7 @@ def ordered(cluster: Cluster, name: str, keys: str | list[str], limit: int = 1) 
     return worker
 
 
+@pytest.mark.shares_cluster
 def test_each_end_of_a_record_frees_its_key_once(cluster: Cluster, name: str) -> None:
     worker = alter(ordered(cluster, name, ["k" * 900_000] * 6), {"share.delivery.count.limit": 2})
     answer(worker, [4], REJECT)
@@ -50,6 +51,7 @@ def test_each_end_of_a_record_frees_its_key_once(cluster: Cluster, name: str) ->
     expect_letters(worker, [4, 5, 7])
 
 
+@pytest.mark.shares_cluster
 def test_the_limit_can_change_and_a_pause_hands_out_nothing(cluster: Cluster, name: str) -> None:
     worker = ordered(cluster, name, "aaaaaa", 2)
     assert {try_alter(cluster.leader(name).kafka, GROUP, name, {PER_KEY: wrong}) for wrong in ("one", -1, 1001, 1.5)} == {KafkaError.INVALID_CONFIG}
@@ -62,6 +64,7 @@ def test_the_limit_can_change_and_a_pause_hands_out_nothing(cluster: Cluster, na
     assert alter(worker, {"chronos.share.fetch.max.records": 3}).take() == {5: 2, 6: 1, 7: 1}
 
 
+@pytest.mark.slow
 def test_an_accept_that_is_not_committed_frees_no_key(cluster: Cluster, name: str) -> None:
     worker, other = ordered(cluster, name, "aa"), Worker(cluster, name).join()
     assert worker.take() == {4: 1} and not other.fetch()
@@ -76,6 +79,7 @@ def test_an_accept_that_is_not_committed_frees_no_key(cluster: Cluster, name: st
     accept(other, [5])
 
 
+@pytest.mark.slow
 def test_a_key_that_fills_the_partition_is_named_and_stays_blocked_after_a_failover(cluster: Cluster, name: str) -> None:
     worker = alter(ordered(cluster, name, "a" * 50_000 + "b" + "a" * 60_000 + "c"), backoff(HOUR_MS))
     assert worker.take(1) == {4: 1}
@@ -93,6 +97,7 @@ def test_a_key_that_fills_the_partition_is_named_and_stays_blocked_after_a_failo
     wait_until("the problem is gone", lambda: not failures(worker).get("problem"), WAIT_S, 0.2)
 
 
+@pytest.mark.shares_cluster
 def test_a_group_without_members_has_an_added_partition_from_its_first_record(cluster: Cluster, name: str) -> None:
     create_topic(cluster.bootstrap, name, 1, {"retention.ms": "1"})
     in_sync(cluster, name)
@@ -114,6 +119,7 @@ def test_a_group_without_members_has_an_added_partition_from_its_first_record(cl
     accept(worker.join(), [0])
 
 
+@pytest.mark.shares_cluster
 def test_a_fetch_does_not_wait_for_the_answer_of_its_own_member(cluster: Cluster, name: str) -> None:
     worker = ordered(cluster, name, "aa")
     assert worker.take() == {4: 1} and not worker.fetch(wait_ms=HOUR_MS)

@@ -46,6 +46,7 @@ def test_a_second_redrive_and_a_purge_neither_repeat_nor_lose_a_job(cluster: Clu
     assert states(worker) == {"0:4": "open"}
 
 
+@pytest.mark.shares_cluster
 def test_retention_stops_at_the_first_open_dead_letter_and_only_its_own_record_marks_it(cluster: Cluster, name: str) -> None:
     worker = with_target(begin(cluster, name), **{"retention.ms": "1", "segment.ms": "1"})
     accept(worker, FIRST)
@@ -60,6 +61,7 @@ def test_retention_stops_at_the_first_open_dead_letter_and_only_its_own_record_m
     assert states(worker) == {"0:1": "open", "0:2": "redriven"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("per_key", [0, 1])
 def test_a_record_outlasts_its_source_and_its_dead_letters(cluster: Cluster, name: str, per_key: int) -> None:
     worker = alter(with_target(begin(cluster, name)), {"chronos.share.key.concurrency": per_key})
@@ -84,6 +86,7 @@ def test_a_record_outlasts_its_source_and_its_dead_letters(cluster: Cluster, nam
     assert [key for key, _ in record.headers()] == ["mine", "chronos-message-id", "chronos-applied"]
 
 
+@pytest.mark.shares_cluster
 def test_a_late_accept_of_a_dead_letter_is_refused_and_names_no_leader(cluster: Cluster, name: str) -> None:
     worker = with_target(begin(cluster, name))
     answer(worker, FIRST, REJECT)

@@ -99,6 +99,7 @@ def log_start(cluster: Cluster, topic: str) -> int:
     return response["Topics"][0]["Partitions"][0]["Offset"] if response else -1
 
 
+@pytest.mark.shares_cluster
 def test_waits_grow_and_the_last_try_gives_a_dead_letter(cluster: Cluster, name: str) -> None:
     worker = alter(with_target(begin(cluster, name)), {**backoff(200, 2), "share.delivery.count.limit": 3})
     trim(worker, 3)
@@ -129,6 +130,7 @@ def test_waits_survive_kills_of_the_leader_and_of_all_nodes(cluster: Cluster, na
         assert worker.progress() == (0, 1001)
 
 
+@pytest.mark.shares_cluster
 def test_later_records_pass_parked_ones_up_to_parked_max(cluster: Cluster, name: str) -> None:
     worker = alter(begin(cluster, name), {**backoff(HOUR_MS), "share.partition.max.record.locks": 100, "chronos.share.parked.max": 150})
     produce(worker, 197)
@@ -139,6 +141,7 @@ def test_later_records_pass_parked_ones_up_to_parked_max(cluster: Cluster, name:
     accept(alter(worker, {"chronos.share.parked.max": 201}), [200])
 
 
+@pytest.mark.shares_cluster
 def test_retries_pass_a_window_that_is_full(cluster: Cluster, name: str) -> None:
     worker = alter(begin(cluster, name), {**backoff(700), "share.partition.max.record.locks": 100})
     produce(worker, 200)
@@ -149,6 +152,7 @@ def test_retries_pass_a_window_that_is_full(cluster: Cluster, name: str) -> None
     assert found == {0: 2} | dict.fromkeys(range(1, 101), 1), found
 
 
+@pytest.mark.shares_cluster
 def test_a_late_accept_of_a_parked_record_is_refused(cluster: Cluster, name: str) -> None:
     worker = alter(begin(cluster, name), {**backoff(HOUR_MS), "chronos.share.retry.on": "timeout", "share.record.lock.duration.ms": 1000})
     assert worker.take(1) == {0: 1}
@@ -161,6 +165,7 @@ def test_a_late_accept_of_a_parked_record_is_refused(cluster: Cluster, name: str
     assert worker.progress() == (0, 4)
 
 
+@pytest.mark.shares_cluster
 def test_a_retry_is_cut_out_of_its_batch(cluster: Cluster, name: str) -> None:
     worker = alter(begin(cluster, name), backoff(1))
     accept(worker, FIRST)
@@ -201,6 +206,7 @@ def test_retention_keeps_parked_records_after_a_failover_without_workers(cluster
     wait_until("retention removes the finished records", lambda: log_start(cluster, name) == 4, WAIT_S)
 
 
+@pytest.mark.shares_cluster
 def test_a_trimmed_record_gives_an_empty_dead_letter(cluster: Cluster, name: str) -> None:
     worker = alter(with_target(begin(cluster, name)), backoff(1))
     answer(worker, FIRST, RELEASE)
@@ -257,14 +263,14 @@ def letters_in_flight(cluster: Cluster, name: str, topic: str) -> Iterator[Node]
     expect_letters(worker, [*offsets, 300])
 
 
-@pytest.mark.takes(seconds=20)
+@pytest.mark.slow
 def test_dead_letters_are_written_once_when_a_leader_is_killed(cluster: Cluster, name: str) -> None:
     for group, topic in [(f"{name}.1", f"{name}.1"), (f"{name}.2", f"dlq.{name}.2"), (f"{name}.3", STATE)]:
         with letters_in_flight(cluster, group, topic) as leader:
             leader.kill()
 
 
-@pytest.mark.takes(seconds=20)
+@pytest.mark.slow
 def test_dead_letters_are_written_once_when_a_leader_is_cut_off(cluster: Cluster, name: str) -> None:
     for group, topic in [(f"{name}.1", f"{name}.1"), (f"{name}.2", f"dlq.{name}.2"), (f"{name}.3", STATE)]:
         with letters_in_flight(cluster, group, topic) as leader:
@@ -274,6 +280,7 @@ def test_dead_letters_are_written_once_when_a_leader_is_cut_off(cluster: Cluster
             wait_until("the node stops serving", lambda: "this node stops serving" in leader.log()[mark:], WAIT_S)
 
 
+@pytest.mark.shares_cluster
 def test_a_dead_letter_names_its_source_and_has_renamed_headers(cluster: Cluster, name: str) -> None:
     worker, began = with_target(begin(cluster, name)), now_ms()
     accept(worker, FIRST)
@@ -293,6 +300,7 @@ def test_a_dead_letter_names_its_source_and_has_renamed_headers(cluster: Cluster
         assert (letter.key(), letter.value()) == (b"key", b"value") and letter.timestamp()[1] >= began
 
 
+@pytest.mark.shares_cluster
 def test_only_a_dead_letter_above_the_segment_size_loses_its_value(cluster: Cluster, name: str) -> None:
     worker = with_target(begin(cluster, name, **{"max.message.bytes": "2000000"}), **{"max.message.bytes": "1000", "segment.bytes": str(1 << 20)})
     accept(worker, FIRST)
@@ -303,6 +311,7 @@ def test_only_a_dead_letter_above_the_segment_size_loses_its_value(cluster: Clus
     assert "segment.bytes" in header(letters[1], "__dlq.errors.message")
 
 
+@pytest.mark.shares_cluster
 def test_an_unfit_target_cannot_be_set(cluster: Cluster, name: str) -> None:
     enabled = {TARGET_ENABLE: "true"}
     worker = begin(cluster, f"dlq.{name}", **enabled)
@@ -314,6 +323,7 @@ def test_an_unfit_target_cannot_be_set(cluster: Cluster, name: str) -> None:
     assert set(codes.values()) == {KafkaError.INVALID_CONFIG}, codes
 
 
+@pytest.mark.shares_cluster
 def test_dead_letters_wait_without_workers_until_the_target_is_fixed(cluster: Cluster, name: str) -> None:
     worker, target = alter(with_target(begin(cluster, name)), {"chronos.share.parked.max": 4}), f"dlq.{name}"
     answer(alter(worker, {"cleanup.policy": "compact"}, target), FIRST, REJECT)
@@ -331,6 +341,7 @@ def test_dead_letters_wait_without_workers_until_the_target_is_fixed(cluster: Cl
     assert not failures(worker).get("problem")
 
 
+@pytest.mark.shares_cluster
 def test_a_target_that_is_created_again_gets_the_unsent_dead_letters(cluster: Cluster, name: str) -> None:
     worker = with_target(begin(cluster, name))
     answer(worker, FIRST, REJECT)
@@ -343,6 +354,7 @@ def test_a_target_that_is_created_again_gets_the_unsent_dead_letters(cluster: Cl
     expect_letters(worker, [4, 5])
 
 
+@pytest.mark.shares_cluster
 def test_a_source_that_is_created_again_has_no_parked_records(cluster: Cluster, name: str) -> None:
     worker = alter(with_target(begin(cluster, name)), backoff(HOUR_MS))
     answer(worker, FIRST, RELEASE)
@@ -352,6 +364,7 @@ def test_a_source_that_is_created_again_has_no_parked_records(cluster: Cluster, 
     expect_letters(worker, [])
 
 
+@pytest.mark.shares_cluster
 def test_a_redrive_reaches_only_its_group(cluster: Cluster, name: str) -> None:
     other = Worker(cluster, name, f"{name}.other").configure(auto_offset_reset="earliest")
     worker = with_target(begin(cluster, name))
@@ -369,6 +382,7 @@ def test_a_redrive_reaches_only_its_group(cluster: Cluster, name: str) -> None:
     expect_letters(worker, [*FIRST, 2])
 
 
+@pytest.mark.shares_cluster
 def test_a_reset_drops_parked_records_and_hides_no_second_failure(cluster: Cluster, name: str) -> None:
     worker = alter(with_target(begin(cluster, name)), backoff(HOUR_MS))
     answer(worker, FIRST, RELEASE)

@@ -92,6 +92,7 @@ def finished(cluster: Cluster, name: str) -> list[tuple[bytes, Any]]:
     return sorted((letter.value(), header(letter, "__dlq.errors.message")) for letter in read_all(cluster.bootstrap, f"dlq.{name}", seconds=WAIT_S).values())
 
 
+@pytest.mark.shares_cluster
 def test_credits_go_to_the_leaders_that_have_records(cluster: Cluster, name: str) -> None:
     begin(cluster, name, "60s", [], ["a", "b", "c"], ["d", "e", "f"])
     with subscribe(cluster.nodes[0], name, credits=2, maxDeliveries=6) as stream:
@@ -135,6 +136,7 @@ def test_a_stream_gets_the_records_of_each_key_in_order(cluster: Cluster, name: 
     assert finished(cluster, name) == [(b"0" * 1000, "rejected by a member")]
 
 
+@pytest.mark.shares_cluster
 def test_a_wrong_or_late_answer_changes_nothing(cluster: Cluster, name: str) -> None:
     begin(cluster, name, "60s", ["a"])
     node = cluster.nodes[1]
@@ -152,6 +154,7 @@ def test_a_wrong_or_late_answer_changes_nothing(cluster: Cluster, name: str) -> 
     assert "LOCK_LOST" in answer(node, "Ack", second)
 
 
+@pytest.mark.shares_cluster
 def test_a_worker_that_never_answers_loses_its_stream(cluster: Cluster, name: str) -> None:
     begin(cluster, name, "1s", ["a"] * 20)
     with subscribe(cluster.nodes[1], name, credits=3) as stream:
@@ -159,6 +162,7 @@ def test_a_worker_that_never_answers_loses_its_stream(cluster: Cluster, name: st
         assert len(stream.deliveries()) < 6
 
 
+@pytest.mark.shares_cluster
 def test_no_record_joins_one_in_its_last_try(cluster: Cluster, name: str) -> None:
     begin(cluster, name, "60s", ["a", "b"], ["c"])
     node = cluster.nodes[2]
@@ -171,6 +175,7 @@ def test_no_record_joins_one_in_its_last_try(cluster: Cluster, name: str) -> Non
             assert not answer(node, "Ack", delivery)
 
 
+@pytest.mark.shares_cluster
 def test_a_last_try_waits_for_the_other_records_of_its_stream(cluster: Cluster, name: str) -> None:
     begin(cluster, name, "60s", ["a"], ["b"])
     node = cluster.nodes[2]
@@ -187,6 +192,7 @@ def test_a_last_try_waits_for_the_other_records_of_its_stream(cluster: Cluster, 
             assert not answer(node, "Ack", delivery)
 
 
+@pytest.mark.shares_cluster
 def test_a_small_record_before_one_above_the_limit_loses_no_try(cluster: Cluster, name: str) -> None:
     begin(cluster, name, "60s")
     send_all(cluster.bootstrap, name, [b"a", bytes(17 << 20)], 0, WAIT_S, **{"compression.type": "zstd", "message.max.bytes": 20 << 20})
@@ -195,6 +201,7 @@ def test_a_small_record_before_one_above_the_limit_loses_no_try(cluster: Cluster
         assert [(delivery["value"], delivery["deliveryCount"]) for delivery in stream.deliveries()] == [("YQ==", 1)]
 
 
+@pytest.mark.shares_cluster
 def test_a_new_group_gets_the_records_after_the_first_response(cluster: Cluster, name: str) -> None:
     begin(cluster, name, "60s", ["old"])
     with subscribe(cluster.nodes[1], name, groupId="new") as stream:
@@ -204,6 +211,7 @@ def test_a_new_group_gets_the_records_after_the_first_response(cluster: Cluster,
     wait_until("the member has left", lambda: not cluster.nodes[0].ctl("group", "delete", "new").returncode, WAIT_S, 0.1)
 
 
+@pytest.mark.shares_cluster
 def test_work_answers_by_the_exit_code_and_finishes_before_it_stops(cluster: Cluster, name: str) -> None:
     begin(cluster, name, "3s", ["0"], ["65"], ["3"])
     script = 'code=$(cat); echo "$RECORD_PARTITION $RECORD_TRY"; [ "$code" != 0 ] || sleep 4; exit "$code"'
@@ -214,6 +222,7 @@ def test_work_answers_by_the_exit_code_and_finishes_before_it_stops(cluster: Clu
     assert finished(cluster, name) == [(b"3", "delivery count limit reached: exit status: 3"), (b"65", "rejected by a member: exit status: 65")]
 
 
+@pytest.mark.shares_cluster
 def test_work_stops_when_its_output_is_closed(cluster: Cluster, name: str) -> None:
     begin(cluster, name, "60s", ["a"] * 20)
     command = [chronosctl(), "--admin", cluster.nodes[0].grpc, "work", name, "--group", name, "--", "cat"]
@@ -244,6 +253,7 @@ def test_a_credit_outlasts_its_leader_and_a_lock_the_node_of_its_stream(cluster:
     other.start()
 
 
+@pytest.mark.slow
 def test_a_lost_response_of_a_leader_is_no_try(cluster: Cluster, name: str) -> None:
     steps.begin(cluster, name, **{"min.insync.replicas": "2"}).heartbeat(-1)
     node, leader = cluster.leader(STATE), cluster.leader(name)
@@ -260,6 +270,7 @@ def test_a_lost_response_of_a_leader_is_no_try(cluster: Cluster, name: str) -> N
         assert (second["offset"], second["deliveryCount"]) == ("1", 1), second
 
 
+@pytest.mark.shares_cluster
 def test_a_slow_last_try_does_not_idle_its_stream(cluster: Cluster, name: str) -> None:
     begin(cluster, name, "60s", ["a"])
     node = cluster.nodes[2]
@@ -272,6 +283,8 @@ def test_a_slow_last_try_does_not_idle_its_stream(cluster: Cluster, name: str) -
         assert not answer(node, "Ack", last)
 
 
+@pytest.mark.slow
+@pytest.mark.shares_cluster
 def test_work_passes_headers_as_data_and_ends_a_command_at_its_timeout(cluster: Cluster, name: str) -> None:
     begin(cluster, name, "60s")
     send_all(cluster.bootstrap, name, ["a"], 0, WAIT_S, [("zero", b"\0"), ("large", "x" * 200_000), ("trace=id", "$(exit 1)")])
@@ -283,6 +296,7 @@ def test_work_passes_headers_as_data_and_ends_a_command_at_its_timeout(cluster: 
     assert finished(cluster, name) == [(b"a", "delivery count limit reached: timed out after 2s: no answer")]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", [Node.kill, Node.freeze])
 def test_work_turns_to_another_node_and_ends_a_command_that_has_lost_its_lock(cluster: Cluster, name: str, fault: Any) -> None:
     begin(cluster, name, "6s", ["a"])
@@ -312,6 +326,7 @@ def test_work_ends_a_command_before_it_runs_its_record_again(cluster: Cluster, n
     assert not finished(cluster, name)
 
 
+@pytest.mark.shares_cluster
 def test_work_refuses_a_script_without_its_interpreter(cluster: Cluster, name: str) -> None:
     script = cluster.nodes[0].data.parent / name
     script.touch(0o755)
@@ -322,6 +337,7 @@ def test_work_refuses_a_script_without_its_interpreter(cluster: Cluster, name: s
         assert code == 1 and f'its interpreter "{named}" does not exist' in errors, errors
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_coordinator", [False, True])
 def test_work_leaves_a_node_that_cannot_reach_a_leader(cluster: Cluster, name: str, is_coordinator: bool) -> None:
     begin(cluster, name, "60s")
@@ -338,6 +354,8 @@ def test_work_leaves_a_node_that_cannot_reach_a_leader(cluster: Cluster, name: s
     assert not finished(cluster, name)
 
 
+@pytest.mark.slow
+@pytest.mark.shares_cluster
 def test_work_answers_and_lets_a_command_clean_up_while_nobody_reads_its_errors(cluster: Cluster, name: str) -> None:
     begin(cluster, name, "60s", ["a"])
     script = """sh -c 'trap "sleep 0.5; echo cleaned; exit" TERM; yes >&2 & wait'; true"""

@@ -14,16 +14,17 @@ SETTINGS = ["group.initial.rebalance.delay.ms=0"]
 # `make soak` has ten.
 ROUNDS = setting("CHRONOS_STREAMS_ROUNDS", 1)
 
+pytestmark = pytest.mark.slow
 
-@pytest.mark.takes(seconds=15)
+
 @pytest.mark.node(SETTINGS)
-@pytest.mark.parametrize("store", ["rocksdb", pytest.param("memory", marks=pytest.mark.long)])
+@pytest.mark.parametrize("store", ["rocksdb", pytest.param("memory", marks=pytest.mark.long(target="soak"))])
 def test_totals_are_exact_when_streams_and_the_node_are_killed(node: Node, scratch: Path, store: str) -> None:
     need_clients("streams")
     count_words([node], scratch, store, ROUNDS)
 
 
-@pytest.mark.long
+@pytest.mark.long(target="test-cluster")
 @pytest.mark.cluster(base_settings=SETTINGS)
 def test_totals_are_exact_when_streams_and_each_of_three_nodes_are_killed(cluster: Cluster, scratch: Path) -> None:
     need_clients("streams")

@@ -15,7 +15,7 @@ SETTINGS = [
     "log.cleaner.backoff.ms=100",
 ]
 
-pytestmark = [pytest.mark.node(SETTINGS), pytest.mark.cluster(base_settings=SETTINGS)]
+pytestmark = [pytest.mark.slow, pytest.mark.node(SETTINGS), pytest.mark.cluster(base_settings=SETTINGS)]
 
 
 def check(bootstrap: str, client: str, part: str = "") -> None:
@@ -28,19 +28,17 @@ def check(bootstrap: str, client: str, part: str = "") -> None:
     assert table({client: outcomes}), [scenario for scenario, outcome in outcomes.items() if outcome == "FAIL"]
 
 
-@pytest.mark.takes(seconds=60)
 @pytest.mark.parametrize("client", CLIENTS)
 def test_the_client_passes_its_scenarios(node: Node, client: str) -> None:
     check(node.kafka, client)
 
 
-@pytest.mark.takes(seconds=15)
 @pytest.mark.parametrize("part", ["groups", "transactions"])
 def test_coordinators_and_partitions_may_be_on_different_nodes(cluster: Cluster, part: str) -> None:
     check(cluster.bootstrap, "confluent-kafka", part)
 
 
-@pytest.mark.long
+@pytest.mark.long(target="test-cluster")
 @pytest.mark.parametrize("client", CLIENTS)
 def test_the_client_passes_its_scenarios_with_three_nodes(cluster: Cluster, client: str) -> None:
     check(cluster.bootstrap, client)

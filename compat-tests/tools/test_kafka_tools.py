@@ -9,7 +9,7 @@ from harness.needs import need_kafka
 from harness.node import Node
 from tools.kafka_tools import Runner
 
-pytestmark = pytest.mark.cluster(base_settings=[])
+pytestmark = [pytest.mark.slow, pytest.mark.cluster(base_settings=[])]
 
 
 def check(bootstrap: str, only: str = "") -> None:
@@ -17,16 +17,14 @@ def check(bootstrap: str, only: str = "") -> None:
     assert Runner(Namespace(bootstrap=bootstrap, only=only, without="", jobs=2, verbose=False)).run() == 0
 
 
-@pytest.mark.takes(seconds=75)
 def test_kafkas_tools_work_unchanged(node: Node) -> None:
     check(node.kafka)
 
 
-@pytest.mark.takes(seconds=15)
 def test_kafkas_tools_manage_replicas(cluster: Cluster) -> None:
     check(cluster.bootstrap, "replicas")
 
 
-@pytest.mark.long
+@pytest.mark.long(target="test-cluster")
 def test_kafkas_tools_work_with_three_nodes(cluster: Cluster) -> None:
     check(cluster.bootstrap)

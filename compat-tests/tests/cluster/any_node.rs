@@ -78,6 +78,7 @@ fn column<'a>(rows: &'a [Value], name: &str) -> Vec<&'a Value> {
     rows.iter().map(|row| &row[name]).collect()
 }
 
+// pytest: slow
 #[tokio::test(flavor = "multi_thread")]
 async fn every_command_works_against_any_node() {
     let cluster = start().await;

@@ -119,6 +119,7 @@ async fn held_records_of_a_transaction_are_no_lag_and_no_records_to_read() {
     assert_eq!(read.await.unwrap().len(), 2);
 }
 
+// pytest: slow
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_is_kept_for_its_held_records_and_while_their_leader_is_lost() {
     let settings = [

@@ -102,6 +102,7 @@ async fn reaches(cluster: &Nodes, node: usize, id: &str, records: i64) -> Value 
         .unwrap_or_else(|error| panic!("{error}\n{}", cluster.logs()))
 }
 
+// pytest: slow
 #[tokio::test(flavor = "multi_thread")]
 async fn records_are_appended_once_while_leaders_are_killed() {
     let mut cluster = Nodes::start(&[]).unwrap();

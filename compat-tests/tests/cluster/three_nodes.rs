@@ -150,6 +150,7 @@ fn consume(bootstrap: &str, acked: &Acked) -> Vec<String> {
     found
 }
 
+// pytest: slow
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_is_lost_when_nodes_are_killed() {
     let kills = tool::setting("CHRONOS_CLUSTER_KILLS", 3);

@@ -95,6 +95,7 @@ fn commit_on(brokers: &str, known: &[Known], mine: usize, stop: &AtomicBool) {
     }
 }
 
+// pytest: slow
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn committed_offsets_never_go_back() {
     let rounds = tool::setting("CHRONOS_GROUP_ROUNDS", 6);
@@ -184,11 +185,13 @@ fn work(consumer: &BaseConsumer, done: &Mutex<Done>, stop: &AtomicBool) {
     }
 }
 
+// pytest: slow
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_continue_at_the_last_commit() {
     go_on(member).await;
 }
 
+// pytest: slow
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_of_the_consumer_protocol_continue_at_the_last_commit() {
     go_on(new_member).await;

@@ -174,6 +174,7 @@ async fn describe(broker: &Broker, admin: &Admin, name: &str) -> anyhow::Result<
 
 /// Changes topics until the broker is killed at a random moment. After each restart, all acked changes must be there.
 /// Changes without a response may or may not have taken effect.
+// pytest: slow
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn acked_changes_survive_kills_and_no_topic_is_incomplete() {
     let rounds = tool::setting("CHRONOS_METADATA_ROUNDS", 10);

@@ -1,4 +1,5 @@
 //! Forwards delivered records to a real Apache Kafka, and kills the worker, the node and Kafka meanwhile.
+// pytestmark: slow
 #![expect(clippy::print_stdout, reason = "the counts are what the run is for")]
 
 use std::{

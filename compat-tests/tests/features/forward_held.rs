@@ -1,4 +1,5 @@
 //! Forwards held records with a job of the node, and kills the node and Kafka meanwhile. `make forward-soak` has the long run.
+// pytestmark: slow
 #![expect(clippy::print_stdout, reason = "the counts are what the run is for")]
 
 use std::{

@@ -27,6 +27,7 @@ async fn status(node: &Broker, is_met: impl Fn(&Value) -> bool) -> anyhow::Resul
     met.await
 }
 
+// pytest: slow
 #[tokio::test(flavor = "multi_thread")]
 async fn a_job_forwards_until_it_is_stopped() -> anyhow::Result<()> {
     let mut node = Broker::start(&[])?;
@@ -106,11 +107,13 @@ async fn the_start_of_a_job_tells_what_is_wrong() -> anyhow::Result<()> {
     Ok(())
 }
 
+// pytest: slow
 #[tokio::test(flavor = "multi_thread")]
 async fn a_job_notices_a_restored_log_that_has_grown_again() -> anyhow::Result<()> {
     restore_and_forward(false).await
 }
 
+// pytest: slow
 #[tokio::test(flavor = "multi_thread")]
 async fn a_job_notices_a_restored_log_that_holds_a_record_at_its_last_offset() -> anyhow::Result<()>
 {

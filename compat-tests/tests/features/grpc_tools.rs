@@ -1,5 +1,6 @@
 //! Calls every method of the gRPC API with two tools that know only its description: buf and `chronosctl rpc`. The
 //! proto files must pass buf's lint, and must not break released ones.
+// pytestmark: slow
 #![expect(
     clippy::unwrap_used,
     clippy::indexing_slicing,

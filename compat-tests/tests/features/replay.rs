@@ -846,6 +846,7 @@ async fn records_cancelled_during_a_replay_are_not_sent() {
 }
 
 /// After a client ends its stream, no task and no memory may remain.
+// pytest: slow
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_thousand_abandoned_streams_use_no_memory() {
     const STREAMS: usize = 1_000;

@@ -604,6 +604,7 @@ async fn a_paused_job_appends_nothing_twice() {
 
 /// Runs jobs into a topic with other partitions and into one with held records, and kills the node again and again.
 /// Each record must be appended once and in order.
+// pytest: slow
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_record_is_appended_once_after_kills() {
     let rounds = tool::setting("CHRONOS_REPLAY_ROUNDS", 2);

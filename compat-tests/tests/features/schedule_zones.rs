@@ -9,6 +9,7 @@ use recurrence::{Missed, Schedule, Zones};
 const START: i64 = 1_798_761_600_000;
 const END: i64 = 1_830_297_600_000;
 
+// pytest: slow
 #[test]
 fn ten_rules_have_pythons_times_in_all_zones() {
     let program = concat!(env!("CARGO_MANIFEST_DIR"), "/suites/python/zone_times.py");

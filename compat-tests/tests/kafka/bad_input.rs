@@ -105,6 +105,7 @@ fn an_unknown_version_of_api_versions_is_answered_in_version_0() {
     assert_eq!(answer[10..12], 18i16.to_be_bytes());
 }
 
+// pytest: slow
 #[tokio::test]
 async fn batches_that_a_broker_refuses_get_kafkas_code_and_change_nothing() {
     let broker = Broker::start(&["message.max.bytes=100000"]).unwrap();

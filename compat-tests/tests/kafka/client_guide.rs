@@ -97,6 +97,7 @@ async fn python() {
     .await;
 }
 
+// pytest: slow
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn node() {
     let Some(modules) = tool::or_skip(tool::clients("node/node_modules")) else {
@@ -115,6 +116,7 @@ async fn node() {
     .await;
 }
 
+// pytest: slow
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn java() {
     let Some(jars) = tool::or_skip(tool::clients("java/deps")) else {
@@ -134,6 +136,7 @@ async fn java() {
     .await;
 }
 
+// pytest: slow
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn go() {
     if tool::or_skip(tool::clients("go/suite")).is_none() {

@@ -1,5 +1,6 @@
 //! Runs monitoring tools for Kafka without changes: an exporter for Prometheus that reads `__consumer_offsets`, and
 //! kafkatop, which uses the admin APIs.
+// pytestmark: slow
 
 use std::{
     fs::File,

@@ -1,6 +1,7 @@
 //! Runs ten members of a group that join, leave and die in random order, once for each protocol. The program
 //! `Rebalance` of the Java suite runs and checks them. `CHRONOS_REBALANCE_SECONDS` sets the time for each protocol, and
 //! `CHRONOS_SEED` the random order.
+// pytestmark: slow
 #![expect(clippy::print_stdout, reason = "counts and seeds are the result")]
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 

@@ -368,6 +368,7 @@ fn attempt_once(
     retried(|| producer.commit_transaction(TIMEOUT), stop)
 }
 
+// pytest: slow
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn retries_with_delays_happen_exactly_once() {
     let jobs = tool::setting("CHRONOS_RETRY_JOBS", 60);

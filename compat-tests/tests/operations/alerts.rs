@@ -37,11 +37,13 @@ fn promtool(args: &[&str]) -> anyhow::Result<()> {
     Ok(())
 }
 
+// pytest: slow
 #[test]
 fn prometheus_accepts_the_rules() {
     promtool(&["check", "rules", "--lint=all", "--lint-fatal", "alerts.yml"]).unwrap();
 }
 
+// pytest: slow
 #[test]
 fn each_alert_fires_and_stays_silent_as_expected() {
     promtool(&["test", "rules", "alerts_test.yml"]).unwrap();

@@ -48,6 +48,7 @@ fn commit(broker: &Broker, group: &str, offsets: &[(&str, i64)]) -> anyhow::Resu
 }
 
 /// Reads the page with Prometheus' own Python parser after records were sent to 300 topics.
+// pytest: slow
 #[tokio::test]
 async fn the_page_parses_and_has_no_unbounded_labels() {
     let broker = Broker::start(&[]).unwrap();

@@ -159,6 +159,7 @@ fn finish(mut child: Child, code: i32) -> anyhow::Result<String> {
     Ok(if code == 0 { stdout } else { stderr })
 }
 
+// pytest: slow
 #[test]
 fn a_user_may_do_what_its_acls_allow() -> anyhow::Result<()> {
     let files = Files::new()?;
@@ -423,6 +424,7 @@ fn grpc_and_http_can_have_another_protocol() -> anyhow::Result<()> {
     files.ctl(&node, &mixed)?.works_everywhere("orders")
 }
 
+// pytest: slow
 #[tokio::test(flavor = "multi_thread")]
 async fn a_worker_logs_in_and_commands_outlast_their_sessions() -> anyhow::Result<()> {
     const SESSION: Duration = Duration::from_secs(4);

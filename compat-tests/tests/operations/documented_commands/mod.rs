@@ -268,6 +268,7 @@ fn the_page_on_troubleshooting() {
     );
 }
 
+// pytest: slow
 #[tokio::test(flavor = "multi_thread")]
 async fn the_page_on_forwarding() {
     let kafka = KafkaPeer::start(&["num.partitions=1"]).await.unwrap();
@@ -276,6 +277,7 @@ async fn the_page_on_forwarding() {
     check_examples(&shell, &page("docs/using/beside-kafka.md"));
 }
 
+// pytest: slow
 #[test]
 fn the_page_on_grpc() {
     if tool::or_skip(tool::buf()).is_none() {

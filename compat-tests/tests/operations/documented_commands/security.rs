@@ -1,4 +1,5 @@
 //! Runs the first section of the page on security against the node of `make secure`.
+// pytestmark: slow
 
 use std::{
     fs,

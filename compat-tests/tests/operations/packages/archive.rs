@@ -1,4 +1,5 @@
 //! The archive: unpacked in an empty folder, it runs without an installation.
+// pytestmark: long(target="test-packages")
 
 use std::{
     env::consts::ARCH,

@@ -1,4 +1,7 @@
 //! The Debian package on a booted Debian: installation, upgrade, removal, and mistakes.
+//!
+//! Booted Debians share their control groups. After a crash of its node, one systemd would wait for the node of another, so each test runs alone.
+// pytestmark: long(target="test-packages"), alone
 
 use std::{env::consts::ARCH, process::Command};
 

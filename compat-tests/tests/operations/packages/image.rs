@@ -1,4 +1,5 @@
 //! The container image in podman.
+// pytestmark: long(target="test-packages")
 
 use std::{env::consts::ARCH, fs, path::Path, process::Command, time::Duration};
 

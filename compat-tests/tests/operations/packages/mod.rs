@@ -82,7 +82,7 @@ fn try_readme(wrapper: &[&str], address: &str) {
 fn can_run(programs: &[&str]) -> bool {
     let missing: Vec<&&str> = programs.iter().filter(|p| !tool::is_there(p)).collect();
     let why = if !missing.is_empty() {
-        format!("{missing:?} missing: run scripts/packages.sh tests")
+        format!("{missing:?} missing: run scripts/packages.sh package-tests")
     } else if !tool::is_root() {
         "it needs root".to_owned()
     } else {

@@ -45,6 +45,7 @@ async fn produce(producer: FutureProducer, prefix: &str, is_over: Arc<AtomicBool
     acked
 }
 
+// pytest: slow
 #[tokio::test(flavor = "multi_thread")]
 async fn a_running_cluster_changes_over_to_tls_and_logins() {
     let mut cluster = Nodes::start(&["cluster.secret=a long random text"]).unwrap();

@@ -1,0 +1,1 @@
+"""Selects and runs the black-box tests of each make target."""

@@ -217,7 +217,8 @@ async fn read_requests<S: Service>(
         }
         let encoded = match route {
             Route::Service => {
-                let (client, must_wait) = ((login.origin(), slot), responses.is_handling());
+                let client = (login.origin(), slot);
+                let must_wait = responses.is_handling();
                 // This future takes several KiB. Without the box, each idle connection would keep them.
                 Box::pin(dispatch(frame, client, service, must_wait)).await
             }

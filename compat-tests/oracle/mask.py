@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import fnmatch
 import re
+import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
@@ -49,7 +50,8 @@ def sasl_message(value: bytes) -> str:
 
 
 def _recent(value: Any, talk: Talk) -> Any:
-    return "<now>" if isinstance(value, int) and value > talk.now and value - talk.now < 600_000 else value
+    """Masks a time between the start of the run and the present, however long the run takes."""
+    return "<now>" if isinstance(value, int) and talk.now < value <= time.time() * 1000 else value
 
 
 def _some(label: str) -> Change:

@@ -18,6 +18,8 @@ if [ ! -f "$cache/curl/libcurl.a" ]; then
   ar rc "$cache/curl/libcurl.a" "$cache/curl/empty.o"
 fi
 export LIBRARY_PATH="$cache/curl${LIBRARY_PATH:+:$LIBRARY_PATH}"
+# librdkafka ignores Cargo's profile. It compiles with debug information, and optimizes a C++ library that nothing links.
+export CFLAGS="${CFLAGS:--g0}" CXXFLAGS="${CXXFLAGS:--g0 -O0}"
 # Debian's libclang1 has no headers of clang. bindgen can use those of gcc.
 export BINDGEN_EXTRA_CLANG_ARGS="${BINDGEN_EXTRA_CLANG_ARGS:--I$(gcc -print-file-name=include)}"
 export PATH="$cache/tools/bin:$PATH"

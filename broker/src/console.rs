@@ -10,9 +10,10 @@ use axum::{
     routing::{MethodRouter, any},
 };
 use console::{Console, Login, Options};
+use data_plane::{Broker, auth::Connection};
 use tokio::{runtime::Handle, sync::SetOnce, task::JoinSet};
 
-use crate::{Broker, auth::Connection, grpc::LocalApi, process::build};
+use crate::{grpc::LocalApi, process::build};
 
 const TURNED_OFF: &str = "the console is turned off; set console.enable=true to turn it on\n";
 

@@ -15,6 +15,14 @@ use axum::{
     response::{IntoResponse, Response},
     routing::{get, post},
 };
+use data_plane::{
+    Broker,
+    auth::{
+        Acceptor, Caller, Connection,
+        connection::{HEADER_BYTES_MAX, LOGIN_TIMEOUT},
+        header_login,
+    },
+};
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::TokioIo;
 use jobs::forward::JobStatus;
@@ -28,18 +36,12 @@ use tokio_util::sync::CancellationToken;
 use tower::ServiceExt;
 
 use crate::{
-    Broker,
-    auth::{
-        Acceptor, Caller, Connection,
-        connection::{HEADER_BYTES_MAX, LOGIN_TIMEOUT},
-        header_login,
-    },
     diagnostics::{
         health::{self, FirstSync},
         health_check::{self, NextCheck},
     },
-    for_tests::clock::{self, ClockError, Reading},
     process::build,
+    test_clock::{self, ClockError, Reading},
 };
 
 /// The pages that need no login.
@@ -275,7 +277,7 @@ fn clock_as_json(Reading { now, ahead_ms }: Reading) -> Response {
 }
 
 async fn read_clock(State(broker): State<Arc<Broker>>) -> Response {
-    clock_as_json(clock::read(&broker))
+    clock_as_json(test_clock::read(&broker))
 }
 
 async fn advance_clock(
@@ -300,7 +302,7 @@ async fn advance_clock(
         Ok(step) => step,
         Err(why) => return refuse(StatusCode::BAD_REQUEST, &why),
     };
-    match clock::advance(&broker, step).await {
+    match test_clock::advance(&broker, step).await {
         Ok(reading) => clock_as_json(reading),
         Err(why @ ClockError::NotForTests) => refuse(StatusCode::CONFLICT, &why),
         Err(

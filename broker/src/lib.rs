@@ -5,7 +5,7 @@
 //! | openraft's core, log and state-machine tasks (in `metadata`) | 1 each | the metadata log, the next image | `propose` | `Metadata::stop` |
 //! | `metadata-log` thread (in `metadata`) | 1 | syncing entries and votes | changes from openraft's core | with that core |
 //! | `cluster::tasks` | 1 in a cluster, and 1 for each other node | heartbeats, the lease, the controller's decisions | metadata images, answers, timers | shutdown |
-//! | `peers::listener`, `peers::connection` (in `metadata`) | per connection between nodes | its socket | calls, responses | the other node disconnects, shutdown |
+//! | `peers::listener`, `peers::connection` | per connection between nodes | its socket | calls, responses | the other node disconnects, shutdown |
 //! | `replicas::following` (in `cluster`) | per partition that another node leads | copying its log | responses of the leader | the leader changes, shutdown |
 //! | `node::follow` | 1 | opening and removing partitions | metadata images | with the node |
 //! | `node::shared` | 1 in a cluster | the level of the folder and of connections, this node's settings in the metadata | metadata images, reloads | shutdown |
@@ -28,12 +28,12 @@
 //! | `background::compaction` | 1 | compacting logs | a timer | shutdown |
 //! | `background::scrub` | 1, and 1 more in a cluster | finding damage in logs | a timer | shutdown |
 //! | `background::zones` | 1 | planning schedules again with other zone data | a timer | shutdown |
-//! | `schedule_calls::share_limits` | 1 in a cluster | this node's shares of the topics' limits of deliveries | a timer, metadata images | shutdown |
+//! | `schedule_calls::share_limits` (in `data-plane`) | 1 in a cluster | this node's shares of the topics' limits of deliveries | a timer, metadata images | shutdown |
 //! | `replay::job` | 1, and 1 for each running job | the progress of a job | metadata images | shutdown |
 //! | `forward::supervisor` | 1, and 1 for each running job | worker processes, the progress of jobs | metadata images, reports | shutdown |
 //! | `forward::in_settings` | 1 | the job that the settings define | a timer, reloads | shutdown |
 //! | `background::message_ids` | 1 | writing message ids to their index | number of ids in memory, a timer | shutdown |
-//! | `auth::listeners` | 1 | reading certificates and token keys again | a timer, reloads | shutdown |
+//! | `auth::listeners` (in `data-plane`) | 1 | reading certificates and token keys again | a timer, reloads | shutdown |
 //! | `backup` thread | 1 with `backup.url` | uploads; on the controller, the rounds | a timer, calls | shutdown |
 //! | `retention::run` | 1 | removing expired records | a timer | shutdown |
 //! | `groups::expiry` | 1 | removing expired offsets and groups | a timer | shutdown |
@@ -43,17 +43,13 @@
 
 pub mod api;
 pub mod auth;
-mod broker;
 pub mod cli;
 mod console;
 pub mod diagnostics;
-pub mod for_tests;
 mod groups;
 pub mod grpc;
 pub mod http;
 pub mod node;
 pub mod process;
 mod retention;
-mod schedule_calls;
-
-pub use self::broker::Broker;
+mod test_clock;

@@ -5,12 +5,12 @@ mod preloaded_clock;
 use std::process::ExitCode;
 
 use broker::{
-    auth::{OpenListeners, bootstrap::Bootstrap, user_file},
+    auth::{bootstrap::Bootstrap, user_file},
     cli::{Cli, Command, ConfigCommand, Settings, UserCommand, backup, recover, reference, wal},
-    for_tests,
     process::{allocator, run},
 };
 use clap::Parser;
+use data_plane::{auth::OpenListeners, for_tests};
 use settings::{BackupUrl, Config, ConfigError, LiveConfig, Sources};
 
 #[global_allocator]

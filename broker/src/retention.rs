@@ -2,12 +2,13 @@
 
 use std::{sync::Arc, time::Duration};
 
+use data_plane::Broker;
 use storage::log::NeededRecords;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::error;
 
-use crate::{Broker, for_tests::clock::recently_appended, process::allocator};
+use crate::{process::allocator, test_clock::recently_appended};
 
 /// The interval at which removed files are deleted whose delay is over.
 const DELETION_INTERVAL: Duration = Duration::from_secs(1);

@@ -56,6 +56,11 @@ impl<B: Into<ResponseKind>> From<B> for ResponseBody {
     }
 }
 
+/// Returns the first of a response's error codes that is not success. Metrics count the response by it.
+pub fn first_error(mut error_codes: impl Iterator<Item = i16>) -> Option<i16> {
+    error_codes.find(|code| *code != 0)
+}
+
 impl Response {
     /// Returns a response. `first_error` is the first error code in it, for the metrics.
     pub fn new(body: impl Into<ResponseBody>, first_error: Option<i16>) -> Self {

@@ -4,6 +4,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use data_plane::{Broker, api::error_code::Kafka, auth::Caller};
 use kafka_compat::protocol::{
     messages::{
         CreateAclsRequest, CreateAclsResponse, DeleteAclsRequest, DeleteAclsResponse,
@@ -22,8 +23,8 @@ use security::acl::{
 };
 use storage::blocking;
 
-use super::{Caller, authorized, auto_create::Refused, error_code::Kafka};
-use crate::{Broker, auth::change_access};
+use super::{authorized, auto_create::Refused};
+use crate::auth::change_access;
 
 /// The code with which a filter selects all values.
 const ANY: i8 = 1;

@@ -4,13 +4,11 @@
 use std::sync::Arc;
 
 use coordinators::{partition_of, transaction::Partitions};
+use data_plane::{Broker, api::transactional, auth::Caller};
 use kafka_compat::protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 use metadata::CONSUMER_OFFSETS;
 use security::acl::{Operation, Resource};
 use storage::units::Producer;
-
-use super::{Caller, transactional};
-use crate::Broker;
 
 /// The first version whose clients know `PRODUCER_FENCED`.
 const SAYS_FENCED: i16 = 2;

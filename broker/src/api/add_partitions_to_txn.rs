@@ -6,6 +6,11 @@
 use std::{collections::HashSet, sync::Arc};
 
 use coordinators::transaction::Partitions;
+use data_plane::{
+    Broker,
+    api::{lookup, transactional},
+    auth::Caller,
+};
 use kafka_compat::protocol::{
     error::ResponseError as Kafka,
     messages::{
@@ -20,9 +25,6 @@ use kafka_compat::protocol::{
 use metadata::is_internal;
 use security::acl::{Operation, Resource};
 use storage::units::Producer;
-
-use super::{Caller, lookup, transactional};
-use crate::Broker;
 
 /// The first version with several transactions in a request.
 const BATCHED: i16 = 4;

@@ -3,6 +3,7 @@
 
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
+use data_plane::{Broker, api::error_code::Kafka, auth::Caller};
 use indexmap::IndexMap;
 use kafka_compat::protocol::{
     messages::{
@@ -18,8 +19,8 @@ use security::{
     quota::{Entity, Kind, Name, Value},
 };
 
-use super::{Caller, authorized, auto_create::Refused, error_code::Kafka, repeated::repeated};
-use crate::{Broker, auth::change_access};
+use super::{authorized, auto_create::Refused, repeated::repeated};
+use crate::auth::change_access;
 
 /// An entity as a request names it: the name for each type.
 type Named = BTreeMap<StrBytes, Option<StrBytes>>;

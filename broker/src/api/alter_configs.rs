@@ -3,19 +3,17 @@
 
 use std::collections::BTreeMap;
 
+use data_plane::{Broker, api::error_code::Kafka, auth::Caller};
 use kafka_compat::protocol::messages::{
     AlterConfigsRequest, AlterConfigsResponse, alter_configs_request::AlterConfigsResource,
     alter_configs_response::AlterConfigsResourceResponse,
 };
 
 use super::{
-    Caller,
     auto_create::Refused,
     config_change::{self, BROKER_LOGGER, Changes},
-    error_code::Kafka,
     repeated::repeated,
 };
-use crate::Broker;
 
 pub(super) async fn handle(
     broker: &Broker,

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use data_plane::{Broker, api::error_code::Kafka, auth::Caller};
 use kafka_compat::protocol::{
     messages::{
         AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
@@ -16,13 +17,10 @@ use kafka_compat::protocol::{
 use metadata::{Image, Topic};
 use security::acl::{Operation, Resource};
 
-use super::{Caller, authorized, auto_create::refuse_replicas, error_code::Kafka};
-use crate::{
-    Broker,
-    diagnostics::{
-        fewer_replicas,
-        report::{self, Reports},
-    },
+use super::{authorized, auto_create::refuse_replicas};
+use crate::diagnostics::{
+    fewer_replicas,
+    report::{self, Reports},
 };
 
 pub(super) async fn handle(

@@ -3,6 +3,11 @@
 
 use std::collections::BTreeMap;
 
+use data_plane::{
+    Broker,
+    api::{error_code::Kafka, lookup},
+    auth::Caller,
+};
 use kafka_compat::protocol::messages::{
     AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse,
     alter_replica_log_dirs_response::{
@@ -10,9 +15,6 @@ use kafka_compat::protocol::messages::{
     },
 };
 use security::acl::{Operation, Resource};
-
-use super::{Caller, error_code::Kafka, lookup};
-use crate::Broker;
 
 pub(super) fn handle(
     broker: &Broker,

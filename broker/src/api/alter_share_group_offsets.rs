@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use data_plane::{Broker, api::lookup, auth::Caller};
 use delivery::StateChange;
 use kafka_compat::protocol::messages::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse,
@@ -14,10 +15,9 @@ use security::acl::Operation;
 use storage::units::PartitionKey;
 
 use super::{
-    Caller, group_id, lookup,
+    group_id,
     share_state::{self, message},
 };
-use crate::Broker;
 
 pub(super) async fn handle(
     broker: Arc<Broker>,

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use data_plane::{Broker, api::error_code::Kafka, auth::Caller};
 use indexmap::IndexMap;
 use kafka_compat::protocol::{
     messages::{
@@ -21,8 +22,8 @@ use security::{
     users::{SecretKey, Users},
 };
 
-use super::{Caller, authorized, auto_create::Refused, error_code::Kafka};
-use crate::{Broker, auth::change_access};
+use super::{authorized, auto_create::Refused};
+use crate::auth::change_access;
 
 /// The new credential of a mechanism; `None` deletes it.
 type Change = (Hash, Option<Credential>);

@@ -1,9 +1,10 @@
 //! The operations that a client may use on a resource (KIP-430), as bits of Kafka's codes, and the messages of refusals.
 
+use data_plane::{api::error_code::Kafka, auth::Caller};
 use kafka_compat::protocol::protocol::StrBytes;
 use security::acl::{Operation, Resource, ResourceType};
 
-use super::{Caller, auto_create::Refused, error_code::Kafka};
+use super::auto_create::Refused;
 
 /// The value if the client did not ask for authorized operations.
 pub(super) const NOT_ASKED: i32 = i32::MIN;

@@ -6,18 +6,20 @@ use cluster::{
     layout::REPLICAS,
     placement::{self, Candidate, NewPartitions},
 };
+use data_plane::{
+    Broker,
+    api::{
+        error_code::{self, Kafka},
+        in_flight::Accepted,
+    },
+    auth::Caller,
+};
 use kafka_compat::protocol::messages::BrokerId;
 use metadata::{Command, Image, Outcome, SHARE_GROUP_STATE};
 use settings::{DEFAULT_REPLICAS, Layer, MIN_INSYNC};
 use storage::units::TopicId;
 
-use super::{
-    Caller,
-    error_code::{self, Kafka},
-    in_flight::Accepted,
-    topic_name,
-};
-use crate::Broker;
+use super::topic_name;
 
 /// A topic to create, with defaults filled in.
 pub(super) struct Wish {
@@ -202,7 +204,7 @@ pub(super) fn check_files(
 ) -> Result<Accepted<usize>, Refused> {
     let count = usize::try_from(count).unwrap_or(0);
     broker.new_partitions.accept(topic, count, |changes| {
-        let (image, limit) = (broker.metadata.image(), crate::process::capacity::files());
+        let (image, limit) = (broker.metadata.image(), data_plane::capacity::files());
         let now: usize = image.topics.values().map(|t| t.partitions.len()).sum();
         let of = |topic: &str| image.topics.get(topic).map_or(0, |t| t.partitions.len());
         let added: usize = changes.iter().map(|(topic, count)| count.saturating_sub(of(topic))).sum();

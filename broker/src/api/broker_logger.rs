@@ -1,9 +1,10 @@
 //! The log levels of this node, as Kafka's broker loggers (KIP-412). Changes last until the node stops.
 
+use data_plane::api::error_code::Kafka;
 use settings::{ConfigEntry, Kind, source};
 use telemetry::{LEVELS, Loggers};
 
-use super::{auto_create::Refused, config_change::Changes, error_code::Kafka};
+use super::{auto_create::Refused, config_change::Changes};
 
 /// Returns all loggers with their levels.
 pub(super) fn describe(loggers: &Loggers) -> Vec<ConfigEntry> {

@@ -6,9 +6,10 @@
 use std::collections::BTreeMap;
 
 use coordinators::re2;
+use data_plane::api::error_code::Kafka;
 use settings::{ConfigEntry, Kind, Synonym, list_items, source};
 
-use super::{auto_create::Refused, error_code::Kafka};
+use super::auto_create::Refused;
 
 const INTERVAL: &str = "interval.ms";
 const MATCH: &str = "match";

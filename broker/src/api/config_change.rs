@@ -3,11 +3,14 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use kafka_compat::protocol::protocol::StrBytes;
-use metadata::{
-    Command, Image, Outcome, Topic, alter,
-    level::{Level, LevelTooLow},
+use data_plane::{
+    Broker,
+    api::error_code::{self, Kafka},
+    auth::Caller,
 };
+use kafka_compat::protocol::protocol::StrBytes;
+use metadata::{Command, Image, Outcome, Topic, alter};
+use peers::level::{Level, LevelTooLow};
 use security::acl::{Operation, Resource};
 use settings::{
     COPY_RATE, Config, DELIVERIES_PAUSED, FOLLOWER_RATE, Kind, LEADER_RATE, find_key, nearest,
@@ -15,15 +18,9 @@ use settings::{
 };
 
 use super::{
-    Caller, authorized,
-    auto_create::Refused,
-    broker_logger, client_metrics_config, dead_letter_config,
-    error_code::{self, Kafka},
-    group_config,
-    repeated::repeated,
-    topic_name,
+    authorized, auto_create::Refused, broker_logger, client_metrics_config, dead_letter_config,
+    group_config, repeated::repeated, topic_name,
 };
-use crate::Broker;
 
 /// Resource types of Kafka's protocol.
 pub(super) const TOPIC: i8 = 2;

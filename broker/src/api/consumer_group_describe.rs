@@ -1,6 +1,7 @@
 //! ConsumerGroupDescribe (key 69): versions 0 and 1 (KIP-848). v1 adds the protocol that each member uses (KIP-1099).
 
 use coordinators::group::Refused;
+use data_plane::{Broker, auth::Caller};
 use kafka_compat::protocol::{
     messages::{
         ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, GroupId,
@@ -10,8 +11,7 @@ use kafka_compat::protocol::{
 };
 use security::acl::{Operation, Resource};
 
-use super::{Caller, authorized, group_id, repeated::unique};
-use crate::Broker;
+use super::{authorized, group_id, repeated::unique};
 
 pub(crate) fn handle(
     broker: &Broker,

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use coordinators::group::{self, ConsumerHeartbeatRequest, ConsumerHeartbeatResponse, Refused};
+use data_plane::{Broker, auth::Caller};
 use kafka_compat::protocol::{
     messages::{
         ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
@@ -13,9 +14,6 @@ use kafka_compat::protocol::{
     protocol::StrBytes,
 };
 use security::acl::{Operation, Resource};
-
-use super::Caller;
-use crate::Broker;
 
 pub(super) async fn handle(
     broker: Arc<Broker>,

@@ -1,6 +1,12 @@
 //! CreatePartitions (key 37): versions 0 to 3. Partitions are only added, and never to internal topics.
 
 use cluster::{layout::planned_replicas, placement::NewPartitions};
+use data_plane::{
+    Broker,
+    api::error_code::{self, Kafka},
+    auth::Caller,
+    schedule_calls,
+};
 use kafka_compat::protocol::{
     messages::{
         CreatePartitionsRequest, CreatePartitionsResponse,
@@ -15,12 +21,10 @@ use settings::{TopicConfig, topic_config::PARTITION_CHECK};
 use storage::units::TopicId;
 
 use super::{
-    Caller, authorized,
+    authorized,
     auto_create::{PARTITIONS_MAX, Refused, check_assignment, check_files, place},
-    error_code::{self, Kafka},
     repeated::repeated,
 };
-use crate::{Broker, schedule_calls};
 
 /// The first version whose clients know `THROTTLING_QUOTA_EXCEEDED`.
 const KNOWS_QUOTA: i16 = 3;

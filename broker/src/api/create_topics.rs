@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use data_plane::{Broker, api::error_code::Kafka, auth::Caller};
 use kafka_compat::protocol::{
     messages::{
         CreateTopicsRequest, CreateTopicsResponse,
@@ -18,12 +19,10 @@ use settings::topic_config;
 use storage::units::TopicId;
 
 use super::{
-    Caller, authorized,
+    authorized,
     auto_create::{self, Refused, Wish},
-    error_code::Kafka,
     repeated::repeated,
 };
-use crate::Broker;
 
 /// The first version with the settings in the response.
 const WITH_CONFIGS: i16 = 5;

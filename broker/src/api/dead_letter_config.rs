@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use data_plane::{Broker, api::error_code::Kafka, auth::Caller};
 use delivery::{DEAD_LETTER_OWNER, check_dead_letter_topic};
 use metadata::alter;
 use security::acl::{Operation, Resource};
 use settings::share_groups::{DEAD_LETTER_PREFIX, dead_letter_topic};
 
-use super::{Caller, auto_create::Refused, error_code::Kafka, topic_name};
-use crate::Broker;
+use super::{auto_create::Refused, topic_name};
 
 /// Checks changes of the dead letters of a group that has these settings. Adds the caller, whose permissions apply to them from now on.
 pub(super) async fn check_and_set_owner(

@@ -1,6 +1,7 @@
 //! `CreateDelegationToken`, `RenewDelegationToken`, `ExpireDelegationToken` and `DescribeDelegationToken` (keys 38 to 41, KIP-48). There are no
 //! tokens: each request gets the error of a Kafka without `delegation.token.secret.key`.
 
+use data_plane::{api::error_code::Kafka, auth::Caller};
 use kafka_compat::protocol::{
     messages::{
         CreateDelegationTokenRequest, CreateDelegationTokenResponse,
@@ -10,8 +11,6 @@ use kafka_compat::protocol::{
     protocol::StrBytes,
 };
 use security::acl::{Operation, Resource, ResourceType};
-
-use super::{Caller, error_code::Kafka};
 
 /// The only type of principals.
 const USER: &str = "User";

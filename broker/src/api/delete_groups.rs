@@ -2,13 +2,13 @@
 
 use std::{collections::HashSet, sync::Arc};
 
+use data_plane::{Broker, auth::Caller};
 use kafka_compat::protocol::messages::{
     DeleteGroupsRequest, DeleteGroupsResponse, delete_groups_response::DeletableGroupResult,
 };
 use security::acl::{Operation, Resource};
 
-use super::{Caller, group_id, share_state};
-use crate::Broker;
+use super::{group_id, share_state};
 
 pub(crate) async fn handle(
     broker: Arc<Broker>,

@@ -7,6 +7,14 @@
 
 use std::{sync::Arc, time::Duration};
 
+use data_plane::{
+    Broker,
+    api::{
+        error_code::{self, Kafka},
+        lookup,
+    },
+    auth::Caller,
+};
 use kafka_compat::protocol::messages::{
     DeleteRecordsRequest, DeleteRecordsResponse,
     delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult},
@@ -15,13 +23,6 @@ use partition::Partition;
 use security::acl::{Operation, Resource};
 use storage::units::Offset;
 use tokio::time::{Instant, timeout_at};
-
-use super::{
-    Caller,
-    error_code::{self, Kafka},
-    lookup,
-};
-use crate::Broker;
 
 const HIGH_WATERMARK: i64 = -1;
 const NONE: i64 = -1;

@@ -3,6 +3,11 @@
 use std::sync::Arc;
 
 use coordinators::group::Refused;
+use data_plane::{
+    Broker,
+    api::{error_code::Kafka, lookup},
+    auth::Caller,
+};
 use delivery::StateChange;
 use kafka_compat::protocol::messages::{
     DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse,
@@ -10,13 +15,7 @@ use kafka_compat::protocol::messages::{
 };
 use security::acl::Operation;
 
-use super::{
-    Caller,
-    error_code::Kafka,
-    lookup,
-    share_state::{self, message},
-};
-use crate::Broker;
+use super::share_state::{self, message};
 
 pub(super) async fn handle(
     broker: Arc<Broker>,

@@ -4,6 +4,14 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use data_plane::{
+    Broker,
+    api::{
+        error_code::{self, Kafka},
+        lookup,
+    },
+    auth::Caller,
+};
 use kafka_compat::protocol::{
     messages::{
         DeleteTopicsRequest, DeleteTopicsResponse, delete_topics_request::DeleteTopicState,
@@ -15,13 +23,7 @@ use metadata::{Command, Image, Topic};
 use security::acl::{Operation, Resource};
 use storage::units::TopicId;
 
-use super::{
-    Caller, authorized,
-    error_code::{self, Kafka},
-    lookup,
-    repeated::repeated,
-};
-use crate::Broker;
+use super::{authorized, repeated::repeated};
 
 /// The first version whose clients know `THROTTLING_QUOTA_EXCEEDED`.
 const KNOWS_QUOTA: i16 = 5;

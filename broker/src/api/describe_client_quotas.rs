@@ -3,6 +3,7 @@
 
 use std::collections::HashSet;
 
+use data_plane::{Broker, api::error_code::Kafka, auth::Caller};
 use kafka_compat::protocol::{
     messages::{
         DescribeClientQuotasRequest, DescribeClientQuotasResponse,
@@ -16,8 +17,7 @@ use security::{
     quota::{Entity, Values},
 };
 
-use super::{Caller, auto_create::Refused, error_code::Kafka};
-use crate::Broker;
+use super::auto_create::Refused;
 
 const IP: &str = "ip";
 const ENTITIES: [&str; 3] = [IP, "user", "client-id"];

@@ -1,5 +1,6 @@
 //! DescribeCluster (key 60): versions 0 to 2. Only endpoint type 1 (brokers) is supported. v2 can list fenced brokers.
 
+use data_plane::{Broker, api::error_code::Kafka, auth::Caller};
 use kafka_compat::protocol::{
     messages::{
         BrokerId, DescribeClusterRequest, DescribeClusterResponse,
@@ -9,8 +10,7 @@ use kafka_compat::protocol::{
 };
 use security::acl::Resource;
 
-use super::{Caller, authorized, error_code::Kafka};
-use crate::Broker;
+use super::authorized;
 
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;

@@ -3,6 +3,7 @@
 
 use std::collections::HashSet;
 
+use data_plane::{Broker, api::error_code::Kafka, auth::Caller};
 use indexmap::IndexMap;
 use kafka_compat::protocol::{
     messages::{
@@ -19,15 +20,11 @@ use settings::{ConfigEntry, Layer, source};
 use storage::blocking;
 
 use super::{
-    Caller,
     auto_create::Refused,
     broker_logger, client_metrics_config,
     config_change::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC, authorize},
-    describe_topic,
-    error_code::Kafka,
-    group_config, topic_name,
+    describe_topic, group_config, topic_name,
 };
-use crate::Broker;
 
 /// Describing more resources takes milliseconds; the thread's other tasks then move to another thread.
 const INLINE_MAX: usize = 100;

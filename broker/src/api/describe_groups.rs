@@ -1,5 +1,6 @@
 //! DescribeGroups (key 15): versions 0 to 6. A group that does not exist has the state Dead; from v6 on it is an error (KIP-1043).
 
+use data_plane::{Broker, auth::Caller};
 use kafka_compat::protocol::{
     error::ResponseError as Kafka,
     messages::{
@@ -9,8 +10,7 @@ use kafka_compat::protocol::{
 };
 use security::acl::{Operation, Resource};
 
-use super::{Caller, authorized, repeated::unique};
-use crate::Broker;
+use super::{authorized, repeated::unique};
 
 const DEAD: StrBytes = StrBytes::from_static_str("Dead");
 /// The first version with error messages.

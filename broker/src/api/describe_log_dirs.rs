@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, HashSet};
 
+use data_plane::{Broker, auth::Caller};
 use kafka_compat::protocol::{
     messages::{
         DescribeLogDirsRequest, DescribeLogDirsResponse, TopicName,
@@ -15,9 +16,6 @@ use kafka_compat::protocol::{
 };
 use security::acl::{Operation, Resource};
 use storage::log::Log;
-
-use super::Caller;
-use crate::Broker;
 
 pub(super) fn handle(
     broker: &Broker,

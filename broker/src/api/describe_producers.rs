@@ -3,6 +3,11 @@
 
 use std::collections::HashSet;
 
+use data_plane::{
+    Broker,
+    api::{error_code::Kafka, lookup},
+    auth::Caller,
+};
 use kafka_compat::protocol::{
     messages::{
         DescribeProducersRequest, DescribeProducersResponse, ProducerId,
@@ -13,8 +18,7 @@ use kafka_compat::protocol::{
 use metadata::Image;
 use security::acl::Operation;
 
-use super::{Caller, authorized, error_code::Kafka, lookup, topic_name};
-use crate::Broker;
+use super::{authorized, topic_name};
 
 pub(super) fn handle(
     broker: &Broker,

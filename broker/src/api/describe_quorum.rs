@@ -1,5 +1,6 @@
 //! DescribeQuorum (key 55): versions 0 to 2 (KIP-595, KIP-836, KIP-853). Returns leader, end and voters of the metadata log.
 
+use data_plane::{Broker, api::error_code::Kafka, auth::Caller};
 use kafka_compat::protocol::{
     messages::{
         BrokerId, DescribeQuorumRequest, DescribeQuorumResponse,
@@ -11,8 +12,7 @@ use metadata::QuorumReplica;
 use security::acl::{Operation, Resource};
 use uuid::Uuid;
 
-use super::{Caller, authorized, auto_create::METADATA_TOPIC, error_code::Kafka};
-use crate::Broker;
+use super::{authorized, auto_create::METADATA_TOPIC};
 
 pub(super) async fn handle(
     broker: &Broker,
@@ -76,7 +76,7 @@ pub(super) async fn handle(
         .with_current_voters(voters.into_iter().map(state).collect())
         .with_observers(observers.into_iter().map(state).collect());
     let topic = TopicData::default()
-        .with_topic_name(super::lookup::name(METADATA_TOPIC))
+        .with_topic_name(data_plane::api::lookup::name(METADATA_TOPIC))
         .with_partitions(vec![partition]);
     let response = response.with_topics(vec![topic]);
     if version < 2 {

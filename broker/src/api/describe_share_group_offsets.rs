@@ -5,6 +5,7 @@ use std::{
     sync::Arc,
 };
 
+use data_plane::{Broker, api::error_code::Kafka, auth::Caller};
 use delivery::PartitionLag;
 use kafka_compat::{
     fields::FieldWriter,
@@ -17,8 +18,7 @@ use kafka_compat::{
 use security::acl::{Operation, Resource};
 use storage::units::{PartitionKey, TopicId};
 
-use super::{Caller, authorized, error_code::Kafka, group_id};
-use crate::Broker;
+use super::{authorized, group_id};
 
 const WITH_LAG: i16 = 1;
 

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use data_plane::{Broker, api::error_code::Kafka, auth::Caller};
 use kafka_compat::protocol::{
     messages::{
         BrokerId, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse, TopicName,
@@ -15,8 +16,7 @@ use kafka_compat::protocol::{
 use metadata::{Image, Topic};
 use security::acl::{Operation, Resource};
 
-use super::{Caller, authorized, error_code::Kafka, topic_name};
-use crate::Broker;
+use super::{authorized, topic_name};
 
 pub(super) fn handle(
     broker: &Broker,

@@ -2,6 +2,7 @@
 //! transactions.
 
 use coordinators::transaction::Transaction;
+use data_plane::{Broker, api::lookup, auth::Caller};
 use kafka_compat::protocol::{
     error::ResponseError as Kafka,
     messages::{
@@ -12,8 +13,7 @@ use kafka_compat::protocol::{
 };
 use security::acl::{Operation, Resource};
 
-use super::{Caller, lookup, repeated::unique};
-use crate::Broker;
+use super::repeated::unique;
 
 pub(super) fn handle(
     broker: &Broker,

@@ -1,5 +1,6 @@
 //! DescribeUserScramCredentials (key 50): version 0 (KIP-554). Lists mechanisms and iterations, never salts or keys. Source: Apache Kafka, `ScramImage.describe`.
 
+use data_plane::{Broker, api::error_code::Kafka, auth::Caller};
 use kafka_compat::protocol::{
     messages::{
         DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse,
@@ -11,12 +12,7 @@ use kafka_compat::protocol::{
 };
 use security::acl::{Operation, Resource};
 
-use super::{
-    Caller,
-    error_code::Kafka,
-    repeated::{repeated, unique},
-};
-use crate::Broker;
+use super::repeated::{repeated, unique};
 
 pub(super) fn handle(
     broker: &Broker,

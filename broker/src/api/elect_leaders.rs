@@ -4,6 +4,11 @@
 use std::collections::HashMap;
 
 use cluster::Election;
+use data_plane::{
+    Broker,
+    api::{error_code::Kafka, lookup},
+    auth::Caller,
+};
 use kafka_compat::protocol::{
     messages::{
         ElectLeadersRequest, ElectLeadersResponse,
@@ -15,8 +20,7 @@ use kafka_compat::protocol::{
 use metadata::{Image, PartitionState};
 use security::acl::{Operation, Resource};
 
-use super::{Caller, authorized, auto_create::Refused, error_code::Kafka, lookup};
-use crate::Broker;
+use super::{authorized, auto_create::Refused};
 
 const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;

@@ -5,12 +5,10 @@
 
 use std::sync::Arc;
 
+use data_plane::{Broker, api::transactional, auth::Caller};
 use kafka_compat::protocol::messages::{EndTxnRequest, EndTxnResponse, ProducerId};
 use security::acl::{Operation, Resource};
 use storage::{control::MarkerKind, units::Producer};
-
-use super::{Caller, transactional};
-use crate::Broker;
 
 /// The first version whose clients know `PRODUCER_FENCED`.
 const SAYS_FENCED: i16 = 2;

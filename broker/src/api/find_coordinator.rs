@@ -2,6 +2,7 @@
 //!
 //! The coordinator is the leader of the partition that has the group or transaction. Only Kafka's brokers ask for the coordinator of a share partition; that gets `COORDINATOR_NOT_AVAILABLE`.
 
+use data_plane::{Broker, api::error_code::Kafka, auth::Caller};
 use kafka_compat::protocol::{
     messages::{
         BrokerId, FindCoordinatorRequest, FindCoordinatorResponse,
@@ -12,8 +13,7 @@ use kafka_compat::protocol::{
 use metadata::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 use security::acl::{Operation, Resource};
 
-use super::{Caller, authorized, error_code::Kafka, internal_topics};
-use crate::Broker;
+use super::{authorized, internal_topics};
 
 const MESSAGE: &str = "The coordinator is not available.";
 /// The highest key type: share groups, from v6 on (KIP-932).

@@ -5,14 +5,16 @@
 
 use std::collections::BTreeMap;
 
-use metadata::{Image, level::Level};
+use data_plane::api::error_code::Kafka;
+use metadata::Image;
+use peers::level::Level;
 use settings::{
     Config, ConfigEntry, Synonym,
     consumer_groups::{ASSIGNMENT_INTERVAL, HEARTBEAT_INTERVAL, SESSION_TIMEOUT},
     node_setting_of, share_groups, source,
 };
 
-use super::{auto_create::Refused, error_code::Kafka};
+use super::auto_create::Refused;
 
 /// Returns the names of the settings that override one of the node.
 fn overrides() -> impl Iterator<Item = &'static str> {

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use data_plane::{Broker, auth::Caller};
 use kafka_compat::protocol::messages::{HeartbeatRequest, HeartbeatResponse};
 use security::acl::{Operation, Resource};
 
-use super::{Caller, group_id};
-use crate::Broker;
+use super::group_id;
 
 pub(super) async fn handle(
     broker: Arc<Broker>,

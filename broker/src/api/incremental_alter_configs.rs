@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use data_plane::{Broker, api::error_code::Kafka, auth::Caller};
 use kafka_compat::protocol::messages::{
     IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
     incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
@@ -11,12 +12,9 @@ use kafka_compat::protocol::messages::{
 use settings::Config;
 
 use super::{
-    Caller,
     auto_create::Refused,
     config_change::{self, Changes, Target},
-    error_code::Kafka,
 };
-use crate::Broker;
 
 const SET: i8 = 0;
 const DELETE: i8 = 1;

@@ -5,12 +5,14 @@
 
 use std::sync::Arc;
 
+use data_plane::{
+    Broker,
+    api::{error_code::Kafka, transactional},
+    auth::Caller,
+};
 use kafka_compat::protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProducerId};
 use security::acl::{Operation, Resource};
 use storage::units::Producer;
-
-use super::{Caller, error_code::Kafka, transactional};
-use crate::Broker;
 
 /// The first version whose clients know `PRODUCER_FENCED`.
 const SAYS_FENCED: i16 = 4;

@@ -4,14 +4,11 @@
 use std::{collections::BTreeMap, future::Future, time::Duration};
 
 use coordinators::group::Refused;
+use data_plane::{Broker, api::error_code::Kafka};
 use metadata::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
 use tokio::time::timeout;
 
-use super::{
-    auto_create::{self, Wish},
-    error_code::Kafka,
-};
-use crate::Broker;
+use super::auto_create::{self, Wish};
 
 /// How long a request waits until a new coordinator is loaded.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(2);

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use coordinators::{group::JoinRequest, run_for_each};
+use data_plane::{Broker, auth::Caller};
 use kafka_compat::protocol::{
     error::ResponseError as Kafka,
     messages::{JoinGroupRequest, JoinGroupResponse},
@@ -14,8 +15,7 @@ use kafka_compat::protocol::{
 };
 use security::acl::{Operation, Resource};
 
-use super::{Caller, group_id};
-use crate::Broker;
+use super::group_id;
 
 pub(super) async fn handle(
     broker: Arc<Broker>,

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use coordinators::group::Leaving;
+use data_plane::{Broker, auth::Caller};
 use kafka_compat::protocol::{
     error::ResponseError as Kafka,
     messages::{LeaveGroupRequest, LeaveGroupResponse, leave_group_response::MemberResponse},
 };
 use security::acl::{Operation, Resource};
 
-use super::{Caller, group_id};
-use crate::Broker;
+use super::group_id;
 
 pub(super) async fn handle(
     broker: Arc<Broker>,

@@ -1,5 +1,6 @@
 //! ListConfigResources (key 74): versions 0 and 1 (KIP-1142). v0 lists client metrics subscriptions only.
 
+use data_plane::{Broker, api::error_code::Kafka, auth::Caller};
 use kafka_compat::protocol::{
     messages::{
         ListConfigResourcesRequest, ListConfigResourcesResponse,
@@ -9,12 +10,7 @@ use kafka_compat::protocol::{
 };
 use security::acl::{Operation, Resource};
 
-use super::{
-    Caller,
-    config_change::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC},
-    error_code::Kafka,
-};
-use crate::Broker;
+use super::config_change::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC};
 
 const ALL: [i8; 5] = [TOPIC, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP];
 

@@ -2,14 +2,12 @@
 
 use std::collections::HashSet;
 
+use data_plane::{Broker, auth::Caller};
 use kafka_compat::protocol::{
     messages::{ListGroupsRequest, ListGroupsResponse, list_groups_response::ListedGroup},
     protocol::StrBytes,
 };
 use security::acl::{Operation, Resource};
-
-use super::Caller;
-use crate::Broker;
 
 pub(super) fn handle(
     broker: &Broker,

@@ -8,6 +8,14 @@
 
 use std::collections::HashSet;
 
+use data_plane::{
+    Broker,
+    api::{
+        error_code::{self, Kafka},
+        lookup,
+    },
+    auth::Caller,
+};
 use kafka_compat::{
     protocol::messages::{
         ListOffsetsRequest, ListOffsetsResponse,
@@ -20,13 +28,7 @@ use partition::{Partition, SearchError, TimedOffset};
 use security::acl::Operation;
 use storage::{batch::BatchView, blocking};
 
-use super::{
-    Caller,
-    error_code::{self, Kafka},
-    lookup,
-    repeated::repeated,
-};
-use crate::Broker;
+use super::repeated::repeated;
 
 const READ_COMMITTED: i8 = 1;
 const LATEST: i64 = -1;

@@ -1,5 +1,6 @@
 //! ListPartitionReassignments (key 46): version 0 (KIP-455). On a node that runs alone, nothing moves.
 
+use data_plane::{Broker, api::lookup, auth::Caller};
 use kafka_compat::protocol::messages::{
     BrokerId, ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
     list_partition_reassignments_response::{
@@ -9,8 +10,7 @@ use kafka_compat::protocol::messages::{
 use metadata::{PartitionState, Topic};
 use security::acl::{Operation, Resource};
 
-use super::{Caller, authorized, lookup};
-use crate::Broker;
+use super::authorized;
 
 pub(super) fn handle(
     broker: &Broker,

@@ -7,6 +7,7 @@ use coordinators::{
     re2,
     transaction::{Listed, STATES},
 };
+use data_plane::{Broker, auth::Caller};
 use indexmap::IndexSet;
 use kafka_compat::protocol::{
     error::ResponseError as Kafka,
@@ -17,9 +18,6 @@ use kafka_compat::protocol::{
     protocol::StrBytes,
 };
 use security::acl::{Operation, Resource};
-
-use super::Caller;
-use crate::Broker;
 
 /// States that Kafka lists and that no id has here.
 const PASSING: [&str; 2] = ["PrepareEpochFence", "Dead"];

@@ -1,6 +1,7 @@
 //! `UnregisterBroker` (key 64), `AddRaftVoter` (key 80) and `RemoveRaftVoter` (key 81). Each request is refused: the controller chooses the voters,
 //! so they get the error of a Kafka with static voters, and `chronosctl cluster remove` removes a node.
 
+use data_plane::{Broker, api::error_code::Kafka, auth::Caller};
 use kafka_compat::protocol::{
     messages::{
         AddRaftVoterRequest, AddRaftVoterResponse, RemoveRaftVoterRequest, RemoveRaftVoterResponse,
@@ -10,8 +11,7 @@ use kafka_compat::protocol::{
 };
 use security::acl::{Operation, Resource};
 
-use super::{Caller, authorized, auto_create::Refused, error_code::Kafka};
-use crate::Broker;
+use super::{authorized, auto_create::Refused};
 
 pub(super) fn unregister(
     broker: &Broker,

@@ -6,6 +6,11 @@
 
 use std::collections::HashSet;
 
+use data_plane::{
+    Broker,
+    api::{error_code::Kafka, lookup},
+    auth::Caller,
+};
 use kafka_compat::protocol::{
     messages::{
         BrokerId, MetadataRequest, MetadataResponse, TopicName,
@@ -21,13 +26,9 @@ use security::acl::{Operation, Resource};
 use storage::units::TopicId;
 
 use super::{
-    Caller,
     authorized::{self, NOT_ASKED},
-    auto_create,
-    error_code::Kafka,
-    lookup, topic_name,
+    auto_create, topic_name,
 };
-use crate::Broker;
 
 /// The first version in which topics can be named by id.
 const BY_ID: i16 = 12;

@@ -1,17 +1,17 @@
-//! Kafka's APIs: one match, one file per API.
+//! Kafka's APIs: one match, one file per API. Those that carry records are in [`data_plane::api`].
 //!
 //! To add an API:
 //! 1. Add a row to the table in `kafka-compat/src/api_table.rs`, and generate the table of its fields with `compat-tests/oracle/request_table.py`.
 //! 2. Write the handler in a new file of this folder, with [`ErrorCodes`] for its response. It asks the [`Caller`] for each
 //!    permission that Kafka asks for.
-//! 3. Call the handler in [`dispatch_other`], and add its `mod` line.
+//! 3. Call the handler in [`dispatch_codec`], and add its `mod` line.
 //!
 //! Metrics, ApiVersions and the checks of requests follow from the row. Tests fail until the API is in `compat-tests/COMPAT.md` and in
 //! `compat-tests/tests/kafka/every_version`, and has a seed for the fuzzer (`fuzz/record_seeds.py schema`).
 //!
 //! Each file opens with its versions, what it does and what is not done yet. Handlers get the shared state, [`Broker`], and read the metadata
-//! image and the partitions; they propose changes of the metadata. Produce appends its batches before it returns. A response
-//! that has to wait, for a commit or for records, is a [`Reply::Later`]. The connection calls a handler after it has handled all earlier
+//! image and the partitions; they propose changes of the metadata. A response
+//! that has to wait, for example for a commit, is a [`Reply::Later`]. The connection calls a handler after it has handled all earlier
 //! requests.
 
 mod acls;
@@ -51,15 +51,10 @@ mod describe_transactions;
 mod describe_user_scram_credentials;
 mod elect_leaders;
 mod end_txn;
-pub(crate) mod error_code;
-mod fetch;
-mod fetch_session;
-mod fetch_verification;
 mod find_coordinator;
 mod group_config;
 mod group_id;
 mod heartbeat;
-pub mod in_flight;
 pub(crate) mod incremental_alter_configs;
 mod init_producer_id;
 pub(crate) mod internal_topics;
@@ -70,20 +65,16 @@ mod list_groups;
 pub(crate) mod list_offsets;
 mod list_partition_reassignments;
 mod list_transactions;
-mod lookup;
 mod membership;
 mod metadata;
-mod nearest_replica;
 pub(crate) mod offset_commit;
 mod offset_commits;
 mod offset_delete;
 mod offset_fetch;
 mod offset_for_leader_epoch;
 mod partitions_by_topic;
-pub(crate) mod produce;
 mod repeated;
 mod reply;
-mod share_fetch;
 mod share_group_describe;
 mod share_group_heartbeat;
 mod share_group_state;
@@ -91,50 +82,54 @@ mod share_state;
 mod sync_group;
 mod topic_name;
 mod topic_settings;
-pub(crate) mod transactional;
 mod txn_offset_commit;
 mod update_features;
 mod write_txn_markers;
 
 pub(crate) use auto_create::min_insync;
-pub use fetch_session::FetchSessions;
-pub(crate) use fetch_verification::VerifiedBytes;
 pub(crate) use topic_settings::describe_topic;
 
-use reply::{ErrorCodes, later, now};
+use std::sync::Arc;
 
-use std::{net::IpAddr, sync::Arc, time::Duration};
-
-use futures::FutureExt;
+use data_plane::{Broker, auth::Caller};
+use futures::{FutureExt, future::BoxFuture};
 use kafka_compat::{
-    limits::Limits,
-    protocol::messages::{ApiKey, RequestKind},
+    protocol::messages::RequestKind,
     request::{Request, RequestBody},
-    service::{LoginEvent, Reply, Service},
+    service::Reply,
 };
-use security::{Session, users::Users};
 
-use crate::{Broker, auth::Caller};
+use self::reply::{ErrorCodes, later, now};
 
-/// The connection's view of the broker.
-#[derive(Clone, Debug)]
-pub struct KafkaService(pub Arc<Broker>);
-
-/// Calls the handler of a request.
-async fn dispatch(broker: Arc<Broker>, caller: Caller, request: Request) -> Reply {
+/// Calls the handler of a request that [`data_plane::api`] does not serve.
+pub(crate) fn dispatch(
+    broker: Arc<Broker>,
+    caller: Caller,
+    request: Request,
+) -> BoxFuture<'static, Reply> {
     let version = request.version;
-    let body = match request.body {
-        RequestBody::Codec(body) => body,
-        RequestBody::Share(body) => {
-            return share_fetch::handle(broker, &caller, (request.api, version), &body);
-        }
+    let reply = match request.body {
+        RequestBody::Codec(body) => return dispatch_codec(broker, caller, version, body).boxed(),
         RequestBody::ShareState(body) => {
-            return share_group_state::handle(&caller, (request.api, version), &body);
+            share_group_state::handle(&caller, (request.api, version), &body)
         }
         RequestBody::WriteTxnMarkers(body) => {
-            return later(write_txn_markers::handle(broker, caller, body));
+            later(write_txn_markers::handle(broker, caller, body))
         }
+        // The data plane serves these requests.
+        RequestBody::Share(_) => Reply::Close,
     };
+    std::future::ready(reply).boxed()
+}
+
+/// Calls the handler of a request that the library `kafka-protocol` has decoded.
+#[expect(clippy::too_many_lines, reason = "an arm for each API")]
+async fn dispatch_codec(
+    broker: Arc<Broker>,
+    caller: Caller,
+    version: i16,
+    body: RequestKind,
+) -> Reply {
     if is_for_any_node(&body)
         && broker
             .member
@@ -144,21 +139,6 @@ async fn dispatch(broker: Arc<Broker>, caller: Caller, request: Request) -> Repl
         // No error code makes a client ask another node.
         return Reply::Close;
     }
-    match body {
-        RequestKind::Produce(body) => produce::handle(&broker, &caller, version, body).await,
-        RequestKind::Fetch(body) => later(fetch::handle(broker, caller, version, body)),
-        body => dispatch_other(broker, caller, version, body).boxed().await,
-    }
-}
-
-/// Calls the handler of a request that has no records. Its future has a box of its own, so that the future of each Produce stays small.
-#[expect(clippy::too_many_lines, reason = "an arm for each API")]
-async fn dispatch_other(
-    broker: Arc<Broker>,
-    caller: Caller,
-    version: i16,
-    body: RequestKind,
-) -> Reply {
     match body {
         RequestKind::ListOffsets(body) => {
             now(list_offsets::handle(&broker, &caller, version, &body))
@@ -316,73 +296,4 @@ fn is_for_any_node(request: &RequestKind) -> bool {
             | RequestKind::DescribeCluster(_)
             | RequestKind::DescribeTopicPartitions(_)
     ) || matches!(request, RequestKind::InitProducerId(init) if init.transactional_id.is_none())
-}
-
-impl Service for KafkaService {
-    async fn call(&self, request: Request) -> Reply {
-        let broker = Arc::clone(&self.0);
-        let caller = Caller::of_request(&broker.auth, &broker.metadata.image().access, &request);
-        match caller.throttle().cloned() {
-            None => dispatch(broker, caller, request).await,
-            Some(throttle) => {
-                throttle
-                    .apply(Box::pin(dispatch(broker, caller, request)))
-                    .await
-            }
-        }
-    }
-
-    async fn interrupted(&self) {
-        match &self.0.member {
-            // An error is impossible: the member has the sender.
-            Some(member) => drop(member.interruptions().changed().await),
-            None => std::future::pending().await,
-        }
-    }
-
-    fn has_share_groups(&self) -> bool {
-        self.0.metadata.image().allow_share_groups().is_ok()
-    }
-
-    fn limits(&self) -> Limits {
-        let config = self.0.config.get();
-        Limits {
-            request_bytes_max: config.socket_request_max_bytes,
-            connections_max: config.max_connections,
-            idle: config.connections_max_idle,
-        }
-    }
-
-    fn connections_max_of(&self, ip: IpAddr) -> usize {
-        let config = self.0.config.get();
-        let of_ip = config.max_connections_overrides.get(ip);
-        of_ip.unwrap_or(config.max_connections_per_ip)
-    }
-
-    fn throttle_connection(&self, ip: IpAddr) -> Option<Duration> {
-        self.0
-            .auth
-            .meters
-            .connection(&self.0.metadata.image().access.quotas, ip)
-    }
-
-    fn users(&self) -> Arc<Users> {
-        Arc::clone(&self.0.metadata.image().access.users)
-    }
-
-    fn on_login(&self, session: &Session, event: LoginEvent<'_>) {
-        self.0.auth.audit.login(session, event);
-    }
-
-    fn on_request_done(&self, api: ApiKey, took: Duration, error: Option<i16>) {
-        self.0.metrics.request_done(api, took, error);
-    }
-
-    fn on_bytes(&self, received: usize, sent: usize) {
-        self.0.metrics.request_bytes(received, sent);
-    }
-
-    fn on_connections(&self, open: usize) {
-        self.0.metrics.connections(open);
-    }
 }

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use coordinators::group::Commit;
+use data_plane::{Broker, api::lookup, auth::Caller};
 use kafka_compat::protocol::{
     error::ResponseError as Kafka,
     messages::{
@@ -15,10 +16,9 @@ use kafka_compat::protocol::{
 use security::acl::{Operation, Resource};
 
 use super::{
-    Caller, group_id, lookup,
+    group_id,
     offset_commits::{self, OffsetCommits},
 };
-use crate::Broker;
 
 /// The first version with topic ids instead of names.
 const BY_ID: i16 = 10;

@@ -3,14 +3,11 @@
 use std::hash::Hash;
 
 use coordinators::group::Commit;
+use data_plane::{Broker, api::error_code::Kafka};
 use kafka_compat::protocol::protocol::StrBytes;
 use metadata::Topic;
 
-use super::{
-    error_code::Kafka,
-    partitions_by_topic::{PartitionCode, PartitionsByTopic},
-};
-use crate::Broker;
+use super::partitions_by_topic::{PartitionCode, PartitionsByTopic};
 
 /// The offsets of a request.
 pub(super) type OffsetCommits<T> = PartitionsByTopic<T, Commit>;

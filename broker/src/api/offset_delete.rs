@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
+use data_plane::{Broker, api::lookup, auth::Caller};
 use kafka_compat::protocol::messages::{
     OffsetDeleteRequest, OffsetDeleteResponse,
     offset_delete_response::{OffsetDeleteResponsePartition, OffsetDeleteResponseTopic},
 };
 use security::acl::{Operation, Resource};
 
-use super::{Caller, group_id, lookup, partitions_by_topic::PartitionsByTopic};
-use crate::Broker;
+use super::{group_id, partitions_by_topic::PartitionsByTopic};
 
 pub(super) async fn handle(
     broker: Arc<Broker>,

@@ -9,6 +9,7 @@ use std::{
 };
 
 use coordinators::group::Committed;
+use data_plane::{Broker, api::lookup, auth::Caller};
 use kafka_compat::protocol::{
     error::ResponseError as Kafka,
     messages::{
@@ -25,9 +26,6 @@ use metadata::Image;
 use security::acl::{Operation, Resource};
 use storage::units::TopicId;
 use tokio::time::timeout;
-
-use super::{Caller, lookup};
-use crate::Broker;
 
 /// The first version that can wait for transactions.
 const WITH_STABLE: i16 = 7;

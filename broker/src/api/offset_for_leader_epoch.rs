@@ -1,6 +1,14 @@
 //! OffsetForLeaderEpoch (key 23): versions 2 to 4 (KIP-320). Returns where a leader epoch ends in the log, hidden frames included. For the
 //! current epoch, this is the high watermark for consumers, as in Kafka.
 
+use data_plane::{
+    Broker,
+    api::{
+        error_code::Kafka,
+        lookup::{self, NO_EPOCH},
+    },
+    auth::Caller,
+};
 use kafka_compat::protocol::messages::{
     OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
     offset_for_leader_epoch_request::OffsetForLeaderPartition,
@@ -9,13 +17,6 @@ use kafka_compat::protocol::messages::{
 use metadata::Topic;
 use security::acl::{Operation, Resource};
 use storage::units::LeaderEpoch;
-
-use super::{
-    Caller,
-    error_code::Kafka,
-    lookup::{self, NO_EPOCH},
-};
-use crate::Broker;
 
 pub(super) fn handle(
     broker: &Broker,

@@ -7,10 +7,11 @@
 
 use std::hash::Hash;
 
+use data_plane::api::{error_code::Kafka, lookup};
 use indexmap::IndexMap;
 use metadata::Topic;
 
-use super::{error_code::Kafka, group_id, lookup};
+use super::group_id;
 
 /// A partition of a response: its number, and its error code, 0 for success.
 pub(super) type PartitionCode = (i32, i16);

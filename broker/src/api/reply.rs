@@ -2,7 +2,7 @@
 
 use futures::FutureExt;
 use kafka_compat::{
-    response::{Response, ResponseBody},
+    response::{Response, ResponseBody, first_error},
     service::Reply,
 };
 
@@ -12,8 +12,8 @@ pub(super) trait ErrorCodes {
 }
 
 /// Returns a response with its first error.
-pub(super) fn response<B: ErrorCodes + Into<ResponseBody>>(body: B) -> Response {
-    let first = body.error_codes().find(|code| *code != 0);
+fn response<B: ErrorCodes + Into<ResponseBody>>(body: B) -> Response {
+    let first = first_error(body.error_codes());
     Response::new(body, first)
 }
 

@@ -1,6 +1,7 @@
 //! ShareGroupDescribe (key 77): version 1 (KIP-932).
 
 use coordinators::group::Refused;
+use data_plane::{Broker, auth::Caller};
 use kafka_compat::protocol::{
     messages::{
         ShareGroupDescribeRequest, ShareGroupDescribeResponse,
@@ -10,8 +11,7 @@ use kafka_compat::protocol::{
 };
 use security::acl::{Operation, Resource};
 
-use super::{Caller, authorized, group_id, repeated::unique};
-use crate::Broker;
+use super::{authorized, group_id, repeated::unique};
 
 pub(super) fn handle(
     broker: &Broker,

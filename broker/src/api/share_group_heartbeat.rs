@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use coordinators::group::{Refused, ShareHeartbeat};
+use data_plane::{Broker, auth::Caller};
 use kafka_compat::protocol::{
     messages::{
         ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
@@ -13,8 +14,7 @@ use kafka_compat::protocol::{
 use security::acl::{Operation, Resource};
 use storage::units::PartitionKey;
 
-use super::{Caller, internal_topics};
-use crate::Broker;
+use super::internal_topics;
 
 pub(super) async fn handle(
     broker: Arc<Broker>,

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use coordinators::group::Refused;
+use data_plane::{Broker, auth::Caller};
 use delivery::StateChange;
 use kafka_compat::protocol::protocol::StrBytes;
 use security::acl::{Operation, Resource};
 use storage::units::TopicId;
 
-use super::{Caller, authorized, group_id, internal_topics};
-use crate::Broker;
+use super::{authorized, group_id, internal_topics};
 
 /// Changes the progress of a group without members, if the client may. Returns the topics whose progress was deleted.
 pub(super) async fn change(

@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use coordinators::group::SyncRequest;
+use data_plane::{Broker, auth::Caller};
 use kafka_compat::protocol::{
     error::ResponseError as Kafka,
     messages::{SyncGroupRequest, SyncGroupResponse},
 };
 use security::acl::{Operation, Resource};
 
-use super::{Caller, group_id};
-use crate::Broker;
+use super::group_id;
 
 pub(super) async fn handle(
     broker: Arc<Broker>,

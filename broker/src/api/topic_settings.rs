@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use data_plane::Broker;
 use metadata::{PartitionState, Topic};
 use settings::{ConfigEntry, MIN_INSYNC, source, topic_config};
-
-use crate::Broker;
 
 /// Returns all settings of a topic. If its partitions have different numbers of replicas, the smallest counts.
 pub(crate) fn describe_topic(broker: &Broker, topic: &Topic) -> Vec<ConfigEntry> {

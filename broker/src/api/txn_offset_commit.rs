@@ -6,6 +6,14 @@
 use std::sync::Arc;
 
 use coordinators::group::Commit;
+use data_plane::{
+    Broker,
+    api::{
+        lookup,
+        transactional::{self, Support},
+    },
+    auth::Caller,
+};
 use kafka_compat::protocol::{
     error::ResponseError as Kafka,
     messages::{
@@ -20,11 +28,9 @@ use security::acl::{Operation, Resource};
 use storage::units::Producer;
 
 use super::{
-    Caller, group_id, lookup,
+    group_id,
     offset_commits::{self, OffsetCommits},
-    transactional::{self, Support},
 };
-use crate::Broker;
 
 /// The first version whose clients know `TRANSACTION_ABORTABLE`.
 const ABORTABLE: i16 = 4;

@@ -1,5 +1,6 @@
 //! UpdateFeatures (key 57): versions 0 to 2 (KIP-584, KIP-778). Each feature has one level, so a request can only confirm it.
 
+use data_plane::{api::error_code::Kafka, auth::Caller};
 use kafka_compat::{
     features::FEATURES,
     protocol::{
@@ -13,7 +14,7 @@ use kafka_compat::{
 };
 use security::acl::{Operation, Resource};
 
-use super::{Caller, authorized, auto_create::Refused, error_code::Kafka};
+use super::{authorized, auto_create::Refused};
 
 const UPGRADE: i8 = 1;
 const UNSAFE_DOWNGRADE: i8 = 3;

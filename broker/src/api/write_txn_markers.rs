@@ -4,6 +4,11 @@
 use std::sync::Arc;
 
 use coordinators::transaction::markers::{self, Failed, Node};
+use data_plane::{
+    Broker,
+    api::{error_code::Kafka, lookup},
+    auth::Caller,
+};
 use indexmap::{IndexMap, IndexSet};
 use kafka_compat::{
     marker_request::{MarkerAsked, MarkerRequest},
@@ -19,9 +24,6 @@ use storage::{
     control::{Marker, MarkerKind},
     units::Producer,
 };
-
-use super::{Caller, error_code::Kafka, lookup};
-use crate::Broker;
 
 /// The producer epoch of a batch without a producer.
 const NO_EPOCH: i16 = -1;

@@ -3,13 +3,13 @@
 use std::{fs::File, path::Path, sync::Arc};
 
 use anyhow::{Context, anyhow, bail};
+use data_plane::{Broker, auth::Caller};
 use metadata::{AccessCommand, NewUser};
 use security::{acl::Acl, users::SecretKey};
 use settings::{AccessConfig, Password};
 use tracing::{info, warn};
 
-use super::{Caller, acl_file, change_access, user_file};
-use crate::Broker;
+use super::{acl_file, change_access, user_file};
 
 /// The first user and the first ACLs, as the settings name them.
 #[derive(Debug)]

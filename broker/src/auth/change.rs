@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use metadata::{AccessCommand, Command};
-
-use super::Caller;
-use crate::{
+use data_plane::{
     Broker,
     api::error_code::{self, Kafka},
-    diagnostics::report,
+    auth::Caller,
 };
+use metadata::{AccessCommand, Command};
+
+use crate::diagnostics::report;
 
 /// Proposes a change, and writes it to the audit log. An error has Kafka's code and a message.
 pub(crate) async fn change_access(

@@ -5,11 +5,12 @@ use std::os::unix::fs::MetadataExt;
 use anyhow::{Context, bail, ensure};
 use clap::Args;
 use cluster::{Recovery, SurvivingPartitions};
+use data_plane::auth::OpenListeners;
 use output::{confirm, first_of};
 use settings::Config;
 use storage::data_dir::DataDir;
 
-use crate::{auth::OpenListeners, node::transport};
+use crate::node::transport;
 
 /// The options of `recover`.
 #[derive(Clone, Copy, Debug, Args)]

@@ -65,7 +65,7 @@ mod tests {
             ..PartitionState::new(vec![1, 2, 3])
         };
         let topic = Topic {
-            level: metadata::level::Level::FIRST,
+            level: peers::level::Level::FIRST,
             name: "t".into(),
             id: TopicId::from_u128(1),
             partitions: vec![partition],

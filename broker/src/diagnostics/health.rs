@@ -14,6 +14,8 @@ mod refills;
 
 use std::{collections::BTreeSet, fmt};
 
+use data_plane::Broker;
+use peers::level::Level;
 use serde::{Deserialize, Serialize};
 
 pub use self::{
@@ -28,10 +30,8 @@ pub use self::{
 };
 
 use ::cluster::{ClusterMember, Excluded, NotServing};
-use metadata::{JobState, level::Level};
+use metadata::JobState;
 use partition::{Offline, Partition};
-
-use crate::Broker;
 
 /// The most problems that are reported.
 const PROBLEMS_MAX: usize = 1_000;

@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use data_plane::Broker;
 use strum::VariantArray;
 use tokio::{
     sync::Mutex,
@@ -12,7 +13,6 @@ use super::{
     health::{self, Problem, Reason},
     report,
 };
-use crate::Broker;
 
 /// A scrape waits this long for a check, and then has the result of the last one.
 const SCRAPE_WAIT: Duration = Duration::from_millis(250);

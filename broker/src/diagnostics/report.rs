@@ -7,20 +7,18 @@ use std::{
 
 use bytes::Bytes;
 use cluster::{LinkReport, PartitionId, ReplicaBehind};
+use data_plane::Broker;
 use futures::future::join_all;
-use metadata::{
-    CONSUMER_OFFSETS, Image, REPORT_TIMEOUT,
-    level::Level,
-    peers::{CallError, Kind, Payload, json},
-};
+use metadata::{CONSUMER_OFFSETS, Image, REPORT_TIMEOUT};
 use partition::Partition;
+use peers::{CallError, Kind, Payload, json, level::Level};
 use serde::{Deserialize, Serialize};
 use settings::SettingValues;
 use storage::units::{Offset, TopicId};
 use telemetry::{Census, Rates, Usage, VisibleEnds};
 
 use super::health::{self, Certificate, HeaderFaults, KeySample, Problem};
-use crate::{Broker, process::build};
+use crate::process::build;
 
 /// The request for the visible ends instead of the report.
 const ENDS: &[u8] = b"ends";

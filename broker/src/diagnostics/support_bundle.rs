@@ -6,6 +6,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use data_plane::Broker;
 use flate2::{Compression, write::GzEncoder};
 use metadata::Image;
 use partition::Partition;
@@ -14,7 +15,7 @@ use serde_json::{Value, json};
 use telemetry::Census;
 
 use super::health;
-use crate::{Broker, http, process::build};
+use crate::{http, process::build};
 
 /// The size of the pieces in which the archive is sent.
 pub const CHUNK_BYTES: usize = 256 << 10;

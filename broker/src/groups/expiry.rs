@@ -3,6 +3,7 @@
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use coordinators::group::{DueTimes, TopicDue};
+use data_plane::Broker;
 use metadata::Topic;
 use scheduler::{Clock, SystemClock};
 use storage::units::{DueTime, PartitionKey, TopicId};
@@ -11,7 +12,6 @@ use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use super::{Question, ask};
-use crate::Broker;
 
 /// How long a leader may search its partitions, and how long the changes may take to be committed.
 const TIMEOUT: Duration = Duration::from_mins(1);

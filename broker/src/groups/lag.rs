@@ -5,12 +5,13 @@ use std::{
     sync::Arc,
 };
 
+use data_plane::Broker;
 use metadata::{Image, REPORT_TIMEOUT};
 use storage::units::PartitionKey;
 use telemetry::Census;
 
 use super::{Question, ask};
-use crate::{Broker, diagnostics::report};
+use crate::diagnostics::report;
 
 /// The numbers of records between offsets and the visible ends of their partitions.
 pub(crate) struct RecordsLeft {

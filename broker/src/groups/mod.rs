@@ -11,14 +11,13 @@ use std::{
     time::Duration,
 };
 
+use data_plane::Broker;
 use futures::future::join_all;
-use metadata::peers::{Kind, Payload, json};
 use partition::Slot;
+use peers::{Kind, Payload, json};
 use serde::{Deserialize, Serialize};
 use storage::units::{Offset, PartitionKey};
 use tracing::{debug, warn};
-
-use crate::Broker;
 
 /// The most batch headers that a node reads for one call. That takes some tens of milliseconds.
 const HEADER_READS_MAX: usize = 20_000;

@@ -3,13 +3,13 @@
 
 use bytes::Buf;
 use common::{MemoryBudget, Reservation};
+use data_plane::auth::{Connection, connection::OpenCall};
 use futures::stream;
 use http_body::{Body as _, Frame};
 use http_body_util::{BodyExt, StreamBody};
 use tonic::{Status, codegen::http};
 
 use super::{data::Body, encoded::STREAM_REPLAY, errors::exhausted, field_limits};
-use crate::auth::{Connection, connection::OpenCall};
 
 /// The bytes that a connection always may have, as on Kafka's port before a login.
 const CONNECTION_BYTES: usize = 512 << 10;

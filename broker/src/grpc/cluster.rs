@@ -9,6 +9,7 @@ mod upgrade;
 
 use std::sync::Arc;
 
+use data_plane::Broker;
 use proto::admin::v1::{self as pb, cluster_service_server::ClusterService};
 use security::acl::{Operation, Resource};
 use tonic::{Code, Request, Response, Status};
@@ -18,10 +19,7 @@ use super::{
     errors::{invalid, status, topic_not_found},
     pages,
 };
-use crate::{
-    Broker,
-    diagnostics::{health, health_check},
-};
+use crate::diagnostics::{health, health_check};
 
 /// The service.
 #[derive(Clone, Debug)]

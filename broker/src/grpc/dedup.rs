@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
+use data_plane::Broker;
 use kafka_compat::record_headers::ID_LEN_MAX;
 use partition::{Partition, held::HeldError, message_ids::Seen};
 use proto::admin::v1::{self as pb, dedup_service_server::DedupService};
@@ -16,7 +17,6 @@ use super::{
     lookup,
     names::checked_request_id,
 };
-use crate::Broker;
 
 const IDS_MAX: usize = 10_000;
 

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use data_plane::Broker;
 use jobs::forward::{ForwardError, JobStatus, PartitionReport, Report, Worker};
 use metadata::MetadataError;
 use proto::admin::v1 as pb;
@@ -15,7 +16,6 @@ use super::{
     errors::{self, invalid, status},
     pages, run_blocking,
 };
-use crate::Broker;
 
 #[derive(Debug)]
 pub(super) struct Service {

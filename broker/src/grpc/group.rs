@@ -9,6 +9,7 @@ use coordinators::{
     group::{Committed, Listed, read_assignment},
     node_of,
 };
+use data_plane::{Broker, api::error_code::Kafka, auth::Caller};
 use kafka_compat::protocol::messages::{
     ConsumerGroupDescribeRequest, DeleteGroupsRequest, DescribeGroupsRequest, GroupId,
     ListOffsetsRequest, OffsetCommitRequest, TopicName, consumer_group_describe_response as new,
@@ -36,12 +37,7 @@ use super::{
     routing::Nodes,
     share_group,
 };
-use crate::{
-    Broker,
-    api::{self, error_code::Kafka},
-    auth::Caller,
-    groups::lag::RecordsLeft,
-};
+use crate::{api, groups::lag::RecordsLeft};
 
 /// The versions of the requests that are sent to the handlers: the newest ones that have topic names.
 const DESCRIBE_GROUPS: i16 = 6;

@@ -2,13 +2,14 @@
 
 use std::{collections::HashSet, sync::Arc};
 
+use data_plane::{Broker, auth::Caller};
 use proto::admin::v1 as pb;
 use security::acl::{Operation, Resource};
 use telemetry::Census;
 use tonic::Status;
 
 use super::{errors::invalid, run_blocking};
-use crate::{Broker, auth::Caller, diagnostics::report};
+use crate::diagnostics::report;
 
 pub(super) async fn list(
     broker: &Arc<Broker>,

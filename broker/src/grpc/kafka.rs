@@ -1,5 +1,6 @@
 //! Converts responses of Kafka handlers. The services of topics and groups call these handlers, so that both APIs have the same rules.
 
+use data_plane::{Broker, api::error_code::Kafka, auth::Caller};
 use kafka_compat::protocol::{
     messages::{
         IncrementalAlterConfigsRequest,
@@ -10,11 +11,7 @@ use kafka_compat::protocol::{
 use tonic::{Code, Status};
 
 use super::errors::{status, unavailable};
-use crate::{
-    Broker,
-    api::{self, error_code::Kafka},
-    auth::Caller,
-};
+use crate::api;
 
 /// The types of resources with settings, and the operations on a setting.
 pub(super) const TOPIC: i8 = 2;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Buf;
+use data_plane::{Broker, auth::Connection};
 use http_body_util::BodyExt;
 use tonic::{body::Body, codegen::http};
 use tower::ServiceExt;
@@ -11,7 +12,6 @@ use super::{
     routing::{Nodes, Router},
     server::Calls,
 };
-use crate::{Broker, auth::Connection};
 
 /// The services of this node, and its connections to the others.
 #[derive(Debug)]

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use data_plane::Broker;
 use partition::{Partition, Slot};
 use storage::units::PartitionKey;
 use tonic::{Code, Status};
 
 use super::errors::{self, invalid, not_leader, status, topic_not_found};
-use crate::Broker;
 
 /// Returns a partition of a topic.
 pub(super) fn partition(

@@ -2,6 +2,7 @@
 
 use std::{collections::HashMap, pin::Pin, sync::Arc, time::Duration};
 
+use data_plane::Broker;
 use futures::{Stream, StreamExt};
 use output::time::ClockStep;
 use proto::admin::v1::{self as pb, maintenance_service_server::MaintenanceService};
@@ -14,10 +15,9 @@ use super::{
     settings,
 };
 use crate::{
-    Broker,
     diagnostics::support_bundle::{self, CHUNK_BYTES},
-    for_tests::clock::{self, ClockError, Reading},
     process::build,
+    test_clock::{self, ClockError, Reading},
 };
 
 /// The longest time for a temporary log level. If an operator forgets to reset it, its log lines could fill a disk.
@@ -244,7 +244,7 @@ impl MaintenanceService for Service {
         &self,
         _: Request<pb::GetClockRequest>,
     ) -> Result<Response<pb::GetClockResponse>, Status> {
-        let clock = Some(to_clock(clock::read(&self.broker)));
+        let clock = Some(to_clock(test_clock::read(&self.broker)));
         Ok(Response::new(pb::GetClockResponse { clock }))
     }
 
@@ -264,7 +264,7 @@ impl MaintenanceService for Service {
                 ));
             }
         };
-        let advanced = clock::advance(&self.broker, step).await;
+        let advanced = test_clock::advance(&self.broker, step).await;
         let clock = Some(to_clock(advanced.map_err(|error| clock_status(&error))?));
         Ok(Response::new(pb::AdvanceClockResponse { clock }))
     }

@@ -55,6 +55,7 @@ mod topic;
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
+use data_plane::{Broker, auth::Acceptor};
 use prost::Message;
 use proto::admin::v1::{
     cluster_service_server::ClusterServiceServer, dedup_service_server::DedupServiceServer,
@@ -80,7 +81,6 @@ use self::{
     server::{Calls, Connections},
 };
 pub use self::{local::LocalApi, starting::report_start};
-use crate::{Broker, auth::Acceptor};
 
 /// The largest response.
 const RESPONSE_BYTES_MAX: usize = 16 << 20;

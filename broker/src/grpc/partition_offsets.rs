@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use data_plane::Broker;
 use futures::future::{join_all, try_join_all};
 use proto::admin::v1 as pb;
 use tonic::Status;
 
 use super::{conversions, lookup, routing::Nodes};
-use crate::Broker;
 
 const GET_PARTITION: &str = "/chronos.admin.v1.TopicService/GetPartition";
 const OFFSETS_FOR_TIMES: &str = "/chronos.admin.v1.TopicService/ListOffsetsForTimes";

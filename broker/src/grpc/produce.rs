@@ -1,6 +1,10 @@
 //! Writes single records for gRPC clients, by the code of Kafka's Produce.
 
 use bytes::Bytes;
+use data_plane::{
+    Broker,
+    api::{self, error_code::Kafka},
+};
 use kafka_compat::{
     partitioner::partition_for_key, protocol::messages::produce_response::PartitionProduceResponse,
     record_headers::SCHEDULE_KEY, records::HeldBatch,
@@ -14,10 +18,6 @@ use storage::{
 use tonic::Status;
 
 use super::{errors::unavailable, kafka, lookup};
-use crate::{
-    Broker,
-    api::{self, error_code::Kafka},
-};
 
 /// The number of times of a schedule that a dry run returns.
 const DRY_RUN_TIMES: usize = 5;

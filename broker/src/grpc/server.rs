@@ -5,6 +5,10 @@
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use data_plane::{
+    Broker,
+    auth::{Acceptor, Connection, connection::HEADER_BYTES_MAX},
+};
 use futures::{FutureExt, future::BoxFuture};
 use http_body_util::BodyExt;
 use hyper::{body::Incoming, server::conn::http2};
@@ -35,10 +39,6 @@ use super::{
     measured::Measure,
     replay,
     routing::{Nodes, Router},
-};
-use crate::{
-    Broker,
-    auth::{Acceptor, Connection, connection::HEADER_BYTES_MAX},
 };
 
 /// How often the server pings an idle connection.

@@ -1,5 +1,6 @@
 //! The parts of share groups in `GroupService`.
 
+use data_plane::{Broker, api::error_code::Kafka, auth::Caller};
 use delivery::{RecordState, Redrive, RedriveOutcome, RedriveRecord};
 use proto::admin::v1 as pb;
 use security::acl::{Operation, Resource};
@@ -13,7 +14,7 @@ use super::{
     kafka::error_status,
     lookup,
 };
-use crate::{Broker, api::error_code::Kafka, auth::Caller, groups::lag::RecordsLeft};
+use crate::groups::lag::RecordsLeft;
 
 /// Kafka's name of the type of these groups.
 pub(super) const KIND: &str = "share";

@@ -2,12 +2,12 @@
 
 use std::convert::Infallible;
 
+use data_plane::auth::{Acceptor, connection::LOGIN_TIMEOUT};
 use hyper::{server::conn::http2, service::service_fn};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::task::JoinSet;
 
 use super::errors::unavailable;
-use crate::auth::{Acceptor, connection::LOGIN_TIMEOUT};
 
 /// Refuses all calls with the text that `why` returns. The connections are closed when the future is dropped.
 pub async fn report_start(

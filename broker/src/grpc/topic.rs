@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use data_plane::{Broker, api::error_code::Kafka, auth::Caller};
 use kafka_compat::protocol::messages::{
     CreatePartitionsRequest, CreateTopicsRequest, DeleteRecordsRequest, DeleteTopicsRequest,
     ListOffsetsRequest, TopicName,
@@ -27,12 +28,7 @@ use super::{
     kafka::{self, only, text},
     lookup, pages, produce, settings,
 };
-use crate::{
-    Broker,
-    api::{self, error_code::Kafka},
-    auth::Caller,
-    diagnostics::health::why_no_leader,
-};
+use crate::{api, diagnostics::health::why_no_leader};
 
 /// The versions of the requests that are sent to the handlers.
 const CREATE_TOPICS: i16 = 7;

@@ -3,6 +3,7 @@
 
 use std::{io, sync::Arc};
 
+use data_plane::Broker;
 use tokio::{
     net::TcpListener,
     runtime::{Handle, Runtime},
@@ -12,7 +13,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use tracing::error;
 
-use crate::{Broker, console, grpc, process::allocator};
+use crate::{console, grpc, process::allocator};
 
 /// The threads that serve requests, and the threads that read logs for them.
 const THREADS: usize = 2;

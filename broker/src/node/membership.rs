@@ -4,8 +4,14 @@ use std::{collections::HashMap, net::SocketAddr, sync::Arc};
 
 use anyhow::bail;
 use cluster::{ClusterMember, WaitReason};
+use data_plane::{
+    Broker,
+    api::transactional,
+    auth::{Acceptor, OpenListeners},
+    schedule_calls,
+};
 use futures::{FutureExt, future::join};
-use metadata::peers::{Kind, Transport};
+use peers::{Kind, Transport};
 use scheduler::Clock;
 use security::Listener;
 use settings::{ClusterConfig, Config};
@@ -14,13 +20,7 @@ use tokio::{net::TcpListener, task::JoinHandle};
 use tokio_util::sync::CancellationToken;
 
 use super::{listener::Port, shared::Shared, tasks::Tasks};
-use crate::{
-    Broker,
-    api::transactional,
-    auth::{Acceptor, OpenListeners},
-    diagnostics::report,
-    grpc, http, schedule_calls,
-};
+use crate::{diagnostics::report, grpc, http};
 
 /// Refuses to start an empty node in the data folder of Apache Kafka, of an unfinished restore, or of a node of a cluster whose `node.id` and `cluster.seeds` were forgotten.
 pub(super) fn check_node_id(config: &Config) -> anyhow::Result<()> {

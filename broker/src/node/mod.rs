@@ -23,6 +23,13 @@ use coordinators::{
     group::Groups,
     transaction::{self, Transactions},
 };
+use data_plane::{
+    Broker,
+    api::{FetchSessions, VerifiedBytes, in_flight::InFlight},
+    auth::{Auth, OpenListeners},
+    capacity::Capacity,
+    for_tests::{self, ForTests},
+};
 use delivery::Sessions;
 use jobs::{
     forward::{ForwardJobs, NodeAddresses},
@@ -45,14 +52,7 @@ use tracing::{error, info};
 
 pub(crate) use self::membership::transport;
 use self::{admin::AdminThreads, open::Opened, tasks::Tasks};
-use crate::{
-    Broker,
-    api::{FetchSessions, VerifiedBytes, in_flight::InFlight},
-    auth::{Auth, OpenListeners, bootstrap::Bootstrap},
-    for_tests::{self, ForTests},
-    process::{allocator, capacity::Capacity},
-    retention,
-};
+use crate::{auth::bootstrap::Bootstrap, process::allocator, retention};
 
 /// The number of changed timers after which a partition writes a checkpoint of its timers. A start has to apply at most
 /// this many changes again, and those of the last [`BUSY_LOG_INTERVAL`].

@@ -4,11 +4,12 @@ use std::{net::SocketAddr, sync::Arc};
 
 use anyhow::Context;
 use cluster::{ClientAddress, ClusterMember, replicas::ReplicaManager, single_node};
-use metadata::{Image, Metadata, MetadataOptions, PartitionState, level::Level};
+use metadata::{Image, Metadata, MetadataOptions, PartitionState};
 use partition::{
     Registry, RegistryOptions, firing::fire_loop::FireHandle, held::key_index::KeyIndex,
     message_ids::MessageIdIndex,
 };
+use peers::level::Level;
 use scheduler::Clock;
 use settings::LiveConfig;
 use storage::{

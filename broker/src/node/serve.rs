@@ -3,8 +3,8 @@
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
 use cluster::{ClusterMember, WaitReason};
+use data_plane::{Broker, auth::OpenListeners};
 use futures::FutureExt;
-use kafka_compat::server;
 use partition::Registry;
 use replication::takeover::FIRE_AHEAD_MS_MAX;
 use scheduler::Clock;
@@ -20,7 +20,7 @@ use super::{
     open::{self, Opened},
     tasks::Tasks,
 };
-use crate::{Broker, api::KafkaService, auth::OpenListeners, http, process::capacity::Capacity};
+use crate::{api, http};
 
 /// Binds the ports, opens the stored state, and listens for clients. In a cluster, connections of Kafka clients are refused until then, so
 /// that clients turn to other nodes.
@@ -98,13 +98,10 @@ impl Ports<TcpListener> {
             let serve_http = http::serve(self.http, Arc::clone(broker), console, stopped.clone());
             tasks.spawn("serving metrics and health", serve_http);
         }
-        let serve_clients = server::serve(
-            self.kafka
-                .into_iter()
-                .zip(listeners.kafka.clone())
-                .collect(),
-            Arc::new(KafkaService(Arc::clone(broker))),
-            Capacity::of_process().kafka_connections(broker.config.get().queued_max_request_bytes),
+        let serve_clients = data_plane::api::serve(
+            self.kafka,
+            Arc::clone(broker),
+            api::dispatch,
             stopped.clone(),
         );
         tasks.spawn("serving Kafka clients", serve_clients);

@@ -4,6 +4,10 @@ use std::sync::Arc;
 
 use cluster::ClusterMember;
 use coordinators::{CoordinatorOptions, transaction::TransactionContext};
+use data_plane::{
+    auth::{Auth, Caller},
+    broker::{time_for_new_records, time_for_new_waits},
+};
 use delivery::{DeliveryContext, Host, SharePartitions, StateStore};
 use metadata::{Metadata, SHARE_GROUP_STATE};
 use parking_lot::Mutex;
@@ -17,10 +21,6 @@ use telemetry::Metrics;
 use tokio_util::sync::CancellationToken;
 
 use super::{membership::delivery_clock, tasks::Tasks};
-use crate::{
-    auth::{Auth, Caller},
-    broker::{time_for_new_records, time_for_new_waits},
-};
 
 /// The clocks and the ACLs of this node.
 #[derive(Debug)]

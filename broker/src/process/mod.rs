@@ -1,8 +1,7 @@
-//! The node as a process: its build, memory, open files, signals and service manager.
+//! The node as a process: its build, memory, signals and service manager.
 
 pub mod allocator;
 pub mod build;
-pub mod capacity;
 mod run;
 mod service_manager;
 

@@ -4,6 +4,7 @@ use std::{io::Write, os::unix::process::CommandExt, process::Command, sync::Arc,
 
 use anyhow::Context;
 use cluster::WaitReason;
+use data_plane::{capacity, for_tests::ForTests};
 use rustix::process::{Resource, getrlimit, setrlimit};
 use security::Protocol;
 use settings::{Config, LiveConfig, join_address};
@@ -13,8 +14,8 @@ use tokio::{
     time::Instant,
 };
 
-use super::{allocator, capacity, service_manager};
-use crate::{for_tests::ForTests, node::Node};
+use super::{allocator, service_manager};
+use crate::node::Node;
 
 /// How long threads may take to end what they do when the node has stopped.
 const SHUTDOWN_MAX: Duration = Duration::from_secs(10);

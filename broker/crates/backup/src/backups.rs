@@ -4,12 +4,10 @@ use std::{mem, sync::Arc, time::Duration};
 
 use coordinators::transaction::Transactions;
 use futures::future::BoxFuture;
-use metadata::{
-    Metadata,
-    peers::{Payload, json},
-};
+use metadata::Metadata;
 use parking_lot::Mutex;
 use partition::Registry;
+use peers::{Payload, json};
 use settings::{BackupUrl, LiveConfig};
 use storage::units::TimestampMs;
 use tokio::{

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, mem, sync::Arc, time::Duration};
 
 use anyhow::ensure;
-use metadata::{Restore, level::Level};
+use peers::{Restore, level::Level};
 use storage::units::TimestampMs;
 use tracing::{info, warn};
 

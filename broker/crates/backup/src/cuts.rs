@@ -8,9 +8,10 @@ use std::{
 
 use anyhow::{Context, bail, ensure};
 use coordinators::transaction::Transactions;
-use metadata::{Metadata, Restore};
+use metadata::Metadata;
 use parking_lot::Mutex;
 use partition::{Registry, Slot};
+use peers::Restore;
 use serde::{Deserialize, Serialize};
 use settings::{BackupUrl, LiveConfig};
 use storage::{

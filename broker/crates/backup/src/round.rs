@@ -4,10 +4,8 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use anyhow::{Context, Error, ensure};
 use futures::future::join_all;
-use metadata::{
-    Image, SHARE_GROUP_STATE, TRANSACTION_STATE, Topic,
-    peers::{Kind, json},
-};
+use metadata::{Image, SHARE_GROUP_STATE, TRANSACTION_STATE, Topic};
+use peers::{Kind, json};
 use storage::{
     sealed,
     units::{LeaderEpoch, PartitionKey},

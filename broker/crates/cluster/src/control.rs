@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use metadata::{Quorum, QuorumReplica, level::Level};
+use metadata::{Quorum, QuorumReplica};
+use peers::level::Level;
 use replication::{
     election::CandidateLog,
     isr_change::{IsrProposal, IsrRefusal},

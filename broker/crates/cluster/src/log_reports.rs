@@ -7,8 +7,9 @@ use std::{
     time::Duration,
 };
 
-use metadata::{Image, Metadata, level::Level};
+use metadata::{Image, Metadata};
 use partition::Registry;
+use peers::level::Level;
 use replication::{
     election::CandidateLog,
     repair::{self, Condition},

@@ -10,11 +10,9 @@ use std::{
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use metadata::{
-    Broker, Image, Metadata, NO_MAJORITY,
-    peers::{ClusterName, Identity, Kind, Payload, Peers, json},
-};
+use metadata::{Broker, Image, Metadata, NO_MAJORITY};
 use parking_lot::{Mutex, RwLock};
+use peers::{ClusterName, Identity, Kind, Payload, Peers, json};
 use security::tls::Stream;
 use settings::ClusterConfig;
 use storage::units::{Offset, PartitionKey};

@@ -3,10 +3,8 @@
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use metadata::{
-    NO_MAJORITY,
-    peers::{CallError, Caller, Handler, Kind, Payload, json},
-};
+use metadata::NO_MAJORITY;
+use peers::{CallError, Caller, Handler, Kind, Payload, json};
 use security::tls::Stream;
 use tokio::sync::mpsc;
 

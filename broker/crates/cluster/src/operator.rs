@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use metadata::{Image, Metadata, peers::Levels};
+use metadata::{Image, Metadata};
+use peers::Levels;
 use settings::SettingValues;
 
 use crate::{

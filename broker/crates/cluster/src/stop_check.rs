@@ -127,7 +127,7 @@ mod tests {
     fn image(fenced: i32, replicas: Vec<i32>) -> Image {
         let mut image = Image::of_three_nodes(&[fenced]);
         image.apply(Command::CreateTopic {
-            level: metadata::level::Level::FIRST,
+            level: peers::level::Level::FIRST,
             name: "t".into(),
             topic_id: TopicId::from_u128(1),
             assignments: vec![replicas],

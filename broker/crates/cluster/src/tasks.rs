@@ -8,11 +8,9 @@ use std::{
 };
 
 use futures::future::BoxFuture;
-use metadata::{
-    Metadata,
-    peers::{self, Identity, Transport},
-};
+use metadata::Metadata;
 use partition::Registry;
+use peers::{self, Identity, Transport};
 use settings::ClusterConfig;
 use storage::tasks::watched;
 use tokio::{net::TcpListener, task::JoinSet, time::timeout};

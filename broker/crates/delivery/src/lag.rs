@@ -7,7 +7,7 @@ use std::{
 
 use futures::future::join_all;
 use kafka_compat::protocol::error::ResponseError as Kafka;
-use metadata::peers::{Kind, Payload};
+use peers::{Kind, Payload};
 use storage::units::PartitionKey;
 
 use crate::state::{ParkedSummary, StateStore, encode};

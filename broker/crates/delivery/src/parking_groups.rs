@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use futures::future::join_all;
-use metadata::peers::{Kind, Payload};
 use partition::Partition;
+use peers::{Kind, Payload};
 use serde::{Deserialize, Serialize};
 use storage::{
     log::NeededRecords,

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use futures::future::join_all;
 use kafka_compat::protocol::error::ResponseError as Kafka;
-use metadata::peers::{Kind, Payload};
+use peers::{Kind, Payload};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use storage::{
     blocking::run_in_place,

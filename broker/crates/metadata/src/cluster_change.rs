@@ -5,6 +5,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use peers::level::Level;
 use replication::{
     lacking_ids::free_lost_ids,
     partition::{ConfiguredPartition, NodeState, Nodes, PartitionState},
@@ -15,7 +16,6 @@ use storage::units::TopicId;
 
 use crate::{
     image::{Image, Topic},
-    level::Level,
     outcome::Outcome,
 };
 

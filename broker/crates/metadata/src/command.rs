@@ -3,6 +3,7 @@
 
 use std::{collections::BTreeMap, fmt};
 
+use peers::level::Level;
 use serde::{Deserialize, Serialize};
 use settings::SettingValues;
 use storage::units::TopicId;
@@ -11,7 +12,6 @@ use crate::{
     access::AccessCommand,
     cluster_change::{ClusterChange, Endpoints},
     forward_job::ForwardCommand,
-    level::Level,
     replay_job::JobCommand,
 };
 

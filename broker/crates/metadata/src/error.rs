@@ -2,10 +2,11 @@
 
 use std::path::PathBuf;
 
+use peers::level::LevelTooLow;
 use storage::kv::KvError;
 use thiserror::Error;
 
-use crate::{level::LevelTooLow, outcome::Outcome};
+use crate::outcome::Outcome;
 
 /// Why nothing can be agreed. A node with an empty data folder gets a vote only from a majority.
 pub const NO_MAJORITY: &str = "no node leads the metadata; most of the voters must be running with their data; if their disks are lost for good, see chronosdb recover --help";

@@ -9,6 +9,7 @@ use std::{
 
 use futures::future::BoxFuture;
 use openraft::{Config, Raft, SnapshotPolicy, async_runtime::watch::WatchReceiver};
+use peers::Peers;
 use settings::ClusterTimeouts;
 use storage::kv::Kv;
 use tokio::sync::{Mutex, MutexGuard, watch};
@@ -19,7 +20,6 @@ use crate::{
     error::MetadataError,
     image::Image,
     outcome::Outcome,
-    peers::Peers,
     quorum::Quorum,
     raft::{
         hard_state::HardStateFile,

@@ -3,6 +3,10 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use kafka_compat::record_headers::HeaderRules;
+use peers::{
+    ClusterName, Restore,
+    level::{Level, LevelTooLow},
+};
 use replication::partition::PartitionState;
 use serde::{Deserialize, Serialize};
 use settings::topic_config::{COPIED_HEADERS, INVALID_HEADERS};
@@ -14,7 +18,6 @@ use crate::{
     command::Command,
     forward_job::{ForwardCommand, ForwardJob},
     internal_topics::{SHARE_GROUP_STATE, is_internal},
-    level::{Level, LevelTooLow},
     outcome::Outcome,
     pull_state::PullState,
     replay_job::ReplayJob,
@@ -80,16 +83,6 @@ pub struct Image {
     names: BTreeMap<TopicId, String>,
 }
 
-/// The kind of restore that a cluster comes from.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Restore {
-    /// The cluster replaces the original. The random number keeps their backups apart.
-    Life(u32),
-    /// The cluster runs beside the original, and uploads nothing.
-    Drill,
-}
-
 /// A topic.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Topic {
@@ -123,6 +116,14 @@ impl Topic {
 }
 
 impl Image {
+    /// Returns the name of a cluster that begins with this metadata.
+    pub fn cluster_name(&self, generation: u32) -> ClusterName {
+        ClusterName {
+            restore: self.restore,
+            ..ClusterName::new(&self.cluster_id, generation)
+        }
+    }
+
     /// Returns the id of the node that leads a partition.
     pub fn leader_of(&self, key: PartitionKey) -> Option<i32> {
         self.partition((key.topic, key.index))?.leader

@@ -4,9 +4,10 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use peers::level::Level;
 use tokio::sync::Mutex;
 
-use crate::{Command, Image, Metadata, MetadataError, Outcome, level::Level};
+use crate::{Command, Image, Metadata, MetadataError, Outcome};
 
 /// The number of ids in a block. When the node stops, the rest of its block is never used, as in Kafka (KIP-730).
 const BLOCK: i64 = 1_000;

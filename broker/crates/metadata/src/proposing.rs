@@ -9,6 +9,7 @@ use openraft::{
     async_runtime::watch::WatchReceiver,
     errors::{ClientWriteError, ForwardToLeader, RaftError},
 };
+use peers::{CallError, Kind, Payload, Peers, Purpose, json, level::Level};
 use serde::{Deserialize, Serialize};
 use settings::SettingValues;
 use tokio::time::{sleep, timeout};
@@ -17,9 +18,7 @@ use crate::{
     command::Command,
     error::{MetadataError, NO_MAJORITY},
     handle::{Metadata, not_agreed},
-    level::Level,
     outcome::Outcome,
-    peers::{CallError, Kind, Payload, Peers, Purpose, json},
     raft::types::{NodeId, Types},
 };
 

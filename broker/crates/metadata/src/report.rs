@@ -2,12 +2,10 @@
 
 use std::time::Duration;
 
+use peers::{CallError, Kind, Payload};
 use serde::de::DeserializeOwned;
 
-use crate::{
-    handle::Metadata,
-    peers::{CallError, Kind, Payload},
-};
+use crate::handle::Metadata;
 
 /// How long another node may take for its report.
 pub const REPORT_TIMEOUT: Duration = Duration::from_secs(2);

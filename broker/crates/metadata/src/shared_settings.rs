@@ -5,10 +5,11 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use peers::level::Level;
 use serde::{Deserialize, Serialize};
 use settings::{MIN_INSYNC, SettingValues, UNCLEAN_ELECTIONS};
 
-use crate::{REPLICAS, image::Image, level::Level, outcome::Outcome};
+use crate::{REPLICAS, image::Image, outcome::Outcome};
 
 /// The shared settings of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -78,7 +78,7 @@ fn options() -> MetadataOptions {
 
 fn create(name: &str, id: u128) -> Command {
     Command::CreateTopic {
-        level: level::Level::FIRST,
+        level: peers::level::Level::FIRST,
         name: name.into(),
         topic_id: TopicId::from_u128(id),
         assignments: vec![vec![1]],

@@ -93,7 +93,7 @@ mod tests {
     fn each_node_counts_what_it_leads_and_what_nobody_leads() {
         let mut image = Image::of_three_nodes(&[3]);
         image.apply(Command::CreateTopic {
-            level: metadata::level::Level::FIRST,
+            level: peers::level::Level::FIRST,
             name: "t".into(),
             topic_id: TopicId::from_u128(1),
             assignments: vec![vec![1, 2], vec![1, 2, 3], vec![1, 3], vec![3]],

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use metadata::{Image, level::Level};
+use metadata::Image;
+use peers::level::Level;
 use settings::{OF_CONTROLLER, SettingValues, join_address};
 
 use super::{Problem, Reason, problem};

@@ -1,9 +1,10 @@
 //! Reports certificates that expire soon, or whose files cannot be read.
 
+use data_plane::Broker;
 use serde::{Deserialize, Serialize};
 
 use super::{Problem, Reason, problem};
-use crate::{Broker, diagnostics::report::Reports};
+use crate::diagnostics::report::Reports;
 
 /// A certificate is reported this long before its end.
 const NOTICE_S: i64 = 14 * 86_400;

@@ -345,7 +345,7 @@ mod tests {
         let mut image = Image::of_three_nodes(&[3]);
         for ((name, replicas), id) in topics.iter().zip(1..) {
             image.apply(Command::CreateTopic {
-                level: metadata::level::Level::FIRST,
+                level: peers::level::Level::FIRST,
                 name: (*name).into(),
                 topic_id: TopicId::from_u128(id),
                 assignments: vec![replicas.clone()],

@@ -1,12 +1,13 @@
 //! Finds the damaged replicas of a node, and says what happens to them.
 
-use metadata::{Image, PartitionState, level::Level};
+use data_plane::Broker;
+use metadata::{Image, PartitionState};
+use peers::level::Level;
 use replication::lacking_ids::Lack;
 use settings::topic_config::LOST_IDS;
 use storage::units::PartitionKey;
 
 use super::{Problem, Reason, problem};
-use crate::Broker;
 
 /// Returns whether a replica is damaged, while another node leads its partition.
 pub(super) fn is_served_elsewhere(broker: &Broker, image: &Image, key: PartitionKey) -> bool {

@@ -58,7 +58,7 @@ mod tests {
     fn reason(lost: &[i32], own: &[(&str, &str)], default_replicas: &str) -> Option<Reason> {
         let mut image = Image::of_three_nodes(lost);
         image.apply(Command::CreateTopic {
-            level: metadata::level::Level::FIRST,
+            level: peers::level::Level::FIRST,
             name: "t".into(),
             topic_id: TopicId::from_u128(1),
             assignments: vec![vec![1, 2, 3], vec![1, 2]],

@@ -91,7 +91,7 @@ mod tests {
     fn a_partition_without_a_leader_proves_nothing() {
         let (mut image, first_sync) = (Image::of_three_nodes(&[]), FirstSync::default());
         image.apply(metadata::Command::CreateTopic {
-            level: metadata::level::Level::FIRST,
+            level: peers::level::Level::FIRST,
             name: "t".into(),
             topic_id: storage::units::TopicId::from_u128(1),
             assignments: vec![vec![1, 2, 3]],

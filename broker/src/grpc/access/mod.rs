@@ -9,6 +9,13 @@ mod revocable;
 use std::sync::Arc;
 
 use base64::{Engine, prelude::BASE64_STANDARD};
+use data_plane::{
+    Broker,
+    auth::{
+        Caller, Connection,
+        header_login::{self, NotLoggedIn},
+    },
+};
 use http_body_util::BodyExt;
 use security::acl::{Operation, Resource};
 use tokio::time::{Instant, sleep_until};
@@ -19,13 +26,6 @@ use tonic::{
 
 use self::{permissions::Needs, revocable::Revocable};
 use super::{data::Body, errors::status, kafka, routing::Call};
-use crate::{
-    Broker,
-    auth::{
-        Caller, Connection,
-        header_login::{self, NotLoggedIn},
-    },
-};
 
 /// Health checks need no login.
 const HEALTH: &str = "/grpc.health.v1.Health/";

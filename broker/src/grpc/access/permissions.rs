@@ -2,6 +2,7 @@
 
 use std::fmt::Debug;
 
+use data_plane::auth::Caller;
 use jobs::replay::job::JobError;
 use metadata::Image;
 use prost::Message;
@@ -18,15 +19,12 @@ use tonic::Status;
 use super::audited::{
     hide, hide_cancels, hide_copies, hide_record, hide_replay_job, hide_schedule, is_dry_run,
 };
-use crate::{
-    auth::Caller,
-    grpc::{
-        delivery_token::Token,
-        errors::invalid,
-        names::{API, parse_scheduled_message},
-        replay::job_calls::job_status,
-        routing::Call,
-    },
+use crate::grpc::{
+    delivery_token::Token,
+    errors::invalid,
+    names::{API, parse_scheduled_message},
+    replay::job_calls::job_status,
+    routing::Call,
 };
 
 /// The most bytes of a request in the audit log.

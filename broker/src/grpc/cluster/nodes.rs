@@ -2,16 +2,14 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use data_plane::Broker;
 use metadata::Image;
 use proto::admin::v1 as pb;
 
 use super::conversions;
-use crate::{
-    Broker,
-    diagnostics::{
-        health,
-        report::{self, NoReport, NodeReport},
-    },
+use crate::diagnostics::{
+    health,
+    report::{self, NoReport, NodeReport},
 };
 
 /// The partitions of a node.

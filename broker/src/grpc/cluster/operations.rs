@@ -8,6 +8,7 @@ use cluster::{
     stop_check,
 };
 use common::Retry;
+use data_plane::Broker;
 use metadata::{Command, Image, NO_MAJORITY};
 use proto::admin::v1::{self as pb, plan_moves_request::Operation};
 use settings::MIN_INSYNC;
@@ -19,7 +20,6 @@ use super::{
     reassignments::under_way,
 };
 use crate::{
-    Broker,
     api::min_insync,
     diagnostics::{
         fewer_replicas, health,

@@ -6,6 +6,7 @@ use cluster::{
     layout::{self, Moves},
     space::{Space, new_replicas},
 };
+use data_plane::Broker;
 use metadata::{Image, Topic};
 use proto::admin::v1::{self as pb, plan_moves_request::Operation};
 use settings::UNCLEAN_ELECTIONS;
@@ -13,7 +14,6 @@ use tonic::{Code, Status};
 
 use super::reassignments::waits_for;
 use crate::{
-    Broker,
     diagnostics::{
         fewer_replicas,
         report::{self, Reports},

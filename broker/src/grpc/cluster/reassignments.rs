@@ -3,14 +3,12 @@
 use std::{collections::HashMap, sync::Arc};
 
 use cluster::{PartitionId, ReplicaBehind};
+use data_plane::Broker;
 use metadata::{Image, PartitionState};
 use proto::admin::v1 as pb;
 use storage::disk::DiskSpace;
 
-use crate::{
-    Broker,
-    diagnostics::report::{self, NodeReport, Reports, is_damaged},
-};
+use crate::diagnostics::report::{self, NodeReport, Reports, is_damaged};
 
 /// The most partitions of a response.
 const LISTED_MAX: usize = 1_000;

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use data_plane::Broker;
 use metadata::Command;
 use proto::admin::v1 as pb;
 use replication::takeover::FIRE_AHEAD_MS_MAX;
@@ -11,7 +12,6 @@ use tonic::{Code, Status};
 
 use super::operations;
 use crate::{
-    Broker,
     diagnostics::report,
     grpc::{errors::status, kafka},
 };

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use metadata::level::Level;
+use data_plane::Broker;
+use peers::level::Level;
 use proto::admin::v1 as pb;
 use tonic::{Code, Status};
 
 use super::operations::{member, not_agreed};
 use crate::{
-    Broker,
     diagnostics::{health, report},
     grpc::errors::status,
 };

@@ -5,6 +5,7 @@ mod responses;
 use std::{sync::Arc, time::Duration};
 
 use coordinators::group::Refused;
+use data_plane::{Broker, api::error_code::Kafka};
 use delivery::{Ack, Answer, Ended, Subscriber, Subscription};
 use futures::{
     StreamExt,
@@ -23,10 +24,7 @@ use super::{
     kafka::error_status,
     lookup,
 };
-use crate::{
-    Broker,
-    api::{error_code::Kafka, internal_topics},
-};
+use crate::api::internal_topics;
 
 const CREDITS_MAX: u32 = 1_000;
 /// The memory of a stream without records.

@@ -1,5 +1,6 @@
 //! `EstimateReplay`: estimates the number of records and bytes in a range.
 
+use data_plane::Broker;
 use jobs::replay::{
     estimate::{self, Estimated},
     plan::Plan,
@@ -11,10 +12,7 @@ use super::{
     range::{spans, wanted},
     status::replay_status,
 };
-use crate::{
-    Broker,
-    grpc::{conversions::to_i64, errors::invalid, lookup},
-};
+use crate::grpc::{conversions::to_i64, errors::invalid, lookup};
 
 pub(super) async fn estimate(
     broker: &Broker,

@@ -2,6 +2,7 @@
 
 use std::{pin::Pin, sync::Arc, time::Duration};
 
+use data_plane::{Broker, api::in_flight::Accepted, auth::Caller};
 use futures::Stream;
 use jobs::replay::job::{self, JobError};
 use metadata::{JobDeliver, JobSpan, JobSpec, JobState, ReplayJob};
@@ -16,16 +17,11 @@ use super::{
     range::{spans, wanted},
     status::replay_status,
 };
-use crate::{
-    Broker,
-    api::in_flight::Accepted,
-    auth::Caller,
-    grpc::{
-        conversions,
-        errors::{self, invalid, status, topic_not_found},
-        lookup,
-        pages::{self, PAGE_BYTES_MAX},
-    },
+use crate::grpc::{
+    conversions,
+    errors::{self, invalid, status, topic_not_found},
+    lookup,
+    pages::{self, PAGE_BYTES_MAX},
 };
 
 const ID_MAX: usize = 100;

@@ -9,6 +9,7 @@ mod streaming;
 use std::{sync::Arc, time::Duration};
 
 use common::MemoryBudget;
+use data_plane::{Broker, capacity::Capacity};
 use futures::stream;
 use jobs::replay::{Form, plan::Plan};
 use metadata::JobState;
@@ -21,7 +22,6 @@ use tonic::{Request, Response, Status};
 
 use self::range::wanted;
 use super::{errors::invalid, throttle::ReplayThrottle};
-use crate::{Broker, process::capacity::Capacity};
 
 /// Marks a request of a node that merges the streams of several leaders. The first response then has no records, only the position at which the stream
 /// begins.

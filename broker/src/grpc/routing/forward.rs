@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use metadata::{Image, level::Level};
+use metadata::Image;
+use peers::level::Level;
 use prost::Message;
 use proto::admin::v1 as pb;
 use tokio::time::timeout;

@@ -2,16 +2,14 @@
 
 use std::sync::Arc;
 
+use data_plane::auth::Caller;
 use jobs::replay::job::job_span;
 use metadata::Image;
 use proto::admin::v1 as pb;
 use tonic::{Status, codegen::http};
 
 use super::{Cluster, call::Call, replay::Merged, response};
-use crate::{
-    auth::Caller,
-    grpc::{data::Body, replay::job_calls},
-};
+use crate::grpc::{data::Body, replay::job_calls};
 
 impl Cluster {
     /// Creates a job on the node that leads all source partitions. If several nodes lead them, each finds the offsets to read, and this node creates the

@@ -29,6 +29,10 @@ use std::{
 };
 
 use bytes::Bytes;
+use data_plane::{
+    Broker,
+    auth::{Caller, Connection},
+};
 use futures::{future::BoxFuture, stream};
 use prost::Message;
 use proto::codec::Codec;
@@ -55,10 +59,6 @@ use super::{
     encoded,
     errors::{is_not_leader, is_topic_not_found},
     server::Calls,
-};
-use crate::{
-    Broker,
-    auth::{Caller, Connection},
 };
 
 /// How long a call waits for the next leader. An election takes about a second.

@@ -8,11 +8,12 @@ use std::{
     time::Duration,
 };
 
+use data_plane::{Broker, capacity};
 use http_body::Frame;
 use http_body_util::BodyExt;
 use hyper_util::rt::TokioIo;
-use metadata::peers::{CallError, Peers};
 use parking_lot::Mutex;
+use peers::{CallError, Peers};
 use prost::Message;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
@@ -23,15 +24,11 @@ use tonic::{
 };
 
 use super::{HttpRequest, ask, leader_of};
-use crate::{
-    Broker,
-    grpc::{
-        data::{Body, Data},
-        encoded::STREAM_REPLAY,
-        errors::{exhausted, not_leader, unavailable},
-        schedule::LARGE_PAGES_MAX,
-    },
-    process::capacity,
+use crate::grpc::{
+    data::{Body, Data},
+    encoded::STREAM_REPLAY,
+    errors::{exhausted, not_leader, unavailable},
+    schedule::LARGE_PAGES_MAX,
 };
 
 /// The most bytes of a response that wait for a client which reads slowly.

@@ -1,7 +1,7 @@
 //! Decides for each method which nodes respond. A method without a row is refused.
 
 use futures::future::BoxFuture;
-use metadata::level::Level;
+use peers::level::Level;
 use prost::Message;
 use proto::admin::v1 as pb;
 use tonic::{Status, codegen::http};

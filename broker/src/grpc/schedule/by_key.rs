@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use data_plane::{Broker, api::error_code::Kafka};
 use futures::future::join_all;
 use kafka_compat::record_headers::{ChronosHeaders, ID_LEN_MAX};
 use partition::{
@@ -19,13 +20,9 @@ use super::{
     placement,
     recurrence::{headers, times_limit, to_message},
 };
-use crate::{
-    Broker,
-    api::error_code::Kafka,
-    grpc::{
-        errors::{held_status, invalid, not_leader, topic_not_found},
-        kafka, lookup, produce,
-    },
+use crate::grpc::{
+    errors::{held_status, invalid, not_leader, topic_not_found},
+    kafka, lookup, produce,
 };
 
 /// Produces the record of a schedule.

@@ -3,13 +3,14 @@
 use std::{collections::HashSet, sync::Arc};
 
 use bytes::Bytes;
+use data_plane::{Broker, schedule_calls::find_elsewhere};
 use kafka_compat::records::MisplacedCancel;
-use metadata::level::Level;
 use partition::{
     Partition,
     copies::{Cancels, CopyTarget, Originals, Overdue},
     held::read::HeldRecord,
 };
+use peers::level::Level;
 use proto::admin::v1::{self as pb, copy_scheduled_messages_request::Source};
 use storage::units::{DueTime, ScheduleId, TimestampMs, TopicId};
 use tokio::sync::OwnedSemaphorePermit;
@@ -18,14 +19,10 @@ use tonic::{Code, Status};
 use tracing::info;
 
 use super::{blocking, filter::Filter};
-use crate::{
-    Broker,
-    grpc::{
-        conversions::{optional_wall_ms, timestamp, to_ms},
-        errors::{held_status, invalid, status, unavailable},
-        produce,
-    },
-    schedule_calls::find_elsewhere,
+use crate::grpc::{
+    conversions::{optional_wall_ms, timestamp, to_ms},
+    errors::{held_status, invalid, status, unavailable},
+    produce,
 };
 
 /// So many schedule keys are sought in the other partitions with one call.

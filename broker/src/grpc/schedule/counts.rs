@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use data_plane::{Broker, auth::Caller};
 use futures::Stream;
 use partition::{Partition, held::HeldError};
 use proto::admin::v1 as pb;
@@ -11,14 +12,10 @@ use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
 use super::blocking;
-use crate::{
-    Broker,
-    auth::Caller,
-    grpc::{
-        conversions::{optional_wall_ms, timestamp, to_i64},
-        errors::invalid,
-        lookup,
-    },
+use crate::grpc::{
+    conversions::{optional_wall_ms, timestamp, to_i64},
+    errors::invalid,
+    lookup,
 };
 
 const BUCKETS_MAX: i32 = 1_000;

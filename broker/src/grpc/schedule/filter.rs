@@ -3,16 +3,14 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use data_plane::Broker;
 use kafka_compat::record_headers::SET_ASIDE_DUE;
 use partition::{Partition, held::read::HeldRecord};
 use proto::admin::v1 as pb;
 use storage::{record::Record, units::DueTime};
 use tonic::Status;
 
-use crate::{
-    Broker,
-    grpc::{conversions::optional_wall_ms, errors::invalid, lookup},
-};
+use crate::grpc::{conversions::optional_wall_ms, errors::invalid, lookup};
 
 /// A valid filter.
 pub(super) struct Filter {

@@ -13,6 +13,7 @@ mod search;
 
 use std::{collections::HashMap, pin::Pin, sync::Arc};
 
+use data_plane::Broker;
 use futures::Stream;
 use kafka_compat::record_headers::{ChronosHeaders, DELIVER_BY};
 use partition::KeyChange;
@@ -44,7 +45,6 @@ use super::{
     names::{checked_request_id, parse_scheduled_message},
     pages,
 };
-use crate::Broker;
 
 /// A record may be rescheduled to at most this long before it was produced, since the clocks of client and node may differ.
 const CLOCK_SKEW_MAX_MS: i64 = 60_000;

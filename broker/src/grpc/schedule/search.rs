@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use content::{Matcher, Registry};
-use metadata::level::Level;
+use data_plane::Broker;
 use partition::held::{
     read::HeldRecord,
     search::{LogPosition, Searcher},
 };
+use peers::level::Level;
 use proto::admin::v1 as pb;
 use storage::record::Record;
 use tokio::time::Instant;
@@ -17,13 +18,10 @@ use super::{
     filter::Filter,
     page::{message, without_large_parts},
 };
-use crate::{
-    Broker,
-    grpc::{
-        errors::{held_status, invalid, status},
-        lookup,
-        pages::{self, PAGE_BYTES_MAX, Place},
-    },
+use crate::grpc::{
+    errors::{held_status, invalid, status},
+    lookup,
+    pages::{self, PAGE_BYTES_MAX, Place},
 };
 
 const PAGE_TIME: Duration = Duration::from_millis(250);

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use metadata::{Command, Endpoints, Image, JobState, PartitionState, Restore, level::Level};
+use metadata::{Command, Endpoints, Image, JobState, PartitionState};
+use peers::{Restore, level::Level};
 use settings::{
     Config, DEFAULT_REPLICAS, DELIVERIES_PAUSED, MIN_INSYNC, RESTORE_PENDING, SettingValues,
     find_key,

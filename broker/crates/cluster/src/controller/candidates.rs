@@ -112,7 +112,7 @@ mod tests {
     fn image() -> Image {
         let mut image = Image::of_three_nodes(&[1]);
         image.apply(Command::CreateTopic {
-            level: metadata::level::Level::FIRST,
+            level: peers::level::Level::FIRST,
             name: "t".into(),
             topic_id: PARTITION.0,
             assignments: vec![vec![1, 2, 3]],

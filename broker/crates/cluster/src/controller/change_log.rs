@@ -151,7 +151,7 @@ mod tests {
         let mut image = Image::of_three_nodes(&[]);
         let kinds = [vec![1, 2, 3], vec![1, 3, 2], vec![2, 3, 1], vec![1]];
         image.apply(Command::CreateTopic {
-            level: metadata::level::Level::FIRST,
+            level: peers::level::Level::FIRST,
             name: "orders".into(),
             topic_id: TopicId::from_u128(1),
             assignments: kinds.iter().cycle().take(4_000).cloned().collect(),

@@ -2,9 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use metadata::{
-    Broker, ClusterChange, Image, Member, PartitionChange, PartitionState, Topic, level::Level,
-};
+use metadata::{Broker, ClusterChange, Image, Member, PartitionChange, PartitionState, Topic};
+use peers::level::Level;
 use replication::{
     comparison::{self, Outcome, Reports},
     election::{self, CandidateLog},

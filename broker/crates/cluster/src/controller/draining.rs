@@ -10,11 +10,8 @@ use std::{
 };
 
 use futures::future::join_all;
-use metadata::{
-    ClusterChange, Image, PartitionChange, PartitionState,
-    level::Level,
-    peers::{Kind, json},
-};
+use metadata::{ClusterChange, Image, PartitionChange, PartitionState};
+use peers::{Kind, json, level::Level};
 use tokio::time::Instant;
 use tracing::{info, warn};
 

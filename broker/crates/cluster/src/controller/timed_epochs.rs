@@ -1,6 +1,7 @@
 //! Lets leader epochs follow the clock. Clients ignore an epoch below one that they know, and restored metadata lacks the latest ones (ADR 30).
 
-use metadata::{ClusterChange, Image, leader_epochs, level::Level};
+use metadata::{ClusterChange, Image, leader_epochs};
+use peers::level::Level;
 use storage::units::TimestampMs;
 
 /// Raises the new leader epochs of a change to that of the current time.

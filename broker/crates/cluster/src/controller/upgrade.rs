@@ -1,6 +1,7 @@
 //! Raises the level of the cluster: when it is formed, and when an operator finishes an upgrade.
 
-use metadata::{Image, level::Level, peers::Levels};
+use metadata::Image;
+use peers::{Levels, level::Level};
 use settings::SettingValues;
 
 use super::Controller;

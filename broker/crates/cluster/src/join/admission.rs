@@ -78,7 +78,7 @@ mod tests {
         let mut image = Image::of_three_nodes(&[]);
         for (id, name) in (1..).zip(names) {
             image.apply(Command::CreateTopic {
-                level: metadata::level::Level::FIRST,
+                level: peers::level::Level::FIRST,
                 name: (*name).into(),
                 topic_id: TopicId::from_u128(id),
                 assignments: vec![replicas.to_vec()],

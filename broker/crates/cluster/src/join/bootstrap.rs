@@ -9,11 +9,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use metadata::{
-    Image,
-    peers::{CallError, ClusterName, DIFFERENT_DATA_MESSAGE, outdated_node},
-};
+use metadata::Image;
 use parking_lot::Mutex;
+use peers::{CallError, ClusterName, DIFFERENT_DATA_MESSAGE, outdated_node};
 use serde::{Deserialize, Serialize};
 
 use super::member_file::RegisteredStart;

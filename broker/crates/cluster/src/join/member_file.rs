@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use metadata::peers::ClusterName;
+use peers::ClusterName;
 use serde::{Deserialize, Serialize};
 use storage::{checkpoint, disk::RealDisk, sealed};
 

@@ -25,10 +25,8 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
-use metadata::{
-    Image, MemberOptions, Metadata, RaftNode,
-    peers::{CallError, ClusterName, Kind, Peer, Purpose, json},
-};
+use metadata::{Image, MemberOptions, Metadata, RaftNode};
+use peers::{CallError, ClusterName, Kind, Peer, Purpose, json};
 use serde::{Deserialize, Serialize};
 use tracing::{info, warn};
 
@@ -88,7 +86,7 @@ async fn own_data(dir: &Path, node_id: i32) -> anyhow::Result<Option<ClusterName
         return Ok(None);
     }
     let image = Metadata::read_alone(dir, node_id).await?;
-    Ok(has_data(&image).then(|| ClusterName::of(&image, 0)))
+    Ok(has_data(&image).then(|| image.cluster_name(0)))
 }
 
 /// Opens the metadata. Waits until the node belongs to a cluster.
@@ -193,7 +191,7 @@ async fn found(member: &ClusterMember, dir: &Path) -> anyhow::Result<(Metadata, 
     let metadata = Metadata::found(dir, options(member, raft_id)).await?;
     let now = UNIX_EPOCH.elapsed().unwrap_or_default();
     let generation = u32::try_from(now.as_secs()).unwrap_or(u32::MAX);
-    let cluster = ClusterName::of(&metadata.image(), generation);
+    let cluster = metadata.image().cluster_name(generation);
     let file = MemberFile::create(dir, cluster.clone(), raft_id, false)?;
     info!(cluster = cluster.id, "formed the cluster");
     member.set_member(cluster, &metadata);

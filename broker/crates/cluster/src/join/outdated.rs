@@ -6,7 +6,7 @@ use std::{
 };
 
 use anyhow::ensure;
-use metadata::peers::{Identity, OUTDATED_MESSAGE};
+use peers::{Identity, OUTDATED_MESSAGE};
 use storage::{checkpoint, disk::RealDisk};
 use tracing::error;
 

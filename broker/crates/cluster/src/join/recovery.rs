@@ -8,11 +8,8 @@ use std::{
 
 use anyhow::{Context, bail, ensure};
 use futures::future::join_all;
-use metadata::{
-    Image, PartitionState, RaftNode, StoppedMetadata, leader_epochs,
-    level::Level,
-    peers::{CallError, Identity, Peers, Transport, outdated_node},
-};
+use metadata::{Image, PartitionState, RaftNode, StoppedMetadata, leader_epochs};
+use peers::{CallError, Identity, Peers, Transport, level::Level, outdated_node};
 use settings::{ClusterConfig, DELIVERIES_PAUSED};
 use storage::{data_dir::DataDir, disk::RealDisk, log};
 

@@ -4,10 +4,8 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context, anyhow};
 use futures::future::join_all;
-use metadata::{
-    Metadata, NO_MAJORITY,
-    peers::{Kind, Purpose, json},
-};
+use metadata::{Metadata, NO_MAJORITY};
+use peers::{Kind, Purpose, json};
 use replication::registration::{Registration, RegistrationRefusal};
 use tokio::time::timeout;
 
@@ -190,7 +188,7 @@ impl ClusterMember {
 
 #[cfg(test)]
 mod tests {
-    use metadata::peers::ClusterName;
+    use peers::ClusterName;
 
     use super::*;
     use crate::join::member_file::MemberFile;

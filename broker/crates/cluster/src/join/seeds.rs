@@ -3,7 +3,7 @@
 use std::{cmp::Reverse, collections::BTreeSet};
 
 use futures::future::join_all;
-use metadata::peers::{CallError, Kind, Peers, Purpose};
+use peers::{CallError, Kind, Peers, Purpose};
 
 use super::{
     bootstrap::{SeedAnswer, Status},

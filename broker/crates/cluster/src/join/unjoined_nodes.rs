@@ -1,6 +1,7 @@
 //! Finds out why nodes do not take part in the cluster, for `chronosctl cluster health`.
 
-use metadata::{Image, peers::CallError};
+use metadata::Image;
+use peers::CallError;
 
 use super::{bootstrap::SeedAnswer, seeds::ask_seeds};
 use crate::{layout::REPLICAS, member::ClusterMember};

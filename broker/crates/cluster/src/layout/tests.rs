@@ -28,7 +28,7 @@ fn image(racks: &[Option<&str>], assignments: Vec<Vec<i32>>) -> Image {
         ..ClusterChange::default()
     }));
     image.apply(Command::CreateTopic {
-        level: metadata::level::Level::FIRST,
+        level: peers::level::Level::FIRST,
         name: "t".into(),
         topic_id: TopicId::from_u128(1),
         assignments,

@@ -7,10 +7,8 @@ use std::{
 };
 
 use bytes::Bytes;
-use metadata::{
-    Metadata,
-    peers::{CallError, Kind, Purpose, json},
-};
+use metadata::Metadata;
+use peers::{CallError, Kind, Purpose, json};
 use scheduler::{Clock, SystemClock};
 use storage::disk::syncs;
 use tokio::{task::JoinSet, time::Instant};

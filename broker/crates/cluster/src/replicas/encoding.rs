@@ -1,11 +1,8 @@
 //! Writes and reads the messages between a replica and its leader. Each batch costs two or three of them for each replica.
 
 use bytes::Bytes;
-use metadata::{
-    Image,
-    level::Level,
-    peers::{Kind, Payload, json, split_head, with_head},
-};
+use metadata::Image;
+use peers::{Kind, Payload, json, level::Level, split_head, with_head};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 /// The encoding of a call, and of its response.

@@ -4,8 +4,9 @@ use std::{sync::Arc, time::Duration};
 
 use anyhow::{Context, anyhow, bail, ensure};
 use bytes::Bytes;
-use metadata::{Image, Metadata, level::Level, peers::Peer};
+use metadata::{Image, Metadata};
 use partition::{Registry, Replica};
+use peers::{Peer, level::Level};
 use replication::{
     fetch::FetchResponse,
     follower::{self, Follower, Step},

@@ -6,8 +6,9 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use anyhow::{Context, ensure};
-use metadata::{Image, level::Level};
+use metadata::Image;
 use partition::{Registry, Replica, Slot};
+use peers::level::Level;
 use replication::lacking_ids::expiry;
 use storage::{log::LogDescription, units::PartitionKey};
 

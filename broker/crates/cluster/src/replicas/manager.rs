@@ -10,12 +10,10 @@ use std::{
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use metadata::{
-    Image, Metadata, PartitionState,
-    peers::{Payload, Peers, Purpose},
-};
+use metadata::{Image, Metadata, PartitionState};
 use parking_lot::{Mutex, RwLock};
 use partition::{Registry, Replica, Slot};
+use peers::{Payload, Peers, Purpose};
 use replication::{
     election,
     follower::Follower,

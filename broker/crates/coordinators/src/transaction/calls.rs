@@ -5,10 +5,8 @@
 
 use std::time::Duration;
 
-use metadata::{
-    Metadata,
-    peers::{Kind, json},
-};
+use metadata::Metadata;
+use peers::{Kind, json};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use storage::{
     control::{Marker, MarkerKind},

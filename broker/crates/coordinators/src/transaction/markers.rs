@@ -2,8 +2,9 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use metadata::{CONSUMER_OFFSETS, Metadata, level::Level};
+use metadata::{CONSUMER_OFFSETS, Metadata};
 use partition::{Partition, Registry, Slot, firing::fire_loop::FireHandle};
+use peers::level::Level;
 use serde::{Deserialize, Serialize};
 use storage::{
     control::Marker,

@@ -3,8 +3,8 @@
 use std::{fmt::Display, ops::ControlFlow, time::Duration};
 
 use kafka_compat::records::{self, RecordRules};
-use metadata::peers::{Kind, Payload};
 use partition::{Partition, held::accept::accept};
+use peers::{Kind, Payload};
 use serde::{Deserialize, Serialize};
 use storage::{
     batch::{BatchHeader, build_batch},

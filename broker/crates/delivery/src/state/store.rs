@@ -14,12 +14,9 @@ use coordinators::{
 };
 use futures::future::join_all;
 use kafka_compat::protocol::error::ResponseError as Kafka;
-use metadata::{
-    Metadata, SHARE_GROUP_STATE,
-    level::Level,
-    peers::{Kind, Payload},
-};
+use metadata::{Metadata, SHARE_GROUP_STATE};
 use partition::{Partition, Registry, Slot};
+use peers::{Kind, Payload, level::Level};
 use serde::{Serialize, de::DeserializeOwned};
 use storage::units::{PartitionKey, TopicId};
 use tokio::time::timeout;

@@ -4,10 +4,8 @@ use std::sync::Arc;
 
 use coordinators::{group::Refused, node_of};
 use kafka_compat::protocol::error::ResponseError as Kafka;
-use metadata::{
-    CONSUMER_OFFSETS,
-    peers::{Kind, Payload},
-};
+use metadata::CONSUMER_OFFSETS;
+use peers::{Kind, Payload};
 use serde::{Deserialize, Serialize};
 
 use super::{

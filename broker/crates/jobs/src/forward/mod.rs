@@ -226,10 +226,9 @@ impl ForwardJobs {
     fn check_fit(&self, id: &str, options: &ForwardOptions) -> Result<(), ForwardError> {
         let image = self.metadata.image();
         if options.pull.is_some() && image.has_members() {
-            let allowed = image.level.require(
-                metadata::level::Level::PULL_JOBS,
-                format_args!("a pull job"),
-            );
+            let allowed = image
+                .level
+                .require(peers::level::Level::PULL_JOBS, format_args!("a pull job"));
             allowed.map_err(|error| ForwardError::Conflict(error.to_string()))?;
         }
         let conflict = image
@@ -240,7 +239,7 @@ impl ForwardJobs {
     }
 
     fn is_drill(&self) -> bool {
-        self.metadata.image().restore == Some(metadata::Restore::Drill)
+        self.metadata.image().restore == Some(peers::Restore::Drill)
     }
 
     fn new_job(&self, id: &str, options: ForwardOptions, in_settings: bool) -> ForwardJob {

@@ -14,6 +14,7 @@ use openraft::{
         TransferLeaderResponse, VoteRequest, VoteResponse,
     },
 };
+use peers::{Kind, Payload, Peers, Purpose, json, split_head, with_head};
 use serde::{
     Serialize,
     de::{DeserializeOwned, IgnoredAny},
@@ -24,11 +25,7 @@ use super::{
     messages::{AppendResponse, VoteCall},
     types::{NodeId, RaftNode, Snapshot, SnapshotMeta, Types, Vote},
 };
-use crate::{
-    handle::Metadata,
-    image::Image,
-    peers::{Kind, Payload, Peers, Purpose, json, split_head, with_head},
-};
+use crate::{handle::Metadata, image::Image};
 
 /// The pause before a node that could not be reached is tried again.
 const RETRY_AFTER: Duration = Duration::from_millis(50);

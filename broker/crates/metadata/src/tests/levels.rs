@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use openraft::storage::RaftStateMachine;
+use peers::{Kind, level::Level};
 use serde_json::{Value, json};
 use settings::SettingValues;
 use storage::{kv::Writes, stored_form::assert_stored_form};
 
 use super::*;
-use crate::{level::Level, peers::Kind, raft::types::SnapshotMeta};
+use crate::raft::types::SnapshotMeta;
 
 fn declare() -> Command {
     Command::DeclareSettings {

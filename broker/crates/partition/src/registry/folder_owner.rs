@@ -145,7 +145,7 @@ mod tests {
         };
         let topic = |name: &str, partitions: usize| {
             Arc::new(Topic {
-                level: metadata::level::Level::FIRST,
+                level: peers::level::Level::FIRST,
                 name: name.into(),
                 id: TopicId::from_u128(partitions as u128),
                 partitions: vec![partition.clone(); partitions],

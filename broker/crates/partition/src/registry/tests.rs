@@ -78,7 +78,7 @@ impl Node {
 
 fn create(image: &mut Image, topic_id: TopicId, replicas: &[i32]) {
     image.apply(Command::CreateTopic {
-        level: metadata::level::Level::FIRST,
+        level: peers::level::Level::FIRST,
         name: "t".into(),
         topic_id,
         assignments: vec![replicas.to_vec()],

@@ -73,7 +73,7 @@ mod tests {
             listeners: BTreeMap::new(),
         });
         image.apply(Command::CreateTopic {
-            level: metadata::level::Level::FIRST,
+            level: peers::level::Level::FIRST,
             name: "topic-ü".into(),
             topic_id: TopicId::from_u64_pair(0x0123_4567_89ab_cdef, 0xfedc_ba98_7654_3210),
             assignments: vec![vec![1]; partitions],

@@ -6,10 +6,8 @@
 //! ```
 
 use bytes::{Buf, BufMut, Bytes};
-use metadata::{
-    JobProgress,
-    peers::{Payload, split_head, with_head},
-};
+use metadata::JobProgress;
+use peers::{Payload, split_head, with_head};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use storage::{
     record::RecordIter,

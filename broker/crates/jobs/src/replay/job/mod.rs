@@ -29,6 +29,7 @@ use std::{
 use bytes::Bytes;
 use futures::future::{join_all, try_join_all};
 use parking_lot::Mutex;
+use peers::Payload;
 use storage::units::PartitionKey;
 use tokio::{sync::Notify, time::timeout};
 
@@ -37,10 +38,7 @@ use self::{
     partitions::Partitions,
 };
 pub use self::{error::JobError, partitions::JobContext};
-use metadata::{
-    Command, JobCommand, JobProgress, JobSpan, JobSpec, JobState, Outcome, ReplayJob,
-    peers::Payload,
-};
+use metadata::{Command, JobCommand, JobProgress, JobSpan, JobSpec, JobState, Outcome, ReplayJob};
 use partition::Partition;
 
 use super::{

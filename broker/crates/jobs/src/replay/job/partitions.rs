@@ -2,8 +2,9 @@
 
 use std::{sync::Arc, time::Duration};
 
-use metadata::{Image, Metadata, ProducerIds, ReplayJob, peers::Kind};
+use metadata::{Image, Metadata, ProducerIds, ReplayJob};
 use partition::{OffsetAndEpoch, Partition, Registry, Slot, firing::fire_loop::FireHandle};
+use peers::Kind;
 use scheduler::Clock;
 use settings::LiveConfig;
 use storage::units::{PartitionKey, TopicId};
@@ -316,7 +317,7 @@ mod tests {
         }
         let source_id = TopicId::from_u128(1);
         image.apply(Command::CreateTopic {
-            level: metadata::level::Level::FIRST,
+            level: peers::level::Level::FIRST,
             name: "source".into(),
             topic_id: source_id,
             assignments: vec![vec![1], vec![2]],

@@ -12,6 +12,7 @@
 
 mod connection;
 mod handshake;
+pub mod level;
 mod levels;
 mod listener;
 mod message;
@@ -21,7 +22,7 @@ mod resolver;
 mod transport;
 
 pub use handshake::{
-    ClusterName, DIFFERENT_DATA_MESSAGE, Identity, OUTDATED_MESSAGE, outdated_node,
+    ClusterName, DIFFERENT_DATA_MESSAGE, Identity, OUTDATED_MESSAGE, Restore, outdated_node,
 };
 pub use levels::Levels;
 pub use listener::{Caller, Handler, serve};

@@ -11,15 +11,15 @@ use storage::{
     units::{PartitionKey, TopicId},
 };
 
-use super::{Caller, error_code::Kafka};
-use crate::Broker;
+use super::error_code::Kafka;
+use crate::{Broker, auth::Caller};
 
 /// The epoch that a client sends if it does not know the leader epoch.
-pub(super) const NO_EPOCH: i32 = -1;
+pub const NO_EPOCH: i32 = -1;
 
 /// Returns the topic that a request names by its id (KIP-516), if `by_id` is set, or else by its name. Fails unless the client may use
 /// the operation on it.
-pub(super) fn topic<'a>(
+pub fn topic<'a>(
     image: &'a Image,
     (caller, operation): (&Caller, Operation),
     name: &TopicName,
@@ -35,7 +35,7 @@ pub(super) fn topic<'a>(
 }
 
 /// Returns the topic that a request names. A client that may not use the operation does not learn whether the topic exists.
-pub(super) fn topic_by_name<'a>(
+pub fn topic_by_name<'a>(
     image: &'a Image,
     (caller, operation): (&Caller, Operation),
     name: &str,
@@ -48,13 +48,13 @@ pub(super) fn topic_by_name<'a>(
 }
 
 /// Checks that the topic has a partition.
-pub(super) fn is_there(topic: &Topic, index: i32) -> Result<(), Kafka> {
+pub fn is_there(topic: &Topic, index: i32) -> Result<(), Kafka> {
     let is_there = usize::try_from(index).is_ok_and(|i| i < topic.partitions.len());
     is_there.then_some(()).ok_or(Kafka::UnknownTopicOrPartition)
 }
 
 /// Returns an open partition. `epoch` is the leader epoch that the client knows, or -1.
-pub(super) fn partition(
+pub fn partition(
     broker: &Broker,
     topic: &Topic,
     index: i32,
@@ -90,7 +90,7 @@ pub(super) fn partition(
 }
 
 /// Returns the log of this node's replica, whether it leads or follows.
-pub(super) fn replica_log(broker: &Broker, topic: &Topic, index: i32) -> Result<Arc<Log>, Kafka> {
+pub fn replica_log(broker: &Broker, topic: &Topic, index: i32) -> Result<Arc<Log>, Kafka> {
     is_there(topic, index)?;
     let slot = broker.registry.get(PartitionKey {
         topic: topic.id,
@@ -103,6 +103,6 @@ pub(super) fn replica_log(broker: &Broker, topic: &Topic, index: i32) -> Result<
 }
 
 /// Converts a topic's name to the type of the codec.
-pub(super) fn name(name: &str) -> TopicName {
+pub fn name(name: &str) -> TopicName {
     TopicName(StrBytes::from_string(name.to_owned()))
 }

@@ -26,7 +26,7 @@ use super::{
     peer::Purpose,
     transport::Transport,
 };
-use crate::{Image, Restore, level::Level};
+use crate::level::Level;
 
 /// The version of the handshake. A node speaks with nodes of the version before and after its own. New calls get a [`Level`] instead.
 const VERSION: u32 = 1;
@@ -49,6 +49,16 @@ pub struct ClusterName {
     pub restore: Option<Restore>,
 }
 
+/// The kind of restore that a cluster comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Restore {
+    /// The cluster replaces the original. The random number keeps their backups apart.
+    Life(u32),
+    /// The cluster runs beside the original, and uploads nothing.
+    Drill,
+}
+
 impl ClusterName {
     /// Returns the name of a cluster that was never recovered.
     pub fn new(id: &str, generation: u32) -> Self {
@@ -57,14 +67,6 @@ impl ClusterName {
             generation,
             recoveries: None,
             restore: None,
-        }
-    }
-
-    /// Returns the name of a cluster that begins with this metadata.
-    pub fn of(image: &Image, generation: u32) -> Self {
-        Self {
-            restore: image.restore,
-            ..Self::new(&image.cluster_id, generation)
         }
     }
 

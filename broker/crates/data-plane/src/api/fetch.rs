@@ -15,6 +15,7 @@ use futures::{StreamExt, stream::FuturesUnordered};
 use kafka_compat::{
     fetch_response::{FetchBody, FetchPartitionBody, FetchTopicBody, NodeEndpoint},
     protocol::messages::FetchRequest,
+    response::{Response, first_error},
 };
 use metadata::{Image, Topic};
 use partition::{Partition, Replica};
@@ -30,14 +31,13 @@ use tokio::{
 };
 
 use super::{
-    Caller,
     error_code::{self, Kafka},
     fetch_session::{FetchPlan, FetchedPartition},
     fetch_verification::VerifiedBytes,
     lookup::{self, NO_EPOCH},
     nearest_replica,
 };
-use crate::Broker;
+use crate::{Broker, auth::Caller};
 
 const READ_COMMITTED: i8 = 1;
 /// The first version whose clients know `KAFKA_STORAGE_ERROR`.
@@ -460,9 +460,10 @@ fn diverging(
     Ok((epoch < asked_epoch || end.0 < asked.offset).then_some((epoch, end)))
 }
 
-impl super::ErrorCodes for FetchBody {
-    fn error_codes(&self) -> impl Iterator<Item = i16> {
-        let partitions = self.topics.iter().flat_map(|t| &t.partitions);
-        std::iter::once(self.error_code).chain(partitions.map(|p| p.error_code))
-    }
+/// Returns the response with its first error.
+pub(super) fn to_response(body: FetchBody) -> Response {
+    let partitions = body.topics.iter().flat_map(|t| &t.partitions);
+    let first =
+        first_error(std::iter::once(body.error_code).chain(partitions.map(|p| p.error_code)));
+    Response::new(body, first)
 }

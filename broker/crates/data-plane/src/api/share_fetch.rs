@@ -19,8 +19,8 @@ use security::acl::{Operation, Resource};
 use storage::units::PartitionKey;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use super::{Caller, error_code::Kafka, fetch, lookup};
-use crate::Broker;
+use super::{error_code::Kafka, fetch, lookup};
+use crate::{Broker, auth::Caller};
 
 /// The most partitions of a session that do not exist. Some are new, and not in the metadata of this node yet.
 const UNKNOWN_PARTITIONS_MAX: usize = 1_000;

@@ -44,7 +44,7 @@ pub struct Broker {
     /// The fetch sessions (KIP-227).
     pub fetch_sessions: FetchSessions,
     /// The bytes of fetches that may be verified.
-    pub(crate) verified_bytes: crate::api::VerifiedBytes,
+    pub verified_bytes: crate::api::VerifiedBytes,
     /// The topics that this node creates or grows, each with its new number of partitions.
     pub new_partitions: InFlight<usize>,
     /// The replay jobs that this node creates, each with its user.
@@ -80,7 +80,7 @@ pub struct Broker {
     /// The metrics of this node.
     pub metrics: Arc<Metrics>,
     /// The schemas with which records are shown and searched.
-    pub(crate) schemas: Arc<content::Registry>,
+    pub schemas: Arc<content::Registry>,
 }
 
 impl Broker {
@@ -90,7 +90,7 @@ impl Broker {
     }
 
     /// Returns the id of the node that decides about the cluster, as clients see it.
-    pub(crate) fn controller(&self, image: &Image) -> i32 {
+    pub fn controller(&self, image: &Image) -> i32 {
         if !image.has_members() {
             return image.controller;
         }
@@ -100,12 +100,12 @@ impl Broker {
     }
 
     /// Returns the client of a gRPC method or an HTTP path.
-    pub(crate) fn caller(&self, session: security::Session, api: &str) -> Caller {
+    pub fn caller(&self, session: security::Session, api: &str) -> Caller {
         Caller::of_session(&self.auth, &self.metadata.image().access, session, api)
     }
 
     /// Returns the time for new records. The nodes of a cluster agree about it, so that a record which is held is not due already.
-    pub(crate) fn now(&self) -> TimestampMs {
+    pub fn now(&self) -> TimestampMs {
         time_for_new_records(self.member.as_deref(), &*self.clock)
     }
 
@@ -115,7 +115,7 @@ impl Broker {
     }
 
     /// Gets the latest metadata from the controller. If none responds, this node continues with the image that it has.
-    pub(crate) async fn catch_up(&self) {
+    pub async fn catch_up(&self) {
         if let Some(member) = &self.member {
             // The box keeps the futures of all requests small.
             let _ = Box::pin(timeout(CATCH_UP_TIMEOUT, member.catch_up())).await;
@@ -123,14 +123,14 @@ impl Broker {
     }
 
     /// Gets the latest metadata, unless the image has all that an admin request names. Another node may have created a topic a moment ago.
-    pub(super) async fn catch_up_unless(&self, is_known: impl FnOnce(&Image) -> bool) {
+    pub async fn catch_up_unless(&self, is_known: impl FnOnce(&Image) -> bool) {
         if !is_known(&self.metadata.image()) {
             self.catch_up().await;
         }
     }
 
     /// Changes the metadata. Returns once the open partitions of this node match it.
-    pub(super) async fn change_metadata(&self, command: Command) -> Result<Outcome, MetadataError> {
+    pub async fn change_metadata(&self, command: Command) -> Result<Outcome, MetadataError> {
         let outcome = self.metadata.propose(command).await?;
         let version = self.metadata.image().version;
         self.registry.reconciled_to(version).await;
@@ -139,14 +139,11 @@ impl Broker {
 }
 
 /// Returns the time of [`Broker::now`].
-pub(crate) fn time_for_new_records(
-    member: Option<&ClusterMember>,
-    clock: &dyn Clock,
-) -> TimestampMs {
+pub fn time_for_new_records(member: Option<&ClusterMember>, clock: &dyn Clock) -> TimestampMs {
     member.map_or_else(|| clock.wall(), |member| member.clock().for_new_records())
 }
 
 /// Returns the time of [`Broker::wait_start`].
-pub(crate) fn time_for_new_waits(member: Option<&ClusterMember>, clock: &dyn Clock) -> TimestampMs {
+pub fn time_for_new_waits(member: Option<&ClusterMember>, clock: &dyn Clock) -> TimestampMs {
     member.map_or_else(|| clock.wall(), |member| member.clock().for_new_waits())
 }

@@ -25,7 +25,7 @@ fn has_temporary_name(path: &Path) -> bool {
 }
 
 /// Fails if a node for tests has used the folder.
-pub(crate) fn check_ordinary(path: &Path) -> anyhow::Result<()> {
+pub fn check_ordinary(path: &Path) -> anyhow::Result<()> {
     ensure!(
         !path.join(MARK).is_file(),
         "log.dirs: {} has the data of tests, whose clock may have been moved; add --for-tests, or name another folder",

@@ -94,12 +94,7 @@ impl Caller {
     }
 
     /// Returns the client of a gRPC method or an HTTP path. It has no quotas.
-    pub(crate) fn of_session(
-        auth: &Arc<Auth>,
-        access: &Arc<Access>,
-        session: Session,
-        api: &str,
-    ) -> Self {
+    pub fn of_session(auth: &Arc<Auth>, access: &Arc<Access>, session: Session, api: &str) -> Self {
         Self {
             checks: Checks::of(auth, access, &session),
             origin: Arc::new(Origin::new(session)),
@@ -110,7 +105,7 @@ impl Caller {
     }
 
     /// Returns the node itself, which may do everything. gRPC services use it after their call was authorized.
-    pub(crate) fn node() -> Self {
+    pub fn node() -> Self {
         Self {
             origin: Arc::new(Origin::new(Session::anonymous(
                 &Arc::default(),
@@ -124,7 +119,7 @@ impl Caller {
     }
 
     /// Returns the identity of the client.
-    pub(crate) fn session(&self) -> &Session {
+    pub fn session(&self) -> &Session {
         &self.origin.session
     }
 
@@ -139,17 +134,17 @@ impl Caller {
     }
 
     /// Returns the name of the listener that the client is connected to.
-    pub(crate) fn listener(&self) -> &str {
+    pub fn listener(&self) -> &str {
         &self.session().listener
     }
 
     /// Returns the name that the client gave itself.
-    pub(crate) fn client_id(&self) -> Cow<'_, str> {
+    pub fn client_id(&self) -> Cow<'_, str> {
         String::from_utf8_lossy(&self.client_id)
     }
 
     /// Returns the address of the client as Kafka writes it.
-    pub(crate) fn host(&self) -> String {
+    pub fn host(&self) -> String {
         format!("/{}", self.session().address)
     }
 
@@ -175,19 +170,19 @@ impl Caller {
     }
 
     /// Returns whether an operation is allowed, without a line in the audit log. Lists use it to leave out what the client may not see.
-    pub(crate) fn may(&self, operation: Operation, resource: Resource<'_>) -> bool {
+    pub fn may(&self, operation: Operation, resource: Resource<'_>) -> bool {
         self.checks
             .as_ref()
             .is_none_or(|checks| checks.decide(self.session(), operation, resource).allowed)
     }
 
     /// Returns whether the client may describe a topic, without a line in the audit log.
-    pub(crate) fn sees_topic(&self, name: &str) -> bool {
+    pub fn sees_topic(&self, name: &str) -> bool {
         self.may(Operation::Describe, Resource::topic(name))
     }
 
     /// Checks an operation, and writes the audit log. An error is Kafka's code for the kind of the resource.
-    pub(crate) fn check(&self, operation: Operation, resource: Resource<'_>) -> Result<(), Kafka> {
+    pub fn check(&self, operation: Operation, resource: Resource<'_>) -> Result<(), Kafka> {
         let Some(checks) = &self.checks else {
             return Ok(());
         };
@@ -206,7 +201,7 @@ impl Caller {
     }
 
     /// Checks an operation that is allowed on the resource, or on the cluster for all such resources.
-    pub(crate) fn check_or_cluster(
+    pub fn check_or_cluster(
         &self,
         operation: Operation,
         resource: Resource<'_>,
@@ -223,7 +218,7 @@ impl Caller {
     }
 
     /// Checks whether the client may get a producer id without a transactional id.
-    pub(crate) fn check_idempotent_write(&self) -> Result<(), Kafka> {
+    pub fn check_idempotent_write(&self) -> Result<(), Kafka> {
         let writes_any = |Checks { auth, access, .. }: &Checks| {
             access.acls.allows_any(
                 self.session(),
@@ -239,7 +234,7 @@ impl Caller {
     }
 
     /// Counts partitions that are created or deleted. With `may_refuse`, fails if the client has exceeded its quota (KIP-599).
-    pub(crate) fn mutate_partitions(&self, count: usize, may_refuse: bool) -> Result<(), Kafka> {
+    pub fn mutate_partitions(&self, count: usize, may_refuse: bool) -> Result<(), Kafka> {
         let is_allowed = self
             .throttle
             .as_ref()
@@ -250,7 +245,7 @@ impl Caller {
     }
 
     /// Writes a change to the audit log, if the node has logins or ACLs. `change` must not have secrets.
-    pub(crate) fn audit(&self, change: &str) {
+    pub fn audit(&self, change: &str) {
         if self.checks.is_some() {
             audit::change(self, change);
         }

@@ -5,8 +5,9 @@
 
 use std::sync::Arc;
 
-use metadata::{Image, PartitionState, level::Level};
+use metadata::{Image, PartitionState};
 use partition::{Replica, Slot};
+use peers::level::Level;
 use storage::units::PartitionKey;
 
 use crate::Broker;

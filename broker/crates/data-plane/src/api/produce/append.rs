@@ -60,7 +60,7 @@ impl<'a> Request<'a> {
 }
 
 /// Checks the batch of a gRPC client as an append would.
-pub(crate) fn check(
+pub fn check(
     broker: &Broker,
     topic: &Topic,
     partition: &Partition,

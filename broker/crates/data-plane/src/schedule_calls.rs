@@ -9,11 +9,9 @@ use std::{
 use bytes::Bytes;
 use futures::future::{join_all, try_join_all};
 use kafka_compat::records::MisplacedCancel;
-use metadata::{
-    Image, Topic,
-    peers::{Kind, Payload, json},
-};
+use metadata::{Image, Topic};
 use partition::{Partition, Slot, held::read::Loader};
+use peers::{Kind, Payload, json};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use settings::topic_config::MAX_DELIVERIES;
 use storage::{
@@ -57,7 +55,7 @@ enum Call {
 }
 
 /// Answers a call of another node.
-pub(crate) async fn answer(broker: &Broker, request: &[u8]) -> Result<Payload, String> {
+pub async fn answer(broker: &Broker, request: &[u8]) -> Result<Payload, String> {
     match serde_json::from_slice(request).map_err(|error| error.to_string())? {
         Call::Demand => json(&*broker.demand.lock()),
         Call::HasSchedules(topic, partitions) => json(&search(broker, topic, partitions).await?),
@@ -82,7 +80,7 @@ async fn ask<T: DeserializeOwned>(
 }
 
 /// Returns whether a topic has a recurring schedule. Fails if a partition stays offline.
-pub(crate) async fn has_schedules(broker: &Broker, topic: TopicId) -> Result<bool, String> {
+pub async fn has_schedules(broker: &Broker, topic: TopicId) -> Result<bool, String> {
     let deadline = Instant::now() + SEARCH_TIMEOUT;
     loop {
         let image = broker.metadata.image();
@@ -148,7 +146,7 @@ async fn search(broker: &Broker, topic: TopicId, partitions: Vec<i32>) -> Result
 
 /// Returns the keys of those cancels for the partition `own` whose recurring schedules are in other partitions only, with these partitions. A leader
 /// that cannot be asked is left out, and the second result says why.
-pub(crate) async fn find_elsewhere(
+pub async fn find_elsewhere(
     broker: &Broker,
     topic: &Topic,
     own: &Partition,
@@ -236,7 +234,7 @@ async fn find_keys(
 }
 
 /// Divides the limit of each topic between the leaders of its partitions, in proportion to their demand. Runs until the node stops.
-pub(crate) async fn share_limits(broker: Arc<Broker>, stopped: CancellationToken) {
+pub async fn share_limits(broker: Arc<Broker>, stopped: CancellationToken) {
     let mut images = broker.metadata.watch();
     let share = async {
         loop {

@@ -1,6 +1,6 @@
 //! Kafka's error codes for the errors of logs and metadata.
 
-pub(crate) use kafka_compat::protocol::error::ResponseError as Kafka;
+pub use kafka_compat::protocol::error::ResponseError as Kafka;
 use metadata::MetadataError;
 use storage::log::{AppendError, ReadError};
 
@@ -20,7 +20,7 @@ pub(crate) fn of_append(error: &AppendError) -> Kafka {
 }
 
 /// Returns the error code for a failed read of a log.
-pub(crate) fn of_read(error: &ReadError) -> Kafka {
+pub fn of_read(error: &ReadError) -> Kafka {
     match error {
         ReadError::OutOfRange { .. } => Kafka::OffsetOutOfRange,
         ReadError::Corrupt { .. } => Kafka::CorruptMessage,
@@ -29,7 +29,7 @@ pub(crate) fn of_read(error: &ReadError) -> Kafka {
 }
 
 /// Returns the error code for a metadata change that failed.
-pub(crate) fn of_metadata(error: &MetadataError) -> Kafka {
+pub fn of_metadata(error: &MetadataError) -> Kafka {
     tracing::warn!(%error, "a metadata change failed");
     match error {
         MetadataError::StorageFull => Kafka::KafkaStorageError,

@@ -90,7 +90,7 @@ impl Capacity {
     }
 
     /// Returns the connections of all Kafka listeners together. `queued_bytes_max` is the setting `queued.max.request.bytes`.
-    pub fn kafka_connections(self, queued_bytes_max: Option<usize>) -> SlotLimits {
+    pub(crate) fn kafka_connections(self, queued_bytes_max: Option<usize>) -> SlotLimits {
         SlotLimits {
             memory: queued_bytes_max.unwrap_or(self.memory / 4),
             all: (self.files / 4)
@@ -123,7 +123,8 @@ impl Capacity {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+
+    use crate::capacity::*;
 
     #[test]
     fn the_limit_of_a_parent_group_counts() {

@@ -10,7 +10,7 @@ use security::{
 use tokio::{net::TcpListener, sync::mpsc, task::JoinSet};
 
 use super::Connection;
-use crate::process::capacity::Capacity;
+use crate::capacity::Capacity;
 
 /// The advice for clients of gRPC and HTTP, which have no `security.protocol`.
 const NOT_TLS: &str =

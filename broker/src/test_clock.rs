@@ -5,6 +5,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use data_plane::{Broker, for_tests::ForTests};
 use output::time::ClockStep;
 use partition::{Partition, held::HeldError};
 use scheduler::{Clock, SystemClock};
@@ -12,8 +13,7 @@ use storage::{log::NeededRecords, units::TimestampMs};
 use thiserror::Error;
 use tokio::{task::spawn_blocking, time::timeout};
 
-use super::ForTests;
-use crate::{Broker, retention};
+use crate::retention;
 
 /// The most occurrences of schedules in one step. Each takes a fraction of a millisecond.
 const OCCURRENCES_MAX: usize = 100_000;
@@ -127,8 +127,7 @@ async fn deliver_until(
         let next_ahead_ms = next.0.saturating_sub(SystemClock.wall().0);
         let stop_ms = next_ahead_ms.clamp(for_tests.clock.moved_ms(), ahead_ms);
         // A restart continues from this stop, so that it misses no due time.
-        for_tests.folder.store_clock(stop_ms).map_err(failed)?;
-        for_tests.clock.shift_to(stop_ms);
+        for_tests.shift_clock_to(stop_ms).map_err(failed)?;
         if next_ahead_ms > ahead_ms {
             break;
         }

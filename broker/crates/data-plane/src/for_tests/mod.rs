@@ -1,9 +1,8 @@
-//! A node that is started with `--for-tests`: its [`folder`] is temporary, and tests move its [`clock`].
+//! A node that is started with `--for-tests`: its [`folder`] is temporary, and tests move its clock.
 
-pub(crate) mod clock;
 pub mod folder;
 
-use std::{path::Path, sync::Arc, time::Duration};
+use std::{io, path::Path, sync::Arc, time::Duration};
 
 use rustix::process::{Pid, getppid};
 use scheduler::ShiftedClock;
@@ -17,16 +16,17 @@ const PARENT_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// The state that `--for-tests` adds to a node: its movable clock, its locked data folder, and its parent process.
 #[derive(Debug)]
 pub struct ForTests {
-    pub(crate) clock: Arc<ShiftedClock>,
+    /// The clock that tests move.
+    pub clock: Arc<ShiftedClock>,
     folder: TestFolder,
     parent: Option<Pid>,
     /// The clock makes one step at a time.
-    stepping: tokio::sync::Mutex<()>,
+    pub stepping: tokio::sync::Mutex<()>,
 }
 
 impl ForTests {
     /// Prepares the process and the data folder. Returns `None` for an ordinary node, and fails if the folder is of the other kind.
-    pub(crate) fn prepare(live: &LiveConfig) -> anyhow::Result<Option<Arc<Self>>> {
+    pub fn prepare(live: &LiveConfig) -> anyhow::Result<Option<Arc<Self>>> {
         let (parent, config) = (getppid(), live.get());
         let Some(temporary) = &live.sources().test_folder else {
             return folder::check_ordinary(&config.data_dir).map(|()| None);
@@ -44,19 +44,26 @@ impl ForTests {
     }
 
     /// Returns the data folder.
-    pub(crate) fn path(&self) -> &Path {
+    pub fn path(&self) -> &Path {
         self.folder.path()
     }
 
+    /// Moves the clock to `ahead_ms` after the machine's, and stores that for the next start.
+    pub fn shift_clock_to(&self, ahead_ms: i64) -> io::Result<()> {
+        self.folder.store_clock(ahead_ms)?;
+        self.clock.shift_to(ahead_ms);
+        Ok(())
+    }
+
     /// Waits until the process that has started the node ends.
-    pub(crate) async fn parent_ended(&self) {
+    pub async fn parent_ended(&self) {
         while getppid() == self.parent {
             tokio::time::sleep(PARENT_CHECK_INTERVAL).await;
         }
     }
 
     /// Removes the data folder if it is temporary. The node must have stopped.
-    pub(crate) fn clean_up(&self) -> anyhow::Result<()> {
+    pub fn clean_up(&self) -> anyhow::Result<()> {
         self.folder.remove_if_temporary()
     }
 }

@@ -14,11 +14,11 @@ const CREDIT_MAX: Duration = Duration::from_secs(1);
 
 /// The bytes that the fetches of all consumers may still verify.
 #[derive(Debug)]
-pub(crate) struct VerifiedBytes(Option<Mutex<RateLimit>>);
+pub struct VerifiedBytes(Option<Mutex<RateLimit>>);
 
 impl VerifiedBytes {
     /// Returns a limit; with 0, nothing is verified.
-    pub(crate) fn new(per_second: u64) -> Self {
+    pub fn new(per_second: u64) -> Self {
         let limit = RateLimit::new(per_second, CREDIT_MAX, Instant::now().into_std());
         Self((per_second > 0).then(|| Mutex::new(limit)))
     }

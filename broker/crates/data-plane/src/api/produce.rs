@@ -3,7 +3,7 @@
 //! - Each partition gets one batch of format v2, which is checked as in Kafka and appended before the handler returns. With acks -1 the
 //!   response waits for the commit. With acks 0 there is no response, and an error closes the connection, as in Kafka.
 //! - A record with a deliver-at header is held. The response has the batch's base offset, and the record's offset is its schedule id (see
-//!   [`crate::schedule`]).
+//!   [`partition::held`]).
 //! - v8 adds errors of single records (KIP-467). v10 adds hints at new leaders (KIP-951), which a single node does not need. v13 has topic
 //!   ids instead of names (KIP-516).
 //! - A record whose message id is already in the log is left out, and acknowledged as if it had been appended (see [`partition::message_ids`]).
@@ -31,7 +31,7 @@ use kafka_compat::{
         protocol::StrBytes,
     },
     records::Refusal,
-    response::Response,
+    response::{Response, first_error},
     service::Reply,
 };
 use metadata::{Image, Topic};
@@ -44,14 +44,13 @@ use storage::{
 };
 use tokio::time::{Instant, timeout_at};
 
-pub(crate) use self::append::check as check_batch;
+pub use self::append::check as check_batch;
 use super::{
-    Caller,
     error_code::{self, Kafka},
-    lookup, reply,
+    lookup,
     transactional::{self, Support},
 };
-use crate::Broker;
+use crate::{Broker, auth::Caller};
 
 const ACKS_ALL: i16 = -1;
 /// The first version whose client knows that its transaction is to be aborted, and the first that leaves it to the broker what
@@ -159,7 +158,7 @@ pub(super) async fn handle(
 }
 
 /// Appends a batch for a client of the gRPC API, and waits for its commit.
-pub(crate) async fn one_batch(
+pub async fn one_batch(
     broker: &Broker,
     topic: &Topic,
     index: i32,
@@ -185,7 +184,10 @@ fn of_topic(
 }
 
 fn response(topics: Vec<TopicProduceResponse>) -> Response {
-    reply::response(ProduceResponse::default().with_responses(topics))
+    let body = ProduceResponse::default().with_responses(topics);
+    let partitions = body.responses.iter().flat_map(|t| &t.partition_responses);
+    let first = first_error(partitions.map(|p| p.error_code));
+    Response::new(body, first)
 }
 
 /// Returns why the whole request is refused.
@@ -417,12 +419,5 @@ impl Outcome {
             Ok(Err(error)) => Self::error(index, error_code::of_append(&error)).answer,
             Err(_elapsed) => Self::error(index, Kafka::RequestTimedOut).answer,
         }
-    }
-}
-
-impl super::ErrorCodes for ProduceResponse {
-    fn error_codes(&self) -> impl Iterator<Item = i16> {
-        let partitions = self.responses.iter().flat_map(|t| &t.partition_responses);
-        partitions.map(|p| p.error_code)
     }
 }

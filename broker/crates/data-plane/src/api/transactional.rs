@@ -6,10 +6,8 @@ use coordinators::transaction::{
     Partitions, TransactionCall,
     markers::{self, Node},
 };
-use metadata::{
-    TRANSACTION_STATE,
-    peers::{Payload, json},
-};
+use metadata::TRANSACTION_STATE;
+use peers::{Payload, json};
 use storage::{
     control::{Marker, MarkerKind},
     units::Producer,
@@ -19,7 +17,7 @@ use super::{error_code::Kafka, lookup};
 use crate::Broker;
 
 /// Replaces `PRODUCER_FENCED` by `INVALID_PRODUCER_EPOCH` for clients that do not know it.
-pub(super) fn or_older(code: Kafka, says_fenced: bool) -> Kafka {
+pub fn or_older(code: Kafka, says_fenced: bool) -> Kafka {
     match code {
         Kafka::ProducerFenced if !says_fenced => Kafka::InvalidProducerEpoch,
         code => code,
@@ -30,7 +28,7 @@ pub(super) fn or_older(code: Kafka, says_fenced: bool) -> Kafka {
 /// `TransactionSupportedOperation`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
-pub(super) enum Support {
+pub enum Support {
     /// The client has added the partition, and does not know `TRANSACTION_ABORTABLE`.
     Verified,
     /// The client has added the partition, and knows `TRANSACTION_ABORTABLE`.
@@ -43,7 +41,7 @@ impl Support {
     const ALL: [Self; 3] = [Self::Verified, Self::VerifiedOrAbortable, Self::Added];
 
     /// Returns what a request of a version expects. `abortable` and `added` are the first versions of the two newer kinds.
-    pub(super) fn of(version: i16, abortable: i16, added: i16) -> Self {
+    pub fn of(version: i16, abortable: i16, added: i16) -> Self {
         if version >= added {
             Self::Added
         } else if version >= abortable {
@@ -62,7 +60,7 @@ const RETRIES: u32 = 5;
 const ADDED_VERSION: i16 = 2;
 
 /// Makes sure that partitions are part of a transaction. A fenced producer gets [`Kafka::InvalidProducerEpoch`]. The coordinator can be another node.
-pub(super) async fn take_part(
+pub async fn take_part(
     broker: &Broker,
     id: &str,
     producer: Producer,
@@ -141,7 +139,7 @@ async fn take_part_here(
 }
 
 /// Answers another node of the cluster.
-pub(crate) async fn answer_node(broker: &Broker, payload: &[u8]) -> Result<Payload, String> {
+pub async fn answer_node(broker: &Broker, payload: &[u8]) -> Result<Payload, String> {
     let call = serde_json::from_slice(payload).map_err(|error| error.to_string())?;
     match call {
         TransactionCall::WriteMarkers {

@@ -92,13 +92,13 @@ durations: for-all-tests ## CASES=...: measure the black-box tests that compat-t
 	done; scripts/python.sh -m runner.budget --prune; exit $$failed
 
 simulate: ## SEEDS=N LOG=memory|stored: histories of simulated clusters: steps, faults of each kind, invariants checked, violations
-	$(call timed,simulate,cargo run --config profile.dev.package.storage.opt-level=2 --locked --quiet --package replication --example simulate -- log=$(LOG) seeds=$(SEEDS))
+	$(call timed,simulate,cargo run --locked --quiet --package replication --example simulate -- log=$(LOG) seeds=$(SEEDS))
 
-soak: build for-all-tests ## SEED=N CASES=...: the fault tests of one node with long rounds (over an hour)
+soak: build for-all-tests ## SEED=N CASES=...: the fault tests of one node with long rounds (over two hours)
 	$(build_tests)
 	$(call long_steps)
 
-test-cluster: build for-all-tests ## KILLS=100: nodes of a cluster are killed, paused and cut off under load: acked records lost, doubled or early = 0; then test-links, test-upgrade, all clients and tools
+test-cluster: build for-all-tests ## KILLS=100: nodes of a cluster are killed, paused and cut off under load: acked records lost, doubled or early = 0; also test-links, test-upgrade, all clients and tools
 	$(build_tests)
 	@$(ENV) scripts/released.sh > /dev/null
 	$(call long_steps,CHRONOS_CLUSTER_KILLS=$(KILLS))

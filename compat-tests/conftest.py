@@ -31,7 +31,8 @@ from harness.environment import IS_CI, SEED, binary  # noqa: E402
 from harness.needs import need_programs, need_volumes  # noqa: E402
 from harness.node import Node  # noqa: E402
 
-pytest_plugins = ["runner.rust_tests", "runner.tiers"]
+# With several workers, the process that prints the summaries loads no conftest.py of a folder.
+pytest_plugins = ["runner.rust_tests", "runner.tiers", "alerts.summary", "damage.summary"]
 
 # How long a test may take to end after its timeout, and pytest after its last test.
 GRACE_S = 60

@@ -65,6 +65,7 @@ need_quick_tests() {
   need maven has mvn
   need strace has strace
   need jq has jq
+  need procps type -P kill
   need libfaketime dpkg -s libfaketime
   PATH="$PATH:/usr/sbin" need e2fsprogs has mkfs.ext4
   need curl has curl

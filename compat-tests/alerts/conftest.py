@@ -1,4 +1,4 @@
-"""Gives each test a Prometheus, and prints the table of alerts."""
+"""Gives each test a Prometheus."""
 
 import shutil
 from collections.abc import Iterator
@@ -12,7 +12,6 @@ from harness.environment import INSTALLED
 from harness.needs import need_programs
 from harness.node import Node
 
-from . import rules
 from .prometheus import Prometheus
 from .steps import DISK_BYTES, SETTINGS
 
@@ -41,15 +40,3 @@ def watched(request: pytest.FixtureRequest, prometheus: Prometheus, small_disk: 
     with Node(small_disk.path / "data", scratch / "node.log", [*SETTINGS, *settings], host=f"{free_network()}.1") as node:
         prometheus.watch(node)
         yield node
-
-
-def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
-    reports = [report for reports in terminalreporter.stats.values() for report in reports if getattr(report, "when", "") == "teardown"]
-    rows = [row for report in reports for row in dict(report.user_properties).get("alerts", {}).items()]
-    if not rows:
-        return
-    rows += [(name, [f"none: {why}", "", "", ""]) for name, why in rules.WITHOUT_FAULT.items()]
-    terminalreporter.write_line(f"{rules.SHORTENING}\n\n| alert | fault | seconds | ended by | seconds | lowered |\n|---|---|---|---|---|---|")
-    for name, cells in sorted(rows):
-        lowered = ", ".join(f"`{old}` to `{new}`" for old, new in rules.LOWERED.get(name, {}).items())
-        terminalreporter.write_line(f"| Chronos{name} | {' | '.join(cells)} | {lowered} |")

@@ -7,6 +7,7 @@ missing, a port of its own from a wrong port. Ids that a case made up itself are
 from __future__ import annotations
 
 import fnmatch
+import functools
 import re
 import time
 from collections.abc import Callable
@@ -199,12 +200,22 @@ def _struct(api: str, message: schema.Message, fields: list[schema.Field], value
     return made
 
 
+@functools.cache
+def _rules_of(field: str) -> list[Rule]:
+    return [rule for rule in RULES if fnmatch.fnmatchcase(field, rule.where)]
+
+
+@functools.cache
+def _order_of(field: str) -> Order | None:
+    return next((order for order in ORDERS if fnmatch.fnmatchcase(field, order.where)), None)
+
+
 def _field(api: str, message: schema.Message, field: schema.Field, value: Any, talk: Talk) -> Any:
     if value is None:
         return None
     if field.is_array:
         items = [_one(api, message, field, v, talk) for v in value]
-        order = next((o for o in ORDERS if fnmatch.fnmatchcase(f"{api}.{field.name}", o.where)), None)
+        order = _order_of(f"{api}.{field.name}")
         if order and not order.key:
             return sorted(items)
         return _keyed(items, order.key) if order else items
@@ -236,11 +247,10 @@ def _one(api: str, message: schema.Message, field: schema.Field, value: Any, tal
         return value if value in (ZERO_ID, UNKNOWN_ID) else talk.ids.get(value, "<uuid>")
     if field.element == "records":
         return _records(value, talk)
-    for rule in RULES:
-        if fnmatch.fnmatchcase(f"{api}.{field.name}", rule.where):
-            value = rule.change(value, talk)
-            if isinstance(value, str):
-                break
+    for rule in _rules_of(f"{api}.{field.name}"):
+        value = rule.change(value, talk)
+        if isinstance(value, str):
+            break
     if isinstance(value, str):
         return value.replace(talk.prefix, "~")  # so that equal differences of several versions are one
     return value.hex() if isinstance(value, bytes) else value

@@ -65,7 +65,9 @@ def run_pytest(step: Pytest, environment: dict[str, str], options: argparse.Name
         report = Path(folder) / "report.xml"
         status = subprocess.call([*words, "-k", options.cases, f"--junit-xml={report}", *options.pytest_options], cwd=REPOSITORY, env=environment)
         result = read_report(report) if report.exists() else Result()
-    if status not in (pytest.ExitCode.OK, pytest.ExitCode.NO_TESTS_COLLECTED) and not result.failures:
+    may_be_empty = not step.paths or options.cases or options.pytest_options
+    is_expected = status == pytest.ExitCode.OK or (status == pytest.ExitCode.NO_TESTS_COLLECTED and may_be_empty)
+    if not is_expected and not result.failures:
         result.failures.append(f"{step.name}: pytest has ended with status {status}")
     return result
 
@@ -89,12 +91,12 @@ def table(rows: list[tuple[str, Result, float]]) -> str:
 
 
 def run_steps(steps: list[Step], options: argparse.Namespace) -> list[tuple[str, Result, float]]:
-    """Returns the title, the result and the seconds of each step that has run a test. The steps of a long target have consecutive seeds."""
+    """Returns the title, the result and the seconds of each step that has run a test. Each repetition of a step has the next seed."""
     rows = []
     for number, step in enumerate(steps):
         variables = dict(step.variables)
         if options.seed is not None:
-            variables["CHRONOS_SEED"] = options.seed + number
+            variables["CHRONOS_SEED"] = options.seed + steps[:number].count(step)
         title = " ".join([step.name, *(f"{name}={value}" for name, value in variables.items())])
         print(f"== {title}", flush=True)
         environment, started = os.environ | {name: str(value) for name, value in variables.items()}, time.monotonic()
@@ -111,7 +113,7 @@ def main() -> None:
     parser.add_argument("target", choices=targets)
     parser.add_argument("--cases", default="", help="select tests by parts of their paths and names, for example 'console or pulling'")
     parser.add_argument("--workers", type=int, help="how many tests run at once, where several do")
-    parser.add_argument("--seed", type=int, help="the seed of the first step; by default, random in a long target, and fixed in a tier")
+    parser.add_argument("--seed", type=int, help="the seed of the steps; by default, random in a long target, and fixed in a tier")
     parser.add_argument("pytest_options", nargs="*", metavar="OPTION OF PYTEST", help="with such options, only the steps of pytest run")
     options = parser.parse_intermixed_args()
     if options.seed is None and options.target in LONG_TARGETS:

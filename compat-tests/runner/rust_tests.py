@@ -12,6 +12,7 @@ import ast
 import json
 import re
 import subprocess
+import tempfile
 from collections.abc import Iterator
 from functools import cache
 from pathlib import Path
@@ -28,6 +29,8 @@ BUILD_MESSAGES = BUILD / "debug/tests.json"
 TEST_ATTRIBUTE = r"#\[(?:tokio::)?test\b"
 TEST = re.compile(rf"^(?:// pytest: (?P<marks>.*)\n)?{TEST_ATTRIBUTE}(?s:.*?)^(?:async )?fn (?P<name>\w+)", re.MULTILINE)
 FILE_MARKS = re.compile(r"^// pytestmark: (.*)", re.MULTILINE)
+# The line of `tool::skip`. It may follow the name of the test.
+SKIPPED = re.compile(r"(?:^|\.\.\. )skipped: (.*)", re.MULTILINE)
 
 
 def parse_marks(text: str) -> Iterator[pytest.MarkDecorator]:
@@ -65,8 +68,17 @@ class RustTest(pytest.Function):
         # The program would succeed without a test.
         if f"{name}: test" not in run(*command, "--list"):
             pytest.fail(f"the program {program} lacks {name}; declare its module, and run scripts/build-tests.sh", pytrace=False)
-        if status := subprocess.run([*command, "--nocapture"], cwd=COMPAT_TESTS, stdin=subprocess.DEVNULL, check=False).returncode:
+        # A pipe would stay open as long as any process that the test has started.
+        with tempfile.TemporaryFile() as file:
+            try:
+                status = subprocess.call([*command, "--nocapture"], cwd=COMPAT_TESTS, stdin=subprocess.DEVNULL, stdout=file)
+            finally:
+                file.seek(0)
+                print(output := file.read().decode(errors="replace"))
+        if status:
             pytest.fail(f"the test has ended with status {status}", pytrace=False)
+        if skipped := SKIPPED.search(output):
+            pytest.skip(skipped[1])
 
     def reportinfo(self) -> tuple[Path, int, str]:
         """Returns the place and the title for reports."""

@@ -67,7 +67,8 @@ TIERS: dict[str, list[Step]] = {
 }
 
 LINKS = Command("links and disks", ("scripts/python.sh", "-m", "cluster.links_and_disks"))
-WITH_PROPERTIES = "package(storage) | package(kafka-compat) | package(recurrence) | package(scheduler) | package(broker*)"
+# A case of a parser takes microseconds, and a case of a model with a disk up to half a second.
+PARSERS, MODELS = "package(kafka-compat) | package(recurrence)", "package(storage) | package(scheduler) | package(broker*)"
 
 LONG_TARGETS: dict[str, list[Step]] = {
     "soak": [
@@ -80,11 +81,12 @@ LONG_TARGETS: dict[str, list[Step]] = {
         again("tests/crashes/dedup_crash.rs", CHRONOS_DEDUP_ROUNDS=100),
         again("tests/crashes/group_crash.rs", CHRONOS_GROUP_ROUNDS=30),
         again("tests/kafka/transactions.rs", CHRONOS_TRANSACTION_ROUNDS=20),
-        again("tests/features/replay_jobs.rs", CHRONOS_REPLAY_ROUNDS=34),
+        again("tests/features/replay_jobs.rs", "tests/cluster/replay_jobs.rs", CHRONOS_REPLAY_ROUNDS=34),
         again("tests/kafka/rebalance.rs", CHRONOS_REBALANCE_SECONDS=180),
         *[again("tests/crashes/disk_full.rs", "tests/crashes/sync_failure.rs", "crashes/test_full_disk.py")] * 10,
         again("crashes/test_full_disk.py", CHRONOS_FULL_DISK_ROUNDS=256),
-        unit_tests(WITH_PROPERTIES, "--profile", "long", PROPTEST_CASES=20_000, CHRONOS_EQUAL_TIMERS=2_000_000),
+        unit_tests(PARSERS, "--profile", "long", PROPTEST_CASES=20_000),
+        unit_tests(MODELS, "--profile", "long", PROPTEST_CASES=1_000, CHRONOS_EQUAL_TIMERS=2_000_000),
         again("held_records/test_fire_kill.py", CHRONOS_FIRE_KILLS=400),
         again("held_records/test_copies.py"),
         again("streams", CHRONOS_STREAMS_ROUNDS=10),
@@ -98,9 +100,8 @@ LONG_TARGETS: dict[str, list[Step]] = {
         again("held_records/test_many.py", "torture"),
         LINKS,
         marked("test-upgrade"),
-        again("cluster/test_upgrade.py"),
     ],
-    "test-upgrade": [marked("test-upgrade"), again("cluster/test_upgrade.py")],
+    "test-upgrade": [marked("test-upgrade")],
     "test-damage": [marked("test-damage", 2), again("damage", "backups", workers_per_core=2)],
     "test-alerts": [marked("test-alerts", 1.5), again("alerts")],
     "test-packages": [marked("test-packages")],

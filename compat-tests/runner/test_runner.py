@@ -42,7 +42,9 @@ def test_each_target_is_in_the_makefile_and_its_paths_exist() -> None:
         assert steps[0].marks == f'long(target="{target}")'
 
 
-def test_a_target_continues_after_a_failure_with_the_next_seed() -> None:
-    steps = [Command("first", ("false",)), Command("second", ("sh", "-c", '[ "$CHRONOS_SEED $ROUNDS" = "8 3" ]'), {"ROUNDS": 3})]
+def test_a_target_continues_after_a_failure_and_repeats_a_step_with_the_next_seed() -> None:
+    needs_seed_8 = Command("step", ("sh", "-c", '[ "$CHRONOS_SEED $ROUNDS" = "8 3" ]'), {"ROUNDS": 3})
+    steps = [Command("other", ("true",)), needs_seed_8, needs_seed_8]
     rows = run_steps(steps, argparse.Namespace(seed=7, cases="", pytest_options=[]))
-    assert table(rows).splitlines()[-2:] == ["FAILED first: status 1", "1 passed, 1 failed, 0 skipped"]
+    assert table(rows).splitlines()[-2:] == ["FAILED step: status 1", "2 passed, 1 failed, 0 skipped"]
+    assert [result.passed for _, result, _ in rows] == [1, 0, 1]

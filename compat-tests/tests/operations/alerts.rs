@@ -11,6 +11,8 @@ use std::{
 
 use compat_tests::tool;
 
+const CASE_FILES: [&str; 2] = ["alerts_test.yml", "alerts_test_daily.yml"];
+
 fn deploy() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy")
 }
@@ -46,7 +48,9 @@ fn prometheus_accepts_the_rules() {
 // pytest: slow
 #[test]
 fn each_alert_fires_and_stays_silent_as_expected() {
-    promtool(&["test", "rules", "alerts_test.yml"]).unwrap();
+    for file in CASE_FILES {
+        promtool(&["test", "rules", file]).unwrap();
+    }
 }
 
 #[test]
@@ -55,7 +59,7 @@ fn each_alert_has_two_cases() {
     let names = rules.lines().map(str::trim);
     let all: BTreeSet<&str> = names.filter_map(|l| l.strip_prefix("- alert: ")).collect();
     assert!(all.len() > 20, "{all:?}");
-    let cases = read("alerts_test.yml").unwrap();
+    let cases = CASE_FILES.map(|file| read(file).unwrap()).concat();
     let lines: Vec<&str> = cases.lines().map(str::trim).collect();
     let (mut fires, mut silent) = (BTreeSet::new(), BTreeSet::new());
     for (line, next) in lines.iter().zip(lines.iter().skip(1)) {

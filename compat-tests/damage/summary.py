@@ -1,4 +1,4 @@
-"""Adds up the cells of all tests, whichever process has run them."""
+"""A pytest plugin that adds up the cells of all tests, whichever process has run them."""
 
 from __future__ import annotations
 

@@ -51,11 +51,21 @@ impl ClusterMember {
             waits_for,
         ));
         info!(address = member.address, listen = %own.listen, "listening for other nodes");
-        let find = moved_nodes::run(Arc::clone(&member), stopped.clone());
-        tokio::spawn(watched("finding nodes at new addresses", find));
-        let handler = Arc::clone(&member);
-        tokio::spawn(peers::serve(listener, identity, handler, stopped));
+        member.spawn_listener(listener, identity, stopped);
         Ok(member)
+    }
+
+    /// Starts the tasks that answer and find other nodes. In a generic or `async` function, they would be compiled into the caller's crate, which
+    /// the release build optimizes less.
+    fn spawn_listener(
+        self: &Arc<Self>,
+        listener: TcpListener,
+        identity: Arc<Identity>,
+        stopped: CancellationToken,
+    ) {
+        let find = moved_nodes::run(Arc::clone(self), stopped.clone());
+        tokio::spawn(watched("finding nodes at new addresses", find));
+        tokio::spawn(peers::serve(listener, identity, Arc::clone(self), stopped));
     }
 
     /// Forms or joins a cluster, and opens the metadata. Waits as long as that takes.

@@ -58,7 +58,7 @@ exec 9> "$out/.lock"; flock 9                       # two checkouts at once buil
 if [ -f "$out/librocksdb.a" ]; then add_libstdcxx; echo "$out"; exit 0; fi
 cores=$(nproc); jobs=${ROCKSDB_JOBS:-$(( cores < 4 ? cores : 4 ))}
 work=$(mktemp -d "$out/build.XXXXXX"); trap 'rm -rf "$work"' EXIT
-echo "building RocksDB $version once (about 3 minutes on 2 cores) into $out" >&2
+echo "building RocksDB $version once (3 to 6 minutes on 2 cores) into $out" >&2
 started=$SECONDS
 grep -vE "$unused" "$src/rocksdb_lib_sources.txt" | sed "s|.*|& $src/rocksdb/&|" > "$work/list"
 grep -E "$hot" "$work/list" | split -n "r/$(( (jobs + 1) / 2 ))" - "$work/part.O2."

@@ -68,7 +68,8 @@ TIERS: dict[str, list[Step]] = {
 
 LINKS = Command("links and disks", ("scripts/python.sh", "-m", "cluster.links_and_disks"))
 # A case of a parser takes microseconds, and a case of a model with a disk up to half a second.
-PARSERS, MODELS = "package(kafka-compat) | package(recurrence)", "package(storage) | package(scheduler) | package(broker*)"
+PARSERS = "package(kafka-compat) | package(recurrence)"
+MODELS = "package(storage) | package(scheduler) | package(broker*)"
 
 LONG_TARGETS: dict[str, list[Step]] = {
     "soak": [

@@ -204,7 +204,8 @@ pub(super) fn check_files(
 ) -> Result<Accepted<usize>, Refused> {
     let count = usize::try_from(count).unwrap_or(0);
     broker.new_partitions.accept(topic, count, |changes| {
-        let (image, limit) = (broker.metadata.image(), data_plane::capacity::files());
+        let image = broker.metadata.image();
+        let limit = data_plane::capacity::files();
         let now: usize = image.topics.values().map(|t| t.partitions.len()).sum();
         let of = |topic: &str| image.topics.get(topic).map_or(0, |t| t.partitions.len());
         let added: usize = changes.iter().map(|(topic, count)| count.saturating_sub(of(topic))).sum();

@@ -1,7 +1,7 @@
 apiVersion: v2
 name: chronosdb
 description: A cluster of ChronosDB, a Kafka-compatible broker with delayed delivery
-version: 0.3.0
-appVersion: "0.3.0"
+version: 0.4.0
+appVersion: "0.4.0"
 # The node id comes from the label apps.kubernetes.io/pod-index, which pods have from this release on.
 kubeVersion: ">=1.28.0-0"

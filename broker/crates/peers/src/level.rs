@@ -62,8 +62,14 @@ impl Level {
     pub const PULL_JOBS: Self = Self(3);
     /// Searches in the content of held records.
     pub const SEARCHES: Self = Self(3);
+    /// Cancels reach the records of open transactions and the originals of resent ones, and overdue records lose their schedule keys.
+    pub const CANCELS: Self = Self(4);
+    /// Topics choose their partitioner, and whether they remember ended schedules.
+    pub const SCHEDULE_SETTINGS: Self = Self(4);
+    /// Deliveries wait until the pull job has read its inbox.
+    pub const INBOX_WAITS: Self = Self(4);
     /// The level of this release.
-    pub const LATEST: Self = Self::COPIED_HEADERS;
+    pub const LATEST: Self = Self::CANCELS;
 
     /// Returns whether this is [`Self::FIRST`], which is left out of stored metadata.
     #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde calls it so")]

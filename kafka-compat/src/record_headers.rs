@@ -13,7 +13,6 @@ mod set_aside;
 mod values;
 
 pub use common::{header_values::MILLIS_MIN, headers::*};
-use recurrence::Zones;
 use storage::{
     record::{Header, HeaderRef, RecordError, RecordRef},
     units::{DueTime, ScheduleId},
@@ -207,10 +206,8 @@ pub struct ChronosHeaders<'a> {
     repeat: RepeatHeaders<'a>,
     state: Option<&'a [u8]>,
     applied: Option<&'a [u8]>,
-    /// The first name with the prefix that ChronosDB does not define.
-    unknown: Option<&'a [u8]>,
-    /// The first such name whose value looks like a rule, and that value.
-    unknown_rule: Option<(&'a [u8], &'a [u8])>,
+    /// The first name that resembles an option of a schedule.
+    near_option: Option<&'a [u8]>,
     /// The index and the value of the record's first alias, in the order of the setting.
     alias: Option<(usize, &'a [u8])>,
     /// The first misspelled header, and the header that was probably meant.
@@ -260,13 +257,10 @@ impl<'a> ChronosHeaders<'a> {
                 Name::Misspelled(meant) => self.misspelled = Some((name, meant)),
                 // A copy of a delivered occurrence has a number there.
                 Name::Missed if value.is_some_and(|value| number(value).is_some()) => {}
-                Name::Unknown | Name::Missed if value.is_some() => {
-                    self.unknown.get_or_insert(name);
-                    if self.unknown_rule.is_none() && names::may_be_rule(name, value) {
-                        self.unknown_rule = Some(name).zip(value);
-                    }
+                Name::NearOption | Name::Missed if value.is_some() => {
+                    self.near_option.get_or_insert(name);
                 }
-                Name::Unknown | Name::Missed | Name::Other => {}
+                Name::NearOption | Name::Missed | Name::Other => {}
             }
         }
     }
@@ -291,23 +285,12 @@ impl<'a> ChronosHeaders<'a> {
 
     /// Fails if a name is probably meant as a command: the record would be delivered at other times than its producer expects. Stored records
     /// are not checked, since earlier releases have accepted more.
-    pub fn check_names(&self, zones: Option<&Zones>) -> Result<(), HeaderRefused> {
-        let is_rule = |value| {
-            zones
-                .zip(text(value))
-                .is_some_and(|(zones, rule)| zones.rule(rule, None).is_ok())
-        };
-        let rule = self.unknown_rule.filter(|(_, value)| is_rule(value));
-        let beside_rule = self.unknown.filter(|_| self.repeats());
-        let wrong = (self.misspelled)
-            .or(rule.map(|(name, _)| (name, REPEAT)))
-            .or(beside_rule.map(|name| (name, names::OF_REPEAT)));
+    pub fn check_names(&self) -> Result<(), HeaderRefused> {
+        let beside_rule = self.near_option.filter(|_| self.repeats());
+        let wrong = (self.misspelled).or(beside_rule.map(|name| (name, names::OF_REPEAT)));
         wrong.map_or(Ok(()), |(name, meant)| {
             let name = shown(name);
-            let mut why = format!("header '{name}' is not known: did you mean {meant}?");
-            if self.repeats() {
-                why.push_str(" A schedule cannot have chronos- headers of its own");
-            }
+            let why = format!("header '{name}' is not known: did you mean {meant}?");
             Err(HeaderRefused::Malformed(why))
         })
     }

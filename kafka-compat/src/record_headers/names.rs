@@ -3,7 +3,7 @@
 use super::{
     CANCEL, COPIED_ID, DELIVER_AFTER, DELIVER_AT, DELIVER_BY, DELIVER_SPREAD, MESSAGE_ID, MISSED,
     OCCURRENCE_AT, OCCURRENCE_OF, PREFIX, REPEAT, REPEAT_COUNT, REPEAT_JITTER, REPEAT_MISSED,
-    REPEAT_UNTIL, REPEAT_ZONE, RESERVED, SCHEDULE_KEY, values::unquoted,
+    REPEAT_UNTIL, REPEAT_ZONE, RESERVED, SCHEDULE_KEY,
 };
 
 /// The headers that producers set.
@@ -24,14 +24,8 @@ const KNOWN: [&str; 13] = [
 ];
 /// The headers that a name like `chronos-repeat-timezone` may mean. If it were ignored, the schedule would have other times.
 pub(super) const OF_REPEAT: &str = "chronos-repeat-zone, -until, -count, -jitter or -missed";
-/// The second words that only commands may have, each with the headers that a name with it probably means.
-const FAMILIES: [(&str, &str); 5] = [
-    ("cancel", CANCEL),
-    ("delay", DELIVER_AFTER),
-    ("deliver", "chronos-deliver-at, -after, -spread or -by"),
-    ("repeat", OF_REPEAT),
-    ("schedule", SCHEDULE_KEY),
-];
+/// The words behind `chronos` in names that are probably meant as options of a schedule.
+const OPTION_WORDS: [&str; 6] = ["zone", "timezone", "tz", "until", "count", "jitter"];
 /// Further names that ChronosDB defines. They are no commands for the broker; forward jobs use the last five.
 const PASSIVE: [&str; 8] = [
     COPIED_ID,
@@ -51,8 +45,8 @@ const LETTERS_PER_ERROR: usize = 8;
 pub(super) enum Name {
     /// The name is probably meant as this command.
     Misspelled(&'static str),
-    /// The name begins with the word `chronos`, and ChronosDB does not define it.
-    Unknown,
+    /// Beside a rule, the name is probably meant as one of its options.
+    NearOption,
     /// The header of a delivered occurrence that is easily taken for `chronos-repeat-missed`.
     Missed,
     /// The name is that of another program, or one that ChronosDB defines.
@@ -71,29 +65,29 @@ pub(super) fn classify(name: &[u8]) -> Name {
     if let Some(meant) = probable_name(name) {
         return Name::Misspelled(meant);
     }
-    let mut words = words(name);
-    let is_word = |word: Option<&[u8]>, expected: &str| {
-        word.is_some_and(|word| word.eq_ignore_ascii_case(expected.as_bytes()))
-    };
-    if !is_word(words.next(), "chronos") {
-        return Name::Other;
+    let rest = name.strip_prefix(REPEAT.as_bytes());
+    if matches!(rest, Some([b'-' | b'_', ..])) {
+        return Name::Misspelled(OF_REPEAT);
     }
-    let second = words.next();
-    let family = FAMILIES.iter().find(|(word, _)| is_word(second, word));
-    family.map_or(Name::Unknown, |(_, meant)| Name::Misspelled(meant))
+    let mut words = words(name);
+    let is_word = |word: &[u8], expected: &str| word.eq_ignore_ascii_case(expected.as_bytes());
+    let is_near_option = match [words.next(), words.next(), words.next()] {
+        [Some(first), ..] if !is_word(first, "chronos") => false,
+        [_, Some(second), Some(_)] => is_word(second, "repeat"),
+        [_, Some(second), None] => OPTION_WORDS.iter().any(|word| is_word(second, word)),
+        [_, None, _] => false,
+    };
+    if is_near_option {
+        Name::NearOption
+    } else {
+        Name::Other
+    }
 }
 
 /// Returns the words of a name: `chronos-repeat`, `Chronos_Repeat` and `chronosRepeat` have two.
 fn words(name: &[u8]) -> impl Iterator<Item = &[u8]> {
     name.split(|byte| !byte.is_ascii_alphanumeric())
         .flat_map(|part| part.chunk_by(|a, b| !(a.is_ascii_lowercase() && b.is_ascii_uppercase())))
-}
-
-/// Returns whether an unknown name has a value with the shape of a rule: a macro like `@daily`, or five fields and more.
-pub(super) fn may_be_rule(name: &[u8], value: Option<&[u8]>) -> bool {
-    let value = unquoted(value.unwrap_or_default());
-    (value.starts_with(b"@") || value.split(u8::is_ascii_whitespace).nth(4).is_some())
-        && classify(name) == Name::Unknown
 }
 
 /// Returns whether a header may be a ChronosDB header, misspelled or not. This function runs for every header of every
@@ -163,12 +157,6 @@ mod tests {
             ("chronos-repaet", REPEAT),
             ("chronos-repeat-untill", REPEAT_UNTIL),
             ("chronos-repeat-timezone", OF_REPEAT),
-            ("Chronos-Repeat-Timezone", OF_REPEAT),
-            ("chronos_repeat_timezone", OF_REPEAT),
-            ("chronosRepeatTimezone", OF_REPEAT),
-            ("CHRONOS.REPEAT.TZ", OF_REPEAT),
-            ("chronos-deliver-within", FAMILIES[2].1),
-            ("chronos-schedule", SCHEDULE_KEY),
         ] {
             assert!(may_be_chronos_header(typed.as_bytes()), "{typed}");
             assert_eq!(
@@ -176,6 +164,20 @@ mod tests {
                 Name::Misspelled(meant),
                 "{typed}"
             );
+        }
+    }
+
+    #[test]
+    fn other_spellings_of_options_count_only_beside_a_rule() {
+        for name in [
+            "Chronos-Repeat-Timezone",
+            "chronos_repeat_timezone",
+            "chronosRepeatTimezone",
+            "CHRONOS.REPEAT.TZ",
+            "chronos-timezone",
+            "chronos-until",
+        ] {
+            assert_eq!(classify(name.as_bytes()), Name::NearOption, "{name}");
         }
     }
 
@@ -192,11 +194,13 @@ mod tests {
             "chronos-tenant",
             "chronos-scheduler",
             "Chronos-Schedule-Id",
+            "chronos-cancel-reason",
+            "chronos-delay-reason",
+            "chronos-schedule-name",
+            "chronos.schedule.owner",
+            "chronos-count-of-tries",
         ] {
-            assert!(
-                !matches!(classify(other.as_bytes()), Name::Misspelled(_)),
-                "{other}"
-            );
+            assert_eq!(classify(other.as_bytes()), Name::Other, "{other}");
         }
         for other in [
             "",

@@ -34,8 +34,7 @@ pub(crate) fn set_aside_headers(
         }
         let is_command = ChronosHeaders::default().field(name).is_some()
             || aliases.iter().any(|alias| alias.name.as_bytes() == name)
-            || matches!(names::classify(name), Name::Misspelled(_))
-            || names::may_be_rule(name, header.value);
+            || matches!(names::classify(name), Name::Misspelled(_));
         let is_renamed = is_command && !(keeps_id && name == MESSAGE_ID.as_bytes());
         let name = [if is_renamed { RENAMED } else { b"" }, name].concat();
         headers.push((name.into(), header.value.map(Bytes::copy_from_slice)));

@@ -8,19 +8,27 @@ use recurrence::duration_ms;
 
 use super::HeaderRefused;
 
-/// The epoch milliseconds from the year 1980 to 2500. No time of this century lies there as seconds, microseconds, or the digits of a date.
-const PLAUSIBLE_MS: Range<i64> = 315_532_800_000..16_725_225_600_000;
-/// The year 9999 in any zone, which programs use for "never", as they do the largest number.
-const NEVER_MS: Range<i64> = 253_370_678_400_000..253_402_387_200_000;
+/// The numbers that are times from 2001 to 2100 in other forms than epoch milliseconds, or would be before 1980. Any other number is valid, since
+/// programs have many ways to write "never".
+const OTHER_UNITS: [Range<i64>; 5] = [
+    // Seconds, and yyyyMMddHHmm.
+    0..315_532_800_000,
+    // yyyyMMddHHmmss.
+    20_010_000_000_000..21_010_000_000_000,
+    // Microseconds.
+    1_000_000_000_000_001..4_133_980_800_000_000,
+    // yyyyMMddHHmmssSSS.
+    20_010_000_000_000_000..21_010_000_000_000_000,
+    // Nanoseconds.
+    1_000_000_000_000_000_001..4_133_980_800_000_000_000,
+];
 
 /// Fails if the header `name` has a number that is probably not epoch milliseconds.
 pub(super) fn check_unit(name: &str, value: Option<&[u8]>) -> Result<(), HeaderRefused> {
     match value.and_then(number) {
-        Some(Ok(ms))
-            if !(PLAUSIBLE_MS.contains(&ms) || NEVER_MS.contains(&ms) || ms == i64::MAX) =>
-        {
+        Some(Ok(ms)) if OTHER_UNITS.iter().any(|range| range.contains(&ms)) => {
             Err(HeaderRefused::Malformed(format!(
-                "header {name} '{ms}' is not a time from 1980 to 2500 in epoch milliseconds (is it in another unit, or a date?); use milliseconds or RFC 3339"
+                "header {name} '{ms}' is not a time from 1980 on in epoch milliseconds (is it in another unit, or a date?); use milliseconds or RFC 3339"
             )))
         }
         _ => Ok(()),

@@ -69,7 +69,7 @@ pub(super) fn of<'a>(
     rules: &RecordRules,
 ) -> Result<Command<'a>, HeaderRefused> {
     let schedules = rules.schedules.as_ref();
-    parsed.check_names(schedules.map(|schedules| &schedules.zones))?;
+    parsed.check_names()?;
     parsed.message_id()?;
     // An abort could not undo the effect of these headers on other held records.
     let refuse_in_transaction = |header: &str| {

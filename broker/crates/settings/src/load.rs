@@ -113,7 +113,11 @@ pub struct Change {
 
 /// The values of all settings, by source. The last value is in force; the first is that of [`Layer::Default`], except for settings of one listener.
 #[derive(Clone)]
-pub struct Loaded(BTreeMap<String, Vec<(String, Layer)>>);
+pub struct Loaded {
+    values: BTreeMap<String, Vec<(String, Layer)>>,
+    /// A warning for each variable that is left out because of its value.
+    pub(super) ignored_variables: Vec<String>,
+}
 
 /// Returns the setting that an environment variable is for, such as `node.id` for `CHRONOS_NODE_ID`. Variables with the prefix that name no
 /// setting belong to other programs.
@@ -153,8 +157,9 @@ pub fn has_secret(key: &str, value: &str) -> bool {
 
 impl Loaded {
     pub(super) fn defaults() -> Self {
-        Self(
-            keys()
+        Self {
+            ignored_variables: Vec::new(),
+            values: keys()
                 .map(|k| {
                     (
                         k.name.to_owned(),
@@ -162,12 +167,12 @@ impl Loaded {
                     )
                 })
                 .collect(),
-        )
+        }
     }
 
     /// Replaces all values of a setting, without a check.
     pub(super) fn replace(&mut self, key: &str, value: String) {
-        self.0.insert(key.to_owned(), vec![(value, Layer::File)]);
+        self.values.insert(key.to_owned(), vec![(value, Layer::File)]);
     }
 
     /// Returns these settings with those of the environment, and then with the arguments of `--set`.
@@ -201,6 +206,7 @@ impl Loaded {
         let are_enabled = self.flag(VARIABLES_ENABLE).unwrap_or(false);
         let mut warnings = self.cluster_warnings();
         warnings.extend(refused_settings(self));
+        warnings.extend(self.ignored_variables.iter().cloned());
         warnings.extend(of_kafka::warning(&variable_names(), are_enabled));
         warnings
     }
@@ -208,7 +214,7 @@ impl Loaded {
     /// Adds a part to a list such as `forward.client`. Each layer has the parts of the earlier ones, too, so that a secret from the environment
     /// completes the file.
     fn add_client_part(&mut self, list: &str, part: &str, layer: Layer) {
-        let layers = self.0.entry(list.into()).or_default();
+        let layers = self.values.entry(list.into()).or_default();
         let before = layers.last().map_or("", |(value, _)| value.as_str());
         let value = [before, part]
             .into_iter()
@@ -226,7 +232,7 @@ impl Loaded {
 
     /// Sets a value as a flag would, if no source has given one.
     pub(super) fn put_unless_given(&mut self, name: &str, value: &str) -> Result<(), ConfigError> {
-        if self.0.get(name).is_some_and(|layers| layers.len() > 1) {
+        if self.values.get(name).is_some_and(|layers| layers.len() > 1) {
             return Ok(());
         }
         self.put(name, value.to_owned(), Layer::Flag)
@@ -269,7 +275,7 @@ impl Loaded {
             });
         }
         // Names of listeners and mechanisms can be written in any case.
-        let layers = self.0.entry(name.to_ascii_lowercase()).or_default();
+        let layers = self.values.entry(name.to_ascii_lowercase()).or_default();
         layers.retain(|(_, there)| *there != layer);
         layers.push((value, layer));
         Ok(())
@@ -277,7 +283,7 @@ impl Loaded {
 
     /// Returns the value in force of a setting, and its source.
     pub fn get(&self, key: &str) -> (&str, Layer) {
-        let last = self.0.get(key).and_then(|layers| layers.last());
+        let last = self.values.get(key).and_then(|layers| layers.last());
         last.map_or(("", Layer::Default), |(value, layer)| {
             (earlier_value(key, value).unwrap_or(value.trim()), *layer)
         })
@@ -285,7 +291,7 @@ impl Loaded {
 
     /// Logs a warning for each value of an earlier release that was replaced.
     pub fn warn_of_earlier(&self) {
-        for (name, layers) in &self.0 {
+        for (name, layers) in &self.values {
             let given = layers.last().map_or("", |(value, _)| value.as_str());
             if let Some(read_as) = earlier_value(name, given) {
                 tracing::warn!(
@@ -300,7 +306,7 @@ impl Loaded {
 
     /// Returns all values of a setting as they were given. The first one is in force.
     pub fn layers(&self, key: &str) -> impl Iterator<Item = (&str, Layer)> {
-        let layers = self.0.get(key).map_or(&[][..], Vec::as_slice);
+        let layers = self.values.get(key).map_or(&[][..], Vec::as_slice);
         layers
             .iter()
             .rev()
@@ -316,7 +322,7 @@ impl Loaded {
         this: &BTreeMap<String, String>,
     ) -> Self {
         let mut with = self.clone();
-        for layers in with.0.values_mut() {
+        for layers in with.values.values_mut() {
             layers.retain(|(_, layer)| *layer < Layer::DynamicDefault);
         }
         let all = all.iter().map(|change| (change, Layer::DynamicDefault));
@@ -335,7 +341,7 @@ impl Loaded {
     pub fn reloaded(&self, fresh: &Self, left_out: &[String]) -> (Self, Vec<Change>) {
         let mut with = self.clone();
         let mut changes = Vec::new();
-        let names: BTreeSet<&String> = self.0.keys().chain(fresh.0.keys()).collect();
+        let names: BTreeSet<&String> = self.values.keys().chain(fresh.values.keys()).collect();
         for name in names {
             let can_change =
                 find_key(name).is_some_and(|key| key.dynamic) && !left_out.contains(name);
@@ -354,8 +360,8 @@ impl Loaded {
                     overridden: false,
                 });
             }
-            if let (true, Some(layers)) = (can_change, fresh.0.get(name)) {
-                with.0.insert(name.clone(), layers.clone());
+            if let (true, Some(layers)) = (can_change, fresh.values.get(name)) {
+                with.values.insert(name.clone(), layers.clone());
             }
         }
         (with, changes)
@@ -368,7 +374,7 @@ impl Loaded {
 
     /// Returns the name, value and source of all settings, sorted by name. Secrets are not shown.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str, Layer)> {
-        self.0
+        self.values
             .keys()
             .map(|key| (key.as_str(), self.shown(key), self.get(key).1))
     }
@@ -399,7 +405,7 @@ impl Loaded {
 
     /// Returns the names of the settings that are given for one listener, each with the part that names the listener and the mechanism.
     pub(super) fn of_listeners(&self) -> impl Iterator<Item = (&str, &str)> {
-        let names = self.0.keys();
+        let names = self.values.keys();
         names.filter_map(|name| Some((name.as_str(), split_listener(name)?.0)))
     }
 

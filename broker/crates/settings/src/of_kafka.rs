@@ -9,6 +9,9 @@ use crate::{
 };
 
 const CONTROLLER_LISTENERS: &str = "controller.listener.names";
+/// The beginnings of the names of our settings that Kafka does not have.
+const OURS_ONLY: &str = "backup. bootstrap. cluster. console. dedup. flush. forward. grpc. http. insecure. kafka. log.format log.scrub. pull. \
+    restore. schedule. schema. share.retention. ssl.crl.";
 
 /// Returns whether an item of `listeners` is one of the listeners for Kafka's controller.
 fn is_of_controller(item: &str, controller_listeners: &str) -> bool {
@@ -105,6 +108,13 @@ fn own_variable(name: &str) -> Option<String> {
     env_key(&own).map(|_| own)
 }
 
+/// Returns whether a variable of Kafka's images sets `key`, and Kafka has no such setting.
+pub(super) fn sets_only_ours(name: &str, key: &str) -> bool {
+    let set = own_variable(name).and_then(|own| env_key(&own));
+    let mut beginnings = OURS_ONLY.split_whitespace();
+    set.as_deref() == Some(key) && beginnings.any(|start| key.starts_with(start))
+}
+
 fn variable<'a>(env: &'a [(String, String)], rest: &str) -> &'a str {
     let found = env
         .iter()
@@ -189,6 +199,24 @@ mod tests {
         let env: Vec<_> = pairs.map(|(a, b)| (a.to_owned(), b.to_owned())).collect();
         let config = load(None, &env, &[]).and_then(Config::new);
         config.map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn an_invalid_variable_is_ignored_unless_kafka_has_its_setting() {
+        let with = |variables: &str| of_env(&format!("CHRONOS_KAFKA_VARIABLES_ENABLE=true {variables}"));
+        let config = with("KAFKA_SCHEMA_REGISTRY_URL=localhost:8085 KAFKA_CONSOLE_ENABLE=8 KAFKA_NODE_ID=7");
+        let config = config.unwrap();
+        assert_eq!((config.node_id, &config.schema_registry_url), (7, &None));
+        let valid = with("KAFKA_SCHEMA_REGISTRY_URL=http://localhost:8085").unwrap();
+        assert!(valid.schema_registry_url.is_some());
+        assert!(with("KAFKA_NUM_PARTITIONS=x").is_err());
+        assert!(with("CHRONOS_SCHEMA_REGISTRY_URL=localhost:8085").is_err());
+        let env = [
+            ("CHRONOS_KAFKA_VARIABLES_ENABLE".to_owned(), "true".to_owned()),
+            ("KAFKA_SCHEMA_REGISTRY_URL".to_owned(), "localhost".to_owned()),
+        ];
+        let warnings = load(None, &env, &[]).unwrap().warnings().join("\n");
+        assert!(warnings.contains("KAFKA_SCHEMA_REGISTRY_URL is ignored"), "{warnings}");
     }
 
     #[test]

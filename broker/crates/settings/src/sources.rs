@@ -51,7 +51,7 @@ pub fn load(
     if !own.flag(VARIABLES_ENABLE)? {
         return Ok(own);
     }
-    let loaded = loaded.with_variables(&[&of_kafka::own_variables(env), env].concat(), set)?;
+    let loaded = loaded.with_kafka_variables(env, set)?;
     if let Some(name) = of_kafka::of_cluster(env)
         && loaded.given("cluster.seeds").is_none()
     {
@@ -64,6 +64,31 @@ pub fn load(
 }
 
 impl Loaded {
+    /// Adds the variables of Kafka's images, and then our own. An invalid one that names no setting of Kafka is left out: it is probably meant for
+    /// another program of the same compose file.
+    fn with_kafka_variables(
+        mut self,
+        env: &[(String, String)],
+        set: &[String],
+    ) -> Result<Self, ConfigError> {
+        let mut of_kafka = env.to_vec();
+        loop {
+            let all = [&of_kafka::own_variables(&of_kafka), env].concat();
+            let read = || self.clone().with_variables(&all, set);
+            let Err(ConfigError::Invalid { key, why, .. }) = read().and_then(Config::new) else {
+                return read();
+            };
+            let is_cause = |(name, _): &(String, String)| of_kafka::sets_only_ours(name, &key);
+            let Some(at) = of_kafka.iter().position(is_cause) else {
+                return read();
+            };
+            let (name, _) = of_kafka.remove(at);
+            self.ignored_variables.push(format!(
+                "the variable {name} is ignored, because it is not a valid {key}: {why}"
+            ));
+        }
+    }
+
     /// Takes over the settings of a file. The error lists all of them that are refused.
     fn put_file(
         &mut self,

@@ -65,8 +65,11 @@ pub(super) async fn run(
         .get_scheduled_message(request)
         .await
         .map_err(grpc::to_error)?;
+    let answer = answer.into_inner();
+    if answer.undecided {
+        output::warn("the transaction of this record has not ended yet; an abort drops the record");
+    }
     let message = answer
-        .into_inner()
         .message
         .context("the node returned no record")?;
     output::fields(format, &Full::new(format, message))?;

@@ -206,6 +206,11 @@ impl Image {
         self.has_level(Level::COPIED_HEADERS)
     }
 
+    /// Returns whether all nodes have [`Level::CANCELS`].
+    pub fn has_cancel_level(&self) -> bool {
+        self.has_level(Level::CANCELS)
+    }
+
     /// Returns whether all nodes have a level. A node that runs alone has each.
     pub fn has_level(&self, level: Level) -> bool {
         self.level >= level || !self.has_members()

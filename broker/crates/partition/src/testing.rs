@@ -162,6 +162,7 @@ impl World {
         let index = Arc::new(KeyIndex::open(keys.path().join("keys")).unwrap());
         let held = open_held(&disk, topic, now, &config, Arc::clone(&index))?;
         held.set_ended_level(true);
+        held.set_cancel_level(true);
         let all_metrics = Arc::new(Metrics::new().unwrap());
         let metrics = all_metrics.topic("t");
         let ids = DedupState {

@@ -11,7 +11,7 @@ use storage::units::{DueTime, TimestampMs};
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-use super::blocking;
+use super::{blocking, markers};
 use crate::grpc::{
     conversions::{optional_wall_ms, timestamp, to_i64},
     errors::invalid,
@@ -84,6 +84,10 @@ pub(super) async fn stats(
 ) -> Result<pb::GetScheduleStatsResponse, Status> {
     let (partitions, unavailable_partitions) =
         lookup::partitions_or_all(broker, &request.topic, &request.partitions)?;
+    // The count of all topics must work during an outage, and does not claim to be complete.
+    if !request.topic.is_empty() {
+        markers::wait(broker, &partitions).await?;
+    }
     let now = broker.now();
     let edges = edges(&request, now)?;
     let of = edges.clone();

@@ -6,6 +6,7 @@ mod copy;
 mod counts;
 mod filter;
 mod key_pages;
+mod markers;
 mod page;
 pub(super) mod placement;
 mod recurrence;
@@ -180,6 +181,7 @@ impl ScheduleService for Service {
         } else {
             pages::first(&request.page_token, &asked)?
         };
+        markers::wait(&self.broker, &filter.partitions).await?;
         let topic = request.filter.unwrap_or_default().topic;
         let with_values = request.with_values;
         let turn = if with_values {
@@ -199,6 +201,8 @@ impl ScheduleService for Service {
         &self,
         request: Request<pb::SearchScheduledMessagesRequest>,
     ) -> Result<Response<pb::SearchScheduledMessagesResponse>, Status> {
+        let filter = Filter::new(&self.broker, request.get_ref().filter.as_ref())?;
+        markers::wait(&self.broker, &filter.partitions).await?;
         let (broker, turn) = (
             Arc::clone(&self.broker),
             Arc::clone(&self.large_pages).acquire_owned().await,
@@ -214,8 +218,10 @@ impl ScheduleService for Service {
         let name = request.into_inner().name;
         let (topic, index, id) = parse_scheduled_message(&name)?;
         let partition = lookup::partition(&self.broker, topic, index)?;
-        match blocking(move || partition.held().get(id)).await? {
+        let of = Arc::clone(&partition);
+        match blocking(move || of.held().get(id)).await? {
             Held::Pending(held) => Ok(Response::new(pb::GetScheduledMessageResponse {
+                undecided: partition.held().lock().is_undecided(held.id),
                 message: Some(message(topic, index, &held, true)),
             })),
             Held::Fired(offset) => Err(already_delivered(&name, offset.0)),
@@ -309,6 +315,7 @@ impl ScheduleService for Service {
         let counts = if filter.is_recurring {
             by_key::cancel_matching(&self.broker, filter, label, request.dry_run).await
         } else {
+            markers::wait(&self.broker, &filter.partitions).await?;
             self.cancel_matching(filter, label, request.dry_run).await
         };
         counts.map(Response::new)

@@ -254,6 +254,13 @@ impl Transactions {
         Ok(next)
     }
 
+    /// Returns the ids of the producers whose commits this node has decided, and that may lack markers.
+    pub fn committing(&self) -> Result<Vec<i64>, CoordinatorError> {
+        let shards = self.0.coordinator.read_all(TransactionShard::committing)?;
+        let commits = shards.into_iter().flatten();
+        Ok(commits.map(|(producer, _)| producer.id).collect())
+    }
+
     /// Waits until the commits that this node has decided so far have all their markers.
     pub async fn finish_commits(&self) -> Result<(), CoordinatorError> {
         let committing = || self.0.coordinator.read_all(TransactionShard::committing);

@@ -1,7 +1,7 @@
 //! Finds cancelled records: first their entries in CANCEL frames, then their HOLD frames. A page has the lowest schedule ids.
 
 use std::{
-    collections::{BTreeMap, HashSet},
+    collections::{BTreeMap, HashMap, HashSet},
     ops::{ControlFlow, Range},
 };
 
@@ -10,6 +10,7 @@ use kafka_compat::record_headers::MESSAGE_ID;
 use scheduler::ENDED;
 use storage::{
     batch::{BatchHeader, BatchView},
+    control::{Marker, MarkerKind},
     frame::{CancelAction, CancelFrame, EXPIRED, FrameError, HoldFrame},
     log::Log,
     record::Record,
@@ -258,9 +259,19 @@ impl Page {
             let offsets = ScheduleId(header.base_offset)
                 ..=ScheduleId(header.last_offset().max(header.base_offset));
             CancelFrame::may_be(header)
+                || header.is_control()
                 || header.is_hidden() && self.cancels.range(offsets).next().is_some()
         };
+        // The records of each producer whose transaction has no marker so far, and those of aborted ones. An undo must not commit them.
+        let (mut undecided, mut aborted) = (HashMap::<i64, Vec<ScheduleId>>::new(), Vec::new());
         scan(log, first, &wanted, |frame| {
+            let producer = frame.header.producer_id;
+            if let Some(marker) = Marker::read(frame) {
+                let ended = undecided.remove(&producer).unwrap_or_default();
+                if marker.kind == MarkerKind::Abort {
+                    aborted.extend(ended);
+                }
+            }
             let Some(hold) = HoldFrame::parse(frame)? else {
                 return Ok(());
             };
@@ -278,6 +289,9 @@ impl Page {
                     let held = Some(held).filter(fits);
                     bytes += size(held.as_ref());
                     found.insert(entry.id, held);
+                    if frame.header.is_transactional() {
+                        undecided.entry(producer).or_default().push(entry.id);
+                    }
                 }
                 while bytes > PAGE_BYTES_MAX
                     && found.len() > 1
@@ -288,6 +302,9 @@ impl Page {
             }
             Ok(())
         })?;
+        for id in undecided.into_values().flatten().chain(aborted) {
+            found.entry(id).and_modify(|held| *held = None);
+        }
         self.cancels
             .retain(|id, _| self.next.is_none_or(|next| *id < next));
         Ok(found)

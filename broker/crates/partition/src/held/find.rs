@@ -52,7 +52,8 @@ impl HeldRecords {
             let cancelled = state.locate_all(&cancels, &places)?;
             let replaced = self.waiting_under(&mut state, &accepted.keys, &keyed, &places)?;
             match cancelled.zip(replaced) {
-                Some((cancelled, replaced)) => {
+                Some((mut cancelled, replaced)) => {
+                    cancelled.retain(|entry| self.can_change(&state, entry.key.id));
                     return Ok((
                         state,
                         SettledRecords {
@@ -81,7 +82,7 @@ impl HeldRecords {
         (self.lock(), RunPlaces::default())
     }
 
-    /// Calls `each` with the committed held records from `from` on that are due before `to`, in firing order, until it returns false. The
+    /// Calls `each` with the held records outside open transactions from `from` on that are due before `to`, in firing order, until it returns false. The
     /// records are a snapshot, taken while the fire loop has none in hand. Appends continue while it is read. Returns the log end at the
     /// snapshot: records that fired earlier lie before it, and records that fire later behind it. Blocks on the disk.
     pub fn for_each(
@@ -125,7 +126,9 @@ impl HeldRecords {
                 self.hand_emptied.wait(&mut state);
             }
             let timers = state.timers.snapshot();
-            let timers = timers.with(state.unreadable.values().copied());
+            // Records can be acked while they count as uncommitted: the fire loop promotes them later, and a new leader knows an older high watermark.
+            let outside = state.uncommitted.iter().chain(state.unreadable.values());
+            let timers = timers.with(outside.copied().filter(|entry| !entry.key.is_ended()));
             (timers, self.offsets().log_end)
         };
         let read = read(&snapshot);
@@ -177,7 +180,7 @@ impl HeldRecords {
         let state = self.lock();
         let due = |id: &ScheduleId| {
             let unreadable = state.unreadable.get(id);
-            let found = unreadable.or_else(|| state.uncommitted.find(*id));
+            let found = unreadable.or_else(|| state.find_before_timers(*id));
             let due = found.map(|entry| entry.key.due);
             due.or_else(|| state.timers.moved_to(*id))
         };

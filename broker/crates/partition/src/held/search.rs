@@ -72,7 +72,7 @@ impl HeldRecords {
                 return Ok(Some((at.0, index)));
             }
             let record = record.map_err(damaged)?;
-            if !searcher.wants(&record) {
+            if !searcher.wants(&record) || self.lock().is_undecided(entry.id) {
                 continue;
             }
             let Some(timer) = self

@@ -226,7 +226,8 @@ impl HeldState {
                 None => self.copies.remove(record.key.id),
             }
         }
-        for entry in self.uncommitted.change(records, moved) {
+        let others = self.uncommitted.change(records, moved);
+        for entry in self.transactional.change(others, moved) {
             if self.unreadable.remove(&entry.key.id).is_none() {
                 self.timers.remove(entry);
             }
@@ -336,14 +337,28 @@ impl HeldState {
         held.chain(open).collect()
     }
 
+    /// Returns a record that still waits for the marker of its transaction, or for the commit of its frame.
+    pub(super) fn find_before_timers(&self, id: ScheduleId) -> Option<&TimerEntry> {
+        (self.uncommitted.find(id)).or_else(|| self.transactional.find(id))
+    }
+
+    /// Returns whether a record belongs to a transaction that has no marker yet.
+    pub fn is_undecided(&self, id: ScheduleId) -> bool {
+        self.transactional.find(id).is_some()
+    }
+
+    /// Returns the producers whose transactions hold records, and have no marker yet.
+    pub fn undecided_producers(&self) -> Vec<i64> {
+        self.transactional.producers().collect()
+    }
+
     /// Returns the timer of a held record if it has exactly this due time. May read from the disk.
     pub(super) fn find_timer(
         &mut self,
         key: TimerKey,
         known: &RunPlaces,
     ) -> Result<Option<TimerEntry>, StoreError> {
-        let uncommitted = self.uncommitted.find(key.id);
-        if let Some(entry) = uncommitted.filter(|entry| entry.key == key) {
+        if let Some(entry) = self.find_before_timers(key.id).filter(|entry| entry.key == key) {
             return Ok(Some(*entry));
         }
         let place = self.timers.get_known(key, known)?;
@@ -358,7 +373,7 @@ impl HeldState {
         hold_due: Option<DueTime>,
         known: &RunPlaces,
     ) -> Result<Option<TimerEntry>, StoreError> {
-        let elsewhere = self.uncommitted.find(id);
+        let elsewhere = self.find_before_timers(id);
         if let Some(entry) = elsewhere.or_else(|| self.unreadable.get(&id)) {
             return Ok(Some(*entry));
         }

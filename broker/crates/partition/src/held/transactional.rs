@@ -1,18 +1,18 @@
-//! Held records of open transactions. They are not read, cancelled or fired before the transaction ends.
+//! Held records of open transactions. They are neither listed nor fired before the transaction ends, but a cancel by id reaches them.
 //!
 //! A commit turns them into ordinary held records. A record that became due while the transaction was open gets the time of the commit
 //! marker as its due time. That time is in the log, so a start finds the same due times. An abort drops the records. Their HOLD frames stay
 //! in the log until retention removes them, and have no effect.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use scheduler::{HoldPlace, TimerEntry, TimerKey};
 use storage::{
     control::MarkerKind,
-    units::{DueTime, Offset, TimestampMs},
+    units::{DueTime, Offset, ScheduleId, TimestampMs},
 };
 
-/// The held records of open transactions, by producer id.
+/// The held records of open transactions, by producer id. Those of a producer are sorted by id.
 #[derive(Debug, Default)]
 pub(super) struct Transactional(HashMap<i64, Vec<TimerEntry>>);
 
@@ -36,6 +36,45 @@ impl Transactional {
         }
     }
 
+    /// Returns the record with this id.
+    pub(super) fn find(&self, id: ScheduleId) -> Option<&TimerEntry> {
+        let mut transactions = self.0.values();
+        transactions.find_map(|held| held.get(position(held, id)?))
+    }
+
+    /// Replaces the given records by what `moved` returns for them, or removes them if it returns `None`. Returns the records that belong to no open
+    /// transaction.
+    pub(super) fn change(
+        &mut self,
+        mut records: Vec<TimerEntry>,
+        moved: impl Fn(TimerEntry) -> Option<TimerEntry>,
+    ) -> Vec<TimerEntry> {
+        for held in self.0.values_mut() {
+            let mut removed = HashSet::new();
+            records.retain(|record| {
+                let Some(slot) = position(held, record.key.id).and_then(|at| held.get_mut(at)) else {
+                    return true;
+                };
+                if let Some(entry) = moved(*record) {
+                    *slot = entry;
+                } else {
+                    removed.insert(record.key.id);
+                }
+                false
+            });
+            if !removed.is_empty() {
+                held.retain(|entry| !removed.contains(&entry.key.id));
+            }
+        }
+        self.0.retain(|_, held| !held.is_empty());
+        records
+    }
+
+    /// Returns the producers whose open transactions hold records.
+    pub(super) fn producers(&self) -> impl Iterator<Item = i64> {
+        self.0.keys().copied()
+    }
+
     /// Returns the offset of the first HOLD frame with a record of an open transaction.
     pub(super) fn first_hold(&self) -> Option<Offset> {
         self.iter().map(|entry| entry.place.hold).min()
@@ -45,6 +84,10 @@ impl Transactional {
     pub(super) fn iter(&self) -> impl Iterator<Item = &TimerEntry> {
         self.0.values().flatten()
     }
+}
+
+fn position(held: &[TimerEntry], id: ScheduleId) -> Option<usize> {
+    held.binary_search_by_key(&id, |entry| entry.key.id).ok()
 }
 
 /// Returns a committed record, which is due at the commit time `at` at the earliest.

@@ -109,6 +109,8 @@ pub struct Registry {
     pub(super) removal_failed: AtomicBool,
     /// Whether the level of the last image allows ended schedules.
     pub(super) has_ended_level: AtomicBool,
+    /// Whether the last image has `Level::CANCELS`.
+    pub(super) has_cancel_level: AtomicBool,
     /// The partitions whose folder is missing, and whose ISR this node must leave.
     pub(super) lost: watch::Sender<BTreeSet<(TopicId, i32)>>,
     /// The partitions whose damaged last batch was cut off when they were opened.
@@ -162,6 +164,7 @@ impl Registry {
             retaining: Mutex::default(),
             removal_failed: AtomicBool::new(false),
             has_ended_level: AtomicBool::new(false),
+            has_cancel_level: AtomicBool::new(false),
             lost: watch::Sender::default(),
             cut_short: Mutex::default(),
             repairs: Mutex::default(),

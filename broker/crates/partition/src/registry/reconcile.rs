@@ -6,7 +6,7 @@
 use std::{
     collections::BTreeSet,
     path::Path,
-    sync::{Arc, atomic::Ordering},
+    sync::{Arc, atomic::{AtomicBool, Ordering}},
 };
 
 use metadata::{Image, Topic};
@@ -60,18 +60,30 @@ impl Registry {
         self.options
             .config
             .follow(&image.broker_configs, &image.shared_settings.agreed);
-        let has_level = image.has_copy_level();
-        let is_new_level = self.has_ended_level.swap(has_level, Ordering::Relaxed) != has_level;
-        if is_new_level {
-            for partition in self.online() {
-                partition.held().set_ended_level(has_level);
-            }
-        }
+        let is_new_level = self.follow_level(image);
         self.open_topics(image, is_new_level);
         self.forget_marked_losses(image);
         self.finish_repairs(image);
         self.reconciled.send_replace(image.version);
         removed
+    }
+
+    /// Gives the level of the image to the open partitions. Returns whether it allows more than the last one.
+    fn follow_level(&self, image: &Image) -> bool {
+        let changes = |known: &AtomicBool, now: bool| known.swap(now, Ordering::Relaxed) != now;
+        let is_new = changes(&self.has_ended_level, image.has_copy_level())
+            | changes(&self.has_cancel_level, image.has_cancel_level());
+        if is_new {
+            for partition in self.online() {
+                self.give_level(partition.held());
+            }
+        }
+        is_new
+    }
+
+    fn give_level(&self, held: &HeldRecords) {
+        held.set_ended_level(self.has_ended_level.load(Ordering::Relaxed));
+        held.set_cancel_level(self.has_cancel_level.load(Ordering::Relaxed));
     }
 
     /// Returns whether the next [`Self::reconcile`] may do what the last one could not.
@@ -436,7 +448,7 @@ impl Registry {
         self.note_dropped_ids(key, log, config)?;
         let recent = message_ids::open(log, &o.dedup, rules)?;
         let waiting = held.size().records;
-        held.set_ended_level(self.has_ended_level.load(Ordering::Relaxed));
+        self.give_level(&held);
         held.set_other_copy(missing.has_other_copy);
         let ids = DedupState {
             recent,

@@ -1,0 +1,79 @@
+//! Waits for the markers of committed transactions, so that a list, a count or a bulk cancel has their held records.
+//!
+//! EndTxn can respond before the markers are written. Only the coordinator knows whether a transaction without a marker is still open.
+
+use std::{
+    collections::{BTreeSet, HashSet},
+    sync::Arc,
+    time::Duration,
+};
+
+use common::Retry;
+use coordinators::transaction::TransactionCall;
+use data_plane::Broker;
+use futures::future::try_join_all;
+use metadata::TRANSACTION_STATE;
+use partition::Partition;
+use tokio::time::timeout;
+use tonic::Status;
+
+use crate::grpc::errors::unavailable;
+
+const MARKERS_TIMEOUT: Duration = Duration::from_secs(8);
+const ASK_EVERY: Duration = Duration::from_millis(20);
+
+/// Waits until the partitions have the markers of all transactions that were committed before this call.
+pub(super) async fn wait(broker: &Broker, partitions: &[Arc<Partition>]) -> Result<(), Status> {
+    let undecided = || -> HashSet<i64> {
+        let producers = |partition: &Arc<Partition>| partition.held().lock().undecided_producers();
+        partitions.iter().flat_map(producers).collect()
+    };
+    let mut awaited = undecided();
+    if awaited.is_empty() || !broker.metadata.image().has_cancel_level() {
+        return Ok(());
+    }
+    let mut why = "its coordinator does not respond".to_owned();
+    let waiting = async {
+        let mut retry = Retry::every(ASK_EVERY);
+        loop {
+            match committing(broker).await {
+                Ok(committing) => {
+                    awaited.retain(|producer| committing.contains(producer));
+                    "it is committed, and its marker is not written yet".clone_into(&mut why);
+                }
+                Err(cause) => why = cause,
+            }
+            awaited = &awaited & &undecided();
+            if awaited.is_empty() {
+                return;
+            }
+            retry.pause().await;
+        }
+    };
+    let waited = timeout(MARKERS_TIMEOUT, waiting).await;
+    waited.map_err(|_late| {
+        unavailable(
+            "TRANSACTION_UNDECIDED",
+            format!("the result could lack the held records of a transaction ({why}); try again, or see chronosctl cluster health"),
+        )
+    })
+}
+
+/// Asks all coordinators for the producers whose commits may lack markers.
+async fn committing(broker: &Broker) -> Result<HashSet<i64>, String> {
+    let image = broker.metadata.image();
+    let shards = (image.topics.get(TRANSACTION_STATE).into_iter()).flat_map(|topic| &topic.partitions);
+    let coordinators: Option<BTreeSet<i32>> = shards.map(|shard| shard.leader).collect();
+    let coordinators = coordinators.ok_or("a coordinator of transactions is missing")?;
+    let answers = coordinators.into_iter().map(|node| committing_on(broker, node));
+    let answers = try_join_all(answers.collect::<Vec<_>>()).await?;
+    Ok(answers.into_iter().flatten().collect())
+}
+
+async fn committing_on(broker: &Broker, node: i32) -> Result<Vec<i64>, String> {
+    if node == broker.node_id || broker.member.is_none() {
+        return (broker.transactions.committing()).map_err(|error| error.to_string());
+    }
+    let answer = TransactionCall::Committing.call(&broker.metadata, node).await;
+    answer.map_err(|why| format!("node {node}: {why}"))
+}

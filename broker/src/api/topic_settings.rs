@@ -10,10 +10,15 @@ use settings::{ConfigEntry, MIN_INSYNC, source, topic_config};
 pub(crate) fn describe_topic(broker: &Broker, topic: &Topic) -> Vec<ConfigEntry> {
     let replicas = topic.partitions.iter().map(PartitionState::replica_count);
     let mut entries = describe(broker, &topic.configs, replicas.min().unwrap_or(1));
-    // The default depends on the topic. As a value of its own, tools would copy it to other clusters, or remove it.
-    let copied = (entries.iter_mut()).find(|entry| entry.name == topic_config::COPIED_HEADERS);
-    if let Some(entry) = copied.filter(|_| topic.header_rules().obeys_copies) {
-        entry.value = Some("obey".to_owned());
+    // These defaults depend on the topic. As values of its own, tools would copy them to other clusters, or remove them.
+    let forgets_ended = !(topic.remembers_ended() && broker.metadata.image().has_copy_level());
+    for (name, applies, value) in [
+        (topic_config::COPIED_HEADERS, topic.header_rules().obeys_copies, "obey"),
+        (topic_config::ENDED_SCHEDULES, forgets_ended, "forget"),
+    ] {
+        if let Some(entry) = entries.iter_mut().find(|entry| applies && entry.name == name) {
+            entry.value = Some(value.to_owned());
+        }
     }
     entries
 }

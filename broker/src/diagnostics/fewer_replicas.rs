@@ -65,6 +65,7 @@ mod tests {
             ..PartitionState::new(vec![1, 2, 3])
         };
         let topic = Topic {
+            forgot_ended: None,
             level: peers::level::Level::FIRST,
             name: "t".into(),
             id: TopicId::from_u128(1),

@@ -4,7 +4,7 @@ use std::{net::SocketAddr, sync::Arc};
 
 use anyhow::Context;
 use cluster::{ClientAddress, ClusterMember, replicas::ReplicaManager, single_node};
-use metadata::{Image, Metadata, MetadataOptions, PartitionState};
+use metadata::{Command, Image, Metadata, MetadataOptions, PartitionState};
 use partition::{
     Registry, RegistryOptions, firing::fire_loop::FireHandle, held::key_index::KeyIndex,
     message_ids::MessageIdIndex,
@@ -70,7 +70,9 @@ pub(super) async fn open(
             rack: clients.rack,
             listeners: clients.listeners,
         };
-        Metadata::open(data_dir.path(), options).await?
+        let metadata = Metadata::open(data_dir.path(), options).await?;
+        keep_ended_rule(&metadata, data_dir).await;
+        metadata
     };
     let journal = open_journal(data_dir, &metadata.image(), config.node_id)?;
     let syncer = start_syncer(data_dir, journal, &metrics, config.flush_journal_bytes)?;
@@ -123,6 +125,23 @@ pub(super) async fn open(
         registry,
         replicas,
     })
+}
+
+/// Lets the topics of a single node treat ended schedules as before its upgrade. Release 0.2.0 forgot them. A single node has no level, but each
+/// later release leaves traces.
+async fn keep_ended_rule(metadata: &Metadata, data_dir: &DataDir) {
+    let image = metadata.image();
+    if !image.topics.values().any(|topic| topic.lacks_ended_rule()) {
+        return;
+    }
+    let remembered = image.restore.is_some()
+        || (image.topics.values()).any(|topic| topic.level >= Level::COPIED_HEADERS)
+        || KeyIndex::has_counted_syncs(data_dir);
+    match (metadata.propose(Command::KeepEndedRule { forgot: !remembered })).await {
+        Ok(_) => info!(remembered, "topics of earlier releases keep their rule for ended schedules; chronos.schedule.ended changes it"),
+        // A start must work on a full disk.
+        Err(error) => warn!(%error, "cannot store the rule for ended schedules; topics of earlier releases remember them"),
+    }
 }
 
 /// Completes the segments with data that only the journal has. Gives up a damaged journal if each log of the node will be compared with another one.

@@ -77,7 +77,7 @@ impl Schedule {
     }
 
     /// Returns whether two schedules have the same planned times from `from` on, apart from their start and end.
-    fn has_times_of(&self, other: &Self, from: i64) -> bool {
+    pub fn has_times_of(&self, other: &Self, from: i64) -> bool {
         let phase = |of: &Self| of.rule.interval_ms().map(|ms| of.start.unwrap_or(0) % ms);
         self.rule.means_the_same(&other.rule, from) && phase(self) == phase(other)
     }

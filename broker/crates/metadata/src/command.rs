@@ -144,6 +144,11 @@ pub enum Command {
         /// The shared settings, as the files of all nodes have them.
         settings: SettingValues,
     },
+    /// Notes how a single node has treated ended schedules before its upgrade. In a cluster, the level shows that.
+    KeepEndedRule {
+        /// See [`Topic::forgot_ended`](crate::Topic::forgot_ended).
+        forgot: bool,
+    },
     /// Notes the shared settings that the settings file of a node has.
     DeclareSettings {
         /// The id of the node.
@@ -197,6 +202,7 @@ impl Command {
             ) => Level::FIRST,
             Self::CreateShareStateTopic { .. } => Level::SHARE_GROUPS,
             Self::RaiseLevel { level, .. } => *level,
+            Self::KeepEndedRule { .. } => Level::SCHEDULE_SETTINGS,
             Self::DeclareSettings { .. } => Level::SHARED_SETTINGS,
         }
     }
@@ -233,6 +239,7 @@ impl fmt::Display for Command {
             ),
             Self::ReplayJob(command) => write!(f, "replay job: {command}"),
             Self::ForwardJob(command) => write!(f, "forward job: {command}"),
+            Self::KeepEndedRule { .. } => f.write_str("keep the rule for ended schedules"),
             Self::SavePullState { key, .. } => write!(f, "save the pull state {key}"),
             Self::Access(command) => command.fmt(f),
             Self::RaiseLevel { level, .. } => write!(f, "raise the level to {level}"),

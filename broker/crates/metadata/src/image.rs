@@ -9,7 +9,7 @@ use peers::{
 };
 use replication::partition::PartitionState;
 use serde::{Deserialize, Serialize};
-use settings::topic_config::{COPIED_HEADERS, INVALID_HEADERS};
+use settings::topic_config::{COPIED_HEADERS, ENDED_SCHEDULES, INVALID_HEADERS};
 use storage::units::{PartitionKey, TopicId};
 
 use crate::{
@@ -99,9 +99,23 @@ pub struct Topic {
     /// The level by whose rules the topic treats headers: [`Level::COPIED_HEADERS`] if all nodes had that level at its creation, else the first.
     #[serde(default, skip_serializing_if = "Level::is_first")]
     pub level: Level,
+    /// Whether the topic forgot ended schedules before its upgrade to [`Level::SCHEDULE_SETTINGS`]. Only topics of the first level have this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub forgot_ended: Option<bool>,
 }
 
 impl Topic {
+    /// Returns whether the topic remembers ended schedules, if the level of the cluster allows that.
+    pub fn remembers_ended(&self) -> bool {
+        let own = self.configs.get(ENDED_SCHEDULES);
+        own.map_or(self.forgot_ended != Some(true), |value| value.trim() == "remember")
+    }
+
+    /// Returns whether release 0.2.0 may have been the last to serve the topic, and no upgrade has noted that.
+    pub fn lacks_ended_rule(&self) -> bool {
+        self.level < Level::COPIED_HEADERS && !self.internal && self.forgot_ended.is_none()
+    }
+
     /// Returns how the topic treats the headers of produced records.
     pub fn header_rules(&self) -> HeaderRules {
         let is_earlier = self.level < Level::COPIED_HEADERS;
@@ -178,7 +192,7 @@ impl Image {
         if !self.has_members()
             && matches!(
                 command,
-                Command::ForwardJob(_) | Command::SavePullState { .. }
+                Command::ForwardJob(_) | Command::SavePullState { .. } | Command::KeepEndedRule { .. }
             )
         {
             return Ok(());
@@ -278,6 +292,7 @@ impl Image {
                 level,
             } => self.add_topic(Topic {
                 level,
+                forgot_ended: None,
                 internal: is_internal(&name) && name != SHARE_GROUP_STATE,
                 name,
                 id: topic_id,
@@ -291,6 +306,7 @@ impl Image {
             } => self.add_topic(Topic {
                 internal: true,
                 level: Level::FIRST,
+                forgot_ended: None,
                 name: SHARE_GROUP_STATE.to_owned(),
                 id: topic_id,
                 partitions: self.new_partitions(assignments),
@@ -342,8 +358,19 @@ impl Image {
             Command::SavePullState { key, state } => state.apply(key, &mut self.pull_states),
             Command::Access(command) => command.apply(Arc::make_mut(&mut self.access)),
             Command::RaiseLevel { level, settings } => self.raise_level(level, settings),
+            Command::KeepEndedRule { forgot } => self.keep_ended_rule(forgot),
             Command::DeclareSettings { node, settings } => self.declare_settings(node, settings),
         }
+    }
+
+    /// Lets the topics of earlier releases treat ended schedules as they have done so far.
+    pub(super) fn keep_ended_rule(&mut self, forgot: bool) -> Outcome {
+        for topic in self.topics.values_mut() {
+            if topic.lacks_ended_rule() {
+                Arc::make_mut(topic).forgot_ended = Some(forgot);
+            }
+        }
+        Outcome::Done
     }
 
     /// Notes that a broker has removed its folders of a deleted topic. The topic is forgotten when no broker has any.

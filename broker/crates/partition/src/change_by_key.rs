@@ -58,8 +58,8 @@ impl Partition {
             return Ok(0);
         }
         state.has_upserts = true;
-        let zones = &self.config().zones;
-        blocking::run_in_place(|| self.held.take_over(state, accepted, replaced, (zones, now)))
+        let config = &*self.config();
+        blocking::run_in_place(|| self.held.take_over(state, accepted, replaced, (config, now)))
     }
 
     /// Changes the held record of a schedule key. Returns the record as it was before; `None` if there is none. The caller tells the fire

@@ -26,13 +26,14 @@ const REMEMBERED_MS_MIN: i64 = 30 * DAY_MS;
 const RECORDS_PER_LOCK: usize = 1_000;
 
 impl Partition {
-    /// Drops the records of schedules that have ended long ago. Blocks on the disk.
+    /// Drops the records of schedules that have ended long ago, or all if the topic forgets them. Blocks on the disk.
     pub(crate) fn forget_ended(&self, now: TimestampMs) -> Result<(), HeldError> {
         self.forget_ended_beyond(REMEMBERED_LONG_MAX, now)
     }
 
     pub(crate) fn forget_ended_beyond(&self, max: u64, now: TimestampMs) -> Result<(), HeldError> {
-        let older_than = |age_ms: i64| DueTime(ENDED.start.0 + now.0 - age_ms);
+        let remembers = self.config().remembers_ended;
+        let older_than = |age_ms: i64| DueTime(ENDED.start.0 + now.0 - if remembers { age_ms } else { 0 });
         let first = TimerKey {
             due: ENDED.start,
             id: ScheduleId(0),

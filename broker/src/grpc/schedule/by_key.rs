@@ -84,9 +84,10 @@ pub(super) async fn get(
         let mut found = Vec::new();
         for partition in partitions {
             let mut loader = Loader::new(partition.held());
-            let held = loader.load_keyed(&key, request.include_ended)?;
+            let with_ended = request.include_ended && partition.config().remembers_ended;
+            let held = loader.load_keyed(&key, with_ended)?;
             let held = held.map(|held| to_message(&partition, &held, details));
-            found.extend(held.filter(|held| request.include_ended || !held.ended));
+            found.extend(held.filter(|held| with_ended || !held.ended));
         }
         Ok(found)
     })

@@ -87,8 +87,8 @@ pub struct Fire {
 pub struct FireRules<'a> {
     /// The time zones of the node.
     pub zones: &'a Zones,
-    /// Whether ended schedules may be remembered.
-    pub has_ended_level: bool,
+    /// Whether ended schedules are remembered.
+    pub remembers_ended: bool,
     /// The most records to deliver.
     pub max_records: usize,
     /// The wall time.
@@ -167,7 +167,7 @@ impl Fire {
                         .hold_occurrence(&record, key, next)
                         .map_err(damaged)?;
                 }
-                let ended = step.ended.filter(|_| rules.has_ended_level);
+                let ended = step.ended.filter(|_| rules.remembers_ended);
                 if let Some(state) = ended {
                     let held = self.own.hold_ended(&record, key, (state, rules.wall));
                     held.map_err(damaged)?;

@@ -136,6 +136,11 @@ impl KeyIndex {
         })
     }
 
+    /// Returns whether release 0.3.0 or a later one has used the index of a folder. Opening the index can change the result.
+    pub fn has_counted_syncs(data_dir: &DataDir) -> bool {
+        SyncCount::read(data_dir.path()).is_stored()
+    }
+
     /// Writes to the store. The next sync counts it.
     fn write(&self, store: &Kv, writes: Writes) -> Result<(), KvError> {
         self.checked(match &self.syncs {

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use kafka_compat::record_headers::{ChronosHeaders, HeaderRefused, REPEAT_STATE, SCHEDULE_KEY};
 use recurrence::{Changed, Held, Schedule, State, Zones};
 use scheduler::{ENDED, TimerEntry};
+use settings::TopicConfig;
 use storage::{log::AppendError, units::TimestampMs};
 
 use super::{
@@ -65,8 +66,9 @@ impl HeldRecords {
         state: &HeldState,
         accepted: &mut Accepted,
         replaced: &[TimerEntry],
-        (zones, now): (&Zones, TimestampMs),
+        (config, now): (&TopicConfig, TimestampMs),
     ) -> Result<u64, AppendError> {
+        let zones = &config.zones;
         let mut replaced = replaced.to_vec();
         // Each HOLD is read once.
         replaced.sort_unstable_by_key(|entry| (entry.place.hold, entry.place.index));
@@ -88,12 +90,12 @@ impl HeldRecords {
         let planned = accepted.plan_upserts(|upsert| {
             let previous = previous.get(&upsert.key).filter(|_| !upsert.begins_anew);
             let readable = previous.and_then(|(readable, _)| readable.as_ref());
+            let mut readable = readable.map(|(schedule, held)| (schedule, *held));
             let schedule = &upsert.schedule;
-            let changed = schedule.upsert(
-                upsert.first,
-                readable.map(|(schedule, held)| (schedule, *held)),
-                (now.0, fired_to),
-            );
+            if !config.remembers_ended {
+                readable = readable.and_then(|previous| without_history(previous, schedule, now));
+            }
+            let changed = schedule.upsert(upsert.first, readable, (now.0, fired_to));
             let changed = self.within_level(schedule, changed, now.0);
             missed += changed.missed;
             match previous {
@@ -140,4 +142,20 @@ impl HeldRecords {
         })?;
         Ok(found)
     }
+}
+
+/// Returns the schedule that an upsert replaces, as a topic that forgets ended schedules knows it: an ended one is gone, and the count belongs to
+/// its times.
+fn without_history<'a>(
+    (previous, mut held): (&'a Schedule, Held),
+    new: &Schedule,
+    now: TimestampMs,
+) -> Option<(&'a Schedule, Held)> {
+    if previous.has_ended(held.state) {
+        return None;
+    }
+    if !new.has_times_of(previous, now.0.min(held.state.planned)) {
+        held.state.delivered = 0;
+    }
+    Some((previous, held))
 }

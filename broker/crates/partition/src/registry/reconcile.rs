@@ -169,7 +169,9 @@ impl Registry {
         lacks_notes: bool,
         work: &mut Vec<Missing<'a>>,
     ) {
-        let config = Arc::new(TopicConfig::resolve(&topic.configs, broker));
+        let mut config = TopicConfig::resolve(&topic.configs, broker);
+        config.remembers_ended = topic.remembers_ended();
+        let config = Arc::new(config);
         for (index, replica) in (0i32..).zip(&topic.partitions) {
             let key = PartitionKey {
                 topic: topic.id,

@@ -64,7 +64,7 @@ const I32: i64 = i32::MAX as i64;
 const I64: i64 = i64::MAX;
 
 /// All topic settings, sorted by name.
-pub(super) const TOPIC_KEYS: [Key; 44] = [
+pub(super) const TOPIC_KEYS: [Key; 45] = [
     acts(
         super::COPIED_HEADERS,
         Kind::OneOf(&["ignore", "obey"]),
@@ -94,6 +94,12 @@ pub(super) const TOPIC_KEYS: [Key; 44] = [
         Kind::Bool,
         Value("true"),
         "Act on the chronos- headers of produced records. If false, records are appended at once, and duplicates are not detected.",
+    ),
+    acts(
+        super::ENDED_SCHEDULES,
+        Kind::OneOf(&["remember", "forget"]),
+        Value("remember"),
+        "What happens to a recurring schedule that has reached its count. With remember, sending it again changes nothing. With forget, that starts it anew, and other times always restart the count. After an upgrade, existing topics can have the default forget.",
     ),
     acts(
         super::MAX_DELIVERIES,

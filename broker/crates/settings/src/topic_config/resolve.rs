@@ -29,6 +29,8 @@ pub struct TopicConfig {
     pub max_deliveries: Option<u32>,
     /// `chronos.schedule.partition.check`
     pub checks_partition: bool,
+    /// Whether `chronos.schedule.ended` is `remember`.
+    pub remembers_ended: bool,
     /// `schedule.zoneinfo.dir` of the node
     pub zones: recurrence::Zones,
     /// `max.message.bytes`
@@ -89,6 +91,7 @@ impl TopicConfig {
                 u32::try_from(number(super::MAX_DELIVERIES)).ok()
             },
             checks_partition: is_true(&text(super::PARTITION_CHECK)),
+            remembers_ended: text(super::ENDED_SCHEDULES) == "remember",
             zones: broker.zones.clone(),
             max_message_bytes: usize::try_from(number("max.message.bytes")).unwrap_or(0),
             log_append_time: text("message.timestamp.type") == "LogAppendTime",

@@ -120,7 +120,7 @@ impl FireLoop {
         let last = due.last().map_or(now, |entry| TimestampMs(entry.key.due.0));
         let rules = FireRules {
             zones: &config.zones,
-            has_ended_level: partition.held().has_ended_level(),
+            remembers_ended: config.remembers_ended && partition.held().has_ended_level(),
             max_records: turn.tokens,
             wall: now,
             now: now.max(last),

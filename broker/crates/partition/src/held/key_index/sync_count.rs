@@ -58,6 +58,11 @@ impl SyncCount {
         }
     }
 
+    /// Returns whether the file has a number.
+    pub(super) fn is_stored(&self) -> bool {
+        *self.stored.lock() > 0
+    }
+
     /// Returns why the index must be built again.
     pub(super) fn verify(&self, store: Option<&Kv>) -> Result<(), String> {
         let Some(store) = store else {

@@ -36,7 +36,7 @@ groups:
       # Covers the reasons without an alert of their own, and damage that no other alert shows, such as a disk that keeps failing.
       - alert: ChronosDegraded
         expr: >-
-          max without (instance) (chronos_health_problems{reason=~"CLOCK_DIFFERS|COPIES_DROPPED|HELD_TWICE|LINK_BLOCKED|ONE_REPLICA|SAME_ADDRESS|SAME_RACK|SETTINGS_DIFFER|SET_ASIDE|TOO_SLOW|TWO_REPLICAS|UPGRADE_NOT_FINISHED"}) > 0
+          max without (instance) (chronos_health_problems{reason=~"CLOCK_DIFFERS|COPIES_DROPPED|HELD_TWICE|KEYS_MISPLACED|LINK_BLOCKED|ONE_REPLICA|SAME_ADDRESS|SAME_RACK|SETTINGS_DIFFER|SET_ASIDE|TOO_SLOW|TWO_REPLICAS|UPGRADE_NOT_FINISHED"}) > 0
           or (max without (instance) (chronos_health_problems{reason="DAMAGED"}) > 0
           unless ignoring (instance, reason) chronos_log_damaged_places + chronos_cluster_replicas_repairing > 0)
         for: 15m

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, error::Error, fmt, ops::Deref, path::PathBuf, time::Duration};
 
-use anyhow::{Context, ensure};
+use anyhow::Context;
 use rdkafka::{
     ClientConfig, ClientContext, Offset, TopicPartitionList,
     client::OAuthToken,
@@ -17,7 +17,6 @@ use security::acl::{Operation, Resource};
 use crate::{
     command_config::{Login, read_token},
     endpoint::Endpoint,
-    producer::Producer,
     target::Target,
     time,
     wire::{self, Cluster},
@@ -143,52 +142,9 @@ pub async fn checked_for_topic(target: &Target, topic: &str) -> anyhow::Result<E
     Ok(bootstrap)
 }
 
-/// Fails unless a record can be written to the topic, and to the partition if one is given. librdkafka alone would look for them for ten
-/// seconds, and then report a timeout.
-pub async fn check_writable(
-    bootstrap: &Endpoint,
-    topic: &str,
-    partition: Option<i32>,
-) -> anyhow::Result<()> {
-    let count = Cluster::connect(bootstrap)
-        .await?
-        .find_or_create(topic)
-        .await?;
-    if let Some(partition) = partition {
-        let is_there = usize::try_from(partition).is_ok_and(|partition| partition < count);
-        ensure!(is_there, no_partition(topic, partition, count));
-    }
-    Ok(())
-}
-
 /// Returns the error message for a partition that the topic does not have.
 pub fn no_partition(topic: &str, partition: i32, count: usize) -> String {
     format!("topic {topic} has no partition {partition}: it has {count}, numbered from 0")
-}
-
-/// Returns a producer with `acks=all` and without retries: a command reports a failure, and never writes a record twice. An idempotent producer
-/// could retry, but librdkafka needs half a second to get a producer id.
-pub fn producer(bootstrap: &Endpoint) -> anyhow::Result<Producer> {
-    producer_with(bootstrap, "consistent_random")
-}
-
-/// Returns a [`producer`] with Java's partitioner, which the node requires for recurring schedules.
-pub fn schedule_producer(bootstrap: &Endpoint) -> anyhow::Result<Producer> {
-    producer_with(bootstrap, "murmur2_random")
-}
-
-fn producer_with(bootstrap: &Endpoint, partitioner: &str) -> anyhow::Result<Producer> {
-    let client = config(bootstrap)
-        .set("partitioner", partitioner)
-        .set("acks", "all")
-        .set("message.send.max.retries", "0")
-        .set("message.timeout.ms", "10000")
-        // The topic's max.message.bytes is the limit, not the client's.
-        .set("message.max.bytes", "1000000000")
-        // Larger batches could exceed the max.message.bytes of a topic although each record fits.
-        .set("batch.size", "16384")
-        .create_with_context(TokenSource::new(bootstrap))?;
-    Ok(Producer::new(client, bootstrap))
 }
 
 /// Returns a client that reads metadata, offsets and records.

@@ -3,6 +3,7 @@
 //! *Architecture Invariant*: nothing here reads a data folder. `chronosctl wal` runs the `chronosdb` binary, which owns the file formats.
 
 pub mod address;
+mod batch;
 pub mod cli;
 pub mod command_config;
 pub mod commands;
@@ -13,7 +14,7 @@ pub mod grpc;
 pub mod job;
 pub mod kafka;
 mod key_value;
-pub mod producer;
+mod producer;
 mod pull;
 pub mod record_headers;
 mod stop_requests;

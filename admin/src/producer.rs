@@ -1,176 +1,196 @@
-//! A producer whose errors have the broker's message. rdkafka returns only the error code: librdkafka frees the message before it reports the
-//! error.
+//! A producer that learns what the node has done with each record, and the node's message if it refuses one. librdkafka returns neither.
+//!
+//! It has one batch in flight, and repeats a batch only if the broker has answered that it does not lead the partition.
 
-use std::{collections::BTreeSet, fmt};
+use std::{collections::BTreeSet, time::Duration};
 
-use anyhow::{Context, anyhow, bail};
-use bytes::{Bytes, BytesMut};
+use anyhow::{Context, anyhow, ensure};
+use bytes::Bytes;
+use common::{
+    Retry,
+    effect::{self, Effect},
+};
 use kafka_protocol::{
-    indexmap::IndexMap,
+    error::ResponseError as Kafka,
     messages::{
         ProduceRequest,
         produce_request::{PartitionProduceData, TopicProduceData},
+        produce_response::PartitionProduceResponse,
     },
-    protocol::StrBytes,
-    records::{
-        Compression, NO_PARTITION_LEADER_EPOCH, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE,
-        Record, RecordBatchEncoder, RecordEncodeOptions, TimestampType,
-    },
-};
-use rdkafka::{
-    Message,
-    error::RDKafkaErrorCode,
-    message::{Headers, OwnedMessage, ToBytes},
-    producer::{FutureProducer, FutureRecord},
 };
 use security::acl::{Operation, Resource};
+use tokio::time::{Instant, timeout};
 
 use crate::{
+    batch::{Batch, Record},
     endpoint::Endpoint,
-    kafka::{TIMEOUT, TokenSource},
-    time,
-    wire::{self, Cluster, Code, TopicPartition},
+    kafka::{self, TIMEOUT},
+    wire::{self, Cluster, Code},
 };
 
 /// The last version of Produce that names topics: later ones have their ids.
 pub(crate) const PRODUCE_MAX: i16 = 12;
 const TIMEOUT_MS: i32 = 10_000;
+/// The size of a batch of several records. It is halved while the topic refuses it.
+const BATCH_BYTES_MAX: usize = 256 << 10;
+/// An older connection is opened again. A write to one that the broker has closed would leave open whether the batch is stored.
+const IDLE_MAX: Duration = Duration::from_secs(1);
+const RETRY_EVERY: Duration = Duration::from_millis(100);
 
-/// Where the broker stored a record.
+/// The ack of a record.
 #[derive(Clone, Copy, Debug)]
-pub struct Delivery {
-    /// The partition.
-    pub partition: i32,
+pub(crate) struct Ack {
+    pub(crate) partition: i32,
     /// The record's offset; for a held record, its schedule id.
-    pub offset: i64,
+    pub(crate) offset: i64,
+    /// `None` if the broker is Apache Kafka, or of a release before 0.4.0.
+    pub(crate) effect: Option<Effect>,
 }
 
-/// A producer that reports for each record whether the broker has stored it.
-pub struct Producer {
-    client: FutureProducer<TokenSource>,
+/// Records that are not acked.
+#[derive(Debug)]
+pub(crate) struct NotAcked {
+    /// How many records were sent.
+    pub(crate) records: usize,
+    pub(crate) error: anyhow::Error,
+}
+
+/// Returns the partition of a batch, given the number of partitions.
+pub(crate) type Place<'a> = &'a (dyn Fn(usize) -> i32 + Sync);
+
+/// A producer for one topic, with `acks=all`.
+#[derive(Debug)]
+pub(crate) struct Producer {
     bootstrap: Endpoint,
-}
-
-impl fmt::Debug for Producer {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Producer").finish_non_exhaustive()
-    }
+    topic: String,
+    /// The connections, and the time of their last use.
+    idle: Option<(Cluster, Instant)>,
+    batch_bytes_max: usize,
 }
 
 impl Producer {
-    /// Uses a client that [`crate::kafka`] configured.
-    pub(crate) fn new(client: FutureProducer<TokenSource>, bootstrap: &Endpoint) -> Self {
-        let bootstrap = bootstrap.clone();
-        Self { client, bootstrap }
+    /// Connects, and fails unless the topic has this partition. The broker creates a missing topic, as for any producer.
+    pub(crate) async fn open(bootstrap: &Endpoint, topic: &str, partition: Option<i32>) -> anyhow::Result<Self> {
+        let mut cluster = Cluster::connect(bootstrap).await?;
+        let count = cluster.find_or_create(topic).await?;
+        if let Some(partition) = partition {
+            let is_there = usize::try_from(partition).is_ok_and(|partition| partition < count);
+            ensure!(is_there, kafka::no_partition(topic, partition, count));
+        }
+        Ok(Self {
+            bootstrap: bootstrap.clone(),
+            topic: topic.to_owned(),
+            idle: Some((cluster, Instant::now())),
+            batch_bytes_max: BATCH_BYTES_MAX,
+        })
     }
 
-    /// Sends a record, and waits until the broker has stored it.
-    pub async fn send<K, P>(&self, record: FutureRecord<'_, K, P>) -> anyhow::Result<Delivery>
-    where
-        K: ToBytes + ?Sized,
-        P: ToBytes + ?Sized,
-    {
-        let topic = record.topic;
-        let (error, refused) = match self.client.send(record, TIMEOUT).await {
-            Ok(stored) => {
-                return Ok(Delivery {
-                    partition: stored.partition,
-                    offset: stored.offset,
-                });
-            }
-            Err(failure) => failure,
-        };
-        let code = error.rdkafka_error_code();
-        // The broker refuses a batch as a whole: alone, the record can be valid.
-        let is_refused = matches!(
-            code,
-            Some(
-                RDKafkaErrorCode::InvalidRecord
-                    | RDKafkaErrorCode::InvalidTimestamp
-                    | RDKafkaErrorCode::MessageSizeTooLarge
-            )
-        );
-        let done = match batch(&refused) {
-            Some(batch) if is_refused => self.send_again(&refused, batch?).await,
-            _ if code == Some(RDKafkaErrorCode::TopicAuthorizationFailed) => {
-                Err(wire::denied(Operation::Write, Resource::topic(topic)))
-            }
-            _ => Err(code.map_or_else(|| anyhow!("{error}"), |code| anyhow!("{code}"))),
-        };
-        done.with_context(|| format!("cannot produce to {topic}"))
+    /// Returns a setting of the topic; `None` if the broker lacks it, or the user may not see it.
+    pub(crate) async fn setting(&mut self, name: &str) -> Option<String> {
+        let request = wire::settings_request(wire::TOPIC, &self.topic, Some(name));
+        let (mut cluster, since) = self.idle.take()?;
+        let response = cluster.any().await.ok()?.ask(&request).await.ok()?;
+        self.idle = Some((cluster, since));
+        let mut settings = response.results.iter().flat_map(|result| &result.configs);
+        let value = settings.find(|setting| setting.name.as_str() == name)?.value.as_ref()?;
+        Some(value.trim().to_owned())
     }
 
-    /// Sends a record that the broker refused over a connection that returns the broker's message. The broker has not stored the record, so it
-    /// cannot be stored twice.
-    async fn send_again(&self, record: &OwnedMessage, batch: Bytes) -> anyhow::Result<Delivery> {
-        let place = TopicPartition {
-            topic: record.topic().to_owned(),
-            partition: record.partition(),
+    /// Sends as many of the first records as fit into a batch, at least one. Returns their acks.
+    pub(crate) async fn send(&mut self, records: &[Record<'_>], place: Place<'_>) -> Result<Vec<Ack>, NotAcked> {
+        loop {
+            let mut batch = Batch::default();
+            let fitting = records.iter().take_while(|record| batch.push(record, self.batch_bytes_max));
+            let count = fitting.count();
+            let response = match self.send_to_leader(batch.finish(), place).await {
+                Ok(response) => response,
+                Err(error) => return Err(self.not_acked(count, error)),
+            };
+            let code = Code(response.error_code);
+            let error = match code.error() {
+                None => return Ok(acks(&response, count)),
+                // The broker refuses a batch as a whole: in a smaller one, the first record can be valid.
+                Some(Kafka::InvalidRecord | Kafka::InvalidTimestamp | Kafka::MessageTooLarge | Kafka::RecordListTooLarge | Kafka::PolicyViolation)
+                    if count > 1 =>
+                {
+                    self.batch_bytes_max /= 2;
+                    continue;
+                }
+                Some(Kafka::TopicAuthorizationFailed) => wire::denied(Operation::Write, Resource::topic(&self.topic)),
+                Some(_) => {
+                    let mut errors = response.record_errors.iter();
+                    let message = errors.find_map(|error| error.batch_index_error_message.as_ref());
+                    let message = message.or(response.error_message.as_ref());
+                    anyhow!(message.map_or_else(|| code.to_string(), ToString::to_string))
+                }
+            };
+            return Err(self.not_acked(count, error));
+        }
+    }
+
+    fn not_acked(&self, records: usize, error: anyhow::Error) -> NotAcked {
+        let error = error.context(format!("cannot produce to {}", self.topic));
+        NotAcked { records, error }
+    }
+
+    async fn send_to_leader(&mut self, batch: Bytes, place: Place<'_>) -> anyhow::Result<PartitionProduceResponse> {
+        let mut retry = Retry::every(RETRY_EVERY).within(TIMEOUT);
+        loop {
+            let found = timeout(TIMEOUT, Box::pin(self.find_leader(place))).await;
+            let (mut cluster, partition, leader) = match found.context("the broker does not respond")? {
+                Ok(found) => found,
+                Err(_) if retry.pause().await => continue,
+                Err(error) => return Err(error),
+            };
+            let request = self.request(partition, batch.clone());
+            let asked = cluster.broker(leader).await?.ask_up_to(&request, PRODUCE_MAX);
+            let response = timeout(TIMEOUT, asked).await.context("the broker does not respond");
+            let response = response.flatten().context("the record may or may not be stored")?;
+            self.idle = Some((cluster, Instant::now()));
+            let mut partitions = response.responses.into_iter().flat_map(|topic| topic.partition_responses);
+            let response = partitions.next().context("the response is empty")?;
+            let has_other_leader = matches!(
+                Code(response.error_code).error(),
+                Some(Kafka::NotLeaderOrFollower | Kafka::LeaderNotAvailable | Kafka::UnknownTopicOrPartition)
+            );
+            if !(has_other_leader && retry.pause().await) {
+                return Ok(response);
+            }
+        }
+    }
+
+    /// Chooses a partition, and connects to its leader. Returns the connections, the partition and the leader.
+    async fn find_leader(&mut self, place: Place<'_>) -> anyhow::Result<(Cluster, i32, i32)> {
+        let mut cluster = match self.idle.take() {
+            Some((cluster, since)) if since.elapsed() < IDLE_MAX => cluster,
+            _ => Cluster::connect(&self.bootstrap).await?,
         };
-        let mut cluster = Cluster::connect(&self.bootstrap).await?;
-        let topics = BTreeSet::from([place.topic.clone()]);
-        let leaders = cluster.leaders(Some(&topics)).await?;
-        let leader = leaders.get(&place).context("the partition has no leader")?;
-        let partition = PartitionProduceData::default()
-            .with_index(place.partition)
-            .with_records(Some(batch));
-        let topic = TopicProduceData::default()
-            .with_name(wire::topic(&place.topic))
-            .with_partition_data(vec![partition]);
-        let request = ProduceRequest::default()
+        let leaders = cluster.leaders(Some(&BTreeSet::from([self.topic.clone()]))).await?;
+        ensure!(!leaders.is_empty(), "there is no such topic");
+        let partition = place(leaders.len());
+        let leader = leaders.iter().find(|(of, leader)| of.partition == partition && **leader >= 0);
+        let (_, leader) = leader.with_context(|| format!("partition {partition} has no leader"))?;
+        cluster.broker(*leader).await?;
+        Ok((cluster, partition, *leader))
+    }
+
+    fn request(&self, partition: i32, batch: Bytes) -> ProduceRequest {
+        let partition = PartitionProduceData::default().with_index(partition).with_records(Some(batch));
+        let topic = TopicProduceData::default().with_name(wire::topic(&self.topic)).with_partition_data(vec![partition]);
+        ProduceRequest::default()
             .with_acks(-1)
             .with_timeout_ms(TIMEOUT_MS)
-            .with_topic_data(vec![topic]);
-        let broker = cluster.broker(*leader).await?;
-        let answer = broker.ask_up_to(&request, PRODUCE_MAX).await?;
-        let mut partitions = answer.responses.iter().flat_map(|t| &t.partition_responses);
-        let stored = partitions.next().context("the broker did not answer")?;
-        let code = Code(stored.error_code);
-        if code.is_ok() {
-            return Ok(Delivery {
-                partition: place.partition,
-                offset: stored.base_offset,
-            });
-        }
-        let mut errors = stored.record_errors.iter();
-        let message = errors.find_map(|error| error.batch_index_error_message.as_ref());
-        match message.or(stored.error_message.as_ref()) {
-            Some(message) => bail!("{message}"),
-            None => bail!("{code}"),
-        }
+            .with_topic_data(vec![topic])
+            .with_unknown_tagged_field(effect::TAG, Bytes::new())
     }
 }
 
-/// Returns a batch of this record, or nothing if two headers have the same name: the codec would drop one of them.
-fn batch(record: &OwnedMessage) -> Option<anyhow::Result<Bytes>> {
-    let bytes = |bytes: &[u8]| Bytes::copy_from_slice(bytes);
-    let mut headers = IndexMap::new();
-    for header in record.headers().into_iter().flat_map(Headers::iter) {
-        let name = StrBytes::from_string(header.key.to_owned());
-        if headers.insert(name, header.value.map(bytes)).is_some() {
-            return None;
-        }
-    }
-    let record = Record {
-        transactional: false,
-        control: false,
-        delete_horizon: false,
-        partition_leader_epoch: NO_PARTITION_LEADER_EPOCH,
-        producer_id: NO_PRODUCER_ID,
-        producer_epoch: NO_PRODUCER_EPOCH,
-        timestamp_type: TimestampType::Creation,
-        offset: 0,
-        sequence: NO_SEQUENCE,
-        timestamp: time::now_ms(),
-        key: record.key().map(bytes),
-        value: record.payload().map(bytes),
-        headers,
-    };
-    let options = RecordEncodeOptions {
-        version: 2,
-        compression: Compression::None,
-    };
-    let mut batch = BytesMut::new();
-    let encoded = RecordBatchEncoder::encode(&mut batch, &[record], &options);
-    Some(encoded.map(|()| batch.freeze()))
+fn acks(response: &PartitionProduceResponse, count: usize) -> Vec<Ack> {
+    let effects = response.unknown_tagged_fields.get(&effect::TAG);
+    let acks = (0..count).zip(response.base_offset..).map(|(index, offset)| Ack {
+        partition: response.index,
+        offset,
+        effect: effects.and_then(|effects| Effect::from_byte(*effects.get(index)?)),
+    });
+    acks.collect()
 }

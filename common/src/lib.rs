@@ -1,9 +1,11 @@
 //! The mechanisms and names that several crates need, so that each exists once. This crate uses no other crate of the workspace.
 
 pub mod applied;
+pub mod effect;
 pub mod header_values;
 pub mod headers;
 mod memory;
+pub mod partitioner;
 mod rate_limit;
 mod retry;
 

@@ -27,7 +27,6 @@ mod memory;
 pub mod message_ids;
 mod offset_requests;
 pub mod origin;
-pub mod partitioner;
 mod produce_request;
 mod produce_response;
 pub mod record_headers;

@@ -357,6 +357,17 @@ impl<'a> ChronosHeaders<'a> {
         self.deliver_at.is_some()
     }
 
+    /// Returns the headers without those of [`ONLY_WHILE_HELD`]; `None` if the record has none of them.
+    pub(crate) fn as_delivered(&self) -> Option<Self> {
+        self.schedule_key.or(self.spread).or(self.deadline)?;
+        Some(Self {
+            schedule_key: None,
+            spread: None,
+            deadline: None,
+            ..*self
+        })
+    }
+
     fn cancels_by_key(&self) -> bool {
         (self.cancel.and_then(text)).is_some_and(|text| text.eq_ignore_ascii_case("key"))
     }

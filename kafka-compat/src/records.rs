@@ -2,16 +2,17 @@
 //! `UnifiedLog`, `LogValidator`.
 
 mod refusal;
+mod schedule_rules;
 mod stored;
 
-use std::{collections::HashMap, sync::Arc};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use memchr::memmem;
-use storage::batch::{
+use storage::{batch::{
     ATTR_FIRE, ATTR_HIDDEN, ATTR_LOG_APPEND_TIME, BatchError, BatchHeader, BatchView, HEADER_LEN,
     build_batch, seal_header,
-};
+}, units::DueTime};
 
 use crate::{
     compress::{self, Codec, PLAIN_BYTES_MAX},
@@ -24,10 +25,12 @@ use crate::{
 pub use self::refusal::Refusal;
 use self::refusal::{CORRUPT_MESSAGE, RECORD_LIST_TOO_LARGE, UNSUPPORTED_COMPRESSION_TYPE};
 pub(crate) use self::refusal::{INVALID_RECORD, INVALID_TIMESTAMP, MESSAGE_TOO_LARGE};
+pub(crate) use self::schedule_rules::Misplaced;
+pub use self::schedule_rules::{CheckedKeys, HeldOverdue, ScheduleRules};
 pub use self::stored::{
     Unreadable, cut, decode, first_record_at_or_after, latest_record, offsets, plain, plain_within,
 };
-pub use crate::split::{HeldBatch, MisplacedCancel, Upsert};
+pub use crate::split::{BatchReport, CancelTarget, HeldBatch, Placement, Upsert};
 
 const CODEC_ZSTD: u8 = 4;
 /// Size of the fields that the length of a batch does not count: base offset and length.
@@ -63,8 +66,10 @@ pub struct RecordRules {
     pub max_delay_ms: i64,
     /// Whether all nodes know schedules, spreads and deadlines.
     pub is_upgraded: bool,
-    /// Whether records are held also if their time has passed. After a restore, their cancels may still be on their way.
-    pub holds_overdue: bool,
+    /// Whether all nodes know that overdue records lose their schedule keys.
+    pub has_cancel_level: bool,
+    /// The overdue records that are held, except in transactions.
+    pub held_overdue: HeldOverdue,
     /// The rules for recurring schedules; `None` refuses them.
     pub schedules: Option<ScheduleRules>,
     /// Whether `message.timestamp.type` is LogAppendTime.
@@ -77,18 +82,6 @@ pub struct RecordRules {
     pub keys_of: Option<String>,
     /// The codec of the setting `compression.type`; `None` keeps the codec of the producer.
     pub codec: Option<Codec>,
-}
-
-/// The rules for the recurring schedules of a partition.
-#[derive(Clone, Debug)]
-pub struct ScheduleRules {
-    /// The time zones of the node.
-    pub zones: recurrence::Zones,
-    /// The partition and the number of partitions, if a schedule must be in the partition of its record key.
-    pub checked_partition: Option<(usize, usize)>,
-    /// The schedule keys of the batch's [misplaced cancels](MisplacedCancel) that have a schedule in another partition, with that partition.
-    /// `None` if nobody has looked for them yet.
-    pub held_elsewhere: Option<HashMap<Bytes, i32>>,
 }
 
 impl RecordRules {
@@ -110,6 +103,8 @@ pub struct Checked {
     pub ids: MessageIds,
     /// The smallest timestamp of the records; `None` if it is unknown.
     pub oldest: Option<i64>,
+    /// The due times of the overdue records that are stored at once, outside transactions.
+    pub overdue: Vec<DueTime>,
 }
 
 /// The message ids of a batch. Of all records with the same id, only the first is stored.
@@ -203,6 +198,7 @@ pub fn check_produce(records: Option<Bytes>, rules: &RecordRules) -> Result<Chec
             held: None,
             ids,
             oldest,
+            overdue: Vec::new(),
         });
     }
     let checked = with_commands(batch, &plain, &[], rules)?;
@@ -228,7 +224,7 @@ fn with_commands(
     left_out: &[i32],
     rules: &RecordRules,
 ) -> Result<Checked, Refusal> {
-    let (parts, mut ids) = split::split(&batch, plain, left_out, rules)?;
+    let (parts, mut ids, overdue) = split::split(&batch, plain, left_out, rules)?;
     ids.produced = (!ids.found.is_empty()).then(|| (batch.clone(), plain.clone()));
     let (batch, held) = match parts {
         Parts::Unchanged => (recompress(batch, plain, rules)?, None),
@@ -249,6 +245,7 @@ fn with_commands(
         held,
         ids,
         oldest: None,
+        overdue,
     })
 }
 

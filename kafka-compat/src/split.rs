@@ -1,10 +1,12 @@
 //! Splits a produced batch into held records, cancels, and records that are stored at once.
 
 mod command;
+mod report;
 mod timing;
 mod visible;
 
 use bytes::Bytes;
+use common::effect::Effect;
 use kafka_protocol::indexmap::IndexMap;
 use recurrence::Schedule;
 use storage::{
@@ -14,7 +16,7 @@ use storage::{
     units::{DueTime, ScheduleId, TimestampMs},
 };
 
-pub use self::command::MisplacedCancel;
+pub use self::report::{BatchReport, CancelTarget, Placement};
 use self::{command::Command, timing::Timing, visible::VisibleRecords};
 use crate::{
     message_ids::{MessageId, MessageIdHash},
@@ -42,8 +44,8 @@ pub struct HeldBatch {
     pub upserts: Vec<Upsert>,
     /// The records that are stored at once, at their original offsets.
     pub rest: Option<BatchView>,
-    /// The cancels whose schedules may be in other partitions.
-    pub misplaced: Vec<MisplacedCancel>,
+    /// What the records have done.
+    pub report: BatchReport,
     /// The reason of the first record that is set aside.
     pub set_aside: Option<String>,
     /// The number of records that are dropped because of a copied deadline.
@@ -76,13 +78,13 @@ pub(crate) enum Parts {
 }
 
 /// Splits a batch that may have ChronosDB headers. `plain` has its decompressed records. Those with the offset deltas
-/// `left_out`, in order, are duplicates and become no part.
+/// `left_out`, in order, are duplicates and become no part. Also returns the due times of the overdue records.
 pub(crate) fn split(
     batch: &BatchView,
     plain: &[u8],
     left_out: &[i32],
     rules: &RecordRules,
-) -> Result<(Parts, MessageIds), Refusal> {
+) -> Result<(Parts, MessageIds, Vec<DueTime>), Refusal> {
     let header = batch.header;
     let mut split = Split {
         rules,
@@ -95,7 +97,7 @@ pub(crate) fn split(
             keys: Vec::new(),
             upserts: Vec::new(),
             rest: None,
-            misplaced: Vec::new(),
+            report: BatchReport::default(),
             set_aside: None,
             late_copies: 0,
         },
@@ -104,6 +106,7 @@ pub(crate) fn split(
         headers: Vec::new(),
         newest: IndexMap::new(),
         unstored: Vec::new(),
+        overdue: Vec::new(),
         rest: VisibleRecords::new(plain),
     };
     let mut left = plain;
@@ -111,7 +114,8 @@ pub(crate) fn split(
         let record = RecordRef::read(left).map_err(|error| Refused::Record(error).of(index))?;
         let at = plain.len() - left.len();
         left = left.get(record.encoded.len()..).unwrap_or_default();
-        split.take(&record, at).map_err(|why| why.of(index))?;
+        let effect = split.take(&record, at).map_err(|why| why.of(index))?;
+        split.held.report.effects.push(effect);
     }
     split.drop_unstored();
     let Split {
@@ -119,6 +123,7 @@ pub(crate) fn split(
         mut ids,
         copied_ids,
         newest,
+        overdue,
         rest,
         ..
     } = split;
@@ -127,13 +132,13 @@ pub(crate) fn split(
     if rest.count() == header.records_count && newest.is_empty() {
         let marked = rest.is_changed().then(|| rest.into_batch(&header, rules));
         let marked = marked.transpose()?.flatten();
-        return Ok((marked.map_or(Parts::Unchanged, Parts::Marked), ids));
+        return Ok((marked.map_or(Parts::Unchanged, Parts::Marked), ids, overdue));
     }
     held.keys = newest.keys().cloned().collect();
     let upserts = newest.into_values().filter_map(|held| held?.upsert);
     held.upserts = upserts.collect();
     held.rest = rest.into_batch(&header, rules)?;
-    Ok((Parts::Split(Box::new(held)), ids))
+    Ok((Parts::Split(Box::new(held)), ids, overdue))
 }
 
 /// The reason why a record is refused.
@@ -179,8 +184,10 @@ struct Split<'a> {
     headers: Vec<u8>,
     /// The newest record of each schedule key so far; `None` if that record is not held.
     newest: IndexMap<Bytes, Option<Held<'a>>>,
-    /// Cancels by key, and held records that later records of the batch replaced. They have only the headers that the log must keep.
+    /// Cancels by key, held records that later records of the batch replaced, and the schedule keys of overdue records. They have only the headers
+    /// that the log must keep.
     unstored: Vec<Record>,
+    overdue: Vec<DueTime>,
     rest: VisibleRecords<'a>,
 }
 
@@ -198,7 +205,7 @@ fn owned_header(name: &'static str, value: &[u8]) -> Header {
 
 impl<'a> Split<'a> {
     /// Assigns a record to a part. `at` is its position in the decompressed batch.
-    fn take(&mut self, record: &RecordRef<'a>, at: usize) -> Result<(), Refused> {
+    fn take(&mut self, record: &RecordRef<'a>, at: usize) -> Result<Effect, Refused> {
         let rules = self.rules;
         let sent = ChronosHeaders::read(record, &rules.aliases)?;
         let parsed = command::acting(&sent, rules);
@@ -217,21 +224,25 @@ impl<'a> Split<'a> {
         let message_id = sent.message_id()?;
         if self.is_duplicate(record, &sent, |hash| message_id.map(|id| hash.of(id))) {
             self.rest.leave_out(at);
-            return Ok(());
-        }
-        let (due, recurring) = match timing {
-            Timing::Now => {
-                if let Some(key) = key {
-                    self.set_newest(key, None);
-                }
-                return Ok(self.rest.push((record, at), &sent)?);
+            if !matches!(timing, Timing::Now) {
+                self.held.report.held_duplicates.push(record.offset_delta);
             }
-            Timing::Once(due) => (due, None),
+            return Ok(Effect::Duplicate);
+        }
+        if key.is_some() {
+            self.note_placement(record);
+        }
+        let (effect, due, recurring) = match timing {
+            Timing::Now => return self.store((record, at), &sent, key, None),
+            Timing::Overdue(due) => return self.store((record, at), &sent, key, Some(due)),
+            Timing::Once(due) => (Effect::Held, due, None),
             Timing::Late(due) => {
                 self.held.late_copies += u64::from(parsed.has_copied_deadline());
-                (due, None)
+                (Effect::Dropped, due, None)
             }
-            Timing::Recurring(schedule, first) => (DueTime(first.due), Some((schedule, first))),
+            Timing::Recurring(schedule, first) => {
+                (Effect::Held, DueTime(first.due), Some((schedule, first)))
+            }
         };
         self.rest.leave_out(at);
         let state = recurring.as_ref().map(|(_, first)| first.state);
@@ -256,7 +267,41 @@ impl<'a> Split<'a> {
             };
             self.set_newest(key, Some(held));
         }
-        Ok(())
+        Ok(effect)
+    }
+
+    /// Stores a record at once. `overdue` is its due time, if it has one.
+    fn store(
+        &mut self,
+        (record, at): (&RecordRef<'_>, usize),
+        sent: &ChronosHeaders<'_>,
+        key: Option<Bytes>,
+        overdue: Option<DueTime>,
+    ) -> Result<Effect, Refused> {
+        let loses_commands = overdue.is_some() && self.rules.has_cancel_level;
+        if overdue != self.overdue.last().copied() && !self.held.original.is_transactional() {
+            self.overdue.extend(overdue);
+        }
+        if let Some(key) = key {
+            if loses_commands {
+                // An undo must know that the record of this key was replaced, and not cancelled.
+                self.unstored.push(Record {
+                    timestamp_delta: self.created(record),
+                    offset_delta: record.offset_delta,
+                    headers: vec![owned_header(SCHEDULE_KEY, &key)],
+                    ..Record::default()
+                });
+            }
+            self.set_newest(key, None);
+        }
+        self.rest.push((record, at), sent, loses_commands)?;
+        Ok(Effect::Delivered)
+    }
+
+    fn note_placement(&mut self, record: &RecordRef<'_>) {
+        if let Some(of_topic) = &self.rules.schedules {
+            (self.held.report).add_placement(record.key(), of_topic.partition, of_topic.partition_count);
+        }
     }
 
     /// Notes the hashes of a record's message id. Returns whether the record is left out.
@@ -291,18 +336,20 @@ impl<'a> Split<'a> {
         record: &RecordRef<'_>,
         sent: &ChronosHeaders<'_>,
         cancelled: Cancelled<'_>,
-    ) -> Result<(), Refused> {
+    ) -> Result<Effect, Refused> {
+        let place = record.offset_delta;
         let key = match cancelled {
             Cancelled::Id(id) => {
                 self.held.cancels.push(id);
-                return Ok(());
+                self.held.report.cancels.push((place, CancelTarget::Id(id)));
+                return Ok(Effect::Cancelled);
             }
             Cancelled::Key(key) => Bytes::copy_from_slice(key),
         };
         if let Some(id) = sent.message_id()? {
             let headers = vec![owned_header(CANCEL, id), owned_header(SCHEDULE_KEY, &key)];
             if self.is_duplicate(record, sent, |hash| hash.of_held(&headers)) {
-                return Ok(());
+                return Ok(Effect::Duplicate);
             }
             self.unstored.push(Record {
                 timestamp_delta: self.created(record),
@@ -311,10 +358,18 @@ impl<'a> Split<'a> {
                 ..Record::default()
             });
         }
-        let misplaced = MisplacedCancel::of(record, &key, self.held.misplaced.len(), self.rules);
-        self.held.misplaced.extend(misplaced);
+        self.note_placement(record);
+        let effect = match self.newest.get(&key) {
+            Some(Some(_held)) => Effect::Cancelled,
+            Some(None) => Effect::NotFound,
+            None => {
+                let target = CancelTarget::Key(key.clone());
+                self.held.report.cancels.push((place, target));
+                Effect::Cancelled
+            }
+        };
         self.set_newest(key, None);
-        Ok(())
+        Ok(effect)
     }
 
     fn set_aside(
@@ -322,22 +377,27 @@ impl<'a> Split<'a> {
         record: &RecordRef<'_>,
         sent: &ChronosHeaders<'_>,
         why: String,
-    ) -> Result<(), Refused> {
+    ) -> Result<Effect, Refused> {
         let headers = set_aside_headers(record, sent, &why, &self.rules.aliases)?;
         if self.is_duplicate(record, sent, |hash| hash.of_held(&headers)) {
-            return Ok(());
+            self.held.report.held_duplicates.push(record.offset_delta);
+            return Ok(Effect::Duplicate);
         }
         self.headers.clear();
         for (name, value) in &headers {
             put_nullable_header(&mut self.headers, name, value.as_deref());
         }
         self.held.set_aside.get_or_insert(why);
-        self.hold(record, Some(headers.len()), (SET_ASIDE_DUE, None, false))
+        self.hold(record, Some(headers.len()), (SET_ASIDE_DUE, None, false))?;
+        Ok(Effect::SetAside)
     }
 
     /// Notes a record with a schedule key. The last one of the batch counts. The offsets of earlier held ones are never readable.
     fn set_newest(&mut self, key: Bytes, held: Option<Held<'a>>) {
         let before = self.newest.insert(key, held).flatten();
+        if let Some(before) = &before {
+            (self.held.report).set_effect(before.offset_delta, Effect::Replaced);
+        }
         self.unstored.extend(before.map(|before| Record {
             timestamp_delta: before.created,
             offset_delta: before.offset_delta,

@@ -16,5 +16,5 @@ pub use store::{
     Checkpoint, HoldPlace, Marks, NextDue, RunPlaces, RunReader, Snapshot, StoreError,
     StoreOptions, TimerEntry, TimerStore,
 };
-pub use timer_key::{ENDED, TimerKey};
+pub use timer_key::{BOOKKEEPING, ENDED, REDIRECTS, TimerKey};
 pub use wheel::TimingWheel;

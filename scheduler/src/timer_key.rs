@@ -5,9 +5,13 @@ use std::ops::Range;
 
 use storage::units::{DueTime, ScheduleId};
 
-/// The due times of records that remember ended schedules: the start of the range plus the time of the end. Logs have them, so this is **a
-/// disk format**. Such a timer never fires, and is no pending work. The range is far from each time in a wrong unit, and from `i64::MAX`.
-pub const ENDED: Range<DueTime> = DueTime(1 << 62)..DueTime((1 << 62) + (1 << 48));
+/// The due times of records that the broker holds for itself. Such a timer never fires, and is no pending work. The range is far from each time in a
+/// wrong unit, and from `i64::MAX`. Logs have these times, so the ranges are **a disk format**.
+pub const BOOKKEEPING: Range<DueTime> = DueTime(1 << 62)..DueTime((1 << 62) + (1 << 48));
+/// The part for records that remember ended schedules: its start plus the time of the end.
+pub const ENDED: Range<DueTime> = BOOKKEEPING.start..DueTime((1 << 62) + (1 << 47));
+/// The part for redirects: its start plus the time from which the original may be gone.
+pub const REDIRECTS: Range<DueTime> = ENDED.end..BOOKKEEPING.end;
 
 /// The position of a held record in firing order. The derived order of the fields equals the order of
 /// [`TimerKey::to_bytes`].
@@ -26,9 +30,9 @@ impl TimerKey {
         id: ScheduleId(0),
     };
 
-    /// Returns whether the record remembers an [ended](ENDED) schedule.
-    pub fn is_ended(self) -> bool {
-        ENDED.contains(&self.due)
+    /// Returns whether the record is one of the broker's [own](BOOKKEEPING).
+    pub fn is_bookkeeping(self) -> bool {
+        BOOKKEEPING.contains(&self.due)
     }
 
     /// Returns bytes that have the same order as the keys.

@@ -2,18 +2,19 @@
 
 use std::{process::ExitCode, time::Duration};
 
+use anyhow::Context;
 use output::Format;
 use rdkafka::{
     Message, Offset,
     error::KafkaError,
-    message::{Header, OwnedHeaders},
-    producer::FutureRecord,
 };
 use serde::Serialize;
 
 use crate::{
+    batch::{Header, Record},
     endpoint::Endpoint,
     kafka,
+    producer::{Ack, Producer},
     record_headers::{DELIVER_AT, DUE_AT},
     time,
 };
@@ -36,12 +37,8 @@ pub(super) async fn run(
     format: Format,
     topic: &str,
 ) -> anyhow::Result<ExitCode> {
-    kafka::check_writable(bootstrap, topic, None).await?;
-    let producer = kafka::producer(bootstrap)?;
-    let now = FutureRecord::<(), _>::to(topic)
-        .payload("a record for now")
-        .partition(0);
-    let first = producer.send(now).await?;
+    let mut producer = Producer::open(bootstrap, topic, None).await?;
+    let first = send(&mut producer, "a record for now", Vec::new()).await?;
     output::note(
         format,
         &format!(
@@ -51,16 +48,8 @@ pub(super) async fn run(
     );
 
     let due = time::now_ms() + DELAY_MS;
-    let due_text = due.to_string();
-    let headers = OwnedHeaders::new().insert(Header {
-        key: DELIVER_AT,
-        value: Some(&due_text),
-    });
-    let later = FutureRecord::<(), _>::to(topic)
-        .payload("a record for later")
-        .partition(0)
-        .headers(headers);
-    let held = producer.send(later).await?;
+    let time = (DELIVER_AT.as_bytes().into(), Some(due.to_string().into_bytes().into()));
+    let held = send(&mut producer, "a record for later", vec![time]).await?;
     output::note(
         format,
         &format!(
@@ -114,4 +103,16 @@ pub(super) async fn run(
             return Ok(ExitCode::SUCCESS);
         }
     }
+}
+
+/// Sends a record to partition 0.
+async fn send(producer: &mut Producer, value: &str, headers: Vec<Header<'_>>) -> anyhow::Result<Ack> {
+    let record = Record {
+        key: None,
+        value: Some(value.as_bytes()),
+        timestamp: time::now_ms(),
+        headers,
+    };
+    let acks = producer.send(&[record], &|_| 0).await;
+    acks.map_err(|failure| failure.error)?.pop().context("the response is empty")
 }

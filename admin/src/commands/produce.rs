@@ -1,48 +1,45 @@
 //! `chronosctl produce`: writes records for delivery now or later.
 
+mod report;
+
 use std::{
     ffi::OsString,
     fs,
-    io::{self, BufRead, IsTerminal, Read, stdin},
+    io::{self, BufRead, BufReader, IsTerminal, Read, stdin},
     os::unix::ffi::{OsStrExt, OsStringExt},
     path::{Path, PathBuf},
     process::ExitCode,
     thread,
-    time::Duration,
 };
 
-use anyhow::{Context, anyhow};
+use anyhow::Context;
 use clap::{
     Args,
-    builder::{OsStringValueParser, TypedValueParser},
+    builder::{OsStringValueParser, PossibleValuesParser, TypedValueParser},
 };
-use futures::{StreamExt, stream::FuturesOrdered};
+use common::partitioner::Partitioner;
 use output::Format;
-use rdkafka::{
-    message::{Header, OwnedHeaders},
-    producer::FutureRecord,
-};
-use serde::Serialize;
 use tokio::sync::mpsc;
+use uuid::Uuid;
 
 use super::schedule::Repeat;
 use crate::{
+    batch::Record,
     endpoint::Endpoint,
-    kafka,
-    producer::Producer,
+    producer::{Ack, NotAcked, Producer},
     record_headers::{
         CANCEL, DELIVER_AFTER, DELIVER_AT, DELIVER_BY, DELIVER_SPREAD, MESSAGE_ID, REPEAT,
         SCHEDULE_KEY,
     },
-    time::{delay, fixed, is_in_future, span},
+    time::{delay, fixed, now_ms},
 };
 
-/// How many bytes of lines are sent before the broker has stored the first of them. The broker stores many records with one sync.
-const IN_FLIGHT_MAX: usize = 1 << 20;
-/// The bytes that are counted for each line in addition to its length. This limits the number of short lines, too.
-const LINE_COST: usize = 1 << 10;
-/// How many lines are read in advance.
-const READ_AHEAD: usize = 16;
+const PARTITIONER: &str = "chronos.schedule.partitioner";
+/// The most bytes and lines of the input that are sent together. The broker stores them with one sync.
+const READ_BYTES: usize = 256 << 10;
+const LINES_MAX: usize = 4_096;
+/// How many groups of lines are read in advance.
+const READ_AHEAD: usize = 2;
 
 /// The options of `chronosctl produce`.
 #[derive(Debug, Args)]
@@ -61,6 +58,9 @@ pub struct ProduceArgs {
     /// The partition [default: chosen by the key]
     #[arg(short, long)]
     pub partition: Option<i32>,
+    /// The clients whose partitioner places the key [default: java if the topic requires it, with --schedule-key, and for cancels by key; otherwise librdkafka]
+    #[arg(long, value_name = "CLIENT", conflicts_with = "partition", value_parser = PossibleValuesParser::new(Partitioner::ALL.map(Partitioner::name)).try_map(|name| partitioner(&name)))]
+    pub partitioner: Option<Partitioner>,
     /// A header; may be given several times
     #[arg(short = 'H', long, value_name = "NAME=VALUE", value_parser = OsStringValueParser::new().try_map(header))]
     pub header: Vec<(String, Vec<u8>)>,
@@ -99,113 +99,133 @@ fn header(text: OsString) -> Result<(String, Vec<u8>), String> {
     parts.ok_or_else(|| format!("'{}' is not NAME=VALUE", String::from_utf8_lossy(&text)))
 }
 
-#[derive(Serialize)]
-struct Produced {
-    topic: String,
-    partition: i32,
-    /// The record's offset; for a held one, its schedule id.
-    offset: i64,
-    held: bool,
+fn partitioner(name: &str) -> Result<Partitioner, String> {
+    let mut all = Partitioner::ALL.into_iter();
+    all.find(|partitioner| partitioner.name() == name).ok_or_else(|| "is not known".to_owned())
 }
 
-impl Produced {
-    fn print(&self, format: Format) -> anyhow::Result<()> {
-        let what = if self.held {
-            "held, schedule id"
-        } else {
-            "offset"
-        };
-        let (topic, partition, offset) = (&self.topic, self.partition, self.offset);
-        output::row(
-            format,
-            self,
-            &format!("{topic}[{partition}] {what} {offset}"),
-        )
-    }
-}
-
-pub(super) async fn run(
-    bootstrap: &Endpoint,
+/// Sends records that have the key and the headers of the options.
+struct Sender<'a> {
+    producer: Producer,
+    args: &'a ProduceArgs,
+    partitioner: Partitioner,
     format: Format,
-    mut args: ProduceArgs,
-) -> anyhow::Result<ExitCode> {
-    kafka::check_writable(bootstrap, &args.topic, args.partition).await?;
+}
+
+pub(super) async fn run(bootstrap: &Endpoint, format: Format, mut args: ProduceArgs) -> anyhow::Result<ExitCode> {
+    let mut producer = Producer::open(bootstrap, &args.topic, args.partition).await?;
     let has_key_option = args.schedule_key.is_some();
     add_options_as_headers(&mut args);
-    let cancels_by_key =
-        last_header(&args, CANCEL).is_some_and(|what| what.eq_ignore_ascii_case(b"key"));
-    let producer = if has_key_option || cancels_by_key || last_header(&args, REPEAT).is_some() {
-        let schedule_key =
-            last_header(&args, SCHEDULE_KEY).map(|key| OsString::from_vec(key.to_vec()));
+    let cancels_by_key = last_header(&args, CANCEL).is_some_and(|what| what.eq_ignore_ascii_case(b"key"));
+    let needs_java = has_key_option
+        || cancels_by_key
+        || last_header(&args, REPEAT).is_some()
+        || producer.setting(PARTITIONER).await.as_deref() == Some(Partitioner::Java.name());
+    if needs_java || args.partitioner.is_some() {
+        let schedule_key = last_header(&args, SCHEDULE_KEY).map(|key| OsString::from_vec(key.to_vec()));
         args.key = args.key.or(schedule_key);
-        kafka::schedule_producer(bootstrap)?
-    } else {
-        kafka::producer(bootstrap)?
+    }
+    let default = if needs_java { Partitioner::Java } else { Partitioner::Librdkafka };
+    let mut sender = Sender {
+        producer,
+        args: &args,
+        partitioner: args.partitioner.unwrap_or(default),
+        format,
     };
-    if let Some(value) = &args.value {
-        let produced = send(&producer, &args, value.as_bytes()).await?;
-        produced.print(format)?;
-    } else if let Some(file) = &args.file {
-        let produced = send(&producer, &args, &read(file)?).await?;
-        produced.print(format)?;
-    } else {
-        send_lines(&producer, format, &args).await?;
+    match (&args.value, &args.file) {
+        (Some(value), _) => sender.send_one(value.as_bytes()).await?,
+        (None, Some(file)) => sender.send_one(&read(file)?).await?,
+        (None, None) => sender.send_lines().await?,
     }
     Ok(ExitCode::SUCCESS)
 }
 
-/// Sends each line of standard input as a record, and prints the records in the order of their lines. After an error it reads no more lines, and
-/// waits for the records that are already sent.
-async fn send_lines(producer: &Producer, format: Format, args: &ProduceArgs) -> anyhow::Result<()> {
-    if stdin().is_terminal() {
-        output::warn("type records, one per line; Ctrl-D ends");
-    }
-    // Reading blocks until there is a line, so it has a thread: the records of earlier lines are sent and printed in the meantime.
-    let (sender, mut lines) = mpsc::channel(READ_AHEAD);
-    thread::spawn(move || read_lines(stdin().lock(), &sender));
-    let mut sent = FuturesOrdered::new();
-    let mut failures = Vec::new();
-    let (mut number, mut in_flight) = (0_u64, 0);
-    loop {
-        tokio::select! {
-            Some(line) = lines.recv(), if failures.is_empty() && in_flight < IN_FLIGHT_MAX => {
-                let line = line?;
-                let cost = line.len() + LINE_COST;
-                number += 1;
-                in_flight += cost;
-                sent.push_back(async move {
-                    let produced = send(producer, args, without_line_end(&line)).await;
-                    (cost, produced.with_context(|| format!("line {number}")))
-                });
-            }
-            Some((cost, produced)) = sent.next() => {
-                in_flight -= cost;
-                match produced {
-                    Ok(produced) => produced.print(format)?,
-                    Err(error) => failures.push(error),
-                }
-            }
-            else => break,
+impl<'a> Sender<'a> {
+    fn record<'v>(&self, value: &'v [u8]) -> Record<'v>
+    where
+        'a: 'v,
+    {
+        let headers = self.args.header.iter();
+        let headers = headers.map(|(name, value)| (name.as_bytes().into(), Some(value.as_slice().into())));
+        Record {
+            key: self.args.key.as_deref().map(OsStrExt::as_bytes),
+            value: Some(value),
+            timestamp: now_ms(),
+            headers: headers.collect(),
         }
     }
-    let later = failures.len().saturating_sub(1);
-    match failures.into_iter().next() {
-        None => Ok(()),
-        Some(first) if later == 0 => Err(first),
-        Some(first) => Err(anyhow!("{first:#}; {later} later lines failed, too")),
+
+    async fn send(&mut self, records: &[Record<'_>]) -> Result<Vec<Ack>, NotAcked> {
+        let (args, partitioner) = (self.args, self.partitioner);
+        let key = args.key.as_deref().map(OsStrExt::as_bytes);
+        let key = key.filter(|key| !key.is_empty() || partitioner != Partitioner::Librdkafka);
+        let place = |count: usize| {
+            // Without a key, any partition is right.
+            let random = Uuid::new_v4();
+            let index = partitioner.partition(key.unwrap_or(random.as_bytes()), count);
+            args.partition.unwrap_or(i32::try_from(index).unwrap_or(0))
+        };
+        self.producer.send(records, &place).await
+    }
+
+    fn print(&self, acks: &[Ack]) -> anyhow::Result<()> {
+        acks.iter().try_for_each(|ack| report::print(self.format, self.args, *ack))
+    }
+
+    async fn send_one(&mut self, value: &[u8]) -> anyhow::Result<()> {
+        let record = self.record(value);
+        let acks = self.send(&[record]).await;
+        self.print(&acks.map_err(|failure| failure.error)?)
+    }
+
+    /// Sends each line of standard input as a record, in order. After an error, it sends no further line.
+    async fn send_lines(&mut self) -> anyhow::Result<()> {
+        if stdin().is_terminal() {
+            output::warn("type records, one per line; Ctrl-D ends");
+        }
+        // Reading blocks until there is a line, so it has a thread: the records of earlier lines are sent and printed in the meantime.
+        let (sender, mut receiver) = mpsc::channel(READ_AHEAD);
+        thread::spawn(move || read_lines(stdin().lock(), &sender));
+        let mut number = 1;
+        while let Some(lines) = receiver.recv().await {
+            let lines = lines?;
+            let records = lines.iter().map(|line| self.record(without_line_end(line)));
+            let records: Vec<_> = records.collect();
+            let mut left = records.as_slice();
+            while !left.is_empty() {
+                let acks = self.send(left).await.map_err(|NotAcked { records, error }| {
+                    error.context(match records {
+                        1 => format!("line {number}"),
+                        _ => format!("lines {number} to {}", number + records - 1),
+                    })
+                })?;
+                self.print(&acks)?;
+                number += acks.len();
+                left = left.get(acks.len()..).unwrap_or_default();
+            }
+        }
+        Ok(())
     }
 }
 
-/// Sends the lines of `input` to a channel, until the input ends, cannot be read, or the receiver is gone.
-fn read_lines(mut input: impl BufRead, lines: &mpsc::Sender<io::Result<Vec<u8>>>) {
+/// Sends the lines of `input` to a channel, until the input ends, cannot be read, or the receiver is gone. Lines that have arrived together stay together.
+fn read_lines(input: impl Read, groups: &mpsc::Sender<io::Result<Vec<Vec<u8>>>>) {
+    let (mut input, mut lines) = (BufReader::with_capacity(READ_BYTES, input), Vec::new());
     loop {
         let mut line = Vec::new();
-        let read = input.read_until(b'\n', &mut line);
-        if matches!(read, Ok(0)) {
-            return;
-        }
-        let is_last = read.is_err();
-        if lines.blocking_send(read.map(|_| line)).is_err() || is_last {
+        let group = match input.read_until(b'\n', &mut line) {
+            Ok(0) => return,
+            Ok(_) => {
+                lines.push(line);
+                if input.buffer().contains(&b'\n') && lines.len() < LINES_MAX {
+                    continue;
+                }
+                Ok(std::mem::take(&mut lines))
+            }
+            Err(error) => Err(error),
+        };
+        let is_last = group.is_err();
+        if groups.blocking_send(group).is_err() || is_last {
             return;
         }
     }
@@ -226,26 +246,6 @@ fn without_line_end(line: &[u8]) -> &[u8] {
         return line;
     };
     line.strip_suffix(b"\r").unwrap_or(line)
-}
-
-async fn send(producer: &Producer, args: &ProduceArgs, value: &[u8]) -> anyhow::Result<Produced> {
-    let mut record = FutureRecord::<[u8], [u8]>::to(&args.topic)
-        .payload(value)
-        .headers(headers(args));
-    if let Some(key) = &args.key {
-        record = record.key(key.as_bytes());
-    }
-    if let Some(partition) = args.partition {
-        record = record.partition(partition);
-    }
-    let held = is_held(args);
-    let delivery = producer.send(record).await?;
-    Ok(Produced {
-        topic: args.topic.clone(),
-        partition: delivery.partition,
-        offset: delivery.offset,
-        held,
-    })
 }
 
 /// Adds the headers that the options stand for.
@@ -269,34 +269,6 @@ fn add_options_as_headers(args: &mut ProduceArgs) {
 fn last_header<'a>(args: &'a ProduceArgs, name: &str) -> Option<&'a [u8]> {
     let found = args.header.iter().rfind(|(other, _)| other == name);
     found.map(|(_, value)| value.as_slice())
-}
-
-/// Returns whether the node holds the record, as far as its headers tell.
-fn is_held(args: &ProduceArgs) -> bool {
-    args.header.iter().any(|(name, value)| {
-        let value = std::str::from_utf8(value).unwrap_or_default();
-        match name.as_str() {
-            DELIVER_AT => is_in_future(value),
-            DELIVER_AFTER | DELIVER_SPREAD => {
-                value.parse() != Ok(0) && span(value).ok() != Some(Duration::ZERO)
-            }
-            // The node holds a record that has missed its deadline, and then drops it.
-            DELIVER_BY => !is_in_future(value),
-            name => name == REPEAT,
-        }
-    })
-}
-
-fn headers(args: &ProduceArgs) -> OwnedHeaders {
-    args.header
-        .iter()
-        .map(|(name, value)| (name.as_str(), value.as_slice()))
-        .fold(OwnedHeaders::new(), |headers, (key, value)| {
-            headers.insert(Header {
-                key,
-                value: Some(value),
-            })
-        })
 }
 
 #[cfg(test)]

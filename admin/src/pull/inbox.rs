@@ -14,8 +14,9 @@ use rdkafka::{
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::{batch::Record, state::Origin};
+use super::state::Origin;
 use crate::{
+    batch::Record,
     job::{ClientSettings, events::Events},
     record_headers,
     wire::{EARLIEST, LATEST},

@@ -1,10 +1,9 @@
 //! The worker `chronosctl pull run`: it produces the records of another Kafka cluster's topic, the inbox, in this cluster (ADR 33).
 //!
 //! `inbox.rs` is the source, and `topic.rs` the sink. `start.rs` joins them with the stored `state.rs`, `session.rs` watches them, and
-//! `transfer.rs` moves the records. These files are pure: `cursor.rs` (where a partition continues), `record.rs` (what a record becomes), and
-//! `batch.rs` (its bytes). After any failure, a new session begins with the stored state. Message ids make its repeats duplicates.
+//! `transfer.rs` moves the records. These files are pure: `cursor.rs` (where a partition continues) and `record.rs` (what a record becomes).
+//! `read_times.rs` tells the node which records may be delivered. After any failure, a new session begins with the stored state. Message ids make its repeats duplicates.
 
-mod batch;
 mod cursor;
 mod inbox;
 mod record;

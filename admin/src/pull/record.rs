@@ -9,14 +9,11 @@ use common::{
 };
 use proto::admin::v1 as pb;
 
-use super::{
-    batch::Record,
-    state::{Origin, State},
-};
-use crate::record_headers::{
+use super::state::{Origin, State};
+use crate::{batch::Record, record_headers::{
     APPLIED, CANCEL, COPIED_ID, DELIVER_AFTER, DELIVER_AT, MESSAGE_ID, PULLED_FROM, REPEAT,
     SCHEDULE_KEY, SCHEDULER_EPOCH,
-};
+}};
 
 const ID_PREFIX: &str = "pull/";
 

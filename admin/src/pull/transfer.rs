@@ -11,7 +11,6 @@ use rdkafka::{
 use tokio::time::Instant;
 
 use super::{
-    batch::{Batch, Record},
     cursor::Cursor,
     inbox::{self, Reader},
     record::Rules,
@@ -20,6 +19,7 @@ use super::{
     topic::Outcome,
 };
 use crate::{
+    batch::{Batch, Record},
     record_headers::{self, CANCEL, MESSAGE_ID},
     time::now_ms,
 };

@@ -239,7 +239,7 @@ impl Cluster {
     }
 
     /// Returns the connection to a broker, at best to the one that the user has named: another one may be cut off from its cluster.
-    async fn any(&mut self) -> anyhow::Result<&mut Connection> {
+    pub async fn any(&mut self) -> anyhow::Result<&mut Connection> {
         let mut failure = anyhow::anyhow!("the cluster has no broker");
         let mut ids = self.brokers();
         ids.sort_by_key(|id| {

@@ -55,6 +55,7 @@ pub(super) fn check_level(
         (topic_config::COPIED_HEADERS, Level::COPIED_HEADERS),
         (topic_config::INVALID_HEADERS, Level::COPIED_HEADERS),
         (topic_config::LOST_IDS, Level::COPIED_IDS),
+        (topic_config::PARTITIONER, Level::SCHEDULE_SETTINGS),
         (topic_config::ENDED_SCHEDULES, Level::SCHEDULE_SETTINGS),
     ] {
         if of_topic.contains_key(name) && image.has_members() {

@@ -94,6 +94,7 @@ async fn grow(
             topic_id,
             added,
             existing: Some(existing),
+            time_ms: Some(broker.now().0),
         };
         match broker.change_metadata(command).await {
             // Another client has added partitions, or has deleted the topic and may have created it again. The request is checked again.

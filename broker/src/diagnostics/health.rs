@@ -8,6 +8,7 @@ mod few_replicas;
 mod header_faults;
 mod held_twice;
 mod links;
+mod misplaced_keys;
 mod placement;
 mod reason;
 mod refills;
@@ -25,6 +26,7 @@ pub use self::{
     header_faults::{HeaderFaults, count_set_aside},
     held_twice::{KeySample, sample_keys},
     links::problems_of_links,
+    misplaced_keys::MisplacedKeys,
     reason::{Gravity, Reason},
     refills::FirstSync,
 };

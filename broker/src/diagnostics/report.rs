@@ -17,7 +17,7 @@ use settings::SettingValues;
 use storage::units::{Offset, TopicId};
 use telemetry::{Census, Rates, Usage, VisibleEnds};
 
-use super::health::{self, Certificate, HeaderFaults, KeySample, Problem};
+use super::health::{self, Certificate, HeaderFaults, KeySample, MisplacedKeys, Problem};
 use crate::process::build;
 
 /// The request for the visible ends instead of the report.
@@ -78,6 +78,8 @@ pub struct NodeReport {
     pub deliveries_paused: bool,
     /// The records that headers have kept from consumers.
     pub header_faults: HeaderFaults,
+    /// The signs that schedule keys reach the wrong partitions.
+    pub misplaced_keys: MisplacedKeys,
     /// The certificates of the listeners.
     pub certificates: Vec<Certificate>,
 }
@@ -115,6 +117,7 @@ pub fn own(broker: &Broker) -> NodeReport {
     NodeReport {
         key_samples: health::sample_keys(&broker.metadata.image(), &all),
         header_faults: HeaderFaults::of(&broker.metadata.image(), &all),
+        misplaced_keys: MisplacedKeys::of(broker, &all),
         rates: Some(all.iter().map(|p| p.metrics.rates()).sum()),
         certificates: Certificate::all(broker),
         version: build::VERSION.into(),

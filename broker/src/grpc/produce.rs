@@ -1,12 +1,13 @@
 //! Writes single records for gRPC clients, by the code of Kafka's Produce.
 
 use bytes::Bytes;
+use common::{effect::Effect, partitioner::Partitioner};
 use data_plane::{
     Broker,
     api::{self, error_code::Kafka},
 };
 use kafka_compat::{
-    partitioner::partition_for_key, protocol::messages::produce_response::PartitionProduceResponse,
+    protocol::messages::produce_response::PartitionProduceResponse,
     record_headers::SCHEDULE_KEY, records::HeldBatch,
 };
 use metadata::Topic;
@@ -30,7 +31,7 @@ pub(super) fn partition_of(request: &pb::ProduceRecordRequest, count: usize) -> 
         let schedule_key = header.and_then(|header| header.value.as_deref());
         let bytes = request.key.as_deref().or(schedule_key);
         let bytes = bytes.or(request.value.as_deref());
-        i32::try_from(partition_for_key(bytes.unwrap_or_default(), count)).unwrap_or(0)
+        i32::try_from(Partitioner::Java.partition(bytes.unwrap_or_default(), count)).unwrap_or(0)
     })
 }
 
@@ -53,6 +54,12 @@ pub(super) async fn append(
     record: &Record,
 ) -> PartitionProduceResponse {
     api::produce::one_batch(broker, topic, partition, batch(broker, record)).await
+}
+
+/// Returns the effect of the record that [`append`] has appended.
+pub(super) fn effect(answer: &PartitionProduceResponse) -> Option<Effect> {
+    let effects = answer.unknown_tagged_fields.get(&common::effect::TAG)?;
+    Effect::from_byte(*effects.first()?)
 }
 
 fn batch(broker: &Broker, record: &Record) -> Bytes {
@@ -94,6 +101,7 @@ pub(super) async fn respond(
             offset: 0,
             deliver_times: times.into_iter().flatten().map(timestamp).collect(),
             ended,
+            effect: String::new(),
         });
     }
     let answer = append(broker, topic, partition, &record).await;
@@ -114,6 +122,7 @@ pub(super) async fn respond(
     Ok(pb::ProduceRecordResponse {
         partition,
         offset: answer.base_offset,
+        effect: effect(&answer).map(Effect::name).unwrap_or_default().into(),
         ..Default::default()
     })
 }

@@ -29,6 +29,7 @@ use data_plane::{
     auth::{Auth, OpenListeners},
     capacity::Capacity,
     for_tests::{self, ForTests},
+    key_placements::{KeyPlacements, missed_cancels},
 };
 use delivery::Sessions;
 use jobs::{
@@ -174,6 +175,7 @@ impl Node {
             dedup,
             metrics,
             demand: parking_lot::Mutex::default(),
+            key_placements: KeyPlacements::default(),
         });
         membership::set_call_handler(member.as_ref(), &broker);
         bootstrap.apply(&broker, data_dir.path()).await?;
@@ -371,6 +373,8 @@ fn maintain(
     tasks.spawn("searching logs for damage", scrub);
     let replan = zones::run(registry(), broker.fire.clone(), stopped());
     tasks.spawn("applying time zones", replan);
+    let search = missed_cancels::search(Arc::clone(broker), stopped());
+    tasks.spawn("searching for the keys of missed cancels", search);
     let expire = crate::groups::expiry::run(Arc::clone(broker), stopped());
     tasks.spawn("expiring offsets", expire);
     tasks.spawn(

@@ -1,18 +1,12 @@
 //! Decides what the headers of a produced record ask for. These functions change nothing, so a record that they refuse can be set aside.
 
-use bytes::Bytes;
 use storage::{batch::BatchHeader, record::RecordRef};
 
 use super::timing::{self, Timing};
 use crate::{
-    partitioner::partition_for_key,
     record_headers::{CANCEL, Cancelled, ChronosHeaders, HeaderRefused, SCHEDULE_KEY},
-    records::RecordRules,
+    records::{CheckedKeys, Misplaced, RecordRules},
 };
-
-/// The number of a batch's cancels whose schedules are sought in all partitions, and the most whose schedules are sought at all.
-const SOUGHT_EVERYWHERE: usize = 8;
-const SOUGHT_MAX: usize = 1_000;
 
 /// The effect of a produced record.
 pub(super) enum Command<'a> {
@@ -20,37 +14,6 @@ pub(super) enum Command<'a> {
     Deliver(Timing, Option<&'a [u8]>),
     /// The record cancels a held one, and is not stored.
     Cancel(Cancelled<'a>),
-}
-
-/// A cancel by key whose recurring schedule may be in another partition, because its producer has another partitioner or record key.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MisplacedCancel {
-    /// The schedule key.
-    pub key: Bytes,
-    /// The only partition to search; `None` for all.
-    pub expected: Option<usize>,
-}
-
-impl MisplacedCancel {
-    /// Returns the search for a cancel, if `earlier` ones of its batch are sought. A few are enough to find a producer with other record keys, so
-    /// later ones are sought only in the partition of their record key.
-    pub(super) fn of(
-        record: &RecordRef<'_>,
-        key: &Bytes,
-        earlier: usize,
-        rules: &RecordRules,
-    ) -> Option<Self> {
-        let (index, count) = rules.schedules.as_ref()?.checked_partition?;
-        let expected = match earlier {
-            ..SOUGHT_EVERYWHERE => None,
-            SOUGHT_MAX.. => return None,
-            _ => Some(partition_for_key(record.key()?, count)),
-        };
-        (count > 1 && expected != Some(index)).then(|| Self {
-            key: key.clone(),
-            expected,
-        })
-    }
 }
 
 /// Returns the headers of a record as they count in its topic.
@@ -68,7 +31,6 @@ pub(super) fn of<'a>(
     batch: &BatchHeader,
     rules: &RecordRules,
 ) -> Result<Command<'a>, HeaderRefused> {
-    let schedules = rules.schedules.as_ref();
     parsed.check_names()?;
     parsed.message_id()?;
     // An abort could not undo the effect of these headers on other held records.
@@ -81,13 +43,8 @@ pub(super) fn of<'a>(
     };
     if let Some(cancelled) = parsed.cancelled()? {
         refuse_in_transaction(CANCEL)?;
-        let elsewhere = schedules.and_then(|schedules| schedules.held_elsewhere.as_ref());
-        if let (Cancelled::Key(key), Some(elsewhere)) = (cancelled, elsewhere)
-            && let Some(partition) = elsewhere.get(key)
-        {
-            return Err(HeaderRefused::Malformed(format!(
-                "header {CANCEL} would cancel nothing here: the schedule of its key is in partition {partition}; send the record key of the schedule, with Java's partitioner (librdkafka: partitioner=murmur2_random)"
-            )));
+        if matches!(cancelled, Cancelled::Key(_)) {
+            check_partition(record, rules)?;
         }
         return Ok(Command::Cancel(cancelled));
     }
@@ -95,12 +52,26 @@ pub(super) fn of<'a>(
     parsed.check_units()?;
     // A copied schedule key acts only beside a new time or rule.
     let is_plain_copy = !rules.headers.obeys_copies
-        && matches!(timing, Timing::Now)
+        && matches!(timing, Timing::Now | Timing::Overdue(_))
         && !parsed.has_time()
         && parsed.has_copied_key();
     let key = parsed.schedule_key()?.filter(|_| !is_plain_copy);
     if key.is_some() {
         refuse_in_transaction(SCHEDULE_KEY)?;
+        check_partition(record, rules)?;
     }
     Ok(Command::Deliver(timing, key))
+}
+
+/// Fails if the topic requires Java's partitioner, and a record with a schedule key is in another partition.
+fn check_partition(record: &RecordRef<'_>, rules: &RecordRules) -> Result<(), HeaderRefused> {
+    let checking = (rules.schedules.as_ref()).filter(|of_topic| of_topic.checked == CheckedKeys::All);
+    let why = match checking.and_then(|of_topic| of_topic.misplaced(record.key())) {
+        None => return Ok(()),
+        Some(Misplaced::NoKey) => "needs a record key, because the topic has chronos.schedule.partitioner=java".to_owned(),
+        Some(Misplaced::Elsewhere { sent, expected }) => format!(
+            "was sent to partition {sent}, but its record key belongs to partition {expected}; the topic has chronos.schedule.partitioner=java (librdkafka: partitioner=murmur2_random)"
+        ),
+    };
+    Err(HeaderRefused::Malformed(format!("header {SCHEDULE_KEY} {why}")))
 }

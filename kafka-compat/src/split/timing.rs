@@ -4,17 +4,18 @@ use recurrence::{AHEAD_MS, Held, Schedule, offset_within};
 use storage::{batch::BatchHeader, record::RecordRef, units::DueTime};
 
 use crate::{
-    partitioner::partition_for_key,
     record_headers::{
         ChronosHeaders, DELIVER_BY, DELIVER_SPREAD, HeaderRefused, REPEAT, first_occurrence,
     },
-    records::RecordRules,
+    records::{CheckedKeys, Misplaced, RecordRules},
 };
 
 /// When a record is due.
 pub(super) enum Timing {
-    /// The record is stored at once.
+    /// The record has no delivery time, and is stored at once.
     Now,
+    /// The record is stored at once, because this time has passed.
+    Overdue(DueTime),
     /// The record is held until this time.
     Once(DueTime),
     /// The record cannot meet its deadline. It is held until this time, so that the fire loop drops and counts it.
@@ -32,12 +33,11 @@ pub(super) fn of(
 ) -> Result<Timing, HeaderRefused> {
     let now = rules.arrival.now_ms;
     let due = parsed.due_time(&rules.aliases, rules.arrival, rules.max_delay_ms)?;
-    let once = |due: i64| {
-        if due > now || rules.holds_overdue {
-            Timing::Once(DueTime(due))
-        } else {
-            Timing::Now
-        }
+    let once = |at: i64| match DueTime(at) {
+        at if at.0 > now => Timing::Once(at),
+        _ if due.is_none() => Timing::Now,
+        at if rules.held_overdue.has(at) && !batch.is_transactional() => Timing::Once(at),
+        at => Timing::Overdue(at),
     };
     let (spread_ms, deadline) = (parsed.spread_ms()?, parsed.deadline()?);
     if !parsed.repeats() && spread_ms.is_none() && deadline.is_none() {
@@ -90,16 +90,15 @@ fn recurring(
     let of_topic =
         of_topic.ok_or_else(|| refused("is only for producers; a job cannot copy a schedule"))?;
     let schedule = parsed.schedule(&of_topic.zones)?;
-    if let Some((index, count @ 2..)) = of_topic.checked_partition {
-        let expected = record.key().map(|key| partition_for_key(key, count));
-        if expected != Some(index) {
-            return Err(refused(&match expected {
-                None => "needs a record key in a topic with several partitions, so that each upsert reaches the same one".to_owned(),
-                Some(expected) => format!(
-                    "was sent to partition {index}, but its record key belongs to partition {expected}, so the schedule could exist twice; use Java's partitioner (librdkafka: partitioner=murmur2_random), or set chronos.schedule.partition.check=false"
-                ),
-            }));
-        }
+    if of_topic.checked == CheckedKeys::OfSchedules
+        && let Some(misplaced) = of_topic.misplaced(record.key())
+    {
+        return Err(refused(&match misplaced {
+            Misplaced::NoKey => "needs a record key in a topic with several partitions, so that each upsert reaches the same one".to_owned(),
+            Misplaced::Elsewhere { sent, expected } => format!(
+                "was sent to partition {sent}, but its record key belongs to partition {expected}, so the schedule could exist twice; use Java's partitioner (librdkafka: partitioner=murmur2_random), or set chronos.schedule.partition.check=false"
+            ),
+        }));
     }
     let after = rules.arrival.now_ms + AHEAD_MS;
     let after = earliest.map_or(after, |at| after.max(at.0 - 1));

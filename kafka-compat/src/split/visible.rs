@@ -6,7 +6,7 @@ use storage::{
 };
 
 use crate::{
-    record_headers::{APPLIED, ChronosHeaders},
+    record_headers::{APPLIED, ChronosHeaders, ONLY_WHILE_HELD},
     records::{RecordRules, Refusal, pack},
 };
 
@@ -56,16 +56,20 @@ impl<'a> VisibleRecords<'a> {
         });
     }
 
-    /// Adds the record at position `at`, with a header that says which of its commands have acted.
+    /// Adds the record at position `at`, with a header that says which of its commands have acted. With `loses_commands`, it loses those that a
+    /// held record would have lost.
     pub(super) fn push(
         &mut self,
         (record, at): (&RecordRef<'_>, usize),
         sent: &ChronosHeaders<'_>,
+        loses_commands: bool,
     ) -> Result<(), RecordError> {
         self.count += 1;
         self.last_offset_delta = record.offset_delta;
         self.latest = self.latest.max(Some(record.timestamp_delta));
-        if !sent.write_applied(&mut self.applied) {
+        let shortened = sent.as_delivered().filter(|_| loses_commands);
+        let needs_applied = (shortened.as_ref().unwrap_or(sent)).write_applied(&mut self.applied);
+        if !needs_applied && shortened.is_none() {
             if let Some(changed) = &mut self.changed {
                 changed.extend_from_slice(record.encoded);
             }
@@ -73,16 +77,21 @@ impl<'a> VisibleRecords<'a> {
         }
         self.leave_out(at);
         self.headers.clear();
-        let count = if sent.has_reserved {
-            super::copy_headers(record, |name| name != APPLIED.as_bytes(), &mut self.headers)?
+        let mut count = if sent.has_reserved || shortened.is_some() {
+            let is_lost = |name: &[u8]| shortened.is_some() && ONLY_WHILE_HELD.iter().any(|lost| lost.as_bytes() == name);
+            let keeps = |name: &[u8]| name != APPLIED.as_bytes() && !is_lost(name);
+            super::copy_headers(record, keeps, &mut self.headers)?
         } else {
             let (count, headers) = record.encoded_headers();
             self.headers.extend_from_slice(headers);
             count
         };
-        put_header(&mut self.headers, APPLIED.as_bytes(), &self.applied);
+        if !self.applied.is_empty() {
+            put_header(&mut self.headers, APPLIED.as_bytes(), &self.applied);
+            count += 1;
+        }
         let changed = self.changed.get_or_insert_default();
-        let headers = (count + 1, self.headers.as_slice());
+        let headers = (count, self.headers.as_slice());
         record.encode_with(
             record.timestamp_delta,
             record.offset_delta,

@@ -69,7 +69,7 @@ impl TimerStore {
             marks,
             pending: self.pending,
             pending_bytes: self.pending_bytes,
-            ended: self.ended,
+            bookkeeping: self.bookkeeping,
             moved: self.moved.iter().map(|(id, due)| (*id, *due)).collect(),
             runs: self.runs.iter().map(|run| run.info.clone()).collect(),
         };

@@ -9,7 +9,7 @@ use super::{
     Snapshot, StoreError,
     run::{BlockSummary, Lookup, Run, RunInfo},
 };
-use crate::timer_key::{ENDED, TimerKey};
+use crate::timer_key::{BOOKKEEPING, TimerKey};
 
 /// Finds out whether runs have timers. The keys must be in ascending order.
 struct OlderRuns<'a> {
@@ -125,13 +125,13 @@ impl Counts<'_> {
 }
 
 impl Snapshot {
-    /// Returns the [`Self::histogram`] of the timers that are not [ended](ENDED). Blocks on the disk.
-    pub fn histogram_without_ended(&self, edges: &[DueTime]) -> Result<Vec<u64>, StoreError> {
+    /// Returns the [`Self::histogram`] of the timers that are not [bookkeeping](BOOKKEEPING). Blocks on the disk.
+    pub fn histogram_without_bookkeeping(&self, edges: &[DueTime]) -> Result<Vec<u64>, StoreError> {
         let mut counts = self.histogram(edges)?;
-        // No edge of a request lies among the ended timers, which are millions of years ahead.
-        let span = edges.partition_point(|edge| *edge <= ENDED.start);
+        // No edge of a request lies among the bookkeeping timers, which are millions of years ahead.
+        let span = edges.partition_point(|edge| *edge <= BOOKKEEPING.start);
         if let Some(count) = counts.get_mut(span) {
-            *count = count.saturating_sub(self.ended);
+            *count = count.saturating_sub(self.bookkeeping);
         }
         Ok(counts)
     }

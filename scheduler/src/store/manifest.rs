@@ -2,9 +2,9 @@
 //! a whole.
 //!
 //! ```text
-//! magic "CTMR" | version u32 (2, or 3 with ended schedules; files of version 1 have no sizes, and the timers are built again)
+//! magic "CTMR" | version u32 (2, or 3 with bookkeeping timers; files of version 1 have no sizes, and the timers are built again)
 //! replay_from i64: holds below this offset are in the runs | settled_to i64: fires and cancels below it are | pending u64 | pending bytes u64
-//! only in version 3: how many of the pending are ended schedules u64 | their bytes u64
+//! only in version 3: how many of the pending are bookkeeping timers u64 | their bytes u64
 //! moved (rescheduled records): count u32, each id i64 | due i64
 //! runs: count u32, each bucket start i64 | width i64 | file number u64 | position u64 | blocks u32 | min 16 | max 16 | ids i64, i64
 //!       | oldest hold i64 (-1) | floor 16 (zero: none)
@@ -25,7 +25,7 @@ use crate::timer_key::TimerKey;
 pub(super) const MANIFEST: &str = "manifest";
 const MAGIC: &[u8; 4] = b"CTMR";
 const VERSION: u32 = 2;
-const VERSION_WITH_ENDED: u32 = 3;
+const VERSION_WITH_BOOKKEEPING: u32 = 3;
 const RUN_LEN: usize = 8 + 8 + 8 + 8 + 4 + 16 + 16 + 16 + 8 + 16;
 
 /// A larger number is a sign of damage: no log has so many held records.
@@ -46,7 +46,7 @@ pub(super) struct Manifest {
     pub(super) marks: Marks,
     pub(super) pending: u64,
     pub(super) pending_bytes: u64,
-    pub(super) ended: (u64, u64),
+    pub(super) bookkeeping: (u64, u64),
     pub(super) moved: Vec<(ScheduleId, DueTime)>,
     pub(super) runs: Vec<RunInfo>,
 }
@@ -55,9 +55,9 @@ impl Manifest {
     pub(super) fn encode(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(64 + self.runs.len() * RUN_LEN + self.moved.len() * 16);
         out.put_slice(MAGIC);
-        let has_ended = self.ended.0 > 0;
+        let has_ended = self.bookkeeping.0 > 0;
         out.put_u32(if has_ended {
-            VERSION_WITH_ENDED
+            VERSION_WITH_BOOKKEEPING
         } else {
             VERSION
         });
@@ -66,8 +66,8 @@ impl Manifest {
         out.put_u64(self.pending);
         out.put_u64(self.pending_bytes);
         if has_ended {
-            out.put_u64(self.ended.0);
-            out.put_u64(self.ended.1);
+            out.put_u64(self.bookkeeping.0);
+            out.put_u64(self.bookkeeping.1);
         }
         out.put_u32(u32::try_from(self.moved.len()).unwrap_or(u32::MAX));
         for (id, due) in &self.moved {
@@ -109,12 +109,12 @@ impl Manifest {
         };
         let pending = b.get_u64();
         let pending_bytes = b.get_u64();
-        let ended = match version {
+        let bookkeeping = match version {
             VERSION => (0, 0),
-            VERSION_WITH_ENDED if b.remaining() >= 20 => (b.get_u64(), b.get_u64()),
+            VERSION_WITH_BOOKKEEPING if b.remaining() >= 20 => (b.get_u64(), b.get_u64()),
             _ => return None,
         };
-        if pending.max(pending_bytes).max(ended.0).max(ended.1) > COUNT_MAX {
+        if pending.max(pending_bytes).max(bookkeeping.0).max(bookkeeping.1) > COUNT_MAX {
             return None;
         }
         let moved = b.get_u32() as usize;
@@ -133,7 +133,7 @@ impl Manifest {
             marks,
             pending,
             pending_bytes,
-            ended,
+            bookkeeping,
             moved,
             runs,
         })

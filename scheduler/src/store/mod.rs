@@ -122,8 +122,8 @@ pub struct TimerStore {
     moved: HashMap<ScheduleId, DueTime>,
     pending: u64,
     pending_bytes: u64,
-    /// The number and the size of those timers that are [ended](crate::ENDED).
-    ended: (u64, u64),
+    /// The number and the size of those timers that are [bookkeeping](crate::BOOKKEEPING).
+    bookkeeping: (u64, u64),
     changes: u64,
 }
 
@@ -138,10 +138,10 @@ impl TimerStore {
         // Otherwise an older timer that was read ahead would be returned after the one in memory.
         self.remove_from_ahead(entry.key);
         self.pending_bytes += u64::from(entry.place.bytes);
-        if entry.key.is_ended() {
-            self.ended = (
-                self.ended.0 + 1,
-                self.ended.1 + u64::from(entry.place.bytes),
+        if entry.key.is_bookkeeping() {
+            self.bookkeeping = (
+                self.bookkeeping.0 + 1,
+                self.bookkeeping.1 + u64::from(entry.place.bytes),
             );
         }
         self.unsorted.push((entry.key, entry.place));
@@ -198,9 +198,9 @@ impl TimerStore {
     }
 
     fn count_removed(&mut self, key: TimerKey, place: HoldPlace) {
-        if key.is_ended() {
-            let (count, bytes) = self.ended;
-            self.ended = (
+        if key.is_bookkeeping() {
+            let (count, bytes) = self.bookkeeping;
+            self.bookkeeping = (
                 count.saturating_sub(1),
                 bytes.saturating_sub(place.bytes.into()),
             );
@@ -260,7 +260,7 @@ impl TimerStore {
             removed: self.removed.clone(),
             runs: self.runs.clone(),
             done: self.done,
-            ended: self.ended.0,
+            bookkeeping: self.bookkeeping.0,
         }
     }
 
@@ -314,9 +314,9 @@ impl TimerStore {
         self.pending_bytes
     }
 
-    /// Returns how much of [`Self::len`] and of [`Self::bytes`] belongs to [ended](crate::ENDED) schedules.
-    pub fn ended(&self) -> (u64, u64) {
-        self.ended
+    /// Returns how much of [`Self::len`] and of [`Self::bytes`] belongs to [bookkeeping](crate::BOOKKEEPING) timers.
+    pub fn bookkeeping(&self) -> (u64, u64) {
+        self.bookkeeping
     }
 
     /// Returns the number of timers in memory.

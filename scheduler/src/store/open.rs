@@ -69,7 +69,7 @@ impl TimerStore {
         let mut store = Self::empty(options);
         store.pending = manifest.pending;
         store.pending_bytes = manifest.pending_bytes;
-        store.ended = manifest.ended;
+        store.bookkeeping = manifest.bookkeeping;
         store.moved = manifest.moved.into_iter().collect();
         for info in manifest.runs {
             let FileName { span, number } = info.file;
@@ -130,7 +130,7 @@ impl TimerStore {
             moved: HashMap::new(),
             pending: 0,
             pending_bytes: 0,
-            ended: (0, 0),
+            bookkeeping: (0, 0),
             changes: 0,
         }
     }

@@ -14,8 +14,8 @@ pub struct Snapshot {
     pub(super) removed: BTreeSet<TimerKey>,
     pub(super) runs: Vec<Run>,
     pub(super) done: Option<TimerKey>,
-    /// The number of timers of ended schedules.
-    pub(super) ended: u64,
+    /// The number of bookkeeping timers.
+    pub(super) bookkeeping: u64,
 }
 
 impl Snapshot {

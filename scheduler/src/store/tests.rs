@@ -365,17 +365,17 @@ fn a_read_that_fails_loses_nothing() {
 fn timers_of_ended_schedules_are_counted_apart_also_after_a_checkpoint() {
     let disk = CrashDisk::new();
     let mut store = store(&disk);
-    let ended = |id| entry(crate::ENDED.start.0, id);
-    for entry in [entry(10, 1), ended(2), ended(3), ended(4)] {
+    let bookkeeping = |id| entry(crate::BOOKKEEPING.start.0, id);
+    for entry in [entry(10, 1), bookkeeping(2), bookkeeping(3), bookkeeping(4)] {
         store.insert(entry);
     }
-    store.remove(ended(3));
+    store.remove(bookkeeping(3));
     let checkpoint = store.capture(TimestampMs(NOW), Marks::default());
     checkpoint.unwrap().write().unwrap();
     let opened = TimerStore::open(options(&disk), Offset(9));
     let (mut store, _) = opened.unwrap().unwrap();
-    assert_eq!((store.len(), store.ended()), (3, (2, 6)));
-    let counts = store.snapshot().histogram_without_ended(&[DueTime(NOW)]);
+    assert_eq!((store.len(), store.bookkeeping()), (3, (2, 6)));
+    let counts = store.snapshot().histogram_without_bookkeeping(&[DueTime(NOW)]);
     assert_eq!(counts.unwrap(), [0, 1]);
 }
 

@@ -105,6 +105,11 @@ impl Holds {
         found.ok()
     }
 
+    /// Puts the records into offset order, after some were added out of it.
+    pub fn sort(&mut self) {
+        self.entries.sort_by_key(|(hold, _)| hold.offset_delta);
+    }
+
     /// Removes the records with these offset deltas.
     pub fn remove(&mut self, offset_deltas: &HashSet<i32>) {
         self.entries

@@ -27,7 +27,7 @@
 //! unless a single record is larger, so that little must be decoded to deliver a record.
 //! If several records of a batch have the same schedule key, the last one replaces the others. Replaced records with a message id are the
 //! last entries of the HOLD, with the largest possible due time and in blocks of their own. They are never delivered, but a resent record
-//! with their message id is a duplicate.
+//! with their message id is a duplicate. Such an entry also keeps the schedule key that an overdue record of the unit has lost.
 //!
 //! The broker's own HOLD opens a unit that delivers occurrences of schedules: a FIRE behind it has the first offsets, and the next occurrences the others.
 //!

@@ -3,6 +3,7 @@
 use std::{os::unix::ffi::OsStringExt, process::ExitCode};
 
 use anyhow::{Context, ensure};
+use common::effect::Effect;
 use output::Format;
 use proto::admin::v1 as pb;
 use serde::Serialize;
@@ -20,7 +21,7 @@ use crate::{
 };
 
 const HAS_ENDED: &str =
-    "the schedule has ended: it has reached its --count or --until; to count anew, cancel it first";
+    "the schedule has ended: it has reached its --count or --until; to count anew, cancel it first, or set chronos.schedule.ended=forget for the topic";
 
 /// A command that changes the held record of a key.
 #[derive(Clone, Copy)]
@@ -156,8 +157,16 @@ pub(super) async fn upsert(
         .upsert_schedule(request)
         .await
         .map_err(grpc::to_error)?;
+    // A node of release 0.3.0 does not say what has happened.
+    let effect = Effect::from_name(&stored.get_ref().effect);
+    if effect == Some(Effect::Duplicate) {
+        output::warn("the upsert is a duplicate: its message id is known, so nothing has changed");
+    }
     match client.get_schedule(request!(GetScheduleRequest, key)).await {
-        Ok(found) if found.get_ref().schedules.is_empty() && has_id => output::warn(
+        _ if effect == Some(Effect::Ended) => output::warn(HAS_ENDED),
+        Ok(found) if found.get_ref().schedules.is_empty() && effect == Some(Effect::Duplicate) => {}
+        Err(_) if effect == Some(Effect::Duplicate) => {}
+        Ok(found) if found.get_ref().schedules.is_empty() && has_id && effect.is_none() => output::warn(
             "the key holds no schedule: it has ended, or the upsert is a duplicate; chronosctl dedup check shows whether its message id was taken earlier",
         ),
         Ok(found) if found.get_ref().schedules.is_empty() => output::warn(HAS_ENDED),

@@ -64,7 +64,7 @@ admin/src/commands/demo.rs: value offset due_ms arrived_ms lateness_ms
 admin/src/commands/dlq/list.rs: position state time timestamp_ms? ..letter ..content
 admin/src/commands/dlq/redrive.rs: redriven unfinished removed too_many refused skipped already_redriven
 admin/src/commands/forward/describe.rs: job topics from? to state records behind lag
-admin/src/commands/forward/describe.rs: job topics from? to state problem records behind lag_ms retained_bytes dead_letters? worker_host worker_process_id partitions
+admin/src/commands/forward/describe.rs: job topics from? to state problem records behind lag_ms retained_bytes dead_letters? deliveries_wait? warnings? worker_host worker_process_id partitions
 admin/src/commands/forward/describe.rs: topic partition next_offset end_offset problem?
 admin/src/commands/forward/run.rs: topics to job all_records exactly_once
 admin/src/commands/group/control.rs: topic position state failed_tries until until_ms?
@@ -75,7 +75,7 @@ admin/src/commands/group/describe.rs: group topic partition ..progress
 admin/src/commands/group/list.rs: group type protocol state members lag
 admin/src/commands/group/seek.rs: topic partition before after done note
 admin/src/commands/group/admin_api.rs: tries waiting next_try next_try_ms? unsent_dead_letters problem
-admin/src/commands/produce.rs: topic partition offset held
+admin/src/commands/produce/report.rs: topic partition offset held effect
 admin/src/commands/quota.rs: user client_id ip quota value
 admin/src/commands/replay/estimate.rs: records bytes offsets
 admin/src/commands/replay/job.rs: job topic into state done remaining records bytes created_ms failure user
@@ -106,7 +106,7 @@ admin/src/commands/txn/find_hanging.rs: topic partition producer_id producer_epo
 admin/src/commands/txn/list.rs: transactional_id coordinator producer_id state
 admin/src/commands/user.rs: user mechanisms
 admin/src/commands/version.rs: program version commit rustc profile data_format kafka
-admin/src/pull/state.rs: cluster_id inbox_id topic_id job_created_ms start dead_letters goes_back drops_before drops_below partitions
+admin/src/pull/state.rs: cluster_id inbox_id topic_id job_created_ms start dead_letters goes_back drops_before drops_below delivers_before? partitions
 admin/src/pull/state.rs: mark sent_since earlier
 admin/src/pull/state.rs: next last own
 admin/src/pull/state.rs: offset epoch timestamp

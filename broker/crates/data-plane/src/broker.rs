@@ -19,6 +19,7 @@ use crate::{
     api::{FetchSessions, in_flight::InFlight},
     auth::{Auth, Caller},
     for_tests::ForTests,
+    key_placements::KeyPlacements,
 };
 
 /// How long a request waits for the latest metadata. A controller on a slow link needs a few round trips.
@@ -55,6 +56,8 @@ pub struct Broker {
     pub fire: FireHandle,
     /// The records that are about to be due in each topic with a limit of deliveries. Other nodes ask for them.
     pub demand: parking_lot::Mutex<std::collections::HashMap<storage::units::TopicId, u64>>,
+    /// Where producers place their schedule keys.
+    pub key_placements: KeyPlacements,
     /// The consumer groups.
     pub groups: Groups,
     /// The share partitions that this node leads.

@@ -7,6 +7,7 @@ pub mod auth;
 pub mod broker;
 pub mod capacity;
 pub mod for_tests;
+pub mod key_placements;
 pub mod schedule_calls;
 
 pub use self::broker::Broker;

@@ -8,7 +8,6 @@ use std::{
 
 use bytes::Bytes;
 use futures::future::{join_all, try_join_all};
-use kafka_compat::records::MisplacedCancel;
 use metadata::{Image, Topic};
 use partition::{Partition, Slot, held::read::Loader};
 use peers::{Kind, Payload, json};
@@ -33,10 +32,10 @@ const DEMAND_MAX: u64 = 20_000;
 const WEIGHT_OF_RECORD: u64 = 100;
 /// How long the search for schedules waits for a leader, or for the next one.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a batch with cancels waits for the leaders of other partitions.
+/// How long a search for keys waits for the leaders of other partitions.
 const FIND_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Schedule keys, each with the only partition in which it is sought, if there is one.
+/// Schedule keys, each with the only partition in which it is sought. Only release 0.3.0 names one.
 type SoughtKeys = Vec<(Vec<u8>, Option<usize>)>;
 /// Schedule keys, each with the partition that has its recurring schedule.
 type FoundKeys = Vec<(Vec<u8>, i32)>;
@@ -52,6 +51,17 @@ enum Call {
     HasSchedules(TopicId, Vec<i32>),
     /// Asks for the [`FoundKeys`] in these partitions of a topic. Needs level 3.
     FindKeys(TopicId, Vec<i32>, SoughtKeys),
+    /// Asks for the records with these schedule keys in the partitions of a topic that the node leads. Needs level 4.
+    FindHeld(TopicId, Vec<Vec<u8>>),
+}
+
+/// The held record of a schedule key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct HeldKey {
+    pub(crate) key: Vec<u8>,
+    pub(crate) partition: i32,
+    /// Tells the record from a later one. Unlike the schedule id, it stays the same for all occurrences of a schedule.
+    created_ms: i64,
 }
 
 /// Answers a call of another node.
@@ -62,6 +72,7 @@ pub async fn answer(broker: &Broker, request: &[u8]) -> Result<Payload, String> 
         Call::FindKeys(topic, partitions, keys) => {
             json(&find_keys(broker, topic, partitions, keys).await?)
         }
+        Call::FindHeld(topic, keys) => json(&find_held_here(broker, topic, keys).await),
     }
 }
 
@@ -144,27 +155,26 @@ async fn search(broker: &Broker, topic: TopicId, partitions: Vec<i32>) -> Result
     found.await.map_err(|error| error.to_string())?
 }
 
-/// Returns the keys of those cancels for the partition `own` whose recurring schedules are in other partitions only, with these partitions. A leader
+/// Returns those keys of the partition `own` whose recurring schedules are in other partitions only, with these partitions. A leader
 /// that cannot be asked is left out, and the second result says why.
 pub async fn find_elsewhere(
     broker: &Broker,
     topic: &Topic,
     own: &Partition,
-    mut cancels: Vec<MisplacedCancel>,
+    keys: &[Bytes],
 ) -> (HashMap<Bytes, i32>, Option<String>) {
     let (index, mut loader) = (own.key.index, Loader::new(own.held()));
-    run_in_place(|| {
-        cancels.retain(|cancel| matches!(loader.load_keyed(&cancel.key, true), Ok(None)));
+    let keys: SoughtKeys = run_in_place(|| {
+        let lacking = keys.iter().filter(|key| matches!(loader.load_keyed(key, true), Ok(None)));
+        lacking.map(|key| (key.to_vec(), None)).collect()
     });
+    if keys.is_empty() {
+        return (HashMap::new(), None);
+    }
     let image = broker.metadata.image();
-    let keys: SoughtKeys = cancels
-        .iter()
-        .map(|cancel| (cancel.key.to_vec(), cancel.expected))
-        .collect();
-    let expected: BTreeSet<_> = cancels.iter().map(|cancel| cancel.expected).collect();
     let mut by_leader: HashMap<i32, Vec<i32>> = HashMap::new();
-    for (other, (at, partition)) in (0..).zip(topic.partitions.iter().enumerate()) {
-        if other != index && (expected.contains(&None) || expected.contains(&Some(at))) {
+    for (other, partition) in (0..).zip(&topic.partitions) {
+        if other != index {
             by_leader
                 .entry(partition.leader_id())
                 .or_default()
@@ -202,8 +212,8 @@ pub async fn find_elsewhere(
     (found, failure)
 }
 
-/// Searches partitions that this node leads for the recurring schedules with these keys. One that has ended is no reason to refuse a
-/// cancel: its key may be in use in another partition since. Also returns a partition that is not open.
+/// Searches partitions that this node leads for the recurring schedules with these keys. One that has ended does not count: its key
+/// may be in use in another partition since. Also returns a partition that is not open.
 async fn find_keys(
     broker: &Broker,
     topic: TopicId,
@@ -231,6 +241,40 @@ async fn find_keys(
         Ok((found, closed))
     });
     found.await.map_err(|error| error.to_string())?
+}
+
+/// Returns the held records with these schedule keys in all partitions of a topic. Leaves out leaders that cannot be asked.
+pub(crate) async fn find_held(broker: &Broker, topic: TopicId, keys: &[Vec<u8>]) -> Vec<HeldKey> {
+    let image = broker.metadata.image();
+    let mut found = find_held_here(broker, topic, keys.to_vec()).await;
+    if let Some(of_cluster) = (image.topic_by_id(topic)).filter(|_| image.has_members() && image.has_cancel_level()) {
+        let call = Call::FindHeld(topic, keys.to_vec());
+        let others = leaders(of_cluster).into_iter().filter(|node| *node != broker.node_id);
+        let answers = others.map(|node| ask::<Vec<HeldKey>>(broker, node, &call, FIND_TIMEOUT));
+        found.extend(join_all(answers.collect::<Vec<_>>()).await.into_iter().flatten().flatten());
+    }
+    found
+}
+
+async fn find_held_here(broker: &Broker, topic: TopicId, keys: Vec<Vec<u8>>) -> Vec<HeldKey> {
+    let mut partitions = broker.registry.online();
+    partitions.retain(|partition| partition.key.topic == topic);
+    let found = tokio::task::spawn_blocking(move || {
+        let mut found = Vec::new();
+        for partition in partitions {
+            let mut loader = Loader::new(partition.held());
+            // Requests for the records report errors of the disk.
+            found.extend(keys.iter().filter_map(|key| {
+                Some(HeldKey {
+                    created_ms: loader.load_by_key(key).ok()??.created.0,
+                    key: key.clone(),
+                    partition: partition.key.index,
+                })
+            }));
+        }
+        found
+    });
+    found.await.unwrap_or_default()
 }
 
 /// Divides the limit of each topic between the leaders of its partitions, in proportion to their demand. Runs until the node stops.

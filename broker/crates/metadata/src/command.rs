@@ -84,6 +84,9 @@ pub enum Command {
         /// field.
         #[serde(default)]
         existing: Option<usize>,
+        /// The time of the request, in epoch milliseconds. Releases before 0.4.0 drop this field.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        time_ms: Option<i64>,
     },
     /// Changes settings of a topic.
     AlterTopicConfig {

@@ -102,6 +102,9 @@ pub struct Topic {
     /// Whether the topic forgot ended schedules before its upgrade to [`Level::SCHEDULE_SETTINGS`]. Only topics of the first level have this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub forgot_ended: Option<bool>,
+    /// When partitions were last added, in epoch milliseconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub grown_ms: Option<i64>,
 }
 
 impl Topic {
@@ -293,6 +296,7 @@ impl Image {
             } => self.add_topic(Topic {
                 level,
                 forgot_ended: None,
+                grown_ms: None,
                 internal: is_internal(&name) && name != SHARE_GROUP_STATE,
                 name,
                 id: topic_id,
@@ -307,6 +311,7 @@ impl Image {
                 internal: true,
                 level: Level::FIRST,
                 forgot_ended: None,
+                grown_ms: None,
                 name: SHARE_GROUP_STATE.to_owned(),
                 id: topic_id,
                 partitions: self.new_partitions(assignments),
@@ -326,6 +331,7 @@ impl Image {
                 topic_id,
                 added,
                 existing,
+                time_ms,
             } => {
                 let now = self.topic_by_id(topic_id).map(|t| t.partitions.len());
                 if now.is_some() && existing.is_some() && now != existing {
@@ -334,6 +340,7 @@ impl Image {
                 let added = self.new_partitions(added);
                 self.edit(topic_id, |topic| {
                     topic.partitions.extend(added);
+                    topic.grown_ms = time_ms;
                 })
             }
             Command::AlterTopicConfig { topic_id, changes } => {
@@ -499,6 +506,7 @@ mod tests {
             topic_id: TopicId::from_u128(1),
             added: vec![vec![1]; 10],
             existing: Some(2),
+            time_ms: None,
         };
         assert_eq!(image.apply(grow.clone()), Outcome::Done);
         assert_eq!(image.apply(grow), Outcome::OtherPartitions);

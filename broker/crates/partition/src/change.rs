@@ -41,7 +41,10 @@ impl Partition {
             expected: None,
             request_id,
         };
-        self.change_all(ids, request, now).await
+        let outcomes = self.change_all(ids, request, now).await?;
+        let unfound = outcomes.iter().filter(|outcome| **outcome != Outcome::Done);
+        self.metrics.without_effect(unfound.count() as u64, 0);
+        Ok(outcomes)
     }
 
     /// Cancels the records of timers, unless they were moved out of `due_in`. Returns their number. It is fastest if they are in firing order.
@@ -122,15 +125,16 @@ impl Partition {
                 expected,
                 request_id: &request_id,
             };
-            let records = partition.held.due_times(&all_ids)?;
+            let (records, redirected) = partition.held.due_times_of_originals(&all_ids)?;
             let result = partition.change_in_steps(&PreparedChange::new(request, &records), now)?;
-            all_outcomes(&partition.log, &records, &result, change, &request_id)
+            let settled = all_outcomes(&partition.log, &records, &result, change, &request_id)?;
+            Ok((settled, redirected))
         });
-        let settled = settled.await?;
+        let (settled, redirected) = settled.await?;
         let has_changed = settled.outcomes.values().any(|o| *o == Outcome::Done);
         self.await_change(settled.committed_at, has_changed).await?;
         let outcome = |id: &ScheduleId| {
-            let known = settled.outcomes.get(id).copied();
+            let known = settled.outcomes.get(&redirected.original(*id)).copied();
             known.unwrap_or(Outcome::NotFound)
         };
         Ok(ids.iter().map(outcome).collect())
@@ -218,7 +222,7 @@ impl Partition {
         for (id, hold_due) in next {
             let located = held.locate(*id, *hold_due, &places)?;
             let located = located.filter(|_| self.held.can_change(&held, *id));
-            let Some(entry) = located.filter(|entry| !entry.key.is_ended()) else {
+            let Some(entry) = located.filter(|entry| !entry.key.is_bookkeeping()) else {
                 if held.is_in_hand(*id) {
                     return Ok(None);
                 }

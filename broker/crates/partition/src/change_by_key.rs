@@ -118,7 +118,7 @@ impl Partition {
         if change != KeyChange::Trigger {
             state.change(&[timer], Change::Cancel);
         }
-        if change == KeyChange::Cancel && !timer.key.is_ended() {
+        if change == KeyChange::Cancel && !timer.key.is_bookkeeping() {
             self.metrics.cancelled(1);
         }
         self.metrics.dropped(0, missed);

@@ -18,6 +18,7 @@
 //! | [`background`] | compaction, the search for damage, changes of time zones, and the writes to that index |
 
 pub mod background;
+mod bookkeeping;
 mod by_time;
 mod change;
 mod change_by_key;
@@ -25,7 +26,7 @@ mod confirmations;
 pub mod copies;
 mod copy_forward;
 mod dedup;
-mod ended_schedules;
+mod earlier_keys;
 pub mod firing;
 mod header_faults;
 pub mod held;

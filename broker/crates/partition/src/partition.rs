@@ -22,6 +22,7 @@ use crate::{
     OffsetAndEpoch,
     confirmations::{Confirmation, Confirmations},
     dedup::{Dedup, DedupState, flush::Flushed},
+    earlier_keys::EarlierKeys,
     header_faults::HeaderFaults,
     held::HeldRecords,
     leadership::{AppendedUnit, Leadership},
@@ -62,6 +63,7 @@ pub struct Partition {
     pub(super) copy_again_at: AtomicI64,
     pub(super) dedup: Dedup,
     pub(super) header_faults: HeaderFaults,
+    pub(super) earlier_keys: EarlierKeys,
     /// Each `WorkPermit` of a share group is a read guard. `wait_for_workers` takes the write lock to wait until all are returned.
     pub(super) work: Arc<tokio::sync::RwLock<()>>,
 }
@@ -90,6 +92,7 @@ impl Partition {
             produced_at: AtomicI64::new(i64::MIN),
             copy_again_at: AtomicI64::new(0),
             header_faults: HeaderFaults::default(),
+            earlier_keys: EarlierKeys::default(),
             work: Arc::default(),
         }
     }

@@ -57,6 +57,8 @@ pub struct TopicMetrics {
     /// Few topics drop records, so these two get their series with the first drop.
     expired: IntCounterVec,
     missed: IntCounterVec,
+    unfound_cancels: IntCounterVec,
+    ended_upserts: IntCounterVec,
     label: Arc<str>,
     carried: IntCounter,
     carried_bytes: IntCounter,
@@ -126,10 +128,20 @@ impl TopicMetrics {
 
     /// Counts records that have missed their deadlines, and occurrences that are never delivered.
     pub fn dropped(&self, expired: u64, missed: u64) {
-        for (counters, count) in [(&self.expired, expired), (&self.missed, missed)] {
-            if count > 0 {
-                counters.with_label_values(&[&*self.label]).inc_by(count);
-            }
+        self.add(&self.expired, expired);
+        self.add(&self.missed, missed);
+    }
+
+    /// Counts cancels that have found nothing, and upserts of schedules that have ended.
+    pub fn without_effect(&self, cancels: u64, upserts: u64) {
+        self.add(&self.unfound_cancels, cancels);
+        self.add(&self.ended_upserts, upserts);
+    }
+
+    /// Adds to a counter whose series begins with its first event.
+    fn add(&self, counters: &IntCounterVec, count: u64) {
+        if count > 0 {
+            counters.with_label_values(&[&*self.label]).inc_by(count);
         }
     }
 
@@ -374,6 +386,8 @@ security: SecurityMetrics::new(&r)?,
             rescheduled: self.schedule.rescheduled.with_label_values(labels),
             expired: self.schedule.expired.clone(),
             missed: self.schedule.missed.clone(),
+            unfound_cancels: self.schedule.unfound_cancels.clone(),
+            ended_upserts: self.schedule.ended_upserts.clone(),
             label: topic.as_str().into(),
             carried: self.schedule.carried.with_label_values(labels),
             carried_bytes: self.schedule.carried_bytes.with_label_values(labels),

@@ -14,7 +14,7 @@ use replication::partition::{ConfiguredPartition, Nodes};
 use storage::units::TopicId;
 
 use super::{
-    Problem, Reason, agreement, certificates, few_replicas, header_faults, held_twice, placement,
+    Problem, Reason, agreement, certificates, few_replicas, header_faults, held_twice, misplaced_keys, placement,
     problem, problems_of_links, refills, truncate,
 };
 use crate::diagnostics::report::{NoReport, Reports};
@@ -88,6 +88,7 @@ pub fn problems_of_cluster(
     count_replicas(&mut found);
     found.extend(agreement::problems(image, &reports));
     found.extend(held_twice::problems(image, &reports));
+    found.extend(misplaced_keys::problems(image, &reports));
     found.extend(header_faults::problems(image, &reports));
     found.extend(placement::problems(image));
     found.extend(certificates::problems(&reports));

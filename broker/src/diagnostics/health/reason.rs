@@ -68,6 +68,8 @@ pub enum Reason {
     UpgradeNotFinished,
     /// A schedule key is held in two partitions.
     HeldTwice,
+    /// Cancels and replacements can reach other partitions than their records.
+    KeysMisplaced,
     /// Partitions have two replicas in one rack, and none in another.
     SameRack,
     /// Two nodes give clients the same address.
@@ -123,6 +125,7 @@ impl Reason {
             | Self::SettingsDiffer
             | Self::UpgradeNotFinished
             | Self::HeldTwice
+            | Self::KeysMisplaced
             | Self::SameRack
             | Self::SameAddress
             | Self::DeliveriesPaused

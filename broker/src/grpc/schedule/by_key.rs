@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use common::effect::Effect;
 use data_plane::{Broker, api::error_code::Kafka};
 use futures::future::join_all;
 use kafka_compat::record_headers::{ChronosHeaders, ID_LEN_MAX};
@@ -69,7 +70,8 @@ pub(super) async fn upsert(
         ));
     }
     kafka::check(answer.error_code, answer.error_message.as_ref())?;
-    Ok(pb::UpsertScheduleResponse { partition })
+    let effect = produce::effect(&answer).map(Effect::name);
+    Ok(pb::UpsertScheduleResponse { partition, effect: effect.unwrap_or_default().into() })
 }
 
 /// Returns the held records of a key.

@@ -4,7 +4,6 @@ use std::{collections::HashSet, sync::Arc};
 
 use bytes::Bytes;
 use data_plane::{Broker, schedule_calls::find_elsewhere};
-use kafka_compat::records::MisplacedCancel;
 use partition::{
     Partition,
     copies::{Cancels, CopyTarget, Originals, Overdue},
@@ -264,11 +263,7 @@ async fn held_elsewhere(
         .filter(|_| partition.config().checks_partition)
     {
         for keys in keys.chunks(KEYS_PER_SEARCH) {
-            let sought = keys.iter().map(|key| MisplacedCancel {
-                key: key.clone(),
-                expected: None,
-            });
-            let (keys, failure) = find_elsewhere(broker, topic, partition, sought.collect()).await;
+            let (keys, failure) = find_elsewhere(broker, topic, partition, keys).await;
             if let Some(why) = failure {
                 return Err(unavailable(
                     "PARTITION_OFFLINE",

@@ -1,6 +1,6 @@
 //! Chooses the record key and the partition of an upsert, so that a schedule key does not get a second schedule in another partition.
 
-use kafka_compat::partitioner::partition_for_key;
+use common::partitioner::Partitioner;
 use metadata::Topic;
 use proto::admin::v1 as pb;
 use settings::topic_config::PARTITION_CHECK;
@@ -54,7 +54,7 @@ pub(in crate::grpc) fn place(
     // A one-time record can lie in a partition in which a schedule is refused. So can an ended schedule, if the topic has grown.
     let schedule = replaced.filter(|held| held.recurrence.is_some() && !(held.ended && is_checked));
     let of_schedule = schedule.and_then(|held| Some(held.message.as_ref()?.partition));
-    let of_key = i32::try_from(partition_for_key(&key, count)).unwrap_or(0);
+    let of_key = i32::try_from(Partitioner::Java.partition(&key, count)).unwrap_or(0);
     let partition = upsert.partition.or(of_schedule).unwrap_or(of_key);
     (upsert.key, upsert.partition) = (Some(key), Some(partition));
     Ok(partition)

@@ -1,5 +1,6 @@
 //! Produces a record for now, for later or repeatedly: a new one, or an edited copy.
 
+use common::effect::Effect;
 use bytes::Bytes;
 use common::headers::{
     CANCEL, DELIVER_AFTER, DELIVER_AT, DELIVER_BY, DELIVER_SPREAD, MESSAGE_ID, PREFIX, REPEAT,
@@ -254,13 +255,18 @@ pub(super) async fn plan(visit: &Visit) -> Result<Plan> {
                 dry_run: false,
                 ..request
             };
-            let offset = client.produce_record(request).await?.into_inner().offset;
+            let pb::ProduceRecordResponse { offset, effect, .. } = client.produce_record(request).await?.into_inner();
+            let effect = Effect::from_name(&effect);
+            if let Some(text) = effect.and_then(without_delivery) {
+                return Ok(Done::new(text).on(Link::to("topic").with("topic", &topic)));
+            }
             Ok(match schedule_key {
-                _ if has_id => Done::new("The record is stored, unless its message id was known.")
+                // A leader of release 0.3.0 does not say what has happened.
+                _ if has_id && effect.is_none() => Done::new("The record is stored, unless its message id was known.")
                     .on(Link::to("topic").with("topic", &topic)),
                 Some(key) => Done::new("The schedule is stored.")
                     .on(schedules::address("schedule", &topic, &key)),
-                None if later.is_some() => Done::new("The record is stored.").on(
+                None if effect.map_or(later.is_some(), |effect| effect == Effect::Held) => Done::new("The record is stored.").on(
                     held_record::address("held-record", &topic, partition, offset),
                 ),
                 None => Done::new(format!("The record is stored at {partition}:{offset}."))
@@ -269,6 +275,18 @@ pub(super) async fn plan(visit: &Visit) -> Result<Plan> {
         });
     let at = at.map(|at| at.to_string()).unwrap_or_default();
     Ok(plan.pin("partition", partition.to_string()).pin("at", at))
+}
+
+/// Returns what has happened to a record that consumers will not get.
+fn without_delivery(effect: Effect) -> Option<&'static str> {
+    match effect {
+        Effect::Duplicate => Some("The record is a duplicate: its message id was known, so nothing has changed."),
+        Effect::Dropped => Some("The record is dropped, because it cannot meet its deadline."),
+        Effect::Ended => Some("The schedule has ended, and has no further occurrence."),
+        Effect::Cancelled => Some("The held record is cancelled."),
+        Effect::NotFound => Some("The cancel has found no held record in this partition."),
+        Effect::Delivered | Effect::Held | Effect::SetAside | Effect::Replaced => None,
+    }
 }
 
 fn command(

@@ -31,7 +31,7 @@ pub(super) fn page_of(problem: &pb::HealthProblem) -> Link {
             .with("topic", &problem.subject)
             .with("set-aside", "only"),
         "OVERDUE" | "DELIVERIES_PAUSED" => Link::to("held").with("topic", of_partition),
-        "HELD_TWICE" => Link::to("schedules").with("topic", &problem.subject),
+        "HELD_TWICE" | "KEYS_MISPLACED" => Link::to("schedules").with("topic", &problem.subject),
         "COPIES_DROPPED" => Link::to("topic")
             .with("topic", &problem.subject)
             .with("tab", "settings"),

@@ -7,6 +7,7 @@
 //! - v8 adds errors of single records (KIP-467). v10 adds hints at new leaders (KIP-951), which a single node does not need. v13 has topic
 //!   ids instead of names (KIP-516).
 //! - A record whose message id is already in the log is left out, and acknowledged as if it had been appended (see [`partition::message_ids`]).
+//! - A client can ask for the effect of each record (see [`common::effect`]).
 //! - A batch of a transaction is appended when the coordinator knows that the partition is part of the transaction. The client has added
 //!   the partition before; from v12 on the broker adds it here (KIP-890), and later requests of the connection wait for that.
 
@@ -77,8 +78,11 @@ pub(super) async fn handle(
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let image = broker.metadata.image();
     let begun = Instant::now();
+    let client_id = caller.client_id();
     let shared = append::Request {
         broker,
+        client_id: &client_id,
+        wants_effects: (request.unknown_tagged_fields).contains_key(&common::effect::TAG),
         version,
         acks,
         may_set_aside: true,

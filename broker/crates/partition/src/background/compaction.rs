@@ -269,7 +269,7 @@ impl CompactionHooks for CompactionContext<'_> {
     fn is_any_held(&self, held: &[(ScheduleId, DueTime)]) -> io::Result<bool> {
         for (id, due) in held {
             let found = match self.role {
-                Role::Leader(partition) => partition.held().locate_or_ended(*id, Some(*due)),
+                Role::Leader(partition) => partition.held().locate_any(*id, Some(*due)),
                 Role::Follower(replica) => {
                     let mut held = self.held_state_of(replica)?;
                     held.locate(*id, Some(*due), &RunPlaces::default())

@@ -7,7 +7,7 @@ use std::{
 
 use bytes::Bytes;
 use kafka_compat::record_headers::MESSAGE_ID;
-use scheduler::ENDED;
+use scheduler::BOOKKEEPING;
 use storage::{
     batch::{BatchHeader, BatchView},
     control::{Marker, MarkerKind},
@@ -132,7 +132,7 @@ impl Cancels {
             for entry in cancel.into_iter().flat_map(|cancel| cancel.entries) {
                 if let Some(due) = entry
                     .due
-                    .filter(|due| self.due.contains(due) && !ENDED.contains(due))
+                    .filter(|due| self.due.contains(due) && !BOOKKEEPING.contains(due))
                     && !matches!(entry.action, CancelAction::Rescheduled(_))
                     && entry.id >= from
                     && page.next.is_none_or(|next| entry.id < next)

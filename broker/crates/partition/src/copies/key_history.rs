@@ -8,7 +8,7 @@ use std::{
 
 use bytes::Bytes;
 use kafka_compat::{
-    record_headers::{HeaderRules, SCHEDULE_KEY},
+    record_headers::{CANCEL, HeaderRules, SCHEDULE_KEY},
     records,
 };
 use storage::{
@@ -99,9 +99,10 @@ impl KeyHistory {
             for record in hold.records().take_while(|_| hold.has_keys) {
                 self.note(key_of(&record.map_err(damaged)?), unit, true);
             }
-            // These are the cancels by key that have a message id. Others leave nothing in the log if no record is held.
+            // These are the keys of overdue records, and of cancels that have a message id. Other cancels leave nothing in the log if no record is held.
             for record in hold.replaced_records() {
-                self.note(key_of(&record.map_err(damaged)?), unit, false);
+                let record = record.map_err(damaged)?;
+                self.note(key_of(&record), unit, record.last_header(CANCEL).is_none());
             }
         } else if !(header.is_hidden() || header.is_fire() || header.is_control()) {
             let unreadable = || {

@@ -1,10 +1,13 @@
 //! Turns a checked batch into a unit. A batch that holds and cancels nothing is appended as received. Another batch is split into a HOLD
 //! frame, a CANCEL frame and a DATA frame with the other records.
 
+use std::collections::HashMap;
+
 use bytes::Bytes;
+use common::effect::Effect;
 use kafka_compat::{
     record_headers::with_state,
-    records::{Checked, HeldBatch, Upsert},
+    records::{BatchReport, Checked, HeldBatch, Upsert},
 };
 use scheduler::{HoldPlace, TimerEntry, TimerKey};
 use storage::{
@@ -15,7 +18,10 @@ use storage::{
     units::{DueTime, Offset, ScheduleId, TimestampMs},
 };
 
-use super::key_index::NewKey;
+use super::{
+    key_index::NewKey,
+    redirects::{self, Redirect},
+};
 
 /// The bytes that a HOLD frame has for each record besides the record itself.
 pub const ENTRY_BYTES: u64 = 40;
@@ -64,6 +70,10 @@ pub struct Accepted {
     pub duplicates: usize,
     /// The smallest timestamp of the batch's records; `None` if it is unknown.
     pub oldest: Option<i64>,
+    /// What the records have done. It is empty if all are stored at once.
+    pub(crate) report: BatchReport,
+    /// The duplicates whose originals are held. No limit counts them.
+    pub(crate) redirects: Vec<Redirect>,
 }
 
 #[derive(Debug)]
@@ -93,6 +103,11 @@ impl Accepted {
         }
     }
 
+    /// Returns the due time of each record to hold, by its offset delta.
+    pub(crate) fn due_times(&self) -> HashMap<i32, DueTime> {
+        self.holds().map(|(hold, _)| (hold.offset_delta, hold.due)).collect()
+    }
+
     /// Returns the number of records to hold.
     pub fn held(&self) -> u64 {
         match &self.whole {
@@ -119,6 +134,9 @@ impl Accepted {
         };
         for upsert in &self.upserts {
             let (held, at) = (plan(upsert), upsert.offset_delta);
+            if upsert.schedule.has_ended(held.state) {
+                self.report.set_effect(at, Effect::Ended);
+            }
             if held != upsert.first {
                 let record = RecordRef::read(holds.record(at).unwrap_or_default())?;
                 let encoded = with_state(&record, held.state, |_| true)?;
@@ -146,9 +164,10 @@ impl Accepted {
             Whole::Batch(frame) => (vec![frame], NewHolds::default()),
             Whole::Split {
                 original,
-                holds,
+                mut holds,
                 rest,
             } => {
+                redirects::add_to(&mut holds, &self.redirects, now);
                 let cancel = CancelFrame {
                     request_id: Bytes::new(),
                     entries: cancelled,
@@ -208,6 +227,8 @@ pub fn accept(checked: Checked) -> Accepted {
             answer: None,
             duplicates: 0,
             oldest: checked.oldest,
+            report: BatchReport::default(),
+            redirects: Vec::new(),
         };
     };
     let HeldBatch {
@@ -217,6 +238,7 @@ pub fn accept(checked: Checked) -> Accepted {
         keys,
         upserts,
         rest,
+        report,
         ..
     } = held;
     Accepted {
@@ -231,6 +253,8 @@ pub fn accept(checked: Checked) -> Accepted {
         answer: None,
         duplicates: 0,
         oldest: checked.oldest,
+        report,
+        redirects: Vec::new(),
     }
 }
 

@@ -1,14 +1,18 @@
 //! Finds held records by their ids and due times.
 
+use std::{cmp::Ordering, collections::HashSet};
+
+use bytes::Bytes;
+use kafka_compat::records::{BatchReport, CancelTarget};
 use parking_lot::MutexGuard;
-use scheduler::{ENDED, RunPlaces, Snapshot, StoreError, TimerEntry, TimerKey};
+use scheduler::{BOOKKEEPING, RunPlaces, Snapshot, StoreError, TimerEntry, TimerKey};
 use storage::{
     blocking,
     log::AppendError,
     units::{DueTime, Offset, ScheduleId},
 };
 
-use super::{HeldRecords, HeldState, accept::Accepted, state::refused};
+use super::{HeldRecords, HeldState, accept::Accepted, redirects::Redirected, state::refused};
 
 /// Fewer records than this are looked up under the partition's lock, which takes less time than a copy of the timer files' index.
 pub(super) const BULK_LOOKUP_MIN: usize = 16;
@@ -24,6 +28,24 @@ pub struct SettledRecords {
     pub cancelled: Vec<TimerEntry>,
     /// Records with the schedule keys of the batch.
     pub replaced: Vec<TimerEntry>,
+    /// The schedule keys of these records.
+    replaced_keys: Vec<Bytes>,
+    redirected: Redirected,
+}
+
+impl SettledRecords {
+    /// Notes which cancels of a batch have found nothing.
+    pub(crate) fn complete(&self, report: &mut BatchReport) {
+        if report.cancels.is_empty() {
+            return;
+        }
+        let ids: HashSet<_> = self.cancelled.iter().map(|entry| entry.key.id).collect();
+        let keys: HashSet<_> = self.replaced_keys.iter().collect();
+        report.keep_unfound_cancels(|target| match target {
+            CancelTarget::Id(id) => ids.contains(&self.redirected.original(*id)),
+            CancelTarget::Key(key) => keys.contains(key),
+        });
+    }
 }
 
 impl HeldRecords {
@@ -44,7 +66,7 @@ impl HeldRecords {
         &self,
         accepted: &Accepted,
     ) -> Result<(MutexGuard<'_, HeldState>, SettledRecords), AppendError> {
-        let cancels = self.due_times(&accepted.cancels).map_err(refused)?;
+        let (cancels, redirected) = (self.due_times_of_originals(&accepted.cancels)).map_err(refused)?;
         let keyed = self.find_keyed(&accepted.keys)?;
         let (mut state, places) =
             self.lock_with_places(&[cancels.as_slice(), &keyed.records].concat());
@@ -54,11 +76,14 @@ impl HeldRecords {
             match cancelled.zip(replaced) {
                 Some((mut cancelled, replaced)) => {
                     cancelled.retain(|entry| self.can_change(&state, entry.key.id));
+                    let (replaced_keys, replaced) = replaced.into_iter().unzip();
                     return Ok((
                         state,
                         SettledRecords {
                             cancelled,
                             replaced,
+                            replaced_keys,
+                            redirected,
                         },
                     ));
                 }
@@ -91,18 +116,18 @@ impl HeldRecords {
         to: DueTime,
         each: &mut dyn FnMut(TimerEntry) -> bool,
     ) -> Result<Offset, StoreError> {
-        let behind_ended = from.max(TimerKey {
-            due: ENDED.end,
+        let behind_bookkeeping = from.max(TimerKey {
+            due: BOOKKEEPING.end,
             id: ScheduleId(0),
         });
         let read = self.read_snapshot(|timers| {
             let mut wants_more = true;
-            timers.for_each(from, to.min(ENDED.start), &mut |entry| {
+            timers.for_each(from, to.min(BOOKKEEPING.start), &mut |entry| {
                 wants_more = each(entry);
                 wants_more
             })?;
-            if wants_more && to > ENDED.end {
-                timers.for_each(behind_ended, to, each)?;
+            if wants_more && to > BOOKKEEPING.end {
+                timers.for_each(behind_bookkeeping, to, each)?;
             }
             Ok(())
         });
@@ -112,7 +137,7 @@ impl HeldRecords {
     /// Counts the held records per span of time: those due before `edges[0]`, then those between each edge and the next, then those due from
     /// the last edge on. Blocks on the disk.
     pub fn histogram(&self, edges: &[DueTime]) -> Result<Vec<u64>, StoreError> {
-        let read = self.read_snapshot(|timers| timers.histogram_without_ended(edges));
+        let read = self.read_snapshot(|timers| timers.histogram_without_bookkeeping(edges));
         read.map(|(counts, _)| counts)
     }
 
@@ -128,7 +153,7 @@ impl HeldRecords {
             let timers = state.timers.snapshot();
             // Records can be acked while they count as uncommitted: the fire loop promotes them later, and a new leader knows an older high watermark.
             let outside = state.uncommitted.iter().chain(state.unreadable.values());
-            let timers = timers.with(outside.copied().filter(|entry| !entry.key.is_ended()));
+            let timers = timers.with(outside.copied().filter(|entry| !entry.key.is_bookkeeping()));
             (timers, self.offsets().log_end)
         };
         let read = read(&snapshot);
@@ -138,24 +163,52 @@ impl HeldRecords {
         read.map(|found| (found, log_end))
     }
 
-    /// Returns the timer of a held record; `None` for an ended schedule. `hold_due` is the due time of its HOLD, if known. Blocks on the disk.
+    /// Returns the timer of a held record; `None` for one of the broker's own. `hold_due` is the due time of its HOLD, if known. Blocks on the disk.
     pub fn locate(
         &self,
         id: ScheduleId,
         hold_due: Option<DueTime>,
     ) -> Result<Option<TimerEntry>, StoreError> {
-        let found = self.locate_or_ended(id, hold_due)?;
-        Ok(found.filter(|entry| !entry.key.is_ended()))
+        let found = self.locate_any(id, hold_due)?;
+        Ok(found.filter(|entry| !entry.key.is_bookkeeping()))
     }
 
-    /// Returns the timer of a record that the log must keep: a held one, or that of an ended schedule. Blocks on the disk.
-    pub(crate) fn locate_or_ended(
+    /// Returns the timer of a record that the log must keep: a held one, or one of the broker's own. Blocks on the disk.
+    pub(crate) fn locate_any(
         &self,
         id: ScheduleId,
         hold_due: Option<DueTime>,
     ) -> Result<Option<TimerEntry>, StoreError> {
         let mut state = self.lock();
         state.locate_anywhere(id, hold_due, &RunPlaces::default())
+    }
+
+    /// Returns those of some due times at which records are held that are not fired yet, sorted. Returns all if the timers cannot be read.
+    pub(crate) fn unfired_among(&self, dues: &[DueTime]) -> Vec<DueTime> {
+        let mut dues = dues.to_vec();
+        dues.sort_unstable();
+        dues.dedup();
+        let Some(last) = dues.last().copied() else {
+            return dues;
+        };
+        let mut state = self.lock();
+        let outside = state.uncommitted.iter().chain(&state.in_hand);
+        let outside: HashSet<_> = outside.map(|entry| entry.key.due).filter(|due| *due <= last).collect();
+        let Ok(first) = state.timers.first_due(last) else {
+            return dues;
+        };
+        let mut is_in_timers = |due: DueTime| {
+            let from = TimerKey { due, id: ScheduleId(0) };
+            let found = blocking::run_in_place(|| state.timers.scan(from, DueTime(due.0 + 1), 1));
+            !found.is_ok_and(|timers| timers.is_empty())
+        };
+        dues.retain(|due| match first.map(|first| first.key.due.cmp(due)) {
+            _ if outside.contains(due) => true,
+            None | Some(Ordering::Greater) => false,
+            Some(Ordering::Equal) => true,
+            Some(Ordering::Less) => is_in_timers(*due),
+        });
+        dues
     }
 
     /// Reads the places of many records from the timer files before the partition is locked. Blocks on the disk.

@@ -1,7 +1,7 @@
 //! The records that the fire loop has in hand: they are due and taken out of the timers, but their FIRE frames are not appended yet.
 
 use parking_lot::MutexGuard;
-use scheduler::{ENDED, NextDue, TimerEntry, TimerKey};
+use scheduler::{BOOKKEEPING, NextDue, TimerEntry, TimerKey};
 use storage::units::{Offset, TimestampMs};
 
 use super::{HeldRecords, HeldState, error::RecoveryError, recurring::FIRED_AHEAD_MS_MAX};
@@ -23,7 +23,7 @@ impl HeldRecords {
             state.timers.flush(now)?;
         }
         let next = self.or_rebuilt(&mut state, now, |timers| timers.next_burst(BURST_MIN))?;
-        Ok(next.filter(|next| !ENDED.contains(&next.due)))
+        Ok(next.filter(|next| !BOOKKEEPING.contains(&next.due)))
     }
 
     /// Returns the log end at which the oldest uncommitted records are committed.

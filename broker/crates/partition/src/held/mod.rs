@@ -39,6 +39,7 @@ pub mod read;
 mod records;
 mod recovery;
 mod recurring;
+pub(crate) mod redirects;
 pub(crate) mod scan;
 mod schedule_keys;
 pub mod search;

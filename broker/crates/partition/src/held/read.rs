@@ -66,7 +66,8 @@ impl HeldRecords {
 
     /// Returns a held record; `None` if the record is not held, or damaged. Blocks on the disk.
     pub fn find(&self, id: ScheduleId) -> Result<Option<HeldRecord>, HeldError> {
-        match self.locate(id, self.due_time(id)?)? {
+        let (id, hold_due) = self.original(id)?;
+        match self.locate(id, hold_due)? {
             Some(entry) => Loader::new(self).load_if_whole(&entry),
             None => Ok(None),
         }
@@ -74,7 +75,7 @@ impl HeldRecords {
 
     /// Returns a held record, or the offset at which it was delivered. Blocks on the disk.
     pub fn get(&self, id: ScheduleId) -> Result<Held, HeldError> {
-        let hold_due = self.due_time(id)?;
+        let (id, hold_due) = self.original(id)?;
         let Some(entry) = self.locate(id, hold_due)? else {
             if hold_due.is_none() {
                 return Ok(Held::NotFound);
@@ -91,9 +92,10 @@ impl HeldRecords {
         Ok(held.map_or(Held::NotFound, Held::Pending))
     }
 
-    fn due_time(&self, id: ScheduleId) -> Result<Option<DueTime>, HeldError> {
-        let records = self.due_times(&[id])?;
-        Ok(records.first().and_then(|(_, due)| *due))
+    /// Returns the record that a client's id names, and the due time of its HOLD.
+    fn original(&self, id: ScheduleId) -> Result<(ScheduleId, Option<DueTime>), HeldError> {
+        let (records, _) = self.due_times_of_originals(&[id])?;
+        Ok(records.first().copied().unwrap_or((id, None)))
     }
 
     /// Returns the timers of at most `max` held records from `from` on that are due before `to`, in firing order. Blocks on the disk.
@@ -139,7 +141,7 @@ impl<'a> Loader<'a> {
         }
         // Since the timer was looked up, the record may have been copied forward, and its old segment deleted.
         let TimerKey { due, id } = entry.key;
-        match self.held.locate_or_ended(id, Some(due))? {
+        match self.held.locate_any(id, Some(due))? {
             Some(now) if now != *entry => self.read(&now),
             _ => Ok(None),
         }
@@ -165,7 +167,7 @@ impl<'a> Loader<'a> {
         or_ended: bool,
     ) -> Result<Option<HeldRecord>, HeldError> {
         let entry = self.held.timer_of_key(key)?;
-        let Some(entry) = entry.filter(|entry| or_ended || !entry.key.is_ended()) else {
+        let Some(entry) = entry.filter(|entry| or_ended || !entry.key.is_bookkeeping()) else {
             return Ok(None);
         };
         let record = self.load_if_whole(&entry)?;

@@ -29,13 +29,15 @@ pub(super) struct KeyedRecords {
     keyed_appends: Option<u64>,
     /// Sorted by id.
     pub(super) records: Vec<(ScheduleId, Option<DueTime>)>,
+    /// The schedule key of each record.
+    keys: Vec<Bytes>,
 }
 
 impl KeyedRecords {
-    /// Returns whether the lookup found this record, and that its HOLD has its schedule key.
-    fn has(&self, id: ScheduleId) -> bool {
+    /// Returns the schedule key of a record, if the lookup has found the record, and that its HOLD has this key.
+    fn key_of(&self, id: ScheduleId) -> Option<&Bytes> {
         let found = self.records.binary_search_by_key(&id, |(id, _)| *id);
-        found.is_ok()
+        self.keys.get(found.ok()?)
     }
 }
 
@@ -57,7 +59,11 @@ impl HeldRecords {
             .collect();
         let places = self.read_places(&unchecked);
         let mut loader = Loader::new(self);
-        let mut records = Vec::with_capacity(found.len());
+        let mut valid = KeyedRecords {
+            keyed_appends: Some(keyed_appends),
+            records: Vec::with_capacity(found.len()),
+            keys: Vec::with_capacity(found.len()),
+        };
         for (keyed, key) in &found {
             let is_valid = keyed.is_of_this_run || {
                 let entry = self
@@ -67,13 +73,11 @@ impl HeldRecords {
                 entry.map_or(Ok(false), |entry| has_key(&mut loader, &entry, key))?
             };
             if is_valid {
-                records.push(record(keyed));
+                valid.records.push(record(keyed));
+                valid.keys.push(Bytes::clone(key));
             }
         }
-        Ok(KeyedRecords {
-            keyed_appends: Some(keyed_appends),
-            records,
-        })
+        Ok(valid)
     }
 
     /// Returns the held records with these schedule keys: those that the index names, if the timers and the HOLD agree. Returns `None` if the
@@ -84,12 +88,14 @@ impl HeldRecords {
         keys: &[Bytes],
         found: &KeyedRecords,
         places: &RunPlaces,
-    ) -> Result<Option<Vec<TimerEntry>>, AppendError> {
+    ) -> Result<Option<Vec<(Bytes, TimerEntry)>>, AppendError> {
         if !keys.is_empty() {
             self.write_keys(state).map_err(refused)?;
         }
         if found.keyed_appends == Some(state.keyed_appends) {
-            return state.locate_all(&found.records, places);
+            let with_key = |entry: TimerEntry| Some((found.key_of(entry.key.id)?.clone(), entry));
+            let located = state.locate_all(&found.records, places)?;
+            return Ok(located.map(|timers| timers.into_iter().filter_map(with_key).collect()));
         }
         let mut waiting = Vec::new();
         let mut loader = Loader::new(self);
@@ -108,10 +114,10 @@ impl HeldRecords {
                 return Ok(None);
             };
             // The HOLDs of nearly all records were read before the partition was locked.
-            let is_valid = is_of_this_run || found.has(id);
+            let is_valid = is_of_this_run || found.key_of(id).is_some();
             for entry in located {
                 if is_valid || has_key(&mut loader, &entry, key)? {
-                    waiting.push(entry);
+                    waiting.push((key.clone(), entry));
                 }
             }
         }
@@ -151,7 +157,7 @@ impl HeldRecords {
                 &RunPlaces::default(),
             );
             match found.map_err(HeldError::Append)? {
-                Some(mut timers) => break timers.pop(),
+                Some(mut timers) => break timers.pop().map(|(_, timer)| timer),
                 None => self.wait_ahead_of_fire_loop(&mut state),
             }
         };
@@ -285,7 +291,7 @@ mod tests {
             .unwrap()
             .unwrap();
         drop(state);
-        let ids: Vec<_> = waiting.iter().map(|entry| entry.key.id.0).collect();
+        let ids: Vec<_> = waiting.iter().map(|(_, entry)| entry.key.id.0).collect();
         let expected: Vec<_> = (0..100).map(|id| if id == 7 { 100 } else { id }).collect();
         assert_eq!(ids, expected);
         assert_eq!(world.disk.counters().reads, reads);

@@ -30,28 +30,28 @@ impl HeldRecords {
         self.size_with(false)
     }
 
-    /// Returns [`Self::size`] together with the records that remember ended schedules.
+    /// Returns [`Self::size`] together with the records that the broker holds for itself.
     pub(crate) fn stored_size(&self) -> PendingSize {
         self.size_with(true)
     }
 
-    fn size_with(&self, has_ended: bool) -> PendingSize {
+    fn size_with(&self, has_bookkeeping: bool) -> PendingSize {
         let state = self.lock();
-        let (ended, ended_bytes) = if has_ended {
+        let (own, own_bytes) = if has_bookkeeping {
             (0, 0)
         } else {
-            state.timers.ended()
+            state.timers.bookkeeping()
         };
         let in_stores = PendingSize {
-            records: (state.timers.len() as u64).saturating_sub(ended),
-            bytes: state.timers.bytes().saturating_sub(ended_bytes),
+            records: (state.timers.len() as u64).saturating_sub(own),
+            bytes: state.timers.bytes().saturating_sub(own_bytes),
         };
         let uncommitted = state.uncommitted.iter();
         uncommitted
             .chain(&state.in_hand)
             .chain(state.unreadable.values())
             .chain(state.transactional.iter())
-            .filter(|entry| has_ended || !entry.key.is_ended())
+            .filter(|entry| has_bookkeeping || !entry.key.is_bookkeeping())
             .map(|entry| PendingSize {
                 records: 1,
                 bytes: u64::from(entry.place.bytes),

@@ -2,6 +2,8 @@
 
 use std::{collections::HashSet, io, sync::atomic::Ordering};
 
+use common::effect::Effect;
+use kafka_compat::records::BatchReport;
 use scheduler::TimerEntry;
 use storage::{
     control::Marker,
@@ -25,20 +27,34 @@ impl Partition {
     /// held records wait for the marker. With `once`, the batch is appended only if its message ids are still as the lookup found them.
     pub fn append(
         &self,
-        mut accepted: Accepted,
+        accepted: Accepted,
         origin: Origin,
         once: Option<&Once<'_>>,
         now: TimestampMs,
     ) -> Result<AppendedUnit, NotAppended> {
+        let (appended, _) = self.append_with_report(accepted, origin, once, now)?;
+        Ok(appended)
+    }
+
+    /// Does the work of [`Self::append`], and also returns what the records have done.
+    pub(crate) fn append_with_report(
+        &self,
+        mut accepted: Accepted,
+        origin: Origin,
+        once: Option<&Once<'_>>,
+        now: TimestampMs,
+    ) -> Result<(AppendedUnit, BatchReport), NotAppended> {
         // The state of held records must change in log order, so it is locked during the append.
         let (mut held, found) = self.held.lock_and_find(&accepted)?;
         if self.is_leaving() {
             let current = self.leader_epoch();
             return Err(AppendError::Fenced { current }.into());
         }
+        found.complete(&mut accepted.report);
         let SettledRecords {
             cancelled: mut settled,
             mut replaced,
+            ..
         } = found;
         let cancelled = settled.len();
         let ids: HashSet<_> = settled.iter().map(|entry| entry.key.id).collect();
@@ -61,6 +77,7 @@ impl Partition {
         }
         let original = *accepted.original();
         let (answer, oldest) = (accepted.answer, accepted.oldest);
+        let report = std::mem::take(&mut accepted.report);
         let (unit, new) = accepted.into_unit(entries, now);
         let noted = Noted {
             oldest,
@@ -72,9 +89,10 @@ impl Partition {
             None => append()?,
         };
         if appended.duplicate_of.is_none() {
-            let pending = settled.iter().filter(|entry| !entry.key.is_ended());
+            let pending = settled.iter().filter(|entry| !entry.key.is_bookkeeping());
             self.metrics.cancelled(pending.count());
             self.metrics.dropped(0, missed);
+            (self.metrics).without_effect(report.count(Effect::NotFound), report.count(Effect::Ended));
             if !settled.is_empty() {
                 held.change(&settled, Change::Cancel);
             }
@@ -95,7 +113,7 @@ impl Partition {
             appended.is_unread = is_unread;
             appended.base_offset = answer.unwrap_or(appended.base_offset);
         }
-        Ok(appended)
+        Ok((appended, report))
     }
 
     /// Appends a FIRE frame whose records the fire loop has in hand, in one unit with the records that it holds and drops.

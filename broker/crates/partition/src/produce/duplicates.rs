@@ -1,15 +1,16 @@
 //! Leaves out the records of a batch whose message ids the log already has.
 
-use std::pin::pin;
+use std::{collections::HashMap, io, pin::pin};
 
-use kafka_compat::records::{self, Checked, HeldBatch, MessageIds, MisplacedCancel, Refusal};
-use storage::{batch::BatchView, units::Offset};
+use common::effect::Effect;
+use kafka_compat::records::{self, BatchReport, Checked, HeldBatch, MessageIds, Refusal};
+use storage::{batch::BatchView, blocking, log::AppendError, units::{Offset, ScheduleId}};
 use tokio::time::{Instant, timeout_at};
 
 use super::{AppendedBatch, Attempt, ProduceError, ProducedBatch};
 use crate::{
     Once,
-    held::accept::{self, Accepted},
+    held::{accept::{self, Accepted}, redirects::{Original, Redirect}},
     message_ids::IdLookup,
 };
 
@@ -25,6 +26,7 @@ impl ProducedBatch<'_> {
             held,
             ids,
             oldest,
+            ..
         } = checked;
         let (partition, header) = (self.partition, batch.header);
         let count = header.records_count;
@@ -64,6 +66,9 @@ impl ProducedBatch<'_> {
                 return Ok(Some(self.only_duplicates(&found)));
             } else {
                 let mut accepted = self.without(&mut whole, &ids, &found)?;
+                if answer.is_none() {
+                    accepted.redirects = self.redirects(&accepted, &ids, &found)?;
+                }
                 accepted.answer = answer;
                 accepted.oldest = oldest;
                 let once = Once {
@@ -93,28 +98,33 @@ impl ProducedBatch<'_> {
         }
     }
 
-    /// Returns the cancels of a batch whose schedules are sought in other partitions. A resent cancel is not: its key may have moved since.
-    pub(super) fn misplaced_without_duplicates(
-        &self,
-        ids: &MessageIds,
-        held: &HeldBatch,
-    ) -> Result<Vec<MisplacedCancel>, ProduceError> {
-        while !ids.found.is_empty() {
-            let stored = self.partition.stored_ids(&ids.found)?;
-            let Some(found) = self
-                .partition
-                .look_at(ids.checked(), &stored, None, self.now)
-            else {
-                continue;
-            };
-            if found.duplicates.is_empty() {
-                break;
-            }
-            let places: Vec<i32> = found.duplicates.iter().map(|(place, _)| *place).collect();
-            let rest = records::leave_out(ids, &places, self.rules)?;
-            return Ok(rest.held.map(|held| held.misplaced).unwrap_or_default());
+    /// Returns a redirect for each duplicate whose original is held. The ack gives such a duplicate an offset of this batch.
+    fn redirects(&self, accepted: &Accepted, ids: &MessageIds, found: &IdLookup) -> Result<Vec<Redirect>, AppendError> {
+        let (held, places) = (self.partition.held(), &accepted.report.held_duplicates);
+        if places.is_empty() || !held.has_cancel_level() {
+            return Ok(Vec::new());
         }
-        Ok(held.misplaced.clone())
+        let originals = originals(ids, found, places);
+        let earlier = originals.iter().filter_map(|(_, original)| match original {
+            Original::Earlier(id) => Some(*id),
+            Original::InBatch(_) => None,
+        });
+        let earlier: Vec<_> = earlier.collect();
+        let of_earlier = match blocking::run_in_place(|| held.still_held(&earlier)) {
+            Ok(dues) => dues,
+            // A cancel would not find such a record by its own id either.
+            Err(error) if error.is_damage() && !held.has_other_copy() => HashMap::new(),
+            Err(error) => return Err(AppendError::Io(io::Error::other(error))),
+        };
+        let of_batch = accepted.due_times();
+        let redirects = originals.into_iter().filter_map(|(offset_delta, original)| {
+            let due = *match original {
+                Original::Earlier(id) => of_earlier.get(&id),
+                Original::InBatch(place) => of_batch.get(&place),
+            }?;
+            Some(Redirect { offset_delta, original, due })
+        });
+        Ok(redirects.collect())
     }
 
     /// Returns the result for a batch that has only duplicates: nothing is appended.
@@ -131,8 +141,12 @@ impl ProducedBatch<'_> {
             unit,
             records: 0,
             held: 0,
-            cancels: false,
+            changes_timers: false,
             duplicates,
+            report: BatchReport {
+                effects: vec![Effect::Duplicate; duplicates],
+                ..BatchReport::default()
+            },
         }
     }
 
@@ -152,12 +166,27 @@ impl ProducedBatch<'_> {
                 held,
                 ids: MessageIds::default(),
                 oldest: None,
+                overdue: Vec::new(),
             }));
         }
         let mut accepted = accept::accept(records::leave_out(ids, &places, self.rules)?);
         accepted.duplicates = places.len();
         Ok(accepted)
     }
+}
+
+/// Returns the originals of the duplicates at these places of a batch.
+fn originals(ids: &MessageIds, found: &IdLookup, places: &[i32]) -> Vec<(i32, Original)> {
+    let (mut first_of_id, mut first_of_place) = (HashMap::new(), HashMap::new());
+    for (place, id) in ids.checked() {
+        first_of_place.insert(*place, *first_of_id.entry(*id).or_insert(*place));
+    }
+    let wanted = (found.duplicates.iter()).filter(|(place, _)| places.binary_search(place).is_ok());
+    let originals = wanted.filter_map(|(place, offset)| match offset.0 {
+        id @ 0.. => Some((*place, Original::Earlier(ScheduleId(id)))),
+        _ => Some((*place, Original::InBatch(*first_of_place.get(place)?))),
+    });
+    originals.collect()
 }
 
 /// Returns the offset of the first original if the originals have consecutive offsets in the duplicates' order. A response has one offset

@@ -4,7 +4,7 @@ mod duplicates;
 pub(crate) mod limits;
 
 use bytes::Bytes;
-use kafka_compat::records::{self, MisplacedCancel, RecordRules, Refusal};
+use kafka_compat::records::{self, BatchReport, Checked, RecordRules, Refusal};
 use settings::TopicConfig;
 use storage::{
     batch::BatchHeader,
@@ -47,10 +47,12 @@ pub struct AppendedBatch {
     pub records: i32,
     /// The number of held records.
     pub held: u64,
-    /// Whether the batch cancels held records.
-    pub cancels: bool,
+    /// Whether the fire loop must look at the timers.
+    pub changes_timers: bool,
     /// The number of duplicates that were left out.
     pub duplicates: usize,
+    /// What the records have done; empty if all are stored at once. Its cancels are those that have found nothing.
+    pub report: BatchReport,
 }
 
 /// Why a batch was not appended.
@@ -66,8 +68,6 @@ pub enum ProduceError {
     Undecided,
     /// No more message ids can be kept in memory.
     TooManyIds,
-    /// The caller must look for the schedules of these cancels in other partitions, and try again with the result in the rules.
-    Misplaced(Vec<MisplacedCancel>),
 }
 
 impl From<AppendError> for ProduceError {
@@ -120,20 +120,25 @@ impl ProducedBatch<'_> {
                     message_ids: None,
                     ..self.rules.clone()
                 };
-                records::check_produce(records, &rules)?
+                records::check_produce(records.clone(), &rules)?
             }
             checked => checked?,
         };
+        let unfired = self.partition.held().unfired_among(&checked.overdue);
+        if unfired.is_empty() {
+            return self.append_checked(checked, deadline).await;
+        }
+        // Overdue records must not overtake held ones with the same due time.
+        let mut rules = self.rules.clone();
+        rules.held_overdue.unfired = unfired;
+        let checked = records::check_produce(records, &rules)?;
+        let batch = ProducedBatch { rules: &rules, ..*self };
+        // The box keeps the future of all other batches small.
+        Box::pin(batch.append_checked(checked, deadline)).await
+    }
+
+    async fn append_checked(&self, checked: Checked, deadline: Instant) -> Result<Option<AppendedBatch>, ProduceError> {
         if let Some(held) = &checked.held {
-            let schedules = self.rules.schedules.as_ref();
-            if !held.misplaced.is_empty()
-                && schedules.is_some_and(|rules| rules.held_elsewhere.is_none())
-            {
-                let misplaced = self.misplaced_without_duplicates(&checked.ids, held)?;
-                if !misplaced.is_empty() {
-                    return Err(ProduceError::Misplaced(misplaced));
-                }
-            }
             self.partition.count_dropped_copies(held.late_copies);
             if let Some(why) = &held.set_aside {
                 self.partition.note_set_aside(why);
@@ -165,15 +170,16 @@ impl ProducedBatch<'_> {
             return Ok(Attempt::Full(error));
         }
         let (held, duplicates) = (accepted.held(), accepted.duplicates);
-        let cancels = !accepted.cancels.is_empty();
+        let changes_timers = held > 0 || !accepted.cancels.is_empty() || !accepted.redirects.is_empty();
         let origin = Origin::Client { guard: self.guard };
-        match self.partition.append(accepted, origin, once, self.now) {
-            Ok(unit) => Ok(Attempt::Appended(AppendedBatch {
+        match self.partition.append_with_report(accepted, origin, once, self.now) {
+            Ok((unit, report)) => Ok(Attempt::Appended(AppendedBatch {
                 unit,
                 records: count - i32::try_from(duplicates).unwrap_or(count),
                 held,
-                cancels,
+                changes_timers,
                 duplicates,
+                report,
             })),
             Err(NotAppended::Changed) => Ok(Attempt::Outdated),
             Err(NotAppended::Undecided) => Ok(Attempt::Undecided),

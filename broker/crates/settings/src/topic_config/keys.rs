@@ -64,7 +64,7 @@ const I32: i64 = i32::MAX as i64;
 const I64: i64 = i64::MAX;
 
 /// All topic settings, sorted by name.
-pub(super) const TOPIC_KEYS: [Key; 45] = [
+pub(super) const TOPIC_KEYS: [Key; 46] = [
     acts(
         super::COPIED_HEADERS,
         Kind::OneOf(&["ignore", "obey"]),
@@ -124,6 +124,12 @@ pub(super) const TOPIC_KEYS: [Key; 45] = [
         Kind::Bool,
         Value("true"),
         "Refuse a recurring schedule that is not in the partition of its record key, and refuse more partitions while there are schedules. Both could let a schedule exist twice.",
+    ),
+    acts(
+        super::PARTITIONER,
+        Kind::OneOf(&["any", "java"]),
+        Value("any"),
+        "With java, a record or cancel with a schedule key is refused outside the partition that Java's partitioner chooses for its record key. With any, it is accepted, and the health check reports producers that disagree.",
     ),
     acts(
         "cleanup.policy",

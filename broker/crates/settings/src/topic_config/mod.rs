@@ -17,6 +17,8 @@ use crate::{Config, ConfigEntry, Kind, Synonym, earlier_value, find_key, source,
 pub const MAX_DELIVERIES: &str = "chronos.schedule.max.deliveries.per.second";
 /// The setting that keeps a schedule in one partition.
 pub const PARTITION_CHECK: &str = "chronos.schedule.partition.check";
+/// The setting that keeps each schedule key in one partition.
+pub const PARTITIONER: &str = "chronos.schedule.partitioner";
 /// The setting that decides whether a schedule that has ended starts again when it is resent.
 pub const ENDED_SCHEDULES: &str = "chronos.schedule.ended";
 

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use kafka_compat::{
     compress::Codec,
     record_headers::{Arrival, HeaderRules},
-    records::RecordRules,
+    records::{HeldOverdue, RecordRules},
 };
 use storage::log::{CompactionRules, FlushPolicy, LogConfig, RetentionRules};
 
@@ -29,6 +29,8 @@ pub struct TopicConfig {
     pub max_deliveries: Option<u32>,
     /// `chronos.schedule.partition.check`
     pub checks_partition: bool,
+    /// Whether `chronos.schedule.partitioner` is `java`.
+    pub requires_java_partitioner: bool,
     /// Whether `chronos.schedule.ended` is `remember`.
     pub remembers_ended: bool,
     /// `schedule.zoneinfo.dir` of the node
@@ -91,6 +93,7 @@ impl TopicConfig {
                 u32::try_from(number(super::MAX_DELIVERIES)).ok()
             },
             checks_partition: is_true(&text(super::PARTITION_CHECK)),
+            requires_java_partitioner: text(super::PARTITIONER) == "java",
             remembers_ended: text(super::ENDED_SCHEDULES) == "remember",
             zones: broker.zones.clone(),
             max_message_bytes: usize::try_from(number("max.message.bytes")).unwrap_or(0),
@@ -144,7 +147,8 @@ impl TopicConfig {
             aliases: Arc::default(),
             arrival: Arrival::at(now_ms),
             max_delay_ms,
-            holds_overdue: false,
+            has_cancel_level: false,
+            held_overdue: HeldOverdue::default(),
             is_upgraded: true,
             schedules: None,
             log_append_time: self.log_append_time,

@@ -1,7 +1,8 @@
 //! Gives the batch of one partition to its leader, and makes the response.
 
-use std::{collections::HashMap, sync::Arc};
+use std::sync::Arc;
 
+use common::effect::{self, Effect};
 use kafka_compat::{
     protocol::{
         messages::{
@@ -10,7 +11,7 @@ use kafka_compat::{
         protocol::StrBytes,
     },
     record_headers::Arrival,
-    records::{Checked, RecordRules, Refusal, ScheduleRules, check_produce},
+    records::{Checked, CheckedKeys, HeldOverdue, RecordRules, Refusal, ScheduleRules, check_produce},
 };
 use metadata::{PartitionState, Topic};
 use partition::{AppendedBatch, Partition, ProduceError, ProducedBatch, Slot};
@@ -18,7 +19,7 @@ use settings::TopicConfig;
 use storage::{
     batch::BatchHeader,
     log::{AppendError, Guard},
-    units::{PartitionKey, TimestampMs},
+    units::{DueTime, PartitionKey, TimestampMs},
 };
 use tokio::time::{Instant, timeout_at};
 
@@ -29,16 +30,19 @@ use super::{
     },
     ACKS_ALL, Outcome, SYNC_TIMEOUT,
 };
-use crate::{Broker, schedule_calls};
+use crate::Broker;
 
 /// The part of a request that holds for all batches.
 #[derive(Clone, Copy)]
 pub(super) struct Request<'a> {
     pub(super) broker: &'a Broker,
+    pub(super) client_id: &'a str,
     pub(super) version: i16,
     pub(super) acks: i16,
     /// Whether an invalid record may be set aside. A gRPC client sends one record, and gets the reason instead.
     pub(super) may_set_aside: bool,
+    /// Whether the response has the [effect] of each record.
+    pub(super) wants_effects: bool,
     /// Whether the level of the cluster allows schedules.
     pub(super) is_upgraded: bool,
     /// How long the request may wait until a partition is open, or until it is known whether a record is a duplicate.
@@ -50,7 +54,9 @@ impl<'a> Request<'a> {
     pub(super) fn of_grpc(broker: &'a Broker) -> Self {
         Self {
             broker,
+            client_id: "gRPC",
             version: i16::MAX,
+            wants_effects: true,
             acks: ACKS_ALL,
             may_set_aside: false,
             is_upgraded: broker.metadata.image().has_schedule_level(),
@@ -67,7 +73,7 @@ pub fn check(
     batch: bytes::Bytes,
 ) -> Result<Checked, Refusal> {
     let (request, config) = (Request::of_grpc(broker), partition.config());
-    let rules = rules(request, (topic, partition), &config, (broker.now(), None));
+    let rules = rules(request, (topic, partition), &config, broker.now());
     check_produce(Some(batch), &rules)
 }
 
@@ -129,11 +135,12 @@ pub(super) async fn append(
                 partition
                     .metrics
                     .produced(appended.records, bytes, appended.held);
-                if appended.held > 0 || appended.cancels {
+                if appended.changes_timers {
                     broker.fire.watch(&partition);
                 }
+                (broker.key_placements).note(topic, index, request.client_id, &appended.report);
             }
-            let answer = PartitionProduceResponse::default()
+            let mut answer = PartitionProduceResponse::default()
                 .with_index(index)
                 .with_base_offset(unit.base_offset.0)
                 // For a retry, Kafka returns the largest timestamp of the original, whatever the timestamp type is.
@@ -143,6 +150,10 @@ pub(super) async fn append(
                     None => -1,
                 })
                 .with_log_start_offset(unit.log_start.0);
+            // The effects of a retry are not known any more.
+            if request.wants_effects && is_new {
+                (answer.unknown_tagged_fields).insert(effect::TAG, effects(&appended));
+            }
             // The response to a retry or a duplicate waits until the original is committed, whatever the acks are.
             let waits = acks == ACKS_ALL || !is_new || appended.duplicates > 0;
             let waits = waits && !partition.may_answer(&unit);
@@ -162,6 +173,14 @@ pub(super) async fn append(
     }
 }
 
+/// Returns one byte for the effect of each record.
+fn effects(appended: &AppendedBatch) -> bytes::Bytes {
+    match appended.report.effects.as_slice() {
+        [] => vec![Effect::Delivered as u8; appended.records.unsigned_abs() as usize].into(),
+        effects => effects.iter().map(|effect| *effect as u8).collect(),
+    }
+}
+
 /// Appends the records, and tries again with what their append had to wait for. Returns the time of the last attempt, too.
 async fn append_records(
     request: Request<'_>,
@@ -170,7 +189,6 @@ async fn append_records(
     (records, guard): (Option<bytes::Bytes>, Option<Guard>),
 ) -> (TimestampMs, Result<AppendedBatch, ProduceError>) {
     let broker = request.broker;
-    let mut held_elsewhere = None;
     loop {
         let now = broker.now();
         let batch = ProducedBatch {
@@ -181,24 +199,14 @@ async fn append_records(
                 request,
                 (topic, partition),
                 config,
-                (now, held_elsewhere.clone()),
+                now,
             ),
             guard,
             acks_all: request.acks == ACKS_ALL,
             now,
         };
-        match batch
-            .append(records.clone(), request.deadline)
-            .await
-            .transpose()
-        {
-            None => {}
-            Some(Err(ProduceError::Misplaced(cancels))) => {
-                let found = schedule_calls::find_elsewhere(broker, topic, partition, cancels);
-                // Nearly all such cancels are for one-time records, and must not depend on other partitions.
-                held_elsewhere = Some(found.await.0);
-            }
-            Some(result) => return (now, result),
+        if let Some(result) = batch.append(records.clone(), request.deadline).await.transpose() {
+            return (now, result);
         }
     }
 }
@@ -241,7 +249,7 @@ fn is_temporary(error: &ProduceError) -> bool {
         | ProduceError::Log(AppendError::SequenceGap { .. })
         | ProduceError::Limit(_) => false,
         ProduceError::Log(error) => error_code::of_append(error).is_retriable(),
-        ProduceError::Undecided | ProduceError::TooManyIds | ProduceError::Misplaced(_) => true,
+        ProduceError::Undecided | ProduceError::TooManyIds => true,
     }
 }
 
@@ -268,9 +276,7 @@ fn refused_by(partition: &Partition, index: i32, error: ProduceError) -> Outcome
             outcome.answer.error_message = Some(StrBytes::from_string(why));
             outcome
         }
-        ProduceError::Undecided | ProduceError::Misplaced(_) => {
-            Outcome::error(index, Kafka::RequestTimedOut)
-        }
+        ProduceError::Undecided => Outcome::error(index, Kafka::RequestTimedOut),
         ProduceError::TooManyIds => Outcome::error(index, Kafka::KafkaStorageError),
     }
 }
@@ -279,7 +285,7 @@ fn rules(
     request: Request<'_>,
     (topic, partition): (&Topic, &Partition),
     config: &TopicConfig,
-    (now, held_elsewhere): (TimestampMs, Option<HashMap<bytes::Bytes, i32>>),
+    now: TimestampMs,
 ) -> RecordRules {
     let settings = request.broker.config.get();
     let max_delay_ms = settings.schedule_max_delay_ms;
@@ -293,12 +299,22 @@ fn rules(
             delay_start_ms: request.broker.wait_start().0,
         },
         is_upgraded: request.is_upgraded,
-        holds_overdue: settings.backup.restore_pending,
+        has_cancel_level: partition.held().has_cancel_level(),
+        held_overdue: HeldOverdue {
+            from: settings.backup.restore_pending.then_some(DueTime(i64::MIN)),
+            unfired: Vec::new(),
+        },
         schedules: Some(ScheduleRules {
             zones: config.zones.clone(),
-            checked_partition: (config.checks_partition)
-                .then(|| (index.unsigned_abs() as usize, topic.partitions.len())),
-            held_elsewhere,
+            partition: index.unsigned_abs() as usize,
+            partition_count: topic.partitions.len(),
+            checked: if config.requires_java_partitioner {
+                CheckedKeys::All
+            } else if config.checks_partition {
+                CheckedKeys::OfSchedules
+            } else {
+                CheckedKeys::None
+            },
         }),
         headers,
         message_ids: partition.id_hash(),

@@ -9,22 +9,22 @@ const HEADER_LEN: usize = 61;
 const CHECKED_FROM: usize = 21;
 
 /// The name and the value of a header.
-pub(super) type Header<'a> = (Cow<'a, [u8]>, Option<Cow<'a, [u8]>>);
+pub(crate) type Header<'a> = (Cow<'a, [u8]>, Option<Cow<'a, [u8]>>);
 
 /// A record.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Record<'a> {
-    pub(super) key: Option<&'a [u8]>,
-    pub(super) value: Option<&'a [u8]>,
-    pub(super) timestamp: i64,
-    pub(super) headers: Vec<Header<'a>>,
+pub(crate) struct Record<'a> {
+    pub(crate) key: Option<&'a [u8]>,
+    pub(crate) value: Option<&'a [u8]>,
+    pub(crate) timestamp: i64,
+    pub(crate) headers: Vec<Header<'a>>,
 }
 
 /// An uncompressed batch without a producer id.
 #[derive(Debug, Default)]
-pub(super) struct Batch {
+pub(crate) struct Batch {
     records: Vec<u8>,
-    pub(super) count: i32,
+    pub(crate) count: i32,
     /// The first and the highest timestamp.
     times: Option<(i64, i64)>,
     /// The current record. Reused to save allocations.
@@ -45,7 +45,7 @@ fn put_bytes(out: &mut Vec<u8>, bytes: Option<&[u8]>) {
 
 impl Batch {
     /// Adds a record, unless the batch has others and would become too large.
-    pub(super) fn push(&mut self, record: &Record<'_>, bytes_max: usize) -> bool {
+    pub(crate) fn push(&mut self, record: &Record<'_>, bytes_max: usize) -> bool {
         let (first, highest) = self.times.unwrap_or((record.timestamp, record.timestamp));
         let body = &mut self.body;
         body.clear();
@@ -71,7 +71,7 @@ impl Batch {
         true
     }
 
-    pub(super) fn finish(&self) -> Bytes {
+    pub(crate) fn finish(&self) -> Bytes {
         let (first, highest) = self.times.unwrap_or_default();
         let mut checked = Vec::with_capacity(HEADER_LEN - CHECKED_FROM);
         checked.put_i16(0); // attributes

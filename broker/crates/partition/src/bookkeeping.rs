@@ -1,10 +1,10 @@
-//! Forgets ended schedules after a while.
+//! Drops the records that the broker holds for itself when they are not needed any more: those of ended schedules, and redirects.
 //!
 //! A schedule that has reached its count leaves a small held record with its key and its last state, so that the same upsert does not start it
 //! again (ADR 21). The record has a due time in [`ENDED`]. It is replicated, recovered, replaced and cancelled like any held record, but it is
 //! neither counted nor listed.
 
-use scheduler::{ENDED, TimerKey};
+use scheduler::{ENDED, REDIRECTS, RunPlaces, TimerEntry, TimerKey};
 use storage::{
     frame::CancelAction,
     units::{DueTime, ScheduleId, TimestampMs},
@@ -12,7 +12,7 @@ use storage::{
 
 use crate::{
     Partition,
-    held::{HeldError, change_request::Change, own_unit::OwnUnit},
+    held::{HeldError, HeldState, change_request::Change, own_unit::OwnUnit},
 };
 
 const DAY_MS: i64 = 86_400_000;
@@ -40,7 +40,7 @@ impl Partition {
         };
         loop {
             let mut state = self.held.lock();
-            let (count, _) = state.timers.ended();
+            let (count, _) = state.timers.bookkeeping();
             if count == 0 || state.closed {
                 return Ok(());
             }
@@ -52,13 +52,51 @@ impl Partition {
             if old.is_empty() {
                 return Ok(());
             }
-            let mut unit = OwnUnit::default();
-            for timer in &old {
-                unit.cancel(timer, CancelAction::Cancelled);
-            }
-            let appended = self.append_unit(&mut state, unit, None, now);
-            appended.map_err(HeldError::Append)?;
-            state.change(&old, Change::Cancel);
+            self.drop_own(&mut state, &old, now)?;
         }
+    }
+
+    /// Drops the redirects whose originals were due, and are gone. Blocks on the disk.
+    pub(crate) fn forget_redirects(&self, now: TimestampMs) -> Result<(), HeldError> {
+        let mut from = TimerKey {
+            due: REDIRECTS.start,
+            id: ScheduleId(0),
+        };
+        loop {
+            let mut state = self.held.lock();
+            let (count, _) = state.timers.bookkeeping();
+            if count == 0 || state.closed {
+                return Ok(());
+            }
+            let due = (state.timers).scan(from, DueTime(REDIRECTS.start.0 + now.0), RECORDS_PER_LOCK)?;
+            drop(state);
+            let Some(last) = due.last() else {
+                return Ok(());
+            };
+            from = TimerKey {
+                id: ScheduleId(last.key.id.0 + 1),
+                ..last.key
+            };
+            let useless = self.held.useless_redirects(&due)?;
+            let (mut state, mut current) = (self.held.lock(), Vec::new());
+            for TimerEntry { key, .. } in useless {
+                // The record may have been copied forward meanwhile.
+                current.extend(state.locate(key.id, Some(key.due), &RunPlaces::default())?);
+            }
+            if !current.is_empty() && !state.closed {
+                self.drop_own(&mut state, &current, now)?;
+            }
+        }
+    }
+
+    fn drop_own(&self, state: &mut HeldState, timers: &[TimerEntry], now: TimestampMs) -> Result<(), HeldError> {
+        let mut unit = OwnUnit::default();
+        for timer in timers {
+            unit.cancel(timer, CancelAction::Cancelled);
+        }
+        let appended = self.append_unit(state, unit, None, now);
+        appended.map_err(HeldError::Append)?;
+        state.change(timers, Change::Cancel);
+        Ok(())
     }
 }

@@ -24,13 +24,23 @@ pub const PULLED_FROM: &str = "__pull.source";
 /// The name and the value of a header.
 pub type Header<'a> = (&'a [u8], Option<&'a [u8]>);
 
-/// Returns the headers for a copy of a delivered record. One that was not held still has its spread, its deadline and its schedule key, by which
-/// another ChronosDB would delay, drop or refuse the copy.
-pub fn for_copy(record: &BorrowedMessage<'_>) -> Option<OwnedHeaders> {
+/// Returns the headers for the forwarded copy of a record. Those that have routed it act once: a consumer that copies them into a delayed record would
+/// get that record back.
+pub fn for_target(record: &BorrowedMessage<'_>) -> Option<OwnedHeaders> {
+    for_copy(record, &[TARGET_TOPIC, SCHEDULER_TARGET_TOPIC, SCHEDULER_TARGET_KEY])
+}
+
+/// Returns the headers for a dead letter, which still says where the record should go.
+pub fn for_dead_letter(record: &BorrowedMessage<'_>) -> Option<OwnedHeaders> {
+    for_copy(record, &[])
+}
+
+/// Returns the headers of a record without `lost`. One that was not held can have a spread, a deadline and a schedule key, by which another ChronosDB
+/// would delay, drop or refuse the copy.
+fn for_copy(record: &BorrowedMessage<'_>, lost: &[&str]) -> Option<OwnedHeaders> {
     let is_kept = |(name, _): &Header<'_>| {
-        ![DELIVER_BY, DELIVER_SPREAD, SCHEDULE_KEY]
-            .map(str::as_bytes)
-            .contains(name)
+        let mut all_lost = ONLY_WHILE_HELD.iter().chain(lost);
+        !all_lost.any(|lost| lost.as_bytes() == *name)
     };
     if of(record)?.all(|header| is_kept(&header)) {
         return record.headers().map(BorrowedHeaders::detach);

@@ -21,7 +21,7 @@ pub(super) fn headers(
     place: &TopicPartition,
     cause: &str,
 ) -> OwnedHeaders {
-    let own = record_headers::for_copy(record)
+    let own = record_headers::for_dead_letter(record)
         .filter(|_| is_whole)
         .unwrap_or_default();
     [

@@ -246,7 +246,7 @@ impl<'w, 'a> Session<'w, 'a> {
                         value: record.payload(),
                         timestamp: record.timestamp().to_millis(),
                     };
-                    let headers = record_headers::for_copy(record);
+                    let headers = record_headers::for_target(record);
                     self.send(record, place, destination, headers)
                 }
                 Err(Failure::Refused(cause)) => {
